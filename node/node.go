@@ -167,6 +167,7 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	n.raft, err = raftmeta.New(raftmeta.Config{
 		Dir: n.dir.raft(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
 		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.clock, Logger: log.With("room", "raftmeta"),
+		SnapshotBytes: n.cfg.SnapshotBytes,
 	})
 	if err != nil {
 		return nil, err

@@ -67,7 +67,7 @@ type Config struct {
 	// TickEvery is how often an idle leader moves the cluster clock; at most 10 s. Default 5 s.
 	TickEvery time.Duration
 	// SnapshotBytes is the least size of the log since the last snapshot that makes a new one; it also grows with the state:
-	// max(SnapshotBytes, 2 x the last snapshot). Default 64 MiB. TrailingBytes of log stay behind. Default 32 MiB.
+	// max(SnapshotBytes, 2 x the last snapshot). Default 64 MiB. TrailingBytes of log stay behind. Default half of SnapshotBytes.
 	SnapshotBytes, TrailingBytes int64
 	// SegmentBytes is the size of a file of the log. Default 64 MiB, and less on a small disk.
 	SegmentBytes int
@@ -89,7 +89,7 @@ func (c Config) withDefaults() Config {
 		c.SnapshotBytes = 64 << 20
 	}
 	if c.TrailingBytes == 0 {
-		c.TrailingBytes = 32 << 20
+		c.TrailingBytes = c.SnapshotBytes / 2
 	}
 	if c.Disk == nil {
 		c.Disk = platform.DiskUsage

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
@@ -40,4 +41,13 @@ func Inspect(dir string, fn func(index, term uint64, data []byte) error) (err er
 		}
 	}
 	return nil
+}
+
+// Hashes calls fn with the state hash after each entry that follows the snapshot of a node that does not run.
+func Hashes(dir string, fn func(id.Index, id.Term, uint64)) error {
+	r, err := (&Remains{hashed: fn}).open(dir, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	return r.Close()
 }

@@ -22,11 +22,15 @@ type Remains struct {
 	stores  *stores
 	state   *state.State
 	members []raft.Server
+	hashed  func(id.Index, id.Term, uint64) // gets the state hash after each entry; may be nil
 }
 
 // OpenRemains reads the log in dir, a node's Config.Dir. What is damaged in it is left out.
-func OpenRemains(dir string, log *slog.Logger) (_ *Remains, err error) {
-	r := &Remains{}
+func OpenRemains(dir string, log *slog.Logger) (*Remains, error) {
+	return new(Remains).open(dir, log)
+}
+
+func (r *Remains) open(dir string, log *slog.Logger) (_ *Remains, err error) {
 	if r.stores, err = openStores(dir, vfs.OS(), walSegmentBytes, log, nil); err != nil {
 		return nil, err
 	}
@@ -52,9 +56,12 @@ func (r *Remains) load() (err error) {
 		return err
 	}
 	r.members, r.state = conf.Servers, state.New()
+	if r.hashed != nil {
+		r.state.TrackHash()
+	}
 	snap := r.stores.log.snapshot()
 	if snap.index > 0 {
-		if r.state, _, err = r.stores.snaps.restore(snapName(snap.index, snap.term)); err != nil {
+		if r.state, _, err = r.stores.snaps.restore(snapName(snap.index, snap.term), r.hashed != nil); err != nil {
 			return err
 		}
 	}
@@ -63,25 +70,28 @@ func (r *Remains) load() (err error) {
 		var e raft.Log
 		if err = r.stores.log.GetLog(i, &e); err == nil && e.Type == raft.LogCommand {
 			r.state.Apply(id.Index(e.Index), id.Term(e.Term), e.Data)
+			if r.hashed != nil {
+				r.hashed(id.Index(e.Index), id.Term(e.Term), r.state.Hash())
+			}
 		}
 	}
 	return err
 }
 
 // restore reads the state of a snapshot file, and the members that it names.
-func (s *snapStore) restore(name string) (*state.State, []raft.Server, error) {
+func (s *snapStore) restore(name string, hashed bool) (*state.State, []raft.Server, error) {
 	meta, body, err := s.Open(name)
 	if err != nil {
 		return nil, nil, err
 	}
-	st, err := state.Restore(body, false)
+	st, err := state.Restore(body, hashed)
 	return st, meta.Configuration.Servers, errors.Join(err, body.Close())
 }
 
 // TakeBackup has Recover go on with a backup in place of what the log says.
 func (r *Remains) TakeBackup(file string) error {
 	s := &snapStore{fs: vfs.OS(), dir: filepath.Dir(file)}
-	st, members, err := s.restore(filepath.Base(file))
+	st, members, err := s.restore(filepath.Base(file), false)
 	if err != nil {
 		return fmt.Errorf("%s is no whole backup of a metadata log: %w", file, err)
 	}

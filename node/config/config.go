@@ -52,6 +52,8 @@ type Config struct {
 	LeaderSpread LeaderSpread
 	// VoterReplaceAfter is for how long a voter may be away before another node gets its vote; 0: for ever.
 	VoterReplaceAfter time.Duration
+	// SnapshotBytes is how much the metadata log grows, at least, between two snapshots.
+	SnapshotBytes int64
 	// Replace says that the directory that had NodeID, or this node's address, is lost for good.
 	Replace bool
 	// DataDirs hold the partitions; the first also what is the node's own, such as the metadata log. At least one.

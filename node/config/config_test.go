@@ -48,7 +48,7 @@ func TestNothingGiven(t *testing.T) {
 		Listeners:           []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}},
 		Advertised:          []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "box", Port: 9092}},
 		InterBrokerListener: "PLAINTEXT",
-		VoterReplaceAfter:   10 * time.Minute, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
+		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 64 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
 		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20, AdminListen: ":8080", Console: true,
 		Topics: Topics{Partitions: 1, MaxPartitions: 20000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true},
 		Log: Log{SegmentBytes: 1 << 30, RollAfter: 168 * time.Hour, IndexIntervalBytes: 4096, MessageMaxBytes: 1048588,

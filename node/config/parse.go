@@ -429,6 +429,7 @@ func (p *parser) defaults(c *Config) {
 	}
 	d := func(key string) time.Duration { return time.Duration(n(key)) }
 	c.VoterReplaceAfter = d("barnabas.voter.replace.after")
+	c.SnapshotBytes = n("metadata.log.max.record.bytes.between.snapshots")
 	if n("auto.leader.rebalance.enable") == 1 {
 		c.LeaderSpread = LeaderSpread{Every: time.Duration(n("leader.imbalance.check.interval.seconds")) * time.Second, Percent: int(n("leader.imbalance.per.broker.percentage"))}
 	}
