@@ -15,12 +15,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 const balanceHelp = `Show how replicas could lie more evenly on the brokers, and move them with --yes.
 
-Counted are the bytes and the number of replicas, and who leads. As few bytes as possible are copied, and a partition stays in as many racks as
-it is in. Clients go on meanwhile: a replica leaves a broker when its successor has all records. --yes returns when everything has moved;
+Counted are how full the disks are, the number of replicas, and who leads. As few bytes as possible are copied. A partition comes to lie in as
+many racks as it can. Then the replicas of each broker are spread over its log.dirs.
+
+Clients go on meanwhile: a replica leaves a broker when its successor has all records. --yes returns when everything has moved;
 Ctrl-C does not stop the moves (kafka-reassign-partitions.sh --cancel does).`
 
 func (a *app) clusterBalance() *cobra.Command {
@@ -29,12 +32,12 @@ func (a *app) clusterBalance() *cobra.Command {
 	cmd := &cobra.Command{Use: "balance", Short: "Spread replicas and leaderships evenly", Long: balanceHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster balance\n  barnabas cluster balance --yes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			adm, err := b.admin()
+			cl, err := b.client()
 			if err != nil {
 				return err
 			}
-			defer adm.Close()
-			return a.rearrange(cmd.Context(), adm, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
+			defer cl.Close()
+			return a.rearrange(cmd.Context(), cl, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
 		}}
 	b.flag(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "move them")
@@ -73,11 +76,10 @@ func (a *app) clusterRemove() *cobra.Command {
 }
 
 func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) error {
-	adm := kadm.NewClient(cl)
-	if err := a.rearrange(ctx, adm, kadm.BrokerDetails{{NodeID: id}}, yes, fmt.Sprintf("barnabas cluster remove %d --yes", id)); err != nil || !yes {
+	if err := a.rearrange(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, fmt.Sprintf("barnabas cluster remove %d --yes", id)); err != nil || !yes {
 		return err
 	}
-	live, err := adm.ListBrokers(ctx)
+	live, err := kadm.NewClient(cl).ListBrokers(ctx)
 	if err != nil {
 		return err
 	}
@@ -115,16 +117,12 @@ func unregister(ctx context.Context, cl *kgo.Client, id int32) (known bool, err 
 }
 
 // rearrange plans, shows the plan, and carries it out when that is wanted. again is the command that does.
-func (a *app) rearrange(ctx context.Context, adm *kadm.Client, leaving kadm.BrokerDetails, yes bool, again string) error {
-	if left, err := adm.ListPartitionReassignments(ctx, nil); err != nil { // their rows have old and new replicas
-		return err
-	} else if n := len(left.Sorted()); n > 0 {
-		return fmt.Errorf("%d partitions are still moving: wait until they have, or cancel them (kafka-reassign-partitions.sh --cancel)", n)
-	}
-	parts, all, err := survey(ctx, adm)
+func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, again string) error {
+	now, err := survey(ctx, cl)
 	if err != nil {
 		return err
 	}
+	parts, all := now.parts, now.brokers
 	for _, gone := range leaving {
 		i := slices.IndexFunc(all, func(b balance.Broker) bool { return b.ID == gone.NodeID })
 		if i < 0 { // it is dead: it has no row of its own, but may have replicas
@@ -137,56 +135,108 @@ func (a *app) rearrange(ctx context.Context, adm *kadm.Client, leaving kadm.Brok
 		p := short[0]
 		return fmt.Errorf("%d partitions have nowhere to go, the first is %s-%d with %d replicas: too few other brokers are live", len(short), p.Topic, p.Number, len(p.Replicas))
 	}
-	if err := a.showPlan(parts, all, moves); err != nil || len(moves) == 0 {
+	var within []dirMove // they are known when all replicas are on their brokers
+	if len(moves) == 0 && len(leaving) == 0 {
+		within = now.dirs.plan()
+	}
+	if err := a.showPlan(parts, all, moves, within); err != nil {
 		return err
 	}
 	if !yes {
-		if a.output != "json" {
-			_, err = fmt.Fprintf(a.Out, "\nnothing has moved yet: %s\n", again)
+		if len(moves)+len(within) > 0 {
+			a.sayMoved("\nnothing has moved yet: %s\n", again)
 		}
+		return nil
+	}
+	adm := kadm.NewClient(cl)
+	if err := a.move(ctx, adm, moves); err != nil {
 		return err
 	}
-	return a.move(ctx, adm, moves)
+	if len(now.moving) > 0 {
+		a.sayMoved("waiting for the moves that were under way\n")
+	}
+	if err := awaitMoves(ctx, adm, now.moving); err != nil || len(leaving) > 0 {
+		return err
+	}
+	return a.moveWithin(ctx, cl)
 }
 
-// survey asks where everything lies, and how large it is.
-func survey(ctx context.Context, adm *kadm.Client) (parts []balance.Partition, all []balance.Broker, err error) {
-	m, err := adm.Metadata(ctx)
-	if err != nil {
-		return nil, nil, err
+// sayMoved tells a person how far the plan is.
+func (a *app) sayMoved(format string, args ...any) {
+	if a.output != "json" {
+		fmt.Fprintf(a.Out, format, args...)
 	}
+}
+
+// layout is where everything lies when the moves that are under way have ended, and how large it is.
+type layout struct {
+	parts   []balance.Partition
+	brokers []balance.Broker
+	dirs    brokerDirs
+	moving  kadm.TopicsSet
+}
+
+func survey(ctx context.Context, cl *kgo.Client) (l layout, err error) {
+	// Metadata shows old and new replicas of a partition that moves. Its move may begin or end meanwhile, so moves are asked for twice.
+	targets := map[id.TopicPartition][]int32{}
+	if err := noteTargets(ctx, cl, targets); err != nil {
+		return l, err
+	}
+	m, err := kadm.NewClient(cl).Metadata(ctx)
+	if err != nil {
+		return l, err
+	}
+	if err := noteTargets(ctx, cl, targets); err != nil {
+		return l, err
+	}
+	if l.dirs, err = describeDirs(ctx, cl); err != nil {
+		return l, err
+	}
+	sizes := map[id.TopicPartition]int64{}
 	for _, b := range m.Brokers {
-		one := balance.Broker{ID: b.NodeID}
-		if b.Rack != nil {
-			one.Rack = *b.Rack
-		}
-		all = append(all, one)
-	}
-	sizes := map[string]map[int32]int64{}
-	logs, err := adm.DescribeAllLogDirs(ctx, nil)
-	if err != nil {
-		return nil, nil, fmt.Errorf("sizes of the replicas: %w", err)
-	}
-	logs.Each(func(d kadm.DescribedLogDir) {
-		d.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if sizes[p.Topic] == nil {
-				sizes[p.Topic] = map[int32]int64{}
+		one := balance.Broker{ID: b.NodeID, Rack: deref(b.Rack)}
+		for _, dir := range l.dirs[b.NodeID] {
+			one.Disk += dir.TotalBytes
+			for tp, p := range replicasIn(dir) {
+				sizes[tp] = max(sizes[tp], p.Size)
 			}
-			sizes[p.Topic][p.Partition] = max(sizes[p.Topic][p.Partition], p.Size)
-		})
-	})
+		}
+		l.brokers = append(l.brokers, one)
+	}
 	for _, t := range m.Topics.Sorted() {
 		if t.Err != nil {
-			return nil, nil, fmt.Errorf("topic %s: %w", t.Topic, t.Err)
+			return l, fmt.Errorf("topic %s: %w", t.Topic, t.Err)
 		}
 		for _, p := range t.Partitions.Sorted() {
-			parts = append(parts, balance.Partition{Topic: t.Topic, Number: p.Partition, Replicas: p.Replicas, Bytes: sizes[t.Topic][p.Partition]})
+			tp := id.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+			if target, moves := targets[tp]; moves {
+				p.Replicas = target
+				l.moving.Add(t.Topic, p.Partition)
+			}
+			l.parts = append(l.parts, balance.Partition{Topic: t.Topic, Number: p.Partition, Replicas: p.Replicas, Bytes: sizes[tp]})
 		}
 	}
-	return parts, all, nil
+	return l, nil
 }
 
-func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []balance.Move) error {
+// noteTargets asks for the replicas that moving partitions will have. kadm cannot ask for all of them.
+func noteTargets(ctx context.Context, cl *kgo.Client, targets map[id.TopicPartition][]int32) error {
+	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		return fmt.Errorf("which partitions move: %w", err)
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			targets[id.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = slices.DeleteFunc(p.Replicas, func(b int32) bool { return slices.Contains(p.RemovingReplicas, b) })
+		}
+	}
+	return nil
+}
+
+func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []balance.Move, within []dirMove) error {
 	then := slices.Clone(parts)
 	var bytes int64
 	copies := 0
@@ -198,9 +248,13 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 	}
 	if a.output == "json" {
 		return a.json(struct {
-			Moves []balance.Move `json:"moves"`
-			Bytes int64          `json:"bytes"`
-		}{moves, bytes})
+			Moves  []balance.Move `json:"moves"`
+			Bytes  int64          `json:"bytes"`
+			Within []dirMove      `json:"withinBrokers,omitempty"`
+		}{moves, bytes, within})
+	}
+	if len(within) > 0 {
+		return a.showWithin(within)
 	}
 	if len(moves) == 0 {
 		_, err := fmt.Fprintln(a.Out, "everything lies where it should")
@@ -252,23 +306,35 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 				return fmt.Errorf("move %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
 			}
 		}
-		for {
-			left, err := adm.ListPartitionReassignments(ctx, topics)
-			if err == nil && len(left.Sorted()) == 0 {
-				break
-			}
-			select {
-			case <-ctx.Done():
-				return fmt.Errorf("the brokers go on moving; %d of %d partitions have moved: %w", done, len(moves), ctx.Err())
-			case <-time.After(settleLook):
-			}
+		if err := awaitMoves(ctx, adm, topics); err != nil {
+			return err
 		}
 		done += len(some)
 		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {
 			return fmt.Errorf("let the preferred leaders lead: %w", err)
 		}
-		if a.output != "json" {
-			fmt.Fprintf(a.Out, "%d of %d partitions have moved\n", done, len(moves))
+		a.sayMoved("%d of %d partitions have moved\n", done, len(moves))
+	}
+	return nil
+}
+
+// awaitMoves returns when each of the partitions has been seen at rest.
+func awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) error {
+	return awaitRest(ctx, func() bool {
+		if left, err := adm.ListPartitionReassignments(ctx, moving); err == nil {
+			moving = nil
+			left.Each(func(r kadm.ListPartitionReassignmentsResponse) { moving.Add(r.Topic, r.Partition) })
+		}
+		return len(moving) == 0
+	})
+}
+
+func awaitRest(ctx context.Context, rests func() bool) error {
+	for !rests() {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("the brokers go on with the moves that have begun: %w", ctx.Err())
+		case <-time.After(settleLook):
 		}
 	}
 	return nil

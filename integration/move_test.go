@@ -157,7 +157,38 @@ func TestReassignPartitionsCommands(t *testing.T) {
 	}
 }
 
-// Kafka's tool moves replicas between the directories of a broker.
+func balance(t *testing.T, c *harness.Cluster, args ...string) string {
+	t.Helper()
+	out, err := exec.Command(harness.Binary(t, false), append([]string{"cluster", "balance", "-b", c.Node(1).Kafka}, args...)...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("cluster balance %v: %v\n%s", args, err, out)
+	}
+	return string(out)
+}
+
+// Metadata shows the old and the new replicas of a partition that moves. A plan that took them for its replicas would keep all of them.
+func TestBalanceCountsMovesThatAreUnderWay(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	admin := kadm.NewClient(harness.Client(t, c.Brokers()[:2]))
+	c.Node(3).Stop() // so the moves do not end
+	harness.CreateTopic(t, c.Brokers()[:2], "t", 8, 2, nil)
+	var moves kadm.AlterPartitionAssignmentsReq
+	for p := range int32(8) {
+		moves.Assign("t", p, []int32{1, 3})
+	}
+	if answers, err := admin.AlterPartitionAssignments(t.Context(), moves); err != nil || answers.Error() != nil {
+		t.Fatal(err, answers.Error())
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if out := balance(t, c); !strings.Contains(out, "[2 3]") {
+			return fmt.Errorf("broker 2 gets none of broker 1's replicas:\n%s", out)
+		}
+		return nil
+	})
+}
+
+// Kafka's tool moves replicas between the directories of a broker, and `cluster balance` spreads them again.
 func TestReplicasMoveBetweenLogDirs(t *testing.T) {
 	t.Parallel()
 	c := harness.Prepare(t, harness.Options{Nodes: 1})
@@ -198,6 +229,13 @@ func TestReplicasMoveBetweenLogDirs(t *testing.T) {
 		}
 		return nil
 	})
+	if out := balance(t, c); !strings.Contains(out, first) {
+		t.Errorf("no plan for the empty directory:\n%s", out)
+	}
+	out := balance(t, c, "--yes")
+	if back, _ := filepath.Glob(filepath.Join(first, "partitions", "t-?")); len(back) != 1 {
+		t.Errorf("the empty directory has got %v:\n%s", back, out)
+	}
 	n.Kill()
 	n.Start()
 	c.AwaitServing()

@@ -3,6 +3,8 @@ package balance
 
 import (
 	"cmp"
+	"iter"
+	"math"
 	"slices"
 )
 
@@ -10,7 +12,8 @@ import (
 type Broker struct {
 	ID    int32
 	Rack  string
-	Leave bool // it is to keep none
+	Disk  int64 // how large its disks are together; 0 or less: not known
+	Leave bool  // it is to keep none
 }
 
 // Partition is one as it is.
@@ -64,13 +67,14 @@ func Loads(parts []Partition, brokers []Broker) []Load {
 	return out
 }
 
-// enough: the fullest and the emptiest broker may differ by a tenth of the mean in bytes. Less is not worth a move.
+// enough: the fullest and the emptiest broker may differ by a tenth of the mean. Less is not worth a move.
 const enough = 10
 
-// Plan empties the brokers that are to leave, then evens out how many replicas and bytes the others hold, with few bytes moved, then who leads.
-// What lies on brokers that are not given, since they are away, stays there. A partition's replicas lie in as many racks afterwards as before, or more. short are partitions for which too few brokers are left.
+// Plan empties the brokers that are to leave, and brings each partition into as many racks as it can be in. Then it evens out how full the disks
+// are and how many replicas the brokers hold, with few bytes moved. Then who leads.
+// What lies on brokers that are not given, since they are away, stays there. short are partitions for which too few brokers are left.
 func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition) {
-	p := planner{loads: map[int32]*Load{}, racks: map[int32]string{}, leaving: map[int32]bool{}}
+	p := planner{loads: map[int32]*Load{}, racks: map[int32]string{}, leaving: map[int32]bool{}, weights: weights(brokers)}
 	for _, p := range parts {
 		p.Replicas = slices.Clone(p.Replicas)
 		moves = append(moves, Move{Partition: p, To: slices.Clone(p.Replicas)})
@@ -89,6 +93,7 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 		if !p.leave(&moves[i]) {
 			short = append(short, moves[i].Partition)
 		}
+		p.spreadRacks(&moves[i])
 	}
 	for n := 0; n < 10*len(moves) && p.even(moves); n++ { // far more than it takes
 	}
@@ -105,6 +110,37 @@ type planner struct {
 	racks map[int32]string
 
 	leaving map[int32]bool
+	weights map[int32]float64
+}
+
+// weights say how much a byte counts on each broker: more on smaller disks. All count alike unless all sizes are known.
+func weights(brokers []Broker) map[int32]float64 {
+	unknown, largest := false, int64(0)
+	for _, b := range brokers {
+		unknown, largest = unknown || b.Disk <= 0 && !b.Leave, max(largest, b.Disk)
+	}
+	all := map[int32]float64{}
+	for _, b := range brokers {
+		if all[b.ID] = 1; !unknown && !b.Leave {
+			all[b.ID] = float64(largest) / float64(b.Disk)
+		}
+	}
+	return all
+}
+
+// fill is how full a broker's disks are.
+func (p *planner) fill(b int32) float64 { return float64(p.loads[b].Bytes) * p.weights[b] }
+
+// spreadRacks moves the replicas that share a rack to racks that have none.
+func (p *planner) spreadRacks(m *Move) {
+	if slices.ContainsFunc(m.To, func(b int32) bool { return p.racks[b] == "" }) { // it is away, or was not told its rack yet
+		return
+	}
+	for i, b := range slices.Backward(m.To) {
+		if to, ok := p.best(m, i); ok && p.racks[to] != "" && p.racksWith(m, i, to) > p.racksWith(m, i, b) {
+			p.put(m, i, to)
+		}
+	}
 }
 
 // leave moves a partition's replicas off the brokers that leave; false when there is nowhere to go.
@@ -140,8 +176,7 @@ func (p *planner) best(m *Move, replica int) (best int32, ok bool) {
 }
 
 func (p *planner) less(a, b int32) bool {
-	x, y := p.loads[a], p.loads[b]
-	return cmp.Or(cmp.Compare(x.Bytes, y.Bytes), cmp.Compare(x.Replicas, y.Replicas)) < 0
+	return cmp.Or(cmp.Compare(p.fill(a), p.fill(b)), cmp.Compare(p.loads[a].Replicas, p.loads[b].Replicas)) < 0
 }
 
 // racksWith are how many racks a partition is in when one of its replicas lies on another broker.
@@ -175,30 +210,57 @@ func (p *planner) even(moves []Move) bool {
 	if len(p.stay) < 2 {
 		return false
 	}
-	total := int64(0)
+	total := 0.0
 	for _, b := range p.stay {
-		total += p.loads[b].Bytes
+		total += p.fill(b)
 	}
-	slack := total / int64(len(p.stay)) / enough
-	byBytes := slices.SortedFunc(slices.Values(p.stay), func(a, b int32) int {
-		return cmp.Or(cmp.Compare(p.loads[b].Bytes, p.loads[a].Bytes), cmp.Compare(a, b))
-	})
-	byCount := slices.SortedFunc(slices.Values(p.stay), func(a, b int32) int {
-		return cmp.Or(cmp.Compare(p.loads[b].Replicas, p.loads[a].Replicas), cmp.Compare(a, b))
-	})
-	last := len(p.stay) - 1
-	if full, empty := byBytes[0], byBytes[last]; p.loads[full].Bytes-p.loads[empty].Bytes > slack {
-		gap := p.loads[full].Bytes - p.loads[empty].Bytes
-		if p.shift(moves, full, empty, func(m *Move) bool { return m.Bytes > 0 && m.Bytes < gap }, gap/2) {
+	slack := total / float64(len(p.stay)) / enough
+	for full, empty := range p.pairs(p.fill) {
+		gap, both := p.fill(full)-p.fill(empty), p.weights[full]+p.weights[empty]
+		helps := func(m *Move) bool {
+			return m.Bytes > 0 && float64(m.Bytes)*both < 2*gap && float64(m.Bytes)*p.weights[empty] < gap
+		}
+		if gap > slack && p.shift(moves, full, empty, helps, int64(gap/both)) {
 			return true
 		}
 	}
-	full, empty := byCount[0], byCount[last]
-	if p.loads[full].Replicas-p.loads[empty].Replicas < 2 {
-		return false
+	for full, empty := range p.pairs(func(b int32) float64 { return float64(p.loads[b].Replicas) }) {
+		keeps := func(m *Move) bool { return m.Bytes == 0 || p.spreadAfter(m.Bytes, full, empty) <= slack } // the bytes must stay even
+		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, full, empty, keeps, 0) {
+			return true
+		}
 	}
-	room := slack - (p.loads[empty].Bytes - p.loads[full].Bytes) // the bytes must stay as even as they are
-	return p.shift(moves, full, empty, func(m *Move) bool { return 2*m.Bytes <= max(0, room) }, 0)
+	return false
+}
+
+// pairs are brokers of which the first has more than the second, the extremes first. Racks may forbid all moves between those.
+func (p *planner) pairs(has func(broker int32) float64) iter.Seq2[int32, int32] {
+	order := slices.SortedStableFunc(slices.Values(p.stay), func(a, b int32) int { return cmp.Compare(has(b), has(a)) })
+	return func(yield func(more, less int32) bool) {
+		for i, more := range order {
+			for _, less := range slices.Backward(order[i+1:]) {
+				if !yield(more, less) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// spreadAfter is by how much the fullest and the emptiest broker differ when so many bytes have moved.
+func (p *planner) spreadAfter(bytes int64, from, to int32) float64 {
+	least, most := math.Inf(1), 0.0
+	for _, b := range p.stay {
+		fill := p.fill(b)
+		switch b {
+		case from:
+			fill -= float64(bytes) * p.weights[b]
+		case to:
+			fill += float64(bytes) * p.weights[b]
+		}
+		least, most = min(least, fill), max(most, fill)
+	}
+	return most - least
 }
 
 // shift moves the replica whose size is nearest to the wish, of those that may go.
@@ -209,10 +271,10 @@ func (p *planner) shift(moves []Move, from, to int32, may func(*Move) bool, wish
 	for i := range moves {
 		m := &moves[i]
 		at := slices.Index(m.To, from)
-		if at < 0 || slices.Contains(m.To, to) || !may(m) || p.racksWith(m, at, to) < p.racksWith(m, at, from) {
+		if at < 0 || slices.Contains(m.To, to) || best != nil && distance(m) >= distance(best) {
 			continue
 		}
-		if best == nil || distance(m) < distance(best) {
+		if p.racksWith(m, at, to) >= p.racksWith(m, at, from) && may(m) {
 			best, replica = m, at
 		}
 	}

@@ -71,7 +71,7 @@ func TestWhoIsAwayKeepsWhatItHas(t *testing.T) {
 	}
 }
 
-// Whatever there is: no broker twice, no fewer racks, nothing on those that leave, and nobody much fuller than before.
+// Whatever there is: no broker twice, no fewer racks, nothing on those that leave, nothing left to do, and within one rack nobody much fuller than before.
 func TestPlansAreSound(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -117,8 +117,39 @@ func TestPlansAreSound(t *testing.T) {
 			loads := Loads(parts, all)
 			return slices.MaxFunc(loads, func(a, b Load) int { return int(a.Bytes - b.Bytes) }).Bytes
 		}
-		if !leaves && spread(after(parts, moves)) > spread(parts)*11/10+1 {
+		if more, _ := Plan(after(parts, moves), all); len(more) > 0 {
+			t.Fatalf("seed %d: after the plan there is another one: %v", seed, more)
+		}
+		if !leaves && all[0].Rack == all[1].Rack && spread(after(parts, moves)) > spread(parts)*11/10+1 {
 			t.Fatalf("seed %d: the fullest broker had %d bytes and has %d", seed, spread(parts), spread(after(parts, moves)))
+		}
+	}
+}
+
+// alike are partitions of one size on the same brokers.
+func alike(n int32, replicas ...int32) (parts []Partition) {
+	for i := range n {
+		parts = append(parts, Partition{Topic: "t", Number: i, Bytes: 1000, Replicas: replicas})
+	}
+	return parts
+}
+
+func TestShares(t *testing.T) {
+	for name, c := range map[string]struct {
+		parts   []Partition
+		brokers []Broker
+		want    []int // replicas
+	}{
+		"a larger disk gets more":             {alike(40, 1), []Broker{{ID: 1, Disk: 1e6}, {ID: 2, Disk: 3e6}}, []int{10, 30}},
+		"one disk of unknown size":            {alike(40, 1), []Broker{{ID: 1, Disk: 1e6}, {ID: 2}}, []int{20, 20}},
+		"a new rack gets a replica of each":   {alike(40, 1, 3), brokers(3, 2), []int{20, 40, 20}},
+		"the fullest broker can give nothing": {alike(40, 1, 2), brokers(3, 2), []int{20, 40, 20}},
+	} {
+		moves, _ := Plan(c.parts, c.brokers)
+		for i, l := range Loads(after(c.parts, moves), c.brokers) {
+			if max(l.Replicas-c.want[i], c.want[i]-l.Replicas) > 1 {
+				t.Errorf("%s: %+v, want %d replicas", name, l, c.want[i])
+			}
 		}
 	}
 }

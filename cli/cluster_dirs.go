@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/balance"
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// The last step of `cluster balance`: between the directories of each broker.
+
+// brokerDirs are the directories that work, by broker.
+type brokerDirs map[int32][]kmsg.DescribeLogDirsResponseDir
+
+// describeDirs asks all live brokers. kadm does not tell how large a disk is.
+func describeDirs(ctx context.Context, cl *kgo.Client) (brokerDirs, error) {
+	all := brokerDirs{}
+	for _, shard := range cl.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()) {
+		resp, _ := shard.Resp.(*kmsg.DescribeLogDirsResponse)
+		if shard.Err == nil {
+			shard.Err = kerr.ErrorForCode(resp.ErrorCode)
+		}
+		if shard.Err != nil {
+			return nil, fmt.Errorf("sizes of the replicas of broker %d: %w", shard.Meta.NodeID, shard.Err)
+		}
+		all[shard.Meta.NodeID] = slices.DeleteFunc(resp.Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool { return d.ErrorCode != 0 })
+	}
+	return all, nil
+}
+
+func replicasIn(dir kmsg.DescribeLogDirsResponseDir) iter.Seq2[id.TopicPartition, kmsg.DescribeLogDirsResponseDirTopicPartition] {
+	return func(yield func(id.TopicPartition, kmsg.DescribeLogDirsResponseDirTopicPartition) bool) {
+		for _, t := range dir.Topics {
+			for _, p := range t.Partitions {
+				if !yield(id.TopicPartition{Topic: t.Topic, Partition: p.Partition}, p) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// dirMove is a replica that goes to another directory of its broker.
+type dirMove struct {
+	Broker int32
+	id.TopicPartition
+	From, To string
+	Bytes    int64
+}
+
+// plan balances the directories of each broker as if they were the brokers of a cluster.
+func (l brokerDirs) plan() (all []dirMove) {
+	for _, broker := range slices.Sorted(maps.Keys(l)) {
+		var parts []balance.Partition
+		var disks []balance.Broker
+		dirs := l[broker]
+		for i, dir := range dirs {
+			disks = append(disks, balance.Broker{ID: int32(i), Disk: dir.TotalBytes})
+			for tp, p := range replicasIn(dir) {
+				if !p.IsFuture {
+					parts = append(parts, balance.Partition{Topic: tp.Topic, Number: tp.Partition, Replicas: []int32{int32(i)}, Bytes: p.Size})
+				}
+			}
+		}
+		moves, _ := balance.Plan(parts, disks) // no disk leaves
+		for _, m := range moves {
+			all = append(all, dirMove{broker, id.TopicPartition{Topic: m.Topic, Partition: m.Number}, dirs[m.Replicas[0]].Dir, dirs[m.To[0]].Dir, m.Bytes})
+		}
+	}
+	return all
+}
+
+// find says where the replica of a move lies, and whether it is being copied.
+func (l brokerDirs) find(m dirMove) (in string, copying bool) {
+	for _, dir := range l[m.Broker] {
+		for tp, p := range replicasIn(dir) {
+			switch {
+			case tp != m.TopicPartition:
+			case p.IsFuture:
+				copying = true
+			default:
+				in = dir.Dir
+			}
+		}
+	}
+	return in, copying
+}
+
+func (a *app) showWithin(moves []dirMove) error {
+	rows := [][]string{{"BROKER", "PARTITION", "DIRECTORY", "BECOMES", "SIZE"}}
+	for _, m := range moves {
+		rows = append(rows, []string{fmt.Sprint(m.Broker), fmt.Sprintf("%s-%d", m.Topic, m.Partition), m.From, m.To, size(m.Bytes)})
+	}
+	return a.table(rows)
+}
+
+// moveWithin spreads the replicas of each broker over its directories, one after the other.
+func (a *app) moveWithin(ctx context.Context, cl *kgo.Client) error {
+	dirs, err := describeDirs(ctx, cl)
+	if err != nil {
+		return err
+	}
+	for _, m := range dirs.plan() {
+		if err := m.carryOut(ctx, cl); err != nil {
+			return fmt.Errorf("move %s-%d to %s of broker %d: %w", m.Topic, m.Partition, m.To, m.Broker, err)
+		}
+		a.sayMoved("%s-%d has moved to %s of broker %d\n", m.Topic, m.Partition, m.To, m.Broker)
+	}
+	return nil
+}
+
+// givenUp is after how many looks a replica that is neither copied nor there will stay where it is.
+const givenUp = 100
+
+func (m dirMove) carryOut(ctx context.Context, cl *kgo.Client) error {
+	answers, err := kadm.NewClient(cl).AlterBrokerReplicaLogDirs(ctx, m.Broker, kadm.AlterReplicaLogDirsReq{m.To: {m.Topic: {m.Partition: {}}}})
+	if err = cmp.Or(err, answers[m.Topic][m.Partition].Err); err != nil {
+		return err
+	}
+	idle := 0
+	err = awaitRest(ctx, func() bool {
+		dirs, _ := describeDirs(ctx, cl) // without an answer nothing is seen to move
+		in, copying := dirs.find(m)
+		if in != m.To && !copying {
+			idle++
+		}
+		return in == m.To || idle == givenUp
+	})
+	if idle == givenUp {
+		return errors.New("the broker does not copy it; its log says why")
+	}
+	return err
+}
