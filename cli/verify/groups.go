@@ -106,7 +106,7 @@ func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
 			fetches := client.PollFetches(polled)
 			cancel()
 			fetches.EachRecord(func(rec *kgo.Record) { r.receive(g, name, order, rec) })
-			if !fetches.Empty() {
+			if fetches.NumRecords() > 0 {
 				ctx, cancel := context.WithTimeout(r.readers.ctx, 5*time.Second)
 				if err := client.CommitUncommittedOffsets(ctx); err != nil && r.readers.ctx.Err() == nil {
 					r.o.Log.Info("a commit failed", "member", name, "err", err)
@@ -114,6 +114,7 @@ func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
 				cancel()
 			}
 			client.AllowRebalance()
+			pause(r.readers.ctx, r.paced(4))
 		}
 	})
 	return nil

@@ -20,6 +20,7 @@ type ledger struct {
 	failed   int
 	received int // by all groups
 	writes   int // of znodes
+	events   int // of watches
 	moves    int // of partitions
 	faults   []check.Fault
 	told     map[string]int // faults by rule
@@ -54,6 +55,7 @@ func (l *ledger) answered(w *wait, err error) {
 }
 
 func (l *ledger) got(n int)  { l.mu.Lock(); l.received += n; l.mu.Unlock() }
+func (l *ledger) heard()     { l.mu.Lock(); l.events++; l.mu.Unlock() }
 func (l *ledger) moved()     { l.mu.Lock(); l.moves++; l.mu.Unlock() }
 func (l *ledger) wroteNode() { l.mu.Lock(); l.writes++; l.mu.Unlock() }
 
@@ -101,5 +103,5 @@ func (r *Run) Numbers() Numbers {
 func (l *ledger) verdict() Verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Verdict{Faults: l.faults, Acked: l.acked, Failed: l.failed, ZnodeWrites: l.writes, Moves: l.moves, Stall: l.longest}
+	return Verdict{Faults: l.faults, Acked: l.acked, Failed: l.failed, ZnodeWrites: l.writes, Events: l.events, Moves: l.moves, Stall: l.longest}
 }

@@ -102,7 +102,7 @@ func (r *Run) startTransactions() error {
 					return
 				}
 			}
-			pause(r.writers.ctx, 20*time.Millisecond)
+			pause(r.writers.ctx, r.paced(4))
 		}
 		client.Close()
 	})

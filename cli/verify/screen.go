@@ -108,9 +108,12 @@ func (v Verdict) String() string {
 			fmt.Fprintf(&b, "  ... and %d more\n", more)
 		}
 	}
-	fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s without an answer; %s writes to znodes; %s topics made; %s partitions moved.\n",
-		Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.ZnodeWrites), Comma(v.TopicsMade), Comma(v.Moves))
+	fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s without an answer; %s offsets committed; %s writes to znodes, %s events; %s topics made; %s partitions moved.\n",
+		Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites), Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
 	fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were received again.", v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
+	if len(v.Unjudged) > 0 {
+		fmt.Fprintf(&b, "\nNot judged, for want of time: %s.", strings.Join(v.Unjudged, ", "))
+	}
 	if v.Left != "" {
 		fmt.Fprintf(&b, "\nLeft on the cluster: %s.", v.Left)
 	}

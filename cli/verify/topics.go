@@ -41,15 +41,17 @@ func (t *topics) left() (names []string) {
 	return names
 }
 
-// makeTopics makes topics, and deletes every other one.
+// makeTopics makes topics, and deletes them. It keeps ever fewer, so that a run of days does not fill the cluster.
 func (r *Run) makeTopics() {
 	ctx := r.writers.ctx
-	for i := 0; pause(ctx, time.Second); i++ {
+	for i, kept := 0, 0; pause(ctx, r.paced(200)); i++ {
 		name := fmt.Sprint(r.name, "-topic-", i)
 		asked, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 		_, err := r.admin.CreateTopic(asked, 2, r.o.Replicas, nil, name)
 		r.topics.note(&r.topics.made, name, err == nil)
-		if err == nil && i%2 == 1 {
+		if i >= kept*kept {
+			kept++
+		} else if err == nil {
 			done, err := r.admin.DeleteTopics(asked, name)
 			r.topics.note(&r.topics.deleted, name, err == nil && done.Error() == nil)
 		}
@@ -60,7 +62,7 @@ func (r *Run) makeTopics() {
 // movePartitions gives partitions of the records other replicas, one of them after the other: in another order, one less, and all again.
 func (r *Run) movePartitions() {
 	ctx, random := r.writers.ctx, r.random("moves")
-	for pause(ctx, time.Second) {
+	for pause(ctx, r.paced(200)) {
 		asked, cancel := context.WithTimeout(ctx, 10*time.Second)
 		brokers, err := r.admin.ListBrokers(asked)
 		if ids := brokers.NodeIDs(); err == nil && len(ids) >= int(r.o.Replicas) { // else some are away, and the rest is needed
@@ -112,7 +114,7 @@ func (r *Run) judgeTopics(ctx context.Context, v *Verdict) (faults []check.Fault
 // watchEnds asks where the partitions end: what one client has been told never falls.
 func (r *Run) watchEnds() {
 	seen := map[int32]int64{}
-	for pause(r.writers.ctx, 100*time.Millisecond) {
+	for pause(r.writers.ctx, r.paced(20)) {
 		ctx, cancel := context.WithTimeout(r.writers.ctx, 5*time.Second)
 		ends, err := r.admin.ListEndOffsets(ctx, r.records)
 		cancel()

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -25,15 +26,18 @@ type Options struct {
 	ZooKeeper  string // host:port,...; "": without the clients of ZooKeeper
 	Client     []kgo.Opt
 	Seed       uint64 // of what the clients choose; it names their topics and groups
-	Rate       int    // records a second of each of the two producers
+	Rate       int    // records a second of each of the two producers; the other clients keep pace
 	Partitions int32
 	Replicas   int16         // 0: three, or as many as there are brokers
 	Patience   time.Duration // at the end: how long the clients may wait for what is missing while nothing arrives
+	Keep       bool          // what the load has made is not removed at the end
 	Log        *slog.Logger  // what clients complain of
 }
 
+const usualRate = 200
+
 func (o *Options) fill() {
-	o.Rate = cmp.Or(o.Rate, 200)
+	o.Rate = cmp.Or(o.Rate, usualRate)
 	o.Partitions = cmp.Or(o.Partitions, 6)
 	o.Patience = cmp.Or(o.Patience, time.Minute)
 	if o.Log == nil {
@@ -56,6 +60,8 @@ type Run struct {
 	topics   topics
 	znodes   []*znode // of the goroutine that makes them, until the writers have ended
 	outcomes outcomes
+	commits  commits
+	table    table
 }
 
 // crew are clients that end together.
@@ -120,6 +126,12 @@ func (r *Run) start(ctx context.Context) error {
 	if err := r.startTransactions(); err != nil {
 		return err
 	}
+	if err := r.startTable(ctx); err != nil {
+		return err
+	}
+	if err := r.startCommits(); err != nil {
+		return err
+	}
 	r.writers.wg.Go(r.makeTopics)
 	r.writers.wg.Go(r.watchEnds)
 	if r.serves(alterPartitionReassignments) && r.o.Replicas > 1 {
@@ -156,6 +168,11 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// paced is the time in which a producer sends so many records. Rates above the usual one make only the producers faster.
+func (r *Run) paced(records int) time.Duration {
+	return time.Duration(records) * time.Second / time.Duration(min(r.o.Rate, usualRate))
+}
+
 func (r *Run) close() {
 	r.writers.end()
 	r.readers.end()
@@ -171,28 +188,29 @@ type Verdict struct {
 	Committed, Aborted, Unknown int // transactions
 	Groups, Redelivered         int // groups that read everything; records that one of them got more than once
 	ZnodeWrites, TopicsMade     int
+	Commits, Events             int           // of offsets; of watches
 	Moves                       int           // of partitions
 	Stall                       time.Duration // longest wait for an acknowledgement
 	Left                        string        // topics and groups that could not be removed, and why
+	Unjudged                    []string      // histories that were too hard to judge in time
 	Final                       []check.Record
 	Acks                        []check.Record
 }
+
+// Whole names the topics that keep every record.
+func (r *Run) Whole() []string { return []string{r.records, r.batches} }
 
 // Finish ends the load, which the cluster must be well for, waits until everything has arrived where it should, and judges.
 func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	defer r.close()
 	r.writers.end()
-	final, err := Read(ctx, r.records, r.o.Patience, append(r.o.Client, kgo.SeedBrokers(r.o.Brokers...))...)
+	everything, err := r.readAll(ctx, r.records)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("read everything at the end: %w", err)
 	}
 	committed, err := Read(ctx, r.batches, r.o.Patience, append(r.o.Client, kgo.SeedBrokers(r.o.Brokers...), kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	if err != nil {
 		return Verdict{}, fmt.Errorf("read all transactions at the end: %w", err)
-	}
-	everything := make([]check.Record, len(final))
-	for i, rec := range final {
-		everything[i] = recordOf("final", rec)
 	}
 	r.awaitGroups(ctx, everything)
 	r.readers.end()
@@ -211,6 +229,9 @@ func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	}
 	r.judgeTransactions(&v, committed)
 	r.judgeZnodes(&v)
+	r.judgeCommits(&v)
+	v.Faults = append(v.Faults, r.judgeEphemerals(ctx)...)
+	v.Faults = append(v.Faults, r.judgeTable(ctx)...)
 	v.Faults = append(v.Faults, r.judgeTopics(ctx, &v)...)
 	if len(v.Faults) > 0 {
 		v.Left = "what is named " + r.name + "-... is kept, to be looked at"
@@ -222,11 +243,14 @@ func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 
 // tidy removes what the load has left, when there is nothing to look at.
 func (r *Run) tidy(ctx context.Context) error {
+	if r.o.Keep {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	names := append(r.topics.left(), r.records, r.batches)
+	names := append(r.topics.left(), r.records, r.batches, r.table.topic)
 	_, err := r.admin.DeleteTopics(ctx, names...)
-	var groups []string
+	groups := slices.Collect(maps.Keys(r.commits.history))
 	for _, g := range r.groups {
 		groups = append(groups, g.name)
 	}
@@ -254,6 +278,15 @@ func (r *Run) awaitGroups(ctx context.Context, everything []check.Record) {
 			return
 		}
 	}
+}
+
+func (r *Run) readAll(ctx context.Context, topic string) ([]check.Record, error) {
+	final, err := Read(ctx, topic, r.o.Patience, append(r.o.Client, kgo.SeedBrokers(r.o.Brokers...))...)
+	everything := make([]check.Record, len(final))
+	for i, rec := range final {
+		everything[i] = recordOf("final", rec)
+	}
+	return everything, err
 }
 
 // Read reads every partition of a topic from its start to what is its end now. It fails when nothing arrives for as long as it has patience.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 const (
 	znodeClients = 3
 	znodeOps     = 200 // writes of one znode: judging takes time that grows quickly
-	znodePause   = 50 * time.Millisecond
 	znodeSession = 6 * time.Second
 	judgeLimit   = 30 * time.Second // for the history of one znode
 )
@@ -111,22 +109,15 @@ func (r *Run) startZnodes(ctx context.Context) error {
 			seen := sightings{}
 			for z := range shared {
 				r.write(conn, z, &seen)
-				pause(r.writers.ctx, znodePause)
+				pause(r.writers.ctx, r.paced(10))
 			}
 		})
 	}
+	for _, use := range []func(*session, int){r.holdEphemeral, r.touchRoot, r.watchRoot} {
+		r.writers.wg.Go(func() { r.sessions(use) })
+	}
 	return nil
 }
-
-func (r *Run) dialZooKeeper() (*zk.Conn, error) {
-	conn, _, err := zk.Connect(strings.Split(r.o.ZooKeeper, ","), znodeSession, zk.WithLogInfo(false), zk.WithLogger(quiet{}))
-	return conn, err
-}
-
-// quiet drops what the library says of brokers that die.
-type quiet struct{}
-
-func (quiet) Printf(string, ...any) {}
 
 // sightings are the newest versions that a session has been told.
 type sightings struct {
@@ -135,7 +126,7 @@ type sightings struct {
 }
 
 // see notes a version, and says whether the session went back in time.
-func (s *sightings) see(conn *zk.Conn, path string, version int32) (before int32, back bool) {
+func (s *sightings) see(conn *session, path string, version int32) (before int32, back bool) {
 	if id := conn.SessionID(); id != s.session || s.version == nil {
 		s.session, s.version = id, map[string]int32{}
 	}
@@ -147,8 +138,8 @@ func (s *sightings) see(conn *zk.Conn, path string, version int32) (before int32
 }
 
 // write reads the znode and writes to it, if nobody else has meanwhile.
-func (r *Run) write(conn *zk.Conn, z *znode, seen *sightings) {
-	session := conn.SessionID()
+func (r *Run) write(conn *session, z *znode, seen *sightings) {
+	began := conn.SessionID()
 	_, stat, err := conn.Get(z.path)
 	if errors.Is(err, zk.ErrNoNode) {
 		stat, err = &zk.Stat{}, z.create(conn)
@@ -156,7 +147,7 @@ func (r *Run) write(conn *zk.Conn, z *znode, seen *sightings) {
 	if err != nil {
 		return
 	}
-	if before, back := seen.see(conn, z.path, stat.Version); back && conn.SessionID() == session {
+	if before, back := seen.see(conn, z.path, stat.Version); back && conn.SessionID() == began {
 		r.ledger.fault(check.Fault{Rule: "went back", What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, stat.Version)})
 	}
 	expects, asked := stat.Version, r.sinceStart()
@@ -175,7 +166,7 @@ func (r *Run) write(conn *zk.Conn, z *znode, seen *sightings) {
 	z.mu.Unlock()
 }
 
-func (z *znode) create(conn *zk.Conn) (err error) {
+func (z *znode) create(conn *session) (err error) {
 	open := zk.WorldACL(zk.PermAll)
 	if z.twin == "" {
 		_, err = conn.Create(z.path, nil, 0, open)
@@ -186,7 +177,7 @@ func (z *znode) create(conn *zk.Conn) (err error) {
 }
 
 // set writes the twin first, and at any version. So it gets ahead of the znode if a part of a refused multi stays.
-func (r *Run) set(conn *zk.Conn, z *znode, expects int32) (*zk.Stat, error) {
+func (r *Run) set(conn *session, z *znode, expects int32) (*zk.Stat, error) {
 	if z.twin == "" {
 		return conn.Set(z.path, nil, expects)
 	}
@@ -206,12 +197,17 @@ func (r *Run) sinceStart() int64 { return int64(time.Since(r.ledger.begun)) }
 // judgeZnodes (C9): the writes to each znode have one order that fits with all answers and their times.
 func (r *Run) judgeZnodes(v *Verdict) {
 	for _, z := range r.znodes {
-		switch porcupine.CheckOperationsTimeout(versions.ToModel(), z.history, judgeLimit) {
-		case porcupine.Illegal:
-			v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("the answers to %d writes to %s contradict each other", len(z.history), z.path)})
-		case porcupine.Unknown:
-			r.o.Log.Warn("the writes to a znode could not be judged in time", "znode", z.path, "writes", len(z.history))
-		}
+		r.judgeOrder(v, versions.ToModel(), z.history, z.path)
+	}
+}
+
+// judgeOrder has porcupine look for one order of what was done with a thing.
+func (r *Run) judgeOrder(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
+	switch porcupine.CheckOperationsTimeout(model, history, judgeLimit) {
+	case porcupine.Illegal:
+		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d answers about %s contradict each other", len(history), thing)})
+	case porcupine.Unknown:
+		v.Unjudged = append(v.Unjudged, thing)
 	}
 }
 

@@ -1,0 +1,115 @@
+package verify
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
+)
+
+const (
+	commitClients = 2
+	commitTurns   = 500 // for one group; then the next one begins, so that each history is judged quickly
+	noOffset      = int64(-1)
+)
+
+// commits are what clients were told that commit and fetch the offset of one partition, by group.
+type commits struct {
+	mu      sync.Mutex
+	turn    int64
+	history map[string][]porcupine.Operation
+}
+
+// offsets is a committed offset as a state machine. A commit has the offset as its input, a fetch as its output.
+var offsets = porcupine.Model{
+	Init: func() any { return noOffset },
+	Step: func(state, input, output any) (bool, any) {
+		if input != nil {
+			return true, input
+		}
+		return output == state, state
+	},
+}
+
+// next returns an offset that nobody has committed yet.
+func (c *commits) next() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.turn++
+	return c.turn
+}
+
+func (c *commits) note(group string, op porcupine.Operation) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.history[group] = append(c.history[group], op)
+}
+
+// startCommits starts clients that are members of no group, as simple consumers are.
+func (r *Run) startCommits() error {
+	r.commits.history = map[string][]porcupine.Operation{}
+	for range commitClients {
+		// A commit that the client repeats may happen twice. Later versions name topics by their ids.
+		client, err := r.newClient(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_6_0()))
+		if err != nil {
+			return err
+		}
+		r.writers.wg.Go(func() {
+			defer client.Close()
+			for admin := kadm.NewClient(client); pause(r.writers.ctx, r.paced(20)); {
+				offset := r.commits.next()
+				group := fmt.Sprint(r.name, "-offsets-", offset/commitTurns)
+				ctx, cancel := context.WithTimeout(r.writers.ctx, 5*time.Second)
+				r.fetchOffset(ctx, admin, group)
+				r.commitOffset(ctx, admin, group, offset)
+				cancel()
+			}
+		})
+	}
+	return nil
+}
+
+func (r *Run) commitOffset(ctx context.Context, admin *kadm.Client, group string, offset int64) {
+	op := porcupine.Operation{Input: offset, Call: r.sinceStart(), Return: math.MaxInt64}
+	var one kadm.Offsets
+	one.AddOffset(r.records, 0, offset, -1)
+	if admin.CommitAllOffsets(ctx, group, one) == nil {
+		op.Return = r.sinceStart()
+	}
+	r.commits.note(group, op)
+}
+
+func (r *Run) fetchOffset(ctx context.Context, admin *kadm.Client, group string) {
+	op := porcupine.Operation{Output: noOffset, Call: r.sinceStart()}
+	all, err := admin.FetchOffsets(ctx, group)
+	if err != nil || !all.Ok() {
+		return
+	}
+	if o, ok := all.Lookup(r.records, 0); ok {
+		op.Output = o.At
+	}
+	op.Return = r.sinceStart()
+	r.commits.note(group, op)
+}
+
+// judgeCommits (C7): OffsetFetch tells the last commit, in one order that fits with all answers and their times.
+func (r *Run) judgeCommits(v *Verdict) {
+	for group, history := range r.commits.history {
+		fetched := map[any]bool{}
+		for _, op := range history {
+			if fetched[op.Output] = true; op.Input != nil && op.Return != math.MaxInt64 {
+				v.Commits++
+			}
+		}
+		// A commit without an answer that nobody saw fits at the end of any order. Each would double the search.
+		history = slices.DeleteFunc(history, func(op porcupine.Operation) bool { return op.Return == math.MaxInt64 && !fetched[op.Input] })
+		r.judgeOrder(v, offsets, history, "the offset of group "+group)
+	}
+}
