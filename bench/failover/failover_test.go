@@ -20,7 +20,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
@@ -134,17 +133,10 @@ func (s *system) settle() {
 	})
 }
 
-// raftLeader asks for the quorum: Kafka names any broker as the controller.
 func (s *system) raftLeader() (leader int) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
-	testtool.Eventually(s.b, harness.StartLimit, func() error {
-		resp, err := req.RequestWith(s.b.Context(), s.client)
-		if err != nil || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].LeaderID < 1 {
-			return fmt.Errorf("nobody leads the quorum: %+v, %v", resp, err)
-		}
-		leader = int(resp.Topics[0].Partitions[0].LeaderID)
-		return nil
+	testtool.Eventually(s.b, harness.StartLimit, func() (err error) {
+		leader, err = harness.QuorumLeader(s.b.Context(), s.client)
+		return err
 	})
 	return leader
 }

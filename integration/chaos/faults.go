@@ -164,11 +164,12 @@ func (c *chaos) delay(s step) {
 func (c *chaos) rot(s step) {
 	n := c.cluster.Node(s.node)
 	n.Kill()
-	files, err := filepath.Glob(filepath.Join(n.Property("log.dirs"), "partitions", "verify-*", "*.log"))
+	files, err := filepath.Glob(filepath.Join(c.replicaDir(n.ID, "verify", "*"), "*.log"))
 	if err != nil || len(files) == 0 {
 		c.stage.Fatalf("node %d has no log of the load: %v", s.node, err)
 	}
 	name := files[c.random.IntN(len(files))]
+	c.rotten = append(c.rotten, filepath.Dir(name))
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		c.stage.Fatalf("change a bit: %v", err)

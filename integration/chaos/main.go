@@ -3,293 +3,136 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/barnabas-mq/barnabas/cli/verify"
-	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// chaos is one run.
-type chaos struct {
-	stage   stage
-	cluster *harness.Cluster
-	client  *kgo.Client // that asks how the cluster is
-	load    *verify.Run
-	random  *rand.Rand
-	screen  *verify.Screen
-	begun   time.Time
-
-	mu      sync.Mutex
-	leads   int    // the node that leads the Raft quorum, as somebody said last; 0: nobody said so yet
-	present string // the fault under way
-	events  []event
-	samples []sample
-
-	upgraded map[int]bool   // nodes of a cluster that the earlier build has founded
-	moving   kadm.TopicsSet // partitions that have not arrived yet
-}
-
-// event is a fault that struck, or a note.
-type event struct {
-	Nodes       []int
-	Kind, What  string
-	From, Until time.Duration // since the start
-}
-
-// sample is how the load went in one second.
-type sample struct {
-	At    time.Duration
-	Leads int
-	verify.Numbers
-}
+var (
+	seed     = flag.Uint64("seed", rand.Uint64()>>32, "of the faults and of what the clients choose: the same one strikes the same")
+	total    = flag.Duration("time", 5*time.Minute, "how long faults strike")
+	faults   = flag.String("faults", "", "which may strike, with commas (default: all)")
+	scenario = flag.String("scenario", "", "instead of chance: all, or some of "+strings.Join(scenarioNames(), ","))
+	rate     = flag.Int("rate", 200, "records a second of each of the two producers")
+	kafka    = flag.Bool("kafka", false, "strike Apache Kafka 4.4, with the faults "+signals)
+	pageFile = flag.String("report", "chaos.html", "file for the course of the run")
+)
 
 func main() {
-	seed := flag.Uint64("seed", rand.Uint64()>>32, "of the faults and of what the clients choose: the same one strikes the same")
-	total := flag.Duration("time", 5*time.Minute, "how long faults strike")
-	faults := flag.String("faults", "", "which: "+strings.Join(faultNames(), ",")+" (default: all)")
-	scenario := flag.String("scenario", "", "one of "+strings.Join(slices.Sorted(maps.Keys(scenarios)), ", ")+" instead of chance")
-	rate := flag.Int("rate", 200, "records a second of each of the two producers")
-	page := flag.String("report", "chaos.html", "file for the course of the run")
 	flag.Parse()
-	names, err := choose(*faults)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "chaos:", err)
-		os.Exit(2)
-	}
-	c := &chaos{random: rand.New(rand.NewPCG(*seed, 1)), screen: verify.NewScreen(os.Stdout)}
-	plan := chance(rand.New(rand.NewPCG(*seed, 0)), names, 3, *total)
-	again := fmt.Sprintf("make chaos SEED=%d TIME=%v", *seed, *total)
-	if *faults != "" {
-		again += " FAULTS=" + *faults
-	}
-	if *scenario != "" {
-		made, ok := scenarios[*scenario]
-		if !ok {
-			fmt.Fprintf(os.Stderr, "chaos: there is no scenario %q\n", *scenario)
-			os.Exit(2)
-		}
-		plan, again = made(), fmt.Sprintf("make chaos SEED=%d SCENARIO=%s", *seed, *scenario)
+	if *rate < 1 {
+		refuse("the rate is at least 1")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	r := report{Again: again, Build: build()}
+	play := playChance
+	if *scenario != "" {
+		play = playScenarios
+	}
+	if !play(ctx) {
+		os.Exit(1)
+	}
+}
+
+func refuse(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "chaos: "+format+"\n", args...)
+	os.Exit(2)
+}
+
+func playChance(ctx context.Context) (passed bool) {
+	if *kafka {
+		*faults = cmp.Or(*faults, signals)
+	}
+	names, err := choose(*faults)
+	if err != nil {
+		refuse("%v", err)
+	}
+	how := fmt.Sprint("TIME=", *total)
+	if *faults != "" {
+		how += " FAULTS=" + *faults
+	}
+	plan := chance(rand.New(rand.NewPCG(*seed, 0)), names, 3, *total)
+	if len(plan) == 0 {
+		refuse("no fault of this seed fits into %v: give it more time", *total)
+	}
+	return playPlan(ctx, plan, how, *pageFile)
+}
+
+func playScenarios(ctx context.Context) (passed bool) {
+	names := strings.Split(*scenario, ",")
+	if *scenario == "all" {
+		names = scenarioNames()
+	}
+	for _, name := range names {
+		if !slices.Contains(scenarioNames(), name) {
+			refuse("there is no scenario %q: all, %s", name, strings.Join(scenarioNames(), ", "))
+		}
+	}
+	if len(names) == 1 {
+		return playScenario(ctx, names[0], *pageFile)
+	}
+	var failed []string
+	for _, name := range names {
+		if ctx.Err() != nil {
+			fmt.Printf("\nEnded before %s. Failed so far: %v\n", name, failed)
+			return false
+		}
+		fmt.Printf("\n== %s\n", name)
+		if !playScenario(ctx, name, strings.TrimSuffix(*pageFile, ".html")+"-"+name+".html") {
+			failed = append(failed, name)
+		}
+	}
+	if len(failed) > 0 {
+		fmt.Printf("\nFAILED: %s, of %d scenarios.\n", strings.Join(failed, ", "), len(names))
+		return false
+	}
+	fmt.Printf("\nPASSED: all %d scenarios.\n", len(names))
+	return true
+}
+
+func playScenario(ctx context.Context, name, file string) (passed bool) {
+	if plan, ok := scenarios[name]; ok {
+		return playPlan(ctx, plan(), "SCENARIO="+name, file)
+	}
+	if *kafka {
+		refuse("%s is a test of barnabas, and cannot strike Apache Kafka", name)
+	}
+	folder, test := filepath.Split(staged[name])
+	cmd := exec.CommandContext(ctx, "go", "run", "./tools/gotest", "-count=1", "-timeout=30m", "-run=^"+test+"$", "./"+folder)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Env = append(os.Environ(), "CI=true") // a test that is skipped fails, and says what it lacks
+	return cmd.Run() == nil
+}
+
+// playPlan strikes one cluster, and tells the verdict. how are the words for make that choose this plan.
+func playPlan(ctx context.Context, plan []step, how, file string) (passed bool) {
+	r := report{Again: fmt.Sprintf("make chaos SEED=%d %s RATE=%d", *seed, how, *rate), Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
+	if *kafka {
+		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
+		for _, s := range plan {
+			if !slices.Contains(strings.Split(signals, ","), s.kind) {
+				refuse("%s cannot strike Apache Kafka: %s", s.kind, signals)
+			}
+		}
+	}
+	c := &chaos{kafka: *kafka, random: rand.New(rand.NewPCG(*seed, 1)), screen: verify.NewScreen(os.Stdout)}
 	r.Verdict, r.Broken = c.run(ctx, plan, verify.Options{Seed: *seed, Rate: *rate, Replicas: 3})
 	r.Events, r.Samples = c.events, c.samples
-	if err := r.write(*page); err != nil {
-		fmt.Fprintln(os.Stderr, "chaos:", err)
-		os.Exit(1)
+	if err := r.write(file); err != nil {
+		r.Broken = append(r.Broken, err.Error())
 	}
-	fmt.Println(r.text(*page))
-	if r.Failed() {
-		os.Exit(1)
-	}
-}
-
-// run returns the verdict, and why there is none, or what else was wrong.
-func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verify.Verdict, broken []string) {
-	defer func() {
-		if p := recover(); p != nil {
-			o, ok := p.(over)
-			if !ok {
-				panic(p)
-			}
-			c.stage.fail(o.why)
-		}
-		if len(v.Faults) > 0 {
-			c.stage.fail("")
-		}
-		c.stage.end()
-		broken = c.stage.faults
-	}()
-	fmt.Println("the brokers are built and started")
-	c.found(plan)
-	o.Brokers, o.ZooKeeper = c.cluster.Brokers(), c.cluster.ZooKeeper()
-	for _, s := range plan {
-		needs := kinds[s.kind].load
-		o.Partitions, o.Replicas = max(o.Partitions, needs.Partitions), max(o.Replicas, needs.Replicas)
-	}
-	life, end := context.WithCancel(context.Background())
-	defer end()
-	load, err := verify.Start(life, life, o)
-	if err != nil {
-		c.stage.Fatal(err)
-	}
-	c.load, c.begun = load, time.Now()
-	c.screen.Begin()
-	c.screen.Say("%d brokers run; %d faults will strike them. Their logs: %s", len(c.running()), len(plan), c.cluster.Dir)
-	watched, quiet := context.WithCancel(life)
-	var watching sync.WaitGroup
-	watching.Go(func() { c.watch(watched) })
-	watching.Go(func() { c.askWhoLeads(watched) })
-	defer watching.Wait()
-	defer quiet()
-	for _, s := range plan {
-		if !wait(ctx, s.after) {
-			break
-		}
-		c.strike(ctx, s)
-	}
-	if !wait(ctx, calm/2) {
-		c.screen.Say("ended early")
-	}
-	c.cluster.AwaitServing()
-	c.screen.Say("the faults are over; everything is read")
-	if v, err = load.Finish(life); err != nil {
-		c.stage.Fatal(err)
-	}
-	c.compareLogs()
-	return v, nil
-}
-
-// found starts the cluster.
-func (c *chaos) found(plan []step) {
-	o := harness.Options{Nodes: 3, Proxied: true, Struck: true, Properties: map[string]string{"min.insync.replicas": "2"}}
-	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].machines }) {
-		o.Nodes, o.Joined, o.Proxied = mostNodes, true, false
-		o.Properties["barnabas.voter.replace.after"] = "10s"
-	}
-	c.cluster = harness.Prepare(&c.stage, o)
-	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].earlier }) {
-		c.upgraded = map[int]bool{}
-		earlier, _ := harness.Earlier(&c.stage)
-		for _, n := range c.cluster.Nodes {
-			n.Use(earlier)
-		}
-	}
-	for _, n := range c.cluster.Nodes {
-		if !slices.ContainsFunc(plan, func(s step) bool { return s.kind == "join" && s.node == n.ID }) {
-			n.Start()
-		}
-		if o.Joined && n.ID == 1 {
-			n.Init()
-		}
-	}
-	c.cluster.AwaitServing()
-	c.cluster.Node(1).AwaitVoters(3)
-	c.client = harness.Client(&c.stage, c.cluster.Brokers(), kgo.AlwaysRetryEOF())
-}
-
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
-// strike lets one fault happen, and ends it.
-func (c *chaos) strike(ctx context.Context, s step) {
-	c.mu.Lock()
-	if s.node == leader {
-		s.node = max(c.leads, 1)
-	}
-	e := event{Kind: s.kind, What: s.String(), From: time.Since(c.begun)}
-	for _, n := range c.struck(s) {
-		e.Nodes = append(e.Nodes, n.ID)
-	}
-	c.present = e.What
-	c.mu.Unlock()
-	c.screen.Say("%s", e.What)
-	kinds[s.kind].begin(c, s)
-	wait(ctx, s.lasts)
-	kinds[s.kind].end(c, s)
-	e.Until = time.Since(c.begun)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.present, c.events = "", append(c.events, e)
-}
-
-// note keeps a line that explains a fault.
-func (c *chaos) note(format string, args ...any) { c.screen.Say(format, args...) }
-
-// watch takes a sample each second, and shows it.
-func (c *chaos) watch(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	var before verify.Numbers
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		now := c.load.Numbers()
-		c.mu.Lock()
-		c.samples = append(c.samples, sample{time.Since(c.begun), c.leads, now})
-		lines := []string{now.Line(before, time.Second), c.picture()}
-		c.mu.Unlock()
-		before = now
-		c.screen.Draw(lines...)
-	}
-}
-
-// picture is a line about the nodes. The lock is held.
-func (c *chaos) picture() string {
-	var parts []string
-	for _, n := range c.cluster.Nodes {
-		part := fmt.Sprint("node ", n.ID)
-		if n.ID == c.leads {
-			part += " (Raft leader)"
-		}
-		parts = append(parts, part)
-	}
-	if c.present != "" {
-		parts = append(parts, "now: "+c.present)
-	}
-	return strings.Join(parts, "  ")
-}
-
-// askWhoLeads keeps up with the Raft leader. Two nodes must say the same: one that is cut off does not know that it was replaced.
-func (c *chaos) askWhoLeads(ctx context.Context) {
-	for wait(ctx, 250*time.Millisecond) {
-		asked, cancel := context.WithTimeout(ctx, time.Second)
-		answers := make(chan int32, len(c.cluster.Nodes))
-		for _, seed := range c.client.SeedBrokers() {
-			go func() {
-				req := kmsg.NewPtrMetadataRequest()
-				req.Topics = []kmsg.MetadataRequestTopic{}
-				if resp, err := seed.Request(asked, req); err == nil {
-					answers <- resp.(*kmsg.MetadataResponse).ControllerID
-				} else {
-					answers <- -1
-				}
-			}()
-		}
-		votes := map[int32]int{}
-		for range c.client.SeedBrokers() {
-			if n := <-answers; n > 0 {
-				if votes[n]++; votes[n] == 2 {
-					c.mu.Lock()
-					c.leads = int(n)
-					c.mu.Unlock()
-				}
-			}
-		}
-		cancel()
-	}
-}
-
-// build is what is tried: a binary that was given, or this tree.
-func build() string {
-	if bin := os.Getenv("BARNABAS_BIN"); bin != "" {
-		return filepath.Base(bin)
-	}
-	return version
+	fmt.Println(r.text(file))
+	return !r.Failed()
 }

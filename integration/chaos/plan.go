@@ -200,6 +200,23 @@ var scenarios = map[string]func() []step{
 	"recover": func() []step { return repeat(step{"recover", leader, calm, calm}, 1) },
 }
 
+// staged are the other scenarios. They need clients that do something wrong, or a fault at one moment, so tests have them.
+var staged = map[string]string{
+	"S15": "integration/TestLostAnswers", "S16": "integration/TestLostAnswers", "S17": "partition/log/TestUnknownProducerBeginsAnywhere",
+	"S18": "integration/TestCopiersUnderFaults", "S19": "integration/TestZombieCopier", "S20": "integration/TestLateProduce", "S21": "integration/TestOutcomesOverKilledLeaders",
+	"S22": "integration/TestCoordinatorLost", "S23": "integration/TestZombieCommit", "S24": "integration/TestCommitsOverLostReplies",
+	"S25": "integration/TestOldMemberKilledAndBack", "S26": "integration/TestOldMembersCutOff", "S29": "raftmeta/TestKillAtEveryStepOfInstall",
+}
+
+func scenarioNames() []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(scenarios)), maps.Keys(staged))
+	slices.Sort(names)
+	return names
+}
+
+// signals are the faults that need no help of the broker, and no proxy that knows its peers. Only they can strike Apache Kafka.
+const signals = "kill,kill-all,late,restart,freeze"
+
 func repeat(s step, n int) (plan []step) {
 	for range n {
 		plan = append(plan, s)

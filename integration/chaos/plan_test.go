@@ -1,10 +1,16 @@
 package main
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
@@ -52,5 +58,24 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 	}
 	if _, err := choose("kill,flood"); err == nil {
 		t.Error("a fault that does not exist is taken")
+	}
+}
+
+// `go test -run` passes when it finds nothing.
+func TestEachScenarioIsThere(t *testing.T) {
+	for i := 1; i <= 32; i++ {
+		if name := fmt.Sprintf("S%02d", i); (scenarios[name] == nil) == (staged[name] == "") {
+			t.Errorf("%s has neither a plan nor a test, or both", name)
+		}
+	}
+	for name, path := range staged {
+		folder, test := filepath.Split(path)
+		files, _ := filepath.Glob(filepath.Join(testtool.Root(t), folder, "*_test.go"))
+		if !slices.ContainsFunc(files, func(file string) bool {
+			text, _ := os.ReadFile(file)
+			return strings.Contains(string(text), "func "+test+"(")
+		}) {
+			t.Errorf("%s: there is no %s", name, path)
+		}
 	}
 }

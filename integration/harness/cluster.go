@@ -66,6 +66,7 @@ type Node struct {
 	keys    map[string]string // of its properties file
 	cluster *Cluster
 	files   int
+	meant   bool              // to run: it was started, and neither killed nor stopped
 	run     int               // counts starts, for the names of logs
 	proc    *testtool.Process // nil before the first start
 }
@@ -186,6 +187,9 @@ func (n *Node) Configure(properties map[string]string) {
 	}
 }
 
+// shownRuns are the last runs of a node, whose logs a failed test shows. The others are in its folder.
+const shownRuns = 3
+
 // Start starts the node's process; it does not wait until it serves.
 func (n *Node) Start() {
 	n.t.Helper()
@@ -199,16 +203,28 @@ func (n *Node) Start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.proc = proc
+	n.proc, n.meant = proc, true
+	run := n.run
 	n.t.Cleanup(func() {
-		if n.t.Failed() {
+		if n.t.Failed() && run > n.run-shownRuns {
 			n.t.Logf("node %d, run %s: end of its log:\n%s", n.ID, proc.Name, proc.Tail(40))
 		}
 		proc.Kill()
-		if log := proc.Tail(400); strings.Contains(log, "\npanic: ") || strings.Contains(log, "DATA RACE") || strings.Contains(log, "\nfatal error: ") {
-			n.t.Errorf("node %d panicked or raced; end of its log:\n%s", n.ID, log)
+		if how := crash(proc.Log); how != "" {
+			n.t.Errorf("node %d panicked or raced in %s:\n%s", n.ID, proc.Name, how)
 		}
 	})
+}
+
+// crash is the place in a log at which the process panicked or raced. The stacks of all goroutines follow it, so it is far from the end.
+func crash(file string) string {
+	log, _ := os.ReadFile(file) // a test may have removed the node's folder
+	for _, sign := range []string{"\npanic: ", "\nfatal error: ", "DATA RACE"} {
+		if _, rest, found := strings.Cut("\n"+string(log), sign); found {
+			return fmt.Sprintf("%s%.8000s", sign, rest)
+		}
+	}
+	return ""
 }
 
 func (n *Node) orders() string { return filepath.Join(n.dir, "orders") }
@@ -351,6 +367,7 @@ func (n *Node) Property(key string) string { return n.keys[key] }
 
 // Kill ends the node with SIGKILL and returns when it is gone.
 func (n *Node) Kill() {
+	n.meant = false
 	n.proc.Kill()
 	if n.cluster.Net != nil {
 		n.cluster.Net.Down(n.Name)
@@ -363,6 +380,7 @@ const javaTerminated = 128 + int(syscall.SIGTERM)
 // Stop ends the node with SIGTERM; the test fails when it does not end in good order.
 func (n *Node) Stop() {
 	n.t.Helper()
+	n.meant = false
 	err := n.proc.Stop(time.Minute)
 	if exit := (*exec.ExitError)(nil); err != nil && !(errors.As(err, &exit) && exit.ExitCode() == javaTerminated) {
 		n.t.Errorf("node %d did not stop in good order: %v", n.ID, err)
@@ -387,6 +405,9 @@ func (n *Node) signal(s syscall.Signal) {
 
 // Alive reports whether the node's process runs.
 func (n *Node) Alive() bool { return n.proc != nil && n.proc.Alive() }
+
+// Ended reports whether the node's process has ended by itself.
+func (n *Node) Ended() bool { return n.meant && !n.Alive() }
 
 // Pid returns the process id of the current run.
 func (n *Node) Pid() int { return n.proc.Pid() }

@@ -1,9 +1,12 @@
 package harness
 
 import (
+	"context"
 	"fmt"
 	"os/exec"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
@@ -21,4 +24,15 @@ func prepareKafka44(t testing.TB, o Options) *Cluster {
 			t: t, cluster: c, dir: home.Dir, command: func() *exec.Cmd { return home.Command(t) }})
 	}
 	return c
+}
+
+// QuorumLeader asks who leads the Raft quorum. In Metadata, Kafka names any broker as the controller.
+func QuorumLeader(ctx context.Context, at kmsg.Requestor) (int, error) {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
+	resp, err := req.RequestWith(ctx, at)
+	if err != nil || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].LeaderID < 1 {
+		return 0, fmt.Errorf("nobody leads the quorum: %+v, %v", resp, err)
+	}
+	return int(resp.Topics[0].Partitions[0].LeaderID), nil
 }

@@ -1,6 +1,6 @@
 // Package strike lets faults of the disk and the clock happen inside the broker, without root. It is empty but in a build with the tag chaos:
 // there the process obeys the file that the environment variable BARNABAS_STRIKE names.
 //
-// The file has one `key=value` a line. disk=full has every write fail for want of room, disk=broken every write and sync; disk=slow lets
+// The file has one `key=value` a line. disk=full has every write fail that needs room, disk=broken every write and sync; disk=slow lets
 // each sync take 300 ms. clock=1h is how far the wall clock is wrong. An empty file ends all.
 package strike

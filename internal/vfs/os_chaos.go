@@ -20,7 +20,7 @@ func struck(FS) FS {
 	return WithFaults(held, func(op Op) error {
 		writes := op.Kind == OpCreate || op.Kind == OpWriteAt || op.Kind == OpTruncate || op.Kind == OpMkdirAll
 		switch disk := strike.Now().Disk; {
-		case disk == "full" && writes:
+		case disk == "full" && writes && needsRoom(op):
 			return syscall.ENOSPC
 		case disk == "broken" && (writes || op.Kind == OpSync || op.Kind == OpSyncDir || op.Kind == OpRename):
 			return syscall.EIO
@@ -29,4 +29,10 @@ func struck(FS) FS {
 		}
 		return nil
 	})
+}
+
+// needsRoom is false for what a full ext4 or XFS still does: it writes over bytes that are there, and cuts files.
+func needsRoom(op Op) bool {
+	info, err := held.Stat(op.Name)
+	return err != nil || op.Off+int64(op.Len) > info.Size
 }

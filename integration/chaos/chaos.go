@@ -1,0 +1,263 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+)
+
+// chaos is one run.
+type chaos struct {
+	stage   stage
+	cluster *harness.Cluster
+	client  *kgo.Client // that asks how the cluster is
+	load    *verify.Run
+	random  *rand.Rand
+	screen  *verify.Screen
+	begun   time.Time
+	kafka   bool // Apache Kafka is struck, in place of barnabas
+
+	mu      sync.Mutex
+	leads   int    // the node that leads the Raft quorum, as somebody said last; 0: nobody said so yet
+	present string // the fault under way
+	events  []event
+	samples []sample
+
+	upgraded map[int]bool   // nodes of a cluster that the earlier build has founded
+	rotten   []string       // folders of replicas in which a bit was changed
+	moving   kadm.TopicsSet // partitions that have not arrived yet
+}
+
+// event is a fault that struck, or a note.
+type event struct {
+	Nodes       []int
+	Kind, What  string
+	From, Until time.Duration // since the start
+}
+
+// sample is how the load went in one second.
+type sample struct {
+	At    time.Duration
+	Leads int
+	verify.Numbers
+}
+
+// run returns the verdict, and why there is none, or what else was wrong.
+func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verify.Verdict, broken []string) {
+	defer func() {
+		if p := recover(); p != nil {
+			o, ok := p.(over)
+			if !ok {
+				panic(p)
+			}
+			c.stage.fail(o.why)
+		}
+		if len(v.Faults) > 0 {
+			c.stage.fail("")
+		}
+		c.stage.end()
+		broken = c.stage.faults
+	}()
+	fmt.Println("the brokers are built and started")
+	c.found(plan)
+	if o.Brokers, o.Keep = c.cluster.Brokers(), true; !c.kafka {
+		o.ZooKeeper = c.cluster.ZooKeeper()
+	}
+	for _, s := range plan {
+		needs := kinds[s.kind].load
+		o.Partitions, o.Replicas = max(o.Partitions, needs.Partitions), max(o.Replicas, needs.Replicas)
+	}
+	life, end := context.WithCancel(context.Background())
+	defer end()
+	load, err := verify.Start(life, life, o)
+	if err != nil {
+		c.stage.Fatal(err)
+	}
+	c.load, c.begun = load, time.Now()
+	c.screen.Begin()
+	c.screen.Say("%d brokers run; %d faults will strike them. Their logs: %s", len(c.running()), len(plan), c.cluster.Dir)
+	watched, quiet := context.WithCancel(life)
+	var watching sync.WaitGroup
+	watching.Go(func() { c.watch(watched) })
+	watching.Go(func() { c.askWhoLeads(watched) })
+	defer watching.Wait()
+	defer quiet()
+	for _, s := range plan {
+		if !wait(ctx, s.after) {
+			break
+		}
+		c.strike(ctx, s)
+	}
+	if !wait(ctx, calm/2) {
+		c.screen.Say("ended early")
+	}
+	c.nobodyEnded()
+	c.cluster.AwaitServing()
+	c.screen.Say("the faults are over; everything is read")
+	if v, err = load.Finish(life); err != nil {
+		c.stage.Fatal(err)
+	}
+	c.compareNodes()
+	return v, nil
+}
+
+// found starts the cluster.
+func (c *chaos) found(plan []step) {
+	o := harness.Options{Nodes: 3, Proxied: true, Struck: true, Kafka44: c.kafka, Properties: map[string]string{"min.insync.replicas": "2",
+		// What takes days elsewhere happens between two faults: new segments, compactions, snapshots.
+		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}}
+	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].machines }) {
+		o.Nodes, o.Joined, o.Proxied = mostNodes, true, false
+		o.Properties["barnabas.voter.replace.after"] = "10s"
+	}
+	c.cluster = harness.Prepare(&c.stage, o)
+	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].earlier }) {
+		c.upgraded = map[int]bool{}
+		earlier, _ := harness.Earlier(&c.stage)
+		for _, n := range c.cluster.Nodes {
+			n.Use(earlier)
+		}
+	}
+	for _, n := range c.cluster.Nodes {
+		if !slices.ContainsFunc(plan, func(s step) bool { return s.kind == "join" && s.node == n.ID }) {
+			n.Start()
+		}
+		if o.Joined && n.ID == 1 {
+			n.Init()
+		}
+	}
+	c.cluster.AwaitServing()
+	if !c.kafka {
+		c.cluster.Node(1).AwaitVoters(3)
+	}
+	c.client = harness.Client(&c.stage, c.cluster.Brokers(), kgo.AlwaysRetryEOF())
+}
+
+func wait(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// strike lets one fault happen, and ends it.
+func (c *chaos) strike(ctx context.Context, s step) {
+	c.nobodyEnded()
+	c.mu.Lock()
+	if s.node == leader {
+		s.node = max(c.leads, 1)
+	}
+	e := event{Kind: s.kind, What: s.String(), From: time.Since(c.begun)}
+	for _, n := range c.struck(s) {
+		e.Nodes = append(e.Nodes, n.ID)
+	}
+	c.present = e.What
+	c.mu.Unlock()
+	c.screen.Say("%s", e.What)
+	kinds[s.kind].begin(c, s)
+	wait(ctx, s.lasts)
+	kinds[s.kind].end(c, s)
+	e.Until = time.Since(c.begun)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.present, c.events = "", append(c.events, e)
+}
+
+// nobodyEnded ends the run when a node has ended by itself. The next fault might start it again, and hide that.
+func (c *chaos) nobodyEnded() {
+	for _, n := range c.cluster.Nodes {
+		if n.Ended() {
+			c.stage.Fatalf("node %d has ended by itself:\n%s", n.ID, n.Log(5))
+		}
+	}
+}
+
+// note keeps a line that explains a fault.
+func (c *chaos) note(format string, args ...any) { c.screen.Say(format, args...) }
+
+// watch takes a sample each second, and shows it.
+func (c *chaos) watch(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	var before verify.Numbers
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		now := c.load.Numbers()
+		c.mu.Lock()
+		c.samples = append(c.samples, sample{time.Since(c.begun), c.leads, now})
+		lines := []string{now.Line(before, time.Second), c.picture()}
+		c.mu.Unlock()
+		before = now
+		c.screen.Draw(lines...)
+	}
+}
+
+// picture is a line about the nodes. The lock is held.
+func (c *chaos) picture() string {
+	var parts []string
+	for _, n := range c.cluster.Nodes {
+		part := fmt.Sprint("node ", n.ID)
+		if n.ID == c.leads {
+			part += " (Raft leader)"
+		}
+		parts = append(parts, part)
+	}
+	if c.present != "" {
+		parts = append(parts, "now: "+c.present)
+	}
+	return strings.Join(parts, "  ")
+}
+
+// askWhoLeads keeps up with the Raft leader. Two nodes must say the same: one that is cut off does not know that it was replaced.
+func (c *chaos) askWhoLeads(ctx context.Context) {
+	for wait(ctx, 250*time.Millisecond) {
+		asked, cancel := context.WithTimeout(ctx, time.Second)
+		answers := make(chan int32, len(c.cluster.Nodes))
+		for _, seed := range c.client.SeedBrokers() {
+			go func() { answers <- c.leaderAt(asked, seed) }()
+		}
+		votes := map[int32]int{}
+		for range c.client.SeedBrokers() {
+			if n := <-answers; n > 0 {
+				if votes[n]++; votes[n] == 2 {
+					c.mu.Lock()
+					c.leads = int(n)
+					c.mu.Unlock()
+				}
+			}
+		}
+		cancel()
+	}
+}
+
+// leaderAt is the Raft leader that a node names; 0 or less: none.
+func (c *chaos) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
+	if c.kafka {
+		leader, _ := harness.QuorumLeader(ctx, node)
+		return int32(leader)
+	}
+	req := kmsg.NewPtrMetadataRequest() // the earlier build does not describe its quorum
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	resp, err := req.RequestWith(ctx, node)
+	if err != nil {
+		return 0
+	}
+	return resp.ControllerID
+}

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+)
+
+// compareNodes (C12, C13) waits until every replica is in sync again. Then it cuts the power of all nodes, and compares their disks.
+func (c *chaos) compareNodes() {
+	var ends kadm.ListedOffsets
+	testtool.Eventually(&c.stage, harness.StartLimit, func() (err error) {
+		admin := kadm.NewClient(c.client)
+		if ends, err = admin.ListEndOffsets(context.Background(), c.load.Whole()...); err != nil {
+			return err
+		}
+		return ends.Error()
+	})
+	if c.upgraded == nil { // the earlier build moves nothing
+		c.moving = ends.Offsets().TopicsSet()
+		c.awaitMoves(step{})
+	}
+	topics := harness.AwaitInSync(&c.stage, c.cluster.Brokers())
+	c.nobodyEnded()
+	if c.kafka {
+		return
+	}
+	if c.upgraded == nil {
+		testtool.Eventually(&c.stage, harness.StartLimit, func() error { return c.nothingLeftOver(topics) })
+	}
+	var logs []string
+	for _, n := range c.running() {
+		n.Kill()
+		logs = append(logs, filepath.Join(n.Property("log.dirs"), "raft"))
+	}
+	if err := sameStates(logs, raftmeta.Hashes); err != nil {
+		c.stage.Error(err)
+	}
+	ends.Each(func(end kadm.ListedOffset) {
+		var replicas []string
+		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
+			dir := c.replicaDir(int(broker), end.Topic, end.Partition)
+			if !slices.Contains(c.rotten, dir) { // a changed bit stays until somebody reads it
+				replicas = append(replicas, dir)
+			}
+		}
+		if err := sameBytes(replicas, id.Offset(end.Offset)); err != nil {
+			c.stage.Error(err)
+		}
+	})
+}
+
+// nothingLeftOver (C15): what was deleted or moved away has left the disks.
+func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
+	wanted := map[string]bool{}
+	topics.EachPartition(func(p kadm.PartitionDetail) {
+		for _, broker := range p.Replicas {
+			wanted[c.replicaDir(int(broker), p.Topic, p.Partition)] = true
+		}
+	})
+	for _, n := range c.running() {
+		dirs, _ := filepath.Glob(c.replicaDir(n.ID, "verify", "*")) // the pattern is sound
+		if dirs = slices.DeleteFunc(dirs, func(dir string) bool { return wanted[dir] }); len(dirs) > 0 {
+			return fmt.Errorf("these are no replicas, and stay on the disk: %v", dirs)
+		}
+	}
+	return nil
+}
+
+func (c *chaos) replicaDir(node int, topic string, partition any) string {
+	return filepath.Join(c.cluster.Node(node).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%v", topic, partition))
+}
+
+// sameStates: after the same entry, the state of each metadata log has the same hash. Each begins with a snapshot of its own.
+func sameStates(dirs []string, hashes func(dir string, each func(id.Index, id.Term, uint64)) error) error {
+	type entry struct {
+		index id.Index
+		term  id.Term
+	}
+	seen := map[entry]uint64{}
+	for _, dir := range dirs {
+		var parted error
+		err := hashes(dir, func(index id.Index, term id.Term, hash uint64) {
+			if other, known := seen[entry{index, term}]; known && other != hash && parted == nil {
+				parted = fmt.Errorf("after entry %d the metadata in %s is not that of the others", index, dir)
+			}
+			seen[entry{index, term}] = hash
+		})
+		if err = cmp.Or(err, parted); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sameBytes: the replicas of a partition hold the same batches below its high watermark.
+func sameBytes(dirs []string, end id.Offset) error {
+	var first []byte
+	for _, dir := range dirs {
+		sum, next := sha256.New(), id.Offset(0)
+		_, err := log.Inspect(vfs.OS(), dir, func(_ id.Offset, _ int64, b record.Batch) error {
+			if next < end && b.BaseOffset() == next {
+				sum.Write(b)
+				next = b.LastOffset() + 1
+			}
+			return nil
+		})
+		switch {
+		case err != nil:
+			return err
+		case next < end:
+			return fmt.Errorf("%s is in sync up to offset %d, and lacks offset %d", dir, end, next)
+		case first == nil:
+			first = sum.Sum(nil)
+		case !slices.Equal(first, sum.Sum(nil)):
+			return fmt.Errorf("%s and %s differ below offset %d; `barnabas log dump` shows them", dirs[0], dir, end)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// Each checker finds the fault that is planted for it. Those of records are in cli/verify/check.
+
+func TestStatesThatPartAreFound(t *testing.T) {
+	hashes := func(dir string, each func(id.Index, id.Term, uint64)) error {
+		each(1, 1, 10)
+		each(2, map[string]id.Term{"deposed": 1, "sound": 2, "parted": 2}[dir], uint64(len(dir)))
+		return nil
+	}
+	if err := sameStates([]string{"sound", "deposed", "sound"}, hashes); err != nil {
+		t.Error(err)
+	}
+	if sameStates([]string{"sound", "sound", "parted"}, hashes) == nil {
+		t.Error("another hash after the same entry is taken")
+	}
+}
+
+func TestReplicasThatDifferAreFound(t *testing.T) {
+	replica := func(epoch id.LeaderEpoch, values string) string {
+		dir := t.TempDir()
+		l, _, err := log.Open(vfs.OS(), dir, log.Config{}, 0)
+		for i := 0; err == nil && i < len(values); i++ {
+			var b []byte
+			if b, err = record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: 1, Value: []byte{values[i]}}}); err == nil {
+				_, err = l.AppendAsLeader(b, epoch, 0)
+			}
+		}
+		if err != nil || l.Close() != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	sound := replica(0, "abc")
+	if err := sameBytes([]string{sound, replica(0, "abcd")}, 3); err != nil {
+		t.Errorf("above the high watermark: %v", err)
+	}
+	for what, dir := range map[string]string{"another value": replica(0, "axc"), "another epoch": replica(1, "abc"), "a short log": replica(0, "ab")} {
+		if sameBytes([]string{sound, dir}, 3) == nil {
+			t.Errorf("%s is taken", what)
+		}
+	}
+}
+
+func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
+	c := &chaos{cluster: harness.Start(t, harness.Options{})}
+	if err := os.MkdirAll(c.replicaDir(1, "verify-1-gone", 0), 0o755); err != nil || c.nothingLeftOver(nil) == nil {
+		t.Errorf("the folder of a deleted topic is taken: %v", err)
+	}
+	c.nobodyEnded()
+	n := c.cluster.Node(1)
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if n.Alive() {
+			return fmt.Errorf("it runs: %v", syscall.Kill(n.Pid(), syscall.SIGKILL))
+		}
+		return nil
+	})
+	defer func() {
+		if _, found := recover().(over); !found {
+			t.Error("a node that has ended is taken")
+		}
+	}()
+	c.nobodyEnded()
+}
+
+// withoutEvents is a ZooKeeper port that loses the events of one znode.
+func withoutEvents(t *testing.T, server, path string) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	carry := func(client net.Conn) {
+		defer client.Close()
+		port, err := net.Dial("tcp", server)
+		if err != nil {
+			return
+		}
+		go func() { io.Copy(port, client); port.Close() }()
+		for size := uint32(0); binary.Read(port, binary.BigEndian, &size) == nil; {
+			frame, _ := io.ReadAll(io.LimitReader(port, int64(size)))
+			if !strings.HasPrefix(string(frame), "\xff\xff\xff\xff") || !strings.HasSuffix(string(frame), path) {
+				client.Write(append(binary.BigEndian.AppendUint32(nil, size), frame...))
+			}
+		}
+	}
+	go func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			go carry(client)
+		}
+	}()
+	return l.Addr().String()
+}
+
+// A stranger does behind the clients' backs what a faulty broker would.
+func TestFaultsOfSessionsAndTablesAreFound(t *testing.T) {
+	const root = "/verify-1"
+	c := harness.Start(t, harness.Options{})
+	load, err := verify.Start(t.Context(), t.Context(), verify.Options{Seed: 1, Brokers: c.Brokers(), ZooKeeper: withoutEvents(t, c.ZooKeeper(), root), Patience: 15 * time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stranger, _, err := zk.Connect([]string{c.ZooKeeper()}, time.Minute, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stranger.Close()
+	admin, deleted := kadm.NewClient(harness.Client(t, c.Brokers())), 0
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		names, _, _ := stranger.Children(root)
+		for _, name := range names {
+			if strings.HasPrefix(name, "ephemeral-") && stranger.Delete(root+"/"+name, 0) == nil {
+				deleted++
+			}
+		}
+		if deleted < 10 || load.Numbers().Faults <= deleted {
+			return errors.New("the clients have not met all faults yet")
+		}
+		return nil
+	})
+	_, err = stranger.Create(root+"/ephemeral-of-nobody", nil, 0, zk.WorldACL(zk.PermAll))
+	_, err2 := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}, "verify-1-table")
+	if err := errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		ends, _ := admin.ListEndOffsets(t.Context(), "verify-1-table")
+		if ends["verify-1-table"][0].Offset < 20 {
+			return errors.New("too few records to lose")
+		}
+		done, err := admin.DeleteRecords(t.Context(), ends.Offsets())
+		return errors.Join(err, done.Error())
+	})
+	v, err := load.Finish(t.Context())
+	for _, rule := range []string{"change before its event", "ephemeral lost", "ephemeral stays", "lost"} {
+		if !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == rule }) {
+			t.Errorf("%q is not found: %v\n%v", rule, err, v)
+		}
+	}
+}
