@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -59,22 +60,37 @@ func (r *Run) makeTopics() {
 	}
 }
 
-// movePartitions gives partitions of the records other replicas, one of them after the other: in another order, one less, and all again.
+// movePartitions gives partitions of the records other replicas, one of them after the other: in another order, or one less and soon all again.
+// With one less a partition may stand still at any fault, and that would hide how long the others do.
 func (r *Run) movePartitions() {
 	ctx, random := r.writers.ctx, r.random("moves")
 	for pause(ctx, r.paced(200)) {
-		asked, cancel := context.WithTimeout(ctx, 10*time.Second)
-		brokers, err := r.admin.ListBrokers(asked)
-		if ids := brokers.NodeIDs(); err == nil && len(ids) >= int(r.o.Replicas) { // else some are away, and the rest is needed
-			random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
-			req := kadm.AlterPartitionAssignmentsReq{}
-			req.Assign(r.records, random.Int32N(r.o.Partitions), ids[:int(r.o.Replicas)-random.IntN(2)])
-			if moved, err := r.admin.AlterPartitionAssignments(asked, req); err == nil && moved.Error() == nil {
-				r.ledger.moved()
-			}
+		partition := random.Int32N(r.o.Partitions)
+		if random.IntN(2) == 0 {
+			r.move(partition, r.o.Replicas-1, random)
+			pause(ctx, time.Second)
 		}
-		cancel()
+		for !r.move(partition, r.o.Replicas, random) && pause(ctx, time.Second) {
+		}
 	}
+}
+
+func (r *Run) move(partition int32, replicas int16, random *rand.Rand) (begun bool) {
+	ctx, cancel := context.WithTimeout(r.writers.ctx, 10*time.Second)
+	defer cancel()
+	brokers, err := r.admin.ListBrokers(ctx)
+	ids := brokers.NodeIDs()
+	if err != nil || len(ids) < int(r.o.Replicas) { // some are away, and the rest is needed
+		return false
+	}
+	random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+	req := kadm.AlterPartitionAssignmentsReq{}
+	req.Assign(r.records, partition, ids[:replicas])
+	moved, err := r.admin.AlterPartitionAssignments(ctx, req)
+	if begun = err == nil && moved.Error() == nil; begun {
+		r.ledger.moved()
+	}
+	return begun
 }
 
 // judgeTopics: what was made is there, what was deleted is not.
