@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -92,4 +95,30 @@ func TestTheNewLeaderIsNamed(t *testing.T) {
 	both(13, 18, true)
 	f.meta.must(t, fence(f.meta.View(), 2))
 	both(13, 18, false)
+}
+
+// A consumer that comes to the old leader has an old epoch too. It gets the error with which all clients go to the new one.
+func TestAReplacedLeaderSendsConsumersOn(t *testing.T) {
+	f := startReal(t, nil)
+	f.meta.register(t, 2, "127.0.0.1:22")
+	topic := []byte("0123456789abcdef")
+	f.meta.must(t, &statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
+		Name: "t", TopicId: topic, Assignments: []*statepb.Assignment{{Replicas: []int32{1, 2}}},
+	}}})
+	f.meta.must(t, &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{{TopicId: topic, Leader: 2}}}}})
+	c := f.dial(t)
+	fetch := func(version int16) kmsg.FetchResponseTopicPartition {
+		req := fetchOne(version, "t", 0, 0, 1)
+		req.Topics[0].Partitions[0].CurrentLeaderEpoch = 0
+		return ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]
+	}
+	testtool.Eventually(t, time.Minute, func() error { // until the replica is open
+		if p := fetch(15); p.ErrorCode != kerr.FencedLeaderEpoch.Code {
+			return fmt.Errorf("without KIP-951: error %d", p.ErrorCode)
+		}
+		return nil
+	})
+	if p := fetch(16); p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID != 2 {
+		t.Errorf("error %d, leader %d", p.ErrorCode, p.CurrentLeader.LeaderID)
+	}
 }
