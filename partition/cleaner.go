@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math"
 	"sync"
@@ -150,7 +151,7 @@ func (r *replica) compact(ctx context.Context, upTo id.Offset, memory int64, p *
 	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: conf.compactsBefore(now), Now: now, DeletesKept: conf.deletesKeptMs, DeletesTo: deletesTo, MemoryBytes: memory,
 		Work: func(n int) error { return p.wait(ctx, n) }})
 	switch {
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:
 		r.logger.Error("log cannot be compacted", slog.Any("error", r.checkDisk("compact", l, err)))
 	case done.To > done.From:
