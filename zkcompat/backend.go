@@ -110,6 +110,8 @@ type Backend interface {
 	// Multi makes all changes, or none. examine is asked about each, with the tree as the ones before it leave it: a code other than OK refuses it. There
 	// is a result for each change, up to the first that was refused. It is never held.
 	Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error)
+	// AwaitPart is held for as long as Write would be, and writes nothing. A code other than OK refuses the transaction that w is a part of.
+	AwaitPart(ctx context.Context, c Caller, w Write) (Result, error)
 	// AwaitRead is called before a client reads the data of a node below /consumers. It may be held for long, as Write; the read is
 	// answered from a tree that has the index. An error means only that there is nothing to wait for.
 	AwaitRead(ctx context.Context, c Caller, path string) (id.Index, error)

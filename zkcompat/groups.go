@@ -31,6 +31,20 @@ func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id
 	return id.Index(r.Index), nil
 }
 
+// AwaitPart is Backend's.
+func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result, error) {
+	plan := ztree.New(b.view.Load()).Plan(planned(w), nil)
+	if !plan.Coordinator || b.cfg.Coordinator == nil {
+		return Result{}, nil
+	}
+	plan.Command = &statepb.Command{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Parts: []*statepb.Command{plan.Command}}}}
+	r, err := b.carryOut(ctx, c, plan)
+	if err != nil {
+		return Result{}, err
+	}
+	return result(plan, r), nil
+}
+
 // count counts what was answered otherwise than by a plain ZooKeeper.
 func (b *StateBackend) count(plan ztree.Plan, r *statepb.Result) {
 	switch {

@@ -324,6 +324,10 @@ func (b *memBackend) Multi(context.Context, zkcompat.Caller, []zkcompat.Write, f
 	return nil, errors.New("transactions are tested with the real state")
 }
 
+func (b *memBackend) AwaitPart(context.Context, zkcompat.Caller, zkcompat.Write) (zkcompat.Result, error) {
+	return zkcompat.Result{}, nil
+}
+
 func (b *memBackend) AwaitRead(context.Context, zkcompat.Caller, string) (id.Index, error) {
 	return 0, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -60,14 +61,11 @@ func (m multi) write() {
 		}
 		ws[i] = orders[i].Write
 	}
-	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, c.examiner(c.s.published()).examine)
-	var last Result
-	if len(results) > 0 {
-		last = results[len(results)-1]
-	}
-	if !c.settled(m.r, last, err) {
+	results, ok := m.carryOut(ws)
+	if !ok {
 		return
 	}
+	last := outcome(results)
 	for i := range results {
 		if last.Code == jute.OK || results[i].Reason != "" {
 			c.noteWrite(&orders[i], &results[i])
@@ -87,6 +85,73 @@ func (m multi) write() {
 		}
 		return jute.AppendMultiEnd(b)
 	})
+}
+
+// outcome is the result of the last part that was looked at.
+func outcome(results []Result) Result {
+	if len(results) == 0 {
+		return Result{}
+	}
+	return results[len(results)-1]
+}
+
+// carryOut has the whole wait for each part that the group coordinator would hold. ok is false when the connection is over.
+func (m multi) carryOut(ws []Write) (results []Result, ok bool) {
+	c := m.c
+	registrations, claims := heldParts(c.s.published(), ws)
+	held := slices.Concat(registrations, claims)
+	if len(held) > 0 && len(m.r.body) > bulkBytes { // others would wait with it
+		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition has at most %d bytes: use several", bulkBytes)}}, true
+	}
+	refused, why, ok := m.await(held)
+	if !ok {
+		return nil, false
+	}
+	e := c.examiner(c.s.published())
+	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, func(t Tree, w *Write) jute.Code {
+		if why != jute.OK && w.Op == refused.Op && w.Path == refused.Path {
+			return why
+		}
+		return e.examine(t, w)
+	})
+	if ok = c.settled(m.r, outcome(results), err); ok && outcome(results).Code == jute.OK {
+		_, _, ok = m.await(registrations) // now until a generation shows them
+	}
+	return results, ok
+}
+
+// heldParts are the writes that the group coordinator decides. A claim waits for no owner that the transaction itself deletes.
+func heldParts(t Tree, ws []Write) (registrations, claims []Write) {
+	deleted := map[string]bool{}
+	for _, w := range ws {
+		if !strings.HasPrefix(w.Path, "/consumers/") {
+			continue
+		}
+		switch plan := ztree.New(t.State()).Plan(planned(w), nil); {
+		case w.Op == jute.OpDelete:
+			deleted[w.Path] = true
+		case !plan.Coordinator:
+		case plan.Command.GetClaimOwner() == nil:
+			registrations = append(registrations, w)
+		case !deleted[w.Path]:
+			claims = append(claims, w)
+		}
+	}
+	return registrations, claims
+}
+
+// await waits for one part after the other, until one is refused.
+func (m multi) await(parts []Write) (refused Write, why jute.Code, ok bool) {
+	for _, w := range parts {
+		if code := m.c.examine(&w); code != jute.OK {
+			return w, code, true
+		}
+		res, err := m.c.s.cfg.Backend.AwaitPart(m.c.ctx, m.c.caller, w)
+		if ok := m.c.settled(m.r, res, err); !ok || res.Code != jute.OK {
+			return w, res.Code, ok
+		}
+	}
+	return Write{}, jute.OK, true
 }
 
 // asPart is the operation that a part of a transaction means. There, unlike in a request of its own, the flags of a new node decide.
@@ -233,10 +298,6 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the access lists of a transaction have at most %d bytes: use several", maxListsBytes)})
 		}
 		plan := b.plan(now, &w)
-		if plan.Coordinator && b.cfg.Coordinator != nil {
-			// It may have to be held for seconds, for reasons that the tree does not show. No library of Kafka's sends one in a transaction.
-			plan = ztree.Plan{Code: statepb.Code_NO_AUTH, Text: "consumers register, and claim partitions, by requests of their own, not in a transaction"}
-		}
 		if plan.Command == nil {
 			if res := result(plan, &statepb.Result{Code: plan.Code, Text: plan.Text}); res.Code != jute.OK {
 				return refuse(res)

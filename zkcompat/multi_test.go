@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
@@ -31,9 +32,13 @@ func removes(path string) jute.Part {
 }
 
 // multi sends a transaction and returns what became of each part; none for all that were carried out.
-func (c *rawClient) multi(parts ...jute.Part) (codes []jute.Code) {
+func (c *rawClient) multi(parts ...jute.Part) []jute.Code {
 	c.t.Helper()
 	m, _ := c.call(jute.OpMulti, &jute.Multi{Parts: parts})
+	return m.refusals()
+}
+
+func (m message) refusals() (codes []jute.Code) {
 	if m.Err != jute.OK {
 		return []jute.Code{m.Err}
 	}
@@ -118,17 +123,64 @@ func TestLargeAnswersToMultiRead(t *testing.T) {
 	}
 }
 
-// The group coordinator may have to hold what consumers write of their groups. A transaction waits for nobody.
-func TestMultiHasNoConsumers(t *testing.T) {
+// A transaction is answered when a generation shows the consumer that it registers.
+func TestMultiRegistersAConsumer(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MultiLevel)
-	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)
+	n := f.coordinated(t, f.coordinate(t), 0)
+	_, addr := serve(t, n.b, nil)
 	c := session(t, addr)
-	c.wantMulti(nil, creates("/consumers/g", "", 0), creates("/consumers/g/ids", "", 0), creates("/consumers/g/owners", "", 0), creates("/consumers/g/owners/t", "", 0))
-	c.wantMulti([]jute.Code{0, jute.NoAuth}, creates("/a", "", 0), creates("/consumers/g/ids/m", `{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`, 1))
-	c.wantMulti([]jute.Code{jute.NoAuth, jute.RuntimeInconsistency}, creates("/consumers/g/owners/t/0", "m-0", 1), creates("/a", "", 0))
-	if c.there("/a") {
-		t.Error("a part was carried out")
+	f.group(t, c)
+	register := creates("/consumers/g/ids/m", string(jvmRegistration("t")), jute.FlagEphemeral)
+	c.wantMulti([]jute.Code{0, jute.NoNode}, register, checks("/none", -1))
+	c.wantMulti([]jute.Code{jute.BadArguments, jute.RuntimeInconsistency}, register, creates("/a", strings.Repeat("x", 64<<10), 0))
+	c.wantMulti(nil, register, creates("/a", "", 0))
+	if row, ok := n.View().Legacy("g"); !ok || len(row.Members) != 1 {
+		t.Errorf("it was answered before its generation: %+v", row)
 	}
+}
+
+// Two transactions claim each other's partition. One is refused for that, so the other is known to wait. It does so as a whole, and over a fail-over.
+func TestMultiWaitsForAClaim(t *testing.T) {
+	f := newFold(t, 1).raise(t, state.MultiLevel)
+	coordinator := f.coordinate(t)
+	_, addr := serve(t, f.coordinated(t, coordinator, 0).b, nil)
+	tool, clients := session(t, addr), []*rawClient{session(t, addr), session(t, addr)}
+	f.group(t, tool)
+	tool.create("/done", "", 0)
+	owner := func(partition int) string { return fmt.Sprint("/consumers/g/owners/t/", partition) }
+	claim := func(partition int) jute.Part { return creates(owner(partition), "m-0", jute.FlagEphemeral) }
+	for i, c := range clients {
+		c.wantMulti(nil, claim(i))
+	}
+	type answer struct {
+		to    int
+		codes []jute.Code
+		err   error
+	}
+	answers := make(chan answer, len(clients))
+	for i, c := range clients {
+		c.send(jute.OpMulti, &jute.Multi{Parts: []jute.Part{creates("/done/", "", jute.FlagSequential), claim(1 - i)}})
+		go func() {
+			m, err := c.tryNext(time.Minute)
+			answers <- answer{i, m.refusals(), err}
+		}()
+	}
+	first := <-answers
+	if !slices.Equal(first.codes, []jute.Code{0, jute.NodeExists}) {
+		t.Fatal(first)
+	}
+	coordinator.next()
+	if tool.there("/done/0000000000") {
+		t.Error("a part was carried out before the others")
+	}
+	clients[first.to].wantMulti(nil, removes(owner(first.to)))
+	if second := <-answers; second.err != nil || second.codes != nil {
+		t.Fatal(second)
+	}
+	if !tool.there("/done/0000000000") || tool.there("/done/0000000001") || !tool.there(owner(first.to)) {
+		t.Error("it was not carried out once")
+	}
+	tool.wantMulti(nil, removes(owner(0)), claim(0))
 }
 
 // All nodes count what is below a quota's path when it is made, before they do anything else. So no transaction makes hundreds of quotas.

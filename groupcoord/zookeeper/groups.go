@@ -188,9 +188,14 @@ func (c *Groups) group(name string) *group {
 
 // Request takes a request of a consumer; false: it is none.
 func (c *Groups) Request(r core.Request) bool {
-	h := &parked{req: r, session: id.SessionID(r.Command.GetOrigin().GetSession()), since: c.Now - r.Waited, kept: core.Never}
+	h := &parked{req: r, proposal: r.Command, session: id.SessionID(r.Command.GetOrigin().GetSession()), since: c.Now - r.Waited, kept: core.Never}
 	c.order++
 	h.order = c.order
+	if parts := r.Command.GetMulti().GetParts(); len(parts) == 1 {
+		// A part of a transaction waits as if it came alone. But its node proposes the whole: a repeat here could not tell whether that was done.
+		h.proposal = &statepb.Command{Origin: r.Command.Origin, Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}
+		r.Command, h.req.Command = parts[0], parts[0]
+	}
 	path := ""
 	switch b := r.Command.GetBody().(type) {
 	case *statepb.Command_CreateZnode:

@@ -20,8 +20,9 @@ type parked struct {
 	until   time.Duration
 	order   int
 
-	memberID  string // of a join
-	reg       parsed // of a join: what it registers
+	proposal  *statepb.Command // when its turn has come
+	memberID  string           // of a join
+	reg       parsed           // of a join: what it registers
 	result    *statepb.Result
 	topic     string // of a claim, as in its path
 	partition int32
@@ -61,13 +62,13 @@ func (c *Groups) park(list *[]*parked, h *parked) {
 	}
 }
 
-// carryOut proposes a request's own command.
+// carryOut proposes what a request has waited for.
 func (c *Groups) carryOut(h *parked) {
 	c.asked[h.req.ID] = h
 	if h.gate == state.GateClaim {
 		c.taken[takenKey{h.group, h.topic, h.partition}]++
 	}
-	c.Do(core.Action{Request: h.req.ID, Propose: h.req.Command})
+	c.Do(core.Action{Request: h.req.ID, Propose: h.proposal})
 }
 
 // noLongerAsked forgets that a request's command is being proposed.
