@@ -108,6 +108,19 @@ func TestWritesObeyTheListsOfTheirMoment(t *testing.T) {
 	}
 }
 
+func TestRootThatWasJustClosedStaysSo(t *testing.T) {
+	f := newFold(t, 1).raise(t, state.JudgedLevel)
+	late := f.behind(t)
+	_, here := serve(t, f.backend(t), nil)
+	_, there := serve(t, late.b, nil)
+	owner, stranger := session(t, here), session(t, there)
+	late.hold()
+	owner.must(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "digest", ID: "owner:x"}}, Version: -1})
+	if m, _ := stranger.call(jute.OpSetACL, &jute.SetACLRequest{Path: "/", ACL: jute.OpenACL, Version: -1}); m.Err != jute.NoAuth {
+		t.Error(m)
+	}
+}
+
 // An earlier build is told nothing that it does not know, or would judge in another way.
 func TestWritesAtTheLevelOfAnEarlierBuild(t *testing.T) {
 	f := newFold(t, 2)

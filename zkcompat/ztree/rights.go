@@ -43,7 +43,7 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		path = "/"
 	}
 	switch {
-	case a.Policy == nil && path == "/" && want == SetACL: // its list rules the topmost znodes
+	case a.Policy == nil && setsRootList(want, path):
 		return v.permits(a, want, path)
 	case a.Policy == nil:
 		return Kafkas(path) || v.permits(a, want, path)
@@ -65,6 +65,9 @@ func (v View) May(a *Asker, want Access, path string) bool {
 	}
 	return true
 }
+
+// setsRootList says whether an access changes the list of the root, which rules the topmost znodes.
+func setsRootList(want Access, path string) bool { return path == "/" && want == SetACL }
 
 // Needs says what right an access takes, for people.
 func (v View) Needs(want Access, path string) string {
@@ -269,7 +272,7 @@ const (
 
 // Judged names the list that a write is judged by; nil for Kafka's nodes, whose lists are Kafka's.
 func (v View) Judged(want Access, path string) *statepb.Judged {
-	if Kafkas(path) {
+	if Kafkas(path) && !setsRootList(want, path) {
 		return nil
 	}
 	path, _ = ruling(want, path)
