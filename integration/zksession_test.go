@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 // A ZooKeeper session lives as long as its client does, whatever happens to nodes (cases 1, 18 and 19 of old servers'
@@ -213,5 +214,23 @@ func TestCutOffNodeLetsItsClientsGo(t *testing.T) {
 			c.Net.Heal()
 			c.AwaitServing()
 		})
+	}
+}
+
+// Whatever fits a frame is written, as at a ZooKeeper.
+func TestLargestZnode(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	for _, n := range c.Nodes {
+		client, path := dialZK(t, n.ZooKeeper), "/"+n.Name
+		const header = 8
+		data := make([]byte, jute.MaxFrame-header-len((&jute.CreateRequest{Path: path, ACL: jute.OpenACL}).Append(nil)))
+		if _, err := client.Create(path, data, 0, zk.WorldACL(zk.PermAll)); err != nil {
+			t.Fatal(err)
+		}
+		data = make([]byte, jute.MaxFrame-header-len((&jute.SetDataRequest{Path: path}).Append(nil)))
+		if st, err := client.Set(path, data, -1); err != nil || int(st.DataLength) != len(data) {
+			t.Fatal(st, err)
+		}
 	}
 }

@@ -18,7 +18,8 @@ const (
 	commandMax  = 128 << 20 // but the leader's own, which go in parts; a snapshot takes no row of more than twice that
 	// sequenceWindow bounds the commands of a sequence without a known result. Apply keeps state.MaxUnseenResults of them.
 	sequenceWindow = 4096
-	commandRoom    = 64 // for the fields of a command's envelope that are appended to it
+	commandRoom    = 64       // for the fields of a command's envelope that are appended to it
+	requestRoom    = 32 << 10 // beyond entryMax: the largest write of a ZooKeeper client gets its session, and its access list in full
 	gapPause       = 10 * time.Millisecond
 )
 
@@ -75,7 +76,7 @@ func (l *sequence) kick() {
 
 // propose numbers a command and waits for its result.
 func (l *sequence) propose(ctx context.Context, stopped <-chan struct{}, c *statepb.Command) (*statepb.Result, error) {
-	raw, err := encodeCommand(c, entryMax)
+	raw, err := encodeCommand(c, entryMax+requestRoom)
 	if err != nil {
 		return nil, err
 	}

@@ -272,6 +272,10 @@ func script(w *twins) {
 		call(a, jute.OpSetData, &jute.SetDataRequest{Path: name, Data: nil, Version: 0})
 		call(a, jute.OpGetData, path(name))
 	}
+	largest := &jute.SetDataRequest{Path: "/s1", Version: -1}
+	largest.Data = make([]byte, jute.MaxFrame-8-len(largest.Append(nil)))
+	call(a, jute.OpSetData, largest)
+	w.log = nil // nobody wants to read that
 	// Case 3: counters and the sequence suffix.
 	call(a, jute.OpCreate, createReq("/p", nil, 0))
 	for _, c := range []string{"/p/a", "/p/b"} {
