@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -233,4 +234,35 @@ func TestLargestZnode(t *testing.T) {
 			t.Fatal(st, err)
 		}
 	}
+}
+
+const readOnlyClient = `
+import sys
+from kazoo.client import KazooClient
+c = KazooClient(hosts=sys.argv[1], read_only=True, connection_retry=dict(max_tries=-1, max_delay=0.5))
+c.start(timeout=120)
+print(c.client_state, c.get('/kept')[0].decode())
+`
+
+func TestReadOnlyAtANodeThatStartsAlone(t *testing.T) {
+	t.Parallel()
+	python := testtool.Need(t, testtool.Python)
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"readonlymode.enabled": "true"}})
+	alone := c.Node(1)
+	writer := dialZK(t, alone.ZooKeeper)
+	if _, err := writer.Create("/kept", []byte("before"), 0, zk.WorldACL(zk.PermAll)); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	alone.Start()
+	if out, err := exec.CommandContext(t.Context(), python, "-c", readOnlyClient, alone.ZooKeeper).CombinedOutput(); err != nil || !strings.Contains(string(out), "CONNECTED_RO before") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	c.Node(2).Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		_, err := writer.Set("/kept", []byte("after"), -1)
+		return err
+	})
 }

@@ -77,6 +77,7 @@ type node struct {
 	metrics *metrics
 
 	authorizer *authorizer.Authorizer // nil: clients may do everything
+	zkConfig   zkcompat.Config
 
 	export     *export.Exporter   // writes __consumer_offsets
 	groups     *groupcoord.Driver // runs while this node leads, as does controller
@@ -219,23 +220,18 @@ func (n *node) assembleRooms() (err error) {
 	n.client = groupcoord.NewClient(groupcoord.ClientConfig{
 		Caller: n.cluster, Leaders: leaders{n.raft}, Views: n.raft, Self: n.dir.Directory, Local: n.groups, Log: log.With("room", "groupcoord"),
 	})
-	if cfg.Authorizer != nil {
-		n.authorizer = authorizer.New(acl.Policy(*cfg.Authorizer), log.With("room", "authorizer"))
-	}
-	self := func() id.BrokerID { b, _ := n.selfEpoch(); return b }
+	n.authorizer = n.newAuthorizer()
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
-		Proposer: clientProposer{n}, Views: n.raft, Coordinator: n.client, Broker: self, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
+		Proposer: clientProposer{n}, Views: n.raft, Coordinator: n.client, Broker: n.selfID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
 		CheckSetting: broker.CheckTopicSetting, Log: log.With("room", "zkcompat"),
 	})
 	if err != nil {
 		return err
 	}
-	tickets, err := acceptor(cfg.ZooKeeperKerberos, log.With("room", "zkcompat"))
-	if err != nil {
-		return fmt.Errorf("ZooKeeper port: %w", err)
+	if n.zkConfig, err = n.zooKeeperConfig(); err != nil {
+		return err
 	}
-	if n.zk, err = zkcompat.New(zkcompat.Config{Backend: n.zkState, Clock: n.clock, Chroots: cfg.ZooKeeperChroots, Self: self, Words: cfg.ZooKeeperWords, Authorizer: n.authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: names(cfg.ZooKeeperTLS),
-		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, Log: log.With("room", "zkcompat")}); err != nil {
+	if n.zk, err = zkcompat.New(n.zkConfig); err != nil {
 		return err
 	}
 	if cfg.AdminListen != "" {
@@ -252,6 +248,14 @@ func (n *node) assembleRooms() (err error) {
 		n.console = console.New(c)
 	}
 	return nil
+}
+
+// newAuthorizer is nil where clients may do everything.
+func (n *node) newAuthorizer() *authorizer.Authorizer {
+	if n.cfg.Authorizer == nil {
+		return nil
+	}
+	return authorizer.New(acl.Policy(*n.cfg.Authorizer), n.log.With("room", "authorizer"))
 }
 
 // secure reads the files of a port that serves clients with TLS too; nil when it has none.
@@ -484,6 +488,9 @@ func (n *node) runPartitions(ctx context.Context) error {
 
 // serve opens the client ports once the node is registered, and closes them when ctx ends.
 func (n *node) serve(ctx context.Context) error {
+	if err := n.serveAlone(ctx); err != nil {
+		n.log.Warn("read-only clients are not served before there is a quorum", "err", err)
+	}
 	select {
 	case <-ctx.Done():
 		return nil
@@ -519,14 +526,9 @@ func (n *node) serve(ctx context.Context) error {
 	}
 	var zk net.Listener
 	if n.cfg.ZooKeeperListen != "" {
-		zkTLS, err := secure(n.cfg.ZooKeeperTLS, n.log.With("room", "node", "port", "ZooKeeper"))
-		if err != nil {
-			return fmt.Errorf("ZooKeeper port: %w", err)
+		if zk, err = n.listenZooKeeper(); err != nil {
+			return err
 		}
-		if zk, err = net.Listen("tcp", n.cfg.ZooKeeperListen); err != nil {
-			return fmt.Errorf("ZooKeeper port: %w", err)
-		}
-		zk = tlsfiles.Either(n.zkConnections().Listener(zk), zkTLS, nil)
 	}
 	errs := make(chan error, len(listeners)+1)
 	var wg sync.WaitGroup

@@ -40,8 +40,33 @@ func (r *Remains) open(dir string, log *slog.Logger) (_ *Remains, err error) {
 	return r, nil
 }
 
-// load folds snapshot and log. The last entries may not have been committed; a leader with this log would have committed them too.
-func (r *Remains) load() (err error) {
+func (r *Remains) load() error {
+	conf, _, err := r.stores.configuration()
+	if err != nil {
+		return err
+	}
+	r.members = conf.Servers
+	r.state, err = r.stores.fold(r.hashed)
+	return err
+}
+
+// Stored is the state by all that this node has on its disk. After a start, View has only the snapshot until a leader says what is committed.
+func (n *Node) Stored() (*state.View, error) {
+	if !n.opened.Load() {
+		return nil, ErrNotStarted
+	}
+	if lost := n.stores.ballot.paper().Lost; lost != "" {
+		return nil, fmt.Errorf("raftmeta: a part of the log is lost: %s", lost)
+	}
+	st, err := n.stores.fold(nil)
+	if err != nil {
+		return nil, err
+	}
+	return st.View(), nil
+}
+
+// fold applies the log to the snapshot. The last entries may not have been committed; a leader with this log would have committed them too.
+func (s *stores) fold(hashed func(id.Index, id.Term, uint64)) (st *state.State, err error) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -51,31 +76,27 @@ func (r *Remains) load() (err error) {
 			panic(p)
 		}
 	}()
-	conf, _, err := r.stores.configuration()
-	if err != nil {
-		return err
+	st = state.New()
+	if hashed != nil {
+		st.TrackHash()
 	}
-	r.members, r.state = conf.Servers, state.New()
-	if r.hashed != nil {
-		r.state.TrackHash()
-	}
-	snap := r.stores.log.snapshot()
+	snap := s.log.snapshot()
 	if snap.index > 0 {
-		if r.state, _, err = r.stores.snaps.restore(snapName(snap.index, snap.term), r.hashed != nil); err != nil {
-			return err
+		if st, _, err = s.snaps.restore(snapName(snap.index, snap.term), hashed != nil); err != nil {
+			return nil, err
 		}
 	}
-	first, last, err := r.stores.log.bounds()
+	first, last, err := s.log.bounds()
 	for i := max(first, snap.index+1, 1); err == nil && i <= last; i++ {
 		var e raft.Log
-		if err = r.stores.log.GetLog(i, &e); err == nil && e.Type == raft.LogCommand {
-			r.state.Apply(id.Index(e.Index), id.Term(e.Term), e.Data)
-			if r.hashed != nil {
-				r.hashed(id.Index(e.Index), id.Term(e.Term), r.state.Hash())
+		if err = s.log.GetLog(i, &e); err == nil && e.Type == raft.LogCommand {
+			st.Apply(id.Index(e.Index), id.Term(e.Term), e.Data)
+			if hashed != nil {
+				hashed(id.Index(e.Index), id.Term(e.Term), st.Hash())
 			}
 		}
 	}
-	return err
+	return st, err
 }
 
 // restore reads the state of a snapshot file, and the members that it names.

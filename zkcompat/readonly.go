@@ -18,7 +18,7 @@ const firstReadOnlySession = 0x7f << 56
 
 // readOnly says whether such clients are served now.
 func (s *Server) readOnly() bool {
-	return s.cfg.ReadOnly && s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) > s.cfg.MinTimeout/2
+	return s.cfg.ReadOnly && (s.cfg.Alone || s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) > s.cfg.MinTimeout/2)
 }
 
 // beginReadOnly answers the connect request. A session of the cluster cannot go on here: it may have expired, and its client would believe in its locks.

@@ -55,6 +55,8 @@ type Config struct {
 	SuperDigest string
 	// ReadOnly lets clients who ask for it read here while no Raft leader answers.
 	ReadOnly bool
+	// Alone: no Raft leader has answered this server, and none will.
+	Alone bool
 	// Names of clients with a certificate.
 	Names authorizer.NameRule
 	// Users may log in by SASL, with their passwords.

@@ -1,0 +1,94 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+)
+
+func (n *node) zooKeeperConfig() (zkcompat.Config, error) {
+	cfg, log := n.cfg, n.log.With("room", "zkcompat")
+	tickets, err := acceptor(cfg.ZooKeeperKerberos, log)
+	if err != nil {
+		return zkcompat.Config{}, fmt.Errorf("ZooKeeper port: %w", err)
+	}
+	return zkcompat.Config{Backend: n.zkState, Clock: n.clock, Chroots: cfg.ZooKeeperChroots, Self: n.selfID, Words: cfg.ZooKeeperWords,
+		Authorizer: n.authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: names(cfg.ZooKeeperTLS),
+		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, Log: log}, nil
+}
+
+func (n *node) listenZooKeeper() (net.Listener, error) {
+	withTLS, err := secure(n.cfg.ZooKeeperTLS, n.log.With("room", "node", "port", "ZooKeeper"))
+	if err != nil {
+		return nil, fmt.Errorf("ZooKeeper port: %w", err)
+	}
+	l, err := net.Listen("tcp", n.cfg.ZooKeeperListen)
+	if err != nil {
+		return nil, fmt.Errorf("ZooKeeper port: %w", err)
+	}
+	return tlsfiles.Either(n.zkConnections().Listener(l), withTLS, nil), nil
+}
+
+// aloneAfter is how long a node that starts waits for a Raft leader before it serves read-only clients.
+const aloneAfter = 3 * time.Second
+
+// serveAlone shows read-only clients what is on the disk of a node that starts without a quorum, until it is registered. They have a server and an authorizer
+// of their own, since a leader may yet take back the last entries.
+func (n *node) serveAlone(ctx context.Context) error {
+	if !n.cfg.ZooKeeperReadOnly || n.cfg.ZooKeeperListen == "" || !n.member {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-ctx.Done():
+		case <-n.registered:
+			cancel()
+		}
+	}()
+	for alone := false; !alone; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(aloneAfter):
+			leader, _ := leaders{n.raft}.Leader()
+			alone = leader == ""
+		}
+	}
+	v, err := n.raft.Stored()
+	if err != nil {
+		return err
+	}
+	cfg := n.zkConfig
+	cfg.Alone, cfg.Authorizer = true, n.newAuthorizer()
+	if cfg.Backend, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: stored{v}, Views: stored{v}, Log: cfg.Log}); err != nil {
+		return err
+	}
+	server, err := zkcompat.New(cfg)
+	if err != nil {
+		return err
+	}
+	l, err := n.listenZooKeeper()
+	if err != nil {
+		return err
+	}
+	n.log.Info("there is no quorum: read-only clients are shown what this node has", "zookeeper", n.cfg.ZooKeeperListen, "index", v.Index())
+	return server.Serve(ctx, l)
+}
+
+// stored is metadata that nobody can change.
+type stored struct{ view *state.View }
+
+func (s stored) View() *state.View { return s.view }
+
+func (stored) Propose(context.Context, *statepb.Command) (*statepb.Result, error) {
+	return nil, raftmeta.ErrNotRegistered
+}
