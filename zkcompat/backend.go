@@ -26,7 +26,7 @@ type Tree interface {
 	Gated(path string, o ztree.Observer) (since id.ZXID, gated bool)
 	// Ephemerals are the paths of a session's nodes.
 	Ephemerals(s id.SessionID) []string
-	// Unlimited tells whether o may read as fast as it likes: the load gate of its group is off.
+	// Unlimited tells whether o may read as fast as it likes: it is no member of a group, or the load gate of its group is off.
 	Unlimited(o ztree.Observer) bool
 	// Listing returns the generation that o is shown when path is the list of a group's members; else nil.
 	Listing(path string, o ztree.Observer) *state.Legacy

@@ -36,7 +36,7 @@ type Config struct {
 	MaxUnfinished    int           // 128 MiB of requests that have begun to arrive, of all connections; then those are closed that began first
 	MaxWatches       int           // 200,000 of one connection; then it is closed
 	MaxWatchBytes    int           // 256 MiB of memory for the watches of all connections; then the one that has the most is closed
-	ReadRate         int           // 5,000 reads a second of one connection, once it has used up ReadBurst: old clients spin without a pause
+	ReadRate         int           // 5,000 reads a second of a group's member, once it has used up ReadBurst: old clients spin without a pause
 	ReadBurst        int           // 20,000
 
 	// Self is this broker's id; it may be absent.

@@ -23,7 +23,7 @@ func (b *bucket) take(now time.Duration, rate, burst int) time.Duration {
 	return time.Duration(-b.left / float64(rate) * float64(time.Second))
 }
 
-// slow holds a read of a connection that reads without pause: some old clients do, for as long as a partition has no leader or no broker
+// slow holds a read of a group's member that reads without pause: some old clients do, for as long as a partition has no leader or no broker
 // answers them. Pings go on. False when the connection ended meanwhile.
 func (c *conn) slow() bool {
 	wait := c.reads.take(c.s.cfg.Clock.Boot(), c.s.cfg.ReadRate, c.s.cfg.ReadBurst)
@@ -31,7 +31,7 @@ func (c *conn) slow() bool {
 		return true
 	}
 	if c.s.published().Unlimited(c.observer()) {
-		c.reads.left = 0
+		c.reads = bucket{}
 		return true
 	}
 	if c.s.stats.slowed.Add(1)%1000 == 1 {

@@ -8,12 +8,17 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// A client that reads without a pause is slowed down, one that does not is not.
+// A member of a group that reads without a pause is slowed down, and nobody else.
 func TestSpinningReads(t *testing.T) {
 	t.Parallel()
-	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.ReadRate, c.ReadBurst, c.Clock = 1, 97, &bootClock{at: time.Hour} })
-	calm, spins := session(t, addr), session(t, addr)
+	f := newFold(t, 1)
+	s, addr := serve(t, f.backend(t), func(c *zkcompat.Config) { c.ReadRate, c.ReadBurst, c.Clock = 1, 97, &bootClock{at: time.Hour} })
+	calm, spins, other := session(t, addr), session(t, addr), session(t, addr)
+	f.group(t, other)
+	calm.must(jute.OpCreate, createReq("/consumers/g/ids/calm", jvmRegistration("t"), jute.FlagEphemeral))
+	spins.must(jute.OpCreate, createReq("/consumers/g/ids/spins", jvmRegistration("t"), jute.FlagEphemeral))
 	for range 100 {
+		other.must(jute.OpExists, &jute.PathWatch{Path: "/"})
 		spins.must(jute.OpExists, &jute.PathWatch{Path: "/"})
 	}
 	calm.must(jute.OpExists, &jute.PathWatch{Path: "/"})

@@ -21,9 +21,9 @@ func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	return g.Zxid, true
 }
 
-// Unlimited tells whether o may read as fast as it likes: the load gate of a group that it is in is off.
+// Unlimited tells whether o is no member of a group, or of one whose load gate is off.
 func (v View) Unlimited(o Observer) bool {
-	unlimited := false
+	unlimited := true
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		unlimited = !v.s.GateOn(group, state.GateLoad)
 		return !unlimited
