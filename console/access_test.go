@@ -88,8 +88,10 @@ func known(user, password string) bool { return password == "secret of "+user }
 
 type zooKeeper struct{}
 
-func (zooKeeper) CommandNames() []string             { return nil }
-func (zooKeeper) Command(name string) map[string]any { return map[string]any{"command": name} }
+func (zooKeeper) CommandNames() []string { return nil }
+func (zooKeeper) Command(_ context.Context, name string, send func(map[string]any)) {
+	send(map[string]any{"command": name})
+}
 
 // Each path wants its right; health and metrics want none. The log says who was refused what, and who changed something.
 func TestRights(t *testing.T) {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -11,7 +12,7 @@ import (
 // ZooKeeper answers the commands that monitoring sends to the admin server of a ZooKeeper.
 type ZooKeeper interface {
 	CommandNames() []string
-	Command(name string) map[string]any
+	Command(ctx context.Context, name string, send func(map[string]any))
 }
 
 // openCommands are for everybody, as health and metrics are.
@@ -25,7 +26,7 @@ func (c *Console) serveCommands(mux *http.ServeMux) {
 		}
 	})
 	run := func(w http.ResponseWriter, r *http.Request) {
-		reply(w, http.StatusOK, c.cfg.ZooKeeper.Command(r.PathValue("name")))
+		c.cfg.ZooKeeper.Command(r.Context(), r.PathValue("name"), func(answer map[string]any) { reply(w, http.StatusOK, answer) })
 	}
 	needed := c.forThose(func(r *http.Request) acl.Need {
 		if name := r.PathValue("name"); strings.HasSuffix(name, "_reset") || name == "crst" || name == "srst" {

@@ -1,6 +1,8 @@
 package zkcompat
 
 import (
+	"cmp"
+	"context"
 	"maps"
 	"slices"
 
@@ -52,11 +54,31 @@ var longNames = map[string]string{"conf": "configuration", "config": "configurat
 // CommandNames are the commands of the admin server that Command answers.
 func (s *Server) CommandNames() []string { return slices.Sorted(maps.Keys(commands)) }
 
-// Command answers a command of the admin server, which may also be called by its four-letter word. The answer is shown as JSON.
-func (s *Server) Command(name string) map[string]any {
-	if long, ok := longNames[name]; ok {
-		name = long
+func longName(name string) string { return cmp.Or(longNames[name], name) }
+
+// mostListings is how many clients at a time are told all paths of some kind. One that is slow leaves a turn to the others.
+const mostListings = 2
+
+// inTurn calls answer unless ctx ends first. A few bytes may ask for all paths that there are, and the answer takes its memory until it is sent.
+func (s *Server) inTurn(ctx context.Context, command string, answer func()) {
+	if command == "dump" || command == "watches" || command == "watches_by_path" {
+		select {
+		case s.listings <- struct{}{}:
+			defer func() { <-s.listings }()
+		case <-ctx.Done():
+			return
+		}
 	}
+	answer()
+}
+
+// Command answers a command of the admin server, which may also be called by its four-letter word. send shows the answer as JSON, in a bounded time.
+func (s *Server) Command(ctx context.Context, name string, send func(map[string]any)) {
+	name = longName(name)
+	s.inTurn(ctx, name, func() { send(s.command(name)) })
+}
+
+func (s *Server) command(name string) map[string]any {
 	run, ok := commands[name]
 	if !ok {
 		return map[string]any{"command": name, "error": "Unknown command: " + name}

@@ -1,12 +1,15 @@
 package zkcompat_test
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/barnabas-mq/barnabas/zkcompat"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
@@ -58,7 +61,7 @@ func TestAdminCommands(t *testing.T) {
 	}
 	missing["stats"] = append(missing["server_stats"], missing["connections"]...)
 	for name, answer := range real {
-		data, err := json.Marshal(s.Command(name))
+		s.Command(t.Context(), name, func(ours map[string]any) { data, err = json.Marshal(ours) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,6 +82,34 @@ func TestAdminCommands(t *testing.T) {
 			if _, ok := got[path]; !ok && !slices.Contains(missing[name], last) && name != "monitor" && name != "environment" {
 				t.Errorf("%s: %s is missing", name, path)
 			}
+		}
+	}
+}
+
+// While two long answers are being sent no third one is made, on either port. Short ones are.
+func TestLongAnswersTakeTurns(t *testing.T) {
+	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Words = []string{"*"} })
+	session(t, addr)
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, word := range []string{"dump", "wchc", "wchp"} {
+		third := dialRaw(t, addr)
+		answered := func(within time.Duration) bool {
+			_ = third.nc.SetReadDeadline(time.Now().Add(within))
+			n, _ := third.nc.Read(make([]byte, 1))
+			return n > 0
+		}
+		s.Command(t.Context(), word, func(map[string]any) {
+			s.Command(t.Context(), word, func(map[string]any) {
+				s.Command(gone, word, func(map[string]any) { t.Errorf("a third command %s is answered", word) })
+				_, _ = third.nc.Write([]byte(word))
+				if say(t, addr, "ruok") != "imok" || answered(20*time.Millisecond) {
+					t.Errorf("ruok waits, or a third %s does not", word)
+				}
+			})
+		})
+		if !answered(time.Minute) {
+			t.Errorf("%s never has its turn", word)
 		}
 	}
 }

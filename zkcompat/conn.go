@@ -156,8 +156,7 @@ func (c *conn) serve() error {
 	if err := c.identify(); err != nil {
 		return err
 	}
-	if answer, ok := c.s.word(c, first); ok {
-		c.lastWord([]byte(answer))
+	if c.s.word(c, first) {
 		return nil
 	}
 	body, err := r.body(first, maxConnectFrame)
@@ -385,11 +384,11 @@ func (c *conn) countLocked(more int) {
 	}
 }
 
-// lastWord sends b and then closes.
+// lastWord sends b, which is all that the client is ever told, and then closes.
 func (c *conn) lastWord(b []byte) {
 	c.mu.Lock()
 	if !c.closed {
-		c.saidLocked(append(c.out, b...))
+		c.saidLocked(b)
 		c.finishLocked()
 	}
 	c.mu.Unlock()

@@ -1,13 +1,13 @@
 package zkcompat
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -17,43 +17,43 @@ import (
 const zooKeeperVersion = "3.9.5-barnabas"
 
 // words are the four-letter words, with what writes the answer (org.apache.zookeeper.server.command).
-var words = map[string]func(s *Server, c *conn, b *strings.Builder){
-	"ruok": func(_ *Server, _ *conn, b *strings.Builder) { b.WriteString("imok") },
-	"isro": func(s *Server, _ *conn, b *strings.Builder) {
+var words = map[string]func(s *Server, c *conn, b *bytes.Buffer){
+	"ruok": func(_ *Server, _ *conn, b *bytes.Buffer) { b.WriteString("imok") },
+	"isro": func(s *Server, _ *conn, b *bytes.Buffer) {
 		if s.readOnly() {
 			b.WriteString("ro")
 		} else {
 			b.WriteString("rw")
 		}
 	},
-	"srvr": func(s *Server, _ *conn, b *strings.Builder) { s.status(b, false) },
-	"stat": func(s *Server, _ *conn, b *strings.Builder) { s.status(b, true) },
-	"mntr": func(s *Server, _ *conn, b *strings.Builder) {
+	"srvr": func(s *Server, _ *conn, b *bytes.Buffer) { s.status(b, false) },
+	"stat": func(s *Server, _ *conn, b *bytes.Buffer) { s.status(b, true) },
+	"mntr": func(s *Server, _ *conn, b *bytes.Buffer) {
 		for _, f := range s.monitor() {
 			fmt.Fprintf(b, "zk_%s\t%v\n", f.long, f.value)
 		}
 	},
-	"conf": func(s *Server, _ *conn, b *strings.Builder) { writeLines(b, s.settings()) },
-	"envi": func(_ *Server, _ *conn, b *strings.Builder) {
+	"conf": func(s *Server, _ *conn, b *bytes.Buffer) { writeLines(b, s.settings()) },
+	"envi": func(_ *Server, _ *conn, b *bytes.Buffer) {
 		b.WriteString("Environment:\n")
 		writeLines(b, environment())
 	},
-	"cons": func(s *Server, _ *conn, b *strings.Builder) {
+	"cons": func(s *Server, _ *conn, b *bytes.Buffer) {
 		s.eachConn(func(c *conn) { c.describe(b, false) })
 		b.WriteString("\n")
 	},
 	"dump": (*Server).dump,
-	"wchs": func(s *Server, _ *conn, b *strings.Builder) {
+	"wchs": func(s *Server, _ *conn, b *bytes.Buffer) {
 		holders, paths, all := s.watches.sizes()
 		fmt.Fprintf(b, "%d connections watching %d paths\nTotal watches:%d\n", holders, paths, all)
 	},
-	"wchc": func(s *Server, _ *conn, b *strings.Builder) { writeLists(b, s.watches.bySession()) },
-	"wchp": func(s *Server, _ *conn, b *strings.Builder) { writeLists(b, s.watches.byPath()) },
-	"crst": func(s *Server, _ *conn, b *strings.Builder) {
+	"wchc": func(s *Server, _ *conn, b *bytes.Buffer) { writeLists(b, s.watches.bySession()) },
+	"wchp": func(s *Server, _ *conn, b *bytes.Buffer) { writeLists(b, s.watches.byPath()) },
+	"crst": func(s *Server, _ *conn, b *bytes.Buffer) {
 		s.resetConns()
 		b.WriteString("Connection stats reset.\n")
 	},
-	"srst": func(s *Server, _ *conn, b *strings.Builder) {
+	"srst": func(s *Server, _ *conn, b *bytes.Buffer) {
 		s.resetServer()
 		b.WriteString("Server stats reset.\n")
 	},
@@ -63,31 +63,30 @@ var words = map[string]func(s *Server, c *conn, b *strings.Builder){
 // usualWords are those that are answered when nobody has said which: wchc and wchp make a long answer of many watches.
 var usualWords = []string{"conf", "cons", "crst", "dump", "envi", "isro", "mntr", "ruok", "srst", "srvr", "stat", "wchs"}
 
-// word answers a four-letter word, which stands where a frame's length would.
-func (s *Server) word(c *conn, first uint32) (string, bool) {
+// word answers a four-letter word, which stands where a frame's length would; false: it is none.
+func (s *Server) word(c *conn, first uint32) bool {
 	name := string(binary.BigEndian.AppendUint32(nil, first))
 	say, known := words[name]
 	if !known {
-		return "", false
+		return false
 	}
 	allowed := name == "srvr" || slices.Contains(s.cfg.Words, name) || slices.Contains(s.cfg.Words, "*") // zkServer.sh needs srvr
 	if say == nil || !allowed {
-		return name + " is not executed because it is not in the whitelist.\n", true
+		c.lastWord([]byte(name + " is not executed because it is not in the whitelist.\n"))
+		return true
 	}
 	if need, lacks := c.lacksForWord(name); lacks {
 		who := c.who.Load()
 		s.say(slog.LevelWarn, fault{host: who.Host, why: "denied " + name}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(), "word", name, "needs", need)
-		return fmt.Sprintf("%s is not executed because %s has not the right %v.\n", name, who.Principal, need), true
+		c.lastWord(fmt.Appendf(nil, "%s is not executed because %s has not the right %v.\n", name, who.Principal, need))
+		return true
 	}
-	if name == "dump" || name == "wchc" || name == "wchp" { // four bytes may ask for all paths that there are
-		s.large.Lock()
-		defer s.large.Unlock()
-	}
-	var b strings.Builder
-	if c.ctx.Err() == nil {
+	s.inTurn(c.ctx, longName(name), func() {
+		var b bytes.Buffer
 		say(s, c, &b)
-	}
-	return b.String(), true
+		c.lastWord(b.Bytes())
+	})
+	return true
 }
 
 // lacksForWord is the right that a word needs, if the client has it not. Health and figures are for everybody, as at the admin port.
@@ -120,7 +119,7 @@ func (s *Server) mode(v *state.View) string {
 	return "follower"
 }
 
-func (s *Server) status(b *strings.Builder, clients bool) {
+func (s *Server) status(b *bytes.Buffer, clients bool) {
 	st, took, v := s.Stats(), s.latency(), s.published().State()
 	fmt.Fprintf(b, "Zookeeper version: %s\n", zooKeeperVersion)
 	if clients {
@@ -144,7 +143,7 @@ func (s *Server) outstanding() (n int) {
 }
 
 // dump lists the sessions of the whole cluster, and what ends with them.
-func (s *Server) dump(_ *conn, b *strings.Builder) {
+func (s *Server) dump(_ *conn, b *bytes.Buffer) {
 	v := s.published().State()
 	fmt.Fprintf(b, "SessionTracker dump:\nGlobal Sessions(%d):\n", v.SessionCount())
 	var owners []id.SessionID
@@ -164,13 +163,13 @@ func (s *Server) dump(_ *conn, b *strings.Builder) {
 	}
 }
 
-func writeLines(b *strings.Builder, figures []figure) {
+func writeLines(b *bytes.Buffer, figures []figure) {
 	for _, f := range figures {
 		fmt.Fprintf(b, "%s=%v\n", f.short, f.value)
 	}
 }
 
-func writeLists[K cmp.Ordered, V any](b *strings.Builder, lists map[K][]V) {
+func writeLists[K cmp.Ordered, V any](b *bytes.Buffer, lists map[K][]V) {
 	for _, k := range slices.Sorted(maps.Keys(lists)) {
 		fmt.Fprintln(b, k)
 		for _, v := range lists[k] {

@@ -139,6 +139,8 @@ type Server struct {
 	large sync.Mutex // while a client is answered for whom many nodes are looked at: that takes memory, and a processor for long
 	bulk  sync.Mutex // while a large transaction is carried out
 
+	listings chan struct{} // see inTurn
+
 	unfinished unfinished
 	unsent     atomic.Int64  // bytes of replies and events, of all connections
 	crowded    chan struct{} // they are more than MaxUnsent
@@ -176,7 +178,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, watches: newWatches(cfg.MaxWatchBytes), bySession: make(map[id.SessionID]*conn),
-		waiters: make(map[*waiter]struct{}), crowded: make(chan struct{}, 1)}
+		waiters: make(map[*waiter]struct{}), crowded: make(chan struct{}, 1), listings: make(chan struct{}, mostListings)}
 	s.unfinished.most = cfg.MaxUnfinished
 	s.conns.all = make(map[*conn]struct{})
 	s.acked.Store(int64(cfg.Clock.Boot()))

@@ -1,9 +1,9 @@
 package zkcompat
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -65,7 +65,7 @@ var lastOps = map[jute.Op]string{0: "SESS", jute.OpCreate: "CREA", jute.OpCreate
 	jute.OpSetWatches: "SETW", jute.OpSetWatches2: "STW2", jute.OpAddWatch: "ADDW", jute.OpEphemerals: "GETE", jute.OpDescendants: "GETACN", jute.OpWhoAmI: "HOMI", jute.OpClose: "CLOS"}
 
 // describe writes a connection as ServerCnxn.dumpConnectionInfo does.
-func (c *conn) describe(b *strings.Builder, brief bool) {
+func (c *conn) describe(b *bytes.Buffer, brief bool) {
 	fmt.Fprintf(b, " /%s[1](", c.nc.RemoteAddr())
 	for i, f := range c.figures(brief) {
 		if i > 0 {
