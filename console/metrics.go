@@ -31,6 +31,9 @@ var (
 	descGates      = desc("barnabas_gate_hold_seconds", "Requests of znode consumers that a gate has answered later, or otherwise, than ZooKeeper would.", "gate")
 	descCommitted  = desc("kafka_consumergroup_current_offset", "Committed offset.", "consumergroup", "topic", "partition")
 	descSessions   = desc("barnabas_zk_sessions", "Living ZooKeeper sessions in the cluster.")
+	descZnodes     = desc("barnabas_zk_znodes", "Nodes that ZooKeeper clients see.")
+	descEphemerals = desc("barnabas_zk_ephemerals", "Znodes that end with a session.")
+	descZnodeBytes = desc("barnabas_zk_data_bytes", "About what znodes take of each node's memory: zookeeper.max.bytes bounds it.")
 	descIndex      = desc("barnabas_raft_applied_index", "Last Raft entry that this node has applied.")
 	descTerm       = desc("barnabas_raft_term", "Term of that entry.")
 )
@@ -57,7 +60,8 @@ var _ prometheus.Collector = StateMetrics{}
 // Describe lists the metrics.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descBrokers, descPartitions, descLeader, descReplicas, descISR, descUnder, descOffline, descLacking, descCommitted,
-		descMembers, descLag, descLagSum, descEnd, descStart, descRebalances, descGates, descSessions, descIndex, descTerm, descTransactions, descOpenFor} {
+		descMembers, descLag, descLagSum, descEnd, descStart, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes,
+		descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
 }
@@ -91,9 +95,10 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 // wholeCluster shows what all nodes know alike.
 func wholeCluster(v *state.View, gauge func(*prometheus.Desc, float64, ...string)) {
 	gauge(descBrokers, float64(len(v.LiveBrokers())))
-	sessions := 0
-	v.Sessions(func(*state.Session) bool { sessions++; return true })
-	gauge(descSessions, float64(sessions))
+	gauge(descSessions, float64(v.SessionCount()))
+	gauge(descZnodes, float64(v.Nodes()))
+	gauge(descEphemerals, float64(v.EphemeralCount()))
+	gauge(descZnodeBytes, float64(v.ZnodeBytes()))
 	var all tell.Partitions
 	v.Topics(func(t *state.Topic) bool {
 		gauge(descPartitions, float64(t.Partitions), t.Name)

@@ -234,6 +234,7 @@ func (n *node) assembleRooms() (err error) {
 	if n.zk, err = zkcompat.New(n.zkConfig); err != nil {
 		return err
 	}
+	registry.MustRegister(zkMetrics{n.zk})
 	if cfg.AdminListen != "" {
 		adminTLS, err := secure(cfg.AdminTLS, log.With("room", "node", "port", "admin"))
 		if err != nil {

@@ -23,19 +23,19 @@ type hex int64
 func (h hex) String() string { return fmt.Sprintf("0x%x", uint64(h)) }
 
 func (s *Server) monitor() []figure {
-	st, took, v := s.Stats(), s.latency(), s.published().State()
+	st, v := s.Stats(), s.published().State()
 	mode := s.mode(v)
 	var out []figure
 	add := func(name string, value any) { out = append(out, figure{name, name, value}) }
 	add("version", zooKeeperVersion)
 	add("server_state", mode)
-	add("min_latency", took.least.Milliseconds())
-	add("avg_latency", took.averageMs())
-	add("max_latency", took.most.Milliseconds())
+	add("min_latency", st.Fastest.Milliseconds())
+	add("avg_latency", st.averageMs())
+	add("max_latency", st.Slowest.Milliseconds())
 	add("packets_received", st.Received-s.stats.receivedBefore.Load())
 	add("packets_sent", st.Sent-s.stats.sentBefore.Load())
 	add("num_alive_connections", st.Connections)
-	add("outstanding_requests", s.outstanding())
+	add("outstanding_requests", st.Outstanding)
 	add("znode_count", v.Nodes())
 	add("watch_count", st.Watches)
 	add("ephemerals_count", v.EphemeralCount())

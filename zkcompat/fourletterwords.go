@@ -120,7 +120,7 @@ func (s *Server) mode(v *state.View) string {
 }
 
 func (s *Server) status(b *bytes.Buffer, clients bool) {
-	st, took, v := s.Stats(), s.latency(), s.published().State()
+	st, v := s.Stats(), s.published().State()
 	fmt.Fprintf(b, "Zookeeper version: %s\n", zooKeeperVersion)
 	if clients {
 		b.WriteString("Clients:\n")
@@ -128,8 +128,8 @@ func (s *Server) status(b *bytes.Buffer, clients bool) {
 		b.WriteString("\n")
 	}
 	fmt.Fprintf(b, "Latency min/avg/max: %d/%s/%d\nReceived: %d\nSent: %d\nConnections: %d\nOutstanding: %d\nZxid: 0x%x\nMode: %s\nNode count: %d\n",
-		took.least.Milliseconds(), took.averageMs(), took.most.Milliseconds(), st.Received-s.stats.receivedBefore.Load(), st.Sent-s.stats.sentBefore.Load(),
-		st.Connections, s.outstanding(), uint64(st.Zxid), s.mode(v), v.Nodes())
+		st.Fastest.Milliseconds(), st.averageMs(), st.Slowest.Milliseconds(), st.Received-s.stats.receivedBefore.Load(), st.Sent-s.stats.sentBefore.Load(),
+		st.Connections, st.Outstanding, uint64(st.Zxid), s.mode(v), v.Nodes())
 }
 
 // outstanding are the requests that wait for their answer.

@@ -498,12 +498,16 @@ type Stats struct {
 	SlowedFor                      time.Duration // in all
 	Zxid                           int64
 	MinTimeout, MaxTimeout         time.Duration
+	Outstanding                    int           // requests that wait for their answer
+	Fastest, Average, Slowest      time.Duration // of requests since the last `srst`
 }
 
 // Stats counts what the server has and has done.
 func (s *Server) Stats() Stats {
 	st := Stats{Received: s.stats.received.Load(), Sent: s.stats.sent.Load(), Connects: s.stats.started.Load(),
 		Slowed: s.stats.slowed.Load(), SlowedFor: time.Duration(s.stats.slowedFor.Load()), MinTimeout: s.cfg.MinTimeout, MaxTimeout: s.cfg.MaxTimeout}
+	took := s.latency()
+	st.Outstanding, st.Fastest, st.Average, st.Slowest = s.outstanding(), took.least, took.average(), took.most
 	s.conns.Lock()
 	st.Connections = len(s.conns.all)
 	s.conns.Unlock()

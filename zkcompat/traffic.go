@@ -36,8 +36,8 @@ func (l *latency) merge(o latency) {
 func (l *latency) average() time.Duration { return l.total / time.Duration(max(l.requests, 1)) }
 
 // averageMs has the decimals that monitoring reads.
-func (l *latency) averageMs() json.Number {
-	return json.Number(fmt.Sprintf("%.4f", l.average().Seconds()*1000))
+func (st Stats) averageMs() json.Number {
+	return json.Number(fmt.Sprintf("%.4f", st.Average.Seconds()*1000))
 }
 
 // traffic is what monitoring is told of one connection. Guarded by conn.mu.
