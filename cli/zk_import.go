@@ -26,6 +26,9 @@ the old clients, and end it by Ctrl-C or SIGTERM: it compares once more, and end
 Left out are ephemeral nodes, which clients make again; /zookeeper; and Kafka's own paths at the root: topics come with
 their records, by MirrorMaker. The tree of a Kafka below a chroot is copied like any other data.
 
+With --kafka-settings the cluster takes over the settings of topics, quotas, SCRAM passwords and Kafka's access control lists. They replace what it has
+under the same names. Make the topics first.
+
 A ZooKeeper does not tell clients which nodes are containers or have a time to live. Its files do: import them first, then follow the running one.
 
 The exit code is 0 when nothing is missing, else 1. After Ctrl-C it is always 130, so end it by SIGTERM in scripts.`
@@ -36,6 +39,7 @@ type zkImportFlags struct {
 	from, files, fromConfig, auth string
 	path                          string
 	follow, remove, dryRun        bool
+	kafkaSettings                 bool
 }
 
 func (a *app) zkImport() *cobra.Command {
@@ -53,6 +57,8 @@ func (a *app) zkImport() *cobra.Command {
 	cmd.Flags().BoolVar(&f.follow, "follow", false, "go on with what changes")
 	cmd.Flags().BoolVar(&f.remove, "delete", false, "delete what only the cluster has")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only list what would be done")
+	cmd.Flags().BoolVar(&f.kafkaSettings, "kafka-settings", false, "take over Kafka's settings of topics, quotas, passwords and rights too")
+	cmd.MarkFlagsMutuallyExclusive("kafka-settings", "delete") // the cluster's own users would go
 	cmd.MarkFlagsMutuallyExclusive("from", "from-files")
 	cmd.MarkFlagsOneRequired("from", "from-files")
 	cmd.MarkFlagsMutuallyExclusive("from-files", "follow")
@@ -101,7 +107,7 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 	if !strings.HasPrefix(f.path, "/") {
 		return usagef("--path %q does not begin with /", f.path)
 	}
-	c := zkimport.Config{Path: path.Clean(f.path), Delete: f.remove, DryRun: f.dryRun}
+	c := zkimport.Config{Path: path.Clean(f.path), Delete: f.remove, DryRun: f.dryRun, KafkaSettings: f.kafkaSettings}
 	var err error
 	if c.To, err = f.ensemble(ctx, "--zookeeper", f.to.list, f.to.config); err != nil {
 		return err

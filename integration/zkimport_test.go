@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha1"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -395,4 +397,47 @@ func TestImportBesideAndBelowAChroot(t *testing.T) {
 	from.make("/kafka/app", nil, 0)
 	from.make("/kafka/app/a", []byte("another"), 0)
 	words(t, run(1), "zookeeper.chroots", "/kafka/app\n")
+}
+
+// What Kafka kept of settings and rights counts on the Kafka port. What names its brokers stays behind.
+func TestImportOfKafkasSettings(t *testing.T) {
+	t.Parallel()
+	old := reference.ZooKeeper(t)
+	c := harness.Start(t, harness.Options{Properties: map[string]string{"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer", "super.users": "User:ANONYMOUS"}})
+	harness.CreateTopic(t, c.Brokers(), "orders", 1, 1, nil)
+	from := openZnodes(t, old.Addr)
+	config := func(entries string) string { return `{"config": {` + entries + `}, "version": 1}` }
+	key := base64.StdEncoding.EncodeToString(make([]byte, 32))
+	secured := append(zk.DigestACL(zk.PermAll, "owner", "secret"), zk.WorldACL(zk.PermRead)...)
+	var write func(p string, data []byte)
+	write = func(p string, data []byte) {
+		if there, _, _ := from.Exists(path.Dir(p)); !there {
+			write(path.Dir(p), nil)
+		}
+		from.make(p, data, 0, secured...)
+	}
+	for p, data := range map[string]string{
+		"/config/topics/orders":         config(`"retention.ms":"123456789"`),
+		"/config/clients/app":           config(`"producer_byte_rate":"1000"`),
+		"/config/users/bob/clients/app": config(`"consumer_byte_rate":"2000"`),
+		"/config/users/alice":           config(`"SCRAM-SHA-256":"salt=c2FsdA==,stored_key=` + key + `,server_key=` + key + `,iterations=4096"`),
+		"/config/brokers/1":             config(`"log.cleaner.threads":"2"`),
+		"/brokers/topics/orders":        `{"version":1,"partitions":{"0":[7]}}`,
+		"/kafka-acl/Topic/orders":       `{"version":1,"acls":[{"principal":"User:alice","permissionType":"Allow","operation":"Read","host":"*"}]}`,
+	} {
+		write("/kafka"+p, []byte(data))
+	}
+	args := []string{"--from", old.Addr + "/kafka", "-z", c.ZooKeeper(), "--kafka-settings"}
+	words(t, takeOver(t, 0, args...), "/brokers /config/brokers")
+	words(t, takeOver(t, 0, args...), " 0 created, 0 changed, 0 deleted, 0 counters")
+
+	admin := kadm.NewClient(harness.Client(t, c.Brokers()))
+	shown := func(answer any, err error) string {
+		text, _ := json.Marshal(answer)
+		return fmt.Sprint(string(text), err)
+	}
+	words(t, shown(admin.DescribeTopicConfigs(t.Context(), "orders")), "123456789")
+	words(t, shown(admin.DescribeClientQuotas(t.Context(), false, nil)), "producer_byte_rate", "consumer_byte_rate", "bob")
+	words(t, shown(admin.DescribeUserSCRAMs(t.Context())), "alice", "4096")
+	words(t, shown(admin.DescribeACLs(t.Context(), kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Operations(kadm.OpRead))), "User:alice")
 }

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
-	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 const (
@@ -26,6 +25,8 @@ type Config struct {
 	Path   string // what is copied: this node and all below it
 	Delete bool   // what is only at the target goes
 	DryRun bool
+	// KafkaSettings are copied too: those of topics, quotas, passwords and Kafka's access control lists.
+	KafkaSettings bool
 	// Planned is told what DryRun leaves undone, one thing at a time.
 	Planned func(what, path string)
 }
@@ -322,7 +323,7 @@ func (im *Import) kept(path string) reason {
 	switch _, at := im.cutRoot(path); {
 	case within(at, "/zookeeper"):
 		return zookeepers
-	case at != "" && at != "/" && ztree.Kafkas(at):
+	case im.ofKafka(path) && !(im.KafkaSettings && setting(at)):
 		return kafkas
 	}
 	return 0
@@ -346,6 +347,9 @@ func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
 		return leaf, nil
 	}
 	n, code, err := im.From.node(ctx, e.path)
+	if im.ofKafka(e.path) {
+		n.ACL = nil
+	}
 	switch {
 	case err != nil || code == jute.NoNode:
 		return gone, err

@@ -32,7 +32,7 @@ const (
 var reasons = map[reason]string{
 	ephemeral:  "ephemeral: they end with the sessions of their clients, which make them again here",
 	zookeepers: "ZooKeeper's own, with its quotas",
-	kafkas:     "Kafka's own, of which the cluster keeps its own: MirrorMaker brings topics with their records",
+	kafkas:     "Kafka's own, of which the cluster keeps its own: MirrorMaker brings topics with their records, --kafka-settings their settings, quotas, passwords and rights",
 	root:       "the root itself: its data and its access list stay as they are here",
 	onlyHere:   "only at the target: they stay without --delete, or while a client's session has them",
 	unreadable: "the source's access list does not let this client read them: --auth proves more",

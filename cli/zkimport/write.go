@@ -33,6 +33,8 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 			return here, 0, nil
 		case here.Ephemeral:
 			return here, occupied, nil
+		case im.ofKafka(e.path) && sameSetting(n.Data, here.Data):
+			return here, 0, nil
 		}
 		if !bytes.Equal(here.Data, n.Data) || (here.Data == nil) != (n.Data == nil) {
 			code, err = im.change(ctx, "data", e.path, jute.OpSetData, &jute.SetDataRequest{Path: im.To.at(e.path), Data: n.Data, Version: -1})
@@ -103,7 +105,7 @@ func (im *Import) change(ctx context.Context, what, path string, op jute.Op, r r
 
 // raise has sequential names below a path go on from where they are at the source.
 func (im *Import) raise(ctx context.Context, path string, creates, here int32) error {
-	if creates <= here {
+	if creates <= here || im.ofKafka(path) {
 		return nil
 	}
 	im.plan(fmt.Sprintf("raise the counter to %d of", creates), path)

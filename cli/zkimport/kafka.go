@@ -1,0 +1,33 @@
+package zkimport
+
+import (
+	"encoding/json"
+	"reflect"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
+)
+
+// Of Kafka's own paths, those can be taken over that name no broker and no offset. The cluster makes settings and rights of them, as when a tool writes them.
+
+var settingDirs = []string{"/config/topics", "/config/clients", "/config/users", "/kafka-acl", "/kafka-acl-extended"}
+
+// setting tells whether one of Kafka's paths is such a one, or on the way there.
+func setting(path string) bool {
+	if path == "/config/topics/__consumer_offsets" || path == "/config/topics/__transaction_state" {
+		return false
+	}
+	return path == "/config" || slices.ContainsFunc(settingDirs, func(dir string) bool { return within(path, dir) })
+}
+
+// ofKafka tells whether a path is one of Kafka's own at the target. Such a node has no use for an access list or a counter.
+func (im *Import) ofKafka(path string) bool {
+	_, at := im.cutRoot(path)
+	return at != "" && at != "/" && ztree.Kafkas(at)
+}
+
+// sameSetting compares what documents say: the cluster spells them in its own way. A directory of the source says nothing.
+func sameSetting(source, target []byte) bool {
+	var a, b any
+	return len(source) == 0 || json.Unmarshal(source, &a) == nil && json.Unmarshal(target, &b) == nil && reflect.DeepEqual(a, b)
+}
