@@ -7,7 +7,7 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 dir=${BARNABAS_TOOLS:-$root/.tools}
-ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat gssapi chromium venv pykafka node sarama)
+ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.10.2.2 kafka-1.1.1 kafka-4.4 kafka-streams-4.4 zookeeper-3.9.5 kerby-2.1.1 classes kcat cli_mt gssapi chromium venv pykafka node sarama)
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
 helm_version=v4.3.3
@@ -152,6 +152,7 @@ for step in "$@"; do
 	classes) once classes "$root"/integration/java/*.java -- get_classes ;;
 	modules) again go -C "$root" mod download; again go -C "$root/tools/dist" mod download ;; # those of go.mod
 	kcat | chromium) get_program "$step" ;;
+	cli_mt) [ -x /usr/lib/zookeeper/bin/cli_mt ] || install_package zookeeper-bin ;;
 	gssapi) compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || install_package libsasl2-modules-gssapi-mit ;;
 	venv) once venv "$root/tools/requirements.txt" -- get_venv venv "$root/tools/requirements.txt" ;;
 	pykafka | kazoo-tests) once "$step" "$root/tools/$step.txt" -- get_venv "$step" "$root/tools/$step.txt" ;;

@@ -2,6 +2,8 @@ package zkcompat_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 )
 
@@ -93,6 +96,55 @@ func TestZooKeeperShell(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The C client, by its shell. That waits for no answer, so each line is typed when the one before has had its own.
+func TestCClient(t *testing.T) {
+	shell := testtool.Need(t, testtool.ZooKeeperC)
+	_, addr := serve(t, newFold(t, 1).raise(t, state.MaxLevel).backend(t), nil)
+	cmd := exec.Command(shell, "-h", addr)
+	keys, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := testtool.Start(t, "cli_mt", cmd)
+	for _, step := range [][2]string{
+		{"", "Got a new session id"},
+		{"create /a", "name = /a"},
+		{"create +e /a/e", "name = /a/e"},
+		{"create2 +s /a/s", "name = /a/s0000000001"},
+		{"create2 +c /a/container", "name = /a/container"},
+		{"create2 +t=3600000 /a/timed", "name = /a/timed"},
+		{"create /a", "rc = -110"},
+		{"ls2 /a", "\ttimed"},
+		{"delete /a/timed", "CHILD_EVENT state = CONNECTED_STATE for path /a"},
+		{"get /a", "value_len = 3"},
+		{"set /a second", "CHANGED_EVENT state = CONNECTED_STATE for path /a"},
+		{"addauth digest user:secret\nsync /a/e", "[/a/e]: rc = 0"},
+		{"get /a", "second"},
+		{"get /brokers/ids/1", `"port":1`},
+		{"config", "/zookeeper/config: rc = 0"},
+		{"quit", "Quitting"},
+	} {
+		line, want, before := step[0], step[1], 0
+		if line != "" {
+			before = strings.Count(p.Tail(1000), want)
+			fmt.Fprintln(keys, line)
+		}
+		testtool.Eventually(t, time.Minute, func() error {
+			if said := p.Tail(1000); strings.Count(said, want) == before {
+				return fmt.Errorf("%q is not answered by %q:\n%s", line, want, said)
+			}
+			return nil
+		})
+	}
+	other := session(t, addr)
+	testtool.Eventually(t, time.Minute, func() error {
+		if other.there("/a/e") {
+			return errors.New("its session was not closed")
+		}
+		return nil
+	})
 }
 
 const kazooScript = `

@@ -34,6 +34,7 @@ const (
 	Kafka44        Tool = "kafka-4.4"         // Apache Kafka 4.4's tools and clients
 	KafkaStreams44 Tool = "kafka-streams-4.4" // Kafka Streams of Apache Kafka 4.4, with RocksDB
 	ZooKeeper395   Tool = "zookeeper-3.9.5"   // org.apache.zookeeper:zookeeper:3.9.5: server and client
+	ZooKeeperC     Tool = "cli_mt"            // the shell of ZooKeeper's C client, where Debian puts it
 	Kerby          Tool = "kerby-2.1.1"       // org.apache.kerby:kerb-simplekdc:2.1.1: a KDC
 	Programs       Tool = "classes"           // our Java test programs of integration/java, compiled against Kafka082
 	Python         Tool = "venv"              // a Python with kazoo, kafka-python and confluent-kafka
@@ -72,7 +73,7 @@ func Dir(t testing.TB) string {
 	return filepath.Join(Root(t), ".tools")
 }
 
-// Need returns where the tool is: a file's path for Java, Kcat, Gssapi, Chromium, Sarama and the Pythons, the folder for Node (use it as the working
+// Need returns where the tool is: a file's path for Java, Kcat, ZooKeeperC, Gssapi, Chromium, Sarama and the Pythons, the folder for Node (use it as the working
 // directory or as NODE_PATH's parent), Librdkafka and Programs, and the folder of jars for the others. Without it the test is
 // skipped by name, or failed when CI=true.
 func Need(t testing.TB, tool Tool) string {
@@ -95,6 +96,8 @@ func find(dir string, tool Tool) (string, error) {
 	switch tool {
 	case Java, Kcat, Chromium:
 		return exec.LookPath(string(tool))
+	case ZooKeeperC:
+		return exec.LookPath("/usr/lib/zookeeper/bin/cli_mt")
 	case Gssapi:
 		modules, _ := filepath.Glob("/usr/lib/*/sasl2/libgssapiv2.so") // the pattern is right
 		if modules == nil {
