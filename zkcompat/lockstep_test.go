@@ -759,11 +759,17 @@ func random(w *twins, r *rand.Rand, steps int, root string) {
 	for range steps {
 		i := r.IntN(len(ps))
 		p := ps[i]
-		switch r.IntN(19) {
+		switch r.IntN(21) {
 		case 0, 1, 2, 3, 4, 5, 6, 7:
 			if one := write(); one.Op != jute.OpCheck {
 				w.call(p, one.Op, one.Record)
 			}
+		case 20:
+			w.call(p, []jute.Op{jute.OpWhoAmI, jute.OpPing}[r.IntN(2)], nil)
+		case 19:
+			const kept = 1 | 8 | 16 // read and delete, for which ZooKeeper does not ask in setWatches and deleteContainer; admin, to open the node again
+			list := []jute.ACL{{Perms: kept | r.Int32N(32), Scheme: "world", ID: "anyone"}}
+			w.call(p, jute.OpSetACL, &jute.SetACLRequest{Path: path(), ACL: list, Version: version()})
 		case 18:
 			w.call(p, jute.OpDropUnowned, &jute.Path{Path: path()})
 		case 17:
