@@ -53,8 +53,10 @@ func (c *chaos) compareNodes() {
 		var replicas []string
 		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
 			dir := c.replicaDir(int(broker), end.Topic, end.Partition)
-			if !slices.Contains(c.rotten, dir) { // a changed bit stays until somebody reads it
+			if !slices.Contains(c.rotten, dir) {
 				replicas = append(replicas, dir)
+			} else if err := sameBytes([]string{dir}, id.Offset(end.Offset)); err != nil { // it is whole again; but no checksum covers a leader epoch
+				c.stage.Error(err)
 			}
 		}
 		if err := sameBytes(replicas, id.Offset(end.Offset)); err != nil {

@@ -160,13 +160,16 @@ func (c *chaos) delay(s step) {
 	}
 }
 
-// rot changes one bit of one record that the killed node holds.
+// rot changes one bit of one record that the killed node holds. Its next scrub is due: else changed bits would gather until no copy is whole.
 func (c *chaos) rot(s step) {
 	n := c.cluster.Node(s.node)
 	n.Kill()
 	files, err := filepath.Glob(filepath.Join(c.replicaDir(n.ID, "verify", "*"), "*.log"))
 	if err != nil || len(files) == 0 {
 		c.stage.Fatalf("node %d has no log of the load: %v", s.node, err)
+	}
+	if err := os.RemoveAll(filepath.Join(n.Property("log.dirs"), "raft", "scrubbed")); err != nil {
+		c.stage.Fatal(err)
 	}
 	name := files[c.random.IntN(len(files))]
 	c.rotten = append(c.rotten, filepath.Dir(name))
