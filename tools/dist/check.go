@@ -128,6 +128,10 @@ func (r *release) checkUnit(work string) error {
 	if err != nil || bytes.Contains(out, []byte("barnabas.service:")) {
 		return fmt.Errorf("systemd-analyze verify says\n%s", out)
 	}
+	// Its exposure may be 2.0 of 10.
+	if out, err := exec.Command("systemd-analyze", "security", "--offline=yes", "--threshold=20", unit).CombinedOutput(); err != nil {
+		return fmt.Errorf("systemd-analyze security says\n%s", out)
+	}
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 )
@@ -30,11 +31,22 @@ type target struct{ os, arch string }
 
 var targets = []target{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
 
+// only leaves one of the targets.
+func only(name string) error {
+	system, arch, _ := strings.Cut(name, "/")
+	if !slices.Contains(targets, target{system, arch}) {
+		return fmt.Errorf("it is none of %v", targets)
+	}
+	targets = []target{{system, arch}}
+	return nil
+}
+
 func main() {
 	r := release{}
 	flag.StringVar(&r.root, "root", "../..", "the repository")
 	flag.StringVar(&r.out, "out", "../../dist", "folder for the results; what is in it is deleted")
 	helm := flag.String("helm", "helm", "the program that renders the chart, to check it")
+	flag.Func("only", "one system and processor, such as linux/amd64, in place of all", only)
 	flag.Parse()
 	if err := r.run(*helm); err != nil {
 		fmt.Fprintf(os.Stderr, "dist: %v\n", err)
