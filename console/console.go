@@ -72,14 +72,15 @@ type Config struct {
 	// Secure serves clients with TLS too; nil: it does not.
 	Secure *tls.Config
 	// Access is who may do more than look at health and metrics; nil: all may look, and programs on the node's own machine may do everything.
-	Access    *Access
-	Node      Node
-	Metrics   prometheus.Gatherer
-	View      func() *state.View          // the node's newest; nil: groups are not shown
-	Pages     Pages                       // for browsers; nil: none
-	ZooKeeper ZooKeeper                   // nil: this node has no ZooKeeper port
-	Routes    map[string]http.HandlerFunc // more routes, by pattern; nil: none
-	Log       *slog.Logger
+	Access     *Access
+	Node       Node
+	Metrics    prometheus.Gatherer
+	Partitions prometheus.Gatherer         // more metrics, for /metrics?partitions=true
+	View       func() *state.View          // the node's newest; nil: groups are not shown
+	Pages      Pages                       // for browsers; nil: none
+	ZooKeeper  ZooKeeper                   // nil: this node has no ZooKeeper port
+	Routes     map[string]http.HandlerFunc // more routes, by pattern; nil: none
+	Log        *slog.Logger
 }
 
 // Console is the HTTP port.
@@ -120,7 +121,7 @@ func (c *Console) Start() error {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, map[string]bool{"alive": true}) })
 	mux.HandleFunc("GET /readyz", c.readyz)
 	mux.HandleFunc("GET /healthz", c.healthz)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(c.cfg.Metrics, promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /metrics", c.metrics)
 	mux.HandleFunc("POST /v1/cluster/init", c.fromHere(c.init)) // there are no users yet
 	mux.HandleFunc("GET /v1/status", c.forThose(toSee, func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, c.cfg.Node.Status()) }))
 	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.forThose(toSeeGroup, c.rebalances))
@@ -177,6 +178,14 @@ func (c *Console) Stop(ctx context.Context) {
 		_ = c.srv.Close() // what still runs has had its time
 	}
 	<-c.end
+}
+
+func (c *Console) metrics(w http.ResponseWriter, r *http.Request) {
+	shown := c.cfg.Metrics
+	if r.URL.Query().Get("partitions") == "true" {
+		shown = prometheus.Gatherers{shown, c.cfg.Partitions}
+	}
+	promhttp.HandlerFor(shown, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 }
 
 func (c *Console) readyz(w http.ResponseWriter, r *http.Request) {

@@ -128,8 +128,5 @@ func TestConsole(t *testing.T) {
 	}
 	ask("GET", "/debug/pprof/heap", 403, "own machine")
 	ask("GET", "/readyz", 200, `"ready":true`)
-	for _, line := range []string{"kafka_brokers 1", `kafka_topic_partition_leader{partition="0",topic="t"} 1`,
-		`kafka_consumergroup_current_offset{consumergroup="g",partition="0",topic="t"} 5`} {
-		ask("GET", "/metrics", 200, line)
-	}
+	ask("GET", "/metrics", 200, "kafka_brokers 1")
 }

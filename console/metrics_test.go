@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -60,8 +61,15 @@ func TestGroupMetrics(t *testing.T) {
 	}
 	s.Apply(1, 1, e)
 	tp := func(p int32) id.TopicPartition { return id.TopicPartition{Topic: "t", Partition: p} }
-	node := func(self id.BrokerID, logs map[id.TopicPartition]LogMarks) StateMetrics {
-		return StateMetrics{View: s.View, Controls: func() bool { return self == 1 }, Logs: func() map[id.TopicPartition]LogMarks { return logs },
+	ends := []id.Offset{7, 8, 10}
+	node := func(self id.BrokerID) StateMetrics {
+		return StateMetrics{View: s.View, Controls: func() bool { return self == 1 },
+			Ends: func(_ context.Context, of []id.TopicPartition) (out []id.Offset) {
+				for _, tp := range of {
+					out = append(out, ends[tp.Partition])
+				}
+				return out
+			},
 			Counts: func() groupcoord.Counts {
 				return groupcoord.Counts{Rebalances: map[groupcoord.RebalanceKind]int64{{Kind: "legacy", Reason: "join"}: 3},
 					Gates: map[string]groupcoord.GateCount{"claim": {Times: 2, Held: 3 * time.Second}}}
@@ -75,24 +83,30 @@ func TestGroupMetrics(t *testing.T) {
 			`kafka_consumergroup_members{consumergroup="h"} 2`, `kafka_consumergroup_members{consumergroup="g"} 0`,
 			`kafka_consumergroup_current_offset{consumergroup="g",partition="0",topic="t"} 5`,
 			`kafka_consumergroup_lag{consumergroup="g",partition="0",topic="t"} 2`, `kafka_consumergroup_lag{consumergroup="g",partition="1",topic="t"} 0`,
-			`kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 2`, `kafka_topic_partition_oldest_offset{partition="0",topic="t"} 2`,
+			`kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 9`, `kafka_topic_partition_leader{partition="0",topic="t"} 1`, `kafka_topic_partition_oldest_offset{partition="0",topic="t"} 2`,
 			`barnabas_group_rebalances_total{kind="legacy",reason="join"} 3`, `barnabas_gate_hold_seconds_sum{gate="claim"} 3`,
 		}},
 		2: {map[id.TopicPartition]LogMarks{tp(2): {0, 10}}, []string{
-			`kafka_consumergroup_current_offset{consumergroup="g",partition="2",topic="t"} 3`, `kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 7`,
+			`kafka_consumergroup_current_offset{consumergroup="g",partition="2",topic="t"} 3`,
 			`kafka_topic_partition_current_offset{partition="2",topic="t"} 10`,
 		}},
 	} {
 		reg := prometheus.NewPedanticRegistry()
-		reg.MustRegister(node(self, c.logs))
+		reg.MustRegister(node(self), PartitionMetrics{View: s.View, Controls: node(self).Controls, Logs: func() map[id.TopicPartition]LogMarks { return c.logs }})
 		text := samples(t, reg)
 		for _, want := range c.want {
 			if !strings.Contains(text, want+"\n") {
 				t.Errorf("node %d lacks %s:\n%s", self, want, text)
 			}
 		}
-		if self == 2 && (strings.Contains(text, "members") || strings.Contains(text, "kafka_brokers") || strings.Contains(text, "replica") || strings.Contains(text, `current_offset{consumergroup="g",partition="0"`)) {
+		if self == 2 && (strings.Contains(text, "members") || strings.Contains(text, "lag_sum") || strings.Contains(text, "kafka_brokers") || strings.Contains(text, "replica") || strings.Contains(text, `current_offset{consumergroup="g",partition="0"`)) {
 			t.Errorf("node 2 shows what is node 1's:\n%s", text)
 		}
+	}
+	ends[2] = -1
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(node(1))
+	if text := samples(t, reg); strings.Contains(text, "lag_sum") {
+		t.Errorf("a part of the lag is shown as all of it:\n%s", text)
 	}
 }

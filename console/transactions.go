@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -18,7 +16,7 @@ var (
 // mostShown bounds the series of single transactions.
 const mostShown = 10
 
-func transactions(v *state.View, now time.Time, gauge func(*prometheus.Desc, float64, ...string)) {
+func transactions(v *state.View, now time.Time, gauge gaugeFunc) {
 	open := 0
 	var oldest []*state.Transaction // by begin
 	v.Transactions(func(t *state.Transaction) bool {

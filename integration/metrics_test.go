@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -61,9 +63,23 @@ func TestSumsOfMetrics(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 3})
 	harness.CreateTopic(t, c.Brokers(), "orders", 6, 3, map[string]*string{"min.insync.replicas": new("3")})
 	fill(t, c.Brokers(), "orders", 0, 10)
+	if out, err := verb(t, "", "group", "reset-offsets", "readers", "--topic", "orders", "--to", "3", "-b", c.Bootstrap()); err != nil {
+		t.Fatal(err, out)
+	}
 	whole := map[string]float64{"kafka_brokers": 3, "kafka_topic_partitions": 6, "kafka_topic_partition_in_sync_replica": 18, "kafka_topic_partition_current_offset": 60,
-		"barnabas_partitions_under_replicated": 0, "barnabas_partitions_under_min_isr": 0}
+		"barnabas_partitions_under_replicated": 0, "barnabas_partitions_under_min_isr": 0, "kafka_consumergroup_lag_sum": 42}
 	awaitSums(t, c.Nodes, whole)
+	for _, n := range c.Nodes {
+		resp, err := http.Get("http://" + n.Admin + "/metrics")
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || strings.Contains(string(text), `partition="`) {
+			t.Errorf("node %d shows partitions unasked: %v\n%s", n.ID, err, text)
+		}
+	}
 
 	dead := c.Node(harness.Controller(t, c.Brokers()))
 	others := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == dead })

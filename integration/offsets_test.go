@@ -314,7 +314,7 @@ func sameLag(t *testing.T, cluster *harness.Cluster, adm *kadm.Client, group str
 // scrape returns the samples of a metric on a node's admin port.
 func scrape(t *testing.T, admin, metric string) (lines []string) {
 	t.Helper()
-	resp, err := http.Get("http://" + admin + "/metrics")
+	resp, err := http.Get("http://" + admin + "/metrics?partitions=true")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ func (n *node) logEnds(ctx context.Context, of []id.TopicPartition) []id.Offset 
 			if leader == self {
 				ends = n.ownEnds(asked)
 			} else if payload, err := json.Marshal(asked); err == nil {
-				if b, err := n.cluster.Call(ctx, cluster.ToBroker(leader), methodEnds, payload); err != nil || json.Unmarshal(b, &ends) != nil {
+				if b, err := n.cluster.CallBulk(ctx, cluster.ToBroker(leader), methodEnds, payload); err != nil || json.Unmarshal(b, &ends) != nil {
 					return
 				}
 			}

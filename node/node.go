@@ -183,9 +183,10 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 
 func (n *node) assembleRooms() (err error) {
 	cfg, log := n.cfg, n.log
-	registry := prometheus.NewRegistry()
+	registry, ofPartitions := prometheus.NewRegistry(), prometheus.NewRegistry()
+	ofPartitions.MustRegister(console.PartitionMetrics{View: n.raft.View, Controls: n.controls, Logs: n.marks})
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		console.StateMetrics{View: n.raft.View, Controls: n.controls, Logs: n.marks, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
+		console.StateMetrics{View: n.raft.View, Controls: n.controls, Ends: n.logEnds, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
 	n.metrics = newMetrics(registry)
 	n.metrics.watch(registry, func() int { return len(n.Unready()) + len(n.Unhealthy()) })
 	n.guests = pages.OpenGuestBook(n.dir.fs, n.dir.guestsFile(), n.clock, log.With("room", "console"))
@@ -241,7 +242,7 @@ func (n *node) assembleRooms() (err error) {
 			return err
 		}
 		consoleLog := log.With("room", "console")
-		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: n.zk, Metrics: registry, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
+		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: n.zk, Metrics: registry, Partitions: ofPartitions, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
 		if cfg.Console {
 			n.schemas = schemas.New(schemas.Config{Folder: cfg.Schemas, Registry: cfg.SchemaRegistry, FS: n.dir.fs, Clock: n.clock})
 			c.Pages = pages.New(seat{n}, !n.changesByConsole(c.Access), consoleLog)
