@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,13 +41,14 @@ type Streams struct {
 // app is what the verbs share.
 type app struct {
 	Streams
+	screen  io.Writer // Out, also while --watch gathers a page
 	version string
 	output  string // text or json
 }
 
 // New makes the root command. version may be empty: the build's own record is shown then.
 func New(s Streams, version string) *cobra.Command {
-	a := &app{Streams: s, version: version}
+	a := &app{Streams: s, screen: s.Out, version: version}
 	root := &cobra.Command{
 		Use:   "barnabas",
 		Short: "A message broker that speaks Kafka's protocol and needs no ZooKeeper",
@@ -141,15 +141,6 @@ func (a *app) json(v any) error {
 	enc := json.NewEncoder(a.Out)
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
-}
-
-// table writes rows with aligned columns; the first row is the heading.
-func (a *app) table(rows [][]string) error {
-	w := tabwriter.NewWriter(a.Out, 0, 8, 2, ' ', 0)
-	for _, r := range rows {
-		fmt.Fprintln(w, strings.Join(r, "\t"))
-	}
-	return w.Flush()
 }
 
 // brokers is the flag that every verb with a Kafka client has.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"runtime/debug"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -76,14 +75,13 @@ func envOr(name, otherwise string) string {
 }
 
 func listKeys(out io.Writer) error {
-	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "KEY\tENVIRONMENT\tDEFAULT\tMEANING")
+	rows := [][]string{{"KEY", "ENVIRONMENT", "DEFAULT", "MEANING"}}
 	for _, k := range config.Keys() {
 		if k.Help != "" {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", k.Name, k.Env, k.Default, k.Help)
+			rows = append(rows, []string{k.Name, k.Env, k.Default, k.Help})
 		}
 	}
-	return w.Flush()
+	return cli.Table(out, rows)
 }
 
 func runServer(cmd *cobra.Command, o serverOptions) error {

@@ -91,3 +91,12 @@ func ignoringEINTR(fn func() error) error {
 		}
 	}
 }
+
+// Columns is how wide a terminal is; 0 if the file is none.
+func Columns(f *os.File) int {
+	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+	if err != nil {
+		return 0
+	}
+	return int(size.Col)
+}

@@ -63,3 +63,12 @@ func OwnGroup(cmd *exec.Cmd) {
 
 // EndWithThread is of Linux only: here a child outlives this process when it is killed.
 func EndWithThread(*exec.Cmd, syscall.Signal) {}
+
+// Columns is how wide a terminal is; 0 if the file is none.
+func Columns(f *os.File) int {
+	var info windows.ConsoleScreenBufferInfo
+	if err := windows.GetConsoleScreenBufferInfo(windows.Handle(f.Fd()), &info); err != nil {
+		return 0
+	}
+	return int(info.Window.Right-info.Window.Left) + 1
+}
