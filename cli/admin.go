@@ -9,25 +9,81 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // adminPort is the flags of verbs that ask the admin ports of nodes, which answer in JSON: what is asked, or {"error": ...}.
-type adminPort struct{ list, config string }
+type adminPort struct{ list, brokers, config string }
 
 const whoMay = `Run it on a node's own machine. In a cluster with logins, log in with
 --command-config, from where you like.`
 
 func (p *adminPort) flag(cmd *cobra.Command, help string) {
+	p.flagWithoutBrokers(cmd, help)
+	cmd.Flags().StringVarP(&p.brokers, "bootstrap-server", "b", "", "brokers, host:port,...: the first that answers tells its admin port")
+	cmd.MarkFlagsMutuallyExclusive("admin", "bootstrap-server")
+}
+
+// flagWithoutBrokers is for a node whose Kafka port is not open yet.
+func (p *adminPort) flagWithoutBrokers(cmd *cobra.Command, help string) {
 	cmd.Flags().StringVarP(&p.list, "admin", "a", "localhost:8080", help)
 	cmd.Flags().StringVar(&p.config, "command-config", "", "file of client settings, as Kafka's tools take it: security.protocol, ssl.* and the user and password of sasl.jaas.config")
 }
 
+// caller is who asks an admin port.
+type caller struct {
+	account
+	cluster string // that he means; "": whichever is there
+}
+
+// prepare says who asks. With -b it finds the admin port.
+func (p *adminPort) prepare(ctx context.Context) (who caller, err error) {
+	if who.account, err = readAccount(p.config); err != nil {
+		return who, err
+	}
+	for _, seed := range splitList(p.brokers) {
+		if p.list, who.cluster, err = adminOf(ctx, brokers{seed, p.config}); err == nil {
+			break
+		}
+	}
+	return who, err
+}
+
+// adminOf asks one broker for its admin port. Which broker it is, nobody says: it is asked for the setting of each, and knows only its own.
+func adminOf(ctx context.Context, one brokers) (admin, cluster string, err error) {
+	cl, err := one.client()
+	if err != nil {
+		return "", "", err
+	}
+	defer cl.Close()
+	seed := cl.SeedBrokers()[0]
+	all, err := kmsg.NewPtrDescribeClusterRequest().RequestWith(ctx, seed)
+	if err != nil {
+		return "", "", err
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, b := range all.Brokers {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(b.NodeID), ConfigNames: []string{"admin.port"}})
+	}
+	resp, err := req.RequestWith(ctx, seed)
+	if err != nil {
+		return "", "", err
+	}
+	for _, r := range resp.Resources {
+		if len(r.Configs) == 1 && r.Configs[0].Value != nil {
+			return net.JoinHostPort((&url.URL{Host: one.list}).Hostname(), *r.Configs[0].Value), all.ClusterID, nil
+		}
+	}
+	return "", "", fmt.Errorf("%s does not tell its admin port, for which you need the right DescribeConfigs on the cluster: name the port with --admin host:8080", one.list)
+}
+
 // post has one node do something.
 func (p *adminPort) post(ctx context.Context, verb, path string, body, answer any) error {
-	who, err := readAccount(p.config)
+	who, err := p.prepare(ctx)
 	if err != nil {
 		return err
 	}
@@ -36,7 +92,7 @@ func (p *adminPort) post(ctx context.Context, verb, path string, body, answer an
 
 // get asks one node after the other, until one answers.
 func (p *adminPort) get(ctx context.Context, verb, path string, answer any) error {
-	who, err := readAccount(p.config)
+	who, err := p.prepare(ctx)
 	if err != nil {
 		return err
 	}
@@ -60,7 +116,7 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 }
 
 // askAdmin asks one node, and decodes its answer.
-func (who account) askAdmin(ctx context.Context, limit time.Duration, method, verb, admin, path string, body, answer any) error {
+func (who caller) askAdmin(ctx context.Context, limit time.Duration, method, verb, admin, path string, body, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return who.callAdmin(ctx, method, verb, admin, path, body, func(ok bool, from io.Reader) error {
@@ -88,7 +144,7 @@ func refusal(text []byte) string {
 }
 
 // callAdmin has one node answer, and gives the answer to read, which is of a success if ok.
-func (who account) callAdmin(ctx context.Context, method, verb, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
+func (who caller) callAdmin(ctx context.Context, method, verb, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
 	scheme := "http://"
 	if who.tls != nil {
 		scheme = "https://"
@@ -100,6 +156,9 @@ func (who account) callAdmin(ctx context.Context, method, verb, admin, path stri
 	req, err := http.NewRequestWithContext(ctx, method, scheme+admin+path, bytes.NewReader(said))
 	if err != nil {
 		return usagef("--admin %q is not host:port", admin)
+	}
+	if who.cluster != "" {
+		req.Header.Set("Barnabas-Cluster", who.cluster)
 	}
 	if who.login != nil && who.user == "" {
 		return usagef("--command-config: the admin port wants a user with a password, or a certificate")

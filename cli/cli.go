@@ -55,6 +55,7 @@ func New(s Streams, version string) *cobra.Command {
 		Long: "barnabas is a message broker that speaks Kafka's protocol, from 0.8 to today's, and needs no ZooKeeper.\n" +
 			"Clients that still talk to ZooKeeper find one on port 2181: it is barnabas itself.\n\n" +
 			"Start with `barnabas dev`: a broker on this machine, with nothing to configure.",
+		Example:       "  barnabas dev\n  echo hello | barnabas produce --topic greetings\n  barnabas consume --topic greetings --offset earliest",
 		SilenceErrors: true, SilenceUsage: true, Version: BuildVersion(version),
 		PersistentPreRunE: func(*cobra.Command, []string) error {
 			if a.output != "text" && a.output != "json" {
@@ -94,11 +95,17 @@ func markArgErrors(cmd *cobra.Command) {
 	}
 }
 
-// group is a command that only holds others.
+// group is a command that only holds others. Its examples are the first of each.
 func group(use, short string, subs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(subs...)
+	var examples []string
+	for _, sub := range subs {
+		first, _, _ := strings.Cut(sub.Example, "\n")
+		examples = append(examples, first)
+	}
+	cmd.Example = strings.Join(examples, "\n")
 	return cmd
 }
 

@@ -63,7 +63,7 @@ func (a *app) clusterInit() *cobra.Command {
 			}
 			return a.printJoin(answer.invitation)
 		}}
-	admin.flag(cmd, "admin address of the node")
+	admin.flagWithoutBrokers(cmd, "admin address of the node")
 	cmd.Flags().StringVar(&first.User, "user", "", "make the first user too, who logs in by SCRAM; the password is read from standard input")
 	return cmd
 }

@@ -20,7 +20,7 @@ func (a *app) clusterBackup() *cobra.Command {
 		Example: "  barnabas cluster backup metadata.backup",
 		Long:    backupHelp, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			who, err := readAccount(admin.config)
+			who, err := admin.prepare(cmd.Context())
 			if err != nil {
 				return err
 			}

@@ -24,7 +24,7 @@ type finding struct {
 func (a *app) clusterDoctor() *cobra.Command {
 	var admin adminPort
 	cmd := &cobra.Command{Use: "doctor", Short: "Say what is wrong, and what to change", Long: doctorHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster doctor -a kafka1:8080,kafka2:8080",
+		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # also when its Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var got struct {
 				Brokers int       `json:"brokers"`

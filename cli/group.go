@@ -286,7 +286,7 @@ func (a *app) printGroup(v groupView) error {
 func (a *app) groupExplain() *cobra.Command {
 	var admin adminPort
 	cmd := &cobra.Command{Use: "explain GROUP", Short: "Tell why the group rebalanced, the last 100 times", Args: cobra.ExactArgs(1),
-		Example: "  barnabas group explain readers",
+		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var got struct {
 				Group      string `json:"group"`

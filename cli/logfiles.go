@@ -172,7 +172,7 @@ func (a *app) logDump() *cobra.Command {
 		}}
 	f := cmd.Flags()
 	f.Int64Var(&from, "offset", 0, "begin here")
-	f.IntVar(&count, "count", 0, "how many; 0: all")
+	f.IntVarP(&count, "count", "n", 0, "how many; 0: all")
 	f.BoolVar(&records, "records", false, "print records, not batches")
 	return cmd
 }

@@ -43,7 +43,7 @@ func (m *manual) verbs(of *cobra.Command) {
 		}
 		m.put(".SS", of.CommandPath()+" "+c.Use)
 		m.put(".PP", cmp.Or(c.Long, c.Short+"."))
-		if c.Example != "" {
+		if c.Example != "" && !c.HasSubCommands() {
 			m.put(".PP\n.EX", c.Example)
 			m.WriteString(".EE\n")
 		}

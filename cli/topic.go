@@ -56,6 +56,7 @@ func (a *app) topicCreate() *cobra.Command {
 	f.Int32VarP(&partitions, "partitions", "p", -1, "number of partitions; -1: the broker's num.partitions")
 	f.Int16VarP(&replicas, "replication-factor", "r", -1, "number of replicas; -1: the broker's default.replication.factor")
 	f.StringArrayVar(&configs, "config", nil, "topic configuration key=value; may be repeated")
+	f.Var(f.Lookup("config").Value, "set", "the same as --config")
 	f.BoolVar(&ifNotExists, "if-not-exists", false, "a topic that is there already is no error")
 	return cmd
 }

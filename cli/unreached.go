@@ -41,6 +41,9 @@ func unreached(cmd *cobra.Command, err error) string {
 	if where == "" || cmd.Context().Err() != nil {
 		return ""
 	}
+	if web := (*url.Error)(nil); errors.As(err, &web) && cmd.Flag("admin") != nil && cmd.Flags().Changed("bootstrap-server") {
+		return "the broker answers, but its admin port does not from here: name one that does with --admin host:8080"
+	}
 	named := false
 	for _, e := range entrances {
 		f := cmd.Flags().Lookup(e.flag)

@@ -44,8 +44,8 @@ func (a *app) verifyCommand() *cobra.Command {
 	f.StringVarP(&o.ZooKeeper, "zookeeper", "z", "", "ZooKeeper servers, host:port,...: clients of ZooKeeper take part")
 	f.DurationVar(&last, "time", time.Minute, "how long the load lasts; Ctrl-C ends it earlier")
 	f.IntVar(&o.Rate, "rate", 200, "records a second of each of the two producers")
-	f.Int32Var(&o.Partitions, "partitions", 6, "partitions of the topics")
-	f.Int16Var(&o.Replicas, "replication-factor", 0, "replicas of the topics; 0: three, or as many as there are brokers")
+	f.Int32VarP(&o.Partitions, "partitions", "p", 6, "partitions of the topics")
+	f.Int16VarP(&o.Replicas, "replication-factor", "r", 0, "replicas of the topics; 0: three, or as many as there are brokers")
 	f.Uint64Var(&o.Seed, "seed", rand.Uint64()>>32, "of what the clients choose")
 	return cmd
 }

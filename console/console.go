@@ -156,7 +156,7 @@ func (c *Console) Start() error {
 		host, _, _ := net.SplitHostPort(client.String())
 		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed", "address", client, "err", err)
 	})
-	c.srv = &http.Server{Handler: whole(own.Handler(mux)), ConnContext: withConn, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
+	c.srv = &http.Server{Handler: whole(own.Handler(c.ifMeant(mux))), ConnContext: withConn, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
 	go func() {
 		defer close(c.end)
 		if err := c.srv.Serve(c.ln); !errors.Is(err, http.ErrServerClosed) {
@@ -164,6 +164,17 @@ func (c *Console) Start() error {
 		}
 	}()
 	return nil
+}
+
+// ifMeant refuses who means another cluster. A verb that was told this port by a broker behind a tunnel may have come to the wrong machine.
+func (c *Console) ifMeant(serve http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {
+			reply(w, http.StatusConflict, map[string]string{"error": "this admin port belongs to another cluster than that broker: name the right one with --admin"})
+			return
+		}
+		serve.ServeHTTP(w, r)
+	})
 }
 
 // Addr is the bound address, after Start.

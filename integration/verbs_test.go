@@ -2,6 +2,7 @@ package integration
 
 import (
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -57,5 +58,25 @@ func TestTrimAndAbort(t *testing.T) {
 	run("topic", "trim", "orders", "--to", "latest")
 	if at := start(); at != 2 { // a record and its marker
 		t.Errorf("the log starts at %d, want 2", at)
+	}
+}
+
+// TestVerbsFindTheAdminPort: -b does for the verbs of the admin port too. The doctor is found when there is no quorum.
+func TestVerbsFindTheAdminPort(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	harness.CreateTopic(t, c.Brokers(), "orders", 1, 3, nil)
+	for _, args := range [][]string{
+		{"group", "reset-offsets", "readers", "--topic", "orders", "--to", "earliest"}, {"cluster", "backup", filepath.Join(t.TempDir(), "backup")},
+		{"group", "explain", "readers"}, {"cluster", "token"}, {"cluster", "level"},
+	} {
+		if out, err := verb(t, "", append(args, "-b", c.Node(2).Kafka)...); err != nil {
+			t.Errorf("%q: %v\n%s", args, err, out)
+		}
+	}
+	c.Node(1).Kill()
+	c.Node(2).Kill()
+	if out, err := verb(t, "", "cluster", "doctor", "-b", c.Bootstrap()); !strings.Contains(out, "1 of 3 voters answer") {
+		t.Errorf("without a quorum: %v\n%s", err, out)
 	}
 }

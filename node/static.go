@@ -3,6 +3,7 @@ package node
 import (
 	"maps"
 	"math"
+	"net"
 	"strconv"
 	"strings"
 	"time"
@@ -72,6 +73,9 @@ func static(c config.Config) map[string]string {
 		"group.share.delivery.count.limit":       num(int64(c.Groups.ShareDeliveries)),
 		"group.share.partition.max.record.locks": num(int64(c.Groups.ShareLocks)),
 		"offsets.topic.num.partitions":           num(int64(c.Groups.OffsetsTopicPartitions)),
+	}
+	if _, port, err := net.SplitHostPort(c.AdminListen); err == nil {
+		all["admin.port"] = port // verbs find it by this
 	}
 	if c.Log.LogAppendTime {
 		all["log.message.timestamp.type"] = "LogAppendTime"

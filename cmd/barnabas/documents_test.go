@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -91,7 +92,7 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 	}
 	var help func(*cobra.Command)
 	help = func(c *cobra.Command) {
-		if c.Example == "" && !c.HasSubCommands() && !c.Hidden {
+		if c.Example == "" && !c.Hidden {
 			t.Errorf("the help of %s has no example", c.CommandPath())
 		}
 		for line := range strings.Lines(c.Example) {
@@ -149,4 +150,25 @@ func TestKeysOfTheDocuments(t *testing.T) {
 	if seen < 20 {
 		t.Errorf("%d keys found in the documents", seen)
 	}
+}
+
+// A flag has the same letter in all verbs, and -b names the cluster wherever there is one.
+func TestOneVoice(t *testing.T) {
+	letters := map[string]string{}
+	var look func(*cobra.Command)
+	look = func(c *cobra.Command) {
+		if c.Flag("admin") != nil && c.Flag("bootstrap-server") == nil && c.Name() != "init" {
+			t.Errorf("%s takes no -b", c.CommandPath())
+		}
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if letter, seen := letters[f.Name]; seen && letter != f.Shorthand && f.Name != "config" { // of a topic it is no file, as in Kafka's tools
+				t.Errorf("%s: --%s has the letter %q, and elsewhere %q", c.CommandPath(), f.Name, f.Shorthand, letter)
+			}
+			letters[f.Name] = f.Shorthand
+		})
+		for _, sub := range c.Commands() {
+			look(sub)
+		}
+	}
+	look(commands())
 }

@@ -58,6 +58,7 @@ func serverCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVarP(&o.file, "config", "c", os.Getenv("BARNABAS_CONFIG"), "configuration file (.properties or .yaml), as FILE is")
 	f.StringArrayVar(&o.overrides, "override", nil, "key=value, as kafka-server-start takes it; may be repeated")
+	f.Var(f.Lookup("override").Value, "set", "the same as --override")
 	f.BoolVar(&o.check, "check", false, "check the configuration and exit")
 	f.BoolVar(&o.listKeys, "list-keys", false, "print every key with its default and environment variable, and exit")
 	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "stop when standard input ends too: then the process that started this one is gone")

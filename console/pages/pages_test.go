@@ -249,6 +249,7 @@ func TestPagesKeepToThemselves(t *testing.T) {
 	}
 	file := strings.SplitN(strings.SplitN(got.Body.String(), `href="/assets/style.css`, 2)[1], `"`, 2)[0]
 	has(t, "the style", open("/assets/style.css"+file, ""), 200, "--paper")
+	has(t, "another cluster is meant", open("/v1/checkup", "", "Barnabas-Cluster", "d"), 409, "another cluster")
 	has(t, "no page", open("/nothing", ""), 404)
 }
 
