@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
@@ -250,4 +255,39 @@ func TestConsoleOfUsers(t *testing.T) {
 		}
 		b.picture(path)
 	}
+}
+
+// TestConsoleAndListsOfZnodes: the console shows a closed node where the ZooKeeper port would.
+func TestConsoleAndListsOfZnodes(t *testing.T) {
+	t.Parallel()
+	for skip, shown := range map[string]bool{"yes": true, "no": false} {
+		c := harness.Start(t, harness.Options{Properties: map[string]string{"zookeeper.skipACL": skip}})
+		conn, _, err := zk.Connect([]string{c.ZooKeeper()}, time.Minute, zk.WithLogInfo(false))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = conn.Create("/closed", []byte("treasure"), 0, zk.DigestACL(zk.PermAll, "alice", "secret"))
+		conn.Close()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if page := adminText(t, c.Node(1).Admin, "/zookeeper?path=/closed"); strings.Contains(page, "treasure") != shown {
+			t.Errorf("skipACL=%s:\n%s", skip, page)
+		}
+	}
+}
+
+// adminText is what an admin port answers.
+func adminText(t *testing.T, admin, path string) string {
+	t.Helper()
+	resp, err := http.Get("http://" + admin + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }

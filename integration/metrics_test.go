@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -70,14 +68,8 @@ func TestSumsOfMetrics(t *testing.T) {
 		"barnabas_partitions_under_replicated": 0, "barnabas_partitions_under_min_isr": 0, "kafka_consumergroup_lag_sum": 42}
 	awaitSums(t, c.Nodes, whole)
 	for _, n := range c.Nodes {
-		resp, err := http.Get("http://" + n.Admin + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		if err != nil || strings.Contains(string(text), `partition="`) {
-			t.Errorf("node %d shows partitions unasked: %v\n%s", n.ID, err, text)
+		if text := adminText(t, n.Admin, "/metrics"); strings.Contains(text, `partition="`) {
+			t.Errorf("node %d shows partitions unasked:\n%s", n.ID, text)
 		}
 	}
 

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -314,16 +312,7 @@ func sameLag(t *testing.T, cluster *harness.Cluster, adm *kadm.Client, group str
 // scrape returns the samples of a metric on a node's admin port.
 func scrape(t *testing.T, admin, metric string) (lines []string) {
 	t.Helper()
-	resp, err := http.Get("http://" + admin + "/metrics?partitions=true")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(adminText(t, admin, "/metrics?partitions=true")) {
 		if strings.HasPrefix(line, metric+"{") || strings.HasPrefix(line, metric+" ") {
 			lines = append(lines, strings.TrimSpace(line))
 		}

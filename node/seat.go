@@ -50,6 +50,7 @@ var _ pages.Node = seat{}
 
 func (s seat) View() *state.View { return s.n.raft.View() }
 func (s seat) Self() id.BrokerID { return s.n.selfID() }
+func (s seat) SkipsACL() bool    { return s.n.cfg.ZooKeeperSkipACL }
 
 func (s seat) Decode(ctx context.Context, subject string, p []byte) ([]byte, error) {
 	return s.n.schemas.JSON(ctx, subject, p)

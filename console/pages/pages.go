@@ -45,6 +45,8 @@ type Node interface {
 	Decode(ctx context.Context, subject string, p []byte) ([]byte, error)
 	// Watching is what ZooKeeper sessions wait for at a path, by broker.
 	Watching(ctx context.Context, path string) []Watching
+	// SkipsACL says that the lists of znodes keep nobody out.
+	SkipsACL() bool
 }
 
 // Client is a program that is connected, as far as it says who it is.

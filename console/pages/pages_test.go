@@ -39,6 +39,7 @@ type fakeNode struct {
 
 func (n *fakeNode) View() *state.View                           { return n.state.View() }
 func (n *fakeNode) Self() id.BrokerID                           { return max(n.self, 1) }
+func (n *fakeNode) SkipsACL() bool                              { return false }
 func (n *fakeNode) Reports(context.Context) []Report            { return n.reports }
 func (n *fakeNode) Guests(context.Context) []Guest              { return n.guests }
 func (n *fakeNode) Watching(context.Context, string) []Watching { return nil }

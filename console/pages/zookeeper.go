@@ -120,7 +120,7 @@ func showZooKeeper(v *visit) (string, any, error) {
 
 // mayZnode judges as the ZooKeeper port does, where a browser proves nothing that the lists of znodes know.
 func (v *visit) mayZnode(tree ztree.View, want ztree.Access, path string) bool {
-	by := ztree.Asker{Client: v.Client, Means: func(e ztree.ACL) bool { return e.Scheme == "world" }}
+	by := ztree.Asker{Client: v.Client, Means: func(e ztree.ACL) bool { return e.Scheme == "world" }, Exempt: v.node.SkipsACL()}
 	if a := v.Authorizer; a != nil {
 		by.Policy, by.Rules = &a.Policy, a.Rules(v.view)
 	} else if strings.HasPrefix(path, "/config/users/") || strings.HasPrefix(path, "/delegation_token/") { // has what passwords are verified by
