@@ -48,8 +48,11 @@ func TestConsoleOfACluster(t *testing.T) {
 		return wrong
 	})
 	b.shows("figure", "Stored", "KB")
+	b.shows(".aside tr", "Leads, in term ", " 0")
+	b.shows(".aside tr", "Votes", " 0")
 
 	three.Kill()
+	b.shows(".aside tr", "3 Does not answer – –")
 	b.shows("h1", "things need attention")
 	b.shows("li", "Broker 3", "It does not answer")
 	b.shows("li", "6 partitions without all copies")

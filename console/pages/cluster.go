@@ -37,7 +37,8 @@ type clusterBody struct {
 	Figures       []figure
 	Brokers       *list[brokerRow]
 	Moves         *list[move]
-	Size, Topics  int // of the cluster: brokers, and topics
+	Log           *list[logMember] // nil: this node cannot say
+	Size, Topics  int              // of the cluster: brokers, and topics
 	Partitions    tell.Partitions
 	Quorum        string // "": this node cannot say
 	Level         uint32
@@ -99,6 +100,9 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	reports := v.node.Reports(v.Context())
 	offline := b.count(v.view)
 	quorum := askQuorum(v)
+	if quorum != nil {
+		b.Log = listLog(v, quorum)
+	}
 	b.listBrokers(v.view, reports, quorum)
 	b.findTroubles(quorum, offline, reports)
 	b.Size = len(b.brokers)

@@ -1,0 +1,54 @@
+package pages
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/tell"
+)
+
+// logMember is a node that has a copy of the metadata log.
+type logMember struct {
+	broker        int32 // -1: it is none
+	role          string
+	entry, behind int64 // -1: it does not answer
+}
+
+// listLog tells who has the metadata log, and how far.
+func listLog(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) *list[logMember] {
+	members, newest := slices.Concat(q.CurrentVoters, q.Observers), int64(0)
+	for _, m := range members {
+		newest = max(newest, m.LogEndOffset)
+	}
+	var rows []logMember
+	for i, m := range members {
+		r := logMember{m.ReplicaID, "Follows without a vote", m.LogEndOffset, newest - m.LogEndOffset}
+		switch {
+		case !tell.Answers(&m):
+			r.role, r.behind = silent, -1
+		case m.ReplicaID == q.LeaderID && q.LeaderID >= 0:
+			r.role = "Leads, in term " + number(q.LeaderEpoch)
+		case i < len(q.CurrentVoters):
+			r.role = "Votes"
+		}
+		rows = append(rows, r)
+	}
+	return newList(v, "log-", "Copies of the metadata log", rows, func(r *logMember) string { return fmt.Sprint(r.broker, " ", r.role) }, []column[logMember]{
+		{name: "Broker", says: func(r *logMember) cell {
+			if r.broker < 0 {
+				return textOr("", "none")
+			}
+			return text(fmt.Sprint(r.broker))
+		}},
+		{name: "Role", says: func(r *logMember) cell {
+			if r.role == silent {
+				return inState(bad, r.role)
+			}
+			return inState(good, r.role)
+		}},
+		{name: "At entry", help: "The last one that it has applied", class: "n", says: func(r *logMember) cell { return numberOr(r.entry, "–") }},
+		{name: "Behind", help: "Entries that another node has applied, and this one not yet", class: "n", says: func(r *logMember) cell { return numberOr(r.behind, "–") }},
+	})
+}
