@@ -158,6 +158,9 @@ func TestConsoleOfTopics(t *testing.T) {
 	b.click(".records summary")
 	b.shows(".records dl", "Download it")
 	b.picture("search")
+	if lines := strings.Count(adminText(t, c.Node(1).Admin, "/topics/orders/records?from=oldest&download"), "\n"); lines != 31*groupPartitions {
+		t.Errorf("the download has %d records", lines)
+	}
 }
 
 // TestConsoleDecodes: a record is shown by its schema, and one that does not fit says so.

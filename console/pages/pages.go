@@ -100,14 +100,15 @@ type Pages struct {
 	log      *slog.Logger
 	drawn    map[string]*template.Template
 
-	places places // of visitors for whom records are unpacked, or all there are of something gone through
+	places  places // of visitors for whom records are unpacked, or all there are of something gone through
+	exports places
 }
 
 var _ console.Pages = (*Pages)(nil)
 
 // New reads the templates.
 func New(node Node, readOnly bool, log *slog.Logger) *Pages {
-	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces)}
+	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces), exports: make(places, mostExports)}
 	frame := template.Must(template.New("").Funcs(words).ParseFS(files, "frame.html"))
 	for _, name := range append(names(), "change", "refused") {
 		p.drawn[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))
@@ -175,16 +176,20 @@ const answerWait = 5 * time.Second
 func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), answerWait)
 	defer cancel()
-	title, body, err := pg.show(p.visit(ctx, r))
+	v := p.visit(ctx, r)
+	title, body, err := pg.show(v)
 	if err != nil {
 		p.explain(w, r, err)
 		return
 	}
-	if d, ok := body.(*download); ok {
-		d.send(w)
-		return
+	switch body := body.(type) {
+	case *download:
+		body.send(w)
+	case *export:
+		p.sendExport(w, v, r, body)
+	default:
+		p.draw(w, r, http.StatusOK, pg.name, title, body)
 	}
-	p.draw(w, r, http.StatusOK, pg.name, title, body)
 }
 
 // download is a body that a browser saves and never shows: clients have made what is in it.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -52,9 +53,11 @@ type recordsBody struct {
 	Forms      []choice
 	Records    []recordRow
 	Wrong      string // what is wrong with the question
+	Unread     bool   // the leader of a partition does not answer
 	Still      bool   // it does not change by itself
 	Older      string // address; "": there are none, or several partitions are shown
 	Newer      string
+	Download   string // address
 
 	reached id.Offset // by the search, where one partition is shown
 }
@@ -160,6 +163,20 @@ func showRecords(v *visit) (string, any, error) {
 			b.turn(v, of[0], from, starts, ends)
 		}
 	}
+	if q.Has("download") { // after a first read, which the visitor had the right to
+		switch {
+		case wrong != "":
+			return "", nil, &fault{http.StatusBadRequest, "There is nothing to download", wrong}
+		case b.Unread:
+			return "", nil, errors.New("a partition has no leader that answers, and the file would lack its records")
+		}
+		return "", &export{t, of, from, ends, b.matches}, nil
+	}
+	if b.From == "newest" {
+		q.Set("from", "oldest")
+	}
+	q.Set("download", "")
+	b.Download = "?" + q.Encode()
 	return t.Name + ": records", b, nil
 }
 
@@ -185,7 +202,8 @@ func (b *recordsBody) begin(v *visit, of []id.TopicPartition, starts, ends map[i
 		start, known := starts[tp]
 		end, ended := ends[tp]
 		if !known || !ended {
-			continue // nobody leads it
+			b.Unread = true
+			continue
 		}
 		at := start
 		switch b.From {
@@ -195,6 +213,7 @@ func (b *recordsBody) begin(v *visit, of []id.TopicPartition, starts, ends map[i
 			at = id.Offset(offset)
 		case "time":
 			if at, known = times[tp]; !known || at < 0 {
+				b.Unread = b.Unread || !known
 				continue // nothing is that new
 			}
 		}

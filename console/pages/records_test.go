@@ -84,7 +84,7 @@ func TestRecords(t *testing.T) {
 	has(t, "no time", open("/topics/t/records?from=time&at=soon", ""), 200, "A time looks like")
 	has(t, "no topic", open("/topics/u/records", ""), 404, "There is no topic u")
 	n.answer = nil
-	has(t, "no leader that answers", open("/topics/t/records", ""), 200, "There are no records")
+	has(t, "no leader that answers", open("/topics/t/records", ""), 200, "no leader that answers", "!There are no records")
 }
 
 // Older leads to each record, whatever holes compaction has left.
@@ -199,4 +199,30 @@ func TestDownloadOfAValue(t *testing.T) {
 	for _, place := range []string{"0/1", "0/4", "1/2", "0/2x"} {
 		has(t, place, open("/topics/t/records/"+place, ""), 404, "There is no such record")
 	}
+}
+
+func TestDownloadOfRecords(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	batches := make([][]record.Record, 2*mostFetches)
+	all := len(batches) * 2 * mostRecords
+	for o := range all {
+		b := &batches[o/(2*mostRecords)]
+		*b = append(*b, record.Record{Offset: id.Offset(o), Value: fmt.Appendf(nil, "is %d.", o)})
+	}
+	batches[0][7].Key = []byte{0xff}
+	batches[0][7].SetHeaders([]record.Header{{Key: "h"}})
+	n.log(t, batches...)
+	open := serve(t, n, nil)
+	const path = "/topics/t/records?download&from="
+	has(t, "the link", open("/topics/t/records?with=is", ""), 200, `href="?download=&amp;from=oldest&amp;with=is">Download all that match`)
+	for from, want := range map[string]int{"oldest": all, "offset&at=150": all - 150, "oldest&with=0.": all / 10, "offset&at=99999": 0} {
+		got := open(path+from, "")
+		if lines := strings.Count(got.Body.String(), "\n"); lines != want || got.Header().Get("Content-Disposition") != "attachment; filename=t.jsonl" {
+			t.Errorf("%s: %d lines, want %d, with %v", from, lines, want, got.Header())
+		}
+	}
+	has(t, "a line", open(path+"oldest&with=is+7.", ""), 200, `{"topic":"t","partition":0,"offset":7,"timestamp":0,"key":{"base64":"/w=="},"value":"is 7.","headers":[{"key":"h","value":null}]}`)
+	has(t, "no offset", open(path+"offset&at=x", ""), 400, "An offset is a number")
+	n.answer = nil
+	has(t, "no leader", open(path+"oldest", ""), 503, "would lack its records")
 }
