@@ -61,7 +61,9 @@ func adminOf(ctx context.Context, one brokers) (admin, cluster string, err error
 	}
 	defer cl.Close()
 	seed := cl.SeedBrokers()[0]
-	all, err := kmsg.NewPtrDescribeClusterRequest().RequestWith(ctx, seed)
+	describe := kmsg.NewPtrDescribeClusterRequest()
+	describe.IncludeFencedBrokers = true
+	all, err := describe.RequestWith(ctx, seed)
 	if err != nil {
 		return "", "", err
 	}
