@@ -15,7 +15,15 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 			return nil, fmt.Errorf("its schema is wrong: %w", err)
 		}
 	}
+	root := schema.Root()
+	if err := (avroTypes{}).link(root, ""); err != nil {
+		return nil, fmt.Errorf("its schema is wrong: %w", err)
+	}
 	return func(p []byte) ([]byte, error) {
+		walk := avroWalk{rest: p, room: mostDecoded}
+		if walk.value(root, 0); walk.err != nil {
+			return nil, walk.err
+		}
 		var value any
 		rest, err := schema.Decode(p, &value)
 		if err != nil {

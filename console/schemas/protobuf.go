@@ -40,6 +40,9 @@ func decodeProtobuf(as protoreflect.MessageDescriptor, p []byte) ([]byte, error)
 	if unknown := m.GetUnknown(); len(unknown) > 0 { // JSON would hide them
 		return nil, fmt.Errorf("%d bytes are no fields of %s", len(unknown), as.Name())
 	}
+	if left := room(mostDecoded); !left.message(m) {
+		return nil, errLarge
+	}
 	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 }
 

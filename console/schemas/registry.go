@@ -15,7 +15,7 @@ import (
 
 const (
 	registryWait = 2 * time.Second // for a schema with all that it refers to
-	largest      = 1 << 20         // answer
+	largest      = 1 << 20         // answer, and schema with all that it refers to
 	mostParts    = 64              // of one schema
 )
 
@@ -43,14 +43,26 @@ func (all parts) read(name string) (string, error) {
 	return "", fmt.Errorf("%s is not among the references", name)
 }
 
-func (s *Schemas) fromRegistry(ctx context.Context, id uint32) (decoder, error) {
+func (s *Schemas) fromRegistry(ctx context.Context, id uint32) (_ decoder, size int, _ error) {
 	name := fmt.Sprint("schema ", id)
 	asking, cancel := context.WithTimeout(ctx, registryWait)
 	defer cancel()
 	all, err := s.gather(asking, nil, name, fmt.Sprint("/schemas/ids/", id), mostParts)
 	if err != nil {
-		return nil, fmt.Errorf("the Schema Registry does not give %s: %w", name, err)
+		return nil, 0, fmt.Errorf("the Schema Registry does not give %s: %w", name, err)
 	}
+	decode, err := all.decoder(ctx, name)
+	return decode, all.size(), err
+}
+
+func (all parts) size() (n int) {
+	for _, p := range all {
+		n += len(p.Schema)
+	}
+	return n
+}
+
+func (all parts) decoder(ctx context.Context, name string) (decoder, error) {
 	switch all[len(all)-1].SchemaType {
 	case "JSON":
 		return func(p []byte) ([]byte, error) { return p, nil }, nil
@@ -83,7 +95,10 @@ func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most
 			all, err = s.gather(ctx, all, r.Name, fmt.Sprintf("/subjects/%s/versions/%d", url.PathEscape(r.Subject), r.Version), most-1)
 		}
 	}
-	return append(all, p), err
+	if all = append(all, p); all.size() > largest {
+		return nil, errors.New("it is too large")
+	}
+	return all, err
 }
 
 // get leaves the URL out of its errors: visitors read them.

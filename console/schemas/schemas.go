@@ -29,6 +29,7 @@ type Schemas struct {
 
 	mu    sync.Mutex
 	known map[source]found
+	size  int // of the texts of those that came from the registry
 }
 
 // decoder makes JSON.
@@ -48,9 +49,10 @@ type found struct {
 }
 
 const (
-	keptFor  = time.Minute
-	mostKept = 256
-	idBytes  = 5 // what serializers for a registry put first: a zero, and the id of the schema
+	keptFor       = time.Minute
+	mostKept      = 256
+	mostKeptBytes = 2 << 20
+	idBytes       = 5 // what serializers for a registry put first: a zero, and the id of the schema
 )
 
 // New reads nothing yet.
@@ -69,10 +71,10 @@ func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) ([]byte, e
 		return nil, f.err
 	}
 	text, err := f.decode(p)
-	if err != nil {
+	if err != nil && !errors.Is(err, errLarge) {
 		return nil, fmt.Errorf("it does not fit its schema: %w", err)
 	}
-	return text, nil
+	return text, err
 }
 
 // idOf is 0 for bytes that begin with none.
@@ -91,8 +93,9 @@ func (s *Schemas) find(ctx context.Context, from source) found {
 	if now < f.until {
 		return f
 	}
+	size := 0
 	if from.id != 0 {
-		f.decode, f.err = s.fromRegistry(ctx, from.id)
+		f.decode, size, f.err = s.fromRegistry(ctx, from.id)
 	} else {
 		f.decode, f.err = s.fromFile(ctx, from.subject)
 	}
@@ -101,8 +104,9 @@ func (s *Schemas) find(ctx context.Context, from source) found {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.known) >= mostKept {
+	if s.size += size; len(s.known) >= mostKept || s.size > mostKeptBytes {
 		clear(s.known)
+		s.size = size
 	}
 	f.until = now + keptFor
 	s.known[from] = f

@@ -2,8 +2,10 @@ package schemas
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -102,4 +104,56 @@ func TestRegistry(t *testing.T) {
 	}
 	registry.Close()
 	decodes(t, s, "t-value", "\x00\x00\x00\x00\x06", "does not give schema 6")
+}
+
+func withFile(t *testing.T, name, text string) *Schemas {
+	t.Helper()
+	fs := vfs.NewMem(nil)
+	if err := vfs.WriteFileAtomic(fs, name, []byte(text)); err != nil {
+		t.Fatal(err)
+	}
+	return New(Config{Folder: ".", FS: fs, Clock: &stoppedClock{}})
+}
+
+// What measures a record knows each type.
+func TestAllOfAvro(t *testing.T) {
+	s := withFile(t, "a.avsc", `{"type":"record","name":"A","namespace":"x.y","fields":[{"name":"b","type":"boolean"},{"name":"f","type":"float"},{"name":"d","type":"double"},
+		{"name":"x","type":{"type":"fixed","name":"z.X","size":2}},{"name":"m","type":{"type":"map","values":"z.X"}},{"name":"default","type":"bytes","default":""},
+		{"name":"e","type":{"type":"enum","name":"E","symbols":["P","Q"]}},{"name":"next","type":["null","A"],"default":null}]}`)
+	one := "\x01" + strings.Repeat("\x00", 12) + "ab" + "\x01\x08\x02kcd\x00" + "\x02z" + "\x02"
+	decodes(t, s, "a", one+"\x02"+one+"\x00", `"x":"ab","m":{"k":"cd"},"default":"z","e":"Q","next":null}}`)
+}
+
+// No schema makes much of a small record.
+func TestHostileSchemas(t *testing.T) {
+	array := func(of string) string { return `{"type":"array","items":` + of + `}` }
+	thousand := func(item string) string { return "\xd0\x0f" + strings.Repeat(item, 1000) + "\x00" }
+	doubled := func(leaf, more string) string {
+		text := `{"type":"record","name":"R0","fields":[` + leaf + `]}`
+		for i := range 20 {
+			text = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s%s},{"name":"b","type":"R%d"%[3]s}]}`, i+1, text, more, i)
+		}
+		return text
+	}
+	long := strings.Repeat("n", 50_000)
+	for name, c := range map[string]struct{ schema, record string }{
+		"nulls.avsc":    {array(array(`"null"`)), thousand("\xc0\x3e\x00")},
+		"doubled.avsc":  {doubled("", ""), ""},
+		"defaults.avsc": {doubled(`{"name":"n","type":"null","default":null}`, `,"default":{}`), ""},
+		"fields.avsc":   {array(`{"type":"record","name":"R","fields":[{"name":"` + long + `","type":"int"}]}`), thousand("\x00")},
+		"symbols.avsc":  {array(`{"type":"enum","name":"E","symbols":["` + long + `"]}`), thousand("\x00")},
+		"scale.avsc":    {array(`{"type":"bytes","logicalType":"decimal","precision":60000,"scale":60000}`), thousand("\x02\x01")},
+		"big.avsc":      {array(`{"type":"bytes","logicalType":"big-decimal"}`), thousand("\x0a\x02\x01\xc0\xa9\x07")},
+		"fields.proto":  {`syntax = "proto3"; message M { repeated M m = 1; int32 ` + long + ` = 2; }`, strings.Repeat("\x0a\x00", 1000)},
+		"symbols.proto": {`syntax = "proto3"; message M { repeated E e = 1; } enum E { ` + long + ` = 0; }`, strings.Repeat("\x08\x00", 1000)},
+	} {
+		subject, _, _ := strings.Cut(name, ".")
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := withFile(t, name, c.schema).JSON(t.Context(), subject, []byte(c.record))
+		runtime.ReadMemStats(&after)
+		if took := (after.TotalAlloc - before.TotalAlloc) >> 20; err == nil || took > 16 {
+			t.Errorf("%s took %d MB: %v", name, took, err)
+		}
+	}
 }

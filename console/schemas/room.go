@@ -1,0 +1,215 @@
+package schemas
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/avro"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// A schema can make gigabytes of a few bytes: by values that take no byte, and by long names. So a record is measured before it becomes JSON.
+const (
+	mostDecoded = 1 << 20 // bytes, roughly
+	valueCost   = 32      // of each value, beside its name
+	mostNested  = 100
+)
+
+var (
+	errLarge  = errors.New("its schema makes too much of it")
+	errBroken = errors.New("it ends early, or has a number that cannot be")
+)
+
+// room is what a record may still take.
+type room int64
+
+func (r *room) take(n int) bool {
+	*r -= valueCost + room(min(max(n, 0), mostDecoded))
+	return *r >= 0
+}
+
+// message counts fields that are not set too, since they are shown.
+func (r *room) message(m protoreflect.Message) bool {
+	fields := m.Descriptor().Fields()
+	for i := 0; i < fields.Len() && r.take(len(fields.Get(i).TextName())); i++ {
+		f := fields.Get(i)
+		switch v := m.Get(f); {
+		case f.IsMap():
+			v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool { return r.value(f.MapValue(), v) })
+		case f.IsList():
+			for j := range v.List().Len() {
+				r.value(f, v.List().Get(j))
+			}
+		case f.Message() == nil || m.Has(f):
+			r.value(f, v)
+		}
+	}
+	return *r >= 0
+}
+
+func (r *room) value(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+	if f.Message() != nil {
+		return r.message(v.Message())
+	}
+	if f.Enum() != nil {
+		if known := f.Enum().Values().ByNumber(v.Enum()); known != nil {
+			return r.take(len(known.Name()))
+		}
+	}
+	return true
+}
+
+// avroTypes are those with a name, by the whole of it.
+type avroTypes map[avroName]*avro.SchemaNode
+
+type avroName struct{ space, name string }
+
+func nameIn(space, name string) avroName {
+	if i := strings.LastIndexByte(name, '.'); i >= 0 {
+		return avroName{name[:i], name[i+1:]}
+	}
+	return avroName{space, name}
+}
+
+var (
+	namedKinds = []string{"record", "error", "enum", "fixed"}
+	otherKinds = []string{"null", "boolean", "int", "long", "float", "double", "bytes", "string", "array", "map", "union"}
+)
+
+func isKind(word string) bool {
+	return slices.Contains(namedKinds, word) || slices.Contains(otherKinds, word)
+}
+
+// link puts in the place of each name the type that it means. What the decoder might take for something else is refused.
+func (all avroTypes) link(n *avro.SchemaNode, space string) error {
+	if !isKind(n.Type) {
+		meant := cmp.Or(all[nameIn(space, n.Type)], all[nameIn("", n.Type)])
+		if meant == nil {
+			return fmt.Errorf("%.100s is used before it is defined", n.Type)
+		}
+		*n = *meant // they share their fields
+		return nil
+	}
+	if slices.Contains(namedKinds, n.Type) {
+		name := nameIn(n.Namespace, n.Name)
+		if name.name == "" {
+			return fmt.Errorf("a type that is called %s is used again", n.Type)
+		}
+		all[name], space = n, name.space
+	}
+	var inner []*avro.SchemaNode
+	switch n.Type {
+	case "record", "error":
+		for i := range n.Fields {
+			inner = append(inner, &n.Fields[i].Type)
+		}
+	case "union":
+		for i := range n.Branches {
+			inner = append(inner, &n.Branches[i])
+		}
+	case "array":
+		inner = append(inner, n.Items)
+	case "map":
+		inner = append(inner, n.Values)
+	}
+	for _, in := range inner {
+		if in == nil {
+			return fmt.Errorf("a type that is called %s is used again", n.Type)
+		}
+		if err := all.link(in, space); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// avroWalk goes through a record and keeps nothing of it.
+type avroWalk struct {
+	rest []byte
+	room room
+	err  error // the first
+}
+
+func (w *avroWalk) check(ok bool, otherwise error) bool {
+	if !ok && w.err == nil {
+		w.err = otherwise
+	}
+	return w.err == nil
+}
+
+func (w *avroWalk) take(n int) bool { return w.check(w.room.take(n), errLarge) }
+
+func (w *avroWalk) bytes(n int64) (p []byte) {
+	if w.check(n >= 0 && n <= int64(len(w.rest)), errBroken) {
+		p, w.rest = w.rest[:n], w.rest[n:]
+	}
+	return p
+}
+
+func (w *avroWalk) number() int64 {
+	v, n := binary.Varint(w.rest)
+	w.check(n > 0, errBroken)
+	w.bytes(int64(n))
+	return v
+}
+
+func (w *avroWalk) index(among int) (int64, bool) {
+	i := w.number()
+	return i, w.check(i >= 0 && i < int64(among), errBroken)
+}
+
+func (w *avroWalk) value(n *avro.SchemaNode, depth int) {
+	if !w.take(n.Scale) || !w.check(depth < mostNested, errLarge) {
+		return
+	}
+	switch n.Type {
+	case "boolean":
+		w.bytes(1)
+	case "float":
+		w.bytes(4)
+	case "double":
+		w.bytes(8)
+	case "fixed":
+		w.bytes(int64(n.Size))
+	case "int", "long":
+		w.number()
+	case "string", "bytes":
+		if in := (avroWalk{rest: w.bytes(w.number())}); n.LogicalType == "big-decimal" { // its digits, then its scale
+			in.bytes(in.number())
+			scale := int(in.number())
+			w.take(max(scale, -scale))
+		}
+	case "enum":
+		if i, ok := w.index(len(n.Symbols)); ok {
+			w.take(len(n.Symbols[i]))
+		}
+	case "union":
+		if i, ok := w.index(len(n.Branches)); ok {
+			w.value(&n.Branches[i], depth+1)
+		}
+	case "record", "error":
+		for i := 0; i < len(n.Fields) && w.take(len(n.Fields[i].Name)); i++ {
+			w.value(&n.Fields[i].Type, depth+1)
+		}
+	case "array":
+		w.blocks(func() { w.value(n.Items, depth+1) })
+	case "map":
+		w.blocks(func() { w.bytes(w.number()); w.value(n.Values, depth+1) })
+	}
+}
+
+func (w *avroWalk) blocks(item func()) {
+	for count := w.number(); count != 0 && w.err == nil; count = w.number() {
+		if count < 0 {
+			count = -count
+			w.number() // its size
+		}
+		for ; count != 0 && w.err == nil; count-- {
+			item()
+		}
+	}
+}
