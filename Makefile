@@ -90,7 +90,7 @@ bench-znodes: build ## ordered writes per second beside a real ZooKeeper, in one
 	$(GO) run ./bench/znodes -bin $(BIN) -zookeeper $(TOOLS)/zookeeper-3.9.5/lib
 
 bench-idle: build ## size of the binary, time to the first topic, CPU and memory of an idle cluster (Linux)
-	$(GO) run ./bench/idle -bin $(BIN)
+	$(GO) run ./bench/idle -bin $(BIN) $(BENCH)
 
 bench-failover: ## how long producers stand still when a broker is killed, frozen or restarted, beside Apache Kafka 4.4 (BENCH="-kinds kill -runs 10")
 	@tools/fetch.sh kafka-4.4

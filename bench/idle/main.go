@@ -48,6 +48,7 @@ func run() error {
 	flag.IntVar(&topics, "topics", 1, "how many topics the second measurement has")
 	flag.IntVar(&partitions, "partitions", 12, "how many partitions each has")
 	restart := flag.Bool("restart", false, "measure how long the cluster takes to start again with all partitions")
+	console := flag.Bool("console", false, "measure again with each large page of the web console open")
 	data := flag.Int64("data", 0, "MB of records that are written before that")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -99,6 +100,11 @@ func run() error {
 			if err := idle(ctx, with, dev.Process.Pid, nodes, *settle, *length); err != nil {
 				return err
 			}
+		}
+	}
+	if *console {
+		if err := withConsole(ctx, *base, dev.Process.Pid, nodes, *settle, *length); err != nil {
+			return err
 		}
 	}
 	if *restart {

@@ -1,0 +1,65 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// withConsole gives each topic a group, and measures while one page after the other is open at node 1. None is open at first, and at last.
+func withConsole(ctx context.Context, port, dev int, nodes []int, settle, length time.Duration) error {
+	if err := admin(port, func(a *kadm.Client) error { return addGroups(ctx, a) }); err != nil {
+		return err
+	}
+	closed := func() error { return idle(ctx, "with groups", dev, nodes, settle, length) }
+	if err := closed(); err != nil {
+		return err
+	}
+	for _, page := range []string{"/", "/topics", "/topics/" + name(0), "/groups", "/groups/" + name(0)} {
+		measured, looked := make(chan struct{}), make(chan error)
+		go func() { looked <- look(fmt.Sprintf("http://127.0.0.1:%d%s", port+20, page), measured) }()
+		err := idle(ctx, "with "+page, dev, nodes, 0, length)
+		close(measured)
+		if err = errors.Join(err, <-looked); err != nil {
+			return err
+		}
+	}
+	return closed()
+}
+
+func addGroups(ctx context.Context, a *kadm.Client) error {
+	for t := range topics {
+		var offsets kadm.Offsets
+		for p := range int32(partitions) {
+			offsets.AddOffset(name(t), p, 0, -1)
+		}
+		if err := a.CommitAllOffsets(ctx, name(t), offsets); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// look asks as often as the script of a page does.
+func look(url string, until <-chan struct{}) error {
+	for {
+		resp, err := http.Get(url)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(io.Discard, resp.Body)
+		if err = errors.Join(err, resp.Body.Close()); err != nil || resp.StatusCode != http.StatusOK {
+			return errors.Join(err, fmt.Errorf("%s: %s", url, resp.Status))
+		}
+		select {
+		case <-until:
+			return nil
+		case <-time.After(2 * time.Second):
+		}
+	}
+}
