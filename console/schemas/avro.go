@@ -1,6 +1,7 @@
 package schemas
 
 import (
+	"encoding/json"
 	"fmt"
 
 	"github.com/twmb/avro"
@@ -11,7 +12,10 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 	var types avro.SchemaCache
 	var schema *avro.Schema
 	for _, text := range texts {
-		if schema, err = types.Parse(text); err != nil {
+		if text, err = withoutDefaults(text); err == nil {
+			schema, err = types.Parse(text)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("its schema is wrong: %w", err)
 		}
 	}
@@ -34,4 +38,29 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 		}
 		return schema.EncodeJSON(value)
 	}, nil
+}
+
+// withoutDefaults leaves out what only writers need. The parser writes each default out, with the defaults in it: some lines can make gigabytes.
+func withoutDefaults(text string) (string, error) {
+	var schema any
+	if err := json.Unmarshal([]byte(text), &schema); err != nil {
+		return "", err
+	}
+	dropDefaults(schema)
+	p, err := json.Marshal(schema)
+	return string(p), err
+}
+
+func dropDefaults(of any) {
+	switch of := of.(type) {
+	case map[string]any:
+		delete(of, "default")
+		for _, inner := range of {
+			dropDefaults(inner)
+		}
+	case []any:
+		for _, inner := range of {
+			dropDefaults(inner)
+		}
+	}
 }

@@ -139,7 +139,7 @@ func TestHostileSchemas(t *testing.T) {
 	for name, c := range map[string]struct{ schema, record string }{
 		"nulls.avsc":    {array(array(`"null"`)), thousand("\xc0\x3e\x00")},
 		"doubled.avsc":  {doubled("", ""), ""},
-		"defaults.avsc": {doubled(`{"name":"n","type":"null","default":null}`, `,"default":{}`), ""},
+		"defaults.avsc": {doubled(`{"name":"n","type":"string","default":"`+long[:100]+`"}`, `,"default":{}`), ""},
 		"fields.avsc":   {array(`{"type":"record","name":"R","fields":[{"name":"` + long + `","type":"int"}]}`), thousand("\x00")},
 		"symbols.avsc":  {array(`{"type":"enum","name":"E","symbols":["` + long + `"]}`), thousand("\x00")},
 		"scale.avsc":    {array(`{"type":"bytes","logicalType":"decimal","precision":60000,"scale":60000}`), thousand("\x02\x01")},
