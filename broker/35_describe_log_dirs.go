@@ -3,12 +3,13 @@ package broker
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 var describeLogDirsAPI = once(register(35, 5, (*handlers).describeLogDirs), func(req *kmsg.DescribeLogDirsRequest) {
@@ -19,48 +20,40 @@ var describeLogDirsAPI = once(register(35, 5, (*handlers).describeLogDirs), func
 // describeLogDirs tells how large this broker's replicas are, directory by directory, and how much room each has (KIP-113, KIP-827).
 func (h *partitionHandlers) describeLogDirs(_ context.Context, _ *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
-	logs := h.deps.Partitions.DescribeLogs()
-	if req.Topics != nil {
-		asked := map[string]map[int32]bool{}
-		for _, t := range req.Topics {
-			parts := asked[t.Topic]
-			if parts == nil {
-				parts = map[int32]bool{}
-				asked[t.Topic] = parts
-			}
-			for _, p := range t.Partitions {
-				parts[p] = true
-			}
-		}
-		logs = slices.DeleteFunc(logs, func(l partition.LogInfo) bool { return !asked[l.Topic][l.Partition] })
+	asked := map[string][]int32{}
+	for _, t := range req.Topics {
+		asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
 	}
-	slices.SortFunc(logs, func(a, b partition.LogInfo) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
+	for _, numbers := range asked {
+		slices.Sort(numbers)
+	}
+	wanted := func(tp id.TopicPartition) bool {
+		_, found := slices.BinarySearch(asked[tp.Topic], tp.Partition)
+		return found || req.Topics == nil
+	}
+	type size = kmsg.DescribeLogDirsResponseDirTopicPartition
+	sizes := map[string]map[string][]size{} // by directory and topic
+	add := func(dir, topic string, p size) {
+		if sizes[dir] == nil {
+			sizes[dir] = map[string][]size{}
+		}
+		sizes[dir][topic] = append(sizes[dir][topic], p)
+	}
+	for l := range h.deps.Partitions.Logs(wanted) {
+		add(l.Dir, l.Topic, size{Partition: l.Partition, Size: l.Size, OffsetLag: l.Lag})
+		if l.Future != "" && l.Future != l.Dir { // it is being copied there
+			add(l.Future, l.Topic, size{Partition: l.Partition, Size: l.Copied, OffsetLag: int64(l.LogEnd - l.LogStart), IsFuture: true})
+		}
+	}
 	for _, d := range h.deps.Partitions.Disks() {
-		dir := kmsg.NewDescribeLogDirsResponseDir()
+		dir, topics := kmsg.NewDescribeLogDirsResponseDir(), sizes[d.Dir]
 		dir.Dir, dir.TotalBytes, dir.UsableBytes = d.Dir, d.Total, d.Usable
 		if d.Lost != nil {
-			dir.ErrorCode = kerr.KafkaStorageError.Code
-			resp.Dirs = append(resp.Dirs, dir)
-			continue
+			dir.ErrorCode, topics = kerr.KafkaStorageError.Code, nil
 		}
-		for _, l := range logs {
-			if l.Dir != d.Dir && l.Future != d.Dir {
-				continue
-			}
-			if n := len(dir.Topics); n == 0 || dir.Topics[n-1].Topic != l.Topic {
-				t := kmsg.NewDescribeLogDirsResponseDirTopic()
-				t.Topic = l.Topic
-				dir.Topics = append(dir.Topics, t)
-			}
-			t := &dir.Topics[len(dir.Topics)-1]
-			p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-			p.Partition, p.Size, p.OffsetLag = l.Partition, l.Size, l.Lag
-			if l.Dir != d.Dir { // it is being copied there
-				p.IsFuture, p.Size, p.OffsetLag = true, l.Copied, int64(l.LogEnd-l.LogStart)
-			}
-			t.Partitions = append(t.Partitions, p)
+		for _, name := range slices.Sorted(maps.Keys(topics)) {
+			slices.SortFunc(topics[name], func(a, b size) int { return cmp.Compare(a.Partition, b.Partition) })
+			dir.Topics = append(dir.Topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: name, Partitions: topics[name]})
 		}
 		resp.Dirs = append(resp.Dirs, dir)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"net"
 	"slices"
@@ -351,8 +352,12 @@ func (f *fakePartitions) MoveReplica(topic string, n int32, _ string) error {
 	return err
 }
 
-func (f *fakePartitions) DescribeLogs() []partition.LogInfo {
-	return []partition.LogInfo{{TopicPartition: id.TopicPartition{Topic: "t"}, Dir: "/c"}}
+func (f *fakePartitions) Logs(wanted func(id.TopicPartition) bool) iter.Seq[partition.LogInfo] {
+	return func(yield func(partition.LogInfo) bool) {
+		if tp := (id.TopicPartition{Topic: "t"}); wanted(tp) {
+			yield(partition.LogInfo{TopicPartition: tp, Dir: "/c"})
+		}
+	}
 }
 
 func (f *fakePartitions) Replaced(topic string, _ int32) bool { return topic == f.replaced }

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -24,7 +25,7 @@ type Partitions interface {
 	ListOffsetsV0(topic string, n int32, ts int64, max int) ([]id.Offset, error)
 	EndOffsetForEpoch(topic string, n int32, current, asked id.LeaderEpoch) (id.LeaderEpoch, id.Offset, error)
 	DeleteRecords(ctx context.Context, items []partition.DeleteItem, timeout time.Duration) []partition.DeleteResult
-	DescribeLogs() []partition.LogInfo
+	Logs(wanted func(id.TopicPartition) bool) iter.Seq[partition.LogInfo]
 	Disks() []partition.DiskInfo
 	MoveReplica(topic string, n int32, dir string) error
 	Producers(topic string, n int32) ([]partition.ProducerInfo, error)

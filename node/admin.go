@@ -32,7 +32,7 @@ func (n *node) Unhealthy() (why []console.Reason) {
 	for _, u := range n.parts.Unknown() {
 		why = append(why, console.Reason{Name: "unknown directory", Detail: u.Path + ": " + u.Why})
 	}
-	for _, l := range n.parts.DescribeLogs() {
+	for l := range n.parts.Logs(nil) {
 		if l.Failure != nil {
 			why = append(why, console.Reason{Name: "replica failed", Detail: l.TopicPartition.Topic + ": " + l.Failure.Error()})
 		}

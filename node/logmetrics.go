@@ -36,7 +36,7 @@ func (m logMetrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, kind, float64(value), labels...)
 	}
 	stored, tooFew := map[string]int64{}, int64(0)
-	for _, l := range m.parts.DescribeLogs() {
+	for l := range m.parts.Logs(nil) {
 		stored[l.Topic] += l.Size
 		if l.TooFew {
 			tooFew++

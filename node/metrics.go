@@ -118,7 +118,7 @@ func (n *node) controls() bool { return n.raft.Leader().ID == n.dir.Directory }
 // marks are the ends of the partitions that this node leads.
 func (n *node) marks() map[id.TopicPartition]console.LogMarks {
 	out := map[id.TopicPartition]console.LogMarks{}
-	for _, l := range n.parts.DescribeLogs() {
+	for l := range n.parts.Logs(nil) {
 		if l.Role == "leading" {
 			out[l.TopicPartition] = console.LogMarks{Start: l.LogStart, HighWatermark: l.HighWatermark}
 		}

@@ -231,7 +231,7 @@ func (n *node) health() pages.Report {
 // measure is what the history is made of.
 func (n *node) measure() map[pages.Subject]pages.Reading {
 	stored, ends := map[string]int64{}, map[id.TopicPartition]id.Offset{}
-	for _, l := range n.parts.DescribeLogs() {
+	for l := range n.parts.Logs(nil) {
 		stored[l.Topic] += l.Size
 		if l.Role == "leading" {
 			ends[l.TopicPartition] = l.HighWatermark

@@ -2,7 +2,9 @@ package partition
 
 import (
 	"fmt"
+	"iter"
 	"path/filepath"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -219,29 +221,38 @@ type failure string
 func (f failure) Error() string { return string(f) }
 
 // DescribeLogs lists every replica here, in no order (DescribeLogDirs; Failure also for broker reports).
-func (m *Manager) DescribeLogs() []LogInfo {
-	var out []LogInfo
-	for _, r := range m.all() {
-		r.mu.Lock()
-		info := LogInfo{TopicPartition: r.tp, TopicID: r.topicID, Dir: filepath.Dir(r.disk.path), Role: r.s.role.String()}
-		info.TooFew = r.s.role == leading && len(r.s.isr) < r.minISRLocked()
-		info.Future, info.Copied = m.moves.future(r.tp)
-		if l := r.s.log; l != nil {
-			info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), l.LogStart(), r.s.hw, l.LogEnd()
-			info.Lag = max(int64(r.s.hw-info.LogEnd), 0)
+func (m *Manager) DescribeLogs() []LogInfo { return slices.Collect(m.Logs(nil)) }
+
+// Logs describes one replica after the other, of those that are wanted; nil: all. A list of 10,000 would take megabytes.
+func (m *Manager) Logs(wanted func(id.TopicPartition) bool) iter.Seq[LogInfo] {
+	return func(yield func(LogInfo) bool) {
+		for _, r := range m.all() {
+			if (wanted == nil || wanted(r.tp)) && !yield(m.describe(r)) {
+				return
+			}
 		}
-		switch {
-		case r.s.failure != nil:
-			info.Failure = failure(r.s.failure.Error())
-		case r.s.damagedAt >= 0:
-			info.Failure = failure(fmt.Sprintf("damaged from offset %d on", r.s.damagedAt))
-		case r.s.refusal != nil:
-			info.Failure = failure(r.s.refusal.Error())
-		}
-		r.mu.Unlock()
-		out = append(out, info)
 	}
-	return out
+}
+
+func (m *Manager) describe(r *replica) LogInfo {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	info := LogInfo{TopicPartition: r.tp, TopicID: r.topicID, Dir: filepath.Dir(r.disk.path), Role: r.s.role.String()}
+	info.TooFew = r.s.role == leading && len(r.s.isr) < r.minISRLocked()
+	info.Future, info.Copied = m.moves.future(r.tp)
+	if l := r.s.log; l != nil {
+		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), l.LogStart(), r.s.hw, l.LogEnd()
+		info.Lag = max(int64(r.s.hw-info.LogEnd), 0)
+	}
+	switch {
+	case r.s.failure != nil:
+		info.Failure = failure(r.s.failure.Error())
+	case r.s.damagedAt >= 0:
+		info.Failure = failure(fmt.Sprintf("damaged from offset %d on", r.s.damagedAt))
+	case r.s.refusal != nil:
+		info.Failure = failure(r.s.refusal.Error())
+	}
+	return info
 }
 
 // ProducerInfo describes a producer that a log knows.

@@ -26,7 +26,7 @@ func listMoves(v *visit) *list[move] {
 		})
 		return true
 	})
-	var sizes map[replica]int64 // of the rows that are shown
+	sizes := map[replica]int64{} // of the rows that are shown
 	l := newList(v, "move-", "Partitions that move", all, (*move).name, []column[move]{
 		{name: "Partition", says: func(m *move) cell { return linked(m.name(), link("topics", m.Topic)) }},
 		{name: "Leaves", says: func(m *move) cell { return brokersCell(m.row.Removing) }},
@@ -38,7 +38,7 @@ func listMoves(v *visit) *list[move] {
 		topics = append(topics, m.Topic)
 	}
 	if topics != nil {
-		sizes, _ = replicaSizes(v, slices.Compact(topics))
+		askSizes(v, slices.Compact(topics), func(r replica, size int64) { sizes[r] = size })
 	}
 	return l
 }

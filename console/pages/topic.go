@@ -145,11 +145,8 @@ func (b *topicBody) measure(v *visit) {
 		of = append(of, id.TopicPartition{Topic: b.Name, Partition: rows[i].Number})
 	}
 	starts, ends := offsetsAt(v, of, request.Earliest), offsetsAt(v, of, request.Latest)
-	sizes, _ := replicaSizes(v, []string{b.Name})
 	largest := map[int32]int64{}
-	for r, size := range sizes {
-		largest[r.Partition] = max(largest[r.Partition], size)
-	}
+	askSizes(v, []string{b.Name}, func(r replica, size int64) { largest[r.Partition] = max(largest[r.Partition], size) })
 	for i := range rows {
 		r := &rows[i]
 		start, known := starts[of[i]]

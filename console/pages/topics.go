@@ -2,6 +2,7 @@ package pages
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,6 +21,8 @@ type topicRow struct {
 	Partitions  int32
 	Copies      int
 	Stored      *total // of all copies; nil: the visitor may not know
+
+	replicas int // of all partitions
 }
 
 // showTopics lists topics, as `barnabas topic list` does.
@@ -31,6 +34,7 @@ func showTopics(v *visit) (string, any, error) {
 			var p tell.Partitions
 			v.view.Partitions(t.Name, func(_ int32, row *state.Partition) bool {
 				tell.Add(&p, row.Leader, row.Replicas, row.ISR)
+				r.replicas += len(row.Replicas)
 				r.Copies = max(r.Copies, len(row.Target()))
 				return true
 			})
@@ -51,15 +55,7 @@ func showTopics(v *visit) (string, any, error) {
 			return text(r.Stored.Bytes())
 		}},
 	})
-	var shown []string
-	for i := range l.Rows {
-		shown = append(shown, l.Rows[i].Name)
-	}
-	if sizes, ok := replicaSizes(v, shown); ok {
-		for i := range l.Rows {
-			l.Rows[i].Stored = stored(v, l.Rows[i].Name, sizes)
-		}
-	}
+	findStored(v, l.Rows)
 	return "Topics", l, nil
 }
 
@@ -79,28 +75,31 @@ type replica struct {
 	at id.BrokerID
 }
 
-// stored is how large all copies of a topic are.
-func stored(v *visit, topic string, sizes map[replica]int64) *total {
-	t := &total{}
-	v.view.Partitions(topic, func(n int32, p *state.Partition) bool {
-		for _, b := range p.Replicas {
-			size, known := sizes[replica{id.TopicPartition{Topic: topic, Partition: n}, b}]
-			if !known {
-				size = -1
-			}
-			t.add(size)
+// findStored finds how large all copies of each topic are.
+func findStored(v *visit, rows []topicRow) {
+	var names []string
+	sums, known := map[string]int64{}, map[string]int{}
+	for i := range rows {
+		names = append(names, rows[i].Name)
+	}
+	if !askSizes(v, names, func(r replica, size int64) {
+		if p, ok := v.view.Partition(r.Topic, r.Partition); ok && slices.Contains(p.Replicas, r.at) {
+			sums[r.Topic] += size
+			known[r.Topic]++
 		}
-		return true
-	})
-	return t
+	}) {
+		return
+	}
+	for i, r := range rows {
+		rows[i].Stored = &total{sum: sums[r.Name], missing: known[r.Name] < r.replicas}
+	}
 }
 
-// replicaSizes asks all live brokers how large their copies are; ok is false when the visitor may not know.
-func replicaSizes(v *visit, topics []string) (out map[replica]int64, ok bool) {
+// askSizes asks all live brokers how large their copies are, and tells of one at a time, if the visitor may know.
+func askSizes(v *visit, topics []string, told func(replica, int64)) (may bool) {
 	if !v.mayDescribeCluster() {
-		return nil, false
+		return false
 	}
-	out = map[replica]int64{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, b := range v.view.LiveBrokers() {
@@ -123,7 +122,7 @@ func replicaSizes(v *visit, topics []string) (out map[replica]int64, ok bool) {
 				for _, t := range d.Topics {
 					for _, p := range t.Partitions {
 						if !p.IsFuture {
-							out[replica{id.TopicPartition{Topic: t.Topic, Partition: p.Partition}, b.ID}] = p.Size
+							told(replica{id.TopicPartition{Topic: t.Topic, Partition: p.Partition}, b.ID}, p.Size)
 						}
 					}
 				}
@@ -131,5 +130,5 @@ func replicaSizes(v *visit, topics []string) (out map[replica]int64, ok bool) {
 		})
 	}
 	wg.Wait()
-	return out, true
+	return true
 }
