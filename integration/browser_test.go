@@ -137,9 +137,21 @@ func (b *browser) has(selector string, texts ...string) error {
 	return fmt.Errorf("no %s has %q: %q", selector, texts, all)
 }
 
-// picture keeps what the page looks like in $BARNABAS_PICTURES: wide and narrow, light and dark.
+// barriers lists what a screen reader could not name, and what a phone could not show.
+const barriers = `[
+	...[...document.querySelectorAll("a, button, summary, thead th, input:not([type=hidden]), select")]
+		.filter(e => !(e.ariaLabel || (e.matches("input, select") ? e.labels[0] : e)?.textContent.trim())).map(e => "no name: " + e.outerHTML),
+	...document.querySelectorAll("h1").length == 1 ? [] : ["not one h1"],
+	...document.documentElement.scrollWidth <= innerWidth ? [] : ["wider than the screen"]]`
+
+// picture looks for barriers, and keeps what the page looks like in $BARNABAS_PICTURES: wide and narrow, light and dark.
 func (b *browser) picture(name string) {
 	b.t.Helper()
+	b.seen(390, 900, false)
+	defer b.seen(1280, 900, false)
+	for _, found := range inBrowser(b, "look for barriers", chromedp.Evaluate[[]string](barriers)) {
+		b.t.Errorf("%s: %s", name, found)
+	}
 	dir := os.Getenv("BARNABAS_PICTURES")
 	if dir == "" {
 		return
@@ -153,5 +165,4 @@ func (b *browser) picture(name string) {
 			}
 		}
 	}
-	b.seen(1280, 900, false)
 }

@@ -61,7 +61,7 @@ type brokerRow struct {
 	Mood, State           string
 	Controller, Votes     bool
 	Leads, InSync         int
-	Written, Read, Stored int64
+	Written, Read, Stored int64 // -1: unknown
 	Free                  int64 // on all of its disks; -1: unknown
 }
 
@@ -76,9 +76,9 @@ func showCluster(v *visit) (string, any, error) {
 		{name: "State", says: func(r *brokerRow) cell { return inState(r.Mood, r.State).and(r.role()) }},
 		{name: "Leads", help: "Partitions that clients write to and read from here", class: "n", says: func(r *brokerRow) cell { return text(number(r.Leads)) }},
 		{name: "In sync", help: "Partitions of which it has every record", class: "n wide", says: func(r *brokerRow) cell { return text(number(r.InSync)) }},
-		{name: "Written", class: "n wide", says: func(r *brokerRow) cell { return text(inBytes(r.Written) + "/s") }},
-		{name: "Read", class: "n wide", says: func(r *brokerRow) cell { return text(inBytes(r.Read) + "/s") }},
-		{name: "Stored", class: "n", says: func(r *brokerRow) cell { return text(inBytes(r.Stored)) }},
+		{name: "Written", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Written) }},
+		{name: "Read", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Read) }},
+		{name: "Stored", class: "n", says: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
 		{name: "Free", class: "n wide", says: func(r *brokerRow) cell { return bytesOr(r.Free, "–") }},
 		{name: "Version", class: "wide", says: func(r *brokerRow) cell { return cell{}.and(r.Build) }},
 	})
@@ -144,7 +144,8 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.
 		if row.Liveness == state.Unregistered {
 			return true
 		}
-		r := brokerRow{ID: row.ID, Rack: row.Rack, Build: row.Build, Controller: row.ID == controller, Leads: b.Partitions.Leads[int32(row.ID)], InSync: b.Partitions.InSync[int32(row.ID)], Free: -1}
+		r := brokerRow{ID: row.ID, Rack: row.Rack, Build: row.Build, Controller: row.ID == controller, Leads: b.Partitions.Leads[int32(row.ID)], InSync: b.Partitions.InSync[int32(row.ID)],
+			Written: -1, Read: -1, Stored: -1, Free: -1}
 		if len(row.Endpoints) > 0 {
 			r.Address = address(row.Endpoints[0])
 		}
@@ -172,6 +173,13 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.
 		b.brokers = append(b.brokers, r)
 		return true
 	})
+}
+
+func eachSecond(bytes int64) cell {
+	if bytes < 0 {
+		return textOr("", "–")
+	}
+	return text(inBytes(bytes) + "/s")
 }
 
 func (r *brokerRow) who() cell {

@@ -93,6 +93,9 @@ func sum(of [][]Sample, value func(Sample) int64) curve {
 
 // draw draws the newest values at the right.
 func draw(values []int64, steps int) curve {
+	if len(values) == 1 { // a point would not be seen
+		values = append(values, values[0])
+	}
 	c := curve{}
 	for _, v := range values {
 		c.Peak = max(c.Peak, v)

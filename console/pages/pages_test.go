@@ -225,8 +225,9 @@ func TestClusterInOneSentence(t *testing.T) {
 	}
 	n.state.Apply(2, 1, b)
 	n.reports = n.reports[:1]
+	n.reports[0].Free = 1e9
 	got := open("/", "")
-	has(t, "a dead broker", got, 200, "4 things need attention", "1 partition without a leader", ": one-0.", "1 partition without all copies", "Broker 2</strong> It does not answer")
+	has(t, "a dead broker", got, 200, "4 things need attention", "1 partition without a leader", ": one-0.", "1 partition without all copies", "Broker 2</strong> It does not answer", "!0 B</td>", "!0 B/s</td>")
 	if text := got.Body.String(); strings.Index(text, "without a leader") > strings.Index(text, "disk: it is full") {
 		t.Error("the worst is not first")
 	}
@@ -288,6 +289,9 @@ func TestSum(t *testing.T) {
 	}
 	if !strings.HasSuffix(c.Line, fmt.Sprintf("L%.1f %.1f", curveWide, edge)) {
 		t.Errorf("the peak is not at the top right: %s", c.Line)
+	}
+	if first := sum([][]Sample{a[:1]}, func(s Sample) int64 { return s.Written }); !strings.Contains(first.Line, "L") {
+		t.Errorf("one sample draws nothing: %s", first.Line)
 	}
 	if empty := sum(nil, nil); empty.Line != "" {
 		t.Errorf("%+v", empty)
