@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -56,10 +57,11 @@ func look(url string, until <-chan struct{}) error {
 		if err = errors.Join(err, resp.Body.Close()); err != nil || resp.StatusCode != http.StatusOK {
 			return errors.Join(err, fmt.Errorf("%s: %s", url, resp.Status))
 		}
+		pause, _ := strconv.Atoi(resp.Header.Get("Barnabas-Pause")) // older builds do not say
 		select {
 		case <-until:
 			return nil
-		case <-time.After(2 * time.Second):
+		case <-time.After(time.Duration(max(pause, 2)) * time.Second):
 		}
 	}
 }

@@ -159,7 +159,9 @@ func (p *position) Lag() int64 {
 // positions are those of a group in the topics that the visitor may see.
 func positions(v *visit, group string, ends map[id.TopicPartition]id.Offset) (out []position) {
 	may := map[string]bool{}
-	for _, p := range allPositions(v.view, group) {
+	all := allPositions(v.view, group)
+	out = all[:0]
+	for _, p := range all {
 		if _, asked := may[p.Topic]; !asked {
 			may[p.Topic] = v.may(acl.Describe, acl.Topic, p.Topic)
 		}

@@ -25,7 +25,8 @@ func byLeader(v *visit, of []id.TopicPartition, ask func(leader id.BrokerID, led
 
 // offsetsAt asks for the first offset at or after a time, in ms; -1: nothing is that new. Partitions whose leaders do not tell are left out.
 func offsetsAt(v *visit, of []id.TopicPartition, ms int64) map[id.TopicPartition]id.Offset {
-	out := map[id.TopicPartition]id.Offset{}
+	v.partitions += len(of)
+	out := make(map[id.TopicPartition]id.Offset, len(of))
 	var mu sync.Mutex
 	byLeader(v, of, func(leader id.BrokerID, led []id.TopicPartition) {
 		req, at := kmsg.NewPtrListOffsetsRequest(), map[string]int{}

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"mime"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -137,12 +138,19 @@ func (p *Pages) Pages() map[string]http.HandlerFunc {
 type visit struct {
 	*http.Request
 	console.Visitor
-	node    Node
-	view    *state.View
-	now     time.Time
-	changes bool // may be made here
-	places  places
+	node       Node
+	view       *state.View
+	now        time.Time
+	changes    bool // may be made here
+	places     places
+	partitions int // about which brokers were asked
 }
+
+// pauseHeader tells the script after how many seconds it asks again.
+const pauseHeader = "Barnabas-Pause"
+
+// pause is a second for each thousand partitions, so that an open page costs about the same whatever it adds up.
+func (v *visit) pause() int { return min(max(v.partitions/1000, 2), 10) }
 
 // places are for visitors who need much memory or time. The others wait.
 type places chan struct{}
@@ -188,6 +196,7 @@ func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 	case *export:
 		p.sendExport(w, v, r, body)
 	default:
+		w.Header().Set(pauseHeader, strconv.Itoa(v.pause()))
 		p.draw(w, r, http.StatusOK, pg.name, title, body)
 	}
 }

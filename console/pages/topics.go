@@ -100,6 +100,11 @@ func askSizes(v *visit, topics []string, told func(replica, int64)) (may bool) {
 	if !v.mayDescribeCluster() {
 		return false
 	}
+	for _, name := range topics {
+		if t, ok := v.view.Topic(name); ok {
+			v.partitions += int(t.Partitions)
+		}
+	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, b := range v.view.LiveBrokers() {

@@ -2,6 +2,7 @@ package pages
 
 import (
 	"log/slog"
+	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
@@ -37,4 +38,16 @@ func TestZooKeeper(t *testing.T) {
 	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
 	has(t, "without a right", closed("/zookeeper?path=/consumers", "alice"), 200, "!readers")
 	has(t, "a node without the right to it", closed("/zookeeper?path=/consumers/readers", "alice"), 404, "or you may not see it")
+}
+
+// A page that adds up many partitions is asked for less often.
+func TestPauses(t *testing.T) {
+	large := topic("large", 1)
+	large.GetCreateTopic().Assignments = slices.Repeat(large.GetCreateTopic().Assignments, 4000)
+	open := serve(t, newNode(t, large, topic("small", 1)), nil)
+	for path, want := range map[string]string{"/": "2", "/topics": "4", "/topics?q=small": "2"} {
+		if got := open(path, "").Header().Get(pauseHeader); got != want {
+			t.Errorf("%s: %s s, want %s", path, got, want)
+		}
+	}
 }

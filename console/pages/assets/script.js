@@ -1,8 +1,8 @@
-// While the page is seen, it is fetched again every 2 s, and what differs is changed in place: focus, selection and scrolling stay.
+// While the page is seen, it is fetched again every 2 s or when the node says, and what differs is changed in place: focus, selection and scrolling stay.
 "use strict";
 
 const main = document.getElementById("main"), lost = document.getElementById("lost");
-let known = "", due = 0, asking = null;
+let known = "", due = 0, pause = 2, asking = null;
 
 async function refresh() {
   clearTimeout(due);
@@ -18,6 +18,7 @@ async function refresh() {
         children(main, page.body.firstChild);
         known = answer.headers.get("ETag") ?? "";
       }
+      pause = Number(answer.headers.get("Barnabas-Pause") ?? 2);
       lost.hidden = true;
     } catch {
       if (ask !== asking) return; // another one is under way
@@ -25,7 +26,7 @@ async function refresh() {
     }
     clearTimeout(late);
   }
-  if (ask === asking) due = setTimeout(refresh, 2000);
+  if (ask === asking) due = setTimeout(refresh, 1000 * pause);
 }
 
 // children makes the nodes below one as those below another.
