@@ -278,7 +278,7 @@ func (r *replica) awaitLocked(epoch id.LeaderEpoch, need id.Offset, a *Appending
 	switch {
 	case r.s.role != leading || r.s.epoch != epoch: // failed since the append
 		w.settle(fmt.Errorf("%w: %s lost its leadership after the append", ErrNotLeader, r))
-	case r.s.hw >= need && len(r.s.isr) >= r.minISRLocked():
+	case r.s.hw >= need && new(r.leaderLocked(0)).Acknowledges():
 		w.settle(nil)
 	default:
 		at, _ := slices.BinarySearchFunc(r.s.lead.acks, need, func(w *ackWait, n id.Offset) int { return int(max(-1, min(1, w.need-n))) })

@@ -202,7 +202,7 @@ func (r *replica) advanceLocked() {
 	}
 	r.noteSyncedLocked(leader.Synced)
 	n := 0
-	for leader.Enough() && n < len(r.s.lead.acks) && r.s.lead.acks[n].need <= r.s.hw {
+	for n < len(r.s.lead.acks) && r.s.lead.acks[n].need <= r.s.hw && (n > 0 || leader.Acknowledges()) {
 		r.s.lead.acks[n].settle(nil)
 		n++
 	}

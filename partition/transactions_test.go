@@ -476,3 +476,48 @@ func TestAbortedRecordsAreDeletedDuringAFetch(t *testing.T) {
 		}
 	})
 }
+
+// A leader was replaced with a record that nobody else has. Its successor has nothing to abort. The first one is still in sync, and leads again before it
+// has cut its log: the record must not become part of the next transaction.
+func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{ReplicaLagMax: time.Minute})
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		old, w := c.leader("t", 0), c.writer("w")
+		if err := old.produce("t", 0, -1, time.Second, batchOf(t, "plain")).Err; err != nil {
+			t.Fatal(err)
+		}
+		w.add("t", 0)
+		time.Sleep(time.Second) // followers hear of the high watermark
+		old.lag(true)
+		old.cut.Store(id.BrokerID(2), struct{}{})
+		if !c.elect("t", 0, 2) {
+			t.Fatal("no election")
+		}
+		synctest.Wait()
+		if err := w.write(old, "t", 0, "aborted"); err == nil {
+			t.Fatal("a leader that was replaced acknowledges")
+		}
+		w.end(false)
+		time.Sleep(time.Second)
+		early := w.over()
+		if early {
+			w.add("t", 0)
+		}
+		if !c.elect("t", 0, 1) {
+			t.Fatal("no second election")
+		}
+		old.lag(false)
+		synctest.Wait()
+		old.cut.Clear()
+		if !early {
+			eventually(t, "the end of the transaction", w.over)
+			w.add("t", 0)
+		}
+		w.end(true)
+		eventually(t, "the end of the next one", w.over)
+		if got := c.leader("t", 0).committed("t", 0); got != "up to 3 without 1" {
+			t.Errorf("readers of committed records see %s", got)
+		}
+	})
+}

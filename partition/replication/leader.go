@@ -166,6 +166,17 @@ func (l *Leader) Members() []lease.Member {
 // Enough says that the ISR has min.insync.replicas.
 func (l *Leader) Enough() bool { return len(l.ISR) >= l.MinISR }
 
+// Acknowledges says that who waits for what is below the high watermark may be answered. Enough are in sync, and all who may lead next have matched their
+// logs with this one. Before that, one of them may have more than this log: records of a transaction that seems to need no marker here.
+func (l *Leader) Acknowledges() bool {
+	for b, f := range l.Followers {
+		if f.End < 0 && l.Counts(b) {
+			return false
+		}
+	}
+	return l.Enough()
+}
+
 // HighWatermark is how far the high watermark may rise: as far as every member of the ISR that counts has synced, and any follower that is
 // about to join (so that it can join). Without min.insync.replicas it rises no further than to what this leader took over (KIP-966): nobody
 // knows how much of that the leader before had shown, so all of it is.
