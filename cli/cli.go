@@ -75,13 +75,13 @@ func New(s Streams, version string) *cobra.Command {
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.zkCommand(), a.logCommand(), a.verifyCommand(),
 		a.configCommand(), a.manualCommand(), a.versionCommand())
-	markArgErrors(root)
+	MarkArgErrors(root)
 	markUnreached(root)
 	return root
 }
 
-// markArgErrors makes wrong arguments usage errors, for every verb below cmd.
-func markArgErrors(cmd *cobra.Command) {
+// MarkArgErrors makes wrong arguments usage errors, for every verb below cmd.
+func MarkArgErrors(cmd *cobra.Command) {
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			if err := errors.Join(check(cmd, args), cmd.ValidateFlagGroups()); err != nil {
@@ -91,7 +91,7 @@ func markArgErrors(cmd *cobra.Command) {
 		}
 	}
 	for _, sub := range cmd.Commands() {
-		markArgErrors(sub)
+		MarkArgErrors(sub)
 	}
 }
 

@@ -25,9 +25,12 @@ func main() { os.Exit(run(os.Args[1:])) }
 // commands is the whole command line.
 func commands() *cobra.Command {
 	root := cli.New(cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}, version)
-	root.AddCommand(serverCommand())
+	server, recovery := serverCommand(), recoverCommand()
+	cli.MarkArgErrors(server)
+	cli.MarkArgErrors(recovery)
+	root.AddCommand(server)
 	if cluster, _, err := root.Find([]string{"cluster"}); err == nil {
-		cluster.AddCommand(recoverCommand())
+		cluster.AddCommand(recovery)
 	}
 	return root
 }

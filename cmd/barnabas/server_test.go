@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -51,6 +52,22 @@ func TestLogLinesAreShort(t *testing.T) {
 		line := out.String()
 		if len(line) > 6*maxLogged+1000 || strings.Count(line, "60000 bytes") < 3 || !strings.Contains(line, "€€") || strings.ContainsRune(line, '\uFFFD') || !strings.Contains(line, "7") {
 			t.Errorf("%s: a line of %d bytes: %.300s", format, len(line), line)
+		}
+	}
+}
+
+func TestServerTellsOfKeys(t *testing.T) {
+	for want, args := range map[string][]string{
+		`(?m)^zookeeper\.port +BARNABAS_ZOOKEEPER_PORT +2181 `:         {"--list-keys"},
+		`WARN.*without effect.*no\.such\.key \(.+\); nor\.this \(.+\)`: {"--check", "--log.dirs", "/d", "--override", "no.such.key=1", "--override", "nor.this=1"},
+	} {
+		var out bytes.Buffer
+		cmd := serverCommand()
+		cmd.SetArgs(args)
+		cmd.SetOut(&out)
+		cmd.SetErr(&out)
+		if err := cmd.Execute(); err != nil || !regexp.MustCompile(want).Match(out.Bytes()) {
+			t.Errorf("%q: %v, want %s in\n%s", args, err, want, &out)
 		}
 	}
 }
