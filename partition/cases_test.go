@@ -188,6 +188,10 @@ func testReplicaFetchRefused(t *testing.T) {
 		}
 		return res.Topics[0].Partitions[0].ErrorCode
 	}
+	if !c.elect("t", 0, 1) { // so that there is an older epoch
+		t.Fatal("no election")
+	}
+	synctest.Wait()
 	epoch := c.row("t", 0).LeaderEpoch
 	for _, tt := range []struct {
 		name      string
@@ -200,7 +204,7 @@ func testReplicaFetchRefused(t *testing.T) {
 		{"right", 1, 0, epoch, 2, 0}, {"no such topic", 9, 0, epoch, 2, 3}, {"no such partition", 1, 5, epoch, 2, 3},
 		{"older epoch", 1, 0, epoch - 1, 2, 74}, {"newer epoch", 1, 0, epoch + 1, 2, 75}, {"no replica", 1, 0, epoch, 7, 3},
 	} {
-		if got := ask(id.TopicID{tt.topic, 1}, tt.partition, tt.epoch, tt.from); got != tt.want && !(tt.name == "older epoch" && tt.epoch < 0) {
+		if got := ask(id.TopicID{tt.topic, 1}, tt.partition, tt.epoch, tt.from); got != tt.want {
 			t.Errorf("%s: error %d, want %d", tt.name, got, tt.want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -401,5 +402,21 @@ func TestBadConfigNamesEveryFault(t *testing.T) {
 		if err == nil || !bytes.Contains([]byte(err.Error()), []byte(want)) {
 			t.Errorf("%s is not in %v", want, err)
 		}
+	}
+}
+
+// The name of a new segment is on disk with its first records.
+func TestNewSegmentOutlivesAPowerCut(t *testing.T) {
+	fsys := vfs.NewMem(time.Now)
+	l, _ := open(t, fsys, Config{})
+	for range 3 {
+		appendN(t, l, 2, 0)
+		synced, err := l.Sync()
+		must(t, err)
+		after, _ := open(t, fsys.CrashClone(newRand(1), vfs.Crash{}), Config{})
+		if after.LogEnd() != synced {
+			t.Fatalf("the log was synced up to %d, and ends at %d", synced, after.LogEnd())
+		}
+		must(t, l.Roll(now))
 	}
 }

@@ -426,6 +426,22 @@ func TestNoUncleanElectionBeforeAllHaveCome(t *testing.T) {
 	}
 }
 
+// A new leader does not know when the last one heard of a session.
+func TestNewTermGivesSessionsTheirWholeTimeout(t *testing.T) {
+	f := newFixture(t, 1)
+	s := f.session(4 * second)
+	f.now += time.Hour
+	f.begin(time.Hour)
+	f.run(3500*time.Millisecond, 1)
+	if _, ok := f.v.Session(s); !ok {
+		t.Fatal("it expired before its timeout")
+	}
+	f.run(second, 1)
+	if _, ok := f.v.Session(s); ok {
+		t.Fatal("it lives after its timeout")
+	}
+}
+
 func TestSessionsExpireByTouches(t *testing.T) {
 	f := newFixture(t, 1)
 	a, b := f.session(4*second), f.session(6*second)

@@ -226,6 +226,10 @@ func TestAlterPartitionIsCompareAndSet(t *testing.T) {
 	if p := f.part("t", 0); p.Epoch != 2 || p.LeaderEpoch != 0 {
 		t.Fatalf("%+v", p)
 	}
+	f.ok(&pb.Command{Body: &pb.Command_ElectLeaders{ElectLeaders: &pb.ElectLeaders{Elections: []*pb.Election{{TopicId: topicID(1), PartitionEpoch: 2, Leader: 2}}}}})
+	for _, pe := range []int32{2, 3} { // a leader that was replaced, and lives
+		f.want(pb.Code_STALE, alter(pe, []int32{1, 2}, nil))
+	}
 }
 
 func TestBrokerZnodesNeverEmpty(t *testing.T) {

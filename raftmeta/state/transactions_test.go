@@ -188,6 +188,11 @@ func TestTransactionsWaitForMarkers(t *testing.T) {
 	if x, _ := f.s.View().Transaction("x"); x.Phase != Ongoing || !x.Partitions.Has(TopicIDPartition{id.TopicID(topicID(1)), 1}) {
 		t.Fatal("a late report of markers took a partition out of an open transaction")
 	}
+	f.ok(p.add(0, 2))
+	f.ok(p.end(false, false))
+	if !due(0) || !due(1) || !due(2) {
+		t.Fatal("each partition of a transaction needs its marker")
+	}
 }
 
 // Topics that are deleted lack no markers.
