@@ -14,6 +14,12 @@ UNIT = $(shell $(GO) list ./... | grep -v /integration)
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
+# PLANT=name: chaos, simulate and unit run with a fault in the code, which they should find (docs/RELIABILITY.md).
+ifneq ($(and $(PLANT),$(filter chaos simulate unit,$(MAKECMDGOALS))),)
+OVERLAY := $(or $(shell $(GO) run ./integration/plants $(PLANT)),$(error nothing was planted))
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -count=1 -overlay=$(OVERLAY)
+endif
+
 .DEFAULT_GOAL := help
 .PHONY: help build run demo tools unit test race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups dist generate clean
 

@@ -2,34 +2,50 @@ package main
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // fault strikes a machine, and is over after a while.
 type fault struct {
 	number int // in the plan of its seed
 	at     time.Duration
+	when   moment // that it waits for from then on, if any
 	kind   string
-	who    int // by its number on the network; leads: the node that leads the cluster then
+	who    int // by its number on the network, or one of the following
 	other  int // of faults between two
 	lasts  time.Duration
 	late   time.Duration // of those that delay something
 }
 
-const leads = -1
+const (
+	leads  = -1 - iota // the node that leads the cluster then
+	theOne             // of the two that its moment concerns
+	theOther
+)
 
 func (f fault) String() string {
 	who, k := fmt.Sprintf("machine %d", f.who), kinds[f.kind]
-	if f.who == leads {
+	other := fmt.Sprintf("machine %d", f.other)
+	switch f.who {
+	case leads:
 		who = "whoever leads the cluster"
+	case theOne:
+		who, other = "the first", "the second"
+	case theOther:
+		who, other = "the second", "the first"
 	}
 	if k.between {
-		who += fmt.Sprintf(" and machine %d", f.other)
+		who += " and " + other
 	}
 	if k.delays {
 		who += fmt.Sprintf(" by %v", f.late.Round(time.Millisecond))
+	}
+	if f.when != "" {
+		who += " when " + string(f.when)
 	}
 	return fmt.Sprintf("%3d  %8.3f s  %s %s, for %v", f.number, f.at.Seconds(), f.kind, who, f.lasts.Round(time.Millisecond))
 }
@@ -84,45 +100,95 @@ var kinds = map[string]kind{
 		return w.cut(func(l link) bool { return l == link{a.on().number, f.other} })
 	}},
 	"delay": {delays: true, strike: func(w *world, a actor, f *fault) func() {
-		return w.change(func(l link) bool { return l.from == a.on().number }, func(q *quality, by int) { q.late += time.Duration(by) * f.late })
+		return w.delay(f.late, func(l link) bool { return l.from == a.on().number })
 	}},
-	"slow the log of": {delays: true, strike: func(_ *world, a actor, f *fault) func() {
-		n, ok := a.(*node)
-		if !ok {
+	"delay what comes to": {delays: true, strike: func(w *world, a actor, f *fault) func() {
+		return w.delay(f.late, func(l link) bool { return l.to == a.on().number })
+	}},
+	"choke": {delays: true, strike: func(w *world, a actor, f *fault) func() { // it hears late, and half-way it is heard no more
+		over, mute := w.delay(f.late, func(l link) bool { return l.to == a.on().number }), func() {}
+		w.after(f.lasts/2, func() { mute = w.cut(func(l link) bool { return l.from == a.on().number }) })
+		return func() { over(); mute() }
+	}},
+	"delay single messages of": {delays: true, strike: ofNodes(func(n *node, f *fault) func() {
+		return n.w.change(func(l link) bool {
+			return max(l.from, l.to) < len(n.w.cluster) && (l.from == n.number || l.to == n.number)
+		},
+			func(q *quality, by int) { q.strays += time.Duration(by) * f.late })
+	})},
+	"delay the commands of":   slows(func(n *node) *time.Duration { return &n.slow.commands }),
+	"slow the log of":         slows(func(n *node) *time.Duration { return &n.slow.log }),
+	"slow the disk of":        slows(func(n *node) *time.Duration { return &n.slow.disk }),
+	"move the leaderships of": {strike: ofNodes(moveLeaderships)},
+	"wipe":                    {strike: ofNodes(wipe)},
+}
+
+// ofNodes is a fault that does nothing to clients.
+func ofNodes(strike func(*node, *fault) func()) func(*world, actor, *fault) func() {
+	return func(_ *world, a actor, f *fault) func() {
+		if n, ok := a.(*node); ok {
+			return strike(n, f)
+		}
+		return nil
+	}
+}
+
+func slows(what func(*node) *time.Duration) kind {
+	return kind{delays: true, strike: ofNodes(func(n *node, f *fault) func() {
+		*what(n) += f.late
+		return func() { *what(n) -= f.late }
+	})}
+}
+
+// moveLeaderships is an operator who gives what a node leads to others, and back. The node is not fenced, and keeps its lease.
+func moveLeaderships(n *node, _ *fault) (back func()) {
+	move := func(p int32, to id.BrokerID) bool {
+		l := n.w.leads()
+		if l == nil || l.term.controller.Move(id.TopicPartition{Topic: topic, Partition: p}, to) != nil {
+			return false
+		}
+		l.term.hurry()
+		return true
+	}
+	self, moved := id.BrokerID(n.number), []int32(nil)
+	for p, row := range n.w.rules.rows {
+		if row != nil && row.Leader == self && slices.ContainsFunc(row.ISR, func(b id.BrokerID) bool { return b != self && move(int32(p), b) }) {
+			moved = append(moved, int32(p))
+		}
+	}
+	return func() {
+		for _, p := range moved {
+			move(p, self)
+		}
+	}
+}
+
+// wipe has a node lose its records, and come back with another directory. It keeps the metadata log: the model of Raft replaces no voter.
+// One disk may be lost at a time, and not the only one that may lead.
+func wipe(n *node, _ *fault) (over func()) {
+	w := n.w
+	if !n.up || n.self.Epoch == 0 || w.wiped != nil {
+		return nil
+	}
+	for p, row := range w.rules.rows {
+		if row == nil || row.HasCommitted(id.BrokerID(n.number)) && len(row.ISR)+len(row.Eligible) < minISR {
 			return nil
 		}
-		n.slow += f.late
-		return func() { n.slow -= f.late }
-	}},
-}
-
-// names are the kinds in an order: a map's would not be the same again.
-var names = []string{"kill", "kill all nodes but", "freeze", "cut off", "deafen", "mute", "part", "part one way", "delay", "slow the log of"}
-
-// plan draws the faults of a history. Each history has some kinds only, and its own pace: what few of them do together is rare among all.
-func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
-	between := func(least, most time.Duration) time.Duration {
-		return least + time.Duration(random.Int64N(int64(most-least)))
-	}
-	some, pause := slices.Clone(names), between(time.Second, 8*time.Second)
-	random.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
-	some = some[:1+random.IntN(len(some))]
-	for at := between(3*time.Second, 6*time.Second); at < length; at += between(0, pause) {
-		f := fault{number: len(all), at: at, kind: some[random.IntN(len(some))], who: random.IntN(nodes), lasts: between(50*time.Millisecond, longest),
-			late: between(10*time.Millisecond, 3*time.Second)}
-		f.other = (f.who + 1 + random.IntN(nodes-1)) % nodes
-		switch random.IntN(6) {
-		case 0, 1: // where it hurts
-			f.who = leads
-		case 2:
-			f.who = nodes + random.IntN(clients+members+writers+oldies)
+		if l := n.replicas[p].leads; row.Leader == id.BrokerID(n.number) && (l == nil || l.asked != nil) {
+			return nil // it may be about to go on alone
 		}
-		all = append(all, f)
 	}
-	return all
+	n.lose()
+	n.newDisk()
+	w.wiped = n
+	return n.boot
 }
 
-const longest = 9 * time.Second
+// refilled says that a node with a new disk is in sync wherever it has a replica.
+func (n *node) refilled() bool {
+	b, r := id.BrokerID(n.number), &n.w.rules
+	return n.knownTo(r.newest) && !slices.ContainsFunc(r.rows[:], func(p *state.Partition) bool { return slices.Contains(p.Replicas, b) && !slices.Contains(p.ISR, b) })
+}
 
 func (w *world) strike(f fault) {
 	var a actor
@@ -171,6 +237,10 @@ func (w *world) lose(which func(actor) bool) (over func()) {
 
 func (w *world) cut(which func(link) bool) (over func()) {
 	return w.change(which, func(q *quality, by int) { q.cuts += by })
+}
+
+func (w *world) delay(late time.Duration, which func(link) bool) (over func()) {
+	return w.change(which, func(q *quality, by int) { q.late += time.Duration(by) * late })
 }
 
 // change makes links worse, and returns what makes them as they were.

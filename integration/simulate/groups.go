@@ -58,7 +58,7 @@ func (q *inquiry) try() {
 			}
 		})
 	})
-	q.watch(try, asked)
+	q.watch(try, l, l.process)
 }
 
 // again asks anew after a pause: the last coordinator may have carried the request out.
@@ -71,16 +71,16 @@ func (q *inquiry) again(try int) {
 	})
 }
 
-// watch gives a try up when another node leads.
-func (q *inquiry) watch(try, asked int) {
+// watch gives a try up when another node leads, or another process of the same one.
+func (q *inquiry) watch(try int, asked *node, process int) {
 	q.n.after(200*time.Millisecond, func() {
 		switch {
 		case q.over || q.tries != try:
-		case q.n.leader != asked && q.n.leader != nobody:
+		case q.n.leader != asked.number && q.n.leader != nobody, asked.process != process && asked.term != nil:
 			q.cancel()
 			q.again(try)
 		default:
-			q.watch(try, asked)
+			q.watch(try, asked, process)
 		}
 	})
 }

@@ -38,7 +38,7 @@ func (h history) only(numbers []int) history {
 func (h history) play() *world {
 	w := found(h.seed, h.nodes)
 	for _, f := range h.faults {
-		w.after(f.at, func() { w.strike(f) })
+		w.after(f.at, func() { w.due(f) })
 	}
 	w.run(struck + longest)
 	w.say("all faults are over")

@@ -77,8 +77,9 @@ func (m *machine) resume() {
 type link struct{ from, to int }
 
 type quality struct {
-	cuts int // faults that cut it
-	late time.Duration
+	cuts   int // faults that cut it
+	late   time.Duration
+	strays time.Duration // how much later some messages come, as those of a connection that was given up
 }
 
 // send has something done by the process that runs at another machine now. It may be lost, but only with the connection.
@@ -104,7 +105,11 @@ func (m *machine) sendOr(to *machine, do, lost func()) {
 			lost()
 		}
 	}
-	m.w.after(m.w.between(100*time.Microsecond, 3*time.Millisecond)+way.late, arrive)
+	takes := m.w.between(100*time.Microsecond, 3*time.Millisecond) + way.late
+	if way.strays > 0 && m.w.random.IntN(4) == 0 {
+		takes += way.strays
+	}
+	m.w.after(takes, arrive)
 }
 
 // ask sends a question. Whoever answers it says what the process that asked is to do then.

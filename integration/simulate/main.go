@@ -20,8 +20,10 @@
 //	writers.go   producers in transactions
 //	markers.go   how leaders end these
 //	faults.go    what strikes
+//	plan.go      and when
 //	history.go   a whole history, and how a failed one is made shorter
 //	rules.go     what must be true
+//	defences.go  what must be true so that the next fault does no harm
 //	committed.go what must be true of transactions
 package main
 

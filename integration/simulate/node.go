@@ -16,12 +16,13 @@ import (
 // node is a machine with a broker: what stays on its disk, and what its process knows.
 type node struct {
 	machine
-	disk  raftDisk
-	saved snapshot
-	files *vfs.Mem // with the logs of its replicas
+	disk      raftDisk
+	saved     snapshot
+	files     *vfs.Mem // with the logs of its replicas
+	directory string   // the id of these
 
-	slow  time.Duration // how late it applies entries, while a fault makes it so
-	waits bool          // for that
+	slow  struct{ log, disk, commands time.Duration } // how late it applies entries, syncs, and has its commands taken, while faults make it so
+	waits bool                                        // to apply entries
 	raft
 	broker
 	term *term // nil: it does not run the controller and the coordinator
@@ -41,6 +42,7 @@ type broker struct {
 	view  *state.View
 	nonce string // of its registration
 	self  lease.Member
+	again bool // it is not the first of this process
 
 	sequence []*proposal // without a result, in order
 	proposed uint64      // number of the last one
@@ -60,9 +62,20 @@ type proposal struct {
 	settled func(*statepb.Result) // nil: what it came to is unknown, and this incarnation is over
 }
 
+func (n *node) newDisk() {
+	n.files = vfs.NewMem(func() time.Time { return time.UnixMilli(n.clockMs()) })
+	n.directory = fmt.Sprintf("%s/%d", n.name, n.process)
+}
+
+// knownTo says that the metadata knows which disk the node has.
+func (n *node) knownTo(v *state.View) bool {
+	row, ok := v.Broker(id.BrokerID(n.number))
+	return ok && string(row.Directory) == n.directory
+}
+
 func (n *node) boot() {
 	n.start()
-	n.slow, n.waits, n.term = 0, false, nil
+	n.waits, n.term = false, nil
 	n.broker = broker{state: state.New(), sessions: map[id.SessionID]*attachment{}}
 	n.startRaft()
 	if n.saved.index > 0 {
@@ -114,7 +127,7 @@ func (n *node) register() {
 		n.nonce = fmt.Sprintf("%s/%d/%d", n.name, n.process, n.w.now)
 	}
 	n.tellLeader(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
-		DirectoryId: n.name, Nonce: n.nonce, WantedId: int32(n.number), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, KeepsLog: true,
+		DirectoryId: n.directory, Replace: n == n.w.wiped, Nonce: n.nonce, WantedId: int32(n.number), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, KeepsLog: true, Alone: !n.again,
 		Endpoints: []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: n.name, Port: 9092}}}}})
 }
 
@@ -128,7 +141,7 @@ func (n *node) recognize() {
 		n.proposed = 0
 	case !live && n.self.Epoch != 0:
 		n.w.say("%s was fenced", n.name)
-		n.self, n.nonce = lease.Member{}, ""
+		n.self, n.nonce, n.again = lease.Member{}, "", true
 		lost := n.sequence
 		n.sequence = nil
 		for _, p := range lost {
@@ -141,7 +154,9 @@ func (n *node) recognize() {
 func (n *node) tellLeader(cs ...*statepb.Command) {
 	if n.leader >= 0 {
 		l := n.w.cluster[n.leader]
-		n.send(&l.machine, func() { l.offer(cs, func([]state.Settled) {}) })
+		n.send(&l.machine, func() {
+			l.after(n.slow.commands, func() { l.offer(cs, func([]state.Settled) {}) })
+		})
 	}
 }
 

@@ -47,7 +47,7 @@ func (o *oldConsumer) call(question func(at *node, a *attachment, answer func(do
 	connected := func() bool { return o.at == at && o.attached == epoch }
 	if at != nil {
 		session := o.session
-		o.ask(&at.machine, func(answer func(func())) {
+		o.askOr(&at.machine, func(answer func(func())) {
 			if a := at.sessions[session]; a != nil && a.epoch == epoch {
 				question(at, a, func(do func()) {
 					answer(func() {
@@ -58,6 +58,13 @@ func (o *oldConsumer) call(question func(at *node, a *attachment, answer func(do
 					})
 				})
 			}
+		}, func() { // it was lost with the connection, also if the cut was too short for a ping to meet it
+			o.after(o.timeout*2/3, func() {
+				if !answered && o.life == life && connected() {
+					o.at = nil
+					o.connect()
+				}
+			})
 		})
 	}
 	var look func()

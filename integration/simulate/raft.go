@@ -89,6 +89,9 @@ func (n *node) watchLeader() {
 // canvass asks the voters for their votes; first only whether they would give them, which changes nothing. dead is a leader that surely
 // is: nobody waits for it.
 func (n *node) canvass(first bool, dead int) {
+	if n == n.w.wiped && n.self.Epoch == 0 {
+		return // another leader has to take it in
+	}
 	if !first {
 		n.disk.term, n.disk.voted, n.leader = n.disk.term+1, n.number, nobody
 	}
@@ -145,6 +148,7 @@ func (n *node) vote(candidate, term, last, lastTerm, dead int, first bool) bool 
 		return false
 	}
 	n.disk.voted = candidate
+	n.w.happens(voted, candidate, n.number)
 	n.hear()
 	return true
 }
@@ -173,6 +177,7 @@ func (n *node) lead() {
 		n.reign.contact[i] = n.w.now
 	}
 	n.w.say("%s leads the cluster in term %d", n.name, n.disk.term)
+	n.w.rules.reigns(n)
 	n.beat(n.reign)
 }
 
@@ -305,10 +310,10 @@ func (n *node) commit(r *reign) {
 
 // catchUp applies what is committed, late on a node that is slow.
 func (n *node) catchUp() {
-	if n.slow > 0 && n.reign == nil {
+	if n.slow.log > 0 && n.reign == nil {
 		if !n.waits {
 			n.waits = true
-			n.after(n.slow, func() { n.waits = false; n.applyAll() })
+			n.after(n.slow.log, func() { n.waits = false; n.applyAll() })
 		}
 		return
 	}

@@ -207,7 +207,7 @@ func (r *replica) advance() {
 	if hw := d.HighWatermark(); hw > r.hw {
 		r.hw = hw
 	}
-	for d.Enough() && len(r.leads.acks) > 0 && r.leads.acks[0].need <= r.hw {
+	for len(r.leads.acks) > 0 && r.leads.acks[0].need <= r.hw && d.Acknowledges() {
 		a := r.leads.acks[0]
 		r.leads.acks = r.leads.acks[1:]
 		a.answer(nil)
@@ -233,6 +233,14 @@ func (r *replica) considerISR() {
 	}
 	l := r.leads
 	l.asked = isr
+	for _, b := range row.Replicas {
+		switch was, is := slices.Contains(row.ISR, b), slices.Contains(isr, b); {
+		case is && !was:
+			r.n.w.happens(enlarges, r.n.number, int(b))
+		case was && !is:
+			r.n.w.happens(shrinks, r.n.number, int(b))
+		}
+	}
 	r.n.propose(&statepb.Command{Body: &statepb.Command_AlterPartition{AlterPartition: c}}, func(res *statepb.Result) {
 		if res != nil && res.Code != statepb.Code_OK && r.leads == l && r.row == row {
 			r.n.after(200*time.Millisecond, func() { // nobody else changes it
@@ -246,10 +254,12 @@ func (r *replica) considerISR() {
 
 var topicID = []byte("simulated topic.")
 
+func (n *node) syncTakes() time.Duration { return n.w.between(0, 8*time.Millisecond) + n.slow.disk }
+
 // sync makes the log durable after a while, as a disk does.
 func (r *replica) sync(role int) {
 	end := r.log.LogEnd()
-	r.n.after(r.n.w.between(0, 8*time.Millisecond), func() {
+	r.n.after(r.n.syncTakes(), func() {
 		if r.log.SyncedEnd() < end {
 			if _, err := r.log.Sync(); err != nil {
 				panic(err)
@@ -320,7 +330,7 @@ func (r *replica) fetch(role int) {
 				}
 				r.stamp, r.stamped = x.stamp, true
 				r.takeIn(x)
-				r.n.after(r.n.w.between(0, 8*time.Millisecond), func() { r.fetch(role) })
+				r.n.after(r.n.syncTakes(), func() { r.fetch(role) })
 			})
 		})
 	})

@@ -20,6 +20,10 @@ type rules struct {
 	marks    []id.Offset // by partition: the highest end that a consumer could see
 	leaders  []*replica  // of the partition that is looked at
 
+	rows  [partitions]*state.Partition // of newest
+	last  [partitions]lastRecord
+	terms map[int]*node // who leads the cluster in each
+
 	stable       [partitions]stable
 	transactions map[uint64]*transaction // by their numbers, and by their records
 	offsets      map[string]decided      // by transactional id
@@ -55,7 +59,24 @@ func (r *rules) applied(n *node, a state.Applied) {
 			}
 		case state.TransactionChanged:
 			n.w.offsetsDecided(c.Name, a.View)
+		case state.BrokerFenced:
+			n.w.fenced(c.Broker, a.View)
 		}
+	}
+	for p := range int32(partitions) {
+		old := r.rows[p]
+		row, ok := a.View.Partition(topic, p)
+		if !ok {
+			return
+		}
+		r.rows[p] = row
+		r.mayLead(n.w, p)
+		if old != nil && old.Leader != row.Leader && old.Leader != id.NoBroker && row.Leader != id.NoBroker {
+			n.w.happens(replaced, int(row.Leader), int(old.Leader))
+		}
+	}
+	if w := n.w; w.wiped != nil && w.wiped.refilled() {
+		w.wiped = nil
 	}
 }
 
@@ -162,11 +183,16 @@ func (r *rules) promise(s *replica, at id.Offset, value uint64) {
 	} else if *was != value {
 		s.n.w.breaks("acknowledged is kept: at offset %d of partition %d was record %d, and %s has %d there", at, s.partition, *was, s.n.name, value)
 	}
+	if at >= r.last[s.partition].end {
+		r.last[s.partition] = lastRecord{at + 1, s.log.EpochAt(at)}
+		r.mayLead(s.n.w, s.partition)
+		r.copied(s)
+	}
 }
 
 // tookOver: a new leader has all that was promised. One that is behind may only learn now that it led for a while.
 func (r *rules) tookOver(s *replica) {
-	if row, _ := r.newest.Partition(topic, s.partition); row.LeaderEpoch != s.row.LeaderEpoch {
+	if r.rows[s.partition].LeaderEpoch != s.row.LeaderEpoch {
 		return
 	}
 	end := s.log.LogEnd()

@@ -70,6 +70,7 @@ func newTerm(n *node, youngest time.Duration) *term {
 	now := n.clock()
 	t := &term{n: n, number: n.disk.term, begun: now, news: true, requests: map[core.RequestID]func(*reply){}}
 	t.controller = controller.New(n.view, now, youngest, n.view.Index())
+	t.controller.Spread = n.w.spread
 	for _, v := range n.w.cluster[:voters] {
 		t.controller.Voters = append(t.controller.Voters, id.BrokerID(v.number))
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/controller"
 )
 
 // world is one history while it is made. What happens next is always the earliest event in the queue: there is one thread, and no
@@ -25,7 +25,10 @@ type world struct {
 	members []*member
 	writers []*writer
 	oldies  []*oldConsumer
-	links   [][]quality // from, to
+	links   [][]quality                       // from, to
+	spread  controller.Spread                 // in every second history, leaderships soon go back to who had them
+	lurking map[moment][]func(one, other int) // faults that wait for their moments
+	wiped   *node                             // that has lost its disk, and is not in sync again
 
 	rules    rules
 	produced uint64 // records
@@ -35,11 +38,14 @@ type world struct {
 
 // found makes a cluster, and clients for it.
 func found(seed uint64, nodes int) *world {
-	w := &world{random: rand.New(rand.NewPCG(seed, 2))}
+	w := &world{random: rand.New(rand.NewPCG(seed, 2)), lurking: map[moment][]func(int, int){}}
+	if seed%2 == 1 {
+		w.spread.Every = 2 * time.Second
+	}
 	for range nodes {
 		n := &node{machine: w.machine("node")}
 		n.disk.voted = nobody
-		n.files = vfs.NewMem(func() time.Time { return time.UnixMilli(n.clockMs()) })
+		n.newDisk()
 		w.cluster, w.actors = append(w.cluster, n), append(w.actors, n)
 	}
 	for range clients {
@@ -62,7 +68,8 @@ func found(seed uint64, nodes int) *world {
 	for i := range w.links {
 		w.links[i] = make([]quality, len(w.actors))
 	}
-	w.rules = rules{promised: make([][]uint64, partitions), marks: make([]id.Offset, partitions), transactions: map[uint64]*transaction{}, offsets: map[string]decided{}}
+	w.rules = rules{promised: make([][]uint64, partitions), marks: make([]id.Offset, partitions), transactions: map[uint64]*transaction{}, offsets: map[string]decided{},
+		terms: map[int]*node{}}
 	for _, a := range w.actors {
 		a.boot()
 	}

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// moment is something that a fault may wait for. Each is over in milliseconds, so a fault at a time of its own would hardly ever meet it.
+type moment string
+
+// Each concerns two nodes.
+const (
+	voted    moment = "a candidate gets the vote of another node"
+	replaced moment = "a replica is elected in the place of another"
+	enlarges moment = "a leader asks to add a follower to the ISR"
+	shrinks  moment = "a leader asks to take a follower from the ISR"
+)
+
+// stretches are the faults that make a moment last, so that others have time to do their harm in it.
+var stretches = map[moment]fault{
+	voted:    {kind: "delay", who: theOther},
+	replaced: {kind: "slow the log of", who: theOther},
+	enlarges: {kind: "delay the commands of", who: theOne},
+	shrinks:  {kind: "delay the commands of", who: theOne},
+}
+
+const longest = 9 * time.Second // that a fault lasts
+
+// plan draws the faults of a history. Each history has some kinds and moments only, and its own pace: what few of them do together is rare among all.
+// Up to three faults strike together.
+func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
+	between := func(least, most time.Duration) time.Duration {
+		return least + time.Duration(random.Int64N(int64(most-least)))
+	}
+	names, moments := some(random, slices.Sorted(maps.Keys(kinds))), some(random, slices.Sorted(maps.Keys(stretches)))
+	pause, together := between(time.Second, 6*time.Second), 1+random.IntN(3)
+	for at := between(3*time.Second, 6*time.Second); at < length; at += between(0, pause) {
+		var when moment
+		if random.IntN(2) == 0 {
+			when = moments[random.IntN(len(moments))]
+		}
+		if f, ok := stretches[when]; ok && random.IntN(2) == 0 {
+			f.number, f.at, f.when, f.late = len(all), at, when, between(100*time.Millisecond, 3*time.Second)
+			f.lasts = f.late
+			all = append(all, f)
+		}
+		for range 1 + random.IntN(together) {
+			f := fault{number: len(all), at: at, when: when, kind: names[random.IntN(len(names))], who: random.IntN(nodes),
+				lasts: between(50*time.Millisecond, longest>>(2*random.IntN(3))), late: between(10*time.Millisecond, 3*time.Second)}
+			f.other = (f.who + 1 + random.IntN(nodes-1)) % nodes
+			switch aim := random.IntN(6); {
+			case when != "" && aim > 0:
+				f.who = []int{theOne, theOther}[random.IntN(2)]
+			case aim < 2: // where it hurts
+				f.who = leads
+			case aim == 2:
+				f.who = nodes + random.IntN(clients+members+writers+oldies)
+			}
+			all = append(all, f)
+		}
+	}
+	return all
+}
+
+// some draws at least one of all.
+func some[T any](random *rand.Rand, all []T) []T {
+	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all[:1+random.IntN(len(all))]
+}
+
+// due has a fault strike, or wait for its moment.
+func (w *world) due(f fault) {
+	if f.when == "" {
+		w.strike(f)
+		return
+	}
+	w.lurking[f.when] = append(w.lurking[f.when], func(one, other int) {
+		switch f.who {
+		case theOne:
+			f.who, f.other = one, other
+		case theOther:
+			f.who, f.other = other, one
+		}
+		w.strike(f)
+	})
+}
+
+// happens has the faults strike that wait for a moment, before any message of it arrives.
+func (w *world) happens(m moment, one, other int) {
+	if w.now >= struck {
+		return
+	}
+	for _, strike := range w.lurking[m] {
+		w.after(0, func() { strike(one, other) })
+	}
+	delete(w.lurking, m)
+}
