@@ -106,6 +106,13 @@ func (n *node) canvass(first bool, dead int) {
 		}
 		n.ask(&v.machine, func(answer func(func())) {
 			if !v.vote(n.number, term, last, n.termOf(last), dead, first) {
+				if newer := v.disk.term; newer > term { // else the one with the longest log might ask for a term that is over, for ever
+					answer(func() {
+						if newer > n.disk.term {
+							n.follow(newer, nobody)
+						}
+					})
+				}
 				return
 			}
 			answer(func() {
