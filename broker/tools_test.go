@@ -8,7 +8,9 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -181,6 +183,16 @@ func TestKafka44Tools(t *testing.T) {
 	got := tool(nil, "org.apache.kafka.tools.consumer.ConsoleConsumer", "--topic", "single", "--partition", "0", "--offset", "earliest",
 		"--max-messages", "500", "--timeout-ms", "30000")
 	sameLines(t, "console consumer 4.4", got, in)
+	if got := tool(nil, "org.apache.kafka.tools.LogDirsCommand", "--describe"); !strings.Contains(got, `"partition":"single-0","size":`) {
+		t.Errorf("kafka-log-dirs: %q", got)
+	}
+	upTo := filepath.Join(t.TempDir(), "offsets.json")
+	if err := os.WriteFile(upTo, []byte(`{"version":1,"partitions":[{"topic":"single","partition":0,"offset":200}]}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := tool(nil, "org.apache.kafka.tools.DeleteRecordsCommand", "--offset-json-file", upTo); !strings.Contains(got, "low_watermark: 200") {
+		t.Errorf("kafka-delete-records: %q", got)
+	}
 	tool(nil, topics, "--delete", "--topic", "t")
 	if got := f.lines.take(); len(got) != 0 {
 		t.Errorf("log: %q", got)

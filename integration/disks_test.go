@@ -122,6 +122,8 @@ func TestLostLogDir(t *testing.T) {
 	must(os.Rename(second, second+".away"))
 	must(os.WriteFile(second, nil, 0o600)) // so that nobody makes it anew
 	settled(true)
+	awaitStatus(t, one, "/readyz", http.StatusOK)
+	awaitStatus(t, one, "/readyz?insync", http.StatusServiceUnavailable)
 	one.Stop()
 	testtool.Eventually(t, time.Minute, known)
 	one.Start()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -177,20 +178,24 @@ func TestProducersStartWhileBrokersStop(t *testing.T) {
 func TestAllKilledAtOnce(t *testing.T) {
 	t.Parallel()
 	l := underLoad(t, harness.Options{})
-	late := l.Nodes[check.Rand(t).IntN(len(l.Nodes))]
-	for _, n := range l.Nodes {
-		n.Kill()
-	}
-	for _, n := range l.Nodes {
-		if n != late {
-			n.Start()
+	for _, late := range l.Nodes {
+		for _, n := range l.Nodes {
+			n.Kill()
 		}
+		for _, n := range l.Nodes {
+			if n != late {
+				n.Start()
+			}
+		}
+		l.AwaitServing()
+		l.producer.AwaitAcks(t, 100)
+		late.Start()
+		l.AwaitServing()
+		for _, n := range l.Nodes {
+			awaitStatus(t, n, "/readyz?insync", http.StatusOK)
+		}
+		l.producer.AwaitAcks(t, 100)
 	}
-	l.AwaitServing()
-	l.producer.AwaitAcks(t, 300)
-	late.Start()
-	l.AwaitServing()
-	l.producer.AwaitAcks(t, 300)
 	l.verify()
 }
 

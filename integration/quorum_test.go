@@ -3,6 +3,7 @@ package integration
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os/exec"
 	"strings"
 	"testing"
@@ -53,6 +54,7 @@ func TestOperatorsSeeTheQuorum(t *testing.T) {
 		}
 		return nil
 	})
+	awaitStatus(t, three, "/readyz", http.StatusServiceUnavailable)
 	produce := exec.Command(harness.Binary(t, false), "produce", "-b", three.Kafka, "-t", "t", "--timeout", "1m")
 	produce.Stdin = strings.NewReader("line\n")
 	waits := testtool.Start(t, "produce", produce)

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,7 +34,8 @@ func TestQuotas(t *testing.T) {
 	value := make([]byte, size)
 	least := time.Duration(records*size-3*rate) * time.Second / rate // one is saved up, and what the last batches cost is not waited for
 	begun := time.Now()
-	writer, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.ClientID("writer"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	var throttled throttleHook // a slow machine may not reach the quota
+	writer, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.ClientID("writer"), kgo.WithHooks(&throttled), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,6 +52,9 @@ func TestQuotas(t *testing.T) {
 	}
 	if took := time.Since(begun); took < least {
 		t.Errorf("%d bytes were written in %v, with a quota of %d a second", records*size, took, rate)
+	}
+	if summed(t, c.Nodes, "barnabas_throttled_seconds_total") == 0 && throttled.Load() {
+		t.Error("the metrics do not say that a client was kept waiting")
 	}
 	begun = time.Now()
 	reader, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.ClientID("reader"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -68,3 +73,8 @@ func TestQuotas(t *testing.T) {
 		t.Errorf("%d bytes were read in %v, with a quota of %d a second", records*size, took, rate)
 	}
 }
+
+// throttleHook notes that a client was told to wait.
+type throttleHook struct{ atomic.Bool }
+
+func (h *throttleHook) OnBrokerThrottle(kgo.BrokerMetadata, time.Duration, bool) { h.Store(true) }

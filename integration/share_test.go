@@ -173,6 +173,7 @@ func TestShareGroup(t *testing.T) {
 	}
 	write(2*records/3, records)
 	s.until(records)
+	words(t, harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.consumer.group.ShareGroupCommand", "", "--bootstrap-server", s.to.bootstrap, "--describe", "--group", "sharers"), "START-OFFSET", "work")
 	for _, p := range []*sharer{one, three} {
 		_ = p.stdin.Close()
 		if err := p.WaitFor(memberLimit); err != nil {

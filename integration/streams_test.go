@@ -94,6 +94,9 @@ func TestStreamsApplication(t *testing.T) {
 	third := startCounter(t, to, "third", "counter", "words", "counts")
 	testtool.Eventually(t, memberLimit, func() error { return third.says("state", "RUNNING") })
 	testtool.Eventually(t, memberLimit, func() error { return described(t, client, "counter") })
+	if shown := harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.streams.StreamsGroupCommand", "", "--bootstrap-server", to.bootstrap, "--describe", "--group", "counter"); !strings.Contains(shown, "words") {
+		t.Errorf("kafka-streams-groups does not show what the group reads:\n%s", shown)
+	}
 	for _, c := range []*counter{second, third} {
 		_ = c.stdin.Close()
 		if err := c.WaitFor(memberLimit); err != nil {

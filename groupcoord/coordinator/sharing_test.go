@@ -568,3 +568,36 @@ func TestMixedLearnsRoundRobinFromHeldClaims(t *testing.T) {
 		}
 	}
 }
+
+// When a member of any kind comes or goes in good order, partitions lie unread for about a heartbeat of those who get them.
+func TestMixedChangeCostsAboutASecond(t *testing.T) {
+	w := newMixedGroup(t)
+	w.topic("t", 12)
+	w.add("g_a", state.DialectJVM, "t:1").start()
+	w.consumer("M1", "t").start()
+	w.pass(10 * time.Second)
+	old, classic := w.add("g_b", state.DialectJVM, "t:1"), w.consumer("M3", "t")
+	classic.classic = true
+	for _, c := range []struct {
+		name string
+		do   func()
+	}{
+		{"a new one comes", func() { w.consumer("M2", "t").start() }},
+		{"an old one comes", func() { old.start() }},
+		{"a classic one comes", func() { classic.start() }},
+		{"an old one goes", func() { old.quit(false) }},
+		{"a new one goes", func() { w.modern("M2").leave() }},
+	} {
+		const step = 50 * time.Millisecond
+		before, unread := w.read(), time.Duration(0)
+		c.do()
+		for range 10 * time.Second / step {
+			if w.pass(step); strings.Contains(w.read(), "nobody") {
+				unread += step
+			}
+		}
+		if unread > 1500*time.Millisecond || w.read() == before || w.failures > 0 {
+			t.Errorf("%s: partitions were unread for %v, %d attempts failed; from %s to %s", c.name, unread, w.failures, before, w.read())
+		}
+	}
+}
