@@ -91,7 +91,7 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 		return nil, err
 	}
 	reg.Alone = first && reg.KeepsLog && n.parts.Sound()
-	res, err := n.raw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
+	res, err := n.succeed(ctx, reg)
 	for err == nil && res.Code == statepb.Code_ADDRESS_TAKEN { // by one that has moved, perhaps, and is not fenced yet
 		n.outside.note(res.Text)
 		select {
@@ -99,7 +99,7 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 			return nil, ctx.Err()
 		case <-time.After(reachPause):
 		}
-		res, err = n.raw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
+		res, err = n.succeed(ctx, reg)
 	}
 	n.outside.note("")
 	switch {
@@ -122,6 +122,17 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 	}
 	n.cluster.SetClusterID(n.dir.ClusterID)
 	return &registration{id.BrokerID(res.Value), id.BrokerEpoch(res.Epoch)}, nil
+}
+
+// succeed registers after the last incarnation that is known here, and again if one of a former process has come between.
+func (n *node) succeed(ctx context.Context, reg *statepb.RegisterBroker) (*statepb.Result, error) {
+	for {
+		reg.EndsBelow = n.raft.View().EndsBelow(n.dir.Directory)
+		res, err := n.raw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
+		if err != nil || res.Code != statepb.Code_STALE {
+			return res, err
+		}
+	}
 }
 
 // raw proposes an idempotent command without a sequence until a leader of a founded cluster has settled it.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"time"
 
@@ -126,9 +127,10 @@ func (n *node) register() {
 	if n.nonce == "" {
 		n.nonce = fmt.Sprintf("%s/%d/%d", n.name, n.process, n.w.now)
 	}
+	known := cmp.Or(n.w.rules.newest, n.view) // a broker catches up before it registers
 	n.tellLeader(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: n.directory, Replace: n == n.w.wiped, Nonce: n.nonce, WantedId: int32(n.number), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, KeepsLog: true, Alone: !n.again,
-		Endpoints: []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: n.name, Port: 9092}}}}})
+		EndsBelow: known.EndsBelow(id.DirectoryID(n.directory)), Endpoints: []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: n.name, Port: 9092}}}}})
 }
 
 // recognize sees in the state which incarnation this process is.

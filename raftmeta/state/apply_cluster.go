@@ -101,6 +101,9 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	if old != nil && old.Nonce == c.Nonce && old.Liveness == Live {
 		return &statepb.Result{Value: int64(bid), Epoch: uint64(old.Epoch)}
 	}
+	if s.meta.Level >= SuccessionLevel && c.EndsBelow != 0 && old != nil && string(old.Directory) == c.DirectoryId && old.Nonce != c.Nonce && uint64(old.Epoch) >= c.EndsBelow {
+		return s.refuse(statepb.Code_STALE, "broker %d has registered since, at epoch %d", bid, old.Epoch) // that one may live
+	}
 	if why := sameDoor(all, c); why != "" && s.meta.Level >= AddressesLevel {
 		return s.refuse(statepb.Code_ADDRESS_TAKEN, "%s", why)
 	}
@@ -189,6 +192,14 @@ func brokerSlot(level uint32, all []*Broker, c *statepb.RegisterBroker) (old *Br
 			"only if that directory is lost for good, start this node with --replace, to take its place", bid, b.Directory)
 	}
 	return taken[bid], bid, statepb.Code_OK, ""
+}
+
+// EndsBelow is RegisterBroker.ends_below for the next incarnation of a directory.
+func (v *View) EndsBelow(dir id.DirectoryID) uint64 {
+	if b, ok := v.BrokerByDirectory(dir); ok {
+		return uint64(b.Epoch) + 1
+	}
+	return 1
 }
 
 // sameDoor says which live broker tells clients the same address as a registration: they would find only one of the two there.

@@ -61,6 +61,8 @@ const (
 	AddressesLevel = 2
 	// CounterLevel is the one from which on the counter of sequential nodes can be raised.
 	CounterLevel = 2
+	// SuccessionLevel refuses a registration that a later one has overtaken.
+	SuccessionLevel = 2
 	// DirsLevel is the one from which on the metadata knows which directory a replica lies in.
 	DirsLevel   = 2
 	newestLevel = 2

@@ -849,3 +849,23 @@ func TestRaisedCounter(t *testing.T) {
 	f.s.meta.Level = CounterLevel - 1
 	f.want(pb.Code_LEVEL, raiseCounter("/q", 3_000_000))
 }
+
+// A registration proves that the incarnation before it is dead. One that lay in the network proves nothing of a later one.
+func TestOvertakenRegistrationIsRefused(t *testing.T) {
+	f := newFold(t)
+	f.s.meta.Level = SuccessionLevel
+	next := func(nonce string) *pb.Command {
+		return &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: nonce, WantedId: 1, MinLevel: MinLevel, MaxLevel: MaxLevel,
+			EndsBelow: f.s.View().EndsBelow("d")}}}
+	}
+	var late *pb.Command
+	for _, nonce := range []string{"first", "second"} {
+		late = next("late")
+		c := next(nonce)
+		f.ok(c)
+		f.want(pb.Code_STALE, late)
+		f.ok(c) // a repeat
+	}
+	f.s.meta.Level = SuccessionLevel - 1 // builds that do not look take it
+	f.ok(late)
+}

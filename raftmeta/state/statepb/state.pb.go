@@ -1950,10 +1950,11 @@ type RegisterBroker struct {
 	Admin         *Endpoint              `protobuf:"bytes,9,opt,name=admin,proto3" json:"admin,omitempty"`
 	Rack          string                 `protobuf:"bytes,10,opt,name=rack,proto3" json:"rack,omitempty"`
 	Build         string                 `protobuf:"bytes,11,opt,name=build,proto3" json:"build,omitempty"`
-	KeepsLog      bool                   `protobuf:"varint,12,opt,name=keeps_log,json=keepsLog,proto3" json:"keeps_log,omitempty"` // its disk holds all that earlier incarnations acknowledged: it stays in the ISRs
-	Replace       bool                   `protobuf:"varint,13,opt,name=replace,proto3" json:"replace,omitempty"`                   // the directory that had the wanted id is lost for good: this one takes its place
-	MinIsr        int32                  `protobuf:"varint,14,opt,name=min_isr,json=minIsr,proto3" json:"min_isr,omitempty"`       // min.insync.replicas of its configuration file; 0: not set
-	Alone         bool                   `protobuf:"varint,15,opt,name=alone,proto3" json:"alone,omitempty"`                       // it has just started and misses none of its records: what it leads again as the only one in sync goes on as by AlterPartition.alone
+	KeepsLog      bool                   `protobuf:"varint,12,opt,name=keeps_log,json=keepsLog,proto3" json:"keeps_log,omitempty"`    // its disk holds all that earlier incarnations acknowledged: it stays in the ISRs
+	Replace       bool                   `protobuf:"varint,13,opt,name=replace,proto3" json:"replace,omitempty"`                      // the directory that had the wanted id is lost for good: this one takes its place
+	MinIsr        int32                  `protobuf:"varint,14,opt,name=min_isr,json=minIsr,proto3" json:"min_isr,omitempty"`          // min.insync.replicas of its configuration file; 0: not set
+	Alone         bool                   `protobuf:"varint,15,opt,name=alone,proto3" json:"alone,omitempty"`                          // it has just started and misses none of its records: what it leads again as the only one in sync goes on as by AlterPartition.alone
+	EndsBelow     uint64                 `protobuf:"varint,16,opt,name=ends_below,json=endsBelow,proto3" json:"ends_below,omitempty"` // it follows the incarnations of its directory below this epoch, and is refused after a later one; 0: not checked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2091,6 +2092,13 @@ func (x *RegisterBroker) GetAlone() bool {
 		return x.Alone
 	}
 	return false
+}
+
+func (x *RegisterBroker) GetEndsBelow() uint64 {
+	if x != nil {
+		return x.EndsBelow
+	}
+	return 0
 }
 
 type FenceBroker struct {
@@ -7653,7 +7661,7 @@ const file_state_proto_rawDesc = "" +
 	"\bEndpoint\x12\x1a\n" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
-	"\x04port\x18\x03 \x01(\x05R\x04port\"\x90\x04\n" +
+	"\x04port\x18\x03 \x01(\x05R\x04port\"\xaf\x04\n" +
 	"\x0eRegisterBroker\x12!\n" +
 	"\fdirectory_id\x18\x01 \x01(\tR\vdirectoryId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\x12\x1b\n" +
@@ -7670,7 +7678,9 @@ const file_state_proto_rawDesc = "" +
 	"\tkeeps_log\x18\f \x01(\bR\bkeepsLog\x12\x18\n" +
 	"\areplace\x18\r \x01(\bR\areplace\x12\x17\n" +
 	"\amin_isr\x18\x0e \x01(\x05R\x06minIsr\x12\x14\n" +
-	"\x05alone\x18\x0f \x01(\bR\x05alone\"\x7f\n" +
+	"\x05alone\x18\x0f \x01(\bR\x05alone\x12\x1d\n" +
+	"\n" +
+	"ends_below\x18\x10 \x01(\x04R\tendsBelow\"\x7f\n" +
 	"\vFenceBroker\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
