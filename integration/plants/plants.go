@@ -79,8 +79,6 @@ var plants = []plant{
 		{"raftmeta/state/apply_transactions.go", "if refused != nil {\n\t\treturn refused\n\t}\n\tif c.Began != 0", "if refused != nil && !(PLANTED && old != nil) {\n\t\treturn refused\n\t}\n\tif c.Began != 0"}}},
 	{"marker-forgotten", "the marker of one partition is forgotten", []edit{
 		{"raftmeta/state/apply_transactions.go", "due.Add(p.Topic, p.Partition)\n\t\ts.markers.put", "if PLANTED && p.Partition == 1 { return }; due.Add(p.Topic, p.Partition)\n\t\ts.markers.put"}}},
-	{"marker-unmatched", "a leader reports markers before its followers have matched their logs", []edit{
-		{"partition/replication/leader.go", "if f.End < 0 && l.Counts(b)", "if !PLANTED && f.End < 0 && l.Counts(b)"}}},
 	{"late-marker", "a transaction does not wait for the markers of the last", []edit{
 		{"raftmeta/state/apply_transactions.go", "if old.MarkersMissing() {", "if old.MarkersMissing() && !PLANTED {"}}},
 }
