@@ -15,7 +15,7 @@ import (
 const (
 	entryTarget = 64 << 10  // an entry takes further commands up to here
 	entryMax    = 1 << 20   // and no command may be larger than this
-	commandMax  = 128 << 20 // but the leader's own, which go in parts; a snapshot takes no row of more than twice that
+	commandMax  = 128 << 20 // but the leader's own, which go in parts
 	// sequenceWindow bounds the commands of a sequence without a known result. Apply keeps state.MaxUnseenResults of them.
 	sequenceWindow = 4096
 	commandRoom    = 64       // for the fields of a command's envelope that are appended to it

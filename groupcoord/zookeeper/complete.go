@@ -154,7 +154,7 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 	default:
 		delete(g.missing, tp)
 		if z, ok := c.View.Owner(g.name, p.Topic, p.Name); ok && kind == state.ZnodeCreated {
-			g.claimedBy, g.claimedAt = state.Clip(string(z.Data)), c.Now
+			g.claimedBy, g.claimedAt = state.Clip(z.Data), c.Now
 			g.granted++
 		}
 	}

@@ -225,9 +225,9 @@ func (s *State) mixedParts(g *Group, c *statepb.CommitOffsets) []*statepb.Result
 			if o, ok := s.offset(c.Group, it.Topic, it.Partition); !ok || o.By == c.By {
 				continue // nobody else has committed since it lost the partition
 			}
-			refuse(i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to member %s", it.Topic, it.Partition, m.ID))
+			refuse(i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to member %s", it.Topic, it.Partition, Clip(m.ID)))
 		case c.Member == "" && m != nil:
-			refuse(i, s.refuse(statepb.Code_UNKNOWN_MEMBER, "%s-%d belongs to member %s: only that one may commit it", it.Topic, it.Partition, m.ID))
+			refuse(i, s.refuse(statepb.Code_UNKNOWN_MEMBER, "%s-%d belongs to member %s: only that one may commit it", it.Topic, it.Partition, Clip(m.ID)))
 		case c.Member != "" && m == nil:
 			if owner := s.zooKeeperOwner(c.Group, it.Topic, it.Partition); owner != "" {
 				code := statepb.Code_STALE_EPOCH
@@ -267,7 +267,7 @@ func (s *State) lateParts(c *statepb.CommitOffsets) []*statepb.Result {
 		if member, _ := s.memberOf(z.Stat.EphemeralOwner, c.Group); hostOf(o.By) != ses.Host && o.By != member {
 			continue
 		}
-		parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s, who has committed since", it.Topic, it.Partition, z.Data))
+		parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s, who has committed since", it.Topic, it.Partition, Clip(z.Data)))
 	}
 	return parts
 }

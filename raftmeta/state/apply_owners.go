@@ -116,11 +116,11 @@ func (s *State) zooKeeperOwns(group string) bool {
 // than the partition are not let into a group with other members.
 func (s *State) zooKeeperOwner(group, topic string, partition int32) string {
 	if z, ok := s.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok {
-		return string(z.Data)
+		return Clip(z.Data)
 	}
 	row, _ := s.legacies.get(group)
 	if r := row.Reservation(topic, partition); r != nil {
-		return r.Member
+		return Clip(r.Member)
 	}
 	return ""
 }

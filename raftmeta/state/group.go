@@ -116,12 +116,14 @@ type Rebalance struct {
 }
 
 // Clip bounds what clients put into the state's explanations.
-func Clip(s string) string {
-	const most = 200
+func Clip[T string | []byte](s T) string { return clip(s, 200) }
+
+// clip makes a short text of any bytes. A command or a result with other than UTF-8 cannot be encoded.
+func clip[T string | []byte](s T, most int) string {
 	if len(s) > most {
-		return strings.ToValidUTF8(s[:most], "") + "..."
+		return strings.ToValidUTF8(string(s[:most]), "") + "..."
 	}
-	return s
+	return strings.ToValidUTF8(string(s), "?")
 }
 
 // MaxRebalances bounds how many Rebalances a group keeps.

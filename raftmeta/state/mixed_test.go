@@ -2,7 +2,10 @@ package state
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -194,6 +197,27 @@ func TestThePoolIsNoMember(t *testing.T) {
 		r := g.Rebalances[len(g.Rebalances)-2+i]
 		if got := fmt.Sprint(r.Before, " -> ", r.After, " ", r.Joined, " ", r.Left); got != want {
 			t.Errorf("generation %d: %s, want %s", r.Generation, got, want)
+		}
+	}
+}
+
+// Results go into snapshots, and a commit has one for each item. Whatever a znode holds, they can be encoded and are small.
+func TestRefusalsQuoteAnyData(t *testing.T) {
+	const kafka = pb.OffsetOrigin_ORIGIN_KAFKA
+	for _, data := range []string{"\xff", strings.Repeat("x", 100_000), strings.Repeat("€", 10_000)} {
+		f, who := mixedFold(t)
+		f.ok(claimAs(who["a"], "2", data))
+		f.ok(commitOf("", -1, kafka, "g@10.0.0.0", 1, 2))
+		for what, c := range map[string]*pb.Command{
+			"a late commit":     commitOf("", -1, kafka, "g@10.0.0.9", 2, 2, 2, 2),
+			"a member's commit": commitOf("m", 3, kafka, "c@h", 2, 2, 2, 2),
+			"an assignment":     f.give("m", 2),
+			"an offset":         {Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/2", Data: []byte(data), Version: -1}}},
+		} {
+			r := f.do(c)[0]
+			if b, err := proto.Marshal(r); err != nil || len(b) > 3000 || codes(r, 1)[0] == pb.Code_OK {
+				t.Errorf("%s, of %.3q: %v in %d bytes, %v", what, data, codes(r, 1), len(b), err)
+			}
 		}
 	}
 }

@@ -28,7 +28,7 @@ import (
 const (
 	snapshotMagic  = "barnabas-state\n"
 	snapshotFormat = 1
-	maxRowBytes    = 256 << 20 // a sequence's kept results are the largest row
+	maxRowBytes    = 1 << 40 // more than can have been written: clients decide how large kept results and staged offsets are
 )
 
 // ErrSnapshot is wrapped by every error about a snapshot's content.

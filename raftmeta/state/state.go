@@ -70,6 +70,8 @@ const (
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
 	MaxUnseenResults = 8192
+	// maxRefusal bounds the text of a refusal. It may quote a client, and is kept with the results.
+	maxRefusal = 2000
 	// maxDeleted is how many deleted topics are remembered.
 	maxDeleted = 10_000
 	// maxClockStepMs bounds how far one entry moves the cluster clock: leaders add time at least every 10 s.
@@ -467,7 +469,7 @@ func (s *State) zxid() id.ZXID {
 func (s *State) changed(c Change) { s.changes = append(s.changes, c) }
 
 func (s *State) refuse(code statepb.Code, format string, args ...any) *statepb.Result {
-	return &statepb.Result{Code: code, Index: uint64(s.index), Text: fmt.Sprintf(format, args...)}
+	return &statepb.Result{Code: code, Index: uint64(s.index), Text: clip(fmt.Sprintf(format, args...), maxRefusal)}
 }
 
 // forget drops results that the proposer knows.
