@@ -282,7 +282,7 @@ func (s *Server) apply(u Update) {
 	before := s.tree
 	s.tree, s.patience = u.Tree, patience{}
 	if u.Reset {
-		s.reset()
+		s.reset(before)
 		for _, c := range s.bySession {
 			s.checkSession(c)
 		}

@@ -264,3 +264,46 @@ func TestOffsetsHaveABound(t *testing.T) {
 	}
 	a.must(jute.OpSetData, &jute.SetDataRequest{Path: "/consumers/g/offsets/t/0", Data: []byte("2"), Version: -1})
 }
+
+// A watch tells the same whether its node has applied the entries or received a snapshot.
+func TestWatchesOverASnapshot(t *testing.T) {
+	const clients, config = "/config/users/u/clients", `{"version":1,"config":{}}`
+	f := newFold(t, 1).raise(t, state.MultiLevel)
+	ahead, behind := f.node(t, 0), f.node(t, 0)
+	_, addr := serve(t, ahead.b, nil)
+	_, other := serve(t, behind.b, nil)
+	writer := session(t, addr)
+	for _, path := range []string{"/lock", "/same", "/config/users/u", clients + "/c"} {
+		writer.create(path, config, 0)
+	}
+	watchers := []*rawClient{session(t, addr), session(t, other)}
+	for _, c := range watchers {
+		c.must(jute.OpGetChildren, &jute.PathWatch{Path: clients, Watch: true})
+		c.must(jute.OpExists, &jute.PathWatch{Path: "/lock", Watch: true})
+		c.must(jute.OpExists, &jute.PathWatch{Path: "/same", Watch: true})
+	}
+	f.mu.Lock()
+	f.nodes = []*foldNode{ahead}
+	f.mu.Unlock()
+	writer.wantMulti(nil, removes(clients+"/c"), removes("/lock"), creates("/lock", "", 0))
+	behind.b.Reset(ahead.View())
+	for i, c := range watchers {
+		_, got := c.call(jute.OpExists, &jute.PathWatch{Path: "/"})
+		if len(got) != 2 || got[0].Type != jute.NodeChildrenChanged || got[1].Type != jute.NodeDeleted {
+			t.Errorf("watcher %d: %v", i, got)
+		}
+	}
+}
+
+// The last owner is named in the command that completes a generation. What it calls itself need not be a text.
+func TestOwnerOfAnyBytes(t *testing.T) {
+	f := newFold(t, 1)
+	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)
+	first := session(t, addr)
+	f.group(t, first)
+	first.create("/brokers/topics/one", `{"version":1,"partitions":{"0":[1]}}`, 0)
+	first.create("/consumers/g/owners/one", "", 0)
+	first.create("/consumers/g/ids/a", string(jvmRegistration("one")), jute.FlagEphemeral)
+	first.create("/consumers/g/owners/one/0", "\xff", jute.FlagEphemeral)
+	session(t, addr).create("/consumers/g/ids/b", string(jvmRegistration("one")), jute.FlagEphemeral)
+}

@@ -376,14 +376,29 @@ func (s *Server) left(session id.SessionID) {
 
 // reset treats every armed watch as possibly changed: after a received snapshot there is no list of changes. Who has persistent watches must connect
 // again: only then does a client know that it has to look at everything anew.
-func (s *Server) reset() {
+func (s *Server) reset(before Tree) {
 	for _, c := range s.watches.persisting() {
 		c.kill("this node received a snapshot, and cannot tell what the client's persistent watches have missed")
 	}
 	for _, t := range []table{childTable, dataTable} {
 		for _, p := range s.watches.armedPaths(t, nil) {
+			s.compare(t, p, before)
 			s.settle(t, p, nil)
 		}
+	}
+}
+
+// compare sends the events that only the tree before a snapshot tells. These clients were connected all the time: one that waits for the end of a node
+// hears of it, even if there is a new one of that name.
+func (s *Server) compare(t table, path string, before Tree) {
+	was, had := before.Node(path, ztree.Observer{})
+	is, has := s.tree.Node(path, ztree.Observer{})
+	switch {
+	case !had || !has:
+	case is.Stat.Czxid != was.Stat.Czxid:
+		s.send(t, news{before, path, path}, jute.NodeDeleted, nil)
+	case t == childTable && is.Stat.NumChildren != was.Stat.NumChildren: // the directory of a user's clients keeps no zxid of a deletion
+		s.send(t, news{s.tree, path, path}, jute.NodeChildrenChanged, nil)
 	}
 }
 
