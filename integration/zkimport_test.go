@@ -431,6 +431,29 @@ func TestImportOfKafkasSettings(t *testing.T) {
 	words(t, takeOver(t, 0, args...), "/brokers /config/brokers")
 	words(t, takeOver(t, 0, args...), " 0 created, 0 changed, 0 deleted, 0 counters")
 
+	// The old cluster is cleared away while it is followed. The topic lives on here, and so does what only this cluster has.
+	to := openZnodes(t, c.ZooKeeper())
+	await := func(path string) {
+		t.Helper()
+		testtool.Eventually(t, harness.StartLimit, func() error { _, _, err := to.Get(path); return err })
+	}
+	to.make("/config/clients/own", []byte(config(`"producer_byte_rate":"1000"`)), 0)
+	for _, p := range []string{"/a", "/a/b", "/a/b/c", "/a/b/c/compared"} { // deeper nodes come later
+		from.make("/kafka"+p, nil, 0)
+	}
+	testtool.Start(t, "import", exec.Command(harness.Binary(t, false), append([]string{"zk", "import", "--follow"}, args...)...))
+	await("/a/b/c/compared")
+	for _, p := range []string{"/topics/orders", "/clients/app", "/clients"} {
+		if err := from.Delete("/kafka/config"+p, -1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	from.make("/kafka/a/b/c/followed", nil, 0)
+	await("/a/b/c/followed")
+	if names, _, err := to.Children("/config/clients"); fmt.Sprint(names) != "[own]" {
+		t.Errorf("clients with quotas: %v, %v", names, err)
+	}
+
 	admin := kadm.NewClient(harness.Client(t, c.Brokers()))
 	shown := func(answer any, err error) string {
 		text, _ := json.Marshal(answer)

@@ -26,6 +26,13 @@ func (im *Import) ofKafka(path string) bool {
 	return at != "" && at != "/" && ztree.Kafkas(at)
 }
 
+// stays tells whether one of Kafka's paths outlives what is deleted at the source. The cluster's own users and rights do. So do the settings of a
+// topic: it lives on here, and would lose records by the default retention.
+func (im *Import) stays(path string) bool {
+	_, at := im.cutRoot(path)
+	return im.ofKafka(path) && (!im.had(path) || within(at, "/config/topics"))
+}
+
 // sameSetting compares what documents say: the cluster spells them in its own way. A directory of the source says nothing.
 func sameSetting(source, target []byte) bool {
 	var a, b any

@@ -132,6 +132,9 @@ var errLevel = fmt.Errorf("the target cannot take over the counters of sequentia
 
 // remove deletes a node at the target with all below it, but for what ends with the session of a client there.
 func (im *Import) remove(ctx context.Context, dir string) error {
+	if im.stays(dir) {
+		return nil
+	}
 	n, code, err := im.target().node(ctx, dir)
 	switch {
 	case err != nil:
