@@ -194,6 +194,22 @@ func TestRegistrationsOfTwoLibrariesAtOnce(t *testing.T) {
 	}
 }
 
+// The registration of a transaction is written later, by its node. Another library waits until it is clear that it does not come.
+func TestRegistrationOfATransactionKeepsOtherLibrariesOut(t *testing.T) {
+	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
+	p.topic("t", 2)
+	p.tellAll("session a", "session x")
+	part := &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/a", Data: []byte(readsT), Ephemeral: true}}}
+	p.ask("a", core.Request{Command: &pb.Command{Origin: p.origin("a"), Body: &pb.Command_Multi{Multi: &pb.Multi{Parts: []*pb.Command{part}}}}})
+	p.tellAll("register x as=t")
+	for _, want := range []bool{false, true} {
+		p.advance(5 * time.Second)
+		if _, in := p.s.View().Znode("/consumers/g/ids/x"); in != want {
+			t.Errorf("at %v it is registered: %v", p.now, in)
+		}
+	}
+}
+
 // A member alone may change its library.
 func TestMemberChangesItsLibrary(t *testing.T) {
 	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}

@@ -140,6 +140,7 @@ type requests struct {
 	claims      []*parked
 	reads       []*parked
 	disagreeing []*parked // registrations that do not agree with the members that are there
+	coming      []comer   // those of transactions that were let in: their nodes write them
 	used        map[state.Gate]gateUse
 	budget      map[spender]time.Duration // when a session began to wait
 }
@@ -368,6 +369,7 @@ func (c *Groups) turn(g *group) {
 	c.turnFences(g)
 	c.turnClaims(g)
 	c.turnReads(g)
+	c.turnComing(g)
 	c.turnDisagreeing(g)
 	c.turnFailed(g)
 	g.all = false
@@ -377,7 +379,7 @@ func (c *Groups) turn(g *group) {
 	if g.next != core.Never {
 		c.At(g.next)
 	}
-	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.disagreeing)+len(g.failed)+len(g.fetchers) == 0 && !g.fenced && g.putting == 0 && len(g.releases) == 0 && g.since == core.Never
+	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.disagreeing)+len(g.coming)+len(g.failed)+len(g.fetchers) == 0 && !g.fenced && g.putting == 0 && len(g.releases) == 0 && g.since == core.Never
 	if idle && len(g.want.members) == 0 && (g.row == nil || len(g.row.Members)+len(g.row.Reserved) == 0) && !c.isAsked(g.name) {
 		delete(c.groups, g.name)
 	}

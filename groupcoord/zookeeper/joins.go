@@ -3,6 +3,7 @@ package zookeeper
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -32,8 +33,27 @@ func (c *Groups) joinSettled(g *group, h *parked, res *statepb.Result) {
 		c.Do(core.Action{Request: h.req.ID, Reply: res})
 		return
 	}
+	if h.proposal.GetTick() != nil && h.reg.ok {
+		g.coming = append(g.coming, comer{h.memberID, family(h.reg.reg.Dialect), c.Now + comesWithin})
+	}
 	h.result, h.gate = res, state.GateGenerations
 	c.park(&g.joins, h)
+}
+
+// comer is a registration that may be on its way into the log. Nobody tells when its transaction fails.
+type comer struct {
+	memberID, family string
+	until            time.Duration
+}
+
+// comesWithin is long enough for a transaction that still waits for a claim. Who waits behind it is not refused yet.
+const comesWithin = ClaimBound + time.Second
+
+func (c *Groups) turnComing(g *group) {
+	g.coming = slices.DeleteFunc(g.coming, func(x comer) bool { return x.until <= c.Now })
+	if len(g.coming) > 0 {
+		g.wake(g.coming[0].until)
+	}
 }
 
 // joinStands is the success of a request that an earlier coordinator, or an earlier connection of the session, has carried out already.
@@ -102,7 +122,7 @@ func (c *Groups) disagrees(g *group, h *parked) string {
 	if own := g.regs[h.memberID]; own.ok && family(own.reg.Dialect) != mine {
 		others--
 	}
-	other := others > 0
+	other := others > 0 || slices.ContainsFunc(g.coming, func(x comer) bool { return x.memberID != h.memberID && x.family != mine })
 	for _, a := range c.asked {
 		if a.group == g.name && a.gate == "" && a.memberID != h.memberID && a.reg.ok && family(a.reg.reg.Dialect) != mine {
 			other = true
