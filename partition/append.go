@@ -46,6 +46,7 @@ type Appending struct {
 	done    chan struct{}
 	begun   time.Time
 	judges  bool // there are verdicts among the results
+	one     bool // acks=1: it waits only during a hand-over, which the producer's timeout does not reckon with
 
 	written, settled time.Duration // from begun; see Took
 }
@@ -99,6 +100,7 @@ func (m *Manager) newAppending(items int) *Appending {
 // another append before it waits for this one. Wait must be called once.
 func (m *Manager) BeginAppend(items []AppendItem, acks int16) *Appending {
 	a := m.newAppending(len(items))
+	a.one = acks == 1
 	for i := range items {
 		a.results[i] = AppendResult{BaseOffset: -1, AppendTime: -1, LogStart: -1}
 		a.results[i].Err = m.appendItem(a, i, &items[i], acks)
@@ -353,6 +355,9 @@ func (a *Appending) Wait(ctx context.Context, timeout time.Duration) []AppendRes
 }
 
 func (a *Appending) wait(ctx context.Context, timeout time.Duration) {
+	if a.one {
+		timeout = max(timeout, waitsAtLeast)
+	}
 	timer := time.NewTimer(max(timeout-time.Since(a.begun), 0))
 	defer timer.Stop()
 	var late func(r *replica) error

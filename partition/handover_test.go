@@ -73,3 +73,15 @@ func TestHandOverGoesToThoseWhoStay(t *testing.T) {
 		}
 	})
 }
+
+// A producer with acks=1 does not reckon with a wait, so its timeout may be none at all.
+func TestHandOverOutlastsTheTimeoutOfOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{})
+		c.createTopic("t", 1, []int32{1, 2})
+		b := c.leader("t", 0)
+		mustProduce(t, b, "t", 0, "first")
+		b.m.leaving.Store(true)
+		must(t, b.produce("t", 0, 1, 0, batchOf(t, "second")).Err)
+	})
+}
