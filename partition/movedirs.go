@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // An operator moves replicas from one directory of a broker to another (KIP-113). The log is copied while it is in use. Then the reconciler closes it, copies
@@ -226,4 +227,16 @@ func (m *Manager) finishMove(r *replica) bool {
 	r.logger.Info("replica moved to another directory", slog.String("from", r.disk.path), slog.String("to", w.to.path), slog.Int64("bytes", w.copied.Bytes()))
 	m.spawn(func(context.Context) { r.disk.finishDeletes("it has moved to another directory") })
 	return true
+}
+
+// goOnFrom makes a replica the same one as before its move: whom it followed, and where it may not lead, still counts. A leader asks for the next epoch.
+func (r *replica) goOnFrom(moved *replica, row *state.Partition) {
+	self, _ := r.m.deps.Self()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.s.followed, r.s.overEpoch = moved.s.followed, moved.s.overEpoch
+	if r.s.role == idle && row.Leader == self && row.LeaderEpoch == r.s.overEpoch {
+		r.s.refused = row.LeaderEpoch
+		r.m.resign(r, row.LeaderEpoch, self)
+	}
 }

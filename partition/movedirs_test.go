@@ -233,3 +233,24 @@ func testMoveThatFails(t *testing.T, rng *rand.Rand) {
 		t.Errorf("the replica lies in %v", places)
 	}
 }
+
+// A move is no fault of a disk: the leader stays, and has what it alone has acknowledged.
+func TestMovedLeaderStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{Dirs: threeDirs})
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		b := c.leader("t", 0)
+		mustProduce(t, b, "t", 0, "first")
+		c.brokers[2].cut.Store(b.id, struct{}{})
+		must(t, b.produce("t", 0, 1, 0, batchOf(t, "second")).Err)
+		must(t, b.m.MoveReplica("t", 0, b.elsewhere()))
+		eventually(t, "a new epoch", func() bool { return c.row("t", 0).LeaderEpoch > 0 })
+		if row := c.row("t", 0); row.Leader != b.id || len(row.ISR) != 3 {
+			t.Errorf("after the move: %+v", row)
+		}
+		c.brokers[2].cut.Clear()
+		if at := mustProduce(t, c.leader("t", 0), "t", 0, "third"); at != 2 {
+			t.Errorf("the third record is at offset %d", at)
+		}
+	})
+}

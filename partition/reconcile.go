@@ -149,10 +149,8 @@ func (m *Manager) reconcilePartition(v *state.View, tp id.TopicPartition) {
 	conf := m.topicConfig(v, tp.Topic, topic.ID)
 	if r == nil {
 		r = m.openReplica(tp, topic.ID, row, conf)
-		if moved != nil { // it is the same one: whom it followed, and where it may not lead, still counts
-			r.mu.Lock()
-			r.s.followed, r.s.overEpoch = moved.s.followed, moved.s.overEpoch
-			r.mu.Unlock()
+		if moved != nil {
+			r.goOnFrom(moved, row)
 		}
 	} else {
 		r.reopenIfDue(conf)

@@ -17,7 +17,7 @@ import (
 
 // resign hands the leadership of an epoch to another live member of the ISR and leaves the ISR, since this replica's disk failed, is full, has
 // damaged bytes, or lost records: it must not lead, and it can be repaired only from another. heir, unless NoBroker, is the one whose log is the
-// longest. With nobody to take over it waits: a damaged leader goes on with what is whole; a failed one that is the last of the ISR
+// longest; this broker as its own heir only begins a new epoch. With nobody to take over it waits: a damaged leader goes on with what is whole; a failed one that is the last of the ISR
 // begins a new epoch once its log is open again, which has all that ever counted as synced. The replica must not serve at this epoch any
 // more when a proposal may be under way: one that leads stops by r.s.lead.resigning.
 func (m *Manager) resign(r *replica, epoch id.LeaderEpoch, heir id.BrokerID) {
@@ -36,7 +36,7 @@ func (m *Manager) resign(r *replica, epoch id.LeaderEpoch, heir id.BrokerID) {
 func (m *Manager) resignOnce(ctx context.Context, r *replica, epoch id.LeaderEpoch, heir id.BrokerID) (again bool) {
 	self, _ := m.deps.Self()
 	row := r.row.Load()
-	if row.Leader != self || row.LeaderEpoch != epoch {
+	if row.Leader != self || row.LeaderEpoch != epoch || m.find(r.tp) != r { // one that was released hears of no row any more
 		return false
 	}
 	if heir == id.NoBroker && r.leadsAfterAll(epoch) {
@@ -85,6 +85,9 @@ func (m *Manager) elect(ctx context.Context, elections ...*statepb.Election) (ac
 // itself at the next epoch if its log is open again; else, if it cannot go on with what is whole, an eligible replica; else any, if its log cannot be opened and an operator or
 // unclean.leader.election.enable allows that: whoever it is compares with all that live before it begins. NoBroker: nobody can now.
 func (r *replica) successor(ctx context.Context, row *state.Partition, self, heir id.BrokerID) (id.BrokerID, []id.BrokerID) {
+	if heir == self {
+		return self, row.ISR
+	}
 	rest := slices.DeleteFunc(slices.Clone(row.ISR), func(b id.BrokerID) bool { return b == self })
 	if heir != id.NoBroker && !slices.Contains(rest, heir) {
 		return heir, []id.BrokerID{heir}
