@@ -34,7 +34,7 @@ func (n *node) Unhealthy() (why []console.Reason) {
 	}
 	for l := range n.parts.Logs(nil) {
 		if l.Failure != nil {
-			why = append(why, console.Reason{Name: "replica failed", Detail: l.TopicPartition.Topic + ": " + l.Failure.Error()})
+			why = append(why, console.Reason{Name: "replica failed", Detail: fmt.Sprintf("%s-%d: %v", l.Topic, l.Partition, l.Failure)})
 		}
 	}
 	return why

@@ -248,7 +248,7 @@ func (m *Manager) describe(r *replica) LogInfo {
 	case r.s.failure != nil:
 		info.Failure = failure(r.s.failure.Error())
 	case r.s.damagedAt >= 0:
-		info.Failure = failure(fmt.Sprintf("damaged from offset %d on", r.s.damagedAt))
+		info.Failure = failure(r.damageLocked())
 	case r.s.refusal != nil:
 		info.Failure = failure(r.s.refusal.Error())
 	}

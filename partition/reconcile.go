@@ -231,7 +231,7 @@ func (r *replica) open(conf *topicConfig) {
 		r.failLocked(err)
 		return
 	}
-	r.s.log, r.s.role, r.s.failure, r.s.damagedAt = l, idle, nil, -1
+	r.s.log, r.s.role, r.s.failure, r.s.damagedAt, r.s.soundFrom = l, idle, nil, -1, 0
 	r.s.hw = max(min(r.s.hw, l.LogEnd()), l.LogStart())
 	for _, d := range found.Damaged {
 		if r.s.damagedAt < 0 || d.Offset < r.s.damagedAt {
@@ -728,7 +728,7 @@ func (r *replica) repair(row *state.Partition, self id.BrokerID) error {
 		return r.checkDisk("cut damaged bytes off", l, err)
 	}
 	r.mu.Lock()
-	r.s.damagedAt = -1
+	r.s.damagedAt, r.s.soundFrom = -1, 0
 	r.s.whole, r.s.lostBelow = false, max(r.s.lostBelow, lost)
 	r.s.hw = min(r.s.hw, end)
 	r.mu.Unlock()

@@ -78,6 +78,7 @@ type replicaState struct {
 	yielded    bool           // it has handed over because of that: where all disks refuse, the last one to lead stays
 	overEpoch  id.LeaderEpoch // this process may not lead at or below it: what followers have of that epoch may not be here
 	damagedAt  id.Offset      // bytes from here on are damaged; -1: none
+	soundFrom  id.Offset      // behind the last damage that it has met as the leader; 0: not known
 	retryAt    time.Duration  // Boot time at which a failed replica is opened again, or a refusing disk is told of again
 	whole      bool           // the log has every committed record, as far as this run can know (compare.go)
 	marked     bool           // this follower has heard what its leader takes for committed, and has it
@@ -388,22 +389,44 @@ func (r *replica) checkDisk(what string, l *log.Log, err error) error {
 	}
 	var corrupt *log.CorruptError
 	if errors.As(err, &corrupt) {
-		r.mu.Lock()
-		first := r.s.damagedAt < 0 || corrupt.Offset < r.s.damagedAt
-		if first {
-			r.s.damagedAt = corrupt.Offset
-		}
-		led, epoch := r.s.role == leading, r.s.epoch
-		r.mu.Unlock()
-		if first {
-			if led {
-				r.m.resign(r, epoch, id.NoBroker)
-			} else { // it may be out of the ISR already
-				r.m.work.partition(r.tp)
-				r.m.work.wake()
-			}
-			r.logger.Error("damaged bytes in the log, they are not served", slog.String("doing", what), slog.Any("error", err))
-		}
+		r.noteDamage(what, l, corrupt)
 	}
 	return translate(err)
+}
+
+func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError) {
+	r.mu.Lock()
+	first := r.s.damagedAt < 0 || corrupt.Offset < r.s.damagedAt
+	if first {
+		r.s.damagedAt = corrupt.Offset
+	}
+	led, epoch, further := r.s.role == leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
+	r.mu.Unlock()
+	if first {
+		if led {
+			r.m.resign(r, epoch, id.NoBroker)
+		} else { // it may be out of the ISR already
+			r.m.work.partition(r.tp)
+			r.m.work.wake()
+		}
+		r.logger.Error("damaged bytes in the log, they are not served", slog.String("doing", what), slog.Any("error", corrupt))
+	}
+	if led && further {
+		from := l.SoundFrom(corrupt.Offset)
+		r.mu.Lock()
+		if r.s.damagedAt >= 0 {
+			r.s.soundFrom = max(r.s.soundFrom, from)
+		}
+		r.mu.Unlock()
+	}
+}
+
+// damageLocked tells an operator of damage, and of the way past it where no other replica is in sync.
+func (r *replica) damageLocked() string {
+	text := fmt.Sprintf("damaged from offset %d on", r.s.damagedAt)
+	if r.s.role == leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.damagedAt, r.s.log.LogStart()) {
+		text += fmt.Sprintf("; no reader or replica gets past it. Start the other brokers that have these records, or give them up with ALL OLDER ones: "+
+			"barnabas topic trim %s:%d --to %d", r.tp.Topic, r.tp.Partition, r.s.soundFrom)
+	}
+	return text
 }

@@ -155,6 +155,11 @@ func (r *replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	if err == nil {
 		r.logger.Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)), slog.Int64("bytes", size-l.Size()), slog.String("why", why))
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if max(r.s.damagedAt+1, r.s.soundFrom) <= min(l.LogStart(), l.FirstBase()) { // damage has gone with its segment
+		r.s.damagedAt, r.s.soundFrom = -1, 0
+	}
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sort"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -45,6 +46,23 @@ func (l *Log) Read(f Fetch) ([]byte, error) {
 		// What was read may have been cut and written anew meanwhile.
 	}
 }
+
+// SoundFrom is an offset behind a damaged one at which Read works again, or the log end. It is the first, unless more damage is near.
+func (l *Log) SoundFrom(damaged id.Offset) id.Offset {
+	end := l.LogEnd()
+	sound := func(ahead int) bool {
+		_, err := l.Read(Fetch{Offset: min(damaged+id.Offset(ahead), end), UpTo: All, MinOneBatch: true})
+		return !errors.Is(err, record.ErrCorrupt)
+	}
+	far := 1
+	for damaged+id.Offset(far) < end && !sound(far) {
+		far *= 2
+	}
+	return min(damaged+id.Offset(sort.Search(far, sound)), end)
+}
+
+// FirstBase is where the oldest segment begins, which may be below the log start.
+func (l *Log) FirstBase() id.Offset { return l.reader(l.view.Load(), 0).base }
 
 // SizeAt is the size of the batch that Read would return first; 0: there is none. Errors as of Read.
 func (l *Log) SizeAt(offset id.Offset) (int, error) {

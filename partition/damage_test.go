@@ -1,0 +1,99 @@
+package partition
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// fillSegments writes 40 batches of 5 records into segments of a size.
+func fillSegments(t *testing.T, size int64, replicas ...int32) *cluster {
+	c := newCluster(t, 3, Config{ScrubBytesPerSecond: 1 << 20, ScrubEvery: time.Minute, SegmentBytes: size})
+	c.createTopic("t", 1, replicas)
+	for range 40 {
+		mustProduce(t, c.leader("t", 0), "t", 0, five...)
+	}
+	c.waitISR("t", 0, len(replicas))
+	time.Sleep(time.Minute) // nothing is read from memory any more
+	return c
+}
+
+var five = []string{"a", "b", "c", "d", "e"}
+
+func segmentAt(base int) string { return fmt.Sprintf("data/t-0/%020d.log", base) }
+
+// No replica gets past damage in the only copy. The operator is told what to delete, for each damaged place, and then all are in sync.
+func TestWayPastDamageInTheOnlyCopy(t *testing.T) {
+	advice := regexp.MustCompile(`barnabas topic trim t:0 --to (\d+)`)
+	for name, within := range map[string]int{"offset": 7, "records": 70} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fillSegments(t, 1<<20, 1)
+				b := c.brokers[1]
+				damaged := []int{3, 20}
+				for _, batch := range damaged {
+					flip(t, b.disk, segmentAt(0), int64(batch*len(batchOf(t, five...))+within))
+				}
+				c.reassign("t", 1, 2, 3)
+				for _, batch := range damaged {
+					time.Sleep(time.Minute)
+					told, to := fmt.Sprint(b.m.DescribeLogs()[0].Failure), 5*(batch+1)
+					if m := advice.FindStringSubmatch(told); m == nil || m[1] != strconv.Itoa(to) {
+						t.Errorf("records are sound from %d on, and the operator reads: %s", to, told)
+					}
+					must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: id.Offset(to)}}, time.Minute)[0].Err)
+				}
+				eventually(t, "three sound replicas", func() bool { return b.m.DescribeLogs()[0].Failure == nil && len(c.row("t", 0).ISR) == 3 })
+				if got, err := c.leader("t", 0).read("t", 0, 105); err != nil || len(got) != 95 {
+					t.Errorf("%d records: %v", len(got), err)
+				}
+			})
+		})
+	}
+}
+
+// Damage is forgotten with its segment. So the log is checked again, and what else is damaged is found.
+func TestDamageGoesWithItsSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := fillSegments(t, 150, 1).brokers[1]
+		for _, base := range []int{10, 100} {
+			flip(t, b.disk, segmentAt(base), 70)
+			eventually(t, "the damage to be told", func() bool { return b.m.DescribeLogs()[0].Failure != nil })
+			must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: id.Offset(base + 5)}}, time.Minute)[0].Err)
+			must(t, b.m.DescribeLogs()[0].Failure)
+		}
+	})
+}
+
+// Two of three replicas find damage at the same time, at different offsets. The third heals both, also if it is away at first.
+func TestTwoDamagedReplicasHeal(t *testing.T) {
+	for _, order := range [][3]id.BrokerID{{1, 2, 3}, {2, 1, 3}, {2, 3, 1}} {
+		for _, away := range []bool{false, true} {
+			t.Run(fmt.Sprint(order, away), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := fillSegments(t, 150, 1, 2, 3)
+					early, late, sound := c.brokers[order[0]], c.brokers[order[1]], c.brokers[order[2]]
+					want := segmentBytes(t, sound)
+					if away {
+						sound.stop()
+						c.fence(sound.id, true)
+					}
+					flip(t, early.disk, segmentAt(10), 70)
+					flip(t, late.disk, segmentAt(100), 70)
+					if time.Sleep(time.Minute); away {
+						sound.start()
+					}
+					eventually(t, "both to heal", func() bool {
+						return len(c.row("t", 0).ISR) == 3 && bytes.Equal(segmentBytes(t, early), want) && bytes.Equal(segmentBytes(t, late), want)
+					})
+				})
+			})
+		}
+	}
+}
