@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -71,7 +72,13 @@ func TestPartitionMoves(t *testing.T) {
 }
 
 // A broker that was away when the partition left it does not delete what it has: all that it sees of the metadata then is history.
+// It says so until the directory is gone, or is a replica again.
 func TestWhoWasAwayKeepsItsLog(t *testing.T) {
+	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { must(c.t, vfs.RemoveAll(c.brokers[1].disk, "data/t-0")) })
+	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { c.reassign("t", 1, 2) })
+}
+
+func testWhoWasAwayKeepsItsLog(t *testing.T, then func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, Config{})
 		c.createTopic("t", 1, []int32{1, 2})
@@ -89,6 +96,8 @@ func TestWhoWasAwayKeepsItsLog(t *testing.T) {
 		if u := away.m.Unknown(); len(u) != 1 {
 			t.Errorf("it reports %v", u)
 		}
+		then(c)
+		eventually(t, "the report to end", func() bool { return len(away.m.Unknown()) == 0 })
 	})
 }
 

@@ -29,8 +29,12 @@ type UnknownDirectory struct {
 // Unknown lists what was found in the data directory and belongs to nothing.
 func (m *Manager) Unknown() []UnknownDirectory {
 	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return slices.Clone(m.unknown)
+	found := slices.Clone(m.unknown)
+	m.mu.RUnlock()
+	return slices.DeleteFunc(found, func(u UnknownDirectory) bool { // an operator has removed it since, or its partition has come back
+		_, err := m.deps.FS.Stat(u.Path)
+		return errors.Is(err, vfs.ErrNotExist) || m.whyUnknown(m.view(), filepath.Base(u.Path)) == ""
+	})
 }
 
 // reconcile is the goroutine that makes replicas what the metadata says.
