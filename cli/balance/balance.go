@@ -95,8 +95,7 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 		}
 		p.spreadRacks(&moves[i])
 	}
-	for n := 0; n < 10*len(moves) && p.even(moves); n++ { // far more than it takes
-	}
+	p.evenOut(moves)
 	for p.spreadLeaders(moves) {
 	}
 	moves = slices.DeleteFunc(moves, func(m Move) bool { return slices.Equal(m.Replicas, m.To) })
@@ -111,6 +110,13 @@ type planner struct {
 
 	leaving map[int32]bool
 	weights map[int32]float64
+	stuck   map[way]bool // nothing could go there at the last look
+}
+
+// way is from one broker to another, for the sake of bytes or of the number of replicas.
+type way struct {
+	from, to int32
+	forBytes bool
 }
 
 // weights say how much a byte counts on each broker: more on smaller disks. All count alike unless all sizes are known.
@@ -205,6 +211,16 @@ func (p *planner) put(m *Move, replica int, on int32) {
 	change(on, 1)
 }
 
+// evenOut moves replicas until no move helps. To find that nothing can go a way takes a look at all partitions, so that way is tried again only at the end.
+func (p *planner) evenOut(moves []Move) {
+	for n, before := 0, -1; n > before; {
+		p.stuck, before = map[way]bool{}, n
+		for n < 10*len(moves) && p.even(moves) { // far more than it takes
+			n++
+		}
+	}
+}
+
 // even moves one replica from a fuller broker to an emptier one, if that makes them more alike; false: they are alike.
 func (p *planner) even(moves []Move) bool {
 	if len(p.stay) < 2 {
@@ -220,13 +236,13 @@ func (p *planner) even(moves []Move) bool {
 		helps := func(m *Move) bool {
 			return m.Bytes > 0 && float64(m.Bytes)*both < 2*gap && float64(m.Bytes)*p.weights[empty] < gap
 		}
-		if gap > slack && p.shift(moves, full, empty, helps, int64(gap/both)) {
+		if gap > slack && p.shift(moves, way{full, empty, true}, helps, int64(gap/both)) {
 			return true
 		}
 	}
 	for full, empty := range p.pairs(func(b int32) float64 { return float64(p.loads[b].Replicas) }) {
 		keeps := func(m *Move) bool { return m.Bytes == 0 || p.spreadAfter(m.Bytes, full, empty) <= slack } // the bytes must stay even
-		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, full, empty, keeps, 0) {
+		if p.loads[full].Replicas-p.loads[empty].Replicas >= 2 && p.shift(moves, way{full, empty, false}, keeps, 0) {
 			return true
 		}
 	}
@@ -264,25 +280,35 @@ func (p *planner) spreadAfter(bytes int64, from, to int32) float64 {
 }
 
 // shift moves the replica whose size is nearest to the wish, of those that may go.
-func (p *planner) shift(moves []Move, from, to int32, may func(*Move) bool, wish int64) bool {
-	var best *Move
-	var replica int
-	distance := func(m *Move) int64 { return max(m.Bytes-wish, wish-m.Bytes) }
-	for i := range moves {
-		m := &moves[i]
-		at := slices.Index(m.To, from)
-		if at < 0 || slices.Contains(m.To, to) || best != nil && distance(m) >= distance(best) {
-			continue
-		}
-		if p.racksWith(m, at, to) >= p.racksWith(m, at, from) && may(m) {
-			best, replica = m, at
-		}
-	}
-	if best == nil {
+func (p *planner) shift(moves []Move, w way, may func(*Move) bool, wish int64) bool {
+	if p.stuck[w] {
 		return false
 	}
-	p.put(best, replica, to)
-	return true
+	for m := range nearest(moves, wish) {
+		at := slices.Index(m.To, w.from)
+		if at >= 0 && !slices.Contains(m.To, w.to) && p.racksWith(m, at, w.to) >= p.racksWith(m, at, w.from) && may(m) {
+			p.put(m, at, w.to)
+			return true
+		}
+	}
+	p.stuck[w] = true
+	return false
+}
+
+// nearest gives moves, which are sorted with the largest first, by how near they are to a size.
+func nearest(moves []Move, size int64) iter.Seq[*Move] {
+	return func(yield func(*Move) bool) {
+		smaller, _ := slices.BinarySearchFunc(moves, size, func(m Move, size int64) int { return cmp.Compare(size, m.Bytes) })
+		for larger, more := smaller-1, true; more && (larger >= 0 || smaller < len(moves)); {
+			if larger < 0 || smaller < len(moves) && size-moves[smaller].Bytes < moves[larger].Bytes-size {
+				more = yield(&moves[smaller])
+				smaller++
+			} else {
+				more = yield(&moves[larger])
+				larger--
+			}
+		}
+	}
 }
 
 // spreadLeaders gives one partition another preferred leader, without moving a byte; false: all lead as many.
