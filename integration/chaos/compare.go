@@ -65,7 +65,7 @@ func (c *chaos) compareNodes() {
 	})
 }
 
-// nothingLeftOver (C15): what was deleted or moved away has left the disks.
+// nothingLeftOver (C15): what was deleted or moved away has left the disks. But a node that was down when a replica left it keeps that, and says so.
 func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
 	wanted := map[string]bool{}
 	topics.EachPartition(func(p kadm.PartitionDetail) {
@@ -75,7 +75,8 @@ func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
 	})
 	for _, n := range c.running() {
 		dirs, _ := filepath.Glob(c.replicaDir(n.ID, "verify", "*")) // the pattern is sound
-		if dirs = slices.DeleteFunc(dirs, func(dir string) bool { return wanted[dir] }); len(dirs) > 0 {
+		kept := func(dir string) bool { return wanted[dir] || n.Logged(dir+" ", "this broker is no replica") > 0 }
+		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
 			return fmt.Errorf("these are no replicas, and stay on the disk: %v", dirs)
 		}
 	}
