@@ -79,12 +79,19 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 	if err := a.rearrange(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, fmt.Sprintf("barnabas cluster remove %d --yes", id)); err != nil || !yes {
 		return err
 	}
-	live, err := kadm.NewClient(cl).ListBrokers(ctx)
+	now, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl) // kadm may answer with what it knew before the moves
 	if err != nil {
 		return err
 	}
-	if slices.Contains(live.NodeIDs(), id) {
-		_, err = fmt.Fprintf(a.Out, "broker %d holds nothing any more: stop it, and run this command again, so that it is forgotten\n", id)
+	for _, t := range now.Topics {
+		for _, p := range t.Partitions {
+			if slices.Equal(p.Replicas, []int32{id}) {
+				return fmt.Errorf("broker %d has the only replica of %s-%d, which is new or whose move was cancelled: run this command again", id, deref(t.Topic), p.Partition)
+			}
+		}
+	}
+	if slices.ContainsFunc(now.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }) {
+		_, err = fmt.Fprintf(a.Out, "broker %d is not needed any more: stop it, and run this command again, so that it is forgotten\n", id)
 		return err
 	}
 	known, err := unregister(ctx, cl, id)
@@ -155,7 +162,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 	if len(now.moving) > 0 {
 		a.sayMoved("waiting for the moves that were under way\n")
 	}
-	if err := awaitMoves(ctx, adm, now.moving); err != nil || len(leaving) > 0 {
+	if err := a.awaitMoves(ctx, adm, now.moving); err != nil || len(leaving) > 0 {
 		return err
 	}
 	return a.moveWithin(ctx, cl)
@@ -285,6 +292,7 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 const (
 	movesAtOnce = 50
 	settleLook  = 200 * time.Millisecond
+	looksToAsk  = 10 // after so many it is asked what the moves wait for
 )
 
 // move carries the plan out, and has the preferred leaders lead.
@@ -302,11 +310,11 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 			return fmt.Errorf("move %d partitions: %w", len(some), err)
 		}
 		for _, r := range res.Sorted() {
-			if r.Err != nil {
+			if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // its topic may have been deleted since
 				return fmt.Errorf("move %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
 			}
 		}
-		if err := awaitMoves(ctx, adm, topics); err != nil {
+		if err := a.awaitMoves(ctx, adm, topics); err != nil {
 			return err
 		}
 		done += len(some)
@@ -319,14 +327,39 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 }
 
 // awaitMoves returns when each of the partitions has been seen at rest.
-func awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) error {
+func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) error {
+	looks, said := 0, ""
 	return awaitRest(ctx, func() bool {
+		if looks++; looks%looksToAsk == 0 {
+			if why := hindrance(ctx, adm, moving); why != said {
+				said = why
+				a.sayMoved("%s", why)
+			}
+		}
 		if left, err := adm.ListPartitionReassignments(ctx, moving); err == nil {
 			moving = nil
 			left.Each(func(r kadm.ListPartitionReassignmentsResponse) { moving.Add(r.Topic, r.Partition) })
 		}
 		return len(moving) == 0
 	})
+}
+
+// hindrance is a line about the first of the partitions that may not move before somebody helps; "": none is known.
+func hindrance(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) string {
+	m, _ := adm.Metadata(ctx, moving.Topics()...) // without an answer none is known
+	moves, _ := adm.ListPartitionReassignments(ctx, moving)
+	live := m.Brokers.NodeIDs()
+	for _, move := range moves.Sorted() {
+		p, known := m.Topics[move.Topic].Partitions[move.Partition]
+		needed := move.AddingReplicas
+		if p.Leader < 0 {
+			needed = move.Replicas
+		}
+		if away := slices.DeleteFunc(needed, func(b int32) bool { return slices.Contains(live, b) }); known && len(away) > 0 {
+			return fmt.Sprintf("%s-%d waits for brokers that are away: %v\n", move.Topic, move.Partition, away)
+		}
+	}
+	return ""
 }
 
 func awaitRest(ctx context.Context, rests func() bool) error {

@@ -112,7 +112,9 @@ func (a *app) moveWithin(ctx context.Context, cl *kgo.Client) error {
 		return err
 	}
 	for _, m := range dirs.plan() {
-		if err := m.carryOut(ctx, cl); err != nil {
+		if err := m.carryOut(ctx, cl); errors.Is(err, kerr.UnknownTopicOrPartition) {
+			continue // deleted since
+		} else if err != nil {
 			return fmt.Errorf("move %s-%d to %s of broker %d: %w", m.Topic, m.Partition, m.To, m.Broker, err)
 		}
 		a.sayMoved("%s-%d has moved to %s of broker %d\n", m.Topic, m.Partition, m.To, m.Broker)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
@@ -186,6 +187,59 @@ func TestBalanceCountsMovesThatAreUnderWay(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// `cluster remove` says whom it waits for. Topics go and come meanwhile: it goes on, and lets nobody stop a broker that has the only replica.
+func TestRemoveWhileTopicsChange(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	client := harness.Client(t, c.Brokers()[:2])
+	create := func(name string, partitions int32) {
+		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
+		for p := range partitions {
+			topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: []int32{3}})
+		}
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics = append(req.Topics, topic)
+		if resp, err := req.RequestWith(t.Context(), client); err != nil || resp.Topics[0].ErrorCode != 0 {
+			t.Fatal(resp, err)
+		}
+	}
+	create("a", 1)
+	create("deleted", 50) // not all of them move at once
+	c.Node(3).Stop()
+	testtool.Eventually(t, harness.StartLimit, func() error { // it fails until all know that the broker is away
+		_, err := verb(t, "", "cluster", "remove", "3", "-b", c.Node(1).Kafka)
+		return err
+	})
+	out, err := os.Create(filepath.Join(t.TempDir(), "out"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	remove := exec.CommandContext(t.Context(), harness.Binary(t, false), "cluster", "remove", "3", "--yes", "-b", c.Node(1).Kafka)
+	remove.Stdout, remove.Stderr = out, out
+	if err := remove.Start(); err != nil {
+		t.Fatal(err)
+	}
+	says := func(text string) {
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if said, _ := os.ReadFile(out.Name()); !strings.Contains(string(said), text) {
+				return fmt.Errorf("no %q in:\n%s", text, said)
+			}
+			return nil
+		})
+	}
+	says("a-0 waits for brokers that are away: [3]")
+	if _, err := kadm.NewClient(client).DeleteTopic(t.Context(), "deleted"); err != nil {
+		t.Fatal(err)
+	}
+	create("late", 1)
+	c.Node(3).Start()
+	says("broker 3 has the only replica of")
+	if remove.Wait() == nil {
+		t.Error("it ends as if all were done")
+	}
 }
 
 // Kafka's tool moves replicas between the directories of a broker, and `cluster balance` spreads them again.
