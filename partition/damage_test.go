@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"strconv"
 	"testing"
@@ -67,6 +68,25 @@ func TestDamageGoesWithItsSegment(t *testing.T) {
 			eventually(t, "the damage to be told", func() bool { return b.m.DescribeLogs()[0].Failure != nil })
 			must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: id.Offset(base + 5)}}, time.Minute)[0].Err)
 			must(t, b.m.DescribeLogs()[0].Failure)
+		}
+	})
+}
+
+// Damage that was found in the only copy is not taken for a torn end after a kill.
+func TestRecordsBehindKnownDamageOutlastAKill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fillSegments(t, 1<<20, 1)
+		b := c.brokers[1]
+		for range 100 { // behind a damaged length only the index finds a batch
+			mustProduce(t, b, "t", 0, five...)
+		}
+		flip(t, b.disk, segmentAt(0), int64(3*len(batchOf(t, five...))+9))
+		time.Sleep(2 * time.Minute)
+		mustProduce(t, b, "t", 0, five...)
+		b.crash(rand.New(rand.NewPCG(1, 1)), 0)
+		b.start()
+		if got, err := c.leader("t", 0).read("t", 0, 500); err != nil || len(got) != 205 {
+			t.Errorf("%d records: %v", len(got), err)
 		}
 	})
 }

@@ -412,6 +412,9 @@ func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError)
 		r.logger.Error("damaged bytes in the log, they are not served", slog.String("doing", what), slog.Any("error", corrupt))
 	}
 	if led && further {
+		if err := l.Roll(r.m.logNow()); l.Failed() != nil { // after a kill the newest segment may be cut where it is damaged, and this may be the only copy
+			r.fail("seal a damaged segment", err)
+		}
 		from := l.SoundFrom(corrupt.Offset)
 		r.mu.Lock()
 		if r.s.damagedAt >= 0 {
