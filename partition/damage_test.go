@@ -91,6 +91,21 @@ func TestRecordsBehindKnownDamageOutlastAKill(t *testing.T) {
 	})
 }
 
+// Damage that the start after a kill finds in the newest segment ends the log. What is behind it stays on the disk.
+func TestRecordsBehindADamagedLengthAreKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := fillSegments(t, 1<<20, 1).brokers[1]
+		size := int64(len(batchOf(t, five...)))
+		b.crash(rand.New(rand.NewPCG(1, 1)), 0)
+		flip(t, b.disk, segmentAt(0), 3*size+9)
+		b.start()
+		<-b.m.Ready()
+		if kept, err := b.disk.Stat(fmt.Sprintf("%s.%d.damaged", segmentAt(0), 3*size)); err != nil || kept.Size != 37*size {
+			t.Errorf("%d of %d bytes are kept: %v", kept.Size, 37*size, err)
+		}
+	})
+}
+
 // Two of three replicas find damage at the same time, at different offsets. The third heals both, also if it is away at first.
 func TestTwoDamagedReplicasHeal(t *testing.T) {
 	for _, order := range [][3]id.BrokerID{{1, 2, 3}, {2, 1, 3}, {2, 3, 1}} {

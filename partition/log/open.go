@@ -27,7 +27,7 @@ type Recovery struct {
 	CutBytes int64
 	CutAt    id.Offset
 	CutCause error
-	// Rot says that good batches lie behind the bad one: the disk lost bytes in the middle. What was cut is kept in a .damaged file.
+	// Rot says that the bad batch was durable, or good ones lie behind it: the disk lost bytes in the middle. What was cut is kept in a .damaged file.
 	Rot bool
 	// LostBelow, unless 0, says that offsets from the log end up to it were durable once and are gone: the replica is not what
 	// it promised to be.
@@ -430,9 +430,9 @@ func (o *opener) openNewest(base id.Offset) error {
 			return nil
 		}
 	}
-	before := o.scanned.clone()
+	before, durable := o.scanned.clone(), l.writer.cfg.DurableTo
 	end, err := o.scan(&a, size, true)
-	if err == nil && end.next < l.writer.cfg.DurableTo { // it is not the log of which that is known, but perhaps an older copy
+	if err == nil && end.next < durable { // it is not the log of which that is known, but perhaps an older copy
 		l.writer.cfg.DurableTo, o.scanned = 0, before
 		end, err = o.scan(&a, size, true)
 	}
@@ -445,7 +445,7 @@ func (o *opener) openNewest(base id.Offset) error {
 		}
 	}
 	if end.cause != nil {
-		if err := o.cutTail(&a, size, end); err != nil {
+		if err := o.cutTail(&a, size, end, durable); err != nil {
 			return err
 		}
 	}
@@ -484,10 +484,10 @@ func (o *opener) misplaced(a *active, end scanEnd) (scanEnd, error) {
 	return end, err
 }
 
-// cutTail cuts the newest segment behind its last good batch.
-func (o *opener) cutTail(a *active, size int64, end scanEnd) error {
+// cutTail cuts the newest segment behind its last good batch. What no crash can have torn is kept in a file beside it.
+func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
 	o.report.CutBytes, o.report.CutAt, o.report.CutCause = size-end.position, end.next, end.cause
-	if goodBehind(a.log, size, end) {
+	if end.next < durable || goodBehind(a.log, size, end) {
 		o.report.Rot = true
 		name := segmentPath(o.l.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
 		if err := copyTail(o.l.fs, name, a.log, end.position, size); err != nil {
