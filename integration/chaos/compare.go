@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -16,10 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
-	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// compareNodes (C12, C13) waits until every replica is in sync again. Then it cuts the power of all nodes, and compares their disks.
+// compareNodes (C12, C13) waits until every replica is in sync again. Then it compares the nodes' disks.
 func (c *chaos) compareNodes() {
 	var ends kadm.ListedOffsets
 	testtool.Eventually(&c.stage, harness.StartLimit, func() (err error) {
@@ -41,28 +39,22 @@ func (c *chaos) compareNodes() {
 	if c.upgraded == nil {
 		testtool.Eventually(&c.stage, harness.StartLimit, func() error { return c.nothingLeftOver(topics) })
 	}
-	var logs []string
-	for _, n := range c.running() {
-		n.Kill()
-		logs = append(logs, filepath.Join(n.Property("log.dirs"), "raft"))
-	}
-	if err := sameStates(logs, raftmeta.Hashes); err != nil {
-		c.stage.Error(err)
-	}
-	ends.Each(func(end kadm.ListedOffset) {
+	ends.Each(func(end kadm.ListedOffset) { // the files have only what was synced
 		var replicas []string
 		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
 			dir := c.replicaDir(int(broker), end.Topic, end.Partition)
-			if !slices.Contains(c.rotten, dir) {
+			if slices.Contains(c.rotten, dir) {
+				// The scrub may not have reached it yet. It is not compared with the others: no checksum finds a changed leader epoch.
+				testtool.Eventually(&c.stage, harness.StartLimit, func() error { return sameBytes([]string{dir}, id.Offset(end.Offset)) })
+			} else {
 				replicas = append(replicas, dir)
-			} else if err := sameBytes([]string{dir}, id.Offset(end.Offset)); err != nil { // it is whole again; but no checksum covers a leader epoch
-				c.stage.Error(err)
 			}
 		}
 		if err := sameBytes(replicas, id.Offset(end.Offset)); err != nil {
 			c.stage.Error(err)
 		}
 	})
+	c.compareLogs()
 }
 
 // nothingLeftOver (C15): what was deleted or moved away has left the disks. But a node that was down when a replica left it keeps that, and says so.
@@ -85,28 +77,6 @@ func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
 
 func (c *chaos) replicaDir(node int, topic string, partition any) string {
 	return filepath.Join(c.cluster.Node(node).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%v", topic, partition))
-}
-
-// sameStates: after the same entry, the state of each metadata log has the same hash. Each begins with a snapshot of its own.
-func sameStates(dirs []string, hashes func(dir string, each func(id.Index, id.Term, uint64)) error) error {
-	type entry struct {
-		index id.Index
-		term  id.Term
-	}
-	seen := map[entry]uint64{}
-	for _, dir := range dirs {
-		var parted error
-		err := hashes(dir, func(index id.Index, term id.Term, hash uint64) {
-			if other, known := seen[entry{index, term}]; known && other != hash && parted == nil {
-				parted = fmt.Errorf("after entry %d the metadata in %s is not that of the others", index, dir)
-			}
-			seen[entry{index, term}] = hash
-		})
-		if err = cmp.Or(err, parted); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // sameBytes: the replicas of a partition hold the same batches below its high watermark.

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/http"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+)
+
+// compareLogs stops all nodes. They hold the same metadata log, as far as all had applied it, and the same state.
+func (c *chaos) compareLogs() {
+	all := uint64(math.MaxUint64)
+	for _, n := range c.running() {
+		resp, err := http.Get("http://" + n.Admin + "/v1/status")
+		if err != nil {
+			c.stage.Fatal(err)
+		}
+		var s struct{ AppliedIndex uint64 }
+		err = json.NewDecoder(resp.Body).Decode(&s)
+		resp.Body.Close()
+		if err != nil {
+			c.stage.Fatal(err)
+		}
+		all = min(all, s.AppliedIndex)
+	}
+	log, same := map[uint64]string{}, 0
+	var dirs []string
+	for _, n := range c.running() {
+		n.Stop()
+		dir := filepath.Join(n.Property("log.dirs"), "raft")
+		dirs = append(dirs, dir)
+		if err := raftmeta.Inspect(dir, func(index, term uint64, data []byte) error {
+			entry := fmt.Sprintf("%d %x", term, sha256.Sum256(data))
+			switch was, known := log[index]; {
+			case index > all:
+			case !known:
+				log[index] = entry
+			case was != entry:
+				return fmt.Errorf("entry %d of the metadata log is not that of the others", index)
+			default:
+				same++
+			}
+			return nil
+		}); err != nil {
+			c.stage.Errorf("node %d: %v", n.ID, err)
+		}
+	}
+	if same == 0 {
+		c.stage.Errorf("no two nodes have an entry of the metadata log that could be compared")
+	}
+	if err := sameStates(dirs, raftmeta.Hashes); err != nil {
+		c.stage.Error(err)
+	}
+}
+
+// sameStates: after the same entry, the state of each metadata log has the same hash. Each begins with a snapshot of its own.
+func sameStates(dirs []string, hashes func(dir string, each func(id.Index, id.Term, uint64)) error) error {
+	type entry struct {
+		index id.Index
+		term  id.Term
+	}
+	seen := map[entry]uint64{}
+	for _, dir := range dirs {
+		var parted error
+		err := hashes(dir, func(index id.Index, term id.Term, hash uint64) {
+			if other, known := seen[entry{index, term}]; known && other != hash && parted == nil {
+				parted = fmt.Errorf("after entry %d the metadata in %s is not that of the others", index, dir)
+			}
+			seen[entry{index, term}] = hash
+		})
+		if err = cmp.Or(err, parted); err != nil {
+			return err
+		}
+	}
+	return nil
+}
