@@ -71,7 +71,7 @@ func TestWhoIsAwayKeepsWhatItHas(t *testing.T) {
 	}
 }
 
-// Whatever there is: no broker twice, no fewer racks, nothing on those that leave, nothing left to do, and within one rack nobody much fuller than before.
+// Whatever there is: no broker twice, no fewer racks, nothing on those that leave, nothing left to do, and nobody much fuller than before.
 func TestPlansAreSound(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -120,7 +120,15 @@ func TestPlansAreSound(t *testing.T) {
 		if more, _ := Plan(after(parts, moves), all); len(more) > 0 {
 			t.Fatalf("seed %d: after the plan there is another one: %v", seed, more)
 		}
-		if !leaves && all[0].Rack == all[1].Rack && spread(after(parts, moves)) > spread(parts)*11/10+1 {
+		if all[0].Rack != all[1].Rack { // a move to another rack may fill a broker, so the bound is for partitions that need none
+			most := map[string]bool{}
+			for _, b := range all {
+				most[b.Rack] = true
+			}
+			parts = slices.DeleteFunc(parts, func(p Partition) bool { return racksOf(p.Replicas) < min(len(p.Replicas), len(most)) })
+			moves, _ = Plan(parts, all)
+		}
+		if !leaves && spread(after(parts, moves)) > spread(parts)*11/10+1 {
 			t.Fatalf("seed %d: the fullest broker had %d bytes and has %d", seed, spread(parts), spread(after(parts, moves)))
 		}
 	}
