@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -127,11 +128,7 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 
 // askQuorum asks who decides about the metadata; nil: this node cannot say.
 func askQuorum(v *visit) *kmsg.DescribeQuorumResponseTopicPartition {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	t := kmsg.NewDescribeQuorumRequestTopic()
-	t.Topic, t.Partitions = "__cluster_metadata", append(t.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
-	req.Topics = append(req.Topics, t)
-	resp, err := ask[*kmsg.DescribeQuorumResponse](v, v.node.Self(), req)
+	resp, err := ask[*kmsg.DescribeQuorumResponse](v, v.node.Self(), request.Quorum())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		return nil
 	}

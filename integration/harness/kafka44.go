@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
@@ -28,9 +29,7 @@ func prepareKafka44(t testing.TB, o Options) *Cluster {
 
 // QuorumLeader asks who leads the Raft quorum. In Metadata, Kafka names any broker as the controller.
 func QuorumLeader(ctx context.Context, at kmsg.Requestor) (int, error) {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
-	resp, err := req.RequestWith(ctx, at)
+	resp, err := request.Quorum().RequestWith(ctx, at)
 	if err != nil || len(resp.Topics) == 0 || resp.Topics[0].Partitions[0].LeaderID < 1 {
 		return 0, fmt.Errorf("nobody leads the quorum: %+v, %v", resp, err)
 	}
