@@ -160,11 +160,11 @@ func TestReassignPartitionsCommands(t *testing.T) {
 
 func balance(t *testing.T, c *harness.Cluster, args ...string) string {
 	t.Helper()
-	out, err := exec.Command(harness.Binary(t, false), append([]string{"cluster", "balance", "-b", c.Node(1).Kafka}, args...)...).CombinedOutput()
+	out, err := verb(t, "", append([]string{"cluster", "balance", "-b", c.Node(1).Kafka}, args...)...)
 	if err != nil {
 		t.Fatalf("cluster balance %v: %v\n%s", args, err, out)
 	}
-	return string(out)
+	return out
 }
 
 // Metadata shows the old and the new replicas of a partition that moves. A plan that took them for its replicas would keep all of them.
@@ -208,10 +208,7 @@ func TestRemoveWhileTopicsChange(t *testing.T) {
 	create("a", 1)
 	create("deleted", 50) // not all of them move at once
 	c.Node(3).Stop()
-	testtool.Eventually(t, harness.StartLimit, func() error { // it fails until all know that the broker is away
-		_, err := verb(t, "", "cluster", "remove", "3", "-b", c.Node(1).Kafka)
-		return err
-	})
+	awaitVerb(t, "", "cluster", "remove", "3", "-b", c.Node(1).Kafka) // it fails until all know that the broker is away
 	out, err := os.Create(filepath.Join(t.TempDir(), "out"))
 	if err != nil {
 		t.Fatal(err)
