@@ -136,7 +136,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 			if req.Version >= 16 && (out.ErrorCode == kerr.NotLeaderForPartition.Code || out.ErrorCode == kerr.FencedLeaderEpoch.Code) {
 				if leader, epoch, ok := leaders.find(names[i], t.TopicID, p.Partition); ok {
 					out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = leader, epoch
-					out.ErrorCode = kerr.NotLeaderForPartition.Code // franz-go goes there only with this one, and else may pause for a second
+					out.ErrorCode = kerr.NotLeaderForPartition.Code // franz-go ignores the new leader with any other error
 				}
 			}
 			t.Partitions = append(t.Partitions, out)

@@ -53,7 +53,7 @@ func (p *adminPort) prepare(ctx context.Context) (who caller, err error) {
 	return who, err
 }
 
-// adminOf asks one broker for its admin port. Which broker it is, nobody says: it is asked for the setting of each, and knows only its own.
+// adminOf asks one broker for its admin port. Its id is not known, so the request names all brokers. It answers only for itself.
 func adminOf(ctx context.Context, one brokers) (admin, cluster string, err error) {
 	cl, err := one.client()
 	if err != nil {

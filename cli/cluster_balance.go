@@ -20,8 +20,8 @@ import (
 
 const balanceHelp = `Show how replicas could lie more evenly on the brokers, and move them with --yes.
 
-Counted are how full the disks are, the number of replicas, and who leads. As few bytes as possible are copied. A partition comes to lie in as
-many racks as it can. Then the replicas of each broker are spread over its log.dirs.
+It evens out how full the disks are, the number of replicas, and who leads. As few bytes as possible are copied. Each partition is spread over
+as many racks as possible. Then the replicas of each broker are spread over its log.dirs.
 
 Clients go on meanwhile: a replica leaves a broker when its successor has all records. --yes returns when everything has moved;
 Ctrl-C does not stop the moves (kafka-reassign-partitions.sh --cancel does).`
@@ -292,7 +292,7 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 const (
 	movesAtOnce = 50
 	settleLook  = 200 * time.Millisecond
-	looksToAsk  = 10 // after so many it is asked what the moves wait for
+	looksToAsk  = 10 // every tenth look also asks what the moves wait for
 )
 
 // move carries the plan out, and has the preferred leaders lead.

@@ -122,7 +122,7 @@ func (a *app) moveWithin(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// givenUp is after how many looks a replica that is neither copied nor there will stay where it is.
+// givenUp is how often a move is seen to stand still before it counts as failed.
 const givenUp = 100
 
 func (m dirMove) carryOut(ctx context.Context, cl *kgo.Client) error {

@@ -166,7 +166,7 @@ func (c *Console) Start() error {
 	return nil
 }
 
-// ifMeant refuses who means another cluster. A verb that was told this port by a broker behind a tunnel may have come to the wrong machine.
+// ifMeant refuses requests that name another cluster. Behind a tunnel, -b may lead a verb to the wrong admin port.
 func (c *Console) ifMeant(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {

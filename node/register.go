@@ -124,7 +124,7 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 	return &registration{id.BrokerID(res.Value), id.BrokerEpoch(res.Epoch)}, nil
 }
 
-// succeed registers after the last incarnation that is known here, and again if one of a former process has come between.
+// succeed registers as the successor of the last known incarnation. It tries again if a late registration was applied first.
 func (n *node) succeed(ctx context.Context, reg *statepb.RegisterBroker) (*statepb.Result, error) {
 	for {
 		reg.EndsBelow = n.raft.View().EndsBelow(n.dir.Directory)

@@ -220,7 +220,7 @@ type failure string
 
 func (f failure) Error() string { return string(f) }
 
-// DescribeLogs lists every replica here, in no order (DescribeLogDirs; Failure also for broker reports).
+// DescribeLogs lists every replica here, in no order.
 func (m *Manager) DescribeLogs() []LogInfo { return slices.Collect(m.Logs(nil)) }
 
 // Logs describes one replica after the other, of those that are wanted; nil: all. A list of 10,000 would take megabytes.

@@ -211,7 +211,7 @@ func (p *planner) put(m *Move, replica int, on int32) {
 	change(on, 1)
 }
 
-// evenOut moves replicas until no move helps. To find that nothing can go a way takes a look at all partitions, so that way is tried again only at the end.
+// evenOut moves replicas until no move helps. A search that finds no move reads all partitions, so it is repeated only in the next round.
 func (p *planner) evenOut(moves []Move) {
 	for n, before := 0, -1; n > before; {
 		p.stuck, before = map[way]bool{}, n
@@ -249,7 +249,7 @@ func (p *planner) even(moves []Move) bool {
 	return false
 }
 
-// pairs are brokers of which the first has more than the second, the extremes first. Racks may forbid all moves between those.
+// pairs gives each broker with each one that has less. The fullest and the emptiest come first, but racks may forbid all moves between them.
 func (p *planner) pairs(has func(broker int32) float64) iter.Seq2[int32, int32] {
 	order := slices.SortedStableFunc(slices.Values(p.stay), func(a, b int32) int { return cmp.Compare(has(b), has(a)) })
 	return func(yield func(more, less int32) bool) {

@@ -20,7 +20,7 @@ const (
 	noOffset      = int64(-1)
 )
 
-// commits are what clients were told that commit and fetch the offset of one partition, by group.
+// commits are the histories of OffsetCommit and OffsetFetch for one partition, by group.
 type commits struct {
 	mu      sync.Mutex
 	turn    int64
@@ -56,7 +56,7 @@ func (c *commits) note(group string, op porcupine.Operation) {
 func (r *Run) startCommits() error {
 	r.commits.history = map[string][]porcupine.Operation{}
 	for range commitClients {
-		// A commit that the client repeats may happen twice. Later versions name topics by their ids.
+		// No retries: a repeated commit may happen twice. No newer versions: they need topic ids.
 		client, err := r.newClient(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_6_0()))
 		if err != nil {
 			return err
@@ -108,7 +108,7 @@ func (r *Run) judgeCommits(v *Verdict) {
 				v.Commits++
 			}
 		}
-		// A commit without an answer that nobody saw fits at the end of any order. Each would double the search.
+		// An unanswered commit is left out unless its offset was fetched. It fits any order, and would double the search.
 		history = slices.DeleteFunc(history, func(op porcupine.Operation) bool { return op.Return == math.MaxInt64 && !fetched[op.Input] })
 		r.judgeOrder(v, offsets, history, "the offset of group "+group)
 	}

@@ -15,7 +15,7 @@ import (
 // table is a compacted topic.
 type table struct {
 	topic  string
-	newest map[string]check.Record // by key, if it was acknowledged. Of its producer, until the writers have ended
+	newest map[string]check.Record // the last acknowledged record of each key; only the producer uses it while it runs
 }
 
 // startTable starts a producer that writes the same keys again and again.

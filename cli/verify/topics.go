@@ -60,8 +60,8 @@ func (r *Run) makeTopics() {
 	}
 }
 
-// movePartitions gives partitions of the records other replicas, one of them after the other: in another order, or one less and soon all again.
-// With one less a partition may stand still at any fault, and that would hide how long the others do.
+// movePartitions reassigns one partition after the other. Half of them first lose a replica, but only for a moment: such a partition may fall
+// below min.insync.replicas at any fault.
 func (r *Run) movePartitions() {
 	ctx, random := r.writers.ctx, r.random("moves")
 	for pause(ctx, r.paced(200)) {

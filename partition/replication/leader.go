@@ -166,7 +166,7 @@ func (l *Leader) Members() []lease.Member {
 // Enough says that the ISR has min.insync.replicas.
 func (l *Leader) Enough() bool { return len(l.ISR) >= l.MinISR }
 
-// Acknowledges says that who waits for what is below the high watermark may be answered. Enough are in sync, and all who may lead next have matched their
+// Acknowledges says that writes below the high watermark may be acknowledged. Enough are in sync, and all who may lead next have matched their
 // logs with this one. Before that, one of them may have more than this log: records of a transaction that seems to need no marker here.
 func (l *Leader) Acknowledges() bool {
 	for b, f := range l.Followers {
