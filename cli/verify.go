@@ -14,8 +14,9 @@ import (
 
 const verifyHelp = `Put clients of every kind on a cluster for some time, and judge it by what they saw.
 
-Idempotent and transactional producers write; groups by each protocol read; topics are made and deleted; with --zookeeper
-an old consumer group reads too, and znodes are written to. Meanwhile brokers may be killed, frozen, cut off or upgraded, by
+Idempotent and transactional producers write; groups by each protocol read; offsets are committed and fetched; a topic is
+compacted, and others are made and deleted. With --zookeeper an old consumer group reads too, and znodes are written
+and watched. Meanwhile brokers may be killed, frozen, cut off or upgraded, by
 you or by chance. At the end the cluster must be well again: then everything that was acknowledged must be there, once and in order, and
 every group must have received it. The cluster may be barnabas or Apache Kafka.
 
