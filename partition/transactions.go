@@ -145,6 +145,7 @@ func (m *Manager) writeMarkers(ctx context.Context) {
 const markerWait = 10 * time.Second
 
 func (m *Manager) writeMarkersOf(ctx context.Context, tp id.TopicPartition, transactionalIDs []string) {
+	transactionalIDs = slices.Compact(slices.Sorted(slices.Values(transactionalIDs))) // a new leader may have been told of one twice
 	for ctx.Err() == nil {
 		r := m.find(tp)
 		if r == nil {
