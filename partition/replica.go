@@ -402,16 +402,7 @@ func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError)
 	}
 	led, epoch, further := r.s.role == leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
 	r.mu.Unlock()
-	if first {
-		if led {
-			r.m.resign(r, epoch, id.NoBroker)
-		} else { // it may be out of the ISR already
-			r.m.work.partition(r.tp)
-			r.m.work.wake()
-		}
-		r.logger.Error("damaged bytes in the log, they are not served", slog.String("doing", what), slog.Any("error", corrupt))
-	}
-	if led && further {
+	if led && further { // before it resigns: as a follower it cuts this log
 		if err := l.Roll(r.m.logNow()); l.Failed() != nil { // after a kill the newest segment may be cut where it is damaged, and this may be the only copy
 			r.fail("seal a damaged segment", err)
 		}
@@ -421,6 +412,15 @@ func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError)
 			r.s.soundFrom = max(r.s.soundFrom, from)
 		}
 		r.mu.Unlock()
+	}
+	if first {
+		if led {
+			r.m.resign(r, epoch, id.NoBroker)
+		} else { // it may be out of the ISR already
+			r.m.work.partition(r.tp)
+			r.m.work.wake()
+		}
+		r.logger.Error("damaged bytes in the log, they are not served", slog.String("doing", what), slog.Any("error", corrupt))
 	}
 }
 
