@@ -125,6 +125,7 @@ func TestTwoDamagedReplicasHeal(t *testing.T) {
 						sound.start()
 					}
 					eventually(t, "both to heal", func() bool {
+						synctest.Wait() // no segment goes while they are read
 						return len(c.row("t", 0).ISR) == 3 && bytes.Equal(segmentBytes(t, early), want) && bytes.Equal(segmentBytes(t, late), want)
 					})
 				})
