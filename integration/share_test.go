@@ -180,8 +180,9 @@ func TestShareGroup(t *testing.T) {
 			t.Errorf("%s: %v", p.Name, err)
 		}
 	}
+	fresh := harness.Client(t, s.to.brokers) // franz-go does not repeat a FindCoordinator that met a connection to a killed broker
 	for n := range int32(partitions) {
-		if at := s.begins(client, n); at != records/partitions {
+		if at := s.begins(fresh, n); at != records/partitions {
 			t.Errorf("the group is done with partition %d up to offset %d, of %d", n, at, records/partitions)
 		}
 	}
