@@ -19,7 +19,7 @@ import (
 type setting struct {
 	name  string
 	typ   kmsg.ConfigType
-	def   string // Kafka's default
+	def   string // Kafka's default, but for file.delete.delay.ms: no reader here needs a delay
 	check func(string) error
 	help  string
 }
@@ -35,7 +35,7 @@ var topicSettings = []setting{
 	{"cleanup.policy", kmsg.ConfigTypeList, "delete", listOf("compact", "delete"), "delete, compact, or both"},
 	{"compression.type", kmsg.ConfigTypeString, "producer", oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"), "without effect: batches keep the producer's codec"},
 	{"delete.retention.ms", kmsg.ConfigTypeLong, "86400000", within(0, maxInt64), "how long deletes of a compacted topic stay readable"},
-	{"file.delete.delay.ms", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), "without effect: deleted files leave the disk at once"},
+	{"file.delete.delay.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "how long the file of a segment that retention has deleted stays on the disk"},
 	{"flush.messages", kmsg.ConfigTypeLong, "9223372036854775807", within(1, maxInt64), "without effect: acks=all is synced in any case"},
 	{"flush.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "without effect: acks=all is synced in any case"},
 	{"follower.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "replicas that are copied at follower.replication.throttled.rate while they are not in sync: partition:broker, or *"},

@@ -24,7 +24,7 @@ func TestRetentionKeepsItsBounds(t *testing.T) {
 	if long() {
 		retention, segment, total, lately, pace = 100e6, 10e6, 2e9, 2*time.Second, 1e9
 	}
-	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"log.retention.check.interval.ms": "1000"}})
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"log.retention.check.interval.ms": "1000", "log.segment.delete.delay.ms": "1000"}})
 	text := func(n int64) *string { s := fmt.Sprint(n); return &s }
 	harness.CreateTopic(t, c.Brokers(), "t", 1, 3, map[string]*string{"retention.bytes": text(retention), "segment.bytes": text(segment)})
 	began := time.Now()
@@ -117,7 +117,7 @@ func TestRetentionKeepsItsBounds(t *testing.T) {
 
 // sizeOfLog is how many bytes the segments of a replica have.
 func sizeOfLog(dir string) (bytes int64) {
-	files, _ := filepath.Glob(filepath.Join(dir, "*.log"))
+	files, _ := filepath.Glob(filepath.Join(dir, "*.log*"))
 	for _, f := range files {
 		if info, err := os.Stat(f); err == nil {
 			bytes += info.Size()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/groupcoord"
@@ -25,7 +26,11 @@ type brokerPeers struct{ c *cluster.Cluster }
 var _ partition.Peers = brokerPeers{}
 
 func (p brokerPeers) Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error) {
-	return p.c.CallBulk(ctx, cluster.ToBroker(to), method, payload)
+	reply, err := p.c.CallBulk(ctx, cluster.ToBroker(to), method, payload)
+	if errors.Is(err, &cluster.Error{Code: cluster.CodeNoMethod}) {
+		err = partition.ErrNoMethod
+	}
+	return reply, err
 }
 
 // leaders is the metadata log as groupcoord asks for it.

@@ -201,7 +201,7 @@ func (n *node) assembleRooms() (err error) {
 		IndexIntervalBytes: int64(cfg.Log.IndexIntervalBytes), ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes,
 		RetentionMs: limit(int64(cfg.Log.RetentionTime), int64(time.Millisecond)), RetentionBytes: limit(cfg.Log.RetentionBytes, 1), RetentionCheck: cfg.Log.RetentionCheck,
 		CleanupPolicy: cfg.Log.CleanupPolicy, ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner),
-		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(),
+		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,
 		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
 		OpenFiles: logFiles(),
 	}, partition.Deps{
@@ -322,6 +322,9 @@ func (n *node) wire() {
 	n.cluster.Handle(cluster.MethodReport, n.collector.HandleReport)
 	n.cluster.Handle(cluster.MethodGoodbye, n.collector.HandleGoodbye)
 	n.cluster.OnPeerLost(n.deaths.PeerLost)
+	n.cluster.Handle(partition.MethodCheck, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+		return n.parts.HandleCheck(payload)
+	})
 	n.cluster.HandleVec(partition.MethodFetch, func(ctx context.Context, p cluster.Peer, payload []byte) (net.Buffers, error) {
 		return n.parts.HandleReplicaFetch(ctx, p.Broker, p.Epoch, payload)
 	})

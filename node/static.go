@@ -13,8 +13,8 @@ import (
 
 // kafkaDefaults are settings that nobody needs to be shown as set: kafka-topics --describe lists those that are not default.
 var kafkaDefaults = map[string]string{
-	"unclean.leader.election.enable": "false",
-	"log.segment.bytes":              "1073741824", "log.roll.ms": "604800000", "log.index.interval.bytes": "4096", "message.max.bytes": "1048588",
+	"unclean.leader.election.enable": "false", "log.segment.delete.delay.ms": "0",
+	"log.segment.bytes": "1073741824", "log.roll.ms": "604800000", "log.index.interval.bytes": "4096", "message.max.bytes": "1048588",
 	"log.retention.ms": "604800000", "log.retention.bytes": "-1", "log.roll.jitter.ms": "0", "log.cleanup.policy": "delete", "log.cleaner.min.cleanable.ratio": "0.5",
 	"log.cleaner.delete.retention.ms": "86400000", "log.cleaner.min.compaction.lag.ms": "0", "log.message.timestamp.after.max.ms": "3600000",
 	"log.cleaner.max.compaction.lag.ms": "9223372036854775807", "log.message.timestamp.before.max.ms": "9223372036854775807", "log.message.timestamp.type": "CreateTime",
@@ -44,6 +44,7 @@ func static(c config.Config) map[string]string {
 		"log.segment.bytes":                      num(int64(c.Log.SegmentBytes)),
 		"log.roll.ms":                            num(c.Log.RollAfter.Milliseconds()),
 		"log.roll.jitter.ms":                     num(c.Log.RollJitter.Milliseconds()),
+		"log.segment.delete.delay.ms":            millis(c.Log.DeleteDelay),
 		"log.index.interval.bytes":               num(int64(c.Log.IndexIntervalBytes)),
 		"message.max.bytes":                      num(int64(c.Log.MessageMaxBytes)),
 		"log.retention.ms":                       retention,

@@ -29,7 +29,7 @@ func TestStaticShowsEachDefaultOfTopics(t *testing.T) {
 		"log.cleaner.max.compaction.lag.ms": "1003", "message.max.bytes": "1004", "log.message.timestamp.after.max.ms": "1005",
 		"log.message.timestamp.before.max.ms": "1006", "log.message.timestamp.type": "LogAppendTime", "log.cleaner.min.cleanable.ratio": "0.7",
 		"log.cleaner.min.compaction.lag.ms": "1", "log.retention.bytes": "1008", "log.retention.ms": "1009", "log.segment.bytes": "1010",
-		"log.roll.jitter.ms": "1011", "log.roll.ms": "1012", "unclean.leader.election.enable": "true"}
+		"log.roll.jitter.ms": "1011", "log.roll.ms": "1012", "log.segment.delete.delay.ms": "1013", "unclean.leader.election.enable": "true"}
 	c, err := config.Parse(given, "localhost")
 	if err != nil {
 		t.Fatal(err)

@@ -51,6 +51,8 @@ type Config struct {
 	RetentionCheck time.Duration
 	// SegmentJitterMs is log.roll.jitter.ms [segment.jitter.ms]. Default 0.
 	SegmentJitterMs int64
+	// DeleteDelay is log.segment.delete.delay.ms [file.delete.delay.ms]. Default 0.
+	DeleteDelay time.Duration
 	// TimestampType is log.message.timestamp.type [message.timestamp.type].
 	TimestampType record.TimestampType
 	// TimestampBeforeMax and TimestampAfterMax are log.message.timestamp.before.max.ms and .after.max.ms [the same without log]. Defaults:
@@ -153,10 +155,13 @@ type Proposer interface {
 	Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error)
 }
 
-// Peers carries replica fetches to another broker's HandleReplicaFetch over the cluster port. A call may be parked there.
+// Peers carries calls to another broker's HandleReplicaFetch and HandleCheck over the cluster port. A call may be parked there.
 type Peers interface {
 	Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 }
+
+// ErrNoMethod is what Peers returns when the other broker's build does not know a method.
+var ErrNoMethod = errors.New("the broker does not know the method")
 
 // MethodFetch is the name of the replica fetch on the cluster port.
 const MethodFetch = "replica.fetch"

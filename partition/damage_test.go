@@ -133,3 +133,65 @@ func TestTwoDamagedReplicasHeal(t *testing.T) {
 		}
 	}
 }
+
+// Every replica has damage, each in other records. All heal, and no record is lost.
+func TestReplicasThatAreAllDamagedHeal(t *testing.T) {
+	size := len(batchOf(t, five...))
+	for name, within := range map[string]int{"offset": 7, "length": 11, "checksum": 18, "count": 26, "records": 70} {
+		for _, batches := range [][]int{{3, 19}, {0, 39}, {19, 3}, {3, 4, 30}} {
+			t.Run(fmt.Sprint(name, batches), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := fillSegments(t, int64(10*size), []int32{1, 2, 3}[:len(batches)]...)
+					want := segmentBytes(t, c.brokers[1])
+					for i, batch := range batches {
+						flip(t, c.brokers[id.BrokerID(i+1)].disk, segmentAt(batch/10*50), int64(batch%10*size+within))
+					}
+					time.Sleep(3 * time.Minute)
+					c.waitISR("t", 0, len(batches))
+					for _, b := range c.row("t", 0).ISR {
+						if !bytes.Equal(segmentBytes(t, c.brokers[b]), want) {
+							t.Errorf("broker %d has other bytes than were written", b)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// The leader has lost a whole segment, which no patch brings back. A damaged follower keeps its copy of it.
+func TestDamagedFollowerKeepsWhatItsLeaderCannotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fillSegments(t, 150, 1, 2)
+		leader, follower := c.brokers[1], c.brokers[2]
+		follower.stop()
+		c.fence(2, true)
+		leader.stop()
+		must(t, leader.disk.Remove(segmentAt(100)))
+		want := segmentBytes(t, follower)
+		must(t, follower.disk.Remove(segmentAt(10)))
+		leader.start()
+		follower.start()
+		time.Sleep(3 * time.Minute)
+		synctest.Wait()
+		for _, b := range []*broker{leader, follower} {
+			if bytes.Contains(segmentBytes(t, b), want[len(want)/2:]) {
+				return
+			}
+		}
+		t.Error("the only copy of offsets 100 to 104 is gone")
+	})
+}
+
+// A leader of an older build cannot be asked what it can read. Its damaged follower heals all the same.
+func TestDamagedFollowerOfAnOlderBuildHeals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fillSegments(t, 150, 1, 2)
+		c.brokers[1].plain.Store(true)
+		flip(t, c.brokers[2].disk, segmentAt(10), 70)
+		eventually(t, "the follower to heal", func() bool {
+			synctest.Wait()
+			return bytes.Equal(segmentBytes(t, c.brokers[1]), segmentBytes(t, c.brokers[2]))
+		})
+	})
+}

@@ -21,7 +21,7 @@
 //   - Only a committed delete deletes: a directory that the metadata does not know stays, and is reported.
 //
 // Goroutines. Run owns all: the reconciler (roles, directories), the rounds of syncs (leaders' syncs), the housekeeper (ISR shrinks,
-// retries), the keeper of the disk's room, one fetcher per leader broker, one goroutine per proposal in flight. Calls run on their
+// retries), the keeper of the disk's room, one fetcher per leader broker, one goroutine per proposal, repair or delayed deletion. Calls run on their
 // caller's goroutine.
 //
 // Locks of a replica, in this order: appendMu (whoever writes the log or changes the role), then mu (fields, held shortly, never

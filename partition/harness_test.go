@@ -213,13 +213,18 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 	b.calls.Add(1)
 	peer := b.c.brokers[to]
 	self := b.inc.Load()
-	if _, cut := b.cut.Load(to); cut || method != MethodFetch || !b.up.Load() || peer == nil || !peer.up.Load() {
+	if _, cut := b.cut.Load(to); cut || !b.up.Load() || peer == nil || !peer.up.Load() {
 		return nil, errCut
 	}
 	if b.c.latency > 0 {
 		time.Sleep(b.c.latency)
 	}
 	at := peer.inc.Load()
+	if method == MethodCheck && peer.plain.Load() {
+		return nil, ErrNoMethod
+	} else if method == MethodCheck {
+		return at.m.HandleCheck(payload)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(at.dead, cancel)()

@@ -561,6 +561,7 @@ func (m *Manager) brokersChanged(v *state.View) {
 			}
 			r.compareLocked()
 			r.considerISRLocked(now)
+			r.s.startWatch.wake() // DeleteRecords waits for no dead broker
 		}
 		r.mu.Unlock()
 	}
@@ -589,15 +590,13 @@ func (r *replica) setRole(v *state.View, row *state.Partition) {
 		r.mu.Lock()
 		r.adoptLocked(row)
 		r.mu.Unlock()
-		if role == following {
-			_ = r.repair(row, self)
-		}
+		r.beginRepair()
 	case row.Leader == self:
 		r.becomeLeader(v, row, self)
 	case row.Leader == id.NoBroker:
 		r.becomeIdle(row)
 	default:
-		r.becomeFollower(row, self)
+		r.becomeFollower(row)
 	}
 }
 
@@ -699,44 +698,14 @@ func (r *replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.logger.Debug("leads", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int64("end", int64(r.s.lead.epochStart)), slog.Any("isr", row.ISR))
 }
 
-func (r *replica) becomeFollower(row *state.Partition, self id.BrokerID) {
+func (r *replica) becomeFollower(row *state.Partition) {
 	r.m.detach(r)
 	r.mu.Lock()
 	r.leaveRoleLocked(fmt.Errorf("%w: %s is led by broker %d", ErrNotLeader, r, row.Leader))
 	r.s.role, r.s.epoch, r.s.rowEpoch = following, row.LeaderEpoch, row.Epoch
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = row.Leader, row.ISR, row.Eligible, row.Replicas
 	r.mu.Unlock()
-	if r.repair(row, self) != nil {
-		return
-	}
+	r.beginRepair()
 	r.m.attach(r, row.Leader)
 	r.logger.Debug("follows", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int("leader", int(row.Leader)))
-}
-
-// repair cuts a damaged log before its damage, so that the rest is fetched anew, once the replica is out of the ISR, is not eligible, and nobody
-// counts on what is here. appendMu is held.
-func (r *replica) repair(row *state.Partition, self id.BrokerID) error {
-	r.mu.Lock()
-	l, damaged := r.s.log, r.s.damagedAt
-	r.mu.Unlock()
-	if damaged < 0 || row.HasCommitted(self) {
-		return nil
-	}
-	lost := l.LogEnd()
-	if err := r.noteLoss(l.LogStart(), lost); err != nil {
-		r.fail("cut damaged bytes off", err)
-		return err
-	}
-	end, err := l.TruncateTo(damaged)
-	if err != nil {
-		return r.checkDisk("cut damaged bytes off", l, err)
-	}
-	r.mu.Lock()
-	r.s.damagedAt, r.s.soundFrom = -1, 0
-	r.s.whole, r.s.lostBelow = false, max(r.s.lostBelow, lost)
-	r.s.hw = min(r.s.hw, end)
-	r.mu.Unlock()
-	r.logger.Warn("damaged bytes cut off; they are fetched from the leader", slog.Int64("from", int64(end)))
-	r.m.kickFetchers()
-	return nil
 }

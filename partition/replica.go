@@ -51,7 +51,8 @@ type replica struct {
 	conf atomic.Pointer[topicConfig]
 
 	// appendMu is held by whoever writes the log or changes the role. The log pointer changes only under it and mu.
-	appendMu sync.Mutex
+	appendMu  sync.Mutex
+	repairing repair // under appendMu: the one that runs
 
 	mu sync.Mutex
 	s  replicaState

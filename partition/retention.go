@@ -152,6 +152,9 @@ func (r *replica) startsChangedLocked() {
 func (r *replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	from, size := l.LogStart(), l.Size()
 	err := r.beginAt(l, to)
+	if l.Size() < size {
+		r.removeDeleted(l, l.FirstBase())
+	}
 	if err == nil {
 		r.logger.Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)), slog.Int64("bytes", size-l.Size()), slog.String("why", why))
 	}
@@ -161,6 +164,27 @@ func (r *replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 		r.s.damagedAt, r.s.soundFrom = -1, 0
 	}
 	return err
+}
+
+// removeDeleted removes the files of deleted segments after file.delete.delay.ms; sooner if the disk is full, or the broker stops.
+func (r *replica) removeDeleted(l *log.Log, below id.Offset) {
+	delay := r.conf.Load().deleteDelay
+	r.m.spawn(func(ctx context.Context) {
+		due := time.NewTimer(delay)
+		defer due.Stop()
+		for waits := true; waits && r.disk.Full() == nil; {
+			select {
+			case <-ctx.Done():
+				waits = false
+			case <-due.C:
+				waits = false
+			case <-time.After(r.m.cfg.RetryFailed):
+			}
+		}
+		if err := l.RemoveDeleted(below); err != nil {
+			r.logger.Error("the files of deleted segments stay on disk for now", slog.Any("error", err))
+		}
+	})
 }
 
 // wall is the wall time that records age by. Deleting needs more care than showing a time: it is the earlier of what this machine's clock said at
@@ -234,8 +258,8 @@ type DeleteResult struct {
 	Err      error
 }
 
-// DeleteRecords deletes everything below the given offsets (DeleteRecords), and waits until each replica in sync has done it, at most for
-// timeout. (Apache Kafka waits for all live brokers, and so in vain for one that has lost the disk.) Errors: ErrUnknownTopicOrPartition, ErrNotLeader,
+// DeleteRecords deletes everything below the given offsets (DeleteRecords), and waits until each live replica has done it, at most for
+// timeout. Errors: ErrUnknownTopicOrPartition, ErrNotLeader,
 // ErrOffsetOutOfRange above the high watermark, ErrPolicyViolation for a topic that is only compacted, ErrRequestTimedOut, ErrStorage.
 func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout time.Duration) []DeleteResult {
 	out := make([]DeleteResult, len(items))
@@ -267,7 +291,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout
 			case start >= items[i].Offset:
 				out[i], waits[i] = DeleteResult{start, nil}, nil
 			case p.over:
-				out[i] = DeleteResult{-1, fmt.Errorf("%w: %s still begins at %d: a replica in sync has not deleted more", ErrRequestTimedOut, r, start)}
+				out[i] = DeleteResult{-1, fmt.Errorf("%w: %s still begins at %d: a live replica has not deleted more", ErrRequestTimedOut, r, start)}
 			default:
 				left++
 			}
@@ -303,7 +327,7 @@ func (r *replica) deleteBelow(offset id.Offset) (id.Offset, error) {
 	return offset, nil
 }
 
-// start is where the log begins at all replicas in sync: the leader's begins there last.
+// start is where the log begins at all replicas that are live or in sync. The leader's begins there after those in sync.
 func (r *replica) start() (id.Offset, error) {
 	r.appendMu.Lock() // whoever raises the start holds it until the file of log ends has it too
 	defer r.appendMu.Unlock()
@@ -312,5 +336,6 @@ func (r *replica) start() (id.Offset, error) {
 	if err := r.leadsLocked(-1); err != nil {
 		return 0, err
 	}
-	return r.s.log.LogStart(), nil
+	leader := r.leaderLocked(0)
+	return leader.LowWatermark(r.topicID, r.tp.Partition), nil
 }

@@ -471,3 +471,66 @@ func TestRetentionPassesALostSegment(t *testing.T) {
 		eventually(t, "the oldest records to be deleted", func() bool { marks, err := b.m.Marks("t", 0); return err == nil && marks.LogStart > 10 })
 	})
 }
+
+// DeleteRecords waits for a live replica that is not in sync, and for none whose broker is dead.
+func TestDeleteRecordsWaitsForEveryLiveReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fillSegments(t, 150, 1, 2, 3)
+		remove := func(to id.Offset) error {
+			return c.brokers[1].m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: to}}, time.Minute)[0].Err
+		}
+		away := c.brokers[3]
+		away.cut.Store(id.BrokerID(1), struct{}{})
+		mustProduce(t, c.brokers[1], "t", 0, "v")
+		c.waitISR("t", 0, 2)
+		if err := remove(10); !errors.Is(err, ErrRequestTimedOut) {
+			t.Errorf("answered while broker 3 has the records: %v", err)
+		}
+		away.cut.Clear()
+		must(t, remove(201))
+		if left := segmentBytes(t, away); len(left) > 0 {
+			t.Errorf("broker 3 still has %d bytes", len(left))
+		}
+		away.stop()
+		mustProduce(t, c.brokers[1], "t", 0, "v")
+		time.AfterFunc(time.Second, func() { c.fence(3, true) })
+		began := time.Now()
+		if err := remove(202); err != nil || time.Since(began) >= time.Minute {
+			t.Errorf("after %v without the dead broker: %v", time.Since(began), err)
+		}
+	})
+}
+
+// The file of a deleted segment stays for file.delete.delay.ms, but outlasts neither its broker nor the room on its disk.
+func TestDeletedSegmentsStayForTheDelay(t *testing.T) {
+	for name, end := range map[string]func(*broker){
+		"time": func(*broker) { time.Sleep(time.Minute) },
+		"stop": func(b *broker) { b.stop(); b.start() },
+		"kill": func(b *broker) { b.crash(rand.New(rand.NewPCG(1, 1)), 0); b.start() },
+		"full disk": func(b *broker) {
+			time.Sleep(time.Second)
+			b.m.disks[0].fill(ErrStorage)
+			time.Sleep(b.m.cfg.RetryFailed)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := fillSegments(t, 150, 1)
+				b := c.brokers[1]
+				c.setConfig("t", "file.delete.delay.ms", "120000")
+				b.conf("t", func(c *topicConfig) bool { return c.log.KeepsDeleted })
+				synctest.Wait()
+				must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: 10}}, time.Minute)[0].Err)
+				must(t, b.disk.SyncDir("data/t-0"))
+				time.Sleep(time.Minute)
+				_, err := b.disk.Stat(segmentAt(5) + ".deleted")
+				must(t, err)
+				end(b)
+				time.Sleep(time.Second)
+				if _, err := b.disk.Stat(segmentAt(5) + ".deleted"); !errors.Is(err, vfs.ErrNotExist) {
+					t.Errorf("the file is still there: %v", err)
+				}
+			})
+		})
+	}
+}

@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
-	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // Bytes that nobody reads may have changed, and are found only when the other replicas have lost theirs too. So every replica reads all of
@@ -174,11 +173,7 @@ func (s *scrubber) read(ctx context.Context, r *replica) {
 		if len(data) == 0 {
 			return
 		}
-		for rest := data; len(rest) > 0; {
-			var b record.Batch
-			b, rest, _ = record.Next(rest) // checked by Read
-			s.offset = b.LastOffset() + 1
-		}
+		s.offset = offsetBehind(data)
 		if s.m.deps.Clock.Boot()-s.noted > scrubNote {
 			s.note()
 		}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -25,7 +26,8 @@ type topicConfig struct {
 	deletesKeptMs, minLagMs, maxLagMs int64
 	retentionMs                       int64 // -1: unlimited, as retentionBytes
 	retentionBytes                    int64
-	throttledIn, throttledOut         throttled // follower. and leader.replication.throttled.replicas
+	deleteDelay                       time.Duration // file.delete.delay.ms
+	throttledIn, throttledOut         throttled     // follower. and leader.replication.throttled.replicas
 	log                               log.Config
 }
 
@@ -39,7 +41,8 @@ func (m *Manager) topicConfig(v *state.View, topic string, tid id.TopicID) *topi
 		deletes: strings.Contains(cmp.Or(m.cfg.CleanupPolicy, "delete"), "delete"), compacts: strings.Contains(m.cfg.CleanupPolicy, "compact"),
 		dirtyRatio: m.cfg.Cleaner.DirtyRatio, deletesKeptMs: m.cfg.Cleaner.DeletesKeptMs, minLagMs: m.cfg.Cleaner.MinLagMs, maxLagMs: m.cfg.Cleaner.MaxLagMs,
 		retentionMs: cmp.Or(m.cfg.RetentionMs, -1), retentionBytes: cmp.Or(m.cfg.RetentionBytes, -1),
-		unclean: v.UncleanElection(topic, m.cfg.UncleanElection),
+		deleteDelay: m.cfg.DeleteDelay,
+		unclean:     v.UncleanElection(topic, m.cfg.UncleanElection),
 		log: log.Config{
 			SegmentBytes: m.cfg.SegmentBytes, SegmentMs: m.cfg.SegmentMs, JitterMs: m.cfg.SegmentJitterMs, IndexIntervalBytes: m.cfg.IndexIntervalBytes,
 			TopicID: tid, Logger: m.log,
@@ -78,6 +81,10 @@ func (m *Manager) topicConfig(v *state.View, topic string, tid id.TopicID) *topi
 	}
 	number("retention.ms", -1, math.MaxInt64, func(n int64) { c.retentionMs = n })
 	number("retention.bytes", -1, math.MaxInt64, func(n int64) { c.retentionBytes = n })
+	number("file.delete.delay.ms", 0, math.MaxInt64, func(n int64) {
+		c.deleteDelay = time.Duration(min(n, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
+	})
+	c.log.KeepsDeleted = c.deleteDelay > 0
 	if text, ok := row.Get("follower.replication.throttled.replicas"); ok {
 		c.throttledIn = readThrottled(text, self)
 	}

@@ -204,6 +204,7 @@ type Log struct {
 	Cleaner            Cleaner
 	ScrubBytes         int64         // barnabas.scrub.bytes.per.second; 0: never
 	RetentionCheck     time.Duration // log.retention.check.interval.ms
+	DeleteDelay        time.Duration // log.segment.delete.delay.ms
 	RollJitter         time.Duration // log.roll.jitter.ms or .hours
 	TimestampBeforeMax time.Duration // log.message.timestamp.before.max.ms
 	TimestampAfterMax  time.Duration // log.message.timestamp.after.max.ms

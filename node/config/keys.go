@@ -170,6 +170,7 @@ var specs = []spec{
 	{name: "log.retention.minutes", kind: kMinutes, min: -1, max: maxInt32, help: "the same, in minutes"},
 	{name: "log.retention.hours", kind: kHours, def: "168", min: -1, max: maxInt32, help: "the same, in hours"},
 	{name: "log.retention.bytes", kind: kInt, def: "-1", min: -1, max: maxInt64, help: "size of a partition at which its oldest segments are deleted; -1: never"},
+	{name: "log.segment.delete.delay.ms", kind: kMillis, def: "0", min: 0, max: maxInt64, help: "how long the file of a segment that retention has deleted stays on the disk"},
 	{name: "log.retention.check.interval.ms", kind: kMillis, def: "300000", min: 1, max: maxInt64, help: "how often segments are looked at to be deleted"},
 	{name: "log.cleanup.policy", kind: kList, def: "delete", help: "delete, compact, or both: what becomes of old records"},
 	{name: "log.cleaner.enable", kind: kBool, def: "true", help: "compact the topics that ask for it"},
@@ -241,7 +242,6 @@ var specs = []spec{
 	{name: "producer.id.expiration.ms", kind: kMillis, def: "86400000", min: 1, max: maxInt32, help: "how long a partition knows a producer that writes nothing"},
 
 	// Known, checked, and not honoured yet.
-	{name: "log.segment.delete.delay.ms", kind: kMillis, min: 0, max: maxInt64, unmet: "old segments leave the disk at once; who reads them is not disturbed"},
 	{name: "auto.leader.rebalance.enable", kind: kBool, def: "true", help: "leaderships go back to the first replica by themselves"},
 	{name: "leader.imbalance.check.interval.seconds", kind: kInt, def: "300", min: 1, max: maxInt32, help: "how often is looked whether they should"},
 	{name: "leader.imbalance.per.broker.percentage", kind: kInt, def: "10", min: 0, max: 100, help: "so many of a broker's partitions may be led by others before"},

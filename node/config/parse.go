@@ -402,6 +402,7 @@ func (p *parser) defaults(c *Config) {
 			DirtyRatio: p.numbers["log.cleaner.min.cleanable.ratio"], DeletesKept: time.Duration(n("log.cleaner.delete.retention.ms")),
 			MinLag: time.Duration(n("log.cleaner.min.compaction.lag.ms")), MaxLag: time.Duration(n("log.cleaner.max.compaction.lag.ms")),
 		},
+		DeleteDelay:    time.Duration(n("log.segment.delete.delay.ms")),
 		RetentionCheck: time.Duration(n("log.retention.check.interval.ms")), RollJitter: p.firstDuration("log.roll.jitter.ms", "log.roll.jitter.hours"),
 		TimestampBeforeMax: time.Duration(n("log.message.timestamp.before.max.ms")), TimestampAfterMax: time.Duration(n("log.message.timestamp.after.max.ms")),
 	}

@@ -38,6 +38,8 @@ type Config struct {
 	JitterMs int64
 	// IndexIntervalBytes is index.interval.bytes, the distance of index entries. Default 4096.
 	IndexIntervalBytes int64
+	// KeepsDeleted: SetLogStart leaves the records of each segment in a .deleted file, until RemoveDeleted or Open.
+	KeepsDeleted bool
 	// TopicID, unless zero, is kept in partition.metadata; Open refuses a directory of another topic.
 	TopicID id.TopicID
 	// EpochsBelow is above every leader epoch that there has been, for Open: what names a newer one was changed by the disk. Default: any.

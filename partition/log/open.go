@@ -234,8 +234,8 @@ func (o *opener) segments() ([]id.Offset, error) {
 				}
 			}
 		}
-		if strings.HasSuffix(name, ".tmp") {
-			if err := l.fs.Remove(filepath.Join(l.dir, name)); err != nil {
+		if strings.HasSuffix(name, ".tmp") || strings.HasSuffix(name, deletedSuffix) {
+			if err := l.fs.Remove(filepath.Join(l.dir, name)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 				return nil, err
 			}
 		}

@@ -18,6 +18,7 @@ const (
 	indexSuffix     = ".index"
 	timeIndexSuffix = ".timeindex"
 	producersSuffix = ".producers"
+	deletedSuffix   = ".log.deleted"
 )
 
 func segmentPath(dir string, base id.Offset, suffix string) string {

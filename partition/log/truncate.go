@@ -394,9 +394,26 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	next.gen++
 	l.publish(&next)
 	for _, s := range v.sealed[:n] {
+		if l.writer.cfg.KeepsDeleted {
+			_ = l.fs.Rename(segmentPath(l.dir, s.base, logSuffix), segmentPath(l.dir, s.base, deletedSuffix)) // else it goes now
+		}
 		err = errors.Join(err, removeFiles(l.fs, l.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
 	}
 	return errors.Join(err, l.pruneProducers(&next))
+}
+
+// RemoveDeleted removes the files that Config.KeepsDeleted has left of segments that began below an offset. The log may be closed, or gone.
+func (l *Log) RemoveDeleted(below id.Offset) error {
+	bases, err := offsetsOf(l.fs, l.dir, deletedSuffix)
+	if errors.Is(err, vfs.ErrNotExist) {
+		return nil
+	}
+	for _, base := range bases {
+		if base < below {
+			err = errors.Join(err, removeFiles(l.fs, l.dir, base, deletedSuffix))
+		}
+	}
+	return err
 }
 
 // dropFirst removes the oldest segment, durably.

@@ -111,14 +111,31 @@ func (l *Leader) Lacks(b id.BrokerID) bool {
 func (l *Leader) DeletesTo() id.Offset {
 	to := l.End
 	for b, f := range l.Followers {
-		row, ok := l.View.Broker(b)
-		if ok && row.Liveness == state.Live && !(f.HasFetched() && f.End < 0) {
+		if _, ok := l.live(b); ok {
 			to = min(to, f.End)
 		} else {
 			f.filled = false
 		}
 	}
 	return to
+}
+
+// LowWatermark is the lowest log start of all live replicas of the partition (KIP-107).
+func (l *Leader) LowWatermark(topic id.TopicID, partition int32) id.Offset {
+	low := l.Start
+	for b, f := range l.Followers {
+		if row, ok := l.live(b); ok && !l.View.InLostDir(row, topic, partition) {
+			low = min(low, f.Start)
+		}
+	}
+	return low
+}
+
+// live returns a follower's broker, unless that is dead or has said that it cannot open the log.
+func (l *Leader) live(b id.BrokerID) (*state.Broker, bool) {
+	row, ok := l.View.Broker(b)
+	f := l.Followers[b]
+	return row, ok && row.Liveness == state.Live && !(f.HasFetched() && f.End < 0)
 }
 
 // Parked says that a follower's last fetch, sent at its Boot time sent, was parked until now: it had all until then, and what it does next

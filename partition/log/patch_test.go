@@ -1,0 +1,82 @@
+package log
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// A run of bytes is zeroed, anywhere in a log. A replica with the same batches mends it. One that is compacted otherwise may not, and
+// then changes nothing. Nor do batches of another leader epoch.
+func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
+	base := rand.Uint64()
+	for seed := base; seed < base+24; seed++ {
+		compacted := [2]bool{seed&1 != 0, seed&2 != 0}
+		var logs [2]*keyed
+		for i := range logs {
+			k := newKeyed(t, seed)
+			k.write(40)
+			k.endAll()
+			must(t, k.l.Roll(now))
+			if logs[i] = k; compacted[i] {
+				_, err := k.l.Compact(t.Context(), CompactRules{UpTo: k.l.LogEnd(), Now: now, MemoryBytes: 1 << 20})
+				must(t, err)
+			}
+		}
+		ours, theirs := logs[0], readAll(t, logs[1].l)
+		sealed := ours.l.view.Load().sealed
+		s := sealed[ours.rng.IntN(len(sealed))]
+		file := func() []byte {
+			data, err := vfs.ReadFile(ours.fs, segmentPath(ours.l.dir, s.base, logSuffix))
+			must(t, err)
+			return data
+		}
+		want, at := file(), ours.rng.Int64N(s.size-record.HeaderSize+1)
+		_, err := s.log.WriteAt(make([]byte, min(s.size-at, record.HeaderSize+ours.rng.Int64N(300))), at)
+		must(t, err)
+		damaged := file()
+		end, err := scan(s.log, 0, s.size, s.base, true, func(record.Batch, int64) error { return nil })
+		must(t, err)
+		theirs = slices.DeleteFunc(theirs, func(b record.Batch) bool { return b.LastOffset() < end.next })
+		patch := func(epoch id.LeaderEpoch) []byte {
+			for _, b := range theirs {
+				b.Assign(b.BaseOffset(), epoch)
+			}
+			_, err := ours.l.Patch(end.next, bytes.Join(asBytes(theirs), nil))
+			must(t, err)
+			return file()
+		}
+		if !bytes.Equal(patch(1), damaged) {
+			t.Errorf("seed %d: batches of another leader were taken", seed)
+		}
+		switch got := patch(0); {
+		case compacted[0] == compacted[1] && !bytes.Equal(got, want):
+			t.Errorf("seed %d: segment %d is not what it was", seed, s.base)
+		case !bytes.Equal(got, damaged) && !slices.Equal(recordsIn(t, got), recordsIn(t, want)): // a batch may have another delete horizon
+			t.Errorf("seed %d, compacted %v: segment %d has other records", seed, compacted, s.base)
+		}
+	}
+}
+
+// recordsIn describes the records of a segment, markers included.
+func recordsIn(t *testing.T, data []byte) (out []string) {
+	t.Helper()
+	codecs := record.NewCodecs(0)
+	for len(data) > 0 {
+		b, rest, err := record.Next(data)
+		must(t, err)
+		_, err = codecs.Filter(nil, b, 0, func(r *record.Record) bool {
+			out = append(out, fmt.Sprint(b.ProducerID(), r.Offset, r.Timestamp, r.Key, r.Value))
+			return false
+		})
+		must(t, err)
+		data = rest
+	}
+	return out
+}

@@ -1,0 +1,197 @@
+package partition
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// A damaged follower cuts its log before the damage, and fetches the rest anew. But the leader may have damage too, and the only good copy of
+// those records may be in what is to be cut. So the follower first has the leader read all of that. Where the leader cannot, the follower sends
+// its own batches, and the leader writes them over its damage.
+
+// MethodCheck is the name of that call on the cluster port. Its payload is a checkRequest, and behind it perhaps batches. The reply is 8 bytes: the
+// offset to ask for next. If that is the same one, the leader has damage there.
+const MethodCheck = "replica.check"
+
+type checkRequest struct {
+	Topic     id.TopicID
+	Partition int32
+	Epoch     id.LeaderEpoch
+	Offset    id.Offset
+}
+
+// checkBytes is how much a leader reads for one call, and how wide the damage may be that a patch covers.
+const checkBytes = 4 << 20
+
+// HandleCheck answers MethodCheck.
+func (m *Manager) HandleCheck(payload []byte) ([]byte, error) {
+	var req checkRequest
+	n, err := binary.Decode(payload, binary.BigEndian, &req)
+	if err != nil {
+		return nil, fmt.Errorf("%w: a check of %d bytes", ErrInvalidRequest, len(payload))
+	}
+	topic, ok := m.view().TopicByID(req.Topic)
+	if !ok {
+		return nil, fmt.Errorf("%w: %s", ErrUnknownTopicID, req.Topic)
+	}
+	r, err := m.replicaByID(topic.Name, req.Topic, req.Partition)
+	if err != nil {
+		return nil, err
+	}
+	next, err := r.check(req.Epoch, req.Offset, payload[n:])
+	return binary.BigEndian.AppendUint64(nil, uint64(next)), err
+}
+
+// check reads some of the leader's log, and says up to where it is sound from an offset on.
+func (r *replica) check(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.Offset, error) {
+	l, err := r.leaderAt(epoch)
+	switch {
+	case err != nil:
+		return at, err
+	case at < l.LogStart():
+		return l.LogStart(), nil
+	case at >= l.LogEnd():
+		return log.All, nil
+	}
+	if len(patch) > 0 {
+		n, err := l.Patch(at, patch)
+		if err != nil {
+			return at, r.checkDisk("patch damaged bytes", l, err)
+		}
+		if n > 0 {
+			r.logger.Warn("damaged bytes replaced by a follower's", slog.Int64("offset", int64(at)), slog.Int("bytes", n))
+		}
+	}
+	data, err := l.Read(log.Fetch{Offset: at, MaxBytes: checkBytes, UpTo: log.All, MinOneBatch: true})
+	switch told := r.checkDisk("check records for a damaged follower", l, err); {
+	case errors.Is(err, record.ErrCorrupt):
+		return at, nil
+	case err != nil:
+		return at, told
+	case len(data) == 0: // compaction took the rest
+		return log.All, nil
+	}
+	return offsetBehind(data), nil
+}
+
+// offsetBehind is the offset that follows the batches that a log has read.
+func offsetBehind(batches []byte) (next id.Offset) {
+	for len(batches) > 0 {
+		var b record.Batch
+		b, batches, _ = record.Next(batches) // checked by Read
+		next = b.LastOffset() + 1
+	}
+	return next
+}
+
+// repair is what a follower is about to cut off, and who has to have it. The zero value is none.
+type repair struct {
+	log    *log.Log
+	from   id.Offset
+	leader id.BrokerID
+	epoch  id.LeaderEpoch
+}
+
+// dueRepair: a damaged log is cut once its replica is out of the ISR and not eligible, so that nobody counts on what is here.
+func (r *replica) dueRepair() repair {
+	self, _ := r.m.deps.Self()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if row := r.row.Load(); r.s.damagedAt < 0 || r.s.role != following || row.LeaderEpoch != r.s.epoch || row.HasCommitted(self) {
+		return repair{}
+	}
+	return repair{r.s.log, r.s.damagedAt, r.s.leader, r.s.epoch}
+}
+
+// beginRepair starts the repair that is due, unless it runs. appendMu is held.
+func (r *replica) beginRepair() {
+	due := r.dueRepair()
+	if due == (repair{}) || due == r.repairing {
+		return
+	}
+	r.repairing = due
+	r.m.spawn(func(ctx context.Context) {
+		checked := r.awaitCheck(ctx, due)
+		r.appendMu.Lock()
+		defer r.appendMu.Unlock()
+		if checked && r.dueRepair() == due {
+			r.cutDamage(due)
+		}
+		if r.repairing == due && ctx.Err() == nil {
+			r.repairing = repair{}
+			r.beginRepair()
+		}
+	})
+}
+
+// awaitCheck returns true when the leader has read all that is to be cut off; false when that repair is not due any more.
+func (r *replica) awaitCheck(ctx context.Context, due repair) bool {
+	pause, told := proposePause, id.Offset(-1)
+	for at, end := due.from, due.log.LogEnd(); at < end; {
+		if r.dueRepair() != due {
+			return false
+		}
+		next, err := r.askLeader(ctx, due, at, nil)
+		if err == nil && next == at {
+			own, _ := due.log.Read(log.Fetch{Offset: at, MaxBytes: checkBytes, UpTo: log.All, MinOneBatch: true}) // none, if they are damaged here too
+			next, err = r.askLeader(ctx, due, at, own)
+		}
+		switch {
+		case errors.Is(err, ErrNoMethod): // an older build
+			return true
+		case err == nil && next > at:
+			at, pause = next, proposePause
+			continue
+		case err == nil && told != at:
+			told = at
+			r.logger.Error("this damaged log is kept as it is, since the leader has damage that it cannot mend; /healthz?verbose of the leader says what to do",
+				slog.Int("leader", int(due.leader)), slog.Int64("offset", int64(at)))
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(pause):
+			pause = min(2*pause, r.m.cfg.RetryFailed)
+		}
+	}
+	return true
+}
+
+func (r *replica) askLeader(ctx context.Context, due repair, at id.Offset, patch []byte) (next id.Offset, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	req, _ := binary.Append(nil, binary.BigEndian, checkRequest{r.topicID, r.tp.Partition, due.epoch, at}) // all fields have a fixed size
+	reply, err := r.m.deps.Peers.Call(ctx, due.leader, MethodCheck, append(req, patch...))
+	if err == nil {
+		_, err = binary.Decode(reply, binary.BigEndian, &next)
+	}
+	return next, err
+}
+
+// cutDamage cuts the log before its damage. appendMu is held.
+func (r *replica) cutDamage(due repair) {
+	lost, end := due.log.LogEnd(), id.Offset(0)
+	err := r.noteLoss(due.log.LogStart(), lost)
+	if err == nil {
+		end, err = due.log.TruncateTo(due.from)
+	}
+	if err != nil {
+		r.fail("cut damaged bytes off", err)
+		return
+	}
+	r.mu.Lock()
+	r.s.damagedAt, r.s.soundFrom = -1, 0
+	r.s.whole, r.s.lostBelow = false, max(r.s.lostBelow, lost)
+	r.s.hw = min(r.s.hw, end)
+	r.mu.Unlock()
+	r.logger.Warn("damaged bytes cut off; they are fetched from the leader", slog.Int64("from", int64(end)))
+	r.m.kickFetchers()
+}
