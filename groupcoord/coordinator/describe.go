@@ -92,21 +92,7 @@ func (c *Coordinator) describeLegacy(out *kmsg.DescribeGroupsResponseGroup) {
 
 // legacyMembers adds the znode consumers of a group.
 func (c *Coordinator) legacyMembers(out *kmsg.DescribeGroupsResponseGroup) {
-	owned := map[string]map[string][]int32{} // by member and topic
-	c.View.GroupOwners(out.Group, func(topic, name string, z *state.Znode) {
-		member := string(z.Data)
-		if i := strings.LastIndexByte(member, '-'); i > 0 {
-			if _, exact := c.View.Znode(state.GroupDir(out.Group) + "/ids/" + member); !exact {
-				member = member[:i] // <id>-<thread>
-			}
-		}
-		if n, ok := state.ParsePartition(name[strings.LastIndexByte(name, '-')+1:]); ok { // pykafka claims <leader>-<partition>
-			if owned[member] == nil {
-				owned[member] = map[string][]int32{}
-			}
-			owned[member][topic] = append(owned[member][topic], n)
-		}
-	})
+	owned := c.View.Claimed(out.Group)
 	c.View.Members(out.Group, func(member string, z *state.Znode) bool {
 		o := kmsg.NewDescribeGroupsResponseGroupMember()
 		o.MemberID, o.ClientID, o.ClientHost = member, member, "zookeeper" // by which tools of ours tell its kind
@@ -118,7 +104,6 @@ func (c *Coordinator) legacyMembers(out *kmsg.DescribeGroupsResponseGroup) {
 		for topic, partitions := range owned[member] {
 			t := kmsg.NewConsumerMemberAssignmentTopic()
 			t.Topic, t.Partitions = topic, partitions
-			slices.Sort(t.Partitions)
 			a.Topics = append(a.Topics, t)
 		}
 		slices.SortFunc(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(x.Topic, y.Topic) })

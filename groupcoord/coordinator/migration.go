@@ -3,7 +3,6 @@ package coordinator
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -79,7 +78,7 @@ func (c *migration) ownedAside(g *group.Group) (why string) {
 	for _, m := range g.Members() {
 		c.assigned(m).Each(func(p state.TopicIDPartition, _ int32) {
 			topic := c.TopicName(p.Topic)
-			if _, there := c.View.Owner(g.Name, topic, strconv.Itoa(int(p.Partition))); there && why == "" {
+			if why == "" && c.View.Holding(g.Name, topic, p.Partition).Owner != nil {
 				why = fmt.Sprintf("the znode %s/owners/%s/%d says that the partition has an owner: delete it if it has none", state.GroupDir(g.Name), topic, p.Partition)
 			}
 		})

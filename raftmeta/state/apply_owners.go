@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	// Who may have a partition of a group. Whatever the coordinator planned, these checks see to it that a partition has one holder: see Holding.
-	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -110,19 +109,6 @@ func (s *State) zooKeeperOwns(group string) bool {
 	}
 	owners, ok := s.znodes.get(znodeKey(GroupDir(group) + "/owners"))
 	return ok && owners.Stat.Children > 0
-}
-
-// zooKeeperOwner is whose a partition is by a znode, or whom it is reserved for; "" for nobody. Dialects that call the znode otherwise
-// than the partition are not let into a group with other members.
-func (s *State) zooKeeperOwner(group, topic string, partition int32) string {
-	if z, ok := s.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok {
-		return Clip(z.Data)
-	}
-	row, _ := s.legacies.get(group)
-	if r := row.Reservation(topic, partition); r != nil {
-		return Clip(r.Member)
-	}
-	return ""
 }
 
 // guardDelete is nil when a session may delete an owner znode: its own, one that tools clean up, one of a former session of the same

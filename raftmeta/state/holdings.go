@@ -1,7 +1,10 @@
 package state
 
 import (
+	"cmp"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
@@ -35,11 +38,40 @@ func (v *View) Holding(group, topic string, partition int32) (h Holding) {
 		}
 	}
 	if h.Owner != nil {
-		if h.Consumer, _ = v.MemberOf(h.Session(), group); h.Consumer == "" {
-			h.Consumer = string(h.Owner.Data)
-		}
+		h.Consumer = v.consumerOf(group, h.Owner)
 	}
 	return h
+}
+
+// consumerOf is the registered consumer that an owner znode names, as <id> or <id>-<thread>; else that of its session; else what it says.
+func (v *View) consumerOf(group string, owner *Znode) string {
+	says := string(owner.Data)
+	for _, consumer := range []string{says, says[:max(0, strings.LastIndexByte(says, '-'))]} {
+		if _, ok := v.Znode(GroupDir(group) + "/ids/" + consumer); ok && consumer != "" {
+			return consumer
+		}
+	}
+	consumer, _ := v.MemberOf(owner.Stat.Session(), group)
+	return cmp.Or(consumer, says)
+}
+
+// Claimed returns the partitions that the consumers by ZooKeeper of a group have: by consumer and topic, ascending.
+func (v *View) Claimed(group string) map[string]map[string][]int32 {
+	claimed := map[string]map[string][]int32{}
+	v.GroupOwners(group, func(dir, name string, z *Znode) {
+		partition, _ := claimPartition(name)
+		if partition < 0 {
+			return
+		}
+		consumer, topic := v.consumerOf(group, z), OwnersTopic(dir)
+		if claimed[consumer] == nil {
+			claimed[consumer] = map[string][]int32{}
+		}
+		if at, twice := slices.BinarySearch(claimed[consumer][topic], partition); !twice { // pykafka has a name for it under each leader
+			claimed[consumer][topic] = slices.Insert(claimed[consumer][topic], at, partition)
+		}
+	})
+	return claimed
 }
 
 // HasOwners reports whether a group has owner znodes, those of tools included.
@@ -114,6 +146,19 @@ func (r holders) owners(group, dir string, partition int32, fn func(name string,
 	if look(number) {
 		walk(r.brokers, "", func(b *Broker) bool { return look(strconv.Itoa(int(b.ID)) + "-" + number) })
 	}
+}
+
+// zooKeeperOwner is whose a partition is by a znode, or whom it is reserved for; "" for nobody. Dialects that call the znode otherwise
+// than the partition are not let into a group with other members.
+func (s *State) zooKeeperOwner(group, topic string, partition int32) string {
+	if z, ok := s.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok {
+		return Clip(z.Data)
+	}
+	row, _ := s.legacies.get(group)
+	if r := row.Reservation(topic, partition); r != nil {
+		return Clip(r.Member)
+	}
+	return ""
 }
 
 // GivesUp reports whether a partition still has the owner that it had before the generation that is being claimed: all members have been
