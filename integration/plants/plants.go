@@ -36,7 +36,7 @@ var plants = []plant{
 	{"older-log", "a candidate with an older log gets votes", []edit{
 		{"integration/simulate/raft.go", "case lastTerm <", "case !PLANTED && lastTerm <"}}},
 	{"cut-at-mark", "a log is cut at the high watermark", []edit{
-		{"partition/reconcile.go", "if r.repair(row, self) != nil {\n\t\treturn\n\t}\n\tr.m.attach(", "if r.repair(row, self) != nil {\n\t\treturn\n\t}\n\tif PLANTED { _, _ = r.s.log.TruncateTo(r.s.hw) }; r.m.attach("},
+		before("partition/reconcile.go", "r.m.attach(r, row.Leader)", "_, _ = r.s.log.TruncateTo(r.s.hw)"),
 		before("integration/simulate/replica.go", "r.fetch(r.role)\n\t\t}", "_, _ = r.log.TruncateTo(r.hw)")}},
 	{"asked-uncounted", "a replica that was asked to join does not count", []edit{
 		{"partition/replication/leader.go", "|| slices.Contains(l.Asked, b)", "|| !PLANTED && slices.Contains(l.Asked, b)"}}},
