@@ -355,7 +355,7 @@ func (f *fakePartitions) MoveReplica(topic string, n int32, _ string) error {
 func (f *fakePartitions) Logs(wanted func(id.TopicPartition) bool) iter.Seq[partition.LogInfo] {
 	return func(yield func(partition.LogInfo) bool) {
 		if tp := (id.TopicPartition{Topic: "t"}); wanted(tp) {
-			yield(partition.LogInfo{TopicPartition: tp, Dir: "/c"})
+			yield(partition.LogInfo{TopicPartition: tp, Dir: "/c", Lag: 3})
 		}
 	}
 }

@@ -80,7 +80,8 @@ func TestLogDirsOfSeveralDisks(t *testing.T) {
 	f := start(t, nil)
 	f.parts.disks = []partition.DiskInfo{{Dir: "/a", Total: 9, Usable: 5}, {Dir: "/b", Total: -1, Usable: -1, Lost: partition.ErrStorage}, {Dir: "/c"}}
 	got := ask[*kmsg.DescribeLogDirsResponse](f.dial(t), &kmsg.DescribeLogDirsRequest{Version: 4})
-	if len(got.Dirs) != 3 || got.Dirs[0].Dir != "/a" || got.Dirs[0].UsableBytes != 5 || got.Dirs[1].ErrorCode != kerr.KafkaStorageError.Code || len(got.Dirs[0].Topics) != 0 || len(got.Dirs[2].Topics) != 1 {
+	if len(got.Dirs) != 3 || got.Dirs[0].Dir != "/a" || got.Dirs[0].TotalBytes != 9 || got.Dirs[0].UsableBytes != 5 ||
+		got.Dirs[1].ErrorCode != kerr.KafkaStorageError.Code || len(got.Dirs[0].Topics) != 0 || len(got.Dirs[2].Topics) != 1 || got.Dirs[2].Topics[0].Partitions[0].OffsetLag != 3 {
 		t.Errorf("%+v", got.Dirs)
 	}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -77,5 +78,14 @@ func TestTrim(t *testing.T) {
 	}
 	if got := ok(t, "", "topic", "trim", "t", "--to", "1", "-b", addr, "-o", "json"); !strings.Contains(got, `"begins": 1`) || !strings.Contains(got, `"begins": 4`) {
 		t.Errorf("another offset than that of the first record: %s", got)
+	}
+}
+
+func TestDescribeShowsSizes(t *testing.T) {
+	addr := fake(t)
+	ok(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
+	ok(t, "a\n", "produce", "-t", "t", "-p", "1", "-b", addr)
+	if got := ok(t, "", "topic", "describe", "t", "-b", addr); !regexp.MustCompile(`BYTES\n.* 0\n.* [1-9]\d+\n`).MatchString(got) {
+		t.Error(got)
 	}
 }

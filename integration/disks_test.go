@@ -183,3 +183,26 @@ func TestStatusShowsLostRecords(t *testing.T) {
 		return nil
 	})
 }
+
+// A broker whose disk is full says so in /readyz. It takes records again by itself when there is room.
+func TestFullDiskIsToldByReadyz(t *testing.T) {
+	t.Parallel()
+	if os.Getenv("BARNABAS_BIN") != "" {
+		t.Skip("it needs a build into which faults can be put")
+	}
+	c := harness.Start(t, harness.Options{Struck: true})
+	one := c.Nodes[0]
+	harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
+	p := harness.Produce(t, c.Brokers(), "t", new(check.History), harness.ProducerOptions{Interval: 10 * time.Millisecond})
+	p.AwaitAcks(t, 1)
+	one.Strike("disk=full")
+	testtool.Eventually(t, time.Minute, func() error {
+		if told := fmt.Sprint(ready(one)); !strings.Contains(told, "is full") {
+			return errors.New("/readyz: " + told)
+		}
+		return nil
+	})
+	one.Strike("")
+	awaitStatus(t, one, "/readyz", http.StatusOK)
+	p.AwaitAcks(t, p.Acked()+10)
+}

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -203,6 +205,33 @@ func TestCompactionKeepsToItsPace(t *testing.T) {
 		least := time.Duration(2*(before-5000)/1000) * time.Second // read twice, but for the newest segment
 		if took := time.Since(began); took < least || took > 2*least {
 			t.Errorf("a log of %d bytes was compacted within %v, want %v", before, took, least)
+		}
+	})
+}
+
+// As many logs are compacted at a time as log.cleaner.threads says.
+func TestCleanerThreads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{SegmentBytes: 200, CleanupPolicy: "compact", Cleaner: Cleaner{Threads: 2, Every: time.Minute, BytesPerSecond: 1}})
+		c.createTopic("t", 1, []int32{1}, []int32{1}, []int32{1})
+		for i := range int32(30) {
+			must(t, c.leader("t", i%3).produce("t", i%3, -1, time.Minute, keyValue(t, "k", "v")).Err)
+		}
+		var read sync.Map
+		note := func(op vfs.Op) error {
+			if op.Kind == vfs.OpReadAt && filepath.Ext(op.Name) == ".log" {
+				read.Store(filepath.Dir(op.Name), true)
+			}
+			return nil
+		}
+		c.brokers[1].fault.Store(&note)
+		time.Sleep(2 * time.Minute) // at that pace none is done yet
+		begun := 0
+		for range read.Range {
+			begun++
+		}
+		if begun != 2 {
+			t.Errorf("%d compactions have begun", begun)
 		}
 	})
 }

@@ -627,3 +627,23 @@ func TestCompactionCopiesNoDamage(t *testing.T) {
 		}
 	}
 }
+
+// A compaction takes no more keys than log.cleaner.dedupe.buffer.size has room for. The next ones go on from there.
+func TestCompactionKeepsToItsMemory(t *testing.T) {
+	const keys, room = 500, 100
+	l, _ := open(t, vfs.NewMem(nil), Config{})
+	for key := range keys {
+		b, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{{Timestamp: now, Key: fmt.Append(nil, key), Value: []byte("v")}})
+		must(t, err)
+		_, err = l.AppendAsLeader(b, 0, now)
+		must(t, err)
+	}
+	must(t, l.Roll(now))
+	for at := id.Offset(0); at < keys; {
+		done, err := l.Compact(t.Context(), CompactRules{UpTo: All, Now: now, MemoryBytes: room * keyEntrySize})
+		if err != nil || done.To <= at || done.To > at+room {
+			t.Fatalf("from %d on: %+v, %v", at, done, err)
+		}
+		at = done.To
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -318,6 +319,24 @@ func TestRollByAge(t *testing.T) {
 	}
 	if n := appendAt(record.NoTimestamp, now+1001); n != 3 {
 		t.Fatal(n)
+	}
+}
+
+// segment.jitter.ms closes segments earlier, by no more than it says, and not all at the same age.
+func TestRollWithJitter(t *testing.T) {
+	l, _ := open(t, vfs.NewMem(nil), Config{SegmentMs: 20, JitterMs: 10})
+	for ms := range int64(200) {
+		_, err := l.AppendAsLeader(batchAt(t, 1, 10, "x", now+ms, nil), 0, now)
+		must(t, err)
+	}
+	segs, err := l.Segments()
+	must(t, err)
+	var ages []id.Offset // a record each millisecond
+	for i, s := range segs[1:] {
+		ages = append(ages, s.Base-segs[i].Base-1)
+	}
+	if least, most := slices.Min(ages), slices.Max(ages); least < 10 || most > 20 || least == most {
+		t.Errorf("segments were closed after %v ms", ages)
 	}
 }
 
