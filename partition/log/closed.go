@@ -328,6 +328,9 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 				err = stale
 			}
 		}
+		if bad := badMarker(b); bad != nil {
+			err = bad
+		}
 		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
 		l.note(a, b, now)
 		v.end = b.LastOffset() + 1

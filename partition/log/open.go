@@ -32,7 +32,7 @@ type Recovery struct {
 	// LostBelow, unless 0, says that offsets from the log end up to it were durable once and are gone: the replica is not what
 	// it promised to be.
 	LostBelow id.Offset
-	// Damaged are the places in older segments that cannot be read. Nothing was cut there: refetch, or lose the rest.
+	// Damaged are the places in older segments, and the markers, that cannot be read. Nothing was cut there: refetch, or lose the rest.
 	Damaged []*CorruptError
 }
 
@@ -372,6 +372,9 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 		o.scannedFrom = min(o.scannedFrom, a.base)
 	}
 	add := func(b record.Batch) {
+		if cause := badMarker(b); cause != nil {
+			o.damaged(a.base, scanEnd{a.size, b.BaseOffset(), cause})
+		}
 		since = a.add(b, since, l.writer.cfg.IndexIntervalBytes)
 		if epochs {
 			o.scanned.add(b)
@@ -390,6 +393,18 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	l.writer.bytesSince = since
 	o.report.ScannedBytes += end.position - from
 	return end, err
+}
+
+// badMarker checks a marker that a walk of headers meets. It cannot wait for a reader: it decides on the records before it.
+func badMarker(header record.Batch) error {
+	if !header.IsControl() {
+		return nil
+	}
+	b, _, err := record.Next(header) // seek gives all of a marker
+	if err != nil {
+		return err
+	}
+	return b.Check()
 }
 
 // durable walks the headers of what is known to be on disk, from a position where offset next is expected, and says where the rest begins, which a crash may
@@ -439,7 +454,7 @@ func (o *opener) openNewest(base id.Offset) error {
 	if err != nil {
 		return err
 	}
-	if end.cause == nil && l.holes.Load() {
+	if l.holes.Load() {
 		if end, err = o.misplaced(&a, end); err != nil {
 			return err
 		}
@@ -487,6 +502,7 @@ func (o *opener) misplaced(a *active, end scanEnd) (scanEnd, error) {
 // cutTail cuts the newest segment behind its last good batch. What no crash can have torn is kept in a file beside it.
 func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
 	o.report.CutBytes, o.report.CutAt, o.report.CutCause = size-end.position, end.next, end.cause
+	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position })
 	if end.next < durable || goodBehind(a.log, size, end) {
 		o.report.Rot = true
 		name := segmentPath(o.l.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)

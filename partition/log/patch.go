@@ -60,8 +60,7 @@ func (r *segmentReader) fitting(pos int64, batches []byte) (n int) {
 
 // beginsAt says whether a good batch with that first offset lies at a position.
 func (r *segmentReader) beginsAt(pos int64, offset id.Offset) bool {
-	var header [record.HeaderSize]byte
-	if n, _ := r.log.ReadAt(header[:], pos); n < len(header) || record.Batch(header[:]).BaseOffset() != offset {
+	if header := headerAt(r.log, pos, r.size, nil); header == nil || header.BaseOffset() != offset {
 		return false
 	}
 	_, err := scan(r.log, pos, r.size, offset, false, func(record.Batch, int64) error { return errStop })

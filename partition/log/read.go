@@ -64,6 +64,12 @@ func (l *Log) SoundFrom(damaged id.Offset) id.Offset {
 // FirstBase is where the oldest segment begins, which may be below the log start.
 func (l *Log) FirstBase() id.Offset { return l.reader(l.view.Load(), 0).base }
 
+// BaseOf is where the segment begins that holds an offset.
+func (l *Log) BaseOf(offset id.Offset) id.Offset {
+	v := l.view.Load()
+	return l.reader(v, v.find(offset)).base
+}
+
 // SizeAt is the size of the batch that Read would return first; 0: there is none. Errors as of Read.
 func (l *Log) SizeAt(offset id.Offset) (int, error) {
 	l.replacing.RLock()
@@ -159,6 +165,7 @@ func (r *segmentReader) corrupt(pos int64, offset id.Offset, cause error) error 
 type place struct {
 	pos, size int64
 	base      id.Offset
+	expected  id.Offset // below base if a hole is in front of it
 }
 
 // locate finds the batch that holds offset, or the first after it. What the index says is only a hint: if it leads nowhere, or
@@ -191,7 +198,7 @@ func (r *segmentReader) walk(from indexEntry, match func(record.Batch) bool) (at
 		} else if back = claimed < next; back {
 			return true
 		}
-		at.base, next = b.BaseOffset(), b.LastOffset()+1
+		at.base, at.expected, next = b.BaseOffset(), next, b.LastOffset()+1
 		return match(b)
 	})
 	if back || found && claimed != at.base {
@@ -233,7 +240,7 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	n, err = r.check(buf, at.base, limit)
+	n, err = r.check(buf, at.pos, at.expected, limit)
 	if err != nil && n == 0 {
 		return nil, r.corrupt(at.pos, f.Offset, err)
 	}
@@ -242,19 +249,22 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 	return buf[:n], nil
 }
 
-// check says how many bytes of buf are good whole batches from offset next on and below limit, and why it stopped if not for size or limit.
-func (r *segmentReader) check(buf []byte, next, limit id.Offset) (n int, err error) {
+// check says how many bytes of buf, read at pos, are good whole batches from offset next on and below limit, and why it stopped if not for size or limit.
+func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n int, err error) {
 	for n < len(buf) {
 		size, _, err := record.Peek(buf[n:])
 		if len(buf)-n < record.HeaderSize || err == nil && size > int64(len(buf)-n) {
 			return n, nil // the rest of buf is a part of a batch
 		}
-		b, _, err := record.Next(buf[n:])
+		b, rest, err := record.Next(buf[n:])
 		if err == nil {
 			err = b.Check()
 		}
 		if err == nil {
 			err = follows(b, next, r.holes)
+		}
+		if err == nil && b.BaseOffset() > next {
+			err = movedUp(b, next, headerAt(r.log, pos+int64(n+len(b)), r.size, rest))
 		}
 		if err != nil {
 			return n, err

@@ -183,6 +183,9 @@ func scan(f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b re
 		if err == nil {
 			err = follows(b, end.next, holes)
 		}
+		if err == nil && b.BaseOffset() > end.next {
+			err = movedUp(b, end.next, headerAt(f, end.position+int64(len(b)), size, rest))
+		}
 		if err != nil {
 			end.cause = err
 			return end, nil
@@ -203,4 +206,25 @@ func follows(b record.Batch, next id.Offset, holes bool) error {
 		return nil
 	}
 	return fmt.Errorf("%w: batch begins at offset %d, expected %d", record.ErrCorrupt, b.BaseOffset(), next)
+}
+
+// movedUp refuses a batch behind a hole that reaches the following one, and would fit before that: the hole is a changed offset.
+func movedUp(b record.Batch, next id.Offset, following record.Batch) error {
+	if following == nil || following.BaseOffset() > b.LastOffset() || following.BaseOffset() <= next+id.Offset(b.LastOffsetDelta()) {
+		return nil
+	}
+	return fmt.Errorf("%w: offsets %d to %d, and the next batch begins at %d", record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), following.BaseOffset())
+}
+
+// headerAt is the header at a position in a file of a size; nil: there is none. have is what was read from there on already.
+func headerAt(f vfs.File, pos, size int64, have []byte) record.Batch {
+	if len(have) < record.HeaderSize && pos+record.HeaderSize <= size {
+		have = make([]byte, record.HeaderSize)
+		n, _ := f.ReadAt(have, pos) // who reads on meets the error
+		have = have[:n]
+	}
+	if _, magic, err := record.Peek(have); err != nil || magic != 2 || len(have) < record.HeaderSize {
+		return nil
+	}
+	return have
 }

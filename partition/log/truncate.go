@@ -53,7 +53,7 @@ func (l *Log) cut(v *view, offset id.Offset) (id.Offset, error) {
 	next.sealed = v.sealed[:i:i]
 	var since int64
 	var err error
-	next.active, next.end, since, err = l.reopenAt(v, i, offset)
+	next.active, next.end, since, err = l.reopenAt(v, i, offset, true)
 	if err != nil {
 		return 0, err
 	}
@@ -108,8 +108,8 @@ func (l *Log) cut(v *view, offset id.Offset) (id.Offset, error) {
 }
 
 // reopenAt is the state of segment i as the active one, cut before the batch that holds offset. It resumes at the last index entry
-// before the cut, and reads from there.
-func (l *Log) reopenAt(v *view, i int, offset id.Offset) (a active, end id.Offset, since int64, err error) {
+// before the cut, and reads from there. Without resume it reads all.
+func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active, end id.Offset, since int64, err error) {
 	if i == len(v.sealed) {
 		a = v.active
 	} else {
@@ -125,7 +125,7 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset) (a active, end id.Offse
 			return a, 0, 0, err
 		}
 	}
-	n := sort.Search(len(a.index), func(i int) bool { return int64(a.index[i].offset) >= rel })
+	n := sort.Search(len(a.index), func(i int) bool { return !resume || int64(a.index[i].offset) >= rel })
 	at, next := indexEntry{}, a.base
 	m := 0
 	if n > 0 {
@@ -142,8 +142,9 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset) (a active, end id.Offse
 	if n == 0 {
 		holes = l.holes.Load()
 	}
-	found, err := scan(a.log, a.size, size, next, holes, func(b record.Batch, _ int64) error {
-		if b.LastOffset() >= offset {
+	indexed := a.base + id.Offset(at.offset)
+	found, err := scan(a.log, a.size, size, next, holes, func(b record.Batch, pos int64) error {
+		if b.LastOffset() >= offset || n > 0 && pos == int64(at.position) && b.LastOffset() != indexed {
 			return errStop
 		}
 		since = a.add(b, since, l.writer.cfg.IndexIntervalBytes)
@@ -151,6 +152,9 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset) (a active, end id.Offse
 	})
 	if err != nil && !errors.Is(err, errStop) {
 		return a, 0, 0, err
+	}
+	if n > 0 && found.position == int64(at.position) { // the entry or its batch is damaged: only the batches before tell where the log ends
+		return l.reopenAt(v, i, offset, false)
 	}
 	end = min(found.next, offset)
 	kept := sort.Search(len(a.aborted), func(i int) bool { return a.aborted[i].marker >= end })

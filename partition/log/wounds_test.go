@@ -282,3 +282,40 @@ func TestInspectTellsRotFromATornTail(t *testing.T) {
 		}
 	}
 }
+
+// One bit changes in a header of a log with a hole, and the log is read, or opened after a kill. No batch is shown with another offset than it had.
+// What is left after a cut at the damage is the beginning of what was written, and the log ends where that does.
+func TestChangedHeaderLeavesASoundBeginning(t *testing.T) {
+	for seed := range uint64(400) {
+		rng, fsys := newRand(seed), vfs.NewMem(nil)
+		cfg := Config{IndexIntervalBytes: 1 << rng.IntN(12)}
+		l, _ := open(t, fsys, cfg)
+		var written []record.Batch
+		for at := id.Offset(2); at < 22; at += 2 {
+			b := record.Batch(batch(t, 2, 10, "v", nil))
+			b.Assign(at, 0)
+			_, err := l.AppendAsFollower(b, now)
+			must(t, err)
+			written = append(written, b)
+		}
+		victim := 1 + rng.IntN(len(written)-1) // the first one could move into the hole, which nothing tells
+		change(t, fsys, segmentPath(l.dir, 0, logSuffix), int64(victim*len(written[0])+[]int{1, 7, 7, 11, 18}[rng.IntN(5)]), 1<<rng.IntN(5))
+		if cfg.DurableTo = l.LogEnd(); seed%2 == 0 {
+			l, _ = open(t, fsys.CrashClone(rng, vfs.Crash{Keep: 1}), cfg)
+		}
+		next := id.Offset(0)
+		for _, want := range written {
+			got, err := l.Read(Fetch{Offset: next, UpTo: All, MinOneBatch: true})
+			if err != nil || len(got) == 0 {
+				break
+			}
+			if next = want.LastOffset() + 1; !slices.Equal(got, want) {
+				t.Errorf("seed %d: batch %d is shown at %d", seed, want.BaseOffset(), record.Batch(got).BaseOffset())
+			}
+		}
+		end, err := l.TruncateTo(min(written[victim].BaseOffset()+id.Offset(rng.IntN(3)), 21)) // a reader may meet the damage on its way to the next batch
+		if err != nil || end != written[victim].BaseOffset() || l.Size() != int64(victim*len(written[0])) {
+			t.Errorf("seed %d: batch %d is damaged, and %d bytes are left up to offset %d: %v", seed, written[victim].BaseOffset(), l.Size(), end, err)
+		}
+	}
+}
