@@ -50,9 +50,7 @@ func (m *Manager) hasOpen(tp id.TopicPartition) bool {
 	if r == nil {
 		return false
 	}
-	r.mu.Lock()
-	l := r.s.log
-	r.mu.Unlock()
+	l := r.soundLog() // in a damaged one it may be the marker that cannot be read
 	return l != nil && len(l.OpenTransactions()) > 0
 }
 

@@ -70,7 +70,7 @@ func (r *replica) check(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.Of
 			r.logger.Warn("damaged bytes replaced by a follower's", slog.Int64("offset", int64(at)), slog.Int("bytes", n))
 		}
 	}
-	data, err := l.Read(log.Fetch{Offset: at, MaxBytes: checkBytes, UpTo: log.All, MinOneBatch: true})
+	data, err := readToCheck(l, at)
 	switch told := r.checkDisk("check records for a damaged follower", l, err); {
 	case errors.Is(err, record.ErrCorrupt):
 		return at, nil
@@ -80,6 +80,10 @@ func (r *replica) check(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.Of
 		return log.All, nil
 	}
 	return offsetBehind(data), nil
+}
+
+func readToCheck(l *log.Log, at id.Offset) ([]byte, error) {
+	return l.Read(log.Fetch{Offset: at, MaxBytes: checkBytes, UpTo: log.All, MinOneBatch: true})
 }
 
 // offsetBehind is the offset that follows the batches that a log has read.
@@ -133,15 +137,25 @@ func (r *replica) beginRepair() {
 }
 
 // awaitCheck returns true when the leader has read all that is to be cut off; false when that repair is not due any more.
+//
+// It begins with the segment. Damage there that is not known yet would make the cut longer. And a damaged header of the leader's hides the batches behind it.
 func (r *replica) awaitCheck(ctx context.Context, due repair) bool {
 	pause, told := proposePause, id.Offset(-1)
-	for at, end := due.from, due.log.LogEnd(); at < end; {
+	first := max(due.log.BaseOf(due.from), due.log.LogStart())
+	for at := first; at < due.from && ctx.Err() == nil; {
+		own, err := readToCheck(due.log, at)
+		if r.checkDisk("check records before the damage", due.log, err) != nil || len(own) == 0 {
+			break
+		}
+		at = offsetBehind(own)
+	}
+	for at, end := first, due.log.LogEnd(); at < end; {
 		if r.dueRepair() != due {
 			return false
 		}
 		next, err := r.askLeader(ctx, due, at, nil)
 		if err == nil && next == at {
-			own, _ := due.log.Read(log.Fetch{Offset: at, MaxBytes: checkBytes, UpTo: log.All, MinOneBatch: true}) // none, if they are damaged here too
+			own, _ := readToCheck(due.log, at) // none, if they are damaged here too
 			next, err = r.askLeader(ctx, due, at, own)
 		}
 		switch {
@@ -149,6 +163,9 @@ func (r *replica) awaitCheck(ctx context.Context, due repair) bool {
 			return true
 		case err == nil && next > at:
 			at, pause = next, proposePause
+			continue
+		case err == nil && at < due.from: // those records stay here
+			at = due.from
 			continue
 		case err == nil && told != at:
 			told = at

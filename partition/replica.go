@@ -347,11 +347,11 @@ func (r *replica) refusedByDisk(err error) {
 	}
 }
 
-// askOut lets a failed replica tell its leader that it has no log: no write is to wait for it, nor a leader that compares logs.
+// askOut lets a failed replica tell its leader that it has no log: no write or deletion is to wait for it, nor a leader that compares logs.
 func (r *replica) askOut() {
 	r.m.detach(r)
 	row := r.row.Load()
-	if self, _ := r.m.deps.Self(); row.Leader != self && row.Leader != id.NoBroker && (row.Unclean || row.Unsure || row.HasCommitted(self)) {
+	if self, _ := r.m.deps.Self(); row.Leader != self && row.Leader != id.NoBroker {
 		r.m.attach(r, row.Leader)
 	}
 }
@@ -403,10 +403,12 @@ func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError)
 	}
 	led, epoch, further := r.s.role == leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
 	r.mu.Unlock()
-	if led && further { // before it resigns: as a follower it cuts this log
+	if first || led && further {
 		if err := l.Roll(r.m.logNow()); l.Failed() != nil { // after a kill the newest segment may be cut where it is damaged, and this may be the only copy
 			r.fail("seal a damaged segment", err)
 		}
+	}
+	if led && further { // before it resigns: as a follower it cuts this log
 		from := l.SoundFrom(corrupt.Offset)
 		r.mu.Lock()
 		if r.s.damagedAt >= 0 {

@@ -534,3 +534,24 @@ func TestDeletedSegmentsStayForTheDelay(t *testing.T) {
 		})
 	}
 }
+
+// A replica that cannot open its log deletes nothing. No leader waits for it, be it one that came after the failure.
+func TestDeleteRecordsWaitsForNoFailedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fillSegments(t, 150, 1, 2, 3)
+		broken, fault := c.brokers[3], func(op vfs.Op) error {
+			if strings.Contains(op.Name, "t-0") {
+				return unix.EIO
+			}
+			return nil
+		}
+		broken.stop()
+		c.fence(3, true)
+		broken.fault.Store(&fault)
+		broken.start()
+		for _, to := range []id.Offset{10, 20} {
+			must(t, c.leader("t", 0).m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: to}}, time.Minute)[0].Err)
+			c.elect("t", 0, 2)
+		}
+	})
+}

@@ -16,12 +16,14 @@ import (
 )
 
 // segmentBytes is all that a broker's segments hold.
-func segmentBytes(t *testing.T, b *broker) (all []byte) {
+func segmentBytes(t *testing.T, b *broker) []byte { return bytesOfFiles(t, b, ".log") }
+
+func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
 	t.Helper()
 	names, err := b.disk.ReadDir("data/t-0")
 	must(t, err)
 	for _, name := range names {
-		if strings.HasSuffix(name, ".log") {
+		if strings.HasSuffix(name, suffix) {
 			data, err := vfs.ReadFile(b.disk, "data/t-0/"+name)
 			must(t, err)
 			all = append(all, data...)

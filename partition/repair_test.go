@@ -1,0 +1,210 @@
+package partition
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+var repairs = flag.Uint64("repairs", 12, "how many histories TestRepairsLoseNothing makes")
+
+// storedBatch is a batch, and where it lies on each replica.
+type storedBatch struct {
+	record.Batch
+	file string
+	at   int
+}
+
+func storedBatches(t *testing.T, b *broker) (all []storedBatch) {
+	names, err := b.disk.ReadDir("data/t-0")
+	must(t, err)
+	for _, name := range names {
+		if !strings.HasSuffix(name, ".log") {
+			continue
+		}
+		s := storedBatch{file: "data/t-0/" + name}
+		rest, err := vfs.ReadFile(b.disk, s.file)
+		for must(t, err); len(rest) > 0; s.at += len(s.Batch) {
+			s.Batch, rest, err = record.Next(rest)
+			must(t, err)
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// Each replica has changed bytes, in batches that the others have whole. Readers meet them in any order, and brokers die and are elected meanwhile.
+func TestRepairsLoseNothing(t *testing.T) {
+	for seed := range *repairs {
+		kind := []string{"plain", "transactions", "compacted"}[seed%3]
+		t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testRepairs(t, kind, rand.New(rand.NewPCG(seed, 1))) })
+		})
+	}
+}
+
+func fillForRepairs(t *testing.T, c *cluster, kind string, rng *rand.Rand) {
+	b, w := c.leader("t", 0), c.writer("w")
+	for i := range 40 {
+		if kind == "transactions" && i%2 == 0 {
+			w.add("t", 0)
+			must(t, w.write(b, "t", 0, five...))
+			w.end(rng.IntN(2) == 0)
+			eventually(t, "the marker", w.over)
+		} else {
+			must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, fmt.Sprint(rng.IntN(40)), "v")).Err)
+		}
+	}
+	if time.Sleep(2 * time.Second); kind == "compacted" {
+		c.setConfig("t", "cleanup.policy", "compact")
+	}
+	time.Sleep(20 * time.Second)
+	c.setConfig("t", "cleanup.policy", "delete") // so the bytes stay
+	synctest.Wait()
+}
+
+func testRepairs(t *testing.T, kind string, rng *rand.Rand) {
+	n := 2 + rng.IntN(2)
+	c := newCluster(t, n, Config{ScrubBytesPerSecond: 1 << 20, ScrubEvery: 10 * time.Second, SegmentBytes: 1000, IndexIntervalBytes: 1 << rng.IntN(12),
+		MinISR: 1 + rng.IntN(n-1)})
+	c.latency, c.tells = 20*time.Millisecond, true
+	c.createTopic("t", 1, []int32{1, 2, 3}[:n])
+	fillForRepairs(t, c, kind, rng)
+	batches, want := storedBatches(t, c.brokers[1]), segmentBytes(t, c.brokers[1])
+	places, headers := []int{18, 65}, rng.IntN(2) == 0 // checksum, records
+	if headers {
+		places = append(places, 1, 7, 11, 26) // offset, length, count
+	}
+	for i, k := range rng.Perm(len(batches))[:2*n] {
+		b, s := c.brokers[id.BrokerID(i%n+1)], batches[k]
+		within := min(places[rng.IntN(len(places))], len(s.Batch)-1)
+		if moved := s.BaseOffset() ^ 4; within == 7 && kind == "compacted" && (k == 0 || moved > batches[k-1].LastOffset()) && k+1 < len(batches) && moved < batches[k+1].BaseOffset() {
+			continue // into a hole, which nothing tells
+		}
+		t.Logf("broker %d: byte %d of offset %d in %s", b.id, within, s.BaseOffset(), s.file)
+		flip(t, b.disk, s.file, int64(s.at+within))
+		f, err := b.disk.OpenRW(s.file)
+		must(t, err)
+		must(t, f.Sync())
+		must(t, f.Close())
+	}
+	strike(t, c, batches, rng)
+	var all []byte
+	for range 90 {
+		time.Sleep(time.Second)
+		synctest.Wait()
+		all = nil
+		for _, b := range c.brokers {
+			all = append(all, segmentBytes(t, b)...)
+		}
+		if len(c.row("t", 0).ISR) == n && bytes.Equal(all, bytes.Repeat(want, n)) {
+			return
+		}
+	}
+	inLogs := len(all)
+	for _, b := range c.brokers {
+		all = append(all, bytesOfFiles(t, b, ".damaged")...) // cut off by the start after a kill
+	}
+	for _, s := range batches {
+		if !bytes.Contains(all, s.Batch) {
+			t.Fatalf("no replica has offset %d any more", s.BaseOffset())
+		}
+	}
+	if isr := c.row("t", 0).ISR; !headers || len(isr) == n && len(all) == inLogs { // a damaged header may hide the good copy of a batch behind it
+		t.Errorf("not healed: ISR %v of %d", isr, n)
+	}
+}
+
+// strike reads, kills and elects for a while. Then all brokers run.
+func strike(t *testing.T, c *cluster, batches []storedBatch, rng *rand.Rand) {
+	for range 40 {
+		b := c.brokers[id.BrokerID(1+rng.IntN(len(c.brokers)))]
+		switch step := rng.IntN(20); {
+		case !b.up.Load():
+			b.start()
+		case step == 0:
+			t.Logf("broker %d is killed", b.id)
+			b.keeps = true
+			b.crash(rng, 0)
+			c.fence(b.id, true)
+		case step < 3:
+			c.elect("t", 0, b.id)
+		default:
+			b.fetch("t", 0, batches[rng.IntN(len(batches))].BaseOffset())
+		}
+		time.Sleep(time.Duration(rng.IntN(1<<rng.IntN(12))) * time.Millisecond)
+	}
+	for _, b := range c.brokers {
+		if !b.up.Load() {
+			b.start()
+		}
+	}
+}
+
+// A reader meets the later of two damaged batches. The cut will begin at the earlier one, and the next leader has damage between them.
+func TestDamageBeforeTheKnownOneIsCheckedToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fillSegments(t, 1<<20, 1, 2)
+		want, size := segmentBytes(t, c.brokers[1]), len(batchOf(t, five...))
+		time.Sleep(10 * time.Second) // between two passes of the scrub
+		for batch, b := range map[int]id.BrokerID{3: 1, 6: 2, 9: 1} {
+			flip(t, c.brokers[b].disk, segmentAt(0), int64(batch*size+70))
+		}
+		c.brokers[1].fetch("t", 0, 45)
+		eventually(t, "both to heal", func() bool {
+			synctest.Wait()
+			return bytes.Equal(segmentBytes(t, c.brokers[1]), want) && bytes.Equal(segmentBytes(t, c.brokers[2]), want)
+		})
+	})
+}
+
+// A follower that waits for its repair keeps what is behind its damage over a kill, as a leader does.
+func TestKnownDamageOfAFollowerOutlastsAKill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := fillSegments(t, 1<<20, 1, 2).brokers[2]
+		b.cut.Store(id.BrokerID(1), struct{}{})
+		flip(t, b.disk, segmentAt(0), int64(3*len(batchOf(t, five...))+9))
+		time.Sleep(2 * time.Minute)
+		want := len(segmentBytes(t, b))
+		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		b.start()
+		if got := len(segmentBytes(t, b)); got != want {
+			t.Errorf("%d of %d bytes are left", got, want)
+		}
+	})
+}
+
+// The start after a kill cannot read the marker of a committed transaction. That does not abort the transaction.
+func TestDamagedMarkerAbortsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{})
+		c.createTopic("t", 1, []int32{1, 2})
+		b, w := c.leader("t", 0), c.writer("w")
+		w.add("t", 0)
+		must(t, w.write(b, "t", 0, five...))
+		w.end(true)
+		time.Sleep(5 * time.Second)
+		c.brokers[2].stop()
+		c.fence(2, true)
+		b.keeps = true
+		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		marker := storedBatches(t, b)[1]
+		flip(t, b.disk, marker.file, int64(marker.at+65))
+		b.start()
+		time.Sleep(5 * time.Second)
+		if got := b.committed("t", 0); strings.HasSuffix(got, "without 1") {
+			t.Errorf("readers get %s", got)
+		}
+		c.brokers[2].start()
+		eventually(t, "the transaction to be read", func() bool { return c.leader("t", 0).committed("t", 0) == "up to 6 without 0" })
+	})
+}
