@@ -29,7 +29,7 @@ func TestStaleEntriesBelowSnapshot(t *testing.T) {
 				{ID: "D", Address: raft.ServerAddress(dl.Addr().String())},
 				{ID: "L", Address: "127.0.0.1:1"},
 			}}
-			g := newGhost(t, "L", conf)
+			g := newFakeLeader(t, "L", conf)
 			f := mustLone(t, loneOpts{kind: c.kind, dir: t.TempDir(), id: "F", layer: fl, timeout: 5 * time.Second,
 				seed: entries(conf, span{2, 74, 1}, span{75, 90, 2}), term: 2})
 			ok, err := g.install(f.addr, 3, 100, 3, body(span{2, 74, 1}, span{75, 100, 3}))
@@ -71,7 +71,7 @@ func TestLogEndsBelowSnapshot(t *testing.T) {
 			seedSnapshot(t, dir, conf, 100, 3, body(span{2, 74, 1}, span{75, 100, 3}))
 			seedWAL(t, dir, entries(conf, span{2, 90, 1}))
 			f := mustLone(t, loneOpts{kind: kind, dir: dir, id: "F"})
-			g := newGhost(t, "L", conf)
+			g := newFakeLeader(t, "L", conf)
 			var ok bool
 			for range 3 { // as often as the leader likes
 				ok = g.append(f.addr, 3, 100, 3, 100, span{101, 101, 3}).Success
@@ -91,7 +91,7 @@ func TestTailPastSnapshot(t *testing.T) {
 	snap := body(span{2, 74, 1}, span{75, 100, 3})
 	for _, kind := range []string{"bolt", "wal", "heal"} {
 		t.Run(kind, func(t *testing.T) {
-			dir, g := t.TempDir(), newGhost(t, "L", conf)
+			dir, g := t.TempDir(), newFakeLeader(t, "L", conf)
 			f := mustLone(t, loneOpts{kind: kind, dir: dir, id: "F", term: 2, seed: entries(conf, span{2, 74, 1}, span{75, 300, 2})})
 			if ok, err := g.install(f.addr, 3, 100, 3, snap); err != nil || !ok {
 				t.Fatalf("install: %v %v", ok, err)
@@ -130,7 +130,7 @@ func TestConflictRightAfterSnapshot(t *testing.T) {
 	for _, kind := range []string{"bolt", "heal"} {
 		t.Run(kind, func(t *testing.T) {
 			f := mustLone(t, loneOpts{kind: kind, dir: t.TempDir(), id: "F", term: 1, seed: entries(conf)})
-			g := newGhost(t, "L", conf)
+			g := newFakeLeader(t, "L", conf)
 			if ok, err := g.install(f.addr, 3, 100, 3, body(span{2, 100, 3})); err != nil || !ok {
 				t.Fatalf("install: %v %v", ok, err)
 			}
@@ -149,7 +149,7 @@ func TestConflictRightAfterSnapshot(t *testing.T) {
 func TestInstallAtOrBelowApplied(t *testing.T) {
 	conf := servers("F", "D", "L")
 	f := mustLone(t, loneOpts{kind: "heal", dir: t.TempDir(), id: "F", term: 1, seed: entries(conf)})
-	g := newGhost(t, "L", conf)
+	g := newFakeLeader(t, "L", conf)
 	if r := g.append(f.addr, 1, 1, 1, 60, span{2, 60, 1}); !r.Success {
 		t.Fatalf("append: %+v", r)
 	}
@@ -192,7 +192,7 @@ func TestKillAtEveryStepOfInstall(t *testing.T) {
 		"empty":          entries(conf)[:1],
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, g := t.TempDir(), newGhost(t, "L", conf)
+			dir, g := t.TempDir(), newFakeLeader(t, "L", conf)
 			var kills []string
 			step := func(s string) {
 				to := filepath.Join(t.TempDir(), fmt.Sprintf("%02d-%s", len(kills), s))
@@ -219,7 +219,7 @@ func TestKillAtEveryStepOfInstall(t *testing.T) {
 	}
 }
 
-func checkAfterKill(t *testing.T, dir string, g *ghost, truth []span, tail bool) {
+func checkAfterKill(t *testing.T, dir string, g *fakeLeader, truth []span, tail bool) {
 	t.Helper()
 	f, err := openLone(t, loneOpts{kind: "heal", dir: dir, id: "F"})
 	if err != nil {

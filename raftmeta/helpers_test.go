@@ -135,27 +135,27 @@ func body(spans ...span) []byte {
 	return b
 }
 
-// ghost speaks to nodes as any leader it likes.
-type ghost struct {
+// fakeLeader speaks to nodes as any leader it likes.
+type fakeLeader struct {
 	*raft.NetworkTransport
 	t    testing.TB
 	id   string
 	conf raft.Configuration
 }
 
-func newGhost(t testing.TB, id string, conf raft.Configuration) *ghost {
-	g := &ghost{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+func newFakeLeader(t testing.TB, id string, conf raft.Configuration) *fakeLeader {
+	g := &fakeLeader{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: newLayer(t), MaxPool: 3, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
 	}), t, id, conf}
 	t.Cleanup(func() { g.CloseStreams(); _ = g.Close() })
 	return g
 }
 
-func (g *ghost) header() raft.RPCHeader {
+func (g *fakeLeader) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte(g.id), Addr: []byte(g.LocalAddr())}
 }
 
-func (g *ghost) install(to raft.ServerAddress, leaderTerm, index, term uint64, body []byte) (bool, error) {
+func (g *fakeLeader) install(to raft.ServerAddress, leaderTerm, index, term uint64, body []byte) (bool, error) {
 	var r raft.InstallSnapshotResponse
 	pr, pw := io.Pipe()
 	go func() {
@@ -170,7 +170,7 @@ func (g *ghost) install(to raft.ServerAddress, leaderTerm, index, term uint64, b
 	return r.Success, err
 }
 
-func (g *ghost) append(to raft.ServerAddress, term, prev, prevTerm, commit uint64, spans ...span) raft.AppendEntriesResponse {
+func (g *fakeLeader) append(to raft.ServerAddress, term, prev, prevTerm, commit uint64, spans ...span) raft.AppendEntriesResponse {
 	g.t.Helper()
 	q := &raft.AppendEntriesRequest{RPCHeader: g.header(), Term: term,
 		PrevLogEntry: prev, PrevLogTerm: prevTerm, LeaderCommitIndex: commit}
@@ -184,7 +184,7 @@ func (g *ghost) append(to raft.ServerAddress, term, prev, prevTerm, commit uint6
 	return r
 }
 
-// lone is one raft node of a cluster whose other members are ghosts. Its log is "bolt", "wal" (both bare) or "heal".
+// lone is one raft node of a cluster whose other members are faked. Its log is "bolt", "wal" (both bare) or "heal".
 type lone struct {
 	t      testing.TB
 	r      *raft.Raft

@@ -124,7 +124,7 @@ func TestPushAtFollower(t *testing.T) {
 	conf := servers("F", "D", "L")
 	applied := func(f *lone) (n int) { return len(f.f.copy()) }
 	f := mustLone(t, loneOpts{kind: "heal", dir: t.TempDir(), id: "F", term: 2, seed: entries(conf, span{2, 5, 1}, span{6, 10, 2})})
-	g := newGhost(t, "L", conf)
+	g := newFakeLeader(t, "L", conf)
 	push := func(index, term uint64) raft.AppendEntriesResponse { return g.append(f.addr, term, index, term, index) }
 
 	if r := push(20, 2); r.Success || r.Term != 2 {
