@@ -10,7 +10,7 @@ import (
 )
 
 // Leases are measured by a clock that goes on while the machine is suspended. A time namespace stands for a suspend of a day: it
-// moves CLOCK_BOOTTIME and leaves CLOCK_MONOTONIC alone. Where the kernel gives none, only the clock's order is looked at.
+// moves CLOCK_BOOTTIME and leaves CLOCK_MONOTONIC alone.
 func TestBootCountsSuspend(t *testing.T) {
 	const tell = "BARNABAS_TEST_TELL_BOOT"
 	if os.Getenv(tell) != "" {
@@ -25,14 +25,14 @@ func TestBootCountsSuspend(t *testing.T) {
 	cmd.Env = append(os.Environ(), tell+"=1")
 	out, err := cmd.CombinedOutput()
 	var later time.Duration
-	if _, rest, ok := strings.Cut(string(out), "boot="); !ok {
-		t.Logf("no time namespace here: %v %s", err, out)
-		later = System{}.Boot()
-	} else if _, err := fmt.Sscan(rest, (*int64)(&later)); err != nil {
-		t.Fatal(err, string(out))
-	} else {
-		later -= 24 * time.Hour
+	_, rest, ok := strings.Cut(string(out), "boot=")
+	if !ok {
+		t.Skipf("no time namespace here: %v %s", err, out)
 	}
+	if _, err := fmt.Sscan(rest, (*int64)(&later)); err != nil {
+		t.Fatal(err, string(out))
+	}
+	later -= 24 * time.Hour
 	if later < before || later > (System{}).Boot() {
 		t.Errorf("%v since boot, then %v", before, later)
 	}
