@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
@@ -76,7 +75,7 @@ type Config struct {
 	Node       Node
 	Metrics    prometheus.Gatherer
 	Partitions prometheus.Gatherer         // more metrics, for /metrics?partitions=true
-	View       func() *state.View          // the node's newest; nil: groups are not shown
+	View       func() *state.View          // the node's newest; nil: an empty one
 	Pages      Pages                       // for browsers; nil: none
 	ZooKeeper  ZooKeeper                   // nil: this node has no ZooKeeper port
 	Routes     map[string]http.HandlerFunc // more routes, by pattern; nil: none
@@ -98,6 +97,9 @@ type Console struct {
 // New starts nothing.
 func New(cfg Config) *Console {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 128)
+	if cfg.View == nil {
+		cfg.View = state.New().View
+	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
@@ -121,7 +123,7 @@ func (c *Console) Start() error {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, map[string]bool{"alive": true}) })
 	mux.HandleFunc("GET /readyz", c.readyz)
 	mux.HandleFunc("GET /healthz", c.healthz)
-	mux.HandleFunc("GET /metrics", c.metrics)
+	mux.HandleFunc("GET /metrics", c.metrics())
 	mux.HandleFunc("POST /v1/cluster/init", c.fromHere(c.init)) // there are no users yet
 	mux.HandleFunc("GET /v1/status", c.forThose(toSee, func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, c.cfg.Node.Status()) }))
 	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.forThose(toSeeGroup, c.rebalances))
@@ -191,12 +193,15 @@ func (c *Console) Stop(ctx context.Context) {
 	<-c.end
 }
 
-func (c *Console) metrics(w http.ResponseWriter, r *http.Request) {
-	shown := c.cfg.Metrics
-	if r.URL.Query().Get("partitions") == "true" {
-		shown = prometheus.Gatherers{shown, c.cfg.Partitions}
+func (c *Console) metrics() http.HandlerFunc {
+	few, all := &scrapes{of: c.cfg.Metrics}, &scrapes{of: prometheus.Gatherers{c.cfg.Metrics, c.cfg.Partitions}}
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("partitions") == "true" {
+			all.serve(w, r)
+		} else {
+			few.serve(w, r)
+		}
 	}
-	promhttp.HandlerFor(shown, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 }
 
 func (c *Console) readyz(w http.ResponseWriter, r *http.Request) {

@@ -3,8 +3,6 @@ package console
 import (
 	"net/http"
 	"time"
-
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // rebalance is one explained rebalance, oldest first in the answer.
@@ -26,11 +24,8 @@ type rebalance struct {
 // rebalances answers how a group's last generations came about, from this node's state.
 func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("group")
-	var row *state.Group
-	if c.cfg.View != nil {
-		row, _ = c.cfg.View().Group(name)
-	}
-	if row == nil {
+	row, ok := c.cfg.View().Group(name)
+	if !ok {
 		reply(w, http.StatusNotFound, map[string]string{"error": "there is no group " + name})
 		return
 	}
