@@ -114,13 +114,12 @@ func (m StateMetrics) groups(v *state.View, gauge gaugeFunc) {
 		members := len(g.Members)
 		v.Members(g.Name, func(string, *state.Znode) bool { members++; return true })
 		gauge(descMembers, float64(members), g.Name)
-		lags, unknown := map[string]id.Offset{}, map[string]bool{}
-		v.Offsets(g.Name, func(topic string, o *state.Offset) bool {
-			if end, ok := ends[id.TopicPartition{Topic: topic, Partition: o.Partition}]; ok && o.Offset >= 0 {
-				lags[topic] += max(end-o.Offset, 0)
-				unknown[topic] = unknown[topic] || end < 0
+		lags, unknown := map[string]int64{}, map[string]bool{}
+		v.Positions(g.Name, func(p state.Position) {
+			if end, ok := ends[p.TopicPartition]; ok {
+				lags[p.Topic] += p.Behind(end)
+				unknown[p.Topic] = unknown[p.Topic] || end < 0
 			}
-			return true
 		})
 		for topic, lag := range lags {
 			if !unknown[topic] {
@@ -138,11 +137,10 @@ func (m StateMetrics) endsRead(v *state.View) map[id.TopicPartition]id.Offset {
 	}
 	ends := map[id.TopicPartition]id.Offset{}
 	v.Groups(func(g *state.Group) bool {
-		v.Offsets(g.Name, func(topic string, o *state.Offset) bool {
-			if _, ok := v.Partition(topic, o.Partition); ok { // a group may have offsets of one that is gone
-				ends[id.TopicPartition{Topic: topic, Partition: o.Partition}] = -1
+		v.Positions(g.Name, func(p state.Position) {
+			if _, ok := v.Partition(p.Topic, p.Partition); ok { // a group may have offsets of one that is gone
+				ends[p.TopicPartition] = -1
 			}
-			return true
 		})
 		return true
 	})

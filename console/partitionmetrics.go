@@ -49,16 +49,15 @@ func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(descStart, float64(marks.Start), tp.Topic, strconv.Itoa(int(tp.Partition)))
 	}
 	v.Groups(func(g *state.Group) bool {
-		v.Offsets(g.Name, func(topic string, o *state.Offset) bool {
-			no := strconv.Itoa(int(o.Partition))
-			marks, leads := logs[id.TopicPartition{Topic: topic, Partition: o.Partition}]
-			if leads || controls && !hasLeader(v, topic, o.Partition) {
-				gauge(descCommitted, float64(o.Offset), g.Name, topic, no)
+		v.Positions(g.Name, func(p state.Position) {
+			no := strconv.Itoa(int(p.Partition))
+			marks, leads := logs[p.TopicPartition]
+			if leads || controls && !hasLeader(v, p.Topic, p.Partition) {
+				gauge(descCommitted, float64(p.At), g.Name, p.Topic, no)
 			}
-			if leads && o.Offset >= 0 {
-				gauge(descLag, max(float64(marks.HighWatermark-o.Offset), 0), g.Name, topic, no)
+			if leads {
+				gauge(descLag, float64(p.Behind(marks.HighWatermark)), g.Name, p.Topic, no)
 			}
-			return true
 		})
 		return true
 	})

@@ -186,6 +186,17 @@ func TestShareGroup(t *testing.T) {
 			t.Errorf("the group is done with partition %d up to offset %d, of %d", n, at, records/partitions)
 		}
 	}
+	if c := s.to.cluster; c != nil {
+		write(records, records+777)
+		awaitSums(t, c.Nodes, map[string]float64{"kafka_consumergroup_lag_sum": 777, "kafka_consumergroup_lag": 777})
+		testtool.Eventually(t, memberLimit, func() error {
+			out, err := verb(t, "", "group", "describe", "sharers", "-b", c.Bootstrap())
+			if page := adminText(t, c.Node(1).Admin, "/groups"); !strings.Contains(out, "lag 777") || !strings.Contains(page, ">777<") {
+				return fmt.Errorf("the lag is not 777: %v\n%s\n%s", err, out, page)
+			}
+			return nil
+		})
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for at, by := range s.accepted {

@@ -125,7 +125,9 @@ func showGroup(v *visit) (string, any, error) {
 	})
 	all := positions(v, name, endsFor(v, name))
 	b.Lag = lagOf(v, all)
-	if len(all) == len(allPositions(v.view, name)) { // else the curve would tell of topics that the visitor may not see
+	has := 0
+	v.view.Positions(name, func(state.Position) { has++ })
+	if len(all) == has { // else the curve would tell of topics that the visitor may not see
 		b.LagCurve = sum(v.node.Histories(v.Context(), Subject{Group: name}), func(s Sample) int64 { return s.Lag })
 	}
 	b.findReaders(all)

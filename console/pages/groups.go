@@ -136,16 +136,9 @@ func memberKind(m *state.Member) string {
 
 // position is how far a group is in a partition.
 type position struct {
-	Topic     string
-	Partition int32
-	At        id.Offset // that it reads next
-	done      int64     // of later ones, which a share group has had already
-	End       id.Offset // -1: not known
-	Reader    string
-}
-
-func (p *position) place() id.TopicPartition {
-	return id.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+	state.Position
+	End    id.Offset // -1: not known
+	Reader string
 }
 
 // Lag is how many records the group has not read; -1: not known.
@@ -153,41 +146,25 @@ func (p *position) Lag() int64 {
 	if p.End < 0 {
 		return -1
 	}
-	return max(int64(p.End-p.At)-p.done, 0)
+	return p.Behind(p.End)
 }
 
 // positions are those of a group in the topics that the visitor may see.
 func positions(v *visit, group string, ends map[id.TopicPartition]id.Offset) (out []position) {
 	may := map[string]bool{}
-	all := allPositions(v.view, group)
-	out = all[:0]
-	for _, p := range all {
+	v.view.Positions(group, func(p state.Position) {
 		if _, asked := may[p.Topic]; !asked {
 			may[p.Topic] = v.may(acl.Describe, acl.Topic, p.Topic)
 		}
-		if end, known := ends[p.place()]; known {
-			p.End = end
+		end, known := ends[p.TopicPartition]
+		if !known {
+			end = -1
 		}
 		if may[p.Topic] {
-			out = append(out, p)
+			out = append(out, position{Position: p, End: end})
 		}
-	}
+	})
 	return out
-}
-
-// allPositions do not know their ends.
-func allPositions(v *state.View, group string) (out []position) {
-	v.Offsets(group, func(topic string, o *state.Offset) bool {
-		out = append(out, position{Topic: topic, Partition: o.Partition, At: o.Offset, End: -1})
-		return true
-	})
-	v.SharePartitions(group, func(s *state.SharePartition) bool {
-		if t, ok := v.TopicByID(s.Topic); ok {
-			out = append(out, position{Topic: t.Name, Partition: s.Partition, At: s.Start, done: s.Done, End: -1})
-		}
-		return true
-	})
-	return slices.DeleteFunc(out, func(p position) bool { return p.At < 0 })
 }
 
 // Lags are those of all groups, in the partitions whose ends are given.
@@ -198,10 +175,9 @@ func Lags(v *state.View, ends map[id.TopicPartition]id.Offset) map[Subject]Readi
 			return true
 		}
 		var r Reading
-		for _, p := range allPositions(v, g.Name) {
-			p.End = ends[p.place()] // 0, and so no lag, where another node leads
-			r.Lag += p.Lag()
-		}
+		v.Positions(g.Name, func(p state.Position) {
+			r.Lag += p.Behind(ends[p.TopicPartition]) // 0, and so no lag, where another node leads
+		})
 		out[Subject{Group: g.Name}] = r
 		return true
 	})
@@ -213,7 +189,7 @@ func endsFor(v *visit, groups ...string) map[id.TopicPartition]id.Offset {
 	of := map[id.TopicPartition]bool{}
 	for _, g := range groups {
 		for _, p := range positions(v, g, nil) {
-			of[p.place()] = true
+			of[p.TopicPartition] = true
 		}
 	}
 	return offsetsAt(v, slices.Collect(maps.Keys(of)), request.Latest)
