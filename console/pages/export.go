@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -16,8 +18,8 @@ import (
 )
 
 const (
-	mostExports         = 2           // at a time; they have places of their own, since they may take long
-	exportStep          = time.Minute // for one fetch, and for the visitor to take its records
+	mostExports         = 4           // at a time, half of them for one address
+	exportStep          = time.Minute // for one fetch
 	mostExportedHeaders = 10_000      // of one record
 )
 
@@ -56,14 +58,43 @@ func lossless(p []byte) any {
 	return map[string][]byte{"base64": p}
 }
 
+// downloaders are the addresses to which exports are being sent. That may take long, so nobody waits for a place.
+type downloaders struct {
+	mu    sync.Mutex
+	hosts []string
+}
+
+func (d *downloaders) enter(host string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	own := 0
+	for _, h := range d.hosts {
+		if h == host {
+			own++
+		}
+	}
+	if len(d.hosts) == mostExports || own == mostExports/2 {
+		return fmt.Errorf("this node sends %d downloads already, %d of them to your address: wait for one to end, or ask another node", len(d.hosts), own)
+	}
+	d.hosts = append(d.hosts, host)
+	return nil
+}
+
+func (d *downloaders) leave(host string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	i := slices.Index(d.hosts, host)
+	d.hosts = slices.Delete(d.hosts, i, i+1)
+}
+
 // sendExport breaks the connection off when it cannot go on, so that nobody takes a part for the whole.
 func (p *Pages) sendExport(w http.ResponseWriter, v *visit, r *http.Request, e *export) {
-	leave, err := p.exports.enter(v.Context())
+	err := p.exports.enter(v.Client.Host)
 	if err != nil {
 		p.explain(w, r, err)
 		return
 	}
-	defer leave()
+	defer p.exports.leave(v.Client.Host)
 	(&download{name: e.topic.Name + ".jsonl"}).send(w)
 	for _, tp := range e.of {
 		for at, has := e.from[tp]; has && at < e.ends[tp]; {

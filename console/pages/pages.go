@@ -102,14 +102,14 @@ type Pages struct {
 	drawn    map[string]*template.Template
 
 	places  places // of visitors for whom records are unpacked, or all there are of something gone through
-	exports places
+	exports downloaders
 }
 
 var _ console.Pages = (*Pages)(nil)
 
 // New reads the templates.
 func New(node Node, readOnly bool, log *slog.Logger) *Pages {
-	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces), exports: make(places, mostExports)}
+	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces)}
 	frame := template.Must(template.New("").Funcs(words).ParseFS(files, "frame.html"))
 	for _, name := range append(names(), "change", "refused") {
 		p.drawn[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))

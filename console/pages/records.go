@@ -135,12 +135,16 @@ func showRecords(v *visit) (string, any, error) {
 	for n := range t.Partitions {
 		number := strconv.Itoa(int(n))
 		numbers = append(numbers, number, number)
-		if b.Partition == number || b.Partition == "" && t.Partitions <= allPartitions {
+		if b.Partition == number || b.Partition == "" && (t.Partitions <= allPartitions || q.Has("download")) {
 			of = append(of, id.TopicPartition{Topic: t.Name, Partition: n})
 		}
 	}
 	if len(of) == 0 {
+		if q.Has("download") {
+			return "", nil, &fault{http.StatusNotFound, "There is nothing to download", "The topic has no partition " + b.Partition + "."}
+		}
 		b.Partition, of = "0", []id.TopicPartition{{Topic: t.Name}}
+		q.Set("partition", b.Partition)
 	}
 	if t.Partitions <= allPartitions {
 		b.Partitions = choices(b.Partition, numbers...)

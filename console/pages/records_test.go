@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -225,4 +226,18 @@ func TestDownloadOfRecords(t *testing.T) {
 	has(t, "no offset", open(path+"offset&at=x", ""), 400, "An offset is a number")
 	n.answer = nil
 	has(t, "no leader", open(path+"oldest", ""), 503, "would lack its records")
+}
+
+// A file has the partitions that were asked for, also where the page would show another.
+func TestDownloadOfAWideTopic(t *testing.T) {
+	wide := topic("t", 1)
+	wide.GetCreateTopic().Assignments = slices.Repeat(wide.GetCreateTopic().Assignments, allPartitions+1)
+	n := newNode(t, wide)
+	n.log(t, []record.Record{{}}) // answers for partition 0 alone
+	open := serve(t, n, nil)
+	const path = "/topics/t/records?download&from=oldest"
+	has(t, "the link", open("/topics/t/records", ""), 200, `href="?download=&amp;from=oldest&amp;partition=0"`)
+	has(t, "one", open(path+"&partition=0", ""), 200, `"offset":0`)
+	has(t, "all", open(path, ""), 503, "would lack its records")
+	has(t, "none", open(path+"&partition=999", ""), 404, "no partition 999")
 }
