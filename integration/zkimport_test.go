@@ -464,3 +464,33 @@ func TestImportOfKafkasSettings(t *testing.T) {
 	words(t, shown(admin.DescribeUserSCRAMs(t.Context())), "alice", "4096")
 	words(t, shown(admin.DescribeACLs(t.Context(), kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Operations(kadm.OpRead))), "User:alice")
 }
+
+// What the source hides of its users is taken only by a cluster that hides it too.
+func TestImportKeepsPasswordsHidden(t *testing.T) {
+	t.Parallel()
+	old := reference.ZooKeeper(t)
+	from := openZnodes(t, old.Addr)
+	from.make("/config", nil, 0)
+	from.make("/config/users", nil, 0)
+	from.make("/config/users/open", []byte(`{"version":1,"config":{}}`), 0)
+	from.make("/config/users/closed", []byte(`{"version":1,"config":{}}`), 0, zk.DigestACL(zk.PermAll, "owner", "secret")...)
+	args := []string{"--from", old.Addr, "--auth", ownersFile(t), "--kafka-settings", "-z"}
+
+	c := harness.Start(t, harness.Options{})
+	words(t, takeOver(t, 1, append(args, c.ZooKeeper())...), "authorizer", "/config/users/closed")
+	if names, _, err := openZnodes(t, c.ZooKeeper()).Children("/config/users"); fmt.Sprint(names) != "[open]" {
+		t.Errorf("everybody reads %v, %v", names, err)
+	}
+
+	c = harness.Start(t, harness.Options{Properties: map[string]string{"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
+		"allow.everyone.if.no.acl.found": "true", "super.users": "User:admin",
+		"zookeeper.sasl.jaas.config": `org.apache.zookeeper.server.auth.DigestLoginModule required user_admin="secret";`}})
+	login := filepath.Join(t.TempDir(), "admin.properties")
+	if err := os.WriteFile(login, []byte(`security.protocol=SASL_PLAINTEXT
+sasl.mechanism=PLAIN
+sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret";
+`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	words(t, takeOver(t, 0, append(args, c.ZooKeeper(), "--command-config", login)...), " 2 created")
+}

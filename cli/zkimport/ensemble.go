@@ -24,6 +24,13 @@ type Servers struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
+// withoutLogin reaches the same servers as anybody can.
+func (s *Servers) withoutLogin() Servers {
+	return Servers{Addrs: s.Addrs, Chroot: s.Chroot, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}}
+}
+
 // patience is for how long an ensemble may answer nothing at all: it may be electing a leader, or be started again.
 const patience = 2 * time.Minute
 

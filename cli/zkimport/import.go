@@ -35,6 +35,7 @@ type Config struct {
 type Import struct {
 	Config
 	to      [connections]*ensemble
+	nobody  *ensemble     // at the target too, without a login
 	next    atomic.Uint32 // of them
 	seen    *sync.Map     // paths that the source has had, while it is followed; nil: it is not
 	roots   sync.Map      // paths at the target that are other names of its root
@@ -62,7 +63,7 @@ func (f *Figures) String() string {
 
 // New prepares an import and asks nothing yet. Close it.
 func New(c Config) *Import {
-	im := &Import{Config: c}
+	im := &Import{Config: c, nobody: &ensemble{Servers: c.To.withoutLogin()}}
 	for i := range im.to {
 		im.to[i] = &ensemble{Servers: c.To, next: i}
 	}
@@ -83,6 +84,7 @@ func (im *Import) Reach(ctx context.Context) error { return im.to[0].sync(ctx) }
 
 // Close ends the sessions at the target.
 func (im *Import) Close() {
+	im.nobody.close()
 	for _, e := range im.to {
 		e.close()
 	}
@@ -348,6 +350,12 @@ func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
 	}
 	n, code, err := im.From.node(ctx, e.path)
 	if im.ofKafka(e.path) {
+		if shown, err := im.wouldExpose(ctx, e.path, n.ACL); err != nil {
+			return leaf, err
+		} else if shown {
+			im.left.add(exposed, e.path)
+			return leaf, nil
+		}
 		n.ACL = nil
 	}
 	switch {

@@ -1,10 +1,13 @@
 package zkimport
 
 import (
+	"context"
 	"encoding/json"
 	"reflect"
 	"slices"
+	"strings"
 
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
@@ -24,6 +27,17 @@ func setting(path string) bool {
 func (im *Import) ofKafka(path string) bool {
 	_, at := im.cutRoot(path)
 	return at != "" && at != "/" && ztree.Kafkas(at)
+}
+
+// wouldExpose tells whether a node may have the verifier of a password that its list hides at the source, and that everybody could read at the target.
+func (im *Import) wouldExpose(ctx context.Context, path string, list []jute.ACL) (bool, error) {
+	const read = 1
+	open := len(list) == 0 || slices.ContainsFunc(list, func(a jute.ACL) bool { return a.Scheme == "world" && a.Perms&read != 0 })
+	if _, at := im.cutRoot(path); open || !strings.HasPrefix(at, "/config/users/") {
+		return false, nil
+	}
+	_, code, err := im.nobody.node(ctx, path)
+	return code != jute.NoAuth, err
 }
 
 // stays tells whether one of Kafka's paths outlives what is deleted at the source. The cluster's own users and rights do. So do the settings of a

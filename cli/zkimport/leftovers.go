@@ -21,6 +21,7 @@ const (
 	// From here on somebody has to do something.
 	unreadable
 	hidden
+	exposed
 	forbidden
 	oversized
 	occupied
@@ -37,6 +38,7 @@ var reasons = map[reason]string{
 	onlyHere:   "only at the target: they stay without --delete, or while a client's session has them",
 	unreadable: "the source's access list does not let this client read them: --auth proves more",
 	hidden:     "the source shows their access list without passwords: --auth has to prove who may change it, or a super user",
+	exposed:    "the source hides what their passwords are verified by, and the target would show it to everybody: give the cluster an authorizer, and let a super user log in to import (--command-config)",
 	forbidden:  "an access list at the target forbids it: let a super user import (--auth for the superDigest, or --command-config)",
 	oversized:  "larger than the target takes: 1 MiB with path and access list",
 	occupied:   "a client of the target has an ephemeral node there",
