@@ -45,11 +45,11 @@ func (a *app) clusterDoctor() *cobra.Command {
 				return errors.Join(a.json(got), wrong)
 			}
 			if len(got.Found) == 0 {
-				fmt.Fprintf(a.Out, "%s, %s: all is well\n", tell.Count(got.Brokers, "broker"), tell.Count(got.Topics, "topic"))
+				a.printf("%s, %s: all is well\n", tell.Count(got.Brokers, "broker"), tell.Count(got.Topics, "topic"))
 			}
 			words := map[string]string{"bad": "WRONG", "care": "LOOK ", "note": "NOTE "}
 			for _, f := range got.Found {
-				fmt.Fprintf(a.Out, "%s %s: %s\n", words[f.Mood], f.Where, f.What)
+				a.printf("%s %s: %s\n", words[f.Mood], f.Where, f.What)
 			}
 			return wrong
 		}}

@@ -253,11 +253,11 @@ func (a *app) groupDescribe() *cobra.Command {
 }
 
 func (a *app) printGroup(v groupView) error {
-	fmt.Fprintf(a.Out, "%s: %s, %s", v.Name, v.Type, v.State)
+	a.printf("%s: %s, %s", v.Name, v.Type, v.State)
 	if v.Strategy != "" {
-		fmt.Fprintf(a.Out, ", strategy %s", v.Strategy)
+		a.printf(", strategy %s", v.Strategy)
 	}
-	fmt.Fprintf(a.Out, ", %d members, lag %d\n", len(v.Members), v.Lag)
+	a.printf(", %d members, lag %d\n", len(v.Members), v.Lag)
 	if len(v.Members) > 0 {
 		rows := [][]string{{"MEMBER", "KIND", "CLIENT", "HOST", "PARTITIONS"}}
 		for _, m := range v.Members {
@@ -313,10 +313,10 @@ func (a *app) groupExplain() *cobra.Command {
 				return a.json(got)
 			}
 			for _, r := range got.Rebalances {
-				fmt.Fprintf(a.Out, "%s  %sgeneration %d  %s: %s\n", r.Time.Local().Format(time.DateTime), strings.TrimPrefix(r.Kind+" ", " "), r.Generation, r.Cause, r.Why)
-				fmt.Fprintf(a.Out, "    members %d -> %d, waited %s", r.Before, r.After, time.Duration(r.WaitedMs)*time.Millisecond)
+				a.printf("%s  %sgeneration %d  %s: %s\n", r.Time.Local().Format(time.DateTime), strings.TrimPrefix(r.Kind+" ", " "), r.Generation, r.Cause, r.Why)
+				a.printf("    members %d -> %d, waited %s", r.Before, r.After, time.Duration(r.WaitedMs)*time.Millisecond)
 				if r.WaitedFor != "" {
-					fmt.Fprintf(a.Out, ", last for %s", r.WaitedFor)
+					a.printf(", last for %s", r.WaitedFor)
 				}
 				fmt.Fprintln(a.Out)
 				for _, part := range []struct {
@@ -324,7 +324,7 @@ func (a *app) groupExplain() *cobra.Command {
 					list []string
 				}{{"joined", r.Joined}, {"left", r.Left}, {"held", r.Holds}} {
 					if len(part.list) > 0 {
-						fmt.Fprintf(a.Out, "    %s: %s\n", part.word, strings.Join(part.list, ", "))
+						a.printf("    %s: %s\n", part.word, strings.Join(part.list, ", "))
 					}
 				}
 			}

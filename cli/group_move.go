@@ -87,7 +87,7 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 	told := ""
 	for !check && len(missing) > 0 && time.Now().Before(ends) {
 		if line := moveLine(now); line != told && a.output != "json" {
-			fmt.Fprintf(a.Out, "%s  %s; missing: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
+			a.printf("%s  %s; missing: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
 			told = line
 		}
 		select {

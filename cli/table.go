@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"unicode/utf8"
@@ -29,9 +28,19 @@ func columnsOf(w io.Writer) int {
 }
 
 func writeTable(out io.Writer, rows [][]string, room int) error {
+	shown := make([][]string, len(rows))
+	for r, row := range rows {
+		for _, cell := range row {
+			shown[r] = append(shown[r], harmless(cell))
+		}
+	}
+	widths, fits := fit(shown, room)
+	if !fits && len(shown) > 1 {
+		shown = stacked(shown)
+		widths, _ = fit(shown, room)
+	}
 	w := tabwriter.NewWriter(out, 0, 8, columnGap, ' ', 0)
-	widths := fit(rows, room)
-	for _, row := range rows {
+	for _, row := range shown {
 		rest, line := slices.Clone(row), make([]string, len(row))
 		for more := true; more; more = strings.Join(rest, "") != "" {
 			for i := range rest {
@@ -43,8 +52,25 @@ func writeTable(out io.Writer, rows [][]string, room int) error {
 	return w.Flush()
 }
 
-// fit narrows the widest columns until all have room. Headings and numbers stay whole, and where even they have no room nothing is narrowed.
-func fit(rows [][]string, room int) []int {
+// stacked has a line for each cell, behind its heading, and an empty one between rows.
+func stacked(rows [][]string) (out [][]string) {
+	for _, row := range rows[1:] {
+		out = append(out, nil)
+		for i, cell := range row {
+			heading := ""
+			if i < len(rows[0]) {
+				heading = rows[0][i]
+			}
+			if cell != "" {
+				out = append(out, []string{heading, cell})
+			}
+		}
+	}
+	return out[1:]
+}
+
+// fit narrows the widest columns until all have room. Headings, words and the first column stay whole. Where even they have no room, nothing is narrowed.
+func fit(rows [][]string, room int) (widths []int, fits bool) {
 	var whole, least []int
 	for r, row := range rows {
 		for i, cell := range row {
@@ -53,12 +79,15 @@ func fit(rows [][]string, room int) []int {
 			}
 			n := utf8.RuneCountInString(cell)
 			whole[i] = max(whole[i], n)
-			if _, err := strconv.ParseInt(cell, 10, 64); err == nil || r == 0 {
+			if r == 0 || i == 0 {
 				least[i] = max(least[i], n)
+			}
+			for word := range strings.SplitSeq(strings.ReplaceAll(cell, ",", ", "), " ") {
+				least[i] = max(least[i], utf8.RuneCountInString(word))
 			}
 		}
 	}
-	widths := make([]int, len(whole))
+	widths = make([]int, len(whole))
 	for most := room; most > 0; most-- {
 		all := -columnGap
 		for i := range widths {
@@ -66,10 +95,10 @@ func fit(rows [][]string, room int) []int {
 			all += widths[i] + columnGap
 		}
 		if all <= room {
-			return widths
+			return widths, true
 		}
 	}
-	return whole
+	return whole, room == 0
 }
 
 // firstLine is as much of a text as has room. It ends with a word or an item of a list, if it can.

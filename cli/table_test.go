@@ -6,17 +6,19 @@ import (
 	"unicode/utf8"
 )
 
-// A table fits each terminal that has room for its headings and numbers, and loses nothing.
+// A table fits each terminal that has room for a heading and a name. It breaks no name, and loses nothing.
 func TestTablesFit(t *testing.T) {
-	rows := [][]string{{"MEMBER", "LAG", "READS"}, {strings.Repeat("ü", 70), "1234567890", strings.Repeat("x 10,11,", 9)}, {"a", "0", ""}}
-	const least = len("MEMBER  1234567890  READS")
+	name := strings.Repeat("ü", 70)
+	rows := [][]string{{"MEMBER", "IN SYNC", "READS"}, {name, "1234567890", strings.Repeat("x 10,11,", 9)}, {"a", "0", ""}}
+	const least, inColumns = len("IN SYNC  ") + 70, 70 + len("  1234567890  READS")
 	for room := range 170 {
 		var b strings.Builder
 		if err := writeTable(&b, rows, room); err != nil {
 			t.Fatal(err)
 		}
 		text := b.String()
-		if strings.Count(text, "ü") != 70 || strings.Count(text, "11") != 9 || !strings.Contains(text, "1234567890") || room < least && strings.Count(text, "\n") != len(rows) {
+		if !strings.Contains(text, name) || strings.Count(text, "11") != 9 || !strings.Contains(text, "1234567890") ||
+			(strings.Count(text, "IN SYNC") == 1) != (room == 0 || room >= inColumns) || room == 0 && strings.Count(text, "\n") != len(rows) {
 			t.Fatalf("in %d columns:\n%s", room, text)
 		}
 		for line := range strings.SplitSeq(text, "\n") {
@@ -24,5 +26,15 @@ func TestTablesFit(t *testing.T) {
 				t.Fatalf("wider than %d:\n%s", room, text)
 			}
 		}
+	}
+}
+
+// Clients choose their names. None of them gives orders to the operator's terminal, or makes a line of its own.
+func TestNamesDoNotReachTheTerminal(t *testing.T) {
+	const name, shown = "ü\x1b[2J\n\t\u009b", `ü\x1b[2J\n\t\u009b`
+	var b strings.Builder
+	a := app{Streams: Streams{Out: &b}}
+	if err := a.printGroup(groupView{Name: name, Type: name, Strategy: name, Members: []memberView{{ID: name}}}); err != nil || strings.Count(b.String(), shown) != 4 {
+		t.Errorf("%q, %v", b.String(), err)
 	}
 }

@@ -173,12 +173,12 @@ func (a *app) txnDescribe() *cobra.Command {
 				return a.json(views)
 			}
 			for _, v := range views {
-				fmt.Fprintf(a.Out, "%s: %s, producer %d in epoch %d, timeout %s\n", v.ID, v.State, v.ProducerID, v.Epoch, v.Timeout)
+				a.printf("%s: %s, producer %d in epoch %d, timeout %s\n", v.ID, v.State, v.ProducerID, v.Epoch, v.Timeout)
 				if v.Began != nil {
-					fmt.Fprintf(a.Out, "  began %s\n", v.Began.Format(time.RFC3339))
+					a.printf("  began %s\n", v.Began.Format(time.RFC3339))
 				}
 				if v.Partitions != "" {
-					fmt.Fprintf(a.Out, "  partitions that wait for its end: %s\n", v.Partitions)
+					a.printf("  partitions that wait for its end: %s\n", v.Partitions)
 				}
 			}
 			return nil
