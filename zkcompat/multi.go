@@ -103,9 +103,11 @@ func (m multi) carryOut(ws []Write) (results []Result, ok bool) {
 	if len(held) > 0 && len(m.r.body) > bulkBytes { // others would wait with it
 		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition has at most %d bytes: use several", bulkBytes)}}, true
 	}
-	refused, why, ok := m.await(held)
-	if !ok {
-		return nil, false
+	refused, why := disagreeing(c.s.published().State(), registrations)
+	if why == jute.OK {
+		if refused, why, ok = m.await(held); !ok {
+			return nil, false
+		}
 	}
 	e := c.examiner(c.s.published())
 	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, func(t Tree, w *Write) jute.Code {
@@ -138,6 +140,24 @@ func heldParts(t Tree, ws []Write) (registrations, claims []Write) {
 		}
 	}
 	return registrations, claims
+}
+
+// disagreeing refuses a registration of another library than an earlier one of its group. The coordinator is asked about one at a time, and would take the
+// earlier one for lost.
+func disagreeing(v *state.View, registrations []Write) (refused Write, why jute.Code) {
+	families := map[string]string{}
+	for _, w := range registrations {
+		group := state.ParsePath(w.Path).Group
+		reg, ok := state.ParseRegistration(w.Data)
+		if !ok || !v.GateOn(group, state.GateDialect) {
+			continue
+		}
+		if earlier, ok := families[group]; ok && earlier != reg.Dialect.Family() {
+			return w, jute.NodeExists
+		}
+		families[group] = reg.Dialect.Family()
+	}
+	return Write{}, jute.OK
 }
 
 // await waits for one part after the other, until one is refused.

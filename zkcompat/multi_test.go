@@ -139,6 +139,23 @@ func TestMultiRegistersAConsumer(t *testing.T) {
 	}
 }
 
+// Libraries that assign partitions otherwise do not get into a group by coming together.
+func TestMultiRegistersOneLibrary(t *testing.T) {
+	f := newFold(t, 1).raise(t, state.MultiLevel)
+	_, addr := serve(t, f.coordinated(t, f.coordinate(t), 0).b, nil)
+	c := session(t, addr)
+	f.group(t, c)
+	c.create("/consumers/h", "", 0)
+	c.create("/consumers/h/ids", "", 0)
+	const second, pykafka = "/consumers/g/ids/n", "t"
+	jvm := func(path string) jute.Part { return creates(path, string(jvmRegistration("t")), jute.FlagEphemeral) }
+	first := jvm("/consumers/g/ids/m")
+	c.wantMulti([]jute.Code{0, jute.NodeExists}, first, creates(second, pykafka, jute.FlagEphemeral))
+	c.wantMulti([]jute.Code{0, 0, jute.NodeExists}, first, jvm(second),
+		jute.Part{Op: jute.OpSetData, Record: &jute.SetDataRequest{Path: second, Data: []byte(pykafka), Version: -1}})
+	c.wantMulti(nil, first, jvm(second), creates("/consumers/h/ids/n", pykafka, jute.FlagEphemeral))
+}
+
 // Two transactions claim each other's partition. One is refused for that, so the other is known to wait. It does so as a whole, and over a fail-over.
 func TestMultiWaitsForAClaim(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.MultiLevel)

@@ -63,7 +63,7 @@ func (c *Groups) desire(g *group) {
 			return true // it would fail the rebalances of all: nobody is shown it
 		}
 		w.members = append(w.members, memberID)
-		g.families[family(p.reg.Dialect)]++
+		g.families[p.reg.Dialect.Family()]++
 		if p.reg.Pattern != "static" {
 			patterns = append(patterns, p.reg)
 			return true

@@ -34,7 +34,7 @@ func (c *Groups) joinSettled(g *group, h *parked, res *statepb.Result) {
 		return
 	}
 	if h.proposal.GetTick() != nil && h.reg.ok {
-		g.coming = append(g.coming, comer{h.memberID, family(h.reg.reg.Dialect), c.Now + comesWithin})
+		g.coming = append(g.coming, comer{h.memberID, h.reg.reg.Dialect.Family(), c.Now + comesWithin})
 	}
 	h.result, h.gate = res, state.GateGenerations
 	c.park(&g.joins, h)
@@ -96,15 +96,6 @@ func (c *Groups) turnJoins(g *group) {
 	})
 }
 
-// family is who computes the same partitions from the same input. Readers of one family cannot even read what another one registers.
-func family(d state.Dialect) string {
-	switch d {
-	case state.DialectPykafka, state.DialectWvanbergen:
-		return d.String()
-	}
-	return "jvm"
-}
-
 // disagrees tells why a registration cannot be beside the members that the group has: they assign partitions otherwise. "": it can.
 func (c *Groups) disagrees(g *group, h *parked) string {
 	if !h.reg.ok {
@@ -117,14 +108,14 @@ func (c *Groups) disagrees(g *group, h *parked) string {
 		return ""
 	}
 	c.look(g)
-	mine, others := family(h.reg.reg.Dialect), len(g.want.members)
+	mine, others := h.reg.reg.Dialect.Family(), len(g.want.members)
 	others -= g.families[mine]
-	if own := g.regs[h.memberID]; own.ok && family(own.reg.Dialect) != mine {
+	if own := g.regs[h.memberID]; own.ok && own.reg.Dialect.Family() != mine {
 		others--
 	}
 	other := others > 0 || slices.ContainsFunc(g.coming, func(x comer) bool { return x.memberID != h.memberID && x.family != mine })
 	for _, a := range c.asked {
-		if a.group == g.name && a.gate == "" && a.memberID != h.memberID && a.reg.ok && family(a.reg.reg.Dialect) != mine {
+		if a.group == g.name && a.gate == "" && a.memberID != h.memberID && a.reg.ok && a.reg.reg.Dialect.Family() != mine {
 			other = true
 		}
 	}

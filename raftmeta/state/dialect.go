@@ -23,6 +23,15 @@ func (d Dialect) String() string {
 	return [...]string{"unknown", "jvm", "kafka-node", "pykafka", "wvanbergen"}[d]
 }
 
+// Family is who computes the same partitions from the same input. Readers of one family cannot even read what another one registers.
+func (d Dialect) Family() string {
+	switch d {
+	case DialectPykafka, DialectWvanbergen:
+		return d.String()
+	}
+	return "jvm"
+}
+
 // registrationDialect reads it off the raw registration.
 func registrationDialect(raw []byte) Dialect {
 	if len(raw) == 0 {
