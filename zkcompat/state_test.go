@@ -295,6 +295,24 @@ func TestWatchesOverASnapshot(t *testing.T) {
 	}
 }
 
+// A node may come and go within a snapshot. Who waits for it loses his connection, as at a ZooKeeper, and so knows that he may have missed it.
+func TestNodeComesAndGoesWithinASnapshot(t *testing.T) {
+	f := newFold(t, 1).raise(t, state.MultiLevel)
+	ahead, behind := f.node(t, 0), f.node(t, 0)
+	_, addr := serve(t, ahead.b, nil)
+	_, other := serve(t, behind.b, nil)
+	writer, watcher := session(t, addr), session(t, other)
+	watcher.call(jute.OpExists, &jute.PathWatch{Path: "/ready", Watch: true})
+	f.mu.Lock()
+	f.nodes = []*foldNode{ahead}
+	f.mu.Unlock()
+	writer.wantMulti(nil, creates("/ready", "", 0), removes("/ready"))
+	behind.b.Reset(ahead.View())
+	if closed, got := watcher.closed(time.Minute); !closed || len(got) > 0 {
+		t.Errorf("closed %v, %v", closed, got)
+	}
+}
+
 // The last owner is named in the command that completes a generation. What it calls itself need not be a text.
 func TestOwnerOfAnyBytes(t *testing.T) {
 	f := newFold(t, 1)

@@ -375,7 +375,7 @@ func (s *Server) left(session id.SessionID) {
 }
 
 // reset treats every armed watch as possibly changed: after a received snapshot there is no list of changes. Who has persistent watches must connect
-// again: only then does a client know that it has to look at everything anew.
+// again: only then does a client know that it has to look at everything anew. So must who waits for a node that may have come and gone.
 func (s *Server) reset(before Tree) {
 	for _, c := range s.watches.persisting() {
 		c.kill("this node received a snapshot, and cannot tell what the client's persistent watches have missed")
@@ -394,6 +394,10 @@ func (s *Server) compare(t table, path string, before Tree) {
 	was, had := before.Node(path, ztree.Observer{})
 	is, has := s.tree.Node(path, ztree.Observer{})
 	switch {
+	case !had && !has:
+		for _, w := range s.watches.take(t, path, func(w *watch) bool { return !w.absent }) {
+			w.c.kill("this node received a snapshot, and cannot tell whether a node that the client waits for has come and gone")
+		}
 	case !had || !has:
 	case is.Stat.Czxid != was.Stat.Czxid:
 		s.send(t, news{before, path, path}, jute.NodeDeleted, nil)
