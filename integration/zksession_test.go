@@ -260,8 +260,15 @@ func TestReadOnlyAtANodeThatStartsAlone(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), python, "-c", readOnlyClient, alone.ZooKeeper).CombinedOutput(); err != nil || !strings.Contains(string(out), "CONNECTED_RO before") {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	words(t, adminText(t, alone.Admin, "/commands/is_read_only"), `"read_only":true`)
+	if summed(t, []*harness.Node{alone}, "barnabas_zk_packets_received_total") == 0 {
+		t.Error("the metrics know nothing of the read-only client")
+	}
 	c.Node(2).Start()
 	testtool.Eventually(t, harness.StartLimit, func() error {
+		if text := adminText(t, alone.Admin, "/commands/is_read_only"); !strings.Contains(text, `"read_only":false`) {
+			return errors.New(text)
+		}
 		_, err := writer.Set("/kept", []byte("after"), -1)
 		return err
 	})

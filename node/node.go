@@ -110,6 +110,7 @@ type node struct {
 	mu      sync.Mutex
 	kafka   atomic.Pointer[broker.Server]   // nil before the first registration
 	places  atomic.Pointer[connlimit.Limit] // of its clients
+	zkAlone atomic.Pointer[zkcompat.Server] // while serveAlone serves
 	serving bool                            // both ports answer
 	foundID string                          // cluster id, should this node found the cluster
 }
@@ -235,14 +236,14 @@ func (n *node) assembleRooms() (err error) {
 	if n.zk, err = zkcompat.New(n.zkConfig); err != nil {
 		return err
 	}
-	registry.MustRegister(zkMetrics{n.zk})
+	registry.MustRegister(zkMetrics{n.zkAtPort})
 	if cfg.AdminListen != "" {
 		adminTLS, err := secure(cfg.AdminTLS, log.With("room", "node", "port", "admin"))
 		if err != nil {
 			return err
 		}
 		consoleLog := log.With("room", "console")
-		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: n.zk, Metrics: registry, Partitions: ofPartitions, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
+		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: zkCommands{n.zkAtPort}, Metrics: registry, Partitions: ofPartitions, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
 		if cfg.Console {
 			n.schemas = schemas.New(schemas.Config{Folder: cfg.Schemas, Registry: cfg.SchemaRegistry, FS: n.dir.fs, Clock: n.clock})
 			c.Pages = pages.New(seat{n}, !n.changesByConsole(c.Access), consoleLog)

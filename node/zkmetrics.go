@@ -16,7 +16,7 @@ var (
 )
 
 // zkMetrics shows what `mntr` tells of this node.
-type zkMetrics struct{ server *zkcompat.Server }
+type zkMetrics struct{ server func() *zkcompat.Server }
 
 // Describe implements prometheus.Collector.
 func (m zkMetrics) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, ch) }
@@ -24,7 +24,7 @@ func (m zkMetrics) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByC
 // Collect implements prometheus.Collector.
 func (m zkMetrics) Collect(ch chan<- prometheus.Metric) {
 	const counter, gauge = prometheus.CounterValue, prometheus.GaugeValue
-	st := m.server.Stats()
+	st := m.server().Stats()
 	ch <- prometheus.MustNewConstMetric(descZKConnections, gauge, float64(st.Connections))
 	ch <- prometheus.MustNewConstMetric(descZKWatches, gauge, float64(st.Watches))
 	ch <- prometheus.MustNewConstMetric(descZKOutstanding, gauge, float64(st.Outstanding))

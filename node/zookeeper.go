@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -81,7 +82,21 @@ func (n *node) serveAlone(ctx context.Context) error {
 		return err
 	}
 	n.log.Info("there is no quorum: read-only clients are shown what this node has", "zookeeper", n.cfg.ZooKeeperListen, "index", v.Index())
+	n.zkAlone.Store(server)
+	defer n.zkAlone.Store(nil)
 	return server.Serve(ctx, l)
+}
+
+// zkAtPort is the server that clients meet now.
+func (n *node) zkAtPort() *zkcompat.Server { return cmp.Or(n.zkAlone.Load(), n.zk) }
+
+// zkCommands implements console.ZooKeeper.
+type zkCommands struct{ server func() *zkcompat.Server }
+
+func (z zkCommands) CommandNames() []string { return z.server().CommandNames() }
+
+func (z zkCommands) Command(ctx context.Context, name string, send func(map[string]any)) {
+	z.server().Command(ctx, name, send)
 }
 
 // stored is metadata that nobody can change.
