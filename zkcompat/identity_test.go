@@ -91,25 +91,33 @@ func TestCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	own := []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}
-	_, addr := serveThrough(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) {
-		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:CN=ops,O=Acme"}}, slog.New(slog.DiscardHandler))
-	}, func(l net.Listener) net.Listener {
+	withTLS := func(l net.Listener) net.Listener {
 		return tlsfiles.Either(l, &tls.Config{Certificates: own, ClientAuth: tls.RequestClientCert}, nil)
-	})
+	}
+	_, byList := serveThrough(t, newFold(t, 1).backend(t), nil, withTLS)
+	session(t, byList).must(jute.OpCreate, &jute.CreateRequest{Path: "/ops", ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "x509", ID: "CN=ops,O=Acme"}}})
+	_, byName := serveThrough(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) {
+		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:CN=ops,O=Acme"}}, slog.New(slog.DiscardHandler))
+	}, withTLS)
+	const user = "/config/users/x"
 	for _, c := range []struct {
-		secure bool
-		shown  []tls.Certificate
-		want   jute.Code
-	}{{true, own, jute.NoNode}, {true, nil, jute.NoAuth}, {false, nil, jute.NoAuth}} {
-		client := dialRaw(t, addr)
+		addr, path string
+		secure     bool
+		shown      []tls.Certificate
+		want       jute.Code
+	}{
+		{byName, user, true, own, jute.NoNode}, {byName, user, true, nil, jute.NoAuth}, {byName, user, false, nil, jute.NoAuth},
+		{byList, "/ops", true, own, jute.OK}, {byList, "/ops", true, nil, jute.NoAuth},
+	} {
+		client := dialRaw(t, c.addr)
 		if c.secure {
 			client.nc = tls.Client(client.nc, &tls.Config{InsecureSkipVerify: true, Certificates: c.shown})
 		}
 		if err := client.handshake(jute.ConnectRequest{TimeoutMs: 10_000, Password: make([]byte, 16)}); err != nil {
 			t.Fatal(err)
 		}
-		if m, _ := client.call(jute.OpGetData, &jute.PathWatch{Path: "/config/users/x"}); m.Err != c.want {
-			t.Errorf("with TLS %v, with %d certificates: %v, want %v", c.secure, len(c.shown), m.Err, c.want)
+		if m, _ := client.call(jute.OpGetData, &jute.PathWatch{Path: c.path}); m.Err != c.want {
+			t.Errorf("%s with TLS %v, with %d certificates: %v, want %v", c.path, c.secure, len(c.shown), m.Err, c.want)
 		}
 	}
 }
