@@ -177,6 +177,31 @@ func TestListsOfZnodes(t *testing.T) {
 	}
 }
 
+// A stored node among Kafka's paths needs both: what its list asks for, and with an authorizer Kafka's right.
+func TestListsCountOnKafkasPaths(t *testing.T) {
+	b := newFold(t, 1).backend(t)
+	g := guard(t, b, b, nil)
+	g.make("/consumers/g", "")
+	g.grant(acl.Need{Operation: acl.Read, Type: acl.Group, Name: "g"})
+	_, open := serve(t, b, nil)
+	for path, server := range map[string]string{"/consumers/g/open": open, "/consumers/g/closed": g.closed} {
+		owner, other := session(t, server), session(t, server)
+		owner.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: []byte("x:y")})
+		owner.must(jute.OpCreate, &jute.CreateRequest{Path: path, ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "auth"}}})
+		for op, rec := range map[jute.Op]appender{
+			jute.OpExists:  &jute.PathWatch{Path: path},
+			jute.OpGetData: &jute.PathWatch{Path: path},
+			jute.OpSetData: &jute.SetDataRequest{Path: path, Version: -1},
+			jute.OpCreate:  &jute.CreateRequest{Path: path + "/lock", ACL: jute.OpenACL},
+		} {
+			if m, _ := other.call(op, rec); m.Err != jute.NoAuth {
+				t.Errorf("%v of %s by another client: %v", op, path, m.Err)
+			}
+			owner.must(op, rec)
+		}
+	}
+}
+
 // A list has the names that the client may know. A watch is silent about the others, and about what may not be read any more.
 func TestWhatMayNotBeReadIsNotTold(t *testing.T) {
 	b := newFold(t, 1).backend(t)

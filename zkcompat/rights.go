@@ -66,15 +66,16 @@ func (c *conn) hears(t Tree, watched, changed string) bool {
 	return c.may(t, ztree.Read, watched) && (watched == changed || c.may(t, ztree.List, changed))
 }
 
-// hearsAlways is hears for persistent watches, which may tell names. What came and went in one entry has no list in t: the nearest node above it decides.
+// hearsAlways is hears for persistent watches, which may tell names. What came and went in one entry has no list in t: the nearest stored node above it decides too.
 func (c *conn) hearsAlways(t Tree, watched, changed string) bool {
-	for !c.s.cfg.SkipACL && !ztree.Kafkas(watched) {
-		if _, there := t.State().Znode(watched); there {
+	nearest := watched
+	for !c.s.cfg.SkipACL && nearest != "/" {
+		if _, there := t.State().Znode(nearest); there {
 			break
 		}
-		watched = ztree.Parent(watched)
+		nearest = ztree.Parent(nearest)
 	}
-	return c.hears(t, watched, changed)
+	return c.hears(t, watched, changed) && (nearest == watched || c.may(t, ztree.Read, nearest))
 }
 
 // deny has the log say what the client wanted without the right to it.

@@ -10,8 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Kafka's access control lists rule the nodes that are Kafka's: an act needs the same right here as on the Kafka port. All other nodes have lists of
-// their own, as in ZooKeeper.
+// Kafka's access control lists rule the nodes that are Kafka's: an act needs the same right here as on the Kafka port. A node that is stored has a list of
+// its own as well, as in ZooKeeper. For all other nodes that one counts alone.
 
 // Access is what somebody wants of a node.
 type Access uint8
@@ -31,7 +31,7 @@ const (
 // Asker is who asks.
 type Asker struct {
 	acl.Client
-	Policy *acl.Policy // nil: there is no authorizer, and Kafka's nodes are everybody's
+	Policy *acl.Policy // nil: there is no authorizer
 	Rules  *acl.Rules
 	Means  func(ACL) bool // whether an entry of a node's own list is for him
 	Exempt bool           // no node's own list counts for him
@@ -43,10 +43,8 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		path = "/"
 	}
 	switch {
-	case a.Policy == nil && setsRootList(want, path):
-		return v.permits(a, want, path)
 	case a.Policy == nil:
-		return Kafkas(path) || v.permits(a, want, path)
+		return v.permits(a, want, path)
 	case a.Policy.Super(a.Client):
 		return true
 	case state.ValidPath(path) != "":
@@ -55,6 +53,8 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		return false
 	case !Kafkas(path):
 		return v.permits(a, want, path)
+	case path != "/" && !v.permits(a, want, path):
+		return false
 	case want == See: // who may make a node learns from the attempt whether there is one
 		return v.May(a, Read, path) || v.May(a, Create, path)
 	}
@@ -89,6 +89,10 @@ func (v View) Needs(want Access, path string) string {
 		}
 		all = append(all, strings.Join(some, " or "))
 	}
+	at, _ := ruling(want, path)
+	if n, ok := v.s.Znode(at); ok && len(n.ACL) > 0 {
+		all = append(all, byList)
+	}
 	return strings.Join(all, ", and ")
 }
 
@@ -114,7 +118,7 @@ func Kafkas(path string) bool {
 
 // needs are the rights for an access to one of Kafka's nodes: of each line one.
 func (v View) needs(want Access, path string) [][]acl.Need {
-	if want == SetACL { // such a list means nothing here, and would be shown to others
+	if want == SetACL { // it can lock out those who have Kafka's right
 		return one(acl.OnCluster(acl.Alter))
 	}
 	read := want == Read || want == List || want == ReadACL
@@ -270,7 +274,7 @@ const (
 	permAdmin
 )
 
-// Judged names the list that a write is judged by; nil for Kafka's nodes, whose lists are Kafka's.
+// Judged names the list that a write is judged by; nil for Kafka's nodes, which are judged by what the client's node has applied.
 func (v View) Judged(want Access, path string) *statepb.Judged {
 	if Kafkas(path) && !setsRootList(want, path) {
 		return nil
@@ -296,13 +300,16 @@ func ruling(want Access, path string) (at string, perm int32) {
 	return path, permRead
 }
 
-// permits asks the list of a node. What is not there forbids nothing.
+// permits asks the list of a node. What is not stored forbids nothing. Nor does the root keep anybody from Kafka's directories.
 func (v View) permits(a *Asker, want Access, path string) bool {
 	if a.Exempt || want == List {
 		return true
 	}
-	path, perm := ruling(want, path)
-	n, ok := v.s.Znode(path)
+	at, perm := ruling(want, path)
+	if at == "/" && Kafkas(path) && !setsRootList(want, path) {
+		return true
+	}
+	n, ok := v.s.Znode(at)
 	return !ok || len(n.ACL) == 0 || slices.ContainsFunc(n.ACL, func(e state.ACL) bool { return e.Perms&perm != 0 && a.Means(ACL(e)) })
 }
 
