@@ -163,7 +163,7 @@ func (h *transactionHandlers) joinTransaction(ctx context.Context, version int16
 		_, missing := h.outsideTransaction(name, items)
 		return len(missing) == 0
 	}
-	if h.awaitTransaction(ctx, name, entryWait, known) {
+	if h.awaitTransaction(ctx, name, entryWait, known) && known(nil) { // nobody waits for an id that is not known here
 		return true
 	}
 	// What is applied here after it was proposed comes after all that was answered before.

@@ -208,3 +208,23 @@ func TestWaitForATransactionSeesTheLastEntry(t *testing.T) {
 		t.Error("it waits for what has come")
 	}
 }
+
+// A leader may be so far behind the metadata that it has not heard of a transactional id. It catches up before it judges: the refusal would end the producer.
+func TestProduceOfAnUnknownTransactionalIDAsksTheLog(t *testing.T) {
+	f := start(t, nil)
+	f.upgrade(t)
+	f.meta.must(t, createT())
+	h := record.PlainHeader()
+	h.Transactional, h.ProducerID, h.ProducerEpoch = true, 7, 0
+	b, err := record.NewCodecs(0).Build(nil, h, []record.Record{{Value: []byte("a")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, version := range []int16{3, 11, 12} {
+		before := f.meta.View().Index()
+		f.handlers.joinTransaction(t.Context(), version, "x", []partition.AppendItem{{Topic: "t", Records: b, Version: version, TransactionalID: "x"}})
+		if f.meta.View().Index() == before {
+			t.Errorf("v%d is judged by what this broker happens to know", version)
+		}
+	}
+}
