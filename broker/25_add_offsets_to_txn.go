@@ -12,7 +12,8 @@ import (
 
 var addOffsetsToTxnAPI = register(25, 4, (*handlers).addOffsetsToTxn)
 
-// addOffsetsToTxn says that TxnOffsetCommit will follow. All there is to do is to open the transaction.
+// addOffsetsToTxn says that TxnOffsetCommit will follow. All there is to do is to open the transaction. One that is open in this broker's view
+// may have ended, so the log is asked.
 func (h *transactionHandlers) addOffsetsToTxn(ctx context.Context, _ *call, req *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	if state.ValidGroupID(req.Group) != "" {
@@ -20,9 +21,6 @@ func (h *transactionHandlers) addOffsetsToTxn(ctx context.Context, _ *call, req 
 		return resp
 	}
 	name := text(req.TransactionalID)
-	if _, ok := openIn(h.deps.Views.View(), name, state.ProducerEpoch{ID: req.ProducerID, Epoch: req.ProducerEpoch}); ok {
-		return resp
-	}
 	r, err := h.transact(ctx, name, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch)}}})
 	if f := transactionFault(r, err, req.Version >= 2); f != nil {

@@ -67,7 +67,7 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	}
 	name := text(req.TransactionalID)
 	r, err := h.transact(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
-		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd}}})
+		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd, MustBeOpen: req.Version < 5}}})
 	for i, code := range taken {
 		*code = stagedCode(r, err)
 		if *code == 0 && i < len(r.Parts) {

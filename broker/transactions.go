@@ -192,12 +192,6 @@ func (h *transactionHandlers) outsideTransaction(name string, items []partition.
 	return p, missing
 }
 
-// openIn reports whether this node knows a producer's open transaction.
-func openIn(v *state.View, name string, p state.ProducerEpoch) (*state.Transaction, bool) {
-	t, ok := v.Transaction(name)
-	return t, ok && t.Phase == state.Ongoing && t.Producer == p
-}
-
 func aborted(in []partition.AbortedTransaction) []kmsg.FetchResponseTopicPartitionAbortedTransaction {
 	out := make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(in)) // null means read_uncommitted
 	for i, t := range in {

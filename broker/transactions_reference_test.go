@@ -138,6 +138,11 @@ func (a *accounts) commitOffset(name, group string, n int32, at int64) {
 		add.Version, add.TransactionalID, add.ProducerID, add.ProducerEpoch, add.Group = 3, p.id, p.pid, p.epoch, group
 		a.note("%s adds offsets of %s: error %d", name, group, settledCode(a.t, func() int16 { return ask[*kmsg.AddOffsetsToTxnResponse](a.c, add).ErrorCode }))
 	}
+	a.sendOffset(name, group, n, at)
+}
+
+func (a *accounts) sendOffset(name, group string, n int32, at int64) {
+	p := a.who(name)
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.Version, req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group, req.Generation = a.version(3, 6), p.id, p.pid, p.epoch, group, -1
 	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: a.topic, TopicID: a.topicID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: n, Offset: at, LeaderEpoch: -1}}}}
@@ -255,6 +260,23 @@ func (a *accounts) play() {
 	a.end("teller", false)
 	a.offset("g", 0, true)
 	a.read(0)
+
+	// An offset that comes after its transaction does not wait for the next one.
+	if !a.implicit {
+		a.sendOffset("teller", "g", 0, 9)
+		a.offset("g", 0, true)
+	}
+
+	// Of two transactions with an offset of one partition the later offset stays, whichever ends first.
+	a.begin("clerk", "branch", time.Minute, nil)
+	for i, order := range [][]string{{"teller", "clerk"}, {"clerk", "teller"}} {
+		a.commitOffset("teller", "g", 1, int64(10*i+1))
+		a.commitOffset("clerk", "g", 1, int64(10*i+2))
+		for _, name := range order {
+			a.end(name, true)
+		}
+		a.offset("g", 1, true)
+	}
 
 	// The next process has the id: who had it is fenced, and what it had open is aborted.
 	if !a.implicit {

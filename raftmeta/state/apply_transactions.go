@@ -129,6 +129,9 @@ func (s *State) stageOffsets(c *statepb.StageOffsets) *statepb.Result {
 	if refused != nil {
 		return refused
 	}
+	if old, _ := s.transactions.get(c.Id); c.MustBeOpen && old.Phase != Ongoing {
+		return s.refuse(statepb.Code_TRANSACTION_STATE, "the transaction of %s is %s", c.Id, old)
+	}
 	o := c.Offsets
 	res := s.judgeCommit(o, true)
 	if res.Code != statepb.Code_OK {
@@ -148,9 +151,7 @@ func (s *State) stageOffsets(c *statepb.StageOffsets) *statepb.Result {
 			row.topicID = t.ID
 		}
 		row.offset.Mzxid = s.meta.ZXID // a commit without a transaction that comes later stays
-		at, had := slices.BinarySearchFunc(next.rows, row, func(a, b stagedOffset) int {
-			return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.offset.Partition, b.offset.Partition))
-		})
+		at, had := slices.BinarySearchFunc(next.rows, row, compareStaged)
 		if had {
 			next.rows[at] = row
 		} else {
@@ -165,6 +166,10 @@ func (s *State) stageOffsets(c *statepb.StageOffsets) *statepb.Result {
 	}
 	s.putTransaction(t)
 	return res
+}
+
+func compareStaged(a, b stagedOffset) int {
+	return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.offset.Partition, b.offset.Partition))
 }
 
 func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
@@ -210,6 +215,8 @@ func (s *State) finish(t *Transaction, commit, nextEpoch bool) {
 	if nextEpoch {
 		t.Marker.Epoch++
 		s.nextEpoch(t)
+	} else {
+		t.Former = ProducerEpoch{ID: -1} // the producer has used its epoch, so it will not ask for it again
 	}
 	for _, g := range t.Groups {
 		s.settleStaged(g, t.ID, commit)
@@ -243,6 +250,7 @@ func (s *State) settleStaged(group, transactionalID string, commit bool) {
 		return
 	}
 	zx := s.zxid()
+	var committed []stagedOffset
 	for i := range row.rows {
 		o := row.rows[i]
 		if t, ok := s.topics.get(o.topic); !ok || t.ID != o.topicID {
@@ -251,7 +259,28 @@ func (s *State) settleStaged(group, transactionalID string, commit bool) {
 		if now, ok := s.offset(group, o.topic, o.offset.Partition); ok && now.Mzxid > o.offset.Mzxid {
 			continue // committed since
 		}
+		committed = append(committed, o)
 		s.putOffset(group, o.topic, &o.offset, zx)
+	}
+	s.keepNewer(group, committed, zx)
+}
+
+// keepNewer sees to it that offsets of other transactions still count if they were sent after those that are committed at zx.
+func (s *State) keepNewer(group string, committed []stagedOffset, zx id.ZXID) {
+	keys, all := s.staged.collect(keyName(group))
+	for i, other := range all {
+		var rows []stagedOffset
+		for j, o := range other.rows {
+			if at, same := slices.BinarySearchFunc(committed, o, compareStaged); same && o.offset.Since >= committed[at].offset.Since {
+				if rows == nil {
+					rows = slices.Clone(other.rows)
+				}
+				rows[j].offset.Mzxid = zx
+			}
+		}
+		if rows != nil {
+			s.staged.put(keys[i], &staged{rows})
+		}
 	}
 }
 

@@ -7129,6 +7129,7 @@ type StageOffsets struct {
 	Producer      int64                  `protobuf:"varint,2,opt,name=producer,proto3" json:"producer,omitempty"`
 	Epoch         int32                  `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Offsets       *CommitOffsets         `protobuf:"bytes,4,opt,name=offsets,proto3" json:"offsets,omitempty"`
+	MustBeOpen    bool                   `protobuf:"varint,5,opt,name=must_be_open,json=mustBeOpen,proto3" json:"must_be_open,omitempty"` // it opens none: its client has done so, and what comes late must not become part of the next one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7189,6 +7190,13 @@ func (x *StageOffsets) GetOffsets() *CommitOffsets {
 		return x.Offsets
 	}
 	return nil
+}
+
+func (x *StageOffsets) GetMustBeOpen() bool {
+	if x != nil {
+		return x.MustBeOpen
+	}
+	return false
 }
 
 // EndTransaction is the outcome: from here on the transaction is committed or aborted, and its offsets with it. Leaders of its partitions write
@@ -8115,12 +8123,14 @@ const file_state_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x05R\x05epoch\x12B\n" +
 	"\n" +
 	"partitions\x18\x04 \x03(\v2\".barnabas.state.v1.TopicPartitionsR\n" +
-	"partitions\"\x8c\x01\n" +
+	"partitions\"\xae\x01\n" +
 	"\fStageOffsets\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bproducer\x18\x02 \x01(\x03R\bproducer\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x05R\x05epoch\x12:\n" +
-	"\aoffsets\x18\x04 \x01(\v2 .barnabas.state.v1.CommitOffsetsR\aoffsets\"\x9f\x01\n" +
+	"\aoffsets\x18\x04 \x01(\v2 .barnabas.state.v1.CommitOffsetsR\aoffsets\x12 \n" +
+	"\fmust_be_open\x18\x05 \x01(\bR\n" +
+	"mustBeOpen\"\x9f\x01\n" +
 	"\x0eEndTransaction\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bproducer\x18\x02 \x01(\x03R\bproducer\x12\x14\n" +
