@@ -177,7 +177,7 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 		err = r.disk.admit(len(batches))
 	}
 	if err == nil {
-		if err = r.inTransaction(batches, item.TransactionalID); err != nil {
+		if err = r.inTransaction(l, batches, item.TransactionalID); err != nil {
 			err = a.judge(r, epoch, err, item.Behind)
 		}
 	}

@@ -21,11 +21,7 @@ func recoveredCluster(t *testing.T, level uint32, behind ...id.BrokerID) *cluste
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	mustProduce(t, c.leader("t", 0), "t", 0, "0")
 	c.waitISR("t", 0, 3)
-	var backup bytes.Buffer
-	c.mu.Lock()
-	_, err := c.st.Snapshot().WriteTo(&backup)
-	c.mu.Unlock()
-	must(t, err)
+	backup := c.backup()
 
 	for _, b := range behind {
 		c.brokers[b].stop()
@@ -36,17 +32,30 @@ func recoveredCluster(t *testing.T, level uint32, behind ...id.BrokerID) *cluste
 		c.elect("t", 0, ahead[n%len(ahead)])
 		mustProduce(t, c.leader("t", 0), "t", 0, fmt.Sprint(n))
 	}
+	c.resume(backup)
+	return c
+}
+
+// backup is a copy of the metadata.
+func (c *cluster) backup() *state.State {
+	var file bytes.Buffer
+	c.mu.Lock()
+	_, err := c.st.Snapshot().WriteTo(&file)
+	c.mu.Unlock()
+	must(c.t, err)
+	known, err := state.Restore(&file, true)
+	must(c.t, err)
+	return known
+}
+
+// resume stops all brokers, and goes on with older metadata.
+func (c *cluster) resume(known *state.State) {
 	for _, b := range c.brokers {
 		b.stop()
 	}
-
-	known, err := state.Restore(&backup, true)
-	must(t, err)
 	c.mu.Lock()
-	next := known.Resume(0, 0, time.Now())
-	c.st, c.index = known, next.Index()
-	c.mu.Unlock()
-	return c
+	defer c.mu.Unlock()
+	c.st, c.index = known, known.Resume(0, 0, time.Now()).Index()
 }
 
 func (c *cluster) wantRecords(want int) {

@@ -35,7 +35,7 @@ func (item *AppendItem) Transactional() (by state.ProducerEpoch, ok bool) {
 }
 
 // inTransaction says why a batch may not be appended: it belongs to a transaction that is not open here. appendMu is held.
-func (r *replica) inTransaction(batches []byte, transactionalID string) error {
+func (r *replica) inTransaction(l *log.Log, batches []byte, transactionalID string) error {
 	b, _, err := record.Next(batches)
 	if err != nil || !b.IsTransactional() {
 		return nil // what is wrong with it the log says
@@ -55,6 +55,10 @@ func (r *replica) inTransaction(batches []byte, transactionalID string) error {
 		return fmt.Errorf("%w: %s: transactional id %q has epoch %d now, not %d", ErrInvalidProducerEpoch, r, transactionalID, t.Producer.Epoch, p.Epoch)
 	case !t.Takes(p, r.topicIDPartition()):
 		return fmt.Errorf("%w: %s is not in an open transaction of %q", ErrTransactionState, r, transactionalID)
+	}
+	if epoch, _, open := l.OpenTransaction(p.ID); open && epoch < p.Epoch { // its marker was lost, and it would end as this one does
+		r.m.hanging.add(r.tp)
+		return fmt.Errorf("%w: %s aborts an earlier transaction of %q first", ErrNotLeader, r, transactionalID)
 	}
 	return nil
 }

@@ -28,6 +28,8 @@ type writer struct {
 	id  string
 	as  state.ProducerEpoch
 	seq map[id.TopicPartition]int32
+
+	epochs bool // each transaction has its own (KIP-890)
 }
 
 func (c *cluster) writer(name string) *writer {
@@ -41,7 +43,7 @@ func (c *cluster) writer(name string) *writer {
 	if r.Code != statepb.Code_OK {
 		c.t.Fatal(r)
 	}
-	return &writer{c, name, state.ProducerEpoch{ID: r.Value, Epoch: int16(r.Epoch)}, map[id.TopicPartition]int32{}}
+	return &writer{c, name, state.ProducerEpoch{ID: r.Value, Epoch: int16(r.Epoch)}, map[id.TopicPartition]int32{}, false}
 }
 
 func (w *writer) add(topic string, partitions ...int32) {
@@ -57,9 +59,13 @@ func (w *writer) add(topic string, partitions ...int32) {
 func (w *writer) end(commit bool) {
 	w.c.t.Helper()
 	r := w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
-		Id: w.id, Producer: w.as.ID, Epoch: int32(w.as.Epoch), Commit: commit}}})
+		Id: w.id, Producer: w.as.ID, Epoch: int32(w.as.Epoch), Commit: commit, NextEpoch: w.epochs}}})
 	if r.Code != statepb.Code_OK {
 		w.c.t.Fatal(r)
+	}
+	if w.epochs {
+		w.as.Epoch++
+		clear(w.seq)
 	}
 }
 
@@ -238,6 +244,20 @@ func TestOnlyWhoKnowsJudgesTransactions(t *testing.T) {
 	})
 }
 
+// abortWithoutMarker leaves the transaction open in the log of t-0, as an unclean election may.
+func (w *writer) abortWithoutMarker(leader *broker, topic id.TopicID) {
+	leader.lag(true)
+	w.end(false)
+	row, _ := w.c.view().Transaction(w.id)
+	w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{{
+		Id: w.id, Producer: row.Marker.ID, Epoch: int32(row.Marker.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic[:], Partitions: []int32{0}}}}}}}})
+	r := leader.m.find(id.TopicPartition{Topic: "t"})
+	r.appendMu.Lock() // it looks when it has heard of both
+	leader.lag(false)
+	r.appendMu.Unlock()
+	synctest.Wait()
+}
+
 // A transaction that is open in a log alone, since its marker was lost, is aborted by the next leader. One that the metadata knows stays open.
 func TestHangingTransactionsEnd(t *testing.T) { synctest.Test(t, testHangingTransactionsEnd) }
 
@@ -254,15 +274,7 @@ func testHangingTransactionsEnd(t *testing.T) {
 		}
 	}
 	leader := c.brokers[1]
-	leader.lag(true)
-	lost.end(false)
-	row, _ := c.view().Transaction("lost")
-	c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{{
-		Id: "lost", Producer: row.Marker.ID, Epoch: int32(row.Marker.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic[:], Partitions: []int32{0}}}}}}}})
-	r := leader.m.find(id.TopicPartition{Topic: "t"})
-	r.appendMu.Lock() // it looks when it has heard of both
-	leader.lag(false)
-	r.appendMu.Unlock()
+	lost.abortWithoutMarker(leader, topic)
 	if got := leader.committed("t", 0); got != "up to 0 without 0" {
 		t.Fatalf("the marker is there: %s", got)
 	}
@@ -520,4 +532,77 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 			t.Errorf("readers of committed records see %s", got)
 		}
 	})
+}
+
+// The marker of an aborted transaction is lost, and its producer is in the next epoch before a leader has looked. What it commits then is without the old records.
+func TestNextTransactionDoesNotCommitAHangingOne(t *testing.T) {
+	for writes, want := range map[bool]string{true: "up to 4 without 1", false: "up to 2 without 1"} {
+		t.Run(fmt.Sprint("it writes: ", writes), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, Config{})
+				topic := c.createTopic("t", 1, []int32{1})
+				leader, w := c.leader("t", 0), c.writer("w")
+				synctest.Wait() // it has looked, and found nothing
+				w.epochs = true
+				w.add("t", 0)
+				must(t, w.write(leader, "t", 0, "aborted"))
+				w.abortWithoutMarker(leader, topic)
+				w.add("t", 0)
+				if writes {
+					eventually(t, "the next record", func() bool { return !errors.Is(w.write(leader, "t", 0, "committed"), ErrNotLeader) })
+				}
+				w.end(true)
+				eventually(t, "its end", w.over)
+				if got := leader.committed("t", 0); got != want {
+					t.Errorf("%s, want %s", got, want)
+				}
+			})
+		})
+	}
+}
+
+// The metadata that is left has a committed transaction without its markers. They end that one, and not the next one of its producer.
+func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
+	for _, x := range []struct{ epochs, backup, wentOn bool }{
+		{backup: true, wentOn: true},
+		{epochs: true, backup: true, wentOn: true},
+		{epochs: true, wentOn: true},
+		{epochs: true, backup: true},
+		{epochs: true},
+		{},
+	} {
+		t.Run(fmt.Sprintf("%+v", x), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, Config{})
+				c.createTopic("t", 1, []int32{1})
+				b, w := c.leader("t", 0), c.writer("w")
+				w.epochs = x.epochs
+				w.add("t", 0)
+				must(t, w.write(b, "t", 0, "committed"))
+				b.stop()
+				c.fence(1, true)
+				w.end(true)
+				known := c.backup()
+				if x.backup {
+					known.Outdated()
+				}
+				var aborted []AbortedTransaction
+				if x.wentOn {
+					aborted = []AbortedTransaction{{ProducerID: w.as.ID, First: 2}}
+					b.start()
+					eventually(t, "its end", w.over)
+					w.add("t", 0)
+					must(t, w.write(c.leader("t", 0), "t", 0, "open"))
+				}
+				c.resume(known)
+				b.start()
+				eventually(t, "its end", w.over)
+				l := c.leader("t", 0).m.find(id.TopicPartition{Topic: "t"}).s.log
+				eventually(t, "the end of all in the log", func() bool { return len(l.OpenTransactions()) == 0 })
+				if got, err := l.Aborted(0, l.LogEnd()); err != nil || !slices.Equal(got, aborted) {
+					t.Errorf("aborted are %v, want %v: %v", got, aborted, err)
+				}
+			})
+		})
+	}
 }

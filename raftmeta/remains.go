@@ -119,6 +119,7 @@ func (r *Remains) TakeBackup(file string) error {
 	if ours, theirs := r.state.View().ClusterID(), st.View().ClusterID(); ours != "" && ours != theirs {
 		return fmt.Errorf("%s is of cluster %s, and this node belongs to %s", file, theirs, ours)
 	}
+	st.Outdated()
 	r.state, r.members = st, members
 	return nil
 }

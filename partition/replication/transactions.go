@@ -19,7 +19,8 @@ func MarkersDue(v *state.View, in state.TopicIDPartition, transactionalIDs []str
 			Partitions: []*statepb.TopicPartitions{{TopicId: in.Topic[:], Partitions: []int32{in.Partition}}}})
 		// Else nothing was written, or a former leader has written the marker, or metadata was lost that knew of a later transaction.
 		if epoch, _, open := open(t.Marker.ID); open && epoch <= t.Marker.Epoch {
-			lacks = append(lacks, record.Marker{ProducerID: t.Marker.ID, ProducerEpoch: t.Marker.Epoch, Commit: t.Phase == state.Committed})
+			commit := t.Phase == state.Committed && epoch >= t.Marker.Epoch-1 // older records are of one whose marker was lost
+			lacks = append(lacks, record.Marker{ProducerID: t.Marker.ID, ProducerEpoch: t.Marker.Epoch, Commit: commit})
 		}
 	}
 	return lacks, written
@@ -27,19 +28,19 @@ func MarkersDue(v *state.View, in state.TopicIDPartition, transactionalIDs []str
 
 // Ending returns which transactions that are open in a partition's log the metadata knows, so that their markers come. Any other hangs.
 func Ending(v *state.View, in state.TopicIDPartition) func(state.ProducerEpoch) bool {
-	known := map[int64]int16{}
+	open, ended := map[state.ProducerEpoch]bool{}, map[int64]int16{}
 	v.Transactions(func(t *state.Transaction) bool {
 		switch {
 		case !t.Partitions.Has(in):
 		case t.Phase == state.Ongoing:
-			known[t.Producer.ID] = t.Producer.Epoch
+			open[t.Producer] = true
 		default:
-			known[t.Marker.ID] = t.Marker.Epoch
+			ended[t.Marker.ID] = t.Marker.Epoch
 		}
 		return true
 	})
 	return func(p state.ProducerEpoch) bool {
-		epoch, ok := known[p.ID]
-		return ok && p.Epoch <= epoch
+		epoch, ok := ended[p.ID]
+		return open[p] || ok && p.Epoch <= epoch
 	}
 }

@@ -48,6 +48,20 @@ func (v *View) Away(b id.BrokerID) bool {
 	return ok && row.Liveness != Live && row.Liveness != Unregistered
 }
 
+// Outdated says before Resume that the cluster has run on after this state, as after a backup. Markers that are missing here were most likely written.
+// A second one would commit a later transaction of the same epoch, so what is open in that epoch is aborted.
+func (s *State) Outdated() {
+	s.view.Transactions(func(old *Transaction) bool {
+		if old.MarkersMissing() && !old.hadOwnEpoch() {
+			t := *old
+			t.Phase = Aborted
+			s.putTransaction(&t)
+		}
+		return true
+	})
+	s.view = s.freeze()
+}
+
 // Resume readies the state for a cluster that goes on after later entries were lost. after and term are the last index and term that are known to
 // have been used here. All brokers have to register again; the ISRs stay as they were known last, and the first leaders compare their logs.
 func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
@@ -84,6 +98,8 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 		t := *old
 		if t.Phase == Ongoing {
 			s.finish(&t, false, true)
+		} else if t.MarkersMissing() && t.hadOwnEpoch() {
+			t.Marker = t.Former // the next transaction may be open in the logs, with the next epoch
 		}
 		t.Producer, t.Former = ProducerEpoch{ID: s.newProducerID()}, ProducerEpoch{ID: -1}
 		s.putTransaction(&t)

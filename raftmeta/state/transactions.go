@@ -77,6 +77,9 @@ type Transaction struct {
 // MarkersMissing says that the transaction has ended and the next one cannot begin yet.
 func (t *Transaction) MarkersMissing() bool { return t.Phase > Ongoing && len(t.Partitions) > 0 }
 
+// hadOwnEpoch says of a transaction whose markers are missing that its end raised the epoch. Its records are those of Former.
+func (t *Transaction) hadOwnEpoch() bool { return t.Former.ID == t.Marker.ID }
+
 // Takes reports whether a producer may write to a partition in the open transaction.
 func (t *Transaction) Takes(p ProducerEpoch, tp TopicIDPartition) bool {
 	return t.Phase == Ongoing && t.Producer == p && t.Partitions.Has(tp)
