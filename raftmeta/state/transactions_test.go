@@ -1,7 +1,9 @@
 package state
 
 import (
+	"fmt"
 	"math"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -342,4 +344,33 @@ func TestTransactionsAtRandom(t *testing.T) {
 		}
 		roundTrip(t, f.s)
 	})
+}
+
+// Ten thousand transactional ids that have had a transaction each take less than 20 MB.
+func TestMemoryOfTransactionalIDs(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	s := transactionalFold(t).s
+	before := heap()
+	for i := range 10_000 {
+		p := &producer{id: fmt.Sprintf("application-%036d", i)}
+		p.pid = s.initTransactionalID(initCommand(p.id, -1, -1).GetInitTransactionalId()).Value
+		s.addToTransaction(p.add(0, 1, 2).GetAddToTransaction())
+		if r := s.endTransaction(p.end(true, true).GetEndTransaction()); r.Code != pb.Code_OK {
+			t.Fatal(r)
+		}
+		row, _ := s.transactions.get(p.id)
+		s.withoutMarkers(row, func(TopicIDPartition) bool { return true })
+		s.view, s.changes = s.freeze(), nil
+	}
+	took := heap() - before
+	runtime.KeepAlive(s)
+	t.Logf("%.1f MB", float64(took)/1e6)
+	if took > 20e6 {
+		t.Fail()
+	}
 }
