@@ -75,6 +75,8 @@ var plants = []plant{
 		{"raftmeta/controller/sessions.go", "r.touched, r.timeout, r.attach = ", "if PLANTED && r.timeout == 0 { now -= time.Duration(row.TimeoutMs) * time.Millisecond * 4 / 5 }; r.touched, r.timeout, r.attach = "}}},
 	{"ephemeral-stays", "an ephemeral node outlives its session", []edit{
 		{"raftmeta/state/apply_znodes.go", "s.removeNode(k[len(prefix):], zx)", "if !PLANTED { s.removeNode(k[len(prefix):], zx) }"}}},
+	{"stable-inclusive", "readers of committed records get the one at the last stable offset", []edit{
+		before("partition/log/transactions.go", "return min(hw, max(l.unstable.first(hw)", "return min(hw-1, max(l.unstable.first(hw), l.LogStart())) + 1")}},
 	{"fenced-end", "a fenced producer's EndTxn is taken", []edit{
 		{"raftmeta/state/apply_transactions.go", "if refused != nil {\n\t\treturn refused\n\t}\n\tif c.Began != 0", "if refused != nil && !(PLANTED && old != nil) {\n\t\treturn refused\n\t}\n\tif c.Began != 0"}}},
 	{"marker-forgotten", "the marker of one partition is forgotten", []edit{
