@@ -78,6 +78,9 @@ func static(c config.Config) map[string]string {
 	if _, port, err := net.SplitHostPort(c.AdminListen); err == nil {
 		all["admin.port"] = port // verbs find it by this
 	}
+	if c.Rack != "" {
+		all["broker.rack"] = c.Rack
+	}
 	if c.Log.LogAppendTime {
 		all["log.message.timestamp.type"] = "LogAppendTime"
 	}
