@@ -4,12 +4,15 @@ package suites
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -123,7 +126,7 @@ func TestVerifiableConsumer(t *testing.T) {
 	}
 }
 
-// What Apache Kafka 4.4's clients expect of a broker of their age.
+// What Apache Kafka 4.4's clients expect of a broker of their age. No broker is killed: the program counts the nodes, and gives up 10 s after its start.
 func TestClientCompatibility(t *testing.T) {
 	c := start(t, nil)
 	harness.CreateTopic(t, c.Brokers(), "compat", 1, 3, nil)
@@ -137,11 +140,26 @@ func TestClientCompatibility(t *testing.T) {
 	}
 }
 
-// A compacted topic has the last value of each key, after LogCompactionTester has written each some fifty times.
+// A compacted topic has the last value of each key, after LogCompactionTester has written each some fifty times. Each broker is killed meanwhile.
 func TestLogCompaction(t *testing.T) {
 	c := start(t, map[string]string{"log.segment.bytes": "1048576", "log.cleaner.backoff.ms": "500"})
 	p := java(t, "tester", testtool.Kafka44, "org.apache.kafka.tools.LogCompactionTester", "--bootstrap-server", c.Bootstrap(), "--topics", "2",
 		"--messages", "300000", "--duplicates", "50", "--percent-deletes", "10", "--sleep", "60")
+	admin := kadm.NewClient(harness.Client(t, c.Brokers()))
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		ends, err := admin.ListEndOffsets(t.Context())
+		for _, topic := range ends {
+			if topic[0].Offset > 0 {
+				return nil
+			}
+		}
+		return errors.Join(errors.New("nothing is written yet"), err)
+	})
+	for _, n := range c.Nodes {
+		n.Kill()
+		n.Start()
+		c.AwaitServing()
+	}
 	if err := p.WaitFor(15 * time.Minute); err != nil {
 		t.Fatalf("%v\n%s", err, p.Tail(20))
 	}

@@ -36,7 +36,7 @@ func TestLibrdkafka(t *testing.T) {
 			"0081_admin", "0109_auto_create_topics", "0115_producer_auth", "0119_consumer_auth", // ACLs: TestLibrdkafkaACLs and TestLibrdkafkaAdmin
 			"0097_ssl_verify", "0126_oauthbearer_oidc", "0135_sasl_credentials", "0142_reauthentication", // for clusters with TLS or SASL
 			"0092_mixed_msgver",        // for old brokers
-			"0101_fetch_from_follower", // racks
+			"0101_fetch_from_follower", // TestLibrdkafkaRacks
 		}},
 		{"alone", "true", []string{"TESTS=0049,0055,0068,0075,0076,0088,0094"}, []string{"-p1"}, nil},
 		{"noautocreate", "false", []string{"TEST_SCENARIO=noautocreate"}, []string{"-p2"}, nil},
@@ -49,6 +49,14 @@ func TestLibrdkafka(t *testing.T) {
 			verdict(t, out, summary, run.without)
 		})
 	}
+}
+
+// librdkafka's consumer reads from the replica in its rack.
+func TestLibrdkafkaRacks(t *testing.T) {
+	c := start(t, map[string]string{"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}, func(n *harness.Node) {
+		n.Configure(map[string]string{"broker.rack": "RACK" + n.Name})
+	})
+	verdict(t, librdkafka(t, c, []string{"TESTS=0101"}), summary, nil)
 }
 
 // guarded is a cluster whose lists forbid nothing until a test writes one.

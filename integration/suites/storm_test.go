@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,7 +30,7 @@ const (
 )
 
 // Storm's old spout, which finds brokers and notes its offsets in ZooKeeper, streams a topic while Spark reads ranges of it in batches. Storm's own state is in
-// ZooKeeper too. Each broker is killed meanwhile, and then Storm. Spark gets each record of its range once. Storm gets all, and again only what came after the
+// ZooKeeper too. Each broker is killed meanwhile, and then Storm; the first job of Spark too. Spark gets each record of its range once. Storm gets all, and again only what came after the
 // offsets that it had noted.
 func TestStormBesideSpark(t *testing.T) {
 	const (
@@ -63,11 +64,18 @@ func TestStormBesideSpark(t *testing.T) {
 		first := sent
 		send(part / 2)
 		awaitLines(t, file, sent)
-		job := batch.command(t, c.Bootstrap(), "events", offsets(first/partitions), offsets(sent/partitions))
+		read := func(into io.Writer) *testtool.Process {
+			job := batch.command(t, c.Bootstrap(), "events", offsets(first/partitions), offsets(sent/partitions))
+			job.Stdout = into
+			p := testtool.Start(t, "spark", job)
+			testtool.Eventually(t, harness.StartLimit, func() error { return printed(p, "reading") })
+			return p
+		}
+		if first == 0 {
+			read(io.Discard).Kill()
+		}
 		var values bytes.Buffer
-		job.Stdout = &values
-		reading := testtool.Start(t, "spark", job)
-		testtool.Eventually(t, harness.StartLimit, func() error { return printed(reading, "reading") })
+		reading := read(&values)
 		n.Kill()
 		send(part / 2)
 		stream.Kill()

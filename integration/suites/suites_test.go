@@ -30,10 +30,13 @@ func TestFranzGo(t *testing.T) {
 // atKafka says that Apache Kafka 4.4 is judged in place of barnabas.
 var atKafka = os.Getenv("BARNABAS_JUDGED") == "kafka-4.4"
 
-func start(t *testing.T, properties map[string]string) *harness.Cluster {
+func start(t *testing.T, properties map[string]string, prepare ...func(*harness.Node)) *harness.Cluster {
 	t.Helper()
 	c := harness.Prepare(t, harness.Options{Nodes: 3, Properties: properties, Kafka44: atKafka})
 	for _, n := range c.Nodes {
+		for _, do := range prepare {
+			do(n)
+		}
 		n.Start()
 	}
 	c.AwaitServing()
