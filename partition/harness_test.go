@@ -119,11 +119,14 @@ func newClusterAt(t testing.TB, level uint32, n int, cfg Config) *cluster {
 }
 
 // do applies one command everywhere and returns its result.
-func (c *cluster) do(cmd *statepb.Command) *statepb.Result {
+func (c *cluster) do(cmd *statepb.Command) *statepb.Result { return c.doAfter(0, cmd) }
+
+// doAfter moves the cluster's clock too, by a minute at most.
+func (c *cluster) doAfter(step time.Duration, cmd *statepb.Command) *statepb.Result {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cmd.Version, cmd.Level = state.CommandVersion, max(cmd.Level, state.MinLevel)
-	data, err := proto.Marshal(&statepb.Entry{WallMs: time.Now().UnixMilli(), Commands: []*statepb.Command{cmd}})
+	data, err := proto.Marshal(&statepb.Entry{WallMs: time.Now().UnixMilli(), ClockStepMs: uint64(step.Milliseconds()), Commands: []*statepb.Command{cmd}})
 	if err != nil {
 		c.t.Fatal(err)
 	}

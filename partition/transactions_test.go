@@ -606,3 +606,27 @@ func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
 		})
 	}
 }
+
+// A producer that writes nothing is forgotten after producer.id.expiration.ms, unless its transaction is open.
+func TestSilentProducersExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{ProducerExpiry: expireEvery * 3 / 2})
+		c.createTopic("t", 1, []int32{1})
+		b, open, ended := c.leader("t", 0), c.writer("open"), c.writer("ended")
+		for _, w := range []*writer{open, ended} {
+			w.add("t", 0)
+			must(t, w.write(b, "t", 0, w.id))
+		}
+		ended.end(true)
+		eventually(t, "its end", ended.over)
+		for _, want := range []int{2, 1} {
+			for range expireEvery / time.Minute {
+				c.doAfter(time.Minute, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+			}
+			time.Sleep(time.Minute)
+			if got, err := b.m.Producers("t", 0); err != nil || len(got) != want || got[0].ID != open.as.ID {
+				t.Errorf("producers %+v, want %d: %v", got, want, err)
+			}
+		}
+	})
+}
