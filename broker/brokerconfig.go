@@ -40,6 +40,7 @@ var ownSettings = []setting{
 	{"num.recovery.threads.per.data.dir", kmsg.ConfigTypeInt, "2", within(1, maxInt32), "without effect: threads are made as they are needed"},
 	{"num.replica.fetchers", kmsg.ConfigTypeInt, "1", within(1, maxInt32), "without effect: threads are made as they are needed"},
 	{"producer.id.expiration.ms", kmsg.ConfigTypeInt, "86400000", within(1, maxInt32), "how long a partition knows a producer that writes nothing"},
+	{"sasl.kerberos.min.time.before.relogin", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), "without effect: a broker checks tickets by its keytab, and never logs in at the KDC"},
 }
 
 func positive(v string) error {
