@@ -129,7 +129,7 @@ func (s *State) stageOffsets(c *statepb.StageOffsets) *statepb.Result {
 	if refused != nil {
 		return refused
 	}
-	if old, _ := s.transactions.get(c.Id); c.MustBeOpen && old.Phase != Ongoing {
+	if old, _ := s.transactions.get(c.Id); s.meta.Level >= StagedOrderLevel && c.MustBeOpen && old.Phase != Ongoing {
 		return s.refuse(statepb.Code_TRANSACTION_STATE, "the transaction of %s is %s", c.Id, old)
 	}
 	o := c.Offsets
@@ -215,7 +215,7 @@ func (s *State) finish(t *Transaction, commit, nextEpoch bool) {
 	if nextEpoch {
 		t.Marker.Epoch++
 		s.nextEpoch(t)
-	} else {
+	} else if s.meta.Level >= FormerLevel {
 		t.Former = ProducerEpoch{ID: -1} // the producer has used its epoch, so it will not ask for it again
 	}
 	for _, g := range t.Groups {
@@ -262,7 +262,9 @@ func (s *State) settleStaged(group, transactionalID string, commit bool) {
 		committed = append(committed, o)
 		s.putOffset(group, o.topic, &o.offset, zx)
 	}
-	s.keepNewer(group, committed, zx)
+	if s.meta.Level >= StagedOrderLevel {
+		s.keepNewer(group, committed, zx)
+	}
 }
 
 // keepNewer sees to it that offsets of other transactions still count if they were sent after those that are committed at zx.

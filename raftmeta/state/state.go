@@ -61,11 +61,15 @@ const (
 	AddressesLevel = 2
 	// CounterLevel is the one from which on the counter of sequential nodes can be raised.
 	CounterLevel = 2
-	// SuccessionLevel refuses a registration that a later one has overtaken.
-	SuccessionLevel = 2
 	// DirsLevel is the one from which on the metadata knows which directory a replica lies in.
-	DirsLevel   = 2
-	newestLevel = 2
+	DirsLevel = 2
+	// SuccessionLevel refuses a registration that a later one has overtaken.
+	SuccessionLevel = 3
+	// StagedOrderLevel keeps the offsets of transactions in the order of their sending, and refuses those that come after the end.
+	StagedOrderLevel = 3
+	// FormerLevel forgets a producer's former epoch when a transaction ends in the present one.
+	FormerLevel = 3
+	newestLevel = 3
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
