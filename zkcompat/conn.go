@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -68,6 +69,7 @@ type conn struct {
 	took      time.Duration // boot time when the client last took something, or had nothing to take
 	held      []byte        // events that go behind the answer that is being made
 	answering bool
+	lease     lease.Session
 	traffic   traffic
 	draining  bool
 	flushing  bool
@@ -198,6 +200,7 @@ func (c *conn) receive(body []byte) error {
 	c.s.stats.received.Add(1)
 	c.mu.Lock()
 	c.traffic.received++
+	lasts := c.readOnly || c.s.cfg.UngatedPings || c.lease.Lasts(now)
 	c.mu.Unlock()
 	h, rest, err := jute.DecodeRequest(body)
 	if err != nil {
@@ -206,6 +209,9 @@ func (c *conn) receive(body []byte) error {
 	if h.Op == jute.OpPing {
 		if !c.readOnly && !c.s.leaderHears(c) {
 			return errors.New("a ping could not be answered: the leader does not hear from this node")
+		}
+		if !lasts {
+			return errors.New("a ping came so late that its session may be expiring: the client finds out when it connects again")
 		}
 		if c.room() {
 			c.reply(jute.XidPing, jute.OK)

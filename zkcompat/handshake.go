@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
@@ -44,6 +45,7 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	}
 	c.mu.Lock() // for those who list connections
 	c.caller, c.timeout = session.Caller, session.Timeout
+	c.lease = lease.NewSession(c.timeout, c.attached)
 	c.mu.Unlock()
 	c.heard.Store(int64(c.s.cfg.Clock.Boot()))
 	resp := jute.ConnectResponse{TimeoutMs: int32(session.Timeout.Milliseconds()), SessionID: int64(session.Session),

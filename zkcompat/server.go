@@ -385,6 +385,7 @@ func (s *Server) unbind(c *conn) {
 type TouchReport struct {
 	At       time.Duration // CLOCK_BOOTTIME before the sessions were read: send after this
 	Sessions []id.SessionID
+	conns    []*conn // theirs
 }
 
 // Touches makes a report. Every 200 ms is enough for the shortest session timeout.
@@ -395,7 +396,7 @@ func (s *Server) Touches() TouchReport {
 	defer s.gate.RUnlock()
 	for session, c := range s.bySession {
 		if c.heard.Load() >= since {
-			r.Sessions = append(r.Sessions, session)
+			r.Sessions, r.conns = append(r.Sessions, session), append(r.conns, c)
 		}
 	}
 	return r
@@ -403,6 +404,12 @@ func (s *Server) Touches() TouchReport {
 
 // AckTouches tells that the leader has taken a report. Pings are answered only in the light of it.
 func (s *Server) AckTouches(r TouchReport) {
+	now := s.cfg.Clock.Boot()
+	for _, c := range r.conns {
+		c.mu.Lock()
+		c.lease.Reported(r.At, now)
+		c.mu.Unlock()
+	}
 	for {
 		old := s.acked.Load()
 		if int64(r.At) <= old || s.acked.CompareAndSwap(old, int64(r.At)) {

@@ -565,6 +565,37 @@ func TestPingGate(t *testing.T) {
 	ping(long)
 }
 
+// A ping that comes just before its session expires gets no answer: the leader may hear of it too late. That other sessions are reported does not help.
+func TestLatePing(t *testing.T) {
+	clk := &bootClock{at: time.Hour}
+	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	steady, late, overdue := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000})
+	pass := func(seconds int) {
+		t.Helper()
+		for range seconds {
+			clk.add(time.Second)
+			s.AckTouches(s.Touches())
+			steady.sendXid(jute.XidPing, jute.OpPing, nil)
+			if m := steady.next(); m.Xid != jute.XidPing {
+				t.Fatal(m)
+			}
+		}
+	}
+	refused := func(c *rawClient) {
+		t.Helper()
+		c.sendXid(jute.XidPing, jute.OpPing, nil)
+		if closed, got := c.closed(20 * time.Second); !closed || len(got) > 0 {
+			t.Fatalf("closed %v, answered %v", closed, got)
+		}
+	}
+	pass(6)
+	refused(late)
+	pass(2)
+	overdue.heard() // a request, which is reported when the expiry may be decided
+	pass(1)
+	refused(overdue)
+}
+
 // Bad input ends its connection, costs nothing and hurts nobody else.
 func TestBadInput(t *testing.T) {
 	t.Parallel()

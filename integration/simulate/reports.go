@@ -38,6 +38,11 @@ func (n *node) report() {
 					return
 				}
 				n.answered = max(n.answered, sent)
+				for _, s := range heard {
+					if a := n.sessions[s]; a != nil {
+						a.lease.Reported(sent, n.clock())
+					}
+				}
 				if granted && n.self == self {
 					n.lease.Answered(sent)
 				}

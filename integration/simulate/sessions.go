@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -35,6 +36,7 @@ type attachment struct {
 	since   time.Duration
 	heard   time.Duration
 	timeout time.Duration
+	lease   lease.Session
 	waits   func() // ends what it waits for at the group coordinator; nil: nothing
 }
 
@@ -128,6 +130,7 @@ func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*st
 	if session != 0 {
 		c = &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{Session: int64(session), Password: password, Broker: int32(n.number)}}}
 	}
+	asked := n.clock()
 	n.propose(c, func(res *statepb.Result) {
 		if res == nil {
 			return
@@ -137,7 +140,7 @@ func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*st
 				session = id.SessionID(res.Value)
 			}
 			if row, ok := n.view.Session(session); ok && row.AttachEpoch == res.Epoch { // else it has moved on already
-				n.sessions[session] = &attachment{session: session, epoch: res.Epoch, since: n.clock(), heard: n.clock(), timeout: timeout}
+				n.sessions[session] = &attachment{session: session, epoch: res.Epoch, since: n.clock(), heard: n.clock(), timeout: timeout, lease: lease.NewSession(timeout, asked)}
 				n.tellOfLists()
 			}
 		}
@@ -147,14 +150,14 @@ func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*st
 
 var password = make([]byte, 16)
 
-// pinged says whether a ping is answered: only while the Raft leader hears this broker, or it might expire the session meanwhile (zkcompat, leaderHears).
+// pinged says whether a ping is answered: only while the Raft leader hears this broker and has heard of the session, or it might expire it meanwhile (zkcompat/conn.go).
 func (n *node) pinged(session id.SessionID, epoch uint64) bool {
 	a := n.sessions[session]
 	if a == nil || a.epoch != epoch {
 		return false
 	}
 	a.heard = n.clock()
-	return n.clock()-max(n.answered, a.since) <= a.timeout/3
+	return n.clock()-max(n.answered, a.since) <= a.timeout/3 && a.lease.Lasts(n.clock())
 }
 
 // heardSince are the sessions for the next report.
