@@ -360,7 +360,7 @@ func (n *node) wire() {
 			kafka.Applied(u.View, u.Changes)
 		}
 		n.controller.Applied(u.View, u.Changes)
-		n.quorum.Applied(u.Changes)
+		n.quorum.Applied(u.View, u.Changes)
 		n.export.Applied(u.View, u.Changes)
 	})
 	n.raft.WhileLeading(n.lead)

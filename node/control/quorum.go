@@ -76,6 +76,8 @@ type Quorum struct {
 	cfg  QuorumConfig
 	wake chan struct{} // buffered 1
 
+	applied atomic.Pointer[state.View] // of the last entry that it was told of
+
 	leads atomic.Bool
 	stays atomic.Bool
 
@@ -95,7 +97,8 @@ func NewQuorum(cfg QuorumConfig) *Quorum {
 }
 
 // Applied takes in an applied entry. It does not wait.
-func (q *Quorum) Applied(changes []state.Change) {
+func (q *Quorum) Applied(v *state.View, changes []state.Change) {
+	q.applied.Store(v)
 	for i := range changes {
 		switch c := &changes[i]; c.Kind {
 		case state.BrokerRegistered, state.BrokerFenced, state.BrokerUnregistered:
@@ -111,6 +114,15 @@ func (q *Quorum) Applied(changes []state.Change) {
 	}
 }
 
+// view is the newest one. Applied wakes Run before Views shows the entry.
+func (q *Quorum) view() *state.View {
+	v := q.cfg.Views.View()
+	if applied := q.applied.Load(); applied != nil && applied.Index() > v.Index() {
+		return applied
+	}
+	return v
+}
+
 // Look has the members asked soon whom they reach. It does not wait.
 func (q *Quorum) Look() {
 	select {
@@ -121,7 +133,7 @@ func (q *Quorum) Look() {
 
 // Join takes a node in that will register with c. The error is a *cluster.Error of CodeNotTakenIn when a person must act first.
 func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
-	v := q.cfg.Views.View()
+	v := q.view()
 	if !q.leads.Load() || v.ClusterID() == "" {
 		return &cluster.Error{Code: cluster.CodeNotLeader, Message: "this node does not lead the cluster yet, ask again"}
 	}
@@ -241,7 +253,7 @@ func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
 		}
 	}
 	able := candidates(seats)
-	if lost == nil || len(able) == 0 || open(seats, q.cfg.Views.View().Voters()) || ctx.Err() != nil {
+	if lost == nil || len(able) == 0 || open(seats, q.view().Voters()) || ctx.Err() != nil {
 		return false
 	}
 	q.cfg.Log.Warn("a voter has been away for too long: another node gets its vote, and it follows without one when it comes back", "away", lost.ID, "address", lost.Addr,
@@ -285,7 +297,7 @@ func (q *Quorum) Run(ctx context.Context) {
 	q.away = map[id.DirectoryID]time.Time{}
 	pause, outvoted, told, begun := surveyFirst, false, "", time.Now()
 	for ctx.Err() == nil {
-		v := q.cfg.Views.View()
+		v := q.view()
 		q.readdress(ctx, v)
 		q.demote(ctx, v)
 		q.forgetPredecessor(ctx, v)
@@ -380,7 +392,7 @@ func unreaching(seats []*seat, to id.DirectoryID) (from []id.DirectoryID) {
 func (q *Quorum) survey(ctx context.Context) []*seat {
 	ctx, cancel := context.WithTimeout(ctx, surveyLimit)
 	defer cancel()
-	v := q.cfg.Views.View()
+	v := q.view()
 	var seats []*seat
 	var all []raftmeta.Server
 	for _, m := range q.cfg.Raft.Members() {

@@ -65,7 +65,7 @@ func (s *nodes) apply(c *statepb.Command) *statepb.Result {
 	a := s.st.Apply(s.n, 1, data)
 	s.v = a.View
 	s.mu.Unlock()
-	s.q.Applied(a.Changes)
+	s.q.Applied(a.View, a.Changes)
 	if r := a.Settled[0].Result; r.Code != statepb.Code_OK {
 		s.t.Fatal(r)
 	}
@@ -278,6 +278,26 @@ func TestVotes(t *testing.T) {
 			join(4)
 			s.register(registration(4))
 			s.want("d1 d2 d3 / d4")
+		})
+	})
+}
+
+type fixedView struct{ v *state.View }
+
+func (f fixedView) View() *state.View { return f.v }
+
+// The quorum hears of an entry before the node's view shows it. It must not find nothing to do in the older view, and rest for good.
+func TestVoteForWhomTheViewDoesNotShowYet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newNodes(t)
+		s.set(raftmeta.Server{ID: "d2", Addr: "h:2"}, true)
+		s.register(registration(2))
+		s.set(raftmeta.Server{ID: "d3", Addr: "h:3"}, false)
+		s.q.cfg.Views = fixedView{s.View()}
+		s.lead(func() {
+			s.want("d1 d2 / d3")
+			s.register(registration(3))
+			s.want("d1 d2 d3 / ")
 		})
 	})
 }
