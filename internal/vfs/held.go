@@ -88,16 +88,16 @@ func (h *heldFS) Rename(oldname, newname string) error {
 	}
 	from, to := filepath.Clean(oldname), filepath.Clean(newname)
 	delete(h.files, to)
-	moved := map[string]*heldBack{}
+	if b, isFile := h.files[from]; isFile { // no need to look at all others, while everybody waits
+		delete(h.files, from)
+		h.files[to] = b
+		return nil
+	}
+	moved, dir := map[string]*heldBack{}, from+string(filepath.Separator)
 	for name, b := range h.files {
-		if rest, below := strings.CutPrefix(name, from+string(filepath.Separator)); below || name == from {
+		if rest, below := strings.CutPrefix(name, dir); below {
 			delete(h.files, name)
-			if below {
-				name = filepath.Join(to, rest)
-			} else {
-				name = to
-			}
-			moved[name] = b
+			moved[filepath.Join(to, rest)] = b
 		}
 	}
 	for name, b := range moved {
