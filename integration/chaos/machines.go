@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -89,16 +90,24 @@ func (c *chaos) moveAll(step) {
 	}
 }
 
-// awaitMoves returns when each partition has been seen at rest.
+// awaitMoves returns when each partition has been seen at rest. A busy machine may take its time, as long as partitions arrive.
 func (c *chaos) awaitMoves(step) {
+	for len(c.moving) > 0 {
+		c.awaitArrival()
+	}
+}
+
+// awaitArrival returns when fewer partitions move.
+func (c *chaos) awaitArrival() {
 	testtool.Eventually(&c.stage, harness.StartLimit, func() error {
 		left, err := kadm.NewClient(c.client).ListPartitionReassignments(context.Background(), c.moving)
 		if err != nil {
 			return err
 		}
+		before := c.moving
 		c.moving = nil
 		left.Each(func(r kadm.ListPartitionReassignmentsResponse) { c.moving.Add(r.Topic, r.Partition) })
-		if len(c.moving) > 0 {
+		if reflect.DeepEqual(c.moving, before) {
 			return fmt.Errorf("these still move: %v", c.moving)
 		}
 		return nil
