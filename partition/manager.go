@@ -57,7 +57,7 @@ type Manager struct {
 	synced   bool // when Run ended, all that the logs had was on disk
 	// undeleted are topics of which the disk did not let go; tried again every Config.RetryFailed.
 	undeleted []deletedTopic
-	left      []*replica // reassigned to other brokers; their logs are to be deleted
+	left      []leftLog // reassigned to other brokers; their logs are to be deleted
 
 	// ctx is Run's, for goroutines that calls and fetches start; set under mu, as is wg's last Add.
 	ctx   context.Context

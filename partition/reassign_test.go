@@ -3,12 +3,14 @@ package partition
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -71,23 +73,72 @@ func TestPartitionMoves(t *testing.T) {
 	})
 }
 
-// A broker that was away when the partition left it does not delete what it has: all that it sees of the metadata then is history.
+// A log that is to be deleted is not put in order first. Hundreds leave at once, and their syncs would hold up leaderships and the metadata log.
+func TestLeavingLogIsNotWrittenTo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{})
+		c.createTopic("t", 1, []int32{1, 2})
+		mustProduce(t, c.leader("t", 0), "t", 0, "v")
+		watch := func(op vfs.Op) error {
+			if op.Kind == vfs.OpCreate && strings.HasPrefix(op.Name, "data/t-0/") {
+				t.Errorf("%s is written", op.Name)
+			}
+			return nil
+		}
+		c.brokers[2].fault.Store(&watch)
+		c.reassign("t", 1, 3)
+		c.settle("t")
+		eventually(t, "the log to go", func() bool { _, err := c.brokers[2].disk.Stat("data/t-0"); return err != nil })
+	})
+}
+
+// moveWhileAway stops broker 1, and has the partition leave it.
+func (c *cluster) moveWhileAway() (away *broker) {
+	c.brokers[1].stop()
+	c.fence(1, true)
+	c.reassign("t", 2, 3)
+	c.settle("t")
+	return c.brokers[1]
+}
+
+// A broker that was away when the partition left it deletes the log. A directory of that name stays if it is another topic's.
+func TestWhoWasAwayDeletesItsLog(t *testing.T) {
+	for _, foreign := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3, Config{})
+			c.createTopic("t", 1, []int32{1, 2})
+			mustProduce(t, c.leader("t", 0), "t", 0, "v")
+			away := c.moveWhileAway()
+			if foreign {
+				must(t, log.WriteMetadata(away.disk, "data/t-0", id.TopicID{7, 7, 7}))
+			}
+			away.start()
+			time.Sleep(time.Minute)
+			if _, err := away.disk.Stat("data/t-0"); (err == nil) != foreign || (len(away.m.Unknown()) > 0) != foreign {
+				t.Errorf("of another topic: %v; the directory: %v; it reports %v", foreign, err, away.m.Unknown())
+			}
+			c.reassign("t", 1)
+			c.settle("t")
+			c.wantRecords(1)
+		})
+	}
+}
+
+// Metadata that was recovered may have forgotten that a replica came to a broker. So that one keeps what it finds.
 // It says so until the directory is gone, or is a replica again.
-func TestWhoWasAwayKeepsItsLog(t *testing.T) {
+func TestWhoWasAwayKeepsItsLogAfterARecovery(t *testing.T) {
 	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { must(c.t, vfs.RemoveAll(c.brokers[1].disk, "data/t-0")) })
 	testWhoWasAwayKeepsItsLog(t, func(c *cluster) { c.reassign("t", 1, 2) })
 }
 
 func testWhoWasAwayKeepsItsLog(t *testing.T, then func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, Config{})
-		c.createTopic("t", 1, []int32{1, 2})
-		mustProduce(t, c.leader("t", 0), "t", 0, "v")
-		away := c.brokers[1]
-		away.stop()
-		c.fence(1, true)
-		c.reassign("t", 2, 3)
-		c.settle("t")
+		c := recoveredCluster(t, state.MaxLevel, 1)
+		for _, b := range []id.BrokerID{1, 2, 3} {
+			c.brokers[b].start()
+		}
+		time.Sleep(time.Minute)
+		away := c.moveWhileAway()
 		away.start()
 		time.Sleep(time.Minute)
 		if _, err := away.disk.Stat("data/t-0"); err != nil {

@@ -134,11 +134,11 @@ func (m *Manager) reconcilePartition(v *state.View, tp id.TopicPartition) {
 		r.mu.Lock()
 		recovered := ok2 && state.Leapt(r.s.epoch, row.LeaderEpoch) // the metadata may have forgotten that the replica came here
 		r.mu.Unlock()
-		m.release(r, (*log.Log).Close)
 		if ok && ok2 && r.topicID == topic.ID && !recovered {
-			m.mu.Lock()
-			m.left = append(m.left, r)
-			m.mu.Unlock()
+			m.release(r, (*log.Log).Abandon)
+			m.noteLeft(leftLog{tp, r.topicID, r.disk})
+		} else {
+			m.release(r, (*log.Log).Close)
 		}
 		r = nil
 	}
@@ -300,7 +300,7 @@ func (r *replica) configure(conf *topicConfig) {
 	r.mu.Unlock()
 }
 
-// release closes a replica that is not this broker's any more. Its directory stays: only deleteTopic removes it.
+// release closes a replica that is not this broker's any more. Its directory stays.
 func (m *Manager) release(r *replica, closing func(*log.Log) error) {
 	m.mu.Lock()
 	if m.replicas[r.tp] == r {
@@ -323,6 +323,19 @@ func (m *Manager) release(r *replica, closing func(*log.Log) error) {
 	}
 }
 
+// leftLog is the log of a replica that was reassigned to other brokers. It is not open.
+type leftLog struct {
+	tp      id.TopicPartition
+	topicID id.TopicID
+	disk    *disk
+}
+
+func (m *Manager) noteLeft(l leftLog) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.left = append(m.left, l)
+}
+
 // deleteLeft deletes the logs of replicas that were reassigned to other brokers. Views from before this broker registered may be of long ago, and the
 // partition may have come back since: then the log stays.
 func (m *Manager) deleteLeft() {
@@ -338,12 +351,13 @@ func (m *Manager) deleteLeft() {
 		if !ok || slices.Contains(row.Replicas, self) || epoch == 0 || v.Index() < id.Index(epoch) || r.disk.lost.Load() != nil {
 			continue
 		}
-		err := m.ends.forget(func(k partitionKey) bool { return k == r.key() })
+		dir := filepath.Join(r.disk.path, dirName(r.tp))
+		err := m.ends.forget(func(k partitionKey) bool { return k == partitionKey{r.topicID, r.tp.Partition} })
 		if err == nil {
-			err = log.Discard(m.deps.FS, r.dir, encodeID(r.topicID))
+			err = log.Discard(m.deps.FS, dir, encodeID(r.topicID))
 		}
 		if err != nil {
-			r.logger.Error("the log of a replica that has moved to other brokers stays on disk", slog.String("directory", r.dir), slog.Any("error", err))
+			m.log.Error("the log of a replica that has moved to other brokers stays on disk", slog.String("directory", dir), slog.Any("error", err))
 			continue
 		}
 		r.disk.replicas.Add(-1)
@@ -489,7 +503,7 @@ func parseDir(name string) (topic string, partition int32, ok bool) {
 	return name[:i], int32(n), true
 }
 
-// reportUnknown names what is in the data directory and belongs to nothing. What is of a topic that was deleted while this broker was away goes.
+// reportUnknown names what is in the data directory and belongs to nothing. What was deleted or moved to others while this broker was away goes.
 func (m *Manager) reportUnknown(v *state.View) {
 	var found []UnknownDirectory
 	var missed []deletedTopic
@@ -508,13 +522,16 @@ func (m *Manager) reportUnknown(v *state.View) {
 			if u.Why == "" {
 				continue
 			}
-			if t, err := log.ReadMetadata(m.deps.FS, u.Path); err == nil && deleted()[t] {
-				topic, _, _ := parseDir(name)
+			t, err := log.ReadMetadata(m.deps.FS, u.Path)
+			topic, partition, _ := parseDir(name)
+			if err == nil && deleted()[t] {
 				missed = append(missed, deletedTopic{topic, t})
 				continue
 			}
 			found = append(found, u)
-			if !slices.Contains(m.unknown, u) { // only this goroutine writes it
+			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == dirName(tp) && remembers(v, tp, t) {
+				m.noteLeft(leftLog{tp, t, d})
+			} else if !slices.Contains(m.unknown, u) { // only this goroutine writes it
 				m.log.Warn("unknown directory is left alone", slog.String("directory", u.Path), slog.String("why", u.Why))
 			}
 		}
@@ -525,6 +542,14 @@ func (m *Manager) reportUnknown(v *state.View) {
 	if len(missed) > 0 {
 		m.deleteTopics(missed)
 	}
+	m.deleteLeft()
+}
+
+// remembers says that the metadata knows a partition of that topic, and all its moves. After a recovery it may have forgotten that a replica came here.
+func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
+	t, ok := v.Topic(tp.Topic)
+	row, ok2 := v.Partition(tp.Topic, tp.Partition)
+	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)
 }
 
 const whyAside = "of an earlier topic of this name, or a shorter copy of a replica"

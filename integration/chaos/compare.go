@@ -57,7 +57,7 @@ func (c *chaos) compareNodes() {
 	c.compareLogs()
 }
 
-// nothingLeftOver (C15): what was deleted or moved away has left the disks. But a node that was down when a replica left it keeps that, and says so.
+// nothingLeftOver (C15): what was deleted or moved away has left the disks. But after a recovery a node keeps what it finds, and says so.
 func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
 	wanted := map[string]bool{}
 	topics.EachPartition(func(p kadm.PartitionDetail) {
@@ -65,9 +65,10 @@ func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
 			wanted[c.replicaDir(int(broker), p.Topic, p.Partition)] = true
 		}
 	})
+	recovered := slices.ContainsFunc(c.events, func(e event) bool { return e.Kind == "recover" })
 	for _, n := range c.running() {
 		dirs, _ := filepath.Glob(c.replicaDir(n.ID, "verify", "*")) // the pattern is sound
-		kept := func(dir string) bool { return wanted[dir] || n.Logged(dir+" ", "this broker is no replica") > 0 }
+		kept := func(dir string) bool { return wanted[dir] || recovered && n.Logged(dir+" ", "this broker is no replica") > 0 }
 		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
 			return fmt.Errorf("these are no replicas, and stay on the disk: %v", dirs)
 		}
