@@ -36,6 +36,12 @@ var offsets = porcupine.Model{
 		}
 		return output == state, state
 	},
+	DescribeOperation: func(input, output any) string {
+		if input != nil {
+			return fmt.Sprint("the commit of ", input)
+		}
+		return fmt.Sprint("a fetch of ", output)
+	},
 }
 
 // next returns an offset that nobody has committed yet.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,6 +42,12 @@ const (
 
 // versions is a znode as a state machine: its state is its version, a write's input the version that it expects.
 var versions = porcupine.NondeterministicModel{
+	DescribeOperation: func(input, output any) string {
+		if output == refused {
+			return fmt.Sprint("a refused write to version ", input)
+		}
+		return fmt.Sprint("a write to version ", input)
+	},
 	Init: func() []any { return []any{int32(0)} },
 	Step: func(state, input, output any) []any {
 		now, expects := state.(int32), input.(int32)
@@ -54,8 +61,7 @@ var versions = porcupine.NondeterministicModel{
 		}
 		return nil
 	},
-	Equal:             func(a, b any) bool { return a == b },
-	DescribeOperation: func(input, output any) string { return fmt.Sprintf("set(version %v): %v", input, output) },
+	Equal: func(a, b any) bool { return a == b },
 }
 
 func (r *Run) znodeRoot() string { return "/" + r.name }
@@ -205,10 +211,34 @@ func (r *Run) judgeZnodes(v *Verdict) {
 func (r *Run) judgeOrder(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
 	switch porcupine.CheckOperationsTimeout(model, history, judgeLimit) {
 	case porcupine.Illegal:
-		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d answers about %s contradict each other", len(history), thing)})
+		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d answers about %s contradict each other: %s", len(history), thing, misfit(model, history))})
 	case porcupine.Unknown:
 		v.Unjudged = append(v.Unjudged, thing)
 	}
+}
+
+// misfit tells where the longest order of a history ends, and the first answer that it leaves out.
+func misfit(model porcupine.Model, history []porcupine.Operation) string {
+	_, info := porcupine.CheckOperationsVerbose(model, history, judgeLimit)
+	var longest []int
+	for _, order := range slices.Concat(info.PartialLinearizations()...) {
+		if len(order) > len(longest) {
+			longest = order
+		}
+	}
+	first := porcupine.Operation{Return: math.MaxInt64}
+	for i, op := range history {
+		if op.Return <= first.Return && !slices.Contains(longest, i) {
+			first = op
+		}
+	}
+	tell := func(op porcupine.Operation) string {
+		return fmt.Sprintf("%s at %.1f s", model.DescribeOperation(op.Input, op.Output), time.Duration(op.Call).Seconds())
+	}
+	if len(longest) == 0 {
+		return tell(first) + " cannot be the first"
+	}
+	return tell(first) + " cannot follow " + tell(history[longest[len(longest)-1]])
 }
 
 func (r *Run) removeZnodes() error {
