@@ -23,6 +23,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -531,5 +532,16 @@ func TestUnknownTopic(t *testing.T) {
 	r = run(t, "", "consume", "-b", b, "-t", "t", "-p", "0", "--offset", "7", "-e")
 	if r.failure == nil || r.failure.Error() != "partition 0 of t has offsets 0 to 0: 7 is not among them" {
 		t.Errorf("%v", r.failure)
+	}
+}
+
+// The newest level is explained, before it is asked for and afterwards.
+func TestLevelSaysWhatItUnlocks(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"level":%d}`, state.MaxLevel) }))
+	defer srv.Close()
+	for flag, warning := range map[string]string{"--help": "no way back", "--admin=" + srv.Listener.Addr().String(): "cannot be undone"} {
+		if got := ok(t, "", "cluster", "level", flag); !strings.Contains(got, fmt.Sprintf("Level %d unlocks", state.MaxLevel)) || !strings.Contains(got, warning) {
+			t.Errorf("%s:\n%s", flag, got)
+		}
 	}
 }

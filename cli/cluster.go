@@ -156,7 +156,12 @@ func (a *app) clusterCertify() *cobra.Command {
 const levelHelp = `Raise the cluster's feature level, after all of its nodes run a newer build.
 
 Commands of a newer build are used only from its level on, so nodes of the older build stay in the cluster unharmed until
-then. Without --to the highest level is taken that every live node serves. There is no way back. ` + whoMay
+then. Without --to the highest level is taken that every live node serves. There is no way back. ` + whoMay + "\n\n" + levelTwo
+
+const levelTwo = `Level 2 unlocks:
+  for clients     transactions, share groups, groups of Streams, very large groups, fetch sessions, reading in their own rack
+  for ZooKeeper   multi, containers, times to live, quotas, zk import
+  for operators   moving replicas, removing brokers, more kinds of quotas, clients' metrics, eligible leader replicas`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort
@@ -180,7 +185,11 @@ func (a *app) clusterLevel() *cobra.Command {
 			if a.output == "json" {
 				return a.json(answer)
 			}
-			_, err := fmt.Fprintf(a.Out, "the cluster is at feature level %d\n", answer.Level)
+			fmt.Fprintf(a.Out, "the cluster is at feature level %d\n", answer.Level)
+			if answer.Level > 1 {
+				fmt.Fprintln(a.Out, "This cannot be undone: builds that do not know this level no longer start in it.")
+			}
+			_, err := fmt.Fprintln(a.Out, levelTwo)
 			return err
 		}}
 	admin.flag(cmd, "admin address of a node")
