@@ -158,6 +158,32 @@ func TestReassignPartitionsCommands(t *testing.T) {
 	}
 }
 
+// Kafka's tool cancels a move that cannot end, and the partition has its former replicas.
+func TestReassignmentIsCancelled(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	client := harness.Client(t, c.Brokers()[:2])
+	c.Node(3).Stop()
+	harness.CreateTopic(t, c.Brokers()[:2], "t", 1, 2, nil)
+	var moves kadm.AlterPartitionAssignmentsReq
+	moves.Assign("t", 0, []int32{1, 3})
+	if answers, err := kadm.NewClient(client).AlterPartitionAssignments(t.Context(), moves); err != nil || answers.Error() != nil {
+		t.Fatal(err, answers.Error())
+	}
+	plan := filepath.Join(t.TempDir(), "plan.json")
+	if err := os.WriteFile(plan, []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,3]}]}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out := harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "",
+		"--bootstrap-server="+c.Node(1).Kafka, "--reassignment-json-file="+plan, "--cancel", "--preserve-throttles") // it would wait for broker 3 to clear them
+	if !strings.Contains(out, "Successfully cancelled") {
+		t.Errorf("--cancel:\n%s", out)
+	}
+	if p := harness.AwaitInSync(t, c.Brokers()[:2])["t"].Partitions[0]; len(p.Replicas) != 2 {
+		t.Errorf("replicas %v", p.Replicas)
+	}
+}
+
 func balance(t *testing.T, c *harness.Cluster, args ...string) string {
 	t.Helper()
 	out, err := verb(t, "", append([]string{"cluster", "balance", "-b", c.Node(1).Kafka}, args...)...)

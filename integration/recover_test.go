@@ -47,7 +47,7 @@ func TestGoesOnWithoutItsVoters(t *testing.T) {
 			t.Errorf("node %d is lost, and not named:\n%s", n.ID, told)
 		}
 	}
-	if !strings.Contains(told, "nothing was changed") {
+	if !strings.Contains(told, "lost is what was decided after") || !strings.Contains(told, "nothing was changed") {
 		t.Errorf("without --yes:\n%s", told)
 	}
 	recovered(t, data, "--yes")
