@@ -98,6 +98,9 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 			break
 		}
 		c.strike(ctx, s)
+		if c.kafka { // it needs longer to start than the next fault to come, and would never serve
+			c.cluster.AwaitServing()
+		}
 	}
 	if !wait(ctx, calm/2) {
 		c.screen.Say("ended early")

@@ -68,7 +68,9 @@ func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
 	recovered := slices.ContainsFunc(c.events, func(e event) bool { return e.Kind == "recover" })
 	for _, n := range c.running() {
 		dirs, _ := filepath.Glob(c.replicaDir(n.ID, "verify", "*")) // the pattern is sound
-		kept := func(dir string) bool { return wanted[dir] || recovered && n.Logged(dir+" ", "this broker is no replica") > 0 }
+		kept := func(dir string) bool {
+			return wanted[dir] || recovered && n.Logged(dir+" ", "this broker is no replica") > 0
+		}
 		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
 			return fmt.Errorf("these are no replicas, and stay on the disk: %v", dirs)
 		}

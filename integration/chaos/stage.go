@@ -73,5 +73,6 @@ func (s *stage) Log(args ...any)                { fmt.Println(args...) }
 func (s *stage) Logf(format string, a ...any)   { fmt.Printf(format+"\n", a...) }
 func (s *stage) Error(args ...any)              { s.fail(fmt.Sprintln(args...)) }
 func (s *stage) Errorf(format string, a ...any) { s.fail(fmt.Sprintf(format, a...)) }
+func (s *stage) Skipf(format string, a ...any)  { s.Fatalf(format, a...) }
 func (s *stage) Fatal(args ...any)              { panic(over{fmt.Sprint(args...)}) }
 func (s *stage) Fatalf(format string, a ...any) { panic(over{fmt.Sprintf(format, a...)}) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,6 +22,7 @@ func prepareKafka44(t testing.TB, o Options) *Cluster {
 	}
 	c := &Cluster{}
 	for i, home := range reference.FormatKafka44(t, o.Nodes, lines...) {
+		c.Dir = filepath.Dir(home.Dir)
 		c.Nodes = append(c.Nodes, &Node{ID: i + 1, Name: fmt.Sprint(i + 1), Kafka: home.Addr, Config: home.Config,
 			t: t, cluster: c, dir: home.Dir, command: func() *exec.Cmd { return home.Command(t) }})
 	}

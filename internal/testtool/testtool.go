@@ -78,7 +78,7 @@ func Dir(t testing.TB) string {
 // skipped by name, or failed when CI=true.
 func Need(t testing.TB, tool Tool) string {
 	t.Helper()
-	if testing.Short() {
+	if testing.Testing() && testing.Short() { // `make chaos` is no test
 		t.Skipf("needs %s: not in the short run", tool)
 	}
 	path, err := find(Dir(t), tool)

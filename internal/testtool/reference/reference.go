@@ -133,7 +133,7 @@ type Home struct {
 	Config string // its server.properties
 }
 
-// FormatKafka44 makes the homes of a cluster, and starts nothing.
+// FormatKafka44 makes the homes of a cluster in one folder, and starts nothing.
 func FormatKafka44(t testing.TB, nodes int, extra ...string) []Home {
 	t.Helper()
 	ports := testtool.FreePorts(t, 2*nodes)
@@ -141,9 +141,12 @@ func FormatKafka44(t testing.TB, nodes int, extra ...string) []Home {
 	for i := range nodes {
 		voters = append(voters, fmt.Sprintf("%d@127.0.0.1:%d", i+1, ports+nodes+i))
 	}
-	all := make([]Home, nodes)
+	all, parent := make([]Home, nodes), testtool.Folder(t)
 	for i := range all {
-		dir := testtool.Folder(t)
+		dir := filepath.Join(parent, fmt.Sprint(i+1))
+		if err := os.Mkdir(dir, 0o755); err != nil {
+			t.Fatal(err)
+		}
 		file := write(t, dir, "server.properties", append([]string{
 			"process.roles=broker,controller", fmt.Sprintf("node.id=%d", i+1), "log.dirs=" + filepath.Join(dir, "data"),
 			fmt.Sprintf("listeners=PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d", ports+i, ports+nodes+i),

@@ -1,0 +1,21 @@
+//go:build compat
+
+package suites
+
+import (
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// `make chaos KAFKA=1` finds nothing wrong with an Apache Kafka that is restarted. It runs as a program, where less of package testing works than in a test.
+func TestChaosStrikesKafka(t *testing.T) {
+	testtool.Need(t, testtool.Kafka44)
+	cmd := exec.Command("go", "run", "./integration/chaos", "-kafka", "-seed=1", "-time=20s", "-faults=restart", "-rate=10", "-report", filepath.Join(t.TempDir(), "chaos.html"))
+	cmd.Dir = testtool.Root(t)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
