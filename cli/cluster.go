@@ -156,12 +156,13 @@ func (a *app) clusterCertify() *cobra.Command {
 const levelHelp = `Raise the cluster's feature level, after all of its nodes run a newer build.
 
 Commands of a newer build are used only from its level on, so nodes of the older build stay in the cluster unharmed until
-then. Without --to the highest level is taken that every live node serves. There is no way back. ` + whoMay + "\n\n" + levelTwo
+then. Without --to the highest level is taken that every live node serves. There is no way back. ` + whoMay + "\n\n" + levelsHelp
 
-const levelTwo = `Level 2 unlocks:
+const levelsHelp = `Level 2 unlocks:
   for clients     transactions, share groups, groups of Streams, very large groups, fetch sessions, reading in their own rack
   for ZooKeeper   multi, containers, times to live, quotas, zk import
-  for operators   moving replicas, removing brokers, more kinds of quotas, clients' metrics, eligible leader replicas`
+  for operators   moving replicas, removing brokers, more kinds of quotas, clients' metrics, eligible leader replicas
+Level 3 unlocks mends of rare races: late offsets of transactions, and late registrations of brokers.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort
@@ -189,7 +190,7 @@ func (a *app) clusterLevel() *cobra.Command {
 			if answer.Level > 1 {
 				fmt.Fprintln(a.Out, "This cannot be undone: builds that do not know this level no longer start in it.")
 			}
-			_, err := fmt.Fprintln(a.Out, levelTwo)
+			_, err := fmt.Fprintln(a.Out, levelsHelp)
 			return err
 		}}
 	admin.flag(cmd, "admin address of a node")
