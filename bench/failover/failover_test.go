@@ -29,7 +29,7 @@ import (
 
 var (
 	systems  = flag.String("systems", "kafka,barnabas", "kafka, barnabas, or paths of other builds; ratios are to the first")
-	kinds    = flag.String("kinds", "kill,kill-leader,freeze,freeze-leader,restart,restart-leader,return", "what to measure; -leader strikes the Raft leader")
+	kinds    = flag.String("kinds", "kill,kill-leader,freeze,freeze-leader,restart,restart-leader,return,roll", "what to measure; -leader strikes the Raft leader")
 	runs     = flag.Int("runs", 5, "of each kind")
 	patience = flag.Duration("patience", time.Second, "how long producers wait for an answer before they ask elsewhere; more for a busy machine")
 )
@@ -45,6 +45,7 @@ type fault struct {
 	begin, end func(*harness.Node)
 	planned    bool // the broker hands over before it ends, so new clients come too late to see a pause
 	returns    bool // the measurement goes on until the broker leads its share again
+	rolls      bool // then the other brokers follow, one by one
 }
 
 var faults = map[string]fault{
@@ -52,6 +53,7 @@ var faults = map[string]fault{
 	"freeze":  {begin: (*harness.Node).Pause, end: (*harness.Node).Resume},
 	"restart": {begin: (*harness.Node).Stop, end: (*harness.Node).Start, planned: true},
 	"return":  {begin: (*harness.Node).Stop, end: (*harness.Node).Start, planned: true, returns: true},
+	"roll":    {begin: (*harness.Node).Stop, end: (*harness.Node).Start, planned: true, rolls: true},
 }
 
 // witnesses name the figures of a run.
@@ -69,7 +71,7 @@ func BenchmarkFailover(b *testing.B) {
 		name, leader := strings.CutSuffix(kind, "-leader")
 		f, ok := faults[name]
 		if !ok {
-			b.Fatalf("-kinds has %q: kill, freeze, restart or return, each also with -leader", kind)
+			b.Fatalf("-kinds has %q: kill, freeze, restart, return or roll, each also with -leader", kind)
 		}
 		seen := make([][]figures, len(all))
 		for run := range *runs {
@@ -167,15 +169,12 @@ func (s *system) once(f fault, leader bool) (seen figures) {
 		p.ResetStall()
 	}
 	endReading := s.read()
-	began := time.Now()
-	f.begin(victim)
-	seen[0] = s.awaitWrites(victim).Sub(began)
-	for _, p := range producers {
-		p.AwaitAcks(s.b, calm)
+	seen[0] = s.strike(f, victim, producers)
+	for _, n := range s.Nodes {
+		if f.rolls && n != victim {
+			s.strike(f, n, producers)
+		}
 	}
-	f.end(victim)
-	s.AwaitServing()
-	harness.AwaitInSync(s.b, s.Brokers(), topic)
 	if f.returns {
 		s.settle()
 	}
@@ -188,6 +187,20 @@ func (s *system) once(f fault, leader bool) (seen figures) {
 	}
 	seen[3] = endReading()
 	return seen
+}
+
+// strike returns when the victim is in sync again. It tells how long new clients could not write.
+func (s *system) strike(f fault, victim *harness.Node, producers []*harness.Producer) time.Duration {
+	began := time.Now()
+	f.begin(victim)
+	took := s.awaitWrites(victim).Sub(began)
+	for _, p := range producers {
+		p.AwaitAcks(s.b, calm)
+	}
+	f.end(victim)
+	s.AwaitServing()
+	harness.AwaitInSync(s.b, s.Brokers(), topic)
+	return took
 }
 
 // read returns when a consumer gets records of all partitions. What it returns ends the consumer, and tells its longest pause.
