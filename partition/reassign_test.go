@@ -124,6 +124,22 @@ func TestWhoWasAwayDeletesItsLog(t *testing.T) {
 	}
 }
 
+// A broker that replays the metadata log sees a partition leave. It may have come back since, so the log stays.
+func TestReplayDeletesNoLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{})
+		c.createTopic("t", 1, []int32{2, 1})
+		mustProduce(t, c.leader("t", 0), "t", 0, "v")
+		replaying := c.brokers[1]
+		replaying.epoch.Store(1 << 40) // its registration is further on in the log
+		c.reassign("t", 2, 3)
+		c.settle("t")
+		time.Sleep(time.Minute)
+		_, err := replaying.disk.Stat(segmentAt(0))
+		must(t, err)
+	})
+}
+
 // Metadata that was recovered may have forgotten that a replica came to a broker. So that one keeps what it finds.
 // It says so until the directory is gone, or is a replica again.
 func TestWhoWasAwayKeepsItsLogAfterARecovery(t *testing.T) {

@@ -411,3 +411,27 @@ func TestTopicsOfASessionInTwoGroups(t *testing.T) {
 		}
 	}
 }
+
+// The node of a reassignment lists the partitions that still move, and goes with the last one.
+func TestReassignmentNodeShrinks(t *testing.T) {
+	const path = "/admin/reassign_partitions"
+	m := newMachine(t)
+	m.create("/brokers/topics/t", `{"version":1,"partitions":{"0":[1],"1":[1]}}`)
+	m.create(path, `{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]},{"topic":"t","partition":1,"replicas":[1,2]}]}`)
+	topic, _ := m.s.View().Topic("t")
+	leader, _ := m.s.View().Broker(1)
+	for n := range int32(2) {
+		if node, _ := m.view().Node(path, ztree.Observer{}); strings.Count(string(node.Data), `"topic"`) != int(2-n) {
+			t.Errorf("%d partitions have arrived: %s", n, node.Data)
+		}
+		p, _ := m.s.View().Partition("t", n)
+		m.must(&statepb.Command{Body: &statepb.Command_AlterPartition{AlterPartition: &statepb.AlterPartition{TopicId: topic.ID[:], Partition: n, Broker: 1,
+			BrokerEpoch: uint64(leader.Epoch), LeaderEpoch: int32(p.LeaderEpoch), PartitionEpoch: int32(p.Epoch), Isr: []int32{1, 2}, Waited: true}}})
+		p, _ = m.s.View().Partition("t", n)
+		m.must(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_CompleteReassignments{CompleteReassignments: &statepb.CompleteReassignments{
+			Reassigned: []*statepb.Reassigned{{TopicId: topic.ID[:], Partition: n, PartitionEpoch: int32(p.Epoch)}}}}})
+	}
+	if node, ok := m.view().Node(path, ztree.Observer{}); ok {
+		t.Errorf("all have arrived: %s", node.Data)
+	}
+}
