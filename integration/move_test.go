@@ -283,10 +283,10 @@ func TestReplicasMoveBetweenLogDirs(t *testing.T) {
 		second, second), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run := func(what string) string {
-		return harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "", "--bootstrap-server="+c.Bootstrap(), "--reassignment-json-file="+plan, what)
+	run := func(what ...string) string {
+		return harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.reassign.ReassignPartitionsCommand", "", append(what, "--bootstrap-server="+c.Bootstrap(), "--reassignment-json-file="+plan)...)
 	}
-	run("--execute")
+	words(t, run("--execute", "--replica-alter-log-dirs-throttle=10000000"), "10000000")
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		out := run("--verify")
 		for _, done := range []string{"Reassignment of replica t-0-1 completed successfully.", "Reassignment of replica t-1-1 completed successfully."} {

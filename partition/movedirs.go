@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"sync"
 
@@ -28,6 +29,7 @@ type moves struct {
 type move struct {
 	to     *disk
 	copied *log.Move // nil until the copy begins
+	pace   pace      // of the goroutine that copies
 	ready  bool      // for the reconciler
 }
 
@@ -155,6 +157,21 @@ func (m *Manager) moveReplicas(ctx context.Context) {
 
 var errMoveOver = errors.New("the replica is to be elsewhere by now")
 
+// moveRate is how many bytes a second may be copied between directories.
+func (m *Manager) moveRate() float64 {
+	return max(1, m.settings().Number("replica.alter.log.dirs.io.max.bytes.per.second", math.MaxInt64))
+}
+
+// throttleMove waits for as long as so many bytes may take. Each second it looks whether the rate has changed, or the move is over.
+func (m *Manager) throttleMove(ctx context.Context, tp id.TopicPartition, w *move, bytes int) {
+	for bytes > 0 && ctx.Err() == nil && m.moves.want(tp) == w {
+		w.pace.perSecond = m.moveRate()
+		part := int(min(float64(bytes), w.pace.perSecond))
+		_ = w.pace.wait(ctx, part) // the caller looks at ctx
+		bytes -= part
+	}
+}
+
 // copyAhead copies what is not written any more, so that little is left for the end.
 func (m *Manager) copyAhead(ctx context.Context, r *replica, w *move) (err error) {
 	r.mu.Lock()
@@ -176,12 +193,14 @@ func (m *Manager) copyAhead(ctx context.Context, r *replica, w *move) (err error
 		}
 	}()
 	work := func(bytes int) error {
+		m.throttleMove(ctx, r.tp, w, bytes)
 		if m.moves.want(r.tp) != w {
 			return errMoveOver
 		}
 		return errors.Join(ctx.Err(), w.to.admit(bytes))
 	}
-	for range 10 { // each time there is only what came during the last
+	// Each time there is only what came during the last. A throttle may keep that large, and clients wait while the rest is copied: so it goes on.
+	for round := 0; round < 10 || m.moveRate() < math.MaxInt64; round++ {
 		before := copied.Bytes()
 		if err := l.Roll(m.logNow()); err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // home is the directory where a broker's replica of t-0 lies, "" while it is not open.
@@ -251,6 +252,31 @@ func TestMovedLeaderStays(t *testing.T) {
 		c.brokers[2].cut.Clear()
 		if at := mustProduce(t, c.leader("t", 0), "t", 0, "third"); at != 2 {
 			t.Errorf("the third record is at offset %d", at)
+		}
+	})
+}
+
+// A move between directories takes as long as its throttle says, and a new rate counts at once.
+func TestMoveBetweenDirectoriesIsThrottled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{Dirs: threeDirs})
+		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		mustProduce(t, b, "t", 0, string(make([]byte, 100_000)))
+		throttle := func(rate string) {
+			c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: "1", ZnodeVersion: -1,
+				Entries: []*statepb.ConfigEntry{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: rate}}}}})
+			synctest.Wait()
+		}
+		throttle("1")
+		to := b.elsewhere()
+		must(t, b.m.MoveReplica("t", 0, to))
+		time.Sleep(time.Minute)
+		throttle("10000")
+		began := time.Now()
+		eventually(t, "the replica to arrive", func() bool { return b.home() == to })
+		if took := time.Since(began); took < 9*time.Second || took > 13*time.Second {
+			t.Errorf("100 kB at 10 kB a second took %v", took)
 		}
 	})
 }
