@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -35,11 +36,16 @@ var ownSettings = []setting{
 	{"log.cleaner.threads", kmsg.ConfigTypeInt, "1", within(1, 1000), "compactions at a time"},
 	{"max.connections", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "connections of Kafka clients, if open files allow so many; more wait"},
 	{"max.connections.per.ip", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "connections from one address; more are closed"},
+	{"max.connections.per.ip.overrides", kmsg.ConfigTypeString, "", func(v string) error {
+		_, err := connlimit.ParseOverrides(v)
+		return err
+	}, "address:number,... in its place for single addresses"},
 	{"num.io.threads", kmsg.ConfigTypeInt, "8", within(1, maxInt32), "without effect: threads are made as they are needed"},
 	{"num.network.threads", kmsg.ConfigTypeInt, "3", within(1, maxInt32), "without effect: threads are made as they are needed"},
 	{"num.recovery.threads.per.data.dir", kmsg.ConfigTypeInt, "2", within(1, maxInt32), "without effect: threads are made as they are needed"},
 	{"num.replica.fetchers", kmsg.ConfigTypeInt, "1", within(1, maxInt32), "without effect: threads are made as they are needed"},
 	{"producer.id.expiration.ms", kmsg.ConfigTypeInt, "86400000", within(1, maxInt32), "how long a partition knows a producer that writes nothing"},
+	{"replica.alter.log.dirs.io.max.bytes.per.second", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "bytes a second that are copied from one of log.dirs to another"},
 	{"sasl.kerberos.min.time.before.relogin", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), "without effect: a broker checks tickets by its keytab, and never logs in at the KDC"},
 }
 

@@ -103,8 +103,9 @@ func TestPartitionLimit(t *testing.T) {
 func TestConnectionLimitWhileRunning(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
+	var dialer net.Dialer
 	dial := func() net.Conn {
-		conn, err := net.Dial("tcp", c.Nodes[0].Kafka)
+		conn, err := dialer.Dial("tcp", c.Nodes[0].Kafka)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,11 +128,11 @@ func TestConnectionLimitWhileRunning(t *testing.T) {
 	if !served(first) {
 		t.Fatal("not served")
 	}
-	set := func(most string) {
+	set := func(settings string) {
 		harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.ConfigCommand", "", "--bootstrap-server", c.Bootstrap(), "--alter", "--entity-type", "brokers", "--entity-default",
-			"--add-config", "max.connections.per.ip="+most)
+			"--add-config", settings)
 	}
-	set("5")
+	set("max.connections.per.ip=5,max.connections.per.ip.overrides=[127.0.0.2:1,127.0.0.3:7]")
 	testtool.Eventually(t, time.Minute, func() error {
 		if served(dial()) {
 			return errors.New("each further connection is served")
@@ -140,6 +141,14 @@ func TestConnectionLimitWhileRunning(t *testing.T) {
 	})
 	if !served(first) {
 		t.Error("the connection that was there has ended")
+	}
+	for host, most := range map[string]int{"127.0.0.2": 1, "127.0.0.3": 7} {
+		dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(host)}
+		for n := 1; n <= most+1; n++ {
+			if got := served(dial()); got != (n <= most) {
+				t.Errorf("connection %d of %s, which may have %d, is served: %v", n, host, most, got)
+			}
+		}
 	}
 }
 

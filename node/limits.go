@@ -59,8 +59,12 @@ func (n *node) limitKafka(v *state.View) {
 	if l := n.places.Load(); l != nil {
 		self, _ := n.selfEpoch()
 		set, c := v.BrokerSettings(self), n.cfg.Network
+		var ips map[netip.Addr]int
+		if list, ok := set.Get("max.connections.per.ip.overrides"); ok {
+			ips, _ = connlimit.ParseOverrides(list) // a wrong one, written as a znode, is as good as absent
+		}
 		l.Set(min(int(set.Number("max.connections", float64(c.MaxConnections))), openFiles()/8*3),
-			int(set.Number("max.connections.per.ip", float64(c.MaxConnectionsPerIP))))
+			int(set.Number("max.connections.per.ip", float64(c.MaxConnectionsPerIP))), ips)
 	}
 }
 

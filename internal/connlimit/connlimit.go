@@ -54,6 +54,7 @@ type Limit struct {
 
 	mu     sync.Mutex
 	all    map[*conn]struct{}
+	setIPs map[netip.Addr]int // see Set
 	byIP   map[netip.Addr]int
 	mute   list.List // of *conn that have said nothing yet, the oldest first
 	looked time.Time // when all were last asked for an idle one
@@ -126,11 +127,11 @@ func (l *Limit) admit(nc net.Conn, closed <-chan struct{}) *conn {
 	}
 }
 
-// Set changes Max and PerIP. Connections that are there stay.
-func (l *Limit) Set(all, perIP int) {
+// Set changes Max and PerIP. ips, unless nil, count in the place of IPs. Connections that are there stay.
+func (l *Limit) Set(all, perIP int, ips map[netip.Addr]int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cfg.Max, l.cfg.PerIP = all, perIP
+	l.cfg.Max, l.cfg.PerIP, l.setIPs = all, perIP, ips
 }
 
 func (l *Limit) max() int {
@@ -148,6 +149,9 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	most, own := l.cfg.IPs[c.ip]
+	if l.setIPs != nil {
+		most, own = l.setIPs[c.ip]
+	}
 	if !own {
 		most = l.cfg.PerIP
 	}

@@ -31,10 +31,10 @@ var Rooms = []Room{
 	{Dir: "cli/verify/check"},                                 // pure functions
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
 	{Dir: "node", Any: true},                                  // the one assembler
-	{Dir: "node/config", Imports: []string{"internal/kerberos", "internal/tlsfiles"}},
+	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/kerberos", "internal/tlsfiles"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
-	{Dir: "broker", Imports: []string{"authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/kerberos", "internal/loglimit"}},
+	{Dir: "broker", Imports: []string{"authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit"}},
 	{Dir: "broker/delegation", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker/oauthbearer", Imports: []string{"internal/tlsfiles"}},
 	{Dir: "broker/quota", Imports: []string{"raftmeta/state"}},

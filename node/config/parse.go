@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -478,17 +479,15 @@ func (p *parser) perIP() map[string]int {
 	const key = "max.connections.per.ip.overrides"
 	var out map[string]int
 	for _, item := range p.lists[key] {
-		i := strings.LastIndexByte(item, ':') // an address may have colons of its own
-		n, err := strconv.ParseInt(item[i+1:], 10, 32)
-		host := strings.Trim(item[:max(i, 0)], "[] ")
-		if err != nil || n < 0 || host == "" {
-			p.fault(key, "%q is not host:number", item)
+		host, most, err := connlimit.ParseOverride(item)
+		if err != nil {
+			p.fault(key, "%v", err)
 			continue
 		}
 		if out == nil {
 			out = map[string]int{}
 		}
-		out[host] = int(n)
+		out[host] = most
 	}
 	return out
 }

@@ -88,7 +88,7 @@ func (s *TopicSettings) Get(name string) (string, bool) {
 			return value, true
 		}
 	}
-	return s.brokers.get(brokerSettings[name])
+	return s.brokers.Get(brokerSettings[name])
 }
 
 // BrokerSettings are a broker's own settings that were made while brokers run: those of one broker, and those of all.
@@ -105,7 +105,8 @@ func (t *tables) brokerSettings(at id.BrokerID) (s BrokerSettings) {
 	return s
 }
 
-func (s BrokerSettings) get(name string) (string, bool) {
+// Get returns a setting as it was given.
+func (s BrokerSettings) Get(name string) (string, bool) {
 	for _, c := range s {
 		if c != nil {
 			if value, ok := c.Get(name); ok {
@@ -118,7 +119,7 @@ func (s BrokerSettings) get(name string) (string, bool) {
 
 // Number returns a setting that is a number, or what the broker's configuration file says.
 func (s BrokerSettings) Number(name string, file float64) float64 {
-	if text, ok := s.get(name); ok {
+	if text, ok := s.Get(name); ok {
 		if n, err := strconv.ParseFloat(text, 64); err == nil {
 			return n
 		}

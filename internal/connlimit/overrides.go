@@ -1,0 +1,36 @@
+package connlimit
+
+import (
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+)
+
+// ParseOverride reads one item of max.connections.per.ip.overrides.
+func ParseOverride(item string) (host string, most int, err error) {
+	i := strings.LastIndexByte(item, ':') // an address may have colons of its own
+	n, err := strconv.ParseInt(strings.TrimSpace(item[i+1:]), 10, 32)
+	host = strings.Trim(item[:max(i, 0)], "[] ")
+	if err != nil || n < 0 || host == "" {
+		return "", 0, fmt.Errorf("%q is not host:number", item)
+	}
+	return host, int(n), nil
+}
+
+// ParseOverrides reads a list of them that has addresses alone, so that no name has to be looked up.
+func ParseOverrides(list string) (map[netip.Addr]int, error) {
+	ips := map[netip.Addr]int{}
+	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' }) {
+		host, most, err := ParseOverride(item)
+		if err != nil {
+			return nil, err
+		}
+		ip, err := netip.ParseAddr(host)
+		if err != nil {
+			return nil, fmt.Errorf("%q is no IP address: only the configuration file may have names", host)
+		}
+		ips[ip.Unmap()] = most
+	}
+	return ips, nil
+}
