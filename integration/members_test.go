@@ -175,7 +175,7 @@ func script(name string, tool testtool.Tool, legacy bool, text string) dialect {
 }
 
 const pykafkaMember = `
-import json, sys, time
+import contextlib, json, sys, time
 from pykafka import KafkaClient
 from pykafka.common import OffsetType
 brokers, zookeeper, group, topic, session = sys.argv[1:]
@@ -183,15 +183,20 @@ print('{"event":"ready"}')
 sys.stdin.readline()
 client = KafkaClient(hosts=brokers)
 while True:
+    c = None
     try:
         c = client.topics[topic.encode()].get_balanced_consumer(consumer_group=group.encode(), zookeeper_connect=zookeeper,
-            zookeeper_connection_timeout_ms=int(session), auto_commit_enable=True, auto_commit_interval_ms=200, auto_offset_reset=OffsetType.EARLIEST)
+            zookeeper_connection_timeout_ms=int(session), auto_commit_enable=True, auto_commit_interval_ms=200, auto_offset_reset=OffsetType.EARLIEST,
+            consumer_timeout_ms=500)
         while True:
             m = c.consume()
             if m is not None:
                 print('{"partition":%d,"offset":%d}' % (m.partition_id, m.offset))
-    except Exception as e: # it gives up when its first connection is lost, say; an application of it begins anew
+            c._raise_worker_exceptions() # consume() does not tell that a rebalance has failed
+    except Exception as e: # it gives up when it loses its connection at its start or in a rebalance; an application of it begins anew
         print(json.dumps({'event': 'error', 'message': repr(e)}))
+        with contextlib.suppress(Exception): # there may be none, or no broker for its last commit
+            c.stop()
         time.sleep(1)
 `
 
