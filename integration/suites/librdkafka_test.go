@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -70,25 +69,9 @@ func TestLibrdkafkaACLs(t *testing.T) {
 	verdict(t, librdkafka(t, guarded(t), []string{"TESTS=0109,0115,0119"}, "-p1"), summary, nil)
 }
 
-// Each part of librdkafka's test of its administration client: in one run it would end at the setting for Kerberos.
+// librdkafka's test of its administration client.
 func TestLibrdkafkaAdmin(t *testing.T) {
-	source, err := os.ReadFile(filepath.Join(testtool.Need(t, testtool.Librdkafka), "tests", "0081-admin.c"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, calls, _ := strings.Cut(string(source), "void do_test_apis(")
-	parts := regexp.MustCompile(`do_test_\w+`).FindAllString(calls, -1)
-	slices.Sort(parts)
-	c := guarded(t)
-	var out strings.Builder
-	for _, part := range slices.Compact(parts) {
-		if part != "do_test_apis" {
-			out.WriteString(strings.ReplaceAll(librdkafka(t, c, []string{"TESTS=0081", "SUBTESTS=" + part + ":"}), " 0081_admin ", " "+part+" "))
-		}
-	}
-	verdict(t, out.String(), summary, []string{
-		"do_test_AlterConfigs", "do_test_IncrementalAlterConfigs", // a broker's setting for Kerberos
-	})
+	verdict(t, librdkafka(t, guarded(t), []string{"TESTS=0081"}), summary, nil)
 }
 
 // summary is a line of the table at the end of librdkafka's output.
