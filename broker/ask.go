@@ -20,7 +20,7 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 	if a.once != nil {
 		a.once(req)
 	}
-	c := &call{api: a, version: version, clientID: clientID, addr: who.Host, host: who.Host, principal: who.Principal, arrived: time.Now(), large: asksForMuch(req), lent: loan{of: s.unsent}}
+	c := &call{api: a, version: version, clientID: clientID, addr: who.Host, host: who.Host, principal: who.Principal, arrived: time.Now(), large: asksForMuch(req), lent: loan{of: s.unsent, host: who.Host}}
 	defer c.lent.Drop()
 	if !c.expect(ctx) {
 		return nil, context.Cause(ctx)

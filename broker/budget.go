@@ -3,17 +3,30 @@ package broker
 import (
 	"container/list"
 	"context"
+	"math/bits"
 	"sync"
 	"time"
 )
 
-// budget is a counting semaphore of bytes that serves waiters in order.
+// budget is a counting semaphore of bytes. Those of one address who want about as much wait in one lane, and the lanes take turns. So a client
+// does not stand behind all the connections of a stranger.
 type budget struct {
 	mu      sync.Mutex
 	all     int64
 	free    int64     // below 0 when force took what was not there
-	waiters list.List // of *waiter
+	waiters list.List // of *lane, none of them empty; it is the turn of the first
+	lanes   map[laneKey]*list.Element
 	gaveUp  time.Time // when a transfer was last ended for those who wait
+}
+
+type laneKey struct {
+	host string
+	bits int // of the size
+}
+
+type lane struct {
+	key     laneKey
+	waiters list.List // of *waiter
 }
 
 type waiter struct {
@@ -21,7 +34,7 @@ type waiter struct {
 	done chan struct{}
 }
 
-func newBudget(n int64) *budget { return &budget{all: n, free: n} }
+func newBudget(n int64) *budget { return &budget{all: n, free: n, lanes: map[laneKey]*list.Element{}} }
 
 // share takes up to n bytes without waiting: at most a quarter of what is free, so that whoever comes next finds some too. The last quarter of all is for
 // those who wait for what they need.
@@ -43,19 +56,19 @@ func (b *budget) force(n int64) {
 	b.mu.Unlock()
 }
 
-// giveUpOne says that a slow transfer is to end: somebody waits, or more is taken than there is, and no other has ended just now.
-func (b *budget) giveUpOne(now time.Time) bool {
+// giveUp says that a slow transfer is to end: somebody waits, or more is taken than there is. Unless it is hopeless, no other may have ended just now.
+func (b *budget) giveUp(now time.Time, hopeless bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.waiters.Len() == 0 && b.free >= 0 || now.Sub(b.gaveUp) < transferLook {
+	if b.waiters.Len() == 0 && b.free >= 0 || !hopeless && now.Sub(b.gaveUp) < transferLook {
 		return false
 	}
 	b.gaveUp = now
 	return true
 }
 
-// take waits for n bytes; n must not exceed the whole budget. It fails only with ctx.
-func (b *budget) take(ctx context.Context, n int64) error {
+// take waits for n bytes for a client at host; n must not exceed the whole budget. It fails only with ctx.
+func (b *budget) take(ctx context.Context, host string, n int64) error {
 	b.mu.Lock()
 	if b.waiters.Len() == 0 && b.free >= n {
 		b.free -= n
@@ -63,7 +76,12 @@ func (b *budget) take(ctx context.Context, n int64) error {
 		return nil
 	}
 	w := &waiter{n: n, done: make(chan struct{})}
-	el := b.waiters.PushBack(w)
+	key := laneKey{host, bits.Len64(uint64(n))}
+	if b.lanes[key] == nil {
+		b.lanes[key] = b.waiters.PushBack(&lane{key: key})
+	}
+	l := b.lanes[key].Value.(*lane)
+	el := l.waiters.PushBack(w)
 	b.mu.Unlock()
 	select {
 	case <-w.done:
@@ -75,7 +93,7 @@ func (b *budget) take(ctx context.Context, n int64) error {
 	case <-w.done: // granted while we gave up
 		b.free += n
 	default:
-		b.waiters.Remove(el)
+		b.leave(l, el)
 	}
 	b.grant()
 	b.mu.Unlock()
@@ -95,14 +113,25 @@ func (b *budget) give(n int64) {
 
 // grant serves waiters that fit; b.mu is held.
 func (b *budget) grant() {
-	for el := b.waiters.Front(); el != nil; el = b.waiters.Front() {
+	for turn := b.waiters.Front(); turn != nil; turn = b.waiters.Front() {
+		l := turn.Value.(*lane)
+		el := l.waiters.Front()
 		w := el.Value.(*waiter)
 		if w.n > b.free {
 			return
 		}
 		b.free -= w.n
-		b.waiters.Remove(el)
+		b.waiters.MoveToBack(turn)
+		b.leave(l, el)
 		close(w.done)
+	}
+}
+
+// leave takes a waiter out of its lane; b.mu is held.
+func (b *budget) leave(l *lane, waiter *list.Element) {
+	if l.waiters.Remove(waiter); l.waiters.Len() == 0 {
+		b.waiters.Remove(b.lanes[l.key])
+		delete(b.lanes, l.key)
 	}
 }
 
@@ -128,7 +157,8 @@ func (t *transfer) move(n int) {
 }
 
 // tooSlow says that less than a tenth of all has moved since the last look, while others wait. At most one transfer a second
-// ends this way: if all slow ones ended together and began again, none would ever finish.
+// ends this way: if all slow ones ended together and began again, none would ever finish. But one that has moved less than a hundredth is hopeless:
+// at that pace no client waits for its end.
 func (t *transfer) tooSlow() bool {
 	if t == nil {
 		return false
@@ -137,7 +167,7 @@ func (t *transfer) tooSlow() bool {
 	if now.Sub(t.looked) < transferLook {
 		return false
 	}
-	slow := t.moved <= t.tenth
+	slow, hopeless := t.moved <= t.tenth, t.moved <= t.tenth/10
 	t.moved, t.looked = 0, now
-	return slow && t.of.giveUpOne(now)
+	return slow && t.of.giveUp(now, hopeless)
 }

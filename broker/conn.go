@@ -142,7 +142,7 @@ func (c *conn) serve(ctx context.Context) {
 func (c *conn) read(ctx context.Context) error {
 	fr := frameReader{
 		in: bufio.NewReaderSize(c.net, readAhead), deadline: c.net.SetReadDeadline, idle: c.srv.cfg.IdleTimeout,
-		timeout: c.srv.cfg.FrameTimeout, budget: c.srv.budget, most: c.srv.cfg.RequestMaxBytes, limit: c.limit, rest: c.rest,
+		timeout: c.srv.cfg.FrameTimeout, budget: c.srv.budget, host: c.host, most: c.srv.cfg.RequestMaxBytes, limit: c.limit, rest: c.rest,
 	}
 	defer fr.done()
 	for {
@@ -256,7 +256,7 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 	a := c.srv.apis[f.key]
 	cl := &call{
 		api: a, version: f.version, corr: f.corr, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.raw != nil, arrived: time.Now(),
-		lent: loan{of: c.srv.unsent}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.user != ""), // who has not logged in is nobody yet
+		lent: loan{of: c.srv.unsent, host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.user != ""), // who has not logged in is nobody yet
 	}
 	sl := slot{call: cl, bytes: int64(len(f.body))}
 	if f.version < 0 || f.version > a.max { // only ApiVersions gets here

@@ -50,6 +50,7 @@ type frameReader struct {
 	idle     time.Duration
 	timeout  time.Duration
 	budget   *budget
+	host     string // of the client
 	// most is the largest size of any frame, 0 for no such limit: what is larger is refused without waiting for more of it.
 	most int
 	// limit returns the largest size of a request's frame, or a refusal.
@@ -162,7 +163,7 @@ func (r *frameReader) body(ctx context.Context, f *frame, n int) error {
 		f.body = b
 		return nil
 	}
-	if err := r.budget.take(ctx, int64(n)); err != nil {
+	if err := r.budget.take(ctx, r.host, int64(n)); err != nil {
 		return err
 	}
 	r.held = int64(n)

@@ -130,6 +130,7 @@ func (o *outbox) drop() {
 // loan is what the response to one request holds of the bound; it is the partition.Memory of a Fetch.
 type loan struct {
 	of    *budget
+	host  string // of the client
 	held  int64
 	read  []*[]byte
 	files []*partition.Stretch
@@ -220,7 +221,7 @@ func (l *loan) Whole(ctx context.Context, n int) bool {
 	if n <= smallFrame {
 		return true
 	}
-	if l.of.take(ctx, want) != nil {
+	if l.of.take(ctx, l.host, want) != nil {
 		return false
 	}
 	l.held = want

@@ -92,7 +92,7 @@ func TestSlowReadersMakeRoom(t *testing.T) {
 			waitFor(t, func() bool { return !f.unsentIsFree() })
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if err := f.unsent.take(ctx, f.unsent.all); err != nil {
+			if err := f.unsent.take(ctx, "", f.unsent.all); err != nil {
 				t.Fatalf("a slow client keeps the memory from others: %v", err)
 			}
 			f.unsent.give(f.unsent.all)
