@@ -156,6 +156,12 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			return nil
 		case m.Addr == s.Addr && known && b.Liveness == state.Live:
 			return fmt.Errorf("%s was that of broker %d a moment ago: ask again", s.Addr, b.ID)
+		case m.Addr == s.Addr && known && b.Liveness == state.Fenced && !m.Voter && !c.Replace:
+			// It may come back elsewhere, and is heard only as a member. Raft lets no two members have one address.
+			q.cfg.Log.Warn("a new node has the address of a broker that is away", "broker", b.ID, "address", s.Addr, "new", s.ID)
+			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: "an unknown address (" + string(m.ID) + ")"}); err != nil {
+				return err
+			}
 		case known && (c.Replace || b.Liveness == state.Unregistered) && int32(b.ID) == c.WantedId, m.Addr == s.Addr && (!m.Voter || c.Replace):
 			// Another directory is at its address, or its place is taken: it does not come back.
 			q.cfg.Log.Warn("a member's directory is lost, and another takes its place", "lost", m.ID, "new", s.ID, "voter", m.Voter)

@@ -367,6 +367,33 @@ func TestLostMembersMakeRoom(t *testing.T) {
 	})
 }
 
+// A broker without a vote whose address another node gets while it is away stays a member: it may come back elsewhere, with its replicas.
+func TestWhoLosesItsAddressStaysAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newNodes(t)
+		s.lead(func() {
+			if err := s.q.Join(t.Context(), registration(2)); err != nil {
+				t.Fatal(err)
+			}
+			epoch := s.register(registration(2)).Epoch
+			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: epoch}}})
+			next := registration(3)
+			next.Cluster.Port = 2
+			if err := s.q.Join(t.Context(), next); err != nil {
+				t.Fatal(err)
+			}
+			s.want("d1 / d2 d3")
+			back := registration(2)
+			back.Nonce, back.Cluster.Port = "y", 77
+			s.register(back)
+			s.want("d1 / d2 d3")
+			if m := s.Members()[1]; m.Addr != "h:77" {
+				t.Errorf("%+v", m)
+			}
+		})
+	})
+}
+
 // The vote of a node that was unregistered goes to another one, and the node may come back.
 func TestUnregisteredVoterGivesItsVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
