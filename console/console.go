@@ -65,8 +65,8 @@ type Node interface {
 // Config is what a Console needs.
 type Config struct {
 	Listen string // host:port; port 0 lets the system choose
-	// MaxConnections is how many there may be, half of them from one address. Those that say nothing, or have had their answer, give way to new
-	// ones. Default 128.
+	// MaxConnections is how many there may be, half of them from one address. Those without a whole request, or that have had their answer, give way
+	// to new ones. Default 128.
 	MaxConnections int
 	// Secure serves clients with TLS too; nil: it does not.
 	Secure *tls.Config
@@ -153,7 +153,7 @@ func (c *Console) Start() error {
 		c.refuse(w, r, http.StatusForbidden, forAnotherSite)
 	}))
 	most := c.cfg.MaxConnections
-	places := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Mute: muteFor, Idle: restFor, Wait: true, Log: c.cfg.Log})
+	places := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Few: browserPlaces, Mute: muteFor, Idle: restFor, Wait: true, Asks: true, Log: c.cfg.Log})
 	c.ln = tlsfiles.Either(prompt{places.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
 		host, _, _ := net.SplitHostPort(client.String())
 		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed", "address", client, "err", err)

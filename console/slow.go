@@ -16,10 +16,12 @@ const (
 	mostBody = 16 << 10
 	// writeWait is how long a client may take nothing of its answer.
 	writeWait = 10 * time.Second
-	// muteFor is how long a client may have said nothing since it came, and keep its place from others. Requests come with their connections.
+	// muteFor is how long a client may have been without a whole request since it came, and keep its place from others. Requests come with their connections.
 	muteFor = 200 * time.Millisecond
 	// restFor is how long a client that has had its answer keeps its place from others.
 	restFor = time.Second
+	// browserPlaces is how many connections an address may have although few places are free: a browser opens six.
+	browserPlaces = 8
 )
 
 // whole serves requests whose bodies have come. Go's server has no deadline for a body that does not end with the handler's time too.
@@ -37,8 +39,16 @@ func whole(serve http.Handler) http.Handler {
 			_ = conn.SetReadDeadline(time.Time{})
 			r.Body = io.NopCloser(bytes.NewReader(body))
 		}
+		keepPlace(r.Context().Value(connKey{}))
 		serve.ServeHTTP(w, r)
 	})
+}
+
+// keepPlace says that a request of the connection is whole. Who has sent less gives way when there are too many.
+func keepPlace(nc any) {
+	if place, ok := nc.(interface{ Asked() }); ok {
+		place.Asked()
+	}
 }
 
 // prompt is a listener whose clients have to take what they are told.
@@ -53,6 +63,8 @@ func (l prompt) Accept() (net.Conn, error) {
 }
 
 type promptConn struct{ net.Conn }
+
+func (c promptConn) Asked() { keepPlace(c.Conn) }
 
 func (c promptConn) Write(b []byte) (int, error) {
 	if err := c.SetWriteDeadline(time.Now().Add(writeWait)); err != nil {

@@ -90,3 +90,45 @@ func TestOneAddressHasHalfThePlaces(t *testing.T) {
 		t.Errorf("%d of 4 connections were served, want 2", served)
 	}
 }
+
+// A request keeps its place when it is whole, and not before: a stranger who begins many keeps nobody out, not even those of his own address.
+func TestOnlyWholeRequestsKeepTheirPlaces(t *testing.T) {
+	entered, leave := make(chan struct{}), make(chan struct{})
+	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), MaxConnections: 4,
+		Routes: map[string]http.HandlerFunc{"GET /long": func(http.ResponseWriter, *http.Request) { close(entered); <-leave }}})
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer c.Stop(context.Background())
+	say := func(text string) net.Conn {
+		nc, err := net.Dial("tcp", c.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = nc.SetDeadline(time.Now().Add(3 * time.Minute))
+		_, _ = nc.Write([]byte(text)) // it may have been refused
+		return nc
+	}
+	answered := func(nc net.Conn) bool {
+		defer nc.Close()
+		n, _ := nc.Read(make([]byte, 1))
+		return n == 1
+	}
+	long := say("GET /long HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	<-entered
+	gaveWay := false
+	for end := time.Now().Add(time.Minute); !gaveWay && time.Now().Before(end); { // on a slow machine the stranger's time may be over first, which he is told
+		stranger := say("POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n")
+		served := false
+		for ; !served && time.Now().Before(end); time.Sleep(muteFor / 4) {
+			served = answered(say("GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"))
+		}
+		gaveWay = !answered(stranger) && served
+	}
+	if !gaveWay {
+		t.Error("half a request keeps its place until its time is over")
+	}
+	if close(leave); !answered(long) {
+		t.Error("a whole request has lost its place")
+	}
+}

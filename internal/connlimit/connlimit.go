@@ -35,6 +35,8 @@ type Config struct {
 	// Max is for all together, PerIP for one address, IPs for single addresses in its place. 0 lets nobody in.
 	Max, PerIP int
 	IPs        map[netip.Addr]int
+	// Few, unless 0, is how many an address may have in any case. It gets more only while it has fewer than are free, so that several addresses leave places too.
+	Few int
 	// Wait lets those beyond Max wait until there is a place. Otherwise they are closed at once, so that their clients try another node.
 	Wait bool
 	// Asks: the server calls Asked of a connection when a request is whole. What is less says nothing. Otherwise each byte does.
@@ -154,6 +156,9 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	}
 	if !own {
 		most = l.cfg.PerIP
+	}
+	if l.cfg.Few > 0 {
+		most = min(most, max(l.cfg.Few, l.cfg.Max-len(l.all)))
 	}
 	if l.byIP[c.ip] >= most && !l.endLocked(l.muteLocked(now, c.ip)) {
 		return true, most

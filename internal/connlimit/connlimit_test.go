@@ -269,3 +269,29 @@ func TestHalfRequestsGiveWay(t *testing.T) {
 		_ = c.Close()
 	})
 }
+
+// TestSeveralAddressesLeavePlaces: a few addresses with many connections that talk take neither all places nor the queue for them.
+func TestSeveralAddressesLeavePlaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, Config{Max: 64, PerIP: 32, Few: 4, Wait: true})
+		defer b.ln.Close()
+		for _, stranger := range []struct {
+			ip   string
+			gets int
+		}{{"10.0.0.2", 32}, {"10.0.0.3", 16}, {"10.0.0.4", 8}, {"10.0.0.1", 4}, {"10.0.0.5", 4}} {
+			got := 0
+			for range 40 {
+				c := b.dial(stranger.ip)
+				defer c.Close()
+				if b.served(c) {
+					got++
+				} else if !closed(c) {
+					t.Fatalf("a connection of %s waits for a place, and all behind it", stranger.ip)
+				}
+			}
+			if got != stranger.gets {
+				t.Errorf("%s has %d places, want %d", stranger.ip, got, stranger.gets)
+			}
+		}
+	})
+}
