@@ -210,6 +210,9 @@ func survey(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 		}
 		l.brokers = append(l.brokers, one)
 	}
+	if err := seesAll(ctx, cl, m.Topics, sizes); err != nil {
+		return l, err
+	}
 	for _, t := range m.Topics.Sorted() {
 		if t.Err != nil {
 			return l, fmt.Errorf("topic %s: %w", t.Topic, t.Err)
@@ -224,6 +227,31 @@ func survey(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 		}
 	}
 	return l, nil
+}
+
+// seesAll fails if brokers have replicas of a topic that the user may not describe: a plan would leave them where they are, also on a broker that goes.
+// Other topics that were not listed are new, or were deleted.
+func seesAll(ctx context.Context, cl *kgo.Client, listed kadm.TopicDetails, replicas map[id.TopicPartition]int64) error {
+	req, asked := kmsg.NewPtrMetadataRequest(), map[string]bool{}
+	for tp := range replicas {
+		if !listed.Has(tp.Topic) && !asked[tp.Topic] {
+			asked[tp.Topic] = true
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &tp.Topic})
+		}
+	}
+	if len(asked) == 0 {
+		return nil
+	}
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return fmt.Errorf("brokers have replicas of topic %s, which you may not see: a plan needs the right Describe on all topics", deref(t.Topic))
+		}
+	}
+	return nil
 }
 
 // noteTargets asks for the replicas that moving partitions will have. kadm cannot ask for all of them.
