@@ -168,9 +168,13 @@ func TestFullDisksAreTold(t *testing.T) {
 		}
 		return resp, nil, true
 	})
+	looks := 0
 	c.ControlKey(35, func(req kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
+		if looks++; looks == 2 { // one look that finds nothing is no reason to say it again
+			return resp, nil, true
+		}
 		d := kmsg.NewDescribeLogDirsResponseDir()
 		d.TotalBytes, d.UsableBytes = 1<<30, 0
 		resp.Dirs = append(resp.Dirs, d)

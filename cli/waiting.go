@@ -25,7 +25,7 @@ func tellWaits(w io.Writer, cl *kgo.Client, topic string, still func() time.Dura
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {
-		told := ""
+		told := map[string]bool{} // since something has moved
 		tick := time.NewTicker(waitsAgain)
 		defer tick.Stop()
 		for {
@@ -34,14 +34,12 @@ func tellWaits(w io.Writer, cl *kgo.Client, topic string, still func() time.Dura
 				return
 			case <-tick.C:
 			}
-			why := ""
-			if still() > waitsFor {
-				why = whyStill(ctx, cl, topic)
-			}
-			if why != "" && why != told && ctx.Err() == nil {
+			if still() <= waitsFor {
+				clear(told)
+			} else if why := whyStill(ctx, cl, topic); why != "" && !told[why] && ctx.Err() == nil {
 				fmt.Fprintf(w, "waiting: %s\n", why)
+				told[why] = true
 			}
-			told = why
 		}
 	})
 	return func() { cancel(); done.Wait() }
