@@ -69,6 +69,9 @@ func New(s Streams, version string) *cobra.Command {
 	root.SetErr(s.Err)
 	root.SetVersionTemplate(a.versionLine() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag is unknown because the verb is
+			err = cobra.NoArgs(cmd, cmd.Flags().Args())
+		}
 		return usagef("%w (see %s --help)", err, cmd.CommandPath())
 	})
 	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "text or json")

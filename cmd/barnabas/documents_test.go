@@ -165,6 +165,9 @@ func TestOneVoice(t *testing.T) {
 				t.Errorf("%s: --%s has the letter %q, and elsewhere %q", c.CommandPath(), f.Name, f.Shorthand, letter)
 			}
 			letters[f.Name] = f.Shorthand
+			if value, _ := pflag.UnquoteUsage(f); !f.Hidden && strings.Contains(value, " ") { // what is in backquotes is shown as the flag's value
+				t.Errorf("%s: the help says --%s %s", c.CommandPath(), f.Name, value)
+			}
 		})
 		for _, sub := range c.Commands() {
 			look(sub)

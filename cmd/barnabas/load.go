@@ -36,7 +36,7 @@ func addKeyFlags(f *pflag.FlagSet) {
 		}
 	}
 	f.String("join", "", "cluster address (host:7946) of a node to join through; barnabas.join")
-	f.String("token", "", "join token that `barnabas cluster token` has printed; barnabas.token")
+	f.String("token", "", `join token that "barnabas cluster token" has printed; barnabas.token`)
 	f.Bool("replace", false, "take the place of the broker with this node.id, whose data directory is lost for good; barnabas.replace")
 }
 

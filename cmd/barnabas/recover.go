@@ -65,7 +65,7 @@ func recoverCommand() *cobra.Command {
 			}
 			return err
 		}}
-	cmd.Flags().StringVar(&backup, "from", "", "file of `barnabas cluster backup` to go on with, in place of what this node has")
+	cmd.Flags().StringVar(&backup, "from", "", `file of "barnabas cluster backup" to go on with, in place of what this node has`)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
 	return cmd
 }
