@@ -220,7 +220,8 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		}
 	}
 	if n := len(offline); n > 0 {
-		say(bad, "Partitions", "%s without a leader, which nobody can read or write until a broker that has all of their records is back: %s.", tell.Count(n, "partition"), some(offline))
+		say(bad, "Partitions", "%s without a leader, which nobody can read or write until a broker that has all of their records is back: %s. "+
+			"If its disk is lost for good, kafka-leader-election.sh --election-type unclean goes on with the records that are left.", tell.Count(n, "partition"), some(offline))
 	}
 	if n := b.Partitions.UnderReplicated; n > 0 {
 		say(care, "Partitions", "%s without all copies. Clients are served. Copies catch up by themselves when their brokers are back.", tell.Count(n, "partition"))
