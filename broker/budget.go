@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// budget is a counting semaphore of bytes. Those of one address who want about as much wait in one lane, and the lanes take turns. So a client
+// budget is a counting semaphore of bytes. Those of one address who want about as much wait in one queue, and the queues take turns. So a client
 // does not stand behind all the connections of a stranger.
 type budget struct {
 	mu      sync.Mutex
 	all     int64
 	free    int64     // below 0 when force took what was not there
-	waiters list.List // of *lane, none of them empty; it is the turn of the first
-	lanes   map[laneKey]*list.Element
+	waiters list.List // of *queue, none of them empty; it is the turn of the first
+	queues  map[queueKey]*list.Element
 	gaveUp  time.Time // when a transfer was last ended for those who wait
 }
 
-type laneKey struct {
+type queueKey struct {
 	host string
 	bits int // of the size
 }
 
-type lane struct {
-	key     laneKey
+type queue struct {
+	key     queueKey
 	waiters list.List // of *waiter
 }
 
@@ -34,7 +34,9 @@ type waiter struct {
 	done chan struct{}
 }
 
-func newBudget(n int64) *budget { return &budget{all: n, free: n, lanes: map[laneKey]*list.Element{}} }
+func newBudget(n int64) *budget {
+	return &budget{all: n, free: n, queues: map[queueKey]*list.Element{}}
+}
 
 // share takes up to n bytes without waiting: at most a quarter of what is free, so that whoever comes next finds some too. The last quarter of all is for
 // those who wait for what they need.
@@ -76,12 +78,12 @@ func (b *budget) take(ctx context.Context, host string, n int64) error {
 		return nil
 	}
 	w := &waiter{n: n, done: make(chan struct{})}
-	key := laneKey{host, bits.Len64(uint64(n))}
-	if b.lanes[key] == nil {
-		b.lanes[key] = b.waiters.PushBack(&lane{key: key})
+	key := queueKey{host, bits.Len64(uint64(n))}
+	if b.queues[key] == nil {
+		b.queues[key] = b.waiters.PushBack(&queue{key: key})
 	}
-	l := b.lanes[key].Value.(*lane)
-	el := l.waiters.PushBack(w)
+	q := b.queues[key].Value.(*queue)
+	el := q.waiters.PushBack(w)
 	b.mu.Unlock()
 	select {
 	case <-w.done:
@@ -93,7 +95,7 @@ func (b *budget) take(ctx context.Context, host string, n int64) error {
 	case <-w.done: // granted while we gave up
 		b.free += n
 	default:
-		b.leave(l, el)
+		b.leave(q, el)
 	}
 	b.grant()
 	b.mu.Unlock()
@@ -114,24 +116,24 @@ func (b *budget) give(n int64) {
 // grant serves waiters that fit; b.mu is held.
 func (b *budget) grant() {
 	for turn := b.waiters.Front(); turn != nil; turn = b.waiters.Front() {
-		l := turn.Value.(*lane)
-		el := l.waiters.Front()
+		q := turn.Value.(*queue)
+		el := q.waiters.Front()
 		w := el.Value.(*waiter)
 		if w.n > b.free {
 			return
 		}
 		b.free -= w.n
 		b.waiters.MoveToBack(turn)
-		b.leave(l, el)
+		b.leave(q, el)
 		close(w.done)
 	}
 }
 
-// leave takes a waiter out of its lane; b.mu is held.
-func (b *budget) leave(l *lane, waiter *list.Element) {
-	if l.waiters.Remove(waiter); l.waiters.Len() == 0 {
-		b.waiters.Remove(b.lanes[l.key])
-		delete(b.lanes, l.key)
+// leave takes a waiter out of its queue; b.mu is held.
+func (b *budget) leave(q *queue, waiter *list.Element) {
+	if q.waiters.Remove(waiter); q.waiters.Len() == 0 {
+		b.waiters.Remove(b.queues[q.key])
+		delete(b.queues, q.key)
 	}
 }
 

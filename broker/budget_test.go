@@ -11,7 +11,7 @@ func (b *budget) waiting() (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for el := b.waiters.Front(); el != nil; el = el.Next() {
-		n += el.Value.(*lane).waiters.Len()
+		n += el.Value.(*queue).waiters.Len()
 	}
 	return n
 }
@@ -48,7 +48,7 @@ func TestNobodyWaitsBehindACrowd(t *testing.T) {
 			waitFor(t, func() bool {
 				b.mu.Lock()
 				defer b.mu.Unlock()
-				return b.waiters.Len() == 0 && len(b.lanes) == 0
+				return b.waiters.Len() == 0 && len(b.queues) == 0
 			})
 		})
 	}
