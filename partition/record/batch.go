@@ -197,6 +197,10 @@ func (b Batch) Assign(base id.Offset, epoch id.LeaderEpoch) {
 // SetLogAppendTime stamps all records with ts (milliseconds) in place, and renews the CRC.
 func (b Batch) SetLogAppendTime(ts int64) {
 	binary.BigEndian.PutUint16(b[atAttributes:], b.attributes()|attrLogAppendTime)
+	b.setMaxTimestamp(ts)
+}
+
+func (b Batch) setMaxTimestamp(ts int64) {
 	binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(ts))
 	b.seal()
 }

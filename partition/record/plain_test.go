@@ -38,7 +38,7 @@ func TestSkipPlainAgreesWithNext(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		fast.skipPlain(keys)
+		got, want := fast.skipPlain(keys), timestamps{NoTimestamp, NoTimestamp}
 		slow, _ := codecs.Records(b)
 		for slow.left > fast.left {
 			skipped++
@@ -46,6 +46,10 @@ func TestSkipPlainAgreesWithNext(t *testing.T) {
 			if more, err := slow.Next(&rec); !more || rec.nHeaders > 0 || keys && rec.Key == nil {
 				t.Fatalf("record %d was passed over: %v\n%x", b.Count()-slow.left, err, []byte(b))
 			}
+			want = want.with(rec.Timestamp)
+		}
+		if got != want {
+			t.Fatalf("timestamps %v, not %v\n%x", got, want, []byte(b))
 		}
 		if len(slow.d.p) != len(fast.d.p) || slow.last != fast.last {
 			t.Fatalf("%d bytes left and last %d, not %d and %d\n%x", len(fast.d.p), fast.last, len(slow.d.p), slow.last, []byte(b))

@@ -84,7 +84,8 @@ func (c *Codecs) PrepareProduce(payload []byte, r ProduceRules) (Prepared, error
 	return Prepared{Batches: b, Records: b.Count()}, nil
 }
 
-// judge applies what holds for a client's batch but not for every stored one (LogValidator.validateBatch).
+// judge applies what holds for a client's batch but not for every stored one (LogValidator.validateBatch). It corrects the largest timestamp
+// in the header, by which retention and searches go.
 func (c *Codecs) judge(b Batch, r ProduceRules) error {
 	codec := b.Codec()
 	switch {
@@ -113,16 +114,26 @@ func (c *Codecs) judge(b Batch, r ProduceRules) error {
 	if err != nil {
 		return err
 	}
-	records.skipPlain(r.NeedKeys)
+	seen := records.skipPlain(r.NeedKeys)
 	var rec Record
 	for {
-		if more, err := records.Next(&rec); !more {
+		if more, err := records.Next(&rec); err != nil {
 			return err
+		} else if !more {
+			break
 		}
 		if err := r.checkKey(&rec); err != nil {
 			return c.blame(b, r, err)
 		}
+		seen = seen.with(rec.Timestamp)
 	}
+	if err := cmp.Or(r.checkTimestamp(seen.newest), r.checkTimestamp(seen.oldest)); err != nil {
+		return c.blame(b, r, err)
+	}
+	if seen.newest != b.MaxTimestamp() { // sarama does not fill it in
+		b.setMaxTimestamp(seen.newest)
+	}
+	return nil
 }
 
 // maxBlamed bounds what is kept and answered of a batch in which much is wrong: a packed one may hold millions of records.

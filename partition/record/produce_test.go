@@ -637,3 +637,38 @@ func TestProduceBlamesRecords(t *testing.T) {
 		}
 	}
 }
+
+// Whatever the header says of the largest timestamp, the records count, as at Apache Kafka 4.4. sarama always says -1.
+func TestLargestTimestampIsTheRecords(t *testing.T) {
+	rules := ProduceRules{Version: 3, MaxBatchBytes: 1000, Now: testNow, MaxBefore: 1000, MaxAfter: 1000, Deep: true}
+	for _, codec := range []Codec{None, Gzip} {
+		for _, headers := range [][]Header{nil, {{Key: "h"}}} {
+			for _, said := range []int64{NoTimestamp, testNow - 1000, testNow + 5, testNow + 1000} {
+				produce := func(middle int64) (Prepared, error) {
+					h := PlainHeader()
+					h.Codec = codec
+					recs := []Record{{Timestamp: testNow, Value: []byte("v")}, {Timestamp: middle, Value: []byte("v")}, {Timestamp: testNow + 1, Value: []byte("v")}}
+					recs[1].SetHeaders(headers)
+					b := build(t, h, recs...)
+					binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(said))
+					b.seal()
+					return NewCodecs(0).PrepareProduce(b, rules)
+				}
+				name := fmt.Sprintf("%v, %d headers, said %d", codec, len(headers), said)
+				for middle, want := range map[int64]int64{testNow + 5: testNow + 5, NoTimestamp: testNow + 1} {
+					p, err := produce(middle)
+					must(t, err)
+					if b := Batch(p.Batches); b.MaxTimestamp() != want || b.Check() != nil {
+						t.Errorf("%s: the largest timestamp is %d, want %d; %v", name, b.MaxTimestamp(), want, b.Check())
+					}
+				}
+				for _, middle := range []int64{testNow - 1001, testNow + 1001} {
+					var wrong *RecordsError
+					if _, err := produce(middle); !errors.Is(err, ErrInvalidTimestamp) || !errors.As(err, &wrong) || !slices.Equal(wrong.Indexes, []int32{1}) {
+						t.Errorf("%s: a record of %d: %v", name, middle, err)
+					}
+				}
+			}
+		}
+	}
+}

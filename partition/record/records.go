@@ -104,16 +104,17 @@ func (r *Records) Next(rec *Record) (bool, error) {
 }
 
 // skipPlain passes over good records without headers, with a key if they need one, up to the first that it is not sure of: Next has the last
-// word on that. Nearly all records are such, and a broker that takes in small ones does little else.
-func (r *Records) skipPlain(keys bool) {
+// word on that. Nearly all records are such, and a broker that takes in small ones does little else. It returns their timestamps.
+func (r *Records) skipPlain(keys bool) timestamps {
 	p, at, last, most := r.d.p, 0, r.last, r.b.LastOffsetDelta()
+	base, seen := r.b.BaseTimestamp(), timestamps{NoTimestamp, NoTimestamp}
 	for ; r.left > 0; r.left-- {
 		size, i := shortVarint(p, at)
 		end := i + size
 		if i < 0 || size < minRecordSize-1 || end > len(p) {
 			break
 		}
-		_, i = shortVarint(p, i+1) // behind the attributes: timestamp delta
+		later, i := shortVarint(p, i+1) // behind the attributes: timestamp delta
 		delta, i := shortVarint(p, i)
 		key, i := shortVarint(p, i)
 		if i < 0 || int32(delta) <= last || int32(delta) > most || key < -1 || keys && key < 0 {
@@ -123,9 +124,18 @@ func (r *Records) skipPlain(keys bool) {
 		if i < 0 || value < -1 || i+max(value, 0) != end-1 || p[end-1] != 0 {
 			break
 		}
-		at, last = end, int32(delta)
+		at, last, seen = end, int32(delta), seen.with(base+int64(later))
 	}
 	r.d.p, r.last = p[at:], last
+	return seen
+}
+
+// timestamps are the smallest and the largest of some records; NoTimestamp while none has one.
+type timestamps struct{ oldest, newest int64 }
+
+func (t timestamps) with(ts int64) timestamps {
+	ts = max(ts, NoTimestamp)
+	return timestamps{int64(min(uint64(t.oldest), uint64(ts))), max(t.newest, ts)} // without a sign, NoTimestamp is the largest
 }
 
 // shortVarint reads a number of up to three bytes; next is -1 when it is longer, when at was, or near the end of p.
