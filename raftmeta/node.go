@@ -278,7 +278,7 @@ func (n *Node) fail(err error) {
 // ErrStartAgain as the reason of Failed: nothing is lost, but the log on disk must be opened again, which takes a new Node.
 var ErrStartAgain = errors.New("the metadata log has to be opened again after its disk was full")
 
-// logRefused gives up after an append that has failed, but for want of room. After that raft-wal takes nothing before it is opened again, for which there
+// logRefused gives up after a write that has failed, but for want of room. After that raft-wal takes nothing before it is opened again, for which there
 // must be room.
 func (n *Node) logRefused(err error) {
 	var disk syscall.Errno

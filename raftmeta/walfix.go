@@ -99,7 +99,7 @@ type walLog struct {
 	// found is told of a damaged entry when somebody reads it; nil while the log is examined.
 	found func(error)
 
-	// refused is told why an append has failed. nil while the log is examined.
+	// refused is told why a write has failed. nil while the log is examined.
 	refused func(error)
 	full    atomic.Bool // the disk had no room for the last appends
 
@@ -140,14 +140,21 @@ func (l *walLog) StoreLogs(es []*raft.Log) error {
 		if noRoom(err) || errors.Is(err, types.ErrSealed) { // sealed: no other file could be begun, which raft-wal only logs
 			l.full.Store(true)
 		}
-		if l.refused != nil {
-			l.refused(err)
-		}
-		return err
+		return l.tell(err)
 	}
 	l.full.Store(false)
 	last := es[len(es)-1]
-	return l.endsWith(entryRef{last.Index, last.Term}, false)
+	// The entries are stored, and raft-wal would refuse them a second time. The file may name an earlier one, as after a power cut.
+	_ = l.tell(l.endsWith(entryRef{last.Index, last.Term}, false))
+	return nil
+}
+
+// tell passes on what a write came to. Raft only tries again, so the node has to know of a failure too.
+func (l *walLog) tell(err error) error {
+	if err != nil && l.refused != nil {
+		l.refused(err)
+	}
+	return err
 }
 
 func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
@@ -164,16 +171,17 @@ func (l *walLog) DeleteRange(lo, hi uint64) error {
 	if err != nil {
 		return err
 	}
-	if hi >= last {
-		var before raft.Log // none if nothing remains: then a snapshot has taken over
-		if err := l.GetLog(lo-1, &before); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-			return err
-		}
-		if err := l.endsWith(entryRef{before.Index, before.Term}, true); err != nil {
-			return err
-		}
+	if hi < last {
+		return l.WAL.DeleteRange(lo, hi) // nobody waits for that
 	}
-	return l.WAL.DeleteRange(lo, hi)
+	var before raft.Log // none if nothing remains: then a snapshot has taken over
+	if err := l.GetLog(lo-1, &before); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+		return err
+	}
+	if err := l.endsWith(entryRef{before.Index, before.Term}, true); err != nil {
+		return l.tell(err)
+	}
+	return l.tell(l.WAL.DeleteRange(lo, hi))
 }
 
 // LastIndex implements raft.LogStore.

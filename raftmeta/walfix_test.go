@@ -322,3 +322,33 @@ func TestWALSegmentThatCannotEnd(t *testing.T) {
 	must(t, readable(l, 1, last+1))
 	must(t, l.Close())
 }
+
+// The disk fails where the log notes its end. Raft must not hear that entries were refused which are stored: it would send them again for ever, and the node would
+// keep its partitions with a state that stands still. The node is told, as of each write that fails.
+func TestWALEndThatCannotBeNoted(t *testing.T) {
+	for _, disk := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
+		var broken atomic.Bool
+		fs := vfs.WithFaults(vfs.OS(), func(op vfs.Op) error {
+			if broken.Load() && op.Kind == vfs.OpWriteAt && filepath.Base(op.Name) == walEndFile {
+				return disk
+			}
+			return nil
+		})
+		l, err := openWAL(fs, t.TempDir(), smallSegment, quiet())
+		must(t, err)
+		var told error
+		l.refused = func(err error) { told = err }
+		broken.Store(true)
+		if err := l.StoreLogs(cmds(1, 3)); err != nil || !errors.Is(told, disk) {
+			t.Errorf("%v at an append: raft hears %v, the node %v", disk, err, told)
+		}
+		told = nil
+		if err := l.DeleteRange(3, 3); err == nil || !errors.Is(told, disk) {
+			t.Errorf("%v at a cut: raft hears %v, the node %v", disk, err, told)
+		}
+		broken.Store(false)
+		must(t, l.StoreLogs(cmds(4, 5)))
+		must(t, readable(l, 1, 5))
+		must(t, l.Close())
+	}
+}
