@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -147,9 +148,9 @@ func (r *replica) compact(ctx context.Context, upTo id.Offset, memory int64, p *
 		deletesTo = leader.DeletesTo()
 	}
 	r.mu.Unlock()
-	now := r.m.wall.at(r.m.deps.Clock.Boot())
+	now, hasRoom := r.m.wall.at(r.m.deps.Clock.Boot()), r.disk.lend()
 	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: conf.compactsBefore(now), Now: now, DeletesKept: conf.deletesKeptMs, DeletesTo: deletesTo, MemoryBytes: memory,
-		Work: func(n int) error { return p.wait(ctx, n) }})
+		Work: func(n int) error { return cmp.Or(hasRoom(n), p.wait(ctx, n)) }})
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:

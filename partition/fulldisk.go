@@ -58,6 +58,29 @@ func (d *disk) admit(n int) error {
 	return d.Full()
 }
 
+// lend gives room to a compaction, which tells the returned function of the bytes that it handles. It has to give up long before the disk counts as full: all replicas
+// of its partition would stop their disks at once, at each attempt. Where little is free it may take half of that, since it may be what makes room.
+func (d *disk) lend() func(n int) error {
+	total, usable := d.m.deps.Disk(d.path)
+	if total <= 0 || usable < 0 {
+		return func(int) error { return nil }
+	}
+	least, unseen := min(usable/2, 3*kept(total)), 0
+	return func(n int) error {
+		if unseen += n; unseen < lookEvery {
+			return nil
+		}
+		unseen = 0
+		if _, left := d.m.deps.Disk(d.path); left >= 0 && left < least {
+			return fmt.Errorf("%w: %d MiB were free where %s is, too little for the new segment", ErrStorage, usable>>20, d.path)
+		}
+		return nil
+	}
+}
+
+// lookEvery is after how many bytes a compaction looks at its disk again.
+const lookEvery = 1 << 20
+
 // lacks looks at the disk, and says what it lacks; more is asked for beyond what is kept free, as a multiple of it.
 func (d *disk) lacks(more int64) error {
 	total, usable := d.m.deps.Disk(d.path)

@@ -2,7 +2,10 @@ package partition
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -176,5 +179,46 @@ func TestFullFollowersAreNotInSync(t *testing.T) {
 		if calls = c.brokers[2].calls.Load() - calls; calls > 150 {
 			t.Errorf("%d fetches in a minute", calls)
 		}
+	})
+}
+
+// A compaction that has no room for its new segment gives up before the disk is full. Else each attempt would stop the writes to all topics, on all replicas at once.
+func TestCompactionFillsNoDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const plenty, scale = 8 * keptFree, 100 // a byte of a new segment counts for so many
+		cfg := quick
+		cfg.Cleaner.Every = time.Second
+		c := newCluster(t, 1, cfg)
+		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		for i := range 40 {
+			must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, fmt.Sprint("k", i%30), strings.Repeat("v", 500_000))).Err)
+		}
+		l := b.m.find(id.TopicPartition{Topic: "t"}).s.log
+		must(t, l.Roll(0))
+		size := l.Size()
+		var room, least, attempts atomic.Int64
+		room.Store(plenty)
+		least.Store(plenty)
+		b.usable.Store(plenty)
+		fault := func(op vfs.Op) error {
+			switch {
+			case !strings.HasSuffix(op.Name, ".log.tmp"):
+			case op.Kind == vfs.OpWriteAt:
+				least.Store(min(least.Load(), b.usable.Add(-500_000*scale)))
+			case op.Kind == vfs.OpRemove, op.Kind == vfs.OpRename:
+				b.usable.Store(room.Load())
+				attempts.Add(1)
+			}
+			return nil
+		}
+		b.fault.Store(&fault)
+		c.setConfig("t", "cleanup.policy", "compact")
+		eventually(t, "a compaction to end", func() bool { return attempts.Load() > 0 })
+		if least.Load() < 2*keptFree || l.Size() != size {
+			t.Fatalf("%d MiB were left of the disk, and %d of %d bytes of the log", least.Load()>>20, l.Size(), size)
+		}
+		room.Store(4 * plenty)
+		eventually(t, "a compaction with room", func() bool { return l.Size() < size })
 	})
 }
