@@ -49,7 +49,7 @@ func logDirs(path string) ([]string, error) {
 		}
 		var dirs []string
 		for _, f := range found {
-			if d := filepath.Dir(f); len(dirs) == 0 || dirs[len(dirs)-1] != d {
+			if d := filepath.Dir(f); !log.IsUnfinished(d) && (len(dirs) == 0 || dirs[len(dirs)-1] != d) {
 				dirs = append(dirs, d)
 			}
 		}

@@ -34,6 +34,13 @@ func TestLogFiles(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+	for _, left := range []string{"t-1.id-future", "t-2.id-delete"} { // by a kill
+		half := filepath.Join(data, "partitions", left)
+		if err := errors.Join(os.Mkdir(half, 0o755), os.WriteFile(filepath.Join(half, "00000000000000000000.log"), nil, 0o644),
+			os.WriteFile(filepath.Join(half, "00000000000000000005.log"), nil, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, path := range []string{data, dir} {
 		if r := run(t, "", "log", "verify", path); r.failure != nil || !strings.Contains(r.out, "offsets 0 to 9") || !strings.Contains(r.out, "whole") {
 			t.Errorf("verify %s: %+v", path, r)

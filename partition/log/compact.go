@@ -50,6 +50,14 @@ type CompactRules struct {
 	Work func(bytes int) error
 }
 
+// horizon is when deletes and markers may go whose time begins now; 0: never.
+func (r *CompactRules) horizon() int64 {
+	if r.DeletesKept > math.MaxInt64-r.Now {
+		return 0
+	}
+	return r.Now + r.DeletesKept
+}
+
 // Compacted is what a compaction did.
 type Compacted struct {
 	From, To      id.Offset // what had not been compacted before
@@ -374,7 +382,7 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 		return out[:start], nil
 	case deletes && !set: // their time begins now
 		kept = 0
-		if out, err = c.codecs.Filter(out[:start], b, c.rules.Now+c.rules.DeletesKept, wanted); err != nil {
+		if out, err = c.codecs.Filter(out[:start], b, c.rules.horizon(), wanted); err != nil {
 			return out[:start], err
 		}
 	case kept == b.Count() && kept > 0:
@@ -396,7 +404,7 @@ func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, e
 	horizon, set := b.DeleteHorizon()
 	switch {
 	case b.Count() > 0 && !set: // its time begins now
-		return c.codecs.Filter(out, b, c.rules.Now+c.rules.DeletesKept, func(*record.Record) bool { return true })
+		return c.codecs.Filter(out, b, c.rules.horizon(), func(*record.Record) bool { return true })
 	case b.Count() > 0 && (c.rules.Now < horizon || b.LastOffset() >= c.deletesTo):
 		return append(out, b...), nil
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -645,5 +646,142 @@ func TestCompactionKeepsToItsMemory(t *testing.T) {
 			t.Fatalf("from %d on: %+v, %v", at, done, err)
 		}
 		at = done.To
+	}
+}
+
+// putKey appends one record. A value "" is a delete.
+func putKey(t *testing.T, l *Log, h record.BatchHeader, key, value string) {
+	t.Helper()
+	rec := record.Record{Timestamp: now, Key: []byte(key)}
+	if value != "" {
+		rec.Value = []byte(value)
+	}
+	b, err := record.NewCodecs(0).Build(nil, h, []record.Record{rec})
+	must(t, err)
+	_, err = l.AppendAsLeader(b, 0, now)
+	must(t, err)
+}
+
+// compactOften compacts until all has gone that may go, each time a day later and with a new record.
+func compactOften(t *testing.T, l *Log, deletesKept int64) {
+	t.Helper()
+	for day := range int64(4) {
+		putKey(t, l, record.PlainHeader(), "another", "v")
+		must(t, l.Roll(now))
+		_, err := l.Compact(t.Context(), CompactRules{UpTo: All, Now: now + day*24*3600_000, DeletesKept: deletesKept, MemoryBytes: 1 << 20, DeletesTo: All})
+		must(t, err)
+	}
+}
+
+// valuesOf lists the values that a log has of a key, the oldest first.
+func valuesOf(t *testing.T, l *Log, key string) (values []string) {
+	t.Helper()
+	for _, b := range readAll(t, l) {
+		records, err := record.NewCodecs(0).Records(b)
+		must(t, err)
+		var rec record.Record
+		for more, _ := records.Next(&rec); more; more, _ = records.Next(&rec) {
+			if string(rec.Key) == key {
+				values = append(values, string(rec.Value))
+			}
+		}
+	}
+	return values
+}
+
+// The largest delete.retention.ms is how operators say "for ever". A shorter one counts when it is set.
+func TestDeletesKeptForEver(t *testing.T) {
+	l, _ := open(t, vfs.NewMem(nil), Config{})
+	putKey(t, l, record.PlainHeader(), "k", "")
+	_, err := l.AppendMarker(marker(1, 0, false), 0, now)
+	must(t, err)
+	compactOften(t, l, math.MaxInt64)
+	if got := valuesOf(t, l, "k"); len(got) != 1 || l.DeletesFrom() != 0 {
+		t.Errorf("the key has %q, and deletes and markers have gone below %d", got, l.DeletesFrom())
+	}
+	compactOften(t, l, 1000)
+	if got := valuesOf(t, l, "k"); len(got) != 0 || l.DeletesFrom() != 2 {
+		t.Errorf("with a shorter time the key has %q, and deletes and markers have gone below %d", got, l.DeletesFrom())
+	}
+}
+
+// What a log has lost at its end is fetched anew, perhaps as it was before any compaction. Did it count as compacted, its deletes would go and their values stay.
+func TestLostSegmentsAreCompactedAnew(t *testing.T) {
+	fsys := vfs.NewMem(nil)
+	cfg := Config{SegmentBytes: 300}
+	l, _ := open(t, fsys, cfg)
+	putKey(t, l, record.PlainHeader(), "first", strings.Repeat("v", 200))
+	write := func() {
+		putKey(t, l, record.PlainHeader(), "k", "deleted")
+		putKey(t, l, record.PlainHeader(), "k", "")
+	}
+	write()
+	compactOften(t, l, 1000)
+	segments, err := l.Segments()
+	must(t, err)
+	must(t, l.Close())
+	for _, s := range segments[1:] {
+		must(t, fsys.Remove(segmentPath(l.dir, s.Base, logSuffix)))
+	}
+	l, _ = open(t, fsys, cfg)
+	write()
+	putKey(t, l, record.PlainHeader(), "another", "v")
+	must(t, l.Close())
+	l, _ = open(t, fsys, cfg)
+	for range 3 {
+		compactOften(t, l, 1000)
+	}
+	if got := valuesOf(t, l, "k"); len(got) != 0 {
+		t.Errorf("the deleted key has %q", got)
+	}
+}
+
+// A file of producers knows a transaction as open whose marker compaction has dropped since. A log that goes back to that file does not take it for open: it would
+// never be compacted again, and its readers of committed records would wait.
+func TestDroppedMarkerLeavesNothingOpen(t *testing.T) {
+	l, _ := open(t, vfs.NewMem(nil), Config{SegmentBytes: 600})
+	h := record.PlainHeader()
+	h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.Transactional = 1, 0, 0, true
+	putKey(t, l, h, "k", "replaced")
+	putKey(t, l, record.PlainHeader(), "large", strings.Repeat("v", 300)) // so its segment stays one of its own
+	must(t, l.Roll(now))
+	_, err := l.AppendMarker(marker(1, 1, true), 0, now)
+	must(t, err)
+	putKey(t, l, record.PlainHeader(), "k", "v")
+	putKey(t, l, record.PlainHeader(), "damaged", "v")
+	compactOften(t, l, 1000)
+	if l.DeletesFrom() != 3 {
+		t.Fatalf("markers have gone below %d", l.DeletesFrom())
+	}
+	end, err := l.TruncateTo(4) // as a repair does
+	must(t, err)
+	if open := l.OpenTransactions(); len(open) > 0 || l.FirstUnstable(end) != end {
+		t.Errorf("open are %v, and %d of %d are stable", open, l.FirstUnstable(end), end)
+	}
+}
+
+// Wherever a kill meets a compaction, an inspection finds no damage, and the batches that the next start has.
+func TestInspectionOfAnInterruptedCompaction(t *testing.T) {
+	k := newKeyed(t, 1)
+	var kills []*vfs.Mem
+	k.write(60)
+	k.endAll()
+	must(t, k.l.Roll(now))
+	must(t, k.l.Close())
+	k.l, _ = open(t, vfs.WithFaults(k.fs, func(op vfs.Op) error {
+		if op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename {
+			kills = append(kills, k.fs.CrashClone(newRand(1), vfs.Crash{Keep: 1}))
+		}
+		return nil
+	}), k.cfg)
+	_, err := k.l.Compact(t.Context(), k.rules())
+	must(t, err)
+	for i, fsys := range kills {
+		got, err := Inspect(fsys, k.l.dir, nil)
+		must(t, err)
+		l, _ := open(t, fsys, k.cfg)
+		if want := len(readAll(t, l)); len(got.Damaged) > 0 || got.Batches != int64(want) {
+			t.Fatalf("kill %d of %d: %d batches of %d, damaged: %v", i, len(kills), got.Batches, want, got.Damaged)
+		}
 	}
 }

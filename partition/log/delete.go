@@ -49,6 +49,11 @@ func SetAside(fsys vfs.FS, dir, unique string) (to string, err error) {
 // IsSetAside says whether SetAside gave a directory its name.
 func IsSetAside(name string) bool { return strings.HasSuffix(name, straySuffix) }
 
+// IsUnfinished says that a directory is half a log: one that is being deleted, or copied from another disk. The next start removes it.
+func IsUnfinished(name string) bool {
+	return strings.HasSuffix(name, deleteSuffix) || strings.HasSuffix(name, movingSuffix)
+}
+
 // Discard gives the directory of a log that is not open, or was set aside, the name by which FinishDeletes knows it.
 func Discard(fsys vfs.FS, dir, unique string) error {
 	gone := marked(dir, unique, deleteSuffix)

@@ -2,6 +2,8 @@ package log
 
 import (
 	"fmt"
+	"maps"
+	"path/filepath"
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -34,16 +36,11 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 	if err != nil {
 		return out, err
 	}
-	var bases []id.Offset
-	for _, n := range names {
-		if base, ok := parseSegmentName(n, logSuffix); ok {
-			bases = append(bases, base)
-		}
-	}
+	files := segmentFiles(names)
+	bases := slices.Sorted(maps.Keys(files))
 	if len(bases) == 0 {
 		return out, fmt.Errorf("%s holds no segment of a log", dir)
 	}
-	slices.Sort(bases)
 	out.Start, out.End = max(cp.start, bases[0]), bases[0]
 	if known && bases[0] > cp.start {
 		out.Start = cp.start
@@ -52,7 +49,7 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 	}
 	durable := max(cp.recovery, endWhenClosed(fsys, dir))
 	for i, base := range bases {
-		end, torn, err := out.segment(l, base, fn)
+		end, torn, err := out.segment(l, base, files[base], fn)
 		if err != nil {
 			return out, err
 		}
@@ -75,9 +72,26 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 	return out, nil
 }
 
+// segmentFiles picks the segments among the names in a directory, by their bases. One that an interrupted compaction has ready counts for those that it replaces.
+func segmentFiles(names []string) map[id.Offset]string {
+	files := map[id.Offset]string{}
+	for _, n := range names {
+		if base, ok := parseSegmentName(n, logSuffix); ok {
+			files[base] = n
+		}
+	}
+	for _, n := range names {
+		if base, next, ok := parseSwapName(n); ok {
+			maps.DeleteFunc(files, func(at id.Offset, _ string) bool { return at >= base && at < next })
+			files[base] = n
+		}
+	}
+	return files
+}
+
 // segment reads one. torn: no good batch lies behind the bad one by which it ends.
-func (out *Inspection) segment(l *Log, base id.Offset, fn func(id.Offset, int64, record.Batch) error) (end scanEnd, torn bool, err error) {
-	f, err := l.fs.Open(segmentPath(l.dir, base, logSuffix))
+func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.Offset, int64, record.Batch) error) (end scanEnd, torn bool, err error) {
+	f, err := l.fs.Open(filepath.Join(l.dir, name))
 	if err != nil {
 		return end, false, err
 	}

@@ -110,6 +110,9 @@ func (o *opener) open() (err error) {
 	if err := o.settleStart(); err != nil {
 		return err
 	}
+	if err := o.settleCleaned(); err != nil {
+		return err
+	}
 	if err := o.loadEpochs(); err != nil {
 		return err
 	}
@@ -568,6 +571,16 @@ func (o *opener) settleStart() error {
 	o.report.Clean = false
 	o.l.writer.bytesSince = 0
 	return o.create(o.cp.start)
+}
+
+// settleCleaned: what a log has lost at its end is fetched anew, and is not compacted then.
+func (o *opener) settleCleaned() error {
+	l := o.l
+	if l.cleaned() <= o.v.end {
+		return nil
+	}
+	l.cleanedTo.Store(int64(o.v.end))
+	return spare(l.noteCompacted(o.v.end, l.DeletesFrom()))
 }
 
 // loadEpochs takes the file for what was not scanned, and the scan for the rest. Without a good file all headers are read.

@@ -207,6 +207,9 @@ func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id
 	}
 	l.writer.transactional = l.writer.transactional || s.transactional
 	u := restored(s.producers, s.ended)
+	if len(u.open) > 0 && from < min(v.end, l.DeletesFrom()) { // their markers may be gone: only the records tell what is open
+		s.producers, u, from = producers{}, &unstable{}, 0
+	}
 	if from < v.end {
 		found, err = l.replay(v, from, v.end, s.producers, u, lastSeen)
 	}
