@@ -66,7 +66,7 @@ func (r *replica) deleteOld(now int64) error {
 		if i+1 < len(segments) {
 			end = segments[i+1].Base
 		}
-		reason := conf.tooOld(s, now)
+		reason := conf.tooOld(l, s, now)
 		if reason == "" && conf.retentionBytes >= 0 && size-gone-s.Size >= conf.retentionBytes {
 			reason = fmt.Sprintf("the partition has %d bytes, retention.bytes is %d", size, conf.retentionBytes)
 		}
@@ -82,13 +82,14 @@ func (r *replica) deleteOld(now int64) error {
 }
 
 // tooOld says why a segment is past retention.ms; "" if it is not. What counts is its newest record. One without a timestamp, or with one of the
-// future, counts by when the file was last written.
-func (c *topicConfig) tooOld(s log.SegmentInfo, now int64) string {
+// future, counts by when the file was last written. Old producers write such records, perhaps long after another one wrote the newest timestamp.
+func (c *topicConfig) tooOld(l *log.Log, s log.SegmentInfo, now int64) string {
+	past := func(ms int64) bool { return c.retentionMs >= 0 && now-ms > c.retentionMs }
 	newest, what := s.MaxTimestamp, "its newest record is of"
-	if newest == record.NoTimestamp || newest > now {
+	if newest == record.NoTimestamp || newest > now || past(newest) && !past(s.ModTime) && l.HasUntimed(s.Base) {
 		newest, what = s.ModTime, "it was last written at"
 	}
-	if c.retentionMs < 0 || now-newest <= c.retentionMs {
+	if !past(newest) {
 		return ""
 	}
 	return fmt.Sprintf("%s %s, retention.ms is %d", what, time.UnixMilli(newest).UTC().Format(time.RFC3339), c.retentionMs)

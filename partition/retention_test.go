@@ -555,3 +555,22 @@ func TestDeleteRecordsWaitsForNoFailedReplica(t *testing.T) {
 		}
 	})
 }
+
+// Records of old producers have no timestamp. They stay for retention.ms, also beside an older record that has one.
+func TestRetentionOfRecordsWithoutTimestamps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := keeping
+		cfg.RetentionMs = time.Hour.Milliseconds()
+		c := newCluster(t, 1, cfg)
+		c.createTopic("t", 1, []int32{1})
+		b := c.leader("t", 0)
+		must(t, b.produce("t", 0, -1, time.Minute, at(t, time.Now().Add(-59*time.Minute), 10)).Err)
+		must(t, b.produce("t", 0, -1, time.Minute, at(t, time.UnixMilli(record.NoTimestamp), 10)).Err)
+		time.Sleep(59 * time.Minute)
+		if got := c.logStart(1); got != 0 {
+			t.Fatalf("before its time is over, the log starts at %d", got)
+		}
+		time.Sleep(time.Minute)
+		eventually(t, "both to be deleted", func() bool { return c.logStart(1) == 2 })
+	})
+}

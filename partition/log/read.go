@@ -70,6 +70,18 @@ func (l *Log) BaseOf(offset id.Offset) id.Offset {
 	return l.reader(v, v.find(offset)).base
 }
 
+// HasUntimed says whether a segment has a batch without a timestamp, or may have one since it cannot be read. One that was compacted says no: the time of
+// its file is that of the last compaction, and tells nothing of its records.
+func (l *Log) HasUntimed(base id.Offset) bool {
+	v := l.view.Load()
+	r := l.reader(v, v.find(base))
+	if r.next <= l.cleaned() {
+		return false
+	}
+	_, _, found, err := seek(r.log, 0, r.size, func(b record.Batch) bool { return b.MaxTimestamp() == record.NoTimestamp })
+	return found || err != nil
+}
+
 // SizeAt is the size of the batch that Read would return first; 0: there is none. Errors as of Read.
 func (l *Log) SizeAt(offset id.Offset) (int, error) {
 	l.replacing.RLock()
