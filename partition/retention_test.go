@@ -560,17 +560,17 @@ func TestDeleteRecordsWaitsForNoFailedReplica(t *testing.T) {
 func TestRetentionOfRecordsWithoutTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := keeping
-		cfg.RetentionMs = time.Hour.Milliseconds()
+		cfg.RetentionMs = time.Minute.Milliseconds()
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
-		must(t, b.produce("t", 0, -1, time.Minute, at(t, time.Now().Add(-59*time.Minute), 10)).Err)
+		must(t, b.produce("t", 0, -1, time.Minute, at(t, time.Now().Add(-50*time.Second), 10)).Err)
 		must(t, b.produce("t", 0, -1, time.Minute, at(t, time.UnixMilli(record.NoTimestamp), 10)).Err)
-		time.Sleep(59 * time.Minute)
+		time.Sleep(50 * time.Second)
 		if got := c.logStart(1); got != 0 {
 			t.Fatalf("before its time is over, the log starts at %d", got)
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(10 * time.Second)
 		eventually(t, "both to be deleted", func() bool { return c.logStart(1) == 2 })
 	})
 }
