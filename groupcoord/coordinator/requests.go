@@ -133,14 +133,18 @@ func readable(k *core.KafkaRequest) bool {
 
 // carryOut hands a request to the protocol that its group speaks now.
 func (c *Coordinator) carryOut(g *group.Group, r core.Request) {
-	if g.IsShare() && c.notForShares(g, r) {
+	asks := familyAsked(r.Kafka.Body)
+	if g.Draft != nil && familyOf(&g.Draft.Row) != asks { // a change is of one family: the request is judged when it stands
+		g.Queue = append(g.Queue, r)
+		return
+	}
+	if (g.IsShare() || g.IsStreams()) && familyOf(g.Current()) != asks {
+		c.refuseStranger(g, r)
 		return
 	}
 	switch req := r.Kafka.Body.(type) {
 	case *kmsg.JoinGroupRequest:
-		if g.IsStreams() {
-			c.Fail(r, kerr.InconsistentGroupProtocol)
-		} else if g.IsConsumer() || req.ProtocolType == "consumer" && c.Others.Assigns(g.Name) {
+		if g.IsConsumer() || req.ProtocolType == "consumer" && c.Others.Assigns(g.Name) {
 			c.migration.join(g, r, req)
 		} else {
 			c.classic.Join(g, r, req)
@@ -164,21 +168,49 @@ func (c *Coordinator) carryOut(g *group.Group, r core.Request) {
 	}
 }
 
-// notForShares refuses what members of other kinds ask of a share group, which stays one until it is deleted.
-func (c *Coordinator) notForShares(g *group.Group, r core.Request) bool {
-	switch r.Kafka.Body.(type) {
+// family is of members that can be in one group.
+type family int
+
+const (
+	consumers family = iota // by JoinGroup or by ConsumerGroupHeartbeat
+	streamsThreads
+	shareConsumers
+)
+
+func familyOf(row *state.Group) family {
+	switch {
+	case row.Share:
+		return shareConsumers
+	case row.Streams != nil:
+		return streamsThreads
+	}
+	return consumers
+}
+
+func familyAsked(req kmsg.Request) family {
+	switch req.(type) {
 	case *kmsg.ShareGroupHeartbeatRequest:
-		return false
+		return shareConsumers
+	case *kmsg.StreamsGroupHeartbeatRequest, *kmsg.StreamsGroupTopologyDescriptionUpdateRequest:
+		return streamsThreads
+	}
+	return consumers
+}
+
+// refuseStranger refuses what members of other kinds ask of a streams group that has members, or of a share group, which stays one until it is deleted.
+func (c *Coordinator) refuseStranger(g *group.Group, r core.Request) {
+	switch r.Kafka.Body.(type) {
 	case *kmsg.JoinGroupRequest:
 		c.Fail(r, kerr.InconsistentGroupProtocol)
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		c.Refuse(r, kerr.GroupIDNotFound, "Group "+g.Name+" is not a consumer group.")
 	case *kmsg.StreamsGroupHeartbeatRequest:
 		c.Refuse(r, kerr.GroupIDNotFound, "Group "+g.Name+" is not a streams group.")
+	case *kmsg.ShareGroupHeartbeatRequest:
+		c.Refuse(r, kerr.GroupIDNotFound, "Group "+g.Name+" is not a share group.")
 	default:
 		c.Fail(r, kerr.UnknownMemberID)
 	}
-	return true
 }
 
 // admit carries out what was gathered.
@@ -204,7 +236,7 @@ func (c *Coordinator) heartbeat(r core.Request, req *kmsg.HeartbeatRequest) {
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 		return
 	}
-	if g = c.Get(req.Group); g.IsShare() {
+	if g = c.Get(req.Group); g.IsShare() || g.IsStreams() {
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 		return
 	}

@@ -87,6 +87,10 @@ func (c *Coordinator) step(g *group.Group) {
 		return
 	}
 	c.plan(g)
+	if (g.IsShare() || g.IsStreams()) && (g.Rebalance != nil || g.SyncBy != core.Never) { // classic members have left that behind
+		c.classic.RefuseAll(g, kerr.InconsistentGroupProtocol)
+		g.SyncBy = core.Never
+	}
 	if g.Rebalance != nil {
 		c.classic.Complete(g)
 	}
