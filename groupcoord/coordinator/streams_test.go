@@ -193,3 +193,22 @@ func TestStreamsMemberBesideConsumersByZooKeeper(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// An answer that gives tasks may be lost with its connection. The member says then what it has, and is told again. Else nobody would work on them.
+func TestLostStreamsAnswerIsToldAgain(t *testing.T) {
+	s := newThreads(t, core.Config{})
+	told := func(epoch int32, has ...int32) string {
+		s.kafka("m", threadBeat(epoch, has...))
+		resp := s.last.(*kmsg.StreamsGroupHeartbeatResponse)
+		if resp.ActiveTasks == nil {
+			return fmt.Sprintf("%s, epoch %d", errName(resp.ErrorCode), resp.MemberEpoch)
+		}
+		return fmt.Sprintf("%s, epoch %d, tasks %v", errName(resp.ErrorCode), resp.MemberEpoch, resp.ActiveTasks[0].Partitions)
+	}
+	s.grow("t", 1)
+	s.want(told(0), "ok, epoch 2, tasks [0]")
+	s.grow("t", 2)
+	s.want(told(2, 0), "ok, epoch 3, tasks [0 1]") // lost
+	s.want(told(2, 0), "ok, epoch 3, tasks [0 1]")
+	s.want(told(3, 0, 1), "ok, epoch 3")
+}

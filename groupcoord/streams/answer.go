@@ -32,8 +32,9 @@ func (c *Protocol) tell(g *group.Group, t group.Reply) {
 		return
 	}
 	req := t.Request.Kafka.Body.(*heartbeat)
-	m = c.advance(g, m, owned(req))
-	a := core.Action{Request: t.Request.ID, Answer: c.answer(g, m, req, t.Full)}
+	has := owned(req)
+	m = c.advance(g, m, has)
+	a := core.Action{Request: t.Request.ID, Answer: c.answer(g, m, req, t.Full || missed(m.Streams, has))}
 	if g.Draft == nil {
 		c.Do(a)
 		return
@@ -42,7 +43,13 @@ func (c *Protocol) tell(g *group.Group, t group.Reply) {
 	g.Draft.Requests = append(g.Draft.Requests, t.Request)
 }
 
-// answer names the member's tasks when they are not what it was told last, or when it asks for all.
+// missed reports whether a member lacks tasks that it was given: the answer that named them may have been lost. One that still works on others is not
+// told again, as at Kafka. It is taken out when its rebalance timeout is over.
+func missed(m *state.StreamsMember, has *state.Tasks) bool {
+	return has != nil && !within(m.Assigned, *has) && within(state.Tasks{Active: has.Active}, m.Assigned)
+}
+
+// answer names the member's tasks when they are not what it was told last, or when it is to hear all.
 func (c *Protocol) answer(g *group.Group, m *state.Member, req *heartbeat, full bool) *kmsg.StreamsGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = m.ID, m.Streams.Epoch

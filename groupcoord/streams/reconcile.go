@@ -153,6 +153,14 @@ func worksOn(has *state.Tasks, tasks state.Tasks) bool {
 	return some(has.Active, tasks.Active) || some(has.Standby, tasks.Standby)
 }
 
+// within reports whether all of some tasks are among others, in the same role.
+func within(some, others state.Tasks) bool {
+	all := func(a, b state.TaskSet) bool {
+		return !slices.ContainsFunc(a, func(t state.GivenTask) bool { return !b.Has(t.Task) })
+	}
+	return all(some.Active, others.Active) && all(some.Standby, others.Standby)
+}
+
 // checkEpoch judges the epoch that a member comes with. It may be one behind, as long as it works on nothing that it was not given: the answer that told
 // it the present one may have been lost. has is nil when it does not say; a request that is repeated for it need not, for it has been told nothing
 // since. 0 joins again and has nothing.
@@ -160,16 +168,13 @@ func checkEpoch(m *state.StreamsMember, epoch int32, has *state.Tasks, repeated 
 	if has == nil && repeated {
 		has = &state.Tasks{}
 	}
-	within := func(a, b state.TaskSet) bool {
-		return !slices.ContainsFunc(a, func(t state.GivenTask) bool { return !b.Has(t.Task) })
-	}
 	than := "smaller"
 	switch {
 	case epoch == 0 || epoch == m.Epoch:
 		return ""
 	case epoch > m.Epoch:
 		than = "greater"
-	case epoch == m.Previous && has != nil && within(has.Active, m.Assigned.Active) && within(has.Standby, m.Assigned.Standby):
+	case epoch == m.Previous && has != nil && within(*has, m.Assigned):
 		return ""
 	}
 	return fmt.Sprintf("The streams group member has a %s member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.",
