@@ -105,15 +105,15 @@ func (h *groupHandlers) fetchGroup(v *state.View, version, proof int16, stable b
 	if out.ErrorCode = whole; whole != 0 && version >= 8 {
 		return out
 	}
-	if g.Topics == nil {
-		if whole == 0 {
-			out.Topics = allOffsets(v, version, g.Group)
-		}
-		return out
-	}
 	var waits map[id.TopicPartition]bool
 	if stable {
 		waits = staged(v, g.Group)
+	}
+	if g.Topics == nil {
+		if whole == 0 {
+			out.Topics = allOffsets(v, version, g.Group, waits)
+		}
+		return out
 	}
 	for i := range g.Topics {
 		t := kmsg.NewOffsetFetchResponseGroupTopic()
@@ -182,7 +182,7 @@ func refuseMember(g *state.Group, member *string, epoch int32) int16 {
 }
 
 // allOffsets leaves out topics that are not there any more where they go by their ids.
-func allOffsets(v *state.View, version int16, group string) []kmsg.OffsetFetchResponseGroupTopic {
+func allOffsets(v *state.View, version int16, group string, waits map[id.TopicPartition]bool) []kmsg.OffsetFetchResponseGroupTopic {
 	out := []kmsg.OffsetFetchResponseGroupTopic{}
 	v.Offsets(group, func(topic string, o *state.Offset) bool {
 		if len(out) == 0 || out[len(out)-1].Topic != topic {
@@ -197,8 +197,13 @@ func allOffsets(v *state.View, version int16, group string) []kmsg.OffsetFetchRe
 			}
 			out = append(out, t)
 		}
+		p := offsetOf(o)
+		if waits[id.TopicPartition{Topic: topic, Partition: o.Partition}] {
+			p = noOffset(o.Partition)
+			p.ErrorCode = kerr.UnstableOffsetCommit.Code
+		}
 		last := &out[len(out)-1]
-		last.Partitions = append(last.Partitions, offsetOf(o))
+		last.Partitions = append(last.Partitions, p)
 		return true
 	})
 	return out

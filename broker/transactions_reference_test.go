@@ -159,6 +159,18 @@ func (a *accounts) offset(group string, n int32, stable bool) {
 	a.note("%s has t-%d at %d (stable %t): error %d", group, n, g.Topics[0].Partitions[0].Offset, stable, g.Topics[0].Partitions[0].ErrorCode)
 }
 
+// stableOffsets asks for all that a group has.
+func (a *accounts) stableOffsets(group string) {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Version, req.RequireStable = 8, true
+	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}
+	for _, t := range ask[*kmsg.OffsetFetchResponse](a.c, req).Groups[0].Topics {
+		if t.Topic == a.topic {
+			a.note("among all, %s has t-%d at %d: error %d", group, t.Partitions[0].Partition, t.Partitions[0].Offset, t.Partitions[0].ErrorCode)
+		}
+	}
+}
+
 // end waits until the transaction is over in all partitions when it is decided.
 func (a *accounts) end(name string, commit bool) {
 	p := a.who(name)
@@ -257,7 +269,9 @@ func (a *accounts) play() {
 	}
 	a.write("teller", 0, "three")
 	a.commitOffset("teller", "g", 0, 9)
+	a.stableOffsets("g")
 	a.end("teller", false)
+	a.stableOffsets("g")
 	a.offset("g", 0, true)
 	a.read(0)
 
