@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// Access lists are checked for form, stored and shown. They are enforced, except on Kafka's own paths: see ztree.View.May.
+// Access lists are checked for form, stored and shown. They are enforced: see ztree.View.May.
 
 // maxListBytes bounds a list: it is gone through for each request and each event.
 const maxListBytes = 16 << 10

@@ -15,6 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 // behind is a node that can be held: it goes on when its next command is in the log, behind what others have written meanwhile.
@@ -108,6 +109,45 @@ func TestWritesObeyTheListsOfTheirMoment(t *testing.T) {
 	}
 }
 
+// A node that is behind refuses no write for what others have been told is over: writes are in one order, the refused ones too.
+func TestNoWriteIsRefusedByOldNews(t *testing.T) {
+	f := newFold(t, 1).raise(t, state.MaxLevel)
+	late := f.behind(t)
+	_, here := serve(t, f.backend(t), nil)
+	_, there := serve(t, late.b, nil)
+	first, second := session(t, here), session(t, there)
+	data := []byte(`{"version":1,"config":{}}`)
+	for what, c := range map[string]struct {
+		dir               string
+		before, meanwhile func(path string)
+	}{
+		"opened": {"/", func(p string) {
+			first.must(jute.OpCreate, &jute.CreateRequest{Path: p, ACL: []jute.ACL{{Perms: jute.PermAll &^ 2, Scheme: "world", ID: "anyone"}}}) // not to be written
+		}, func(p string) {
+			first.must(jute.OpSetACL, &jute.SetACLRequest{Path: p, ACL: jute.OpenACL, Version: -1})
+		}},
+		"made": {"/config/clients/", func(string) {}, func(p string) { first.must(jute.OpCreate, createReq(p, data, 0)) }},
+	} {
+		for _, op := range []jute.Op{jute.OpSetData, jute.OpMulti} {
+			path := fmt.Sprint(c.dir, what, op)
+			c.before(path)
+			second.must(jute.OpSync, &jute.Path{Path: "/"})
+			late.hold()
+			c.meanwhile(path)
+			set := &jute.SetDataRequest{Path: path, Data: data, Version: -1}
+			var body appender = set
+			if op == jute.OpMulti {
+				body = &jute.Multi{Parts: []jute.Part{{Op: jute.OpSetData, Record: set}}}
+			}
+			m, _ := second.call(op, body)
+			second.must(jute.OpSync, &jute.Path{Path: "/"})
+			if n, _ := ztree.New(late.View()).Node(path, ztree.Observer{}); m.Err != jute.OK || n.Stat.Version != 1 {
+				t.Errorf("%v of a node that was just %s: %v, and it is at version %d", op, what, m.Err, n.Stat.Version)
+			}
+		}
+	}
+}
+
 func TestRootThatWasJustClosedStaysSo(t *testing.T) {
 	f := newFold(t, 1).raise(t, state.JudgedLevel)
 	late := f.behind(t)
@@ -135,6 +175,7 @@ func TestWritesAtTheLevelOfAnEarlierBuild(t *testing.T) {
 	if c := <-late.next; c.Judged != nil || c.Level != 1 {
 		t.Errorf("%v", c)
 	}
+	late.next = nil // it is held no more
 	move := []byte(`{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2]}]}`)
 	if m, _ := client.call(jute.OpCreate, createReq("/admin/reassign_partitions", move, 0)); m.Err != jute.NoAuth {
 		t.Error(m)

@@ -61,6 +61,9 @@ func (m multi) write() {
 		}
 		ws[i] = orders[i].Write
 	}
+	if !c.syncIfDenied(m.r, ws...) {
+		return
+	}
 	results, ok := m.carryOut(ws)
 	if !ok {
 		return
@@ -262,8 +265,14 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 		return nil, err
 	}
 	defer end()
-	for range maxReplans {
+	for try := range maxReplans {
 		t := b.rehearse(c, ws, examine)
+		if len(t.command.Parts) == 0 && try == 0 { // as in Write
+			if _, err := b.Sync(ctx); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if len(t.command.Parts) == 0 {
 			return t.results, nil
 		}

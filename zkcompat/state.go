@@ -223,9 +223,15 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 		return Result{}, err
 	}
 	defer end()
-	for range maxReplans {
+	for try := range maxReplans {
 		v := ztree.New(b.view.Load()) // never older than what the session has seen
 		plan := b.plan(v, &w)
+		if plan.Command == nil && try == 0 { // an answer without the log needs a view that has all which others were told before
+			if _, err := b.Sync(ctx); err != nil {
+				return Result{}, err
+			}
+			continue
+		}
 		r := &statepb.Result{Code: plan.Code, Text: plan.Text, Index: uint64(v.Index())}
 		if plan.Command != nil {
 			if w.Judged != nil && v.State().Level() >= state.JudgedLevel {

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -104,6 +105,9 @@ func (c *conn) write(r request) {
 	}
 	o, code := c.s.newOrder(r.Op, rec)
 	if code == jute.OK {
+		if !c.syncIfDenied(r, o.Write) {
+			return
+		}
 		code = c.examine(&o.Write)
 	}
 	if code != jute.OK {
@@ -119,6 +123,18 @@ func (c *conn) write(r request) {
 		o.finish(t, c.observer(), &res)
 		return r.Xid, res.Code
 	}, func(b []byte) []byte { return o.append(b, &res) })
+}
+
+// syncIfDenied has this node catch up before it denies one of some writes: the right may just have been given at another node. False when the
+// connection is over.
+func (c *conn) syncIfDenied(r request, ws ...Write) bool {
+	t := c.s.published()
+	e := c.examiner(t)
+	if !slices.ContainsFunc(ws, func(w Write) bool { return !e.may(t, accesses[w.Op], w.named()) }) {
+		return true
+	}
+	index, err := c.s.cfg.Backend.Sync(c.ctx)
+	return c.settled(r, Result{Index: index}, err)
 }
 
 // noteWrite logs what became of a write, where that is worth a line.
