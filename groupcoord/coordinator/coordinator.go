@@ -1,12 +1,12 @@
 // Package coordinator is the group coordinator: it hands each request to the protocol that its group speaks, and keeps what is above the protocols.
 // PURE.
 //
-//	requests.go   which protocol carries a request out
-//	turns.go      one change of a group at a time: what waits for it, and what comes after
-//	migration.go  groups that change between Kafka's two protocols while they have members
-//	sharing.go    groups that consumers by ZooKeeper share with members by Kafka's protocols
-//	describe.go   what tools are told
-//	expiry.go     when committed offsets expire
+//	requests.go       which protocol carries a request out
+//	turns.go          one change of a group at a time: what waits for it, and what comes after
+//	migration.go      groups that change between Kafka's two protocols while they have members
+//	sharing.go        groups that consumers by ZooKeeper share with members by Kafka's protocols
+//	describe.go       what tools are told
+//	offset_expiry.go  when committed offsets expire
 //
 // The protocols are packages of their own: classic, consumer, streams, share and zookeeper.
 package coordinator

@@ -36,7 +36,7 @@ type Group struct {
 // Coordinated reports whether the coordinator assigns the group.
 func (g *Group) Coordinated() bool { return g.Consumer || g.Streams != nil || g.Share }
 
-// Classic reports whether the group has, or had, members that came by JoinGroup or ConsumerGroupHeartbeat.
+// Classic reports whether the group has, or had, members by any of Kafka's protocols.
 func (g *Group) Classic() bool { return g.Generation > 0 }
 
 // Member returns a classic member by its id, nil if there is none.
