@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -340,6 +341,9 @@ func TestTransactionsLikeKafka44(t *testing.T) {
 				meta.Version, meta.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: &a.topic}}
 				a.topicID = ask[*kmsg.MetadataResponse](c, meta).Topics[0].TopicID
 				findOffsets(c)
+				for _, id := range []string{"bank", "branch", "nobody"} { // Kafka has a coordinator for each, and they begin one after another
+					waitFor(t, func() bool { return a.describe(a.topic+id).ErrorCode == kerr.TransactionalIDNotFound.Code })
+				}
 				a.play()
 				told[i] = strings.Join(a.lines, "\n")
 			}
