@@ -75,7 +75,7 @@ func (c *Coordinator) begin(v *state.View, now time.Duration) {
 		c.rights.at = c.At(now + rightsPause)
 	}
 	v.Groups(func(row *state.Group) bool {
-		if row.Classic() {
+		if row.ByKafka() {
 			c.load(row)
 		}
 		return true

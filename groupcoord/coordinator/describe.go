@@ -174,7 +174,7 @@ func (c *Coordinator) kind(name string) (kind, string) {
 		return kindConsumer, "Empty"
 	case row.Streams != nil:
 		return kindStreams, "Empty"
-	case row.Classic():
+	case row.ByKafka():
 		return kindClassic, "Empty"
 	}
 	k := kindNone // directories alone are no group

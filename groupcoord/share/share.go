@@ -117,7 +117,7 @@ func (c *Protocol) another(g *group.Group) bool {
 	switch {
 	case cur != nil && cur.Share:
 		return false
-	case cur != nil && cur.Classic(), len(g.Joins) > 0, c.View.HasConsumers(g.Name):
+	case cur != nil && cur.ByKafka(), len(g.Joins) > 0, c.View.HasConsumers(g.Name):
 		return true
 	}
 	offsets := false

@@ -165,7 +165,7 @@ func (s *State) noteGroup(path string) {
 		}
 		if there && !had {
 			s.moveGroup(p.Group)
-		} else if !there && had && !g.Classic() {
+		} else if !there && had && !g.ByKafka() {
 			s.groups.del(p.Group)
 		}
 	}

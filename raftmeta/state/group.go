@@ -36,8 +36,8 @@ type Group struct {
 // Coordinated reports whether the coordinator assigns the group.
 func (g *Group) Coordinated() bool { return g.Consumer || g.Streams != nil || g.Share }
 
-// Classic reports whether the group has, or had, members by any of Kafka's protocols.
-func (g *Group) Classic() bool { return g.Generation > 0 }
+// ByKafka reports whether the group has, or had, members by any of Kafka's protocols.
+func (g *Group) ByKafka() bool { return g.Generation > 0 }
 
 // Member returns a classic member by its id, nil if there is none.
 func (g *Group) Member(memberID string) *Member {
