@@ -503,7 +503,8 @@ func parseDir(name string) (topic string, partition int32, ok bool) {
 	return name[:i], int32(n), true
 }
 
-// reportUnknown names what is in the data directory and belongs to nothing. What was deleted or moved to others while this broker was away goes.
+// reportUnknown names what is in the data directory and belongs to nothing. What was deleted or moved to others while this broker was away goes,
+// and so does a directory with nothing in it.
 func (m *Manager) reportUnknown(v *state.View) {
 	var found []UnknownDirectory
 	var missed []deletedTopic
@@ -523,9 +524,13 @@ func (m *Manager) reportUnknown(v *state.View) {
 				continue
 			}
 			t, err := log.ReadMetadata(m.deps.FS, u.Path)
-			topic, partition, _ := parseDir(name)
+			topic, partition, named := parseDir(name)
 			if err == nil && deleted()[t] {
 				missed = append(missed, deletedTopic{topic, t})
+				continue
+			}
+			if named && log.IsBlank(m.deps.FS, u.Path) && vfs.RemoveAll(m.deps.FS, u.Path) == nil {
+				d.replicas.Add(-1)
 				continue
 			}
 			found = append(found, u)

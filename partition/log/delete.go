@@ -54,6 +54,12 @@ func IsUnfinished(name string) bool {
 	return strings.HasSuffix(name, deleteSuffix) || strings.HasSuffix(name, movingSuffix)
 }
 
+// IsBlank says that a directory holds nothing, not even its topic's id. A crash leaves such a one when a log is being made.
+func IsBlank(fsys vfs.FS, dir string) bool {
+	names, err := fsys.ReadDir(dir)
+	return err == nil && (len(names) == 0 || slices.Equal(names, []string{metadataFile + ".tmp"}))
+}
+
 // Discard gives the directory of a log that is not open, or was set aside, the name by which FinishDeletes knows it.
 func Discard(fsys vfs.FS, dir, unique string) error {
 	gone := marked(dir, unique, deleteSuffix)
