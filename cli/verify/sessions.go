@@ -42,6 +42,14 @@ func (s *session) dial(network, address string, limit time.Duration) (net.Conn, 
 	return mortal{conn, &s.dead}, nil
 }
 
+// connection is the number of the one that has the session now; 0: none has.
+func (s *session) connection() int32 {
+	if s.State() != zk.StateHasSession {
+		return 0
+	}
+	return s.dialed.Load()
+}
+
 // mortal is a connection of a client that may be dead.
 type mortal struct {
 	net.Conn
@@ -131,8 +139,13 @@ func (r *Run) watchRoot(s *session, _ int) {
 			r.ledger.fault(check.Fault{Rule: rule, What: fmt.Sprintf("the watch of session %#x on version %d of %s", s.SessionID(), armed.Version, r.znodeRoot())})
 		}
 		for changed := false; !changed; {
+			on := s.connection()
 			if !pause(r.writers.ctx, r.paced(10)) {
 				return
+			}
+			// On a new connection the library sets its watches again, from the last zxid that it has seen. The answer to a read would race with that.
+			if on == 0 || s.connection() != on {
+				continue
 			}
 			told := len(events) > 0
 			_, now, err := s.Get(r.znodeRoot())
