@@ -58,7 +58,7 @@ func (b *budget) force(n int64) {
 	b.mu.Unlock()
 }
 
-// giveUp says that a slow transfer is to end: somebody waits, or more is taken than there is. Unless it is hopeless, no other may have ended just now.
+// giveUp says that a slow transfer is to end: somebody waits, or more is taken than there is. At most one a second ends, but for hopeless ones.
 func (b *budget) giveUp(now time.Time, hopeless bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -168,7 +168,7 @@ func (c *Coordinator) carryOut(g *group.Group, r core.Request) {
 	}
 }
 
-// family is of members that can be in one group.
+// family is a set of kinds of member that can share a group.
 type family int
 
 const (

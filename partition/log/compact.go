@@ -50,7 +50,7 @@ type CompactRules struct {
 	Work func(bytes int) error
 }
 
-// horizon is when deletes and markers may go whose time begins now; 0: never.
+// horizon is the delete horizon that this compaction gives to deletes and markers; 0: they stay for ever.
 func (r *CompactRules) horizon() int64 {
 	if r.DeletesKept > math.MaxInt64-r.Now {
 		return 0

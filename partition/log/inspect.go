@@ -72,7 +72,7 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 	return out, nil
 }
 
-// segmentFiles picks the segments among the names in a directory, by their bases. One that an interrupted compaction has ready counts for those that it replaces.
+// segmentFiles picks the segments among the names in a directory, by their bases. A .swap file counts in place of the segments that it replaces.
 func segmentFiles(names []string) map[id.Offset]string {
 	files := map[id.Offset]string{}
 	for _, n := range names {
