@@ -212,3 +212,26 @@ func TestLostStreamsAnswerIsToldAgain(t *testing.T) {
 	s.want(told(2, 0), "ok, epoch 3, tasks [0 1]")
 	s.want(told(3, 0, 1), "ok, epoch 3")
 }
+
+// A static member may come back in another process. It does not bring along a task of which that process has a copy: both would use the same files.
+func TestStaticStreamsMemberInAnotherProcess(t *testing.T) {
+	s := newThreads(t, core.Config{StreamsStandbys: 1})
+	s.grow("t", 1)
+	beat := func(name, instance, process string, epoch int32) string {
+		req := threadBeat(epoch)
+		req.MemberID, req.InstanceID, req.ProcessID = name, &instance, &process
+		if epoch == 0 {
+			req.Topology.Subtopologies[0].StateChangelogTopics = []kmsg.TopicInfo{{Topic: "t"}}
+		}
+		s.kafka(name, req)
+		resp := s.last.(*kmsg.StreamsGroupHeartbeatResponse)
+		s.epoch[name] = resp.MemberEpoch
+		return fmt.Sprintf("%s, works on %d, follows %d", errName(resp.ErrorCode), len(resp.ActiveTasks), len(resp.StandbyTasks))
+	}
+	s.want(beat("a", "ia", "p", 0), "ok, works on 1, follows 0")
+	s.want(beat("b", "ib", "q", 0), "ok, works on 0, follows 1")
+	beat("a", "ia", "p", state.StaticLeft)
+	s.want(beat("a again", "ia", "q", 0), "ok, works on 0, follows 0")
+	s.want(beat("b", "ib", "q", s.epoch["b"]), "ok, works on 0, follows 0")
+	s.want(beat("a again", "ia", "q", s.epoch["a again"]), "ok, works on 1, follows 0")
+}

@@ -165,6 +165,9 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		return
 	}
 	m := updated(old, r.Kafka, req)
+	if old != nil && req.MemberEpoch == 0 && old.Streams.Process != m.Streams.Process {
+		c.moveIn(g, m, old.ID)
+	}
 	changed := old == nil || !same(old, m)
 	if changed && (c.Crowded(g, r, m) || c.Gather(g, r)) {
 		return

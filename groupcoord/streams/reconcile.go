@@ -82,6 +82,17 @@ func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role)
 	}
 }
 
+// moveIn is for a member that joins again from another process, in the place of the one called was. It works on nothing yet. It keeps only those tasks
+// that this process does not have already.
+func (c *Protocol) moveIn(g *group.Group, m *state.Member, was string) {
+	free, sm := c.free(g, &state.Member{ID: was, Streams: m.Streams}), m.Streams
+	kept := func(tasks state.TaskSet, as role) state.TaskSet {
+		return slices.DeleteFunc(slices.Clone(tasks), func(t state.GivenTask) bool { return !free(t.Task, as) })
+	}
+	sm.Assigned = state.Tasks{Active: kept(sm.Assigned.Active, active), Standby: kept(sm.Assigned.Standby, standby)}
+	sm.State, sm.Revoking = state.MemberUnreleased, state.Tasks{}
+}
+
 // reconcile moves a member one step towards its target (Kafka's CurrentAssignmentBuilder for streams): it is told to give up what it must, and only when it is
 // heard to have done so it is given what is free. A task whose state it has is different: it works on that one as soon as nobody else does, and what it
 // is to work on no more it goes on to follow. epoch is that of the targets. has is what the member says that it works on, nil when it did not say. The
