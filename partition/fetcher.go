@@ -516,7 +516,7 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 			r.mu.Unlock()
 		}
 	}
-	return wrote, errors.Join(err, r.followMarks(l, id.Offset(part.HighWatermark), id.Offset(part.LogStartOffset), err == nil))
+	return wrote, errors.Join(err, r.followMarks(l, part, err == nil))
 }
 
 // beginWithin lets an empty log begin with the first batch that it gets: the leader's log start may lie within it. appendMu is held.
@@ -545,8 +545,12 @@ func (r *replica) startAnew(l *log.Log, at id.Offset) error {
 }
 
 // followMarks takes over the leader's marks as far as the log reaches. matches: it has nothing that the leader does not have.
-func (r *replica) followMarks(l *log.Log, hw, start id.Offset, matches bool) error {
+func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition, matches bool) error {
+	hw, start := id.Offset(part.HighWatermark), id.Offset(part.LogStartOffset)
 	r.mu.Lock()
+	if !hasTag(&part.UnknownTags, tagStartNamed) {
+		r.s.startAgreed = start
+	}
 	if now := min(hw, l.LogEnd()); now > r.s.hw {
 		r.s.hw = now
 		r.s.hwWatch.wake()

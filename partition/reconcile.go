@@ -700,7 +700,10 @@ func (r *replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.s.role, r.s.epoch, r.s.rowEpoch = leading, row.LeaderEpoch, row.Epoch
 	r.m.counts.isrChanged(r.s.isr, row.ISR)
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = self, row.ISR, row.Eligible, row.Replicas
-	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), right: lease.NewLeading(&r.s.followed, from, now), since: v.Index()}
+	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), tookStart: r.s.log.LogStart(), right: lease.NewLeading(&r.s.followed, from, now), since: v.Index()}
+	if r.s.startAgreed < r.s.lead.tookStart {
+		r.s.lead.start = r.s.lead.tookStart // the last leader's deletion may not have reached all: this one ends it
+	}
 	r.trackLocked()
 	switch {
 	case row.LeaderEpoch == 0: // nothing was acknowledged before

@@ -70,8 +70,10 @@ type replicaState struct {
 	eligible []id.BrokerID
 	hw       id.Offset
 	followed lease.Following
-	hwWatch  watchers     // consumers: the high watermark, the right to serve or the role changed
-	endWatch replicaItems // followers: the log end or the role changed
+	// startAgreed: the log of each replica that may lead begins here or above, as far as this run has heard (retention.go).
+	startAgreed id.Offset
+	hwWatch     watchers     // consumers: the high watermark, the right to serve or the role changed
+	endWatch    replicaItems // followers: the log end or the role changed
 	// startWatch: the log start of a follower has risen, or the role changed.
 	startWatch watchers
 	failure    error
@@ -94,6 +96,7 @@ type replicaState struct {
 type leadState struct {
 	since      id.Index  // of the view that made this replica leader
 	epochStart id.Offset // log end at the takeover: the high watermark is not shown below it
+	tookStart  id.Offset // log start at the takeover: nothing is shown before it is agreed
 	start      id.Offset // where the log is to begin, once the whole ISR does (retention.go)
 	why        string    // what is below is to go
 	followers  map[id.BrokerID]*replication.Follower
@@ -185,7 +188,7 @@ func (r *replica) syncedEnd(l *log.Log) id.Offset {
 	return l.SyncedEnd()
 }
 
-// advanceLocked raises the high watermark as far as it may be, and settles the acks that waited for it. Those wait for enough replicas too.
+// advanceLocked raises the high watermark and the agreed log start as far as they may be, and settles the acks that waited for it. Those wait for enough replicas too.
 func (r *replica) advanceLocked() {
 	if r.s.role != leading || r.s.lead.compare != nil || r.row.Load().LeaderEpoch != r.s.epoch { // the next leader may count on others than this one
 		return
@@ -202,6 +205,11 @@ func (r *replica) advanceLocked() {
 			r.s.endWatch.wake() // followers have readers who wait for this
 		}
 	}
+	if r.s.startAgreed < leader.Start && leader.CommonStart(leader.Start) == leader.Start {
+		r.s.startAgreed = leader.Start
+		r.s.hwWatch.wake()
+		r.s.endWatch.wake()
+	}
 	r.noteSyncedLocked(leader.Synced)
 	n := 0
 	for n < len(r.s.lead.acks) && r.s.lead.acks[n].need <= r.s.hw && (n > 0 || leader.Acknowledges()) {
@@ -214,7 +222,7 @@ func (r *replica) advanceLocked() {
 func (r *replica) minISRLocked() int { return r.row.Load().MinISR(r.conf.Load().minISR) }
 
 // shownLocked says whether a high watermark of this epoch may be shown to consumers: it had reached what was taken over when
-// it was read, and the right to serve is held now. hw and data must have been read before. wait is how long until it is worth to ask again; 0 with an
+// it was read, the log start that was taken over is agreed, and the right to serve is held now. hw and data must have been read before. wait is how long until it is worth to ask again; 0 with an
 // error: answer it at once.
 func (r *replica) shownLocked(hw id.Offset) (wait time.Duration, err error) {
 	if wait, err := r.rightLocked(r.m.deps.Clock.Boot()); err != nil {
@@ -222,6 +230,9 @@ func (r *replica) shownLocked(hw id.Offset) (wait time.Duration, err error) {
 	}
 	if hw < r.s.lead.epochStart {
 		return parkedForEvent, fmt.Errorf("%w: the high watermark of %s was %d, epoch %d began at %d", ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
+	}
+	if r.s.startAgreed < r.s.lead.tookStart {
+		return parkedForEvent, fmt.Errorf("%w: %s begins at %d, and a replica that may lead next is not known to", ErrOffsetNotAvailable, r, r.s.lead.tookStart)
 	}
 	return 0, nil
 }

@@ -50,6 +50,9 @@ const tagLeave = 10001
 // from which on it has all of them.
 const tagDeletesFrom = 10003
 
+// tagStartNamed is a tag of a partition in the reply: its log start is not agreed yet. A replica that may lead still begins lower.
+const tagStartNamed = 10004
+
 func readDeletesFrom(tags *kmsg.Tags) (from id.Offset) {
 	tags.Each(func(tag uint32, b []byte) {
 		if tag == tagDeletesFrom && len(b) == 8 {
@@ -340,7 +343,7 @@ func (f *replicaFetch) read() (out []itemReply, news bool) {
 		}
 		below := it.ask.start < id.Offset(part.LogStartOffset) && id.Offset(part.LogStartOffset) <= it.ask.offset // the follower has what was deleted here
 		tells := err != nil || len(part.RecordBatches) > 0 || part.DivergingEpoch.Epoch >= 0 || below
-		known := id.Offset(part.HighWatermark) == it.hw && id.Offset(part.LogStartOffset) == it.start
+		known := id.Offset(part.HighWatermark) == it.hw && id.Offset(part.LogStartOffset) == it.start && hasTag(&part.UnknownTags, tagStartNamed) == it.named
 		tells = tells || f.m.cfg.ReadNearby && id.Offset(part.HighWatermark) > it.hw
 		if tells || !known {
 			out = append(out, itemReply{it, part})
@@ -372,7 +375,10 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 		return false, err
 	}
 	r.mu.Lock()
-	out.LogStartOffset = int64(max(l.LogStart(), r.s.lead.start))
+	start := max(l.LogStart(), r.s.lead.start)
+	if out.LogStartOffset = int64(start); start > r.s.startAgreed {
+		out.UnknownTags.Set(tagStartNamed, nil)
+	}
 	r.mu.Unlock()
 	if end, diverged := divergence(l, ask.last, ask.offset); diverged {
 		if end.Epoch < 0 { // an epoch newer than ours, and we lead: the follower cuts it all off
@@ -430,7 +436,7 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 func (s *replicaSession) tell(m *Manager, out []itemReply) net.Buffers {
 	for i := range out {
 		it, part := out[i].it, &out[i].part
-		it.hw, it.start = id.Offset(part.HighWatermark), id.Offset(part.LogStartOffset)
+		it.hw, it.start, it.named = id.Offset(part.HighWatermark), id.Offset(part.LogStartOffset), hasTag(&part.UnknownTags, tagStartNamed)
 		s.told = append(s.told, it)
 	}
 	return m.encodeReplicaReply(s.id, 0, out)

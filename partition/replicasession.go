@@ -66,6 +66,7 @@ type replicaItem struct {
 	err   error     // why the last fetch did not count
 	hw    id.Offset // as the follower knows it; untold: it does not
 	start id.Offset // likewise
+	named bool      // start went with tagStartNamed
 
 	active bool // it is in active, guarded by s.mu
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // Retention. The leader alone decides what is too old or too much. Followers take the new log start over with their next fetch, and delete what is
-// below; the leader does so last.
+// below; the leader does so last, and tells them that the start is agreed. A follower that leads next without having heard that shows nothing until it is.
 
 // retain deletes old segments of all partitions that are led here, time and again.
 func (m *Manager) retain(ctx context.Context) {
@@ -118,6 +118,7 @@ func (r *replica) deleteAgreed() error {
 	}
 	r.appendMu.Unlock()
 	r.mu.Lock()
+	r.advanceLocked()
 	r.s.startWatch.wake()
 	r.mu.Unlock()
 	return r.checkDisk("delete old segments", l, err)
@@ -128,13 +129,8 @@ func (r *replica) agreedStartLocked() id.Offset {
 	if r.leadsLocked(-1) != nil {
 		return -1
 	}
-	to := r.s.lead.start
 	leader := r.leaderLocked(0)
-	for b, f := range leader.Followers {
-		if leader.Counts(b) {
-			to = min(to, f.Start)
-		}
-	}
+	to := leader.CommonStart(r.s.lead.start)
 	if to <= r.s.log.LogStart() {
 		return -1
 	}

@@ -574,3 +574,45 @@ func TestRetentionOfRecordsWithoutTimestamps(t *testing.T) {
 		eventually(t, "both to be deleted", func() bool { return c.logStart(1) == 2 })
 	})
 }
+
+// One follower has deleted and the other has not when the leader dies. The first one leads, and shows its log start only when the second has it too, or may
+// not lead any more. A deletion that all had done leaves the second one eligible.
+func TestLogStartDoesNotFallWithTwoLeaders(t *testing.T) {
+	for _, done := range []bool{false, true} {
+		t.Run(fmt.Sprintf("all had deleted: %v", done), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3, Config{MinISR: 2})
+				c.createTopic("t", 1, []int32{1, 2, 3})
+				first := c.leader("t", 0)
+				for range 10 {
+					mustProduce(t, first, "t", 0, "v")
+				}
+				time.Sleep(time.Second) // followers hear of the high watermark
+				if !done {
+					c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+					time.Sleep(time.Second) // its last fetch is answered
+				}
+				if err := first.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)[0].Err; (err == nil) != done {
+					t.Fatalf("DeleteRecords: %v", err)
+				}
+				time.Sleep(time.Second) // followers hear that it is done
+				c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
+				c.away(1, 3)
+				if marks, err := c.leader("t", 0).m.Marks("t", 0); err != nil || marks.LogStart != 5 {
+					t.Fatalf("the second leader shows %+v, %v", marks, err)
+				}
+				c.away(2)
+				c.brokers[3].cut.Clear()
+				c.brokers[3].start()
+				time.Sleep(time.Minute)
+				if row := c.row("t", 0); (row.Leader == 3) != done {
+					t.Errorf("broker 3 is back with a log from %d on: %+v", c.logStart(3), row)
+				}
+				c.brokers[2].start()
+				if marks, err := c.leader("t", 0).m.Marks("t", 0); err != nil || marks.LogStart != 5 {
+					t.Errorf("the third leader shows %+v, %v", marks, err)
+				}
+			})
+		})
+	}
+}

@@ -131,6 +131,16 @@ func (l *Leader) LowWatermark(topic id.TopicID, partition int32) id.Offset {
 	return low
 }
 
+// CommonStart is how far all followers that count have raised their log start, up to a limit.
+func (l *Leader) CommonStart(limit id.Offset) id.Offset {
+	for b, f := range l.Followers {
+		if l.Counts(b) {
+			limit = min(limit, f.Start)
+		}
+	}
+	return limit
+}
+
 // live returns a follower's broker, unless that is dead or has said that it cannot open the log.
 func (l *Leader) live(b id.BrokerID) (*state.Broker, bool) {
 	row, ok := l.View.Broker(b)
