@@ -9,6 +9,10 @@ export BARNABAS_TOOLS := $(TOOLS)
 
 # CI runs every Go test with the race detector.
 RACE := $(if $(filter true,$(CI)),-race)
+# And with the same seeds each time: property tests by this, others by testtool.Seed.
+ifeq ($(CI),true)
+export RAPID_SEED ?= 1
+endif
 # Everything but the tests of whole clusters, which follow it.
 UNIT = $(shell $(GO) list ./... | grep -v /integration)
 # Benchmarks of whole clusters run once, and print their own tables.

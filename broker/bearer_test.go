@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -142,9 +143,7 @@ func TestStrangersTextsAreReadAsInKafka(t *testing.T) {
 	form := regexp.MustCompile(`^n,(?:a=([^,]*))?,\x01(?:[A-Za-z]+=[\x21-\x7e \t\r\n]+\x01)+\x01$`)
 	bearer := regexp.MustCompile(`\x01auth=(?i:bearer) +([-_.A-Za-z0-9]+)\x01`)
 	software := regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?$`)
-	seed := time.Now().UnixNano()
-	t.Log("seed", seed)
-	random := rand.New(rand.NewSource(seed))
+	random := rand.New(rand.NewSource(int64(testtool.Seed(t))))
 	parts := []string{"n,", "a=", "a=bob", ",", "\x01", "\x01", "\x01\x01", "auth=", "auth=Bearer ", "\x01auth=bEARER  a.b-c_9", "auth=Bearer a b", "x=1", "=", " ", "\n", "\x00", "é", "1.2", "-", "K", "\xff", "@", "["}
 	good := 0
 	for range 50_000 {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
@@ -127,8 +128,7 @@ func TestRightsAreKafkas(t *testing.T) {
 
 // sameDecisions compares what random lists allow: Metadata tells of each topic which operations the client may do.
 func sameDecisions(t *testing.T, both []*administered) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	draw := func(from ...string) string { return from[r.IntN(len(from))] }
 	names := []string{"a", "ab", "abc", "b"}

@@ -16,15 +16,13 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-var (
-	chaosFor  = flag.Duration("chaos", 8*time.Second, "how long TestChaos makes faults")
-	chaosSeed = flag.Uint64("chaos-seed", 0, "seed of TestChaos; 0 draws one")
-)
+var chaosFor = flag.Duration("chaos", 8*time.Second, "how long TestChaos makes faults")
 
 // history is what clients saw of one partition.
 type history struct {
@@ -255,11 +253,7 @@ func (c *cluster) fault(t *testing.T, rng *rand.Rand) {
 // TestChaos: with acks=all nothing acked is lost, whatever changes hands; no observer sees a mark fall or an offset change; an
 // idempotent producer writes nothing twice.
 func TestChaos(t *testing.T) {
-	seed := *chaosSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, 3, Config{ReplicaLagMax: 200 * time.Millisecond, RetryFailed: 50 * time.Millisecond, SegmentBytes: 20_000, OpenFiles: 4})
 	c.flaky.Store(true)

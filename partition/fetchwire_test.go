@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // What is sent in pieces is, byte for byte, what kmsg makes of the same response.
 func TestFetchResponseInPieces(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
 		res := randomFetchResponse(rnd)

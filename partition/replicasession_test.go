@@ -15,6 +15,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 func decodeReply(t testing.TB, reply []byte) *kmsg.FetchResponse {
@@ -294,8 +295,7 @@ func testSessionsAndEarlierBuilds(t *testing.T) {
 // A leader refuses fetches of an epoch that it has not applied yet, and followers give up fetches whenever their partitions change. In whatever order
 // both come, each partition is fetched again.
 func TestRefusedPartitionsAreFetchedAgain(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	synctest.Test(t, func(t *testing.T) { testRefusedPartitionsAreFetchedAgain(t, rand.New(rand.NewPCG(seed, 1))) })
 }
 

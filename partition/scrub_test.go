@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -35,8 +37,7 @@ func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
 // A byte changes in any file of a replica that nobody reads, be it the leader's or a follower's. Whoever leads shows no other record than was written,
 // and the next pass finds the damage: the replica gets the records from another one.
 func TestScrubHeals(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for _, victim := range []id.BrokerID{1, 2} {
 		t.Run(fmt.Sprintf("broker %d", victim), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -69,6 +70,9 @@ func TestScrubHeals(t *testing.T) {
 				for _, name := range names {
 					c.elect("t", 0, 1)
 					c.leader("t", 0)
+					if now, _ := b.disk.ReadDir("data/t-0"); !slices.Contains(now, name) {
+						continue // the log was cut and filled again, and its segments begin elsewhere
+					}
 					change(t, rng, b.disk, "data/t-0/"+name)
 					check(false)
 					time.Sleep(2 * time.Minute)

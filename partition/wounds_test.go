@@ -2,7 +2,6 @@ package partition
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -21,8 +20,6 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
-
-var woundSeed = flag.Uint64("wound-seed", 0, "seed of TestWoundedDisks; 0 draws one")
 
 // wounds are what may happen to one broker's data while it is down. older is its disk as it was before the newest records.
 var wounds = map[string]func(t *testing.T, rng *rand.Rand, b *broker, older *vfs.Mem){
@@ -173,14 +170,11 @@ func copyDir(t *testing.T, from, to *vfs.Mem, dir string) {
 
 // histories runs a test with different random numbers, and says how to repeat the one that fails.
 func histories(t *testing.T, n uint64, test func(*testing.T, *rand.Rand)) {
-	seed := *woundSeed
-	if seed == 0 {
-		seed = testtool.Seed()
-	}
+	seed := testtool.Seed(t)
 	for i := range n {
 		synctest.Test(t, func(t *testing.T) { test(t, rand.New(rand.NewPCG(seed, i))) })
 		if t.Failed() {
-			t.Fatalf("history %d of -wound-seed %d", i, seed)
+			t.Fatalf("history %d of seed %d", i, seed)
 		}
 	}
 }
@@ -188,16 +182,13 @@ func histories(t *testing.T, n uint64, test func(*testing.T, *rand.Rand)) {
 // No wound of one broker's disk harms what the others hold: whatever happened to it while it was down, and in whatever order the brokers
 // come back, every acknowledged record is read, and the replicas are equal in the end.
 func TestWoundedDisks(t *testing.T) {
-	seed := *woundSeed
-	if seed == 0 {
-		seed = testtool.Seed()
-	}
+	seed := testtool.Seed(t)
 	for name, wound := range wounds {
 		t.Run(name, func(t *testing.T) {
 			i := uint64(0)
 			defer func() {
 				if t.Failed() {
-					t.Logf("history %d of -wound-seed %d", i, seed)
+					t.Logf("history %d of seed %d", i, seed)
 				}
 			}()
 			for ; i < 12; i++ {

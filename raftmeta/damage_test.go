@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -78,7 +79,7 @@ func TestPowerCutSparesNewTwin(t *testing.T) {
 
 // After a power cut at any moment a twin holds the value before or the one that was being written, never an older one.
 func TestTwinPowerCut(t *testing.T) {
-	rng := rand.New(rand.NewPCG(seedOf(t), 1))
+	rng := rand.New(rand.NewPCG(testtool.Seed(t), 1))
 	for range 300 {
 		m := vfs.NewMem(time.Now)
 		tw, _, err := openTwin(m, "/twin", []byte("0"))
@@ -98,17 +99,6 @@ func TestTwinPowerCut(t *testing.T) {
 			t.Fatalf("%q after %d was synced", v, synced)
 		}
 	}
-}
-
-func seedOf(t testing.TB) uint64 {
-	seed := uint64(time.Now().UnixNano())
-	if v := os.Getenv("BARNABAS_SEED"); v != "" {
-		var err error
-		seed, err = strconv.ParseUint(v, 10, 64)
-		must(t, err)
-	}
-	t.Logf("BARNABAS_SEED=%d", seed)
-	return seed
 }
 
 // stored is what a node has on its disk, as raft reads it.
@@ -138,7 +128,7 @@ func readStored(t testing.TB, dir string) stored {
 // was stored, or the node knows that its memory has a hole, and shows only what is sound.
 func TestAnyWoundIsFound(t *testing.T) {
 	t.Parallel()
-	rng := rand.New(rand.NewPCG(seedOf(t), 1))
+	rng := rand.New(rand.NewPCG(testtool.Seed(t), 1))
 	sound := filepath.Join(t.TempDir(), "sound")
 	s, err := openStores(sound, vfs.OS(), smallSegment, quiet(), nil)
 	must(t, err)
@@ -363,7 +353,7 @@ func TestWoundsOfOneNode(t *testing.T) {
 		rounds, err = strconv.Atoi(v)
 		must(t, err)
 	}
-	c := &damagedCluster{rng: rand.New(rand.NewPCG(seedOf(t), 1))}
+	c := &damagedCluster{rng: rand.New(rand.NewPCG(testtool.Seed(t), 1))}
 	c.testCluster = newCluster(t, 3, func(k *Config) {
 		k.HeartbeatTimeout, k.SnapshotBytes, k.TrailingBytes, k.SegmentBytes = 200*time.Millisecond, 4<<10, 2<<10, smallSegment
 		k.TickEvery = 50 * time.Millisecond
@@ -434,7 +424,7 @@ func TestDamageIsNotSent(t *testing.T) {
 		"a snapshot's content": {"snapshots/*.snap", func(b []byte) int { return len(b) - 10 }},
 	} {
 		t.Run(what, func(t *testing.T) {
-			c := &damagedCluster{rng: rand.New(rand.NewPCG(seedOf(t), 1))}
+			c := &damagedCluster{rng: rand.New(rand.NewPCG(testtool.Seed(t), 1))}
 			c.testCluster = newCluster(t, 3, func(k *Config) { k.TrailingBytes, k.TickEvery = 1, 50*time.Millisecond })
 			c.bootstrapState()
 			c.write(1)
@@ -498,7 +488,7 @@ func (c *damagedCluster) hurtEntry(x, path string) {
 }
 
 func smallWounded(t *testing.T, nodes int) *damagedCluster {
-	c := &damagedCluster{rng: rand.New(rand.NewPCG(seedOf(t), 1))}
+	c := &damagedCluster{rng: rand.New(rand.NewPCG(testtool.Seed(t), 1))}
 	c.testCluster = newCluster(t, nodes, func(k *Config) { k.HeartbeatTimeout, k.TickEvery = 200*time.Millisecond, 50*time.Millisecond })
 	c.bootstrapState()
 	return c

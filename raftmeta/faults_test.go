@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -28,13 +28,7 @@ func TestSequencesUnderFaults(t *testing.T) {
 		duration, err = time.ParseDuration(v)
 		must(t, err)
 	}
-	seed := uint64(time.Now().UnixNano())
-	if v := os.Getenv("BARNABAS_SEED"); v != "" {
-		var err error
-		seed, err = strconv.ParseUint(v, 10, 64)
-		must(t, err)
-	}
-	t.Logf("BARNABAS_SEED=%d", seed)
+	seed := testtool.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, 3, func(k *Config) {
 		k.SnapshotBytes, k.TrailingBytes, k.ResendAfter = 6<<10, 1<<10, 200*time.Millisecond

@@ -326,8 +326,7 @@ func promises(t *testing.T, faulty float64) {
 	for _, n := range all {
 		n.faulty = faulty
 	}
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	fails := &failures{}
 	var wg sync.WaitGroup
 	for me := range 6 {

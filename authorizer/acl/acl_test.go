@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // drawn is a random choice from few, so that questions often meet lists.
@@ -55,8 +57,7 @@ func judged(p *Policy, lists map[Pattern][]Entry, c Client, op kmsg.ACLOperation
 }
 
 func TestDecisionsAreThoseOfAPlainReading(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	d := drawn{rand.New(rand.NewPCG(seed, 0))}
 	allowed := 0
 	const rounds = 100_000

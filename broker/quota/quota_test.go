@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -70,8 +71,7 @@ func TestWhoseQuota(t *testing.T) {
 // Whatever a client asks for and when, if it rests as long as it is told it gets no more than its rate and one window's worth, and it gets all of its
 // rate when it always has something to ask for.
 func TestNobodyGetsMore(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		rate, window := math.Exp(r.Float64()*20), time.Duration(1+r.IntN(20))*time.Second

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // chaos runs one seed for that long with random faults, then heals and waits.
@@ -434,7 +436,7 @@ func seeds(t *testing.T, n int) (first uint64, count int) {
 	if underRace {
 		n = (n + 7) / 8
 	}
-	return uint64(time.Now().UnixNano()), int(read("LEASE_SEEDS", uint64(n)))
+	return testtool.Seed(t), int(read("LEASE_SEEDS", uint64(n)))
 }
 
 func (w *world) report(t *testing.T, seed uint64) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -245,8 +246,7 @@ func (k *keyed) rules() CompactRules {
 
 // What was compacted holds the newest record of each key and none other; the producers' state is found again; a follower ends up with the same.
 func TestCompaction(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for i := range uint64(24) {
 		k := newKeyed(t, seed+i)
 		slow := k.rng.IntN(2) == 0 // deletes and markers go meanwhile
@@ -428,7 +428,7 @@ func TestDeletesFrom(t *testing.T) {
 
 // Readers at any offset go on undisturbed while segments are replaced, also where that is slow, and files are closed and opened again all the time.
 func TestReadersBesideCompactions(t *testing.T) {
-	k := newKeyed(t, rand.Uint64())
+	k := newKeyed(t, testtool.Seed(t))
 	must(t, k.l.Close())
 	k.l, _ = open(t, vfs.Bounded(slowToReplace(k.fs), 3), k.cfg)
 	k.write(50)
@@ -473,7 +473,7 @@ func slowToReplace(fs vfs.FS) vfs.FS {
 
 // A compaction whose segments are deleted meanwhile, as cleanup.policy=compact,delete has it, is no fault.
 func TestCompactionBesideRetention(t *testing.T) {
-	k := newKeyed(t, rand.Uint64())
+	k := newKeyed(t, testtool.Seed(t))
 	must(t, k.l.Close())
 	k.l, _ = open(t, vfs.Bounded(slowToReplace(k.fs), 3), k.cfg)
 	for range 30 {
@@ -494,8 +494,7 @@ func TestCompactionBesideRetention(t *testing.T) {
 
 // A key that was deleted does not come back with an older value, whatever retention deletes while the log is compacted.
 func TestDeletedKeysStayDeleted(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for i := range uint64(40) {
 		k := newKeyed(t, seed+i)
 		k.cfg.SegmentBytes, k.keys = 500, 60
@@ -533,8 +532,7 @@ func TestDeletedKeysStayDeleted(t *testing.T) {
 
 // What is cut off while it is compacted does not count as compacted: other records take its offsets.
 func TestCompactionOfWhatIsCutOff(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for i := range uint64(40) {
 		k := newKeyed(t, seed+i)
 		k.write(50)
@@ -581,8 +579,7 @@ func TestWideHole(t *testing.T) {
 // Whatever bit changes in a segment, a compaction does not copy it: it leaves the segment alone and says what is damaged. No checksum covers a
 // batch's offset (Kafka's format): next to a hole a batch may move into it.
 func TestCompactionCopiesNoDamage(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for _, holes := range []bool{false, true} {
 		found := 0
 		for at := int64(0); at < 700; at += 7 {

@@ -4,15 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -265,13 +263,7 @@ func TestDiskFaultsAtEachMoment(t *testing.T) {
 	for seed := range uint64(20) {
 		lives = append(lives, seed)
 	}
-	fresh := rand.Uint64()
-	if text := os.Getenv("BARNABAS_SEED"); text != "" {
-		var err error
-		fresh, err = strconv.ParseUint(text, 10, 64)
-		must(t, err)
-	}
-	t.Logf("BARNABAS_SEED=%d", fresh)
+	fresh := testtool.FreshSeed(t)
 	for i := range uint64(5) {
 		lives = append(lives, fresh+i)
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -148,8 +147,7 @@ func TestCompactsAsKafkaDoes(t *testing.T) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()))
 	must(t, err)
 	t.Cleanup(client.Close)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for _, kept := range []int64{0, 24 * time.Hour.Milliseconds()} { // how long deletes stay
 		topic := fmt.Sprint("deletes-", kept)
 		setting := func(v any) *string { return kadm.StringPtr(fmt.Sprint(v)) }

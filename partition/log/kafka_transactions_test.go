@@ -3,7 +3,6 @@ package log
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -167,8 +166,7 @@ func TestCompactsTransactionsAsKafkaDoes(t *testing.T) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.MaxVersions(kversion.V3_0_0()))
 	must(t, err)
 	t.Cleanup(client.Close)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for _, kept := range []int64{0, 24 * time.Hour.Milliseconds()} {
 		k := &beside{keyed: newKeyed(t, seed), kafka: kafka, client: client, topic: fmt.Sprint("markers-", kept), open: map[int64]bool{}}
 		k.cfg.SegmentBytes = 1 << 20

@@ -3,11 +3,11 @@ package log
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -15,7 +15,7 @@ import (
 // A run of bytes is zeroed, anywhere in a log. A replica with the same batches mends it. One that is compacted otherwise may not, and
 // then changes nothing. Nor do batches of another leader epoch.
 func TestPatchRestoresTheRecordsOrWritesNone(t *testing.T) {
-	base := rand.Uint64()
+	base := testtool.Seed(t)
 	for seed := base; seed < base+24; seed++ {
 		compacted := [2]bool{seed&1 != 0, seed&2 != 0}
 		var logs [2]*keyed

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -45,8 +46,7 @@ func sent(t *testing.T, s *Stretch) []byte {
 
 // A stretch is what Read finds at the same place, never reaches the limit, and is made of what this process wrote or has checked, only.
 func TestStretch(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	dir := t.TempDir()
 	open := func() *Log {

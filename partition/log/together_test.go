@@ -10,14 +10,14 @@ import (
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // Many logs are closed as one. Wherever the power goes meanwhile, each says afterwards what it said before; when it is done, none is scanned.
 func TestClosedTogether(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	disk := vfs.NewMem(nil)
 	cfg := Config{SegmentBytes: 500, IndexIntervalBytes: 100}
@@ -75,8 +75,7 @@ func TestClosedTogether(t *testing.T) {
 // What is lost while a log is closed is found when it is opened, not when somebody reads it: any segment but the newest that is gone, or cut, be it between
 // two batches, in a log with holes too. Until it is repaired the log begins where it did: whoever follows it would delete what is missing here.
 func TestLostWhileClosed(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for i := range uint64(200) {
 		k := newKeyed(t, seed+i)
 		k.cfg.SegmentBytes = 500
@@ -147,7 +146,7 @@ func cut(d *vfs.Mem, name string, size int64) error {
 // A log is opened and closed again and again, by itself or with others, written to or not. Wherever a kill or a power loss ends that, it says afterwards
 // what it said before, also who searches it by time.
 func TestEndedWhileClosing(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testtool.Seed(t)
 	for history := range uint64(40) {
 		endedWhileClosing(t, rand.New(rand.NewPCG(seed, history)))
 		if t.Failed() {

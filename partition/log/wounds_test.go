@@ -16,8 +16,7 @@ import (
 
 // Whatever happens to one file of a log while it is closed: its records are as they were, and so is what became of their transactions; or it says that it is damaged.
 func TestOneWoundedFile(t *testing.T) {
-	seed := testtool.Seed()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	for i := range uint64(1000) {
 		oneWoundedFile(t, seed+i)
 		if t.Failed() {

@@ -3,12 +3,13 @@ package record
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // What skipPlain passes over, Next finds good, and leaves the same state behind: on batches of all kinds, whole and with any byte changed.
 func TestSkipPlainAgreesWithNext(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testtool.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	codecs, skipped := NewCodecs(0), 0
 	for range 20_000 {
