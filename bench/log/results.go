@@ -13,33 +13,8 @@ import (
 	"time"
 )
 
-const preface = `# The log beside Apache Kafka 4.4
-
-Three nodes each, three replicas of each partition, acks=all, the same clients for all, which share the machine with the nodes. The systems
-take turns; a ratio is the median of the rounds' ratios to Kafka, with the smallest and the largest. Kafka answers before records are on
-disk. barnabas answers after (*barnabas*), or with flush.on.ack=false as Kafka does (*unsynced*). CPU is that of the three nodes for one
-record; memory is the most that the three have had resident together since they started.
-
-A transaction has 100 records to 3 partitions and an offset. Kafka answers the first record of the next one with error 51 while it ends the last
-one. Clients then wait 20 ms and ask again, and franz-go, which is used here, also asks for metadata. Java's client loses less time.
-
-produce-1k-transactional is produce-1k within one long transaction. Its ratios are to the same system without the transaction, in the same round.
-
-Where little is gained, or something lost:
-
-- *latency* of one synced record is above Kafka's, for all three nodes sync it before the answer, and Kafka's do not. Here they share a disk, so each
-  waits for the others' syncs. On a busy machine the fastest tenth of syncs of one file with a new record took up to 0.3 ms, and of three such files, two of
-  them begun 0.15 ms later, up to 0.7 and 0.8 ms; the medians were 0.5 and 1.5 ms. The rest of the way is *unsynced*.
-- *latency* of one *unsynced* record is what the nodes need the processor for, one after the other: each of them for about 0.1 ms, and two fifths of that are
-  system calls for sockets and files. What they tell each other is encrypted, and Kafka's is not.
-- Reading from the start costs the clients as much as the nodes, and they share the cores. By the rates below two busy cores spend 529 ns on a record of
-  1 KiB, of which 248 are the nodes'; with Kafka 612, of which 286. So nodes that need a tenth less make the whole faster by a twentieth.
-- Hundreds of partitions keep as much in memory for readers at the end as a few busy ones do, so memory grows with the load of the lines before.
-
-` + "`make bench`" + ` renews it, and ` + "`make bench BENCH=\"-lines produce-100 -rounds 3\"`" + ` single lines: ` + "`-help`" + ` tells them all. The last column is when, and
-which barnabas.
-
-`
+// machineBegins ends what people wrote in the file of results. All that follows is renewed.
+const machineBegins = "Machine: "
 
 // encrypted is before the table of -tls.
 const encrypted = `
@@ -102,7 +77,8 @@ func renew(file string, rows [][]string) error {
 	}
 	slices.SortFunc(rows, func(a, b []string) int { return place(a) - place(b) })
 	var out bytes.Buffer
-	fmt.Fprintf(&out, "%s%s\n\n", preface, machine())
+	preface, _, _ := strings.Cut(string(old), machineBegins)
+	fmt.Fprintf(&out, "%s%s%s\n\n", preface, machineBegins, machine())
 	for _, t := range tables {
 		columns := strings.Count(t.head, "|") - 1
 		before := fmt.Sprintf("%s%s%s|\n", t.before, t.head, strings.Repeat("|---", columns))
@@ -127,7 +103,7 @@ func machine() string {
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
 	java, _ := exec.Command("java", "-version").CombinedOutput()
 	first, _, _ := strings.Cut(string(java), "\n")
-	return fmt.Sprintf("Machine: %d cores of %s, %s of memory, Linux %s, %s, %s.", runtime.NumCPU(), field("/proc/cpuinfo", "model name"),
+	return fmt.Sprintf("%d cores of %s, %s of memory, Linux %s, %s, %s.", runtime.NumCPU(), field("/proc/cpuinfo", "model name"),
 		field("/proc/meminfo", "MemTotal"), strings.TrimSpace(string(kernel)), first, runtime.Version())
 }
 
