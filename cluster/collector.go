@@ -13,7 +13,7 @@ import (
 
 // Ledger is the controller of one term, which the reports are for. Its methods may be called from any goroutine.
 type Ledger interface {
-	// Heard takes a report in; false when it is not from the current incarnation of a live broker.
+	// Heard takes a report in; false when it is not from the current incarnation of a live broker that follows the log.
 	Heard(r *Report) bool
 	// MayGrant says whether the answer to the report may carry a lease; asked after leadership was proved.
 	MayGrant(r *Report) bool
@@ -95,7 +95,7 @@ func (c *Collector) HandleReport(ctx context.Context, peer Peer, payload []byte)
 		return nil, err
 	}
 	if !ledger.Heard(r) {
-		return nil, &Error{Code: CodeRefusedReport, Message: fmt.Sprintf("broker %d is not live at epoch %d: register again", r.Broker, r.Epoch)}
+		return nil, &Error{Code: CodeRefusedReport, Message: fmt.Sprintf("broker %d is not live at epoch %d, or its metadata stands still: catch up, and register again", r.Broker, r.Epoch)}
 	}
 	proven, err := c.cfg.Prove(ctx, peer.Directory, r.Voted)
 	if err != nil || proven != term {
@@ -105,7 +105,7 @@ func (c *Collector) HandleReport(ctx context.Context, peer Peer, payload []byte)
 	return reply.encode(), nil
 }
 
-// CodeRefusedReport: the report came from an incarnation that is fenced.
+// CodeRefusedReport: the report came from an incarnation that is fenced, or is about to be.
 const CodeRefusedReport Code = 7
 
 // HandleGoodbye is a HandlerFunc.

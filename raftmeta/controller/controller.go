@@ -6,7 +6,8 @@
 // Rules (docs/design/leases.md says why):
 //   - A live broker is fenced with proof of its death at once, otherwise when its lease has surely ended (internal/lease: Book).
 //     FenceBroker takes its leaderships and its places in ISRs in the same entry.
-//   - Its znode in /brokers/ids goes after HideAfter of absence, or with a goodbye; the last one stays.
+//   - The reports of a broker whose metadata stands still count for nothing after StandsStillAfter. So its lease ends.
+//   - A fenced broker's znode in /brokers/ids goes after HideAfter of absence, or with a goodbye; the last one stays.
 //   - A partition without a leader gets the first live replica of its ISR. If none lives, an eligible one; else any live one where unclean.leader.election.enable
 //     is on: it looks for the longest log before it begins (partition/compare.go).
 //   - A session expires when no broker has reported a touch for its timeout, by this leader's clock, which counts from the
@@ -37,6 +38,8 @@ import (
 const (
 	// HideAfter is how long a fenced broker keeps its znode: old clients rebalance on every change of /brokers/ids.
 	HideAfter = 6 * time.Second
+	// StandsStillAfter is how long a broker that is behind the log may apply nothing. It leaves time to take in a snapshot.
+	StandsStillAfter = 10 * time.Second
 	// Quiet is how long a live broker may be silent before it is worth asking whether its port refuses connections: two reports,
 	// less what they come after the beat on which Decide is called.
 	Quiet = 2*lease.ReportEvery - lease.ReportEvery/10
@@ -103,6 +106,21 @@ type broker struct {
 	left        bool // it said goodbye
 	absentSince time.Duration
 	flying      bool // a command about it is on its way
+
+	applied      id.Index      // the highest that it has reported
+	waitingSince time.Duration // its first report of applied while there was more to apply; 0: none
+	standsStill  bool          // as of its last report
+}
+
+// reported takes in how far the broker has applied a log that ends at newest.
+func (m *broker) reported(applied, newest id.Index, now time.Duration) {
+	if applied > m.applied {
+		m.applied, m.waitingSince = applied, 0
+	}
+	if m.applied < newest && m.waitingSince == 0 {
+		m.waitingSince = now
+	}
+	m.standsStill = m.waitingSince != 0 && now-m.waitingSince >= StandsStillAfter
 }
 
 type move struct {
@@ -164,16 +182,24 @@ func (c *Controller) listen(now time.Duration) {
 	if now-c.lastRun > lease.Settle {
 		c.book.Restart(now)
 		c.sessions.restart(now)
+		for _, m := range c.brokers {
+			m.waitingSince = 0
+		}
 	}
 	c.lastRun = max(c.lastRun, now)
 }
 
-// Heard takes in a report that came at now. It is false when the incarnation is not the live one: then the report counts
-// for nothing, and the broker registers again once it has learned why.
+// Heard takes in a report that came at now. It is false when the incarnation is not the live one, or its metadata stands still:
+// then the report counts for nothing, and the broker registers again once it has learned why.
 func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index, touched []id.SessionID, now time.Duration) bool {
 	c.listen(now)
 	if row, ok := c.view.Broker(b); !ok || row.Epoch != epoch || row.Liveness != state.Live {
 		return false
+	}
+	if m := c.brokers[b]; m != nil {
+		if m.reported(applied, c.view.Index(), now); m.standsStill {
+			return false
+		}
 	}
 	c.book.Heard(b, applied, now)
 	for _, s := range touched {
@@ -395,6 +421,9 @@ func fence(b *state.Broker, m *broker, book *lease.Book, now time.Duration) *sta
 		f.Proven, f.Reason = true, "its port refuses connections"
 	case book.Silent(b.ID, now):
 		f.Reason = "its lease ended without a report"
+		if m.standsStill {
+			f.Reason = fmt.Sprintf("its metadata stands still at entry %d: see its log and its disk", m.applied)
+		}
 	default:
 		return nil
 	}

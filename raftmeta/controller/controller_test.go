@@ -186,6 +186,63 @@ func TestSilentBrokerIsFencedWhenItsLeaseHasEnded(t *testing.T) {
 	}
 }
 
+// A broker that reports, and cannot follow the log, would lead partitions without knowing it. One that is only behind stays.
+func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
+	f := newFixture(t, 5)
+	f.topic("t", 2, 1, 3)
+	f.begin(0)
+	applied := f.v.Index()
+	var leased time.Duration // until when broker 2 may hold a lease
+	run := func(d time.Duration) {
+		for end := f.now + d; f.now < end && f.row(2).Liveness == state.Live; {
+			if f.c.Heard(2, f.epoch[2], applied, nil, f.now) && f.c.MayGrant(2, f.epoch[2], applied) {
+				leased = f.now + lease.Duration
+			}
+			f.run(lease.ReportEvery/2, 1, 3, 4, 5)
+		}
+	}
+	tick := func() { f.apply(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}) }
+
+	run(3*StandsStillAfter)
+	if f.row(2).Liveness != state.Live {
+		t.Fatal("fenced, though there was nothing to apply")
+	}
+	for range 5 {
+		tick()
+		tick()
+		run(StandsStillAfter-second)
+		applied++
+	}
+	if f.row(2).Liveness != state.Live {
+		t.Fatal("fenced, though it goes on")
+	}
+	start := f.now
+	run(3*StandsStillAfter)
+	if p := f.part("t"); f.row(2).Liveness != state.Fenced || p.Leader != 1 || slices.Contains(p.ISR, 2) {
+		t.Fatalf("after %v at entry %d of %d: %+v, %+v", f.now-start, applied, f.v.Index(), f.row(2), p)
+	}
+	if f.now < leased {
+		t.Errorf("fenced at %v, with a lease until %v", f.now, leased)
+	}
+	f.register(2, "second")
+	applied = f.v.Index()
+	if run(3*StandsStillAfter); f.row(2).Liveness != state.Live {
+		t.Error("the next incarnation follows the log, and is fenced")
+	}
+}
+
+// Nobody got entries from a leader that was stopped.
+func TestStoppedLeaderBlamesNobodyForBeingBehind(t *testing.T) {
+	f := newFixture(t, 2)
+	f.begin(0)
+	behind := f.v.Index() - 1
+	f.c.Heard(2, f.epoch[2], behind, nil, f.now)
+	f.now += time.Hour
+	if !f.c.Heard(2, f.epoch[2], behind, nil, f.now) {
+		t.Error("its report is refused")
+	}
+}
+
 func TestProofFencesAtOnce(t *testing.T) {
 	f := newFixture(t, 3)
 	f.topic("t", 2, 1, 3)
