@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -133,6 +134,9 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 	for _, gone := range leaving {
 		i := slices.IndexFunc(all, func(b balance.Broker) bool { return b.ID == gone.NodeID })
 		if i < 0 { // it is dead: it has no row of its own, but may have replicas
+			if err := maySeeAny(ctx, cl); err != nil {
+				return fmt.Errorf("broker %d is away, and cannot tell what it has: %w", gone.NodeID, err)
+			}
 			all, i = append(all, balance.Broker{ID: gone.NodeID}), len(all)
 		}
 		all[i].Leave = true
@@ -232,15 +236,50 @@ func survey(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 // seesAll fails if brokers have replicas of a topic that the user may not describe: a plan would leave them where they are, also on a broker that goes.
 // Other topics that were not listed are new, or were deleted.
 func seesAll(ctx context.Context, cl *kgo.Client, listed kadm.TopicDetails, replicas map[id.TopicPartition]int64) error {
-	req, asked := kmsg.NewPtrMetadataRequest(), map[string]bool{}
+	others := map[string]string{}
 	for tp := range replicas {
-		if !listed.Has(tp.Topic) && !asked[tp.Topic] {
-			asked[tp.Topic] = true
-			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &tp.Topic})
+		if !listed.Has(tp.Topic) {
+			others[tp.Topic] = "topic " + tp.Topic + ", of which brokers have replicas"
 		}
 	}
-	if len(asked) == 0 {
+	return mayDescribe(ctx, cl, others)
+}
+
+// maySeeAny fails if there could be a topic that the user may not describe. The same lists decide about a topic as about the narrowest
+// pattern that fits it. So one name for each pattern is enough, and one that fits none.
+func maySeeAny(ctx context.Context, cl *kgo.Client) error {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, cl)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if errors.Is(err, kerr.SecurityDisabled) {
 		return nil
+	} else if err != nil {
+		return fmt.Errorf("which topics you may see: %w", err)
+	}
+	const unused = "_.any-other-name"
+	names := map[string]string{unused: "every topic"}
+	for _, r := range resp.Resources {
+		if r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
+			names[r.ResourceName+unused] = "topics that begin with " + r.ResourceName
+		} else if r.ResourceName != "*" {
+			names[r.ResourceName] = "topic " + r.ResourceName
+		}
+	}
+	return mayDescribe(ctx, cl, names)
+}
+
+// mayDescribe fails if the user may not describe one of the topics, which need not exist. Each name comes with what the error calls it.
+func mayDescribe(ctx context.Context, cl *kgo.Client, names map[string]string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
@@ -248,7 +287,7 @@ func seesAll(ctx context.Context, cl *kgo.Client, listed kadm.TopicDetails, repl
 	}
 	for _, t := range resp.Topics {
 		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return fmt.Errorf("brokers have replicas of topic %s, which you may not see: a plan needs the right Describe on all topics", deref(t.Topic))
+			return fmt.Errorf("you may not see %s: a plan needs the right Describe on all topics", names[deref(t.Topic)])
 		}
 	}
 	return nil

@@ -10,24 +10,50 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+var onCluster = kfake.ACL{Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationAll, Allow: true}
+
+// loginAs writes a file for --command-config.
+func loginAs(t *testing.T, user string) string {
+	file := filepath.Join(t.TempDir(), "client.properties")
+	text := "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n" +
+		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="` + user + `" password="pw";`
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
 // Who may change the cluster, and may not see all topics, is not told that a broker with replicas of those is not needed any more.
 func TestPlansNeedAllTopics(t *testing.T) {
-	onCluster := kfake.ACL{Resource: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationAll, Allow: true}
 	addr := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"), kfake.User("PLAIN", "ops", "pw", onCluster), kfake.SeedTopics(3, "hidden"))
-	as := func(user string) string {
-		file := filepath.Join(t.TempDir(), "client.properties")
-		text := "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n" +
-			`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="` + user + `" password="pw";`
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return file
-	}
 	for _, verb := range [][]string{{"cluster", "remove", "1", "--yes"}, {"cluster", "balance"}} {
-		r := run(t, "", append(verb, "-b", addr, "--command-config", as("ops"))...)
+		r := run(t, "", append(verb, "-b", addr, "--command-config", loginAs(t, "ops"))...)
 		if r.failure == nil || !strings.Contains(r.failure.Error(), "topic hidden") || r.out != "" {
 			t.Errorf("%v: %v\n%s", verb, r.failure, r.out)
 		}
 	}
-	ok(t, "", "cluster", "balance", "-b", addr, "--command-config", as("admin"))
+	ok(t, "", "cluster", "balance", "-b", addr, "--command-config", loginAs(t, "admin"))
+}
+
+// A broker that is away does not tell what it has, and may have all replicas of a topic. So who removes it must be allowed to see any topic.
+func TestRemovingWhoIsAwayNeedsAllTopics(t *testing.T) {
+	onTopic := func(name string, pattern kmsg.ACLResourcePatternType, allow bool) kfake.ACL {
+		return kfake.ACL{Resource: kmsg.ACLResourceTypeTopic, Name: name, Pattern: pattern, Operation: kmsg.ACLOperationDescribe, Allow: allow}
+	}
+	const literal, prefixed = kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLResourcePatternTypePrefixed
+	all := onTopic("*", literal, true)
+	addr := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.Superuser("PLAIN", "admin", "pw"),
+		kfake.User("PLAIN", "all", "pw", onCluster, all),
+		kfake.User("PLAIN", "some", "pw", onCluster, onTopic("pay", prefixed, true), onTopic("wages", literal, true)),
+		kfake.User("PLAIN", "not-one", "pw", onCluster, all, onTopic("wages", literal, false)),
+		kfake.User("PLAIN", "not-many", "pw", onCluster, all, onTopic("pay", prefixed, false)))
+	for user, lacks := range map[string]string{"some": "every topic", "not-one": "topic wages", "not-many": "topics that begin with pay"} {
+		r := run(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", loginAs(t, user))
+		if r.failure == nil || !strings.Contains(r.failure.Error(), "may not see "+lacks) || r.out != "" {
+			t.Errorf("%s: %v\n%s", user, r.failure, r.out)
+		}
+	}
+	for _, user := range []string{"all", "admin"} {
+		ok(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", loginAs(t, user))
+	}
 }
