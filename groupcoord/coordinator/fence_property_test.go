@@ -325,6 +325,7 @@ func TestReaderOf(t *testing.T) {
 		"only another broker has told":       {tells: []core.Fetcher{{Broker: 2, Closed: true}, x(7, "mine", 0)}},
 		"one at a former leader":             {tells: []core.Fetcher{others, x(7, "mine", 0), {Broker: 2, Epoch: 2, Conn: 8, ClientID: "mine", Host: host}}, want: 7},
 		"under the group's name":             {before: true, tells: []core.Fetcher{others, x(7, "g", 0)}, want: 7},
+		"the same, at a follower":            {before: true, tells: []core.Fetcher{others, x(7, "g", 0), {Broker: 2, Epoch: 2, Conn: 8, ClientID: "g", Host: host}}, want: 7 + 8},
 		// Anybody may call a group like others' clients, and commit what he has not read.
 		"a stranger like the group": {tells: []core.Fetcher{others, {Broker: 1, Epoch: 1, Conn: 8, ClientID: "g", Host: "10.0.0.2"}}},
 		"a stranger, committed for": {byZnode: true, tells: []core.Fetcher{others, {Broker: 1, Epoch: 1, Conn: 8, ClientID: "mine", Host: "10.0.0.2"}}},
