@@ -203,21 +203,21 @@ func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
 	}
 	tick := func() { f.apply(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}) }
 
-	run(3*StandsStillAfter)
+	run(3 * StandsStillAfter)
 	if f.row(2).Liveness != state.Live {
 		t.Fatal("fenced, though there was nothing to apply")
 	}
 	for range 5 {
 		tick()
 		tick()
-		run(StandsStillAfter-second)
+		run(StandsStillAfter - second)
 		applied++
 	}
 	if f.row(2).Liveness != state.Live {
 		t.Fatal("fenced, though it goes on")
 	}
 	start := f.now
-	run(3*StandsStillAfter)
+	run(3 * StandsStillAfter)
 	if p := f.part("t"); f.row(2).Liveness != state.Fenced || p.Leader != 1 || slices.Contains(p.ISR, 2) {
 		t.Fatalf("after %v at entry %d of %d: %+v, %+v", f.now-start, applied, f.v.Index(), f.row(2), p)
 	}
@@ -226,7 +226,7 @@ func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
 	}
 	f.register(2, "second")
 	applied = f.v.Index()
-	if run(3*StandsStillAfter); f.row(2).Liveness != state.Live {
+	if run(3 * StandsStillAfter); f.row(2).Liveness != state.Live {
 		t.Error("the next incarnation follows the log, and is fenced")
 	}
 }
