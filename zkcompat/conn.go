@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -40,7 +39,7 @@ type conn struct {
 	since    time.Time
 	readOnly bool // its session is this node's alone (readonly.go)
 
-	heard  atomic.Int64 // boot time, ns, of the last frame; always, while its next one waits for room
+	heard  atomic.Int64 // boot time, ns, of the last sign that the client lives
 	who    atomic.Pointer[identity]
 	asked  atomic.Bool           // for something else than to log in
 	judged atomic.Uint64         // by which access control lists Server.takeBack has looked at it
@@ -71,6 +70,7 @@ type conn struct {
 	answering bool
 	lease     lease.Session
 	traffic   traffic
+	unheard   bool // run waits, and reads no frame
 	draining  bool
 	flushing  bool
 	ending    bool // the head is a closeSession: its reply is still to be sent
@@ -84,6 +84,9 @@ type request struct {
 	body []byte
 	came time.Duration // boot time
 }
+
+// size is about what a request takes of memory while it waits.
+func (r *request) size() int { return len(r.body) + 100 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn) *conn {
 	c := &conn{s: s, nc: nc, since: s.cfg.Clock.Now()}
@@ -226,31 +229,43 @@ func (c *conn) receive(body []byte) error {
 func (c *conn) room() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for !c.closed && c.unsent-len(c.held) > c.s.cfg.MaxOutput {
-		c.cond.Wait()
-	}
+	c.pauseLocked(func() bool { return c.unsent-len(c.held) > c.s.cfg.MaxOutput })
 	return !c.closed
 }
 
-// enqueue adds a request, waiting while the queue is full. Its session does not expire by that: what else the client has sent is not read meanwhile.
+// pauseLocked keeps run from reading while something is full. Pings may wait in the socket meanwhile, or the client may be dead. So its session is not
+// renewed, and the connection ends while a third of the timeout is left: a client that lives connects again.
+func (c *conn) pauseLocked(full func() bool) {
+	for !c.closed && full() {
+		left := time.Duration(c.heard.Load()) + c.timeout*2/3 - c.s.cfg.Clock.Boot()
+		if left <= 0 {
+			c.mu.Unlock()
+			c.kill("so many of its requests or answers wait that nothing was heard of it for two thirds of its session timeout")
+			c.mu.Lock()
+			return
+		}
+		alarm := time.AfterFunc(left, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.cond.Broadcast()
+		})
+		c.unheard = true
+		c.cond.Wait()
+		c.unheard = false
+		alarm.Stop()
+	}
+}
+
+// enqueue adds a request, waiting while the queue is full.
 func (c *conn) enqueue(r request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	full := func() bool {
-		return !c.closed && len(c.queue) > 0 && (len(c.queue) >= c.s.cfg.MaxQueued || c.queued+len(r.body) > c.s.cfg.MaxQueuedBytes)
-	}
-	if full() {
-		c.heard.Store(math.MaxInt64)
-		for full() {
-			c.cond.Wait()
-		}
-		c.heard.Store(int64(c.s.cfg.Clock.Boot()))
-	}
+	c.pauseLocked(func() bool { return len(c.queue) > 0 && c.queued+r.size() > c.s.cfg.MaxQueuedBytes })
 	if c.closed || c.last {
 		return
 	}
 	c.queue = append(c.queue, r)
-	c.queued += len(r.body)
+	c.queued += r.size()
 	if !c.draining {
 		c.draining = true
 		c.wg.Go(c.drain)
@@ -282,7 +297,7 @@ func (c *conn) drain() {
 		c.traffic.done(&r, took, now)
 		c.queue[0] = request{}
 		c.queue = c.queue[1:]
-		c.queued -= len(r.body)
+		c.queued -= r.size()
 		c.cond.Broadcast()
 		c.mu.Unlock()
 	}
@@ -467,6 +482,9 @@ func (c *conn) put(b []byte) error {
 	for len(b) > 0 {
 		c.mu.Lock()
 		c.took = c.s.cfg.Clock.Boot()
+		if c.unheard && c.unsent > c.s.cfg.MaxOutput { // a dead client's socket takes little, but not so much for long
+			c.heard.Store(int64(c.took))
+		}
 		if !c.last { // else it has its last moment
 			_ = c.nc.SetWriteDeadline(time.Now().Add(c.s.cfg.TakeTimeout))
 		}

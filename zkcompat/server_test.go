@@ -148,12 +148,12 @@ func TestParkedHead(t *testing.T) {
 	}
 }
 
-// What a client sends faster than it is answered stays in its socket. Its session lives meanwhile.
+// What a client sends faster than it is answered stays in its socket.
 func TestBackPressure(t *testing.T) {
 	b := newMemBackend()
 	hold := make(chan struct{})
 	b.park = func(w zkcompat.Write) <-chan struct{} { return hold }
-	s, addr := serve(t, b, func(c *zkcompat.Config) { c.MaxQueued = 16 })
+	s, addr := serve(t, b, func(c *zkcompat.Config) { c.MaxQueuedBytes, c.Clock = 1600, &bootClock{at: time.Hour} })
 	a := session(t, addr)
 	const n = 20_000
 	var wg sync.WaitGroup
@@ -166,15 +166,6 @@ func TestBackPressure(t *testing.T) {
 	time.Sleep(100 * time.Millisecond)
 	if got := s.Stats().Received; got > 20 {
 		t.Errorf("%d requests were read while the head was parked", got)
-	}
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-		s.AckTouches(s.Touches())
-		if full := s.Stats().Received > 16; full && len(s.Touches().Sessions) == 1 {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatal("the leader is not told of its session any more")
-		}
 	}
 	close(hold)
 	for i := range int32(n + 1) {

@@ -1,0 +1,122 @@
+package zkcompat_test
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// holdingBackend answers no write.
+func holdingBackend() *memBackend {
+	b := newMemBackend()
+	b.park = func(zkcompat.Write) <-chan struct{} { return make(chan struct{}) }
+	return b
+}
+
+func awaitReceived(t *testing.T, s *zkcompat.Server, frames int64) {
+	t.Helper()
+	testtool.Eventually(t, time.Minute, func() error {
+		if got := s.Stats().Received; got < frames {
+			return fmt.Errorf("%d of %d frames were read", got, frames)
+		}
+		return nil
+	})
+}
+
+// reportAll lets a moment go by, and tells the leader of all that was heard before it.
+func reportAll(s *zkcompat.Server, clk *bootClock) {
+	clk.add(time.Millisecond)
+	s.AckTouches(s.Touches())
+}
+
+// Behind thousands of requests that wait, a ping is heard, and so is silence.
+func TestPingsBehindManyRequests(t *testing.T) {
+	clk := &bootClock{at: time.Hour}
+	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock = clk })
+	c := session(t, addr)
+	for range 5000 {
+		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
+	}
+	c.must(jute.OpPing, nil)
+	reportAll(s, clk)
+	if got := s.Touches().Sessions; len(got) != 0 {
+		t.Error("a client that says nothing keeps its session:", got)
+	}
+}
+
+// A client whose queue is full may live or not. Its session is not renewed, and it is sent away in time to renew it by another connection.
+func TestFullQueueRenewsNoSession(t *testing.T) {
+	const timeout = 300 * time.Millisecond
+	clk := &bootClock{at: time.Hour}
+	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MinTimeout = clk, 1, timeout })
+	c := connect(t, addr, jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds())})
+	for range 2 {
+		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
+	}
+	awaitReceived(t, s, 2)
+	reportAll(s, clk)
+	if got := s.Touches().Sessions; len(got) != 0 {
+		t.Fatal("a client that is not heard keeps its session:", got)
+	}
+	clk.add(timeout * 2 / 3)
+	if closed, got := c.closed(time.Minute); !closed || len(got) > 0 {
+		t.Fatalf("closed %v, answered %v", closed, got)
+	}
+	if again := connect(t, addr, jute.ConnectRequest{SessionID: c.resp.SessionID, Password: c.resp.Password}); again.resp.SessionID != c.resp.SessionID {
+		t.Errorf("the session does not go on: %+v", again.resp)
+	}
+}
+
+// trickle is a port whose clients take large answers byte by byte, one for each turn.
+type trickle struct {
+	net.Listener
+	turns chan struct{}
+}
+
+type trickleConn struct {
+	net.Conn
+	turns chan struct{}
+}
+
+func (l trickle) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	return trickleConn{nc, l.turns}, err
+}
+
+func (c trickleConn) Write(b []byte) (int, error) {
+	if len(b) > 1000 {
+		if _, slow := <-c.turns; slow {
+			b = b[:1]
+		}
+	}
+	return c.Conn.Write(b)
+}
+
+// A slow client's pings are not read while its answers pile up. That it takes them shows that it lives.
+func TestSlowClientKeepsItsSession(t *testing.T) {
+	clk, turns := &bootClock{at: time.Hour}, make(chan struct{})
+	defer close(turns)
+	s, addr := serveThrough(t, newMemBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxOutput, c.TakeTimeout = clk, 1000, time.Hour },
+		func(l net.Listener) net.Listener { return trickle{l, turns} })
+	c := session(t, addr)
+	c.create("/large", strings.Repeat("x", 900_000), 0)
+	c.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
+	turns <- struct{}{}
+	c.sendXid(jute.XidPing, jute.OpPing, nil)
+	awaitReceived(t, s, 3)
+	reportAll(s, clk)
+	testtool.Eventually(t, time.Minute, func() error {
+		turns <- struct{}{}
+		if len(s.Touches().Sessions) == 0 {
+			return errors.New("the leader is not told of its session")
+		}
+		return nil
+	})
+}
