@@ -458,7 +458,7 @@ func dial(ctx context.Context, server string) (*zk.Conn, error) {
 			}
 		case <-ctx.Done():
 			c.Close()
-			return nil, fmt.Errorf("no session with %s: %w", server, ctx.Err())
+			return nil, fmt.Errorf("no session with %s: %w", server, context.Cause(ctx))
 		}
 	}
 }
@@ -483,8 +483,8 @@ func startZooKeeper(ctx context.Context, jars, dir string) (system, error) {
 		return system{}, err
 	}
 	s := system{name: "zookeeper"}
-	var cmds []*exec.Cmd
-	s.stop = func() { end(cmds) }
+	servers := newProcesses(ctx)
+	s.stop = servers.end
 	for n := range 3 {
 		home := filepath.Join(dir, strconv.Itoa(n+1))
 		if err := os.MkdirAll(home, 0o755); err != nil {
@@ -501,16 +501,15 @@ func startZooKeeper(ctx context.Context, jars, dir string) (system, error) {
 		}
 		cmd := exec.Command("java", "-Xmx2g", "-cp", filepath.Join(jars, "*"), "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(home, "zoo.cfg"))
 		cmd.Stdout, cmd.Stderr = io.Discard, io.Discard
-		if err := cmd.Start(); err != nil {
+		if err := servers.start(cmd); err != nil {
 			s.stop()
 			return s, err
 		}
-		cmds = append(cmds, cmd)
 		s.pids = append(s.pids, cmd.Process.Pid)
 		s.servers = append(s.servers, "127.0.0.1:"+strconv.Itoa(p[n]))
 	}
 	for _, a := range s.servers {
-		c, err := dial(ctx, a)
+		c, err := dial(servers.alive, a)
 		if err != nil {
 			s.stop()
 			return s, err
@@ -528,16 +527,18 @@ func startBarnabas(ctx context.Context, bin, dir string, port int) (system, erro
 	}
 	cmd := exec.Command(bin, args...)
 	cmd.Stdout, cmd.Stderr = io.Discard, os.Stderr
-	if err := cmd.Start(); err != nil {
+	dev := newProcesses(ctx)
+	s.stop = dev.end
+	if err := dev.start(cmd); err != nil {
+		s.stop()
 		return s, err
 	}
-	s.stop = func() { end([]*exec.Cmd{cmd}) }
 	for n := range 3 {
 		s.brokers = append(s.brokers, "127.0.0.1:"+strconv.Itoa(port+n))
 		s.servers = append(s.servers, "127.0.0.1:"+strconv.Itoa(port+10+n))
 	}
 	for _, a := range s.servers {
-		c, err := dial(ctx, a)
+		c, err := dial(dev.alive, a)
 		if err != nil {
 			s.stop()
 			return s, err
@@ -554,19 +555,44 @@ func startBarnabas(ctx context.Context, bin, dir string, port int) (system, erro
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		case <-dev.alive.Done():
 			s.stop()
-			return s, fmt.Errorf("%s: %w", dir, err)
+			return s, fmt.Errorf("%w: %w", context.Cause(dev.alive), err)
 		}
 	}
 }
 
-// end stops processes that this program started, by pid, and waits for them.
-func end(cmds []*exec.Cmd) {
-	for _, c := range cmds {
+// processes are those of one system.
+type processes struct {
+	alive  context.Context // ends when one of them does: nobody waits for a server that has refused to start
+	cancel context.CancelCauseFunc
+	cmds   []*exec.Cmd
+	ended  sync.WaitGroup
+}
+
+func newProcesses(ctx context.Context) *processes {
+	p := &processes{}
+	p.alive, p.cancel = context.WithCancelCause(ctx)
+	return p
+}
+
+func (p *processes) start(cmd *exec.Cmd) error {
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	p.cmds = append(p.cmds, cmd)
+	p.ended.Go(func() {
+		_ = cmd.Wait()
+		p.cancel(fmt.Errorf("%s has ended: %v", cmd.Path, cmd.ProcessState))
+	})
+	return nil
+}
+
+// end stops them, by pid, and waits for them.
+func (p *processes) end() {
+	for _, c := range p.cmds {
 		_ = c.Process.Signal(syscall.SIGTERM)
 	}
-	for _, c := range cmds {
-		_ = c.Wait()
-	}
+	p.ended.Wait()
+	p.cancel(nil)
 }
