@@ -124,8 +124,8 @@ type Rehearsal struct{ s *State }
 
 // Rehearse begins with the view as it is.
 func (v *View) Rehearse() *Rehearsal {
-	s := &State{index: v.index, term: v.term, meta: v.meta, wallMs: v.meta.WallMs, acls: v.acls, total: v.total, moving: v.moving, tables: v.tables, next: v.tables, view: v}
-	s.written, s.shown = s.tables.all(), s.next.all()
+	s := &State{index: v.index, term: v.term, meta: v.meta, wallMs: v.meta.WallMs, acls: v.acls, total: v.total, moving: v.moving, tables: v.tables, view: v}
+	s.written = s.tables.all()
 	for _, t := range s.written {
 		t.fork()
 	}
@@ -135,10 +135,12 @@ func (v *View) Rehearse() *Rehearsal {
 
 // Do carries out the body of a command for a session.
 func (r *Rehearsal) Do(session int64, c *statepb.Command) *statepb.Result {
-	res := r.s.body(c, session)
-	r.s.view = r.s.freeze()
+	s := r.s
+	res := s.body(c, session)
+	// Not frozen: the next command would copy the trees' nodes above its rows again.
+	s.view = &View{index: s.index, term: s.term, meta: s.meta, acls: s.acls, total: s.total, moving: s.moving, tables: s.tables}
 	return res
 }
 
-// View is what the commands so far have made of the state. Its ACLs tell nothing: the lists may be others than those of the log at that entry.
+// View is what the commands so far have made of the state, until the next Do. Its ACLs tell nothing: the lists may be others than those of the log at that entry.
 func (r *Rehearsal) View() *View { return r.s.view }

@@ -73,3 +73,26 @@ func BenchmarkCommits(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/64, "ns/commit")
 }
+
+// BenchmarkRehearsal plans a transaction of ten creates beside 100,000 znodes.
+func BenchmarkRehearsal(b *testing.B) {
+	stage := newFold(b).s.View().Rehearse()
+	stage.Do(0, create("/a", ""))
+	for i := range 100_000 {
+		stage.Do(0, create(fmt.Sprint("/a/", i), ""))
+	}
+	v := stage.View()
+	var parts []*pb.Command
+	for i := range 10 {
+		parts = append(parts, create(fmt.Sprint("/a/5-", i), ""))
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		r := v.Rehearse()
+		for _, part := range parts {
+			if res := r.Do(0, part); res.Code != pb.Code_OK {
+				b.Fatal(res)
+			}
+		}
+	}
+}
