@@ -1,0 +1,51 @@
+package zkconsumer
+
+import (
+	"encoding/binary"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestAnswersWaitForTheWatches(t *testing.T) {
+	const getData, setWatches = 4, 101
+	for name, c := range map[string]struct {
+		session uint64
+		then    uint32 // is sent a moment after a read was answered
+		want    time.Duration
+	}{
+		"a new session":         {0, getData, 0},
+		"one with watches":      {7, setWatches, time.Millisecond},
+		"one that has no watch": {7, getData, watchesPatience},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				near, server := net.Pipe()
+				defer near.Close()
+				go func() { _, _ = io.Copy(io.Discard, server) }()
+				client, _ := watchesFirst(func(string, string, time.Duration) (net.Conn, error) { return near, nil })("", "", 0)
+				request := func(op uint32) []byte { return binary.BigEndian.AppendUint32(make([]byte, 8), op) }
+				began := time.Now()
+				ask := func(frame []byte) time.Duration {
+					_, _ = client.Write(frame)
+					go func() { _, _ = server.Write([]byte{0}) }()
+					if _, err := client.Read(make([]byte, 1)); err != nil {
+						t.Fatal(err)
+					}
+					return time.Since(began)
+				}
+				if took := ask(binary.BigEndian.AppendUint64(make([]byte, 20), c.session)); took != 0 {
+					t.Errorf("the answer to the connect request waited %v", took)
+				}
+				time.AfterFunc(time.Millisecond, func() { _, _ = client.Write(request(c.then)) })
+				for range 2 {
+					if took := ask(request(getData)); took != c.want {
+						t.Errorf("an answer came after %v, want %v", took, c.want)
+					}
+				}
+			})
+		})
+	}
+}
