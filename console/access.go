@@ -105,6 +105,12 @@ func fromOtherSite(r *http.Request) bool {
 	return site == "cross-site" || site == "same-site"
 }
 
+// isBrowser tells browsers from monitors and verbs, which may call a node by any name. Without TLS no Sec-Fetch-Site is sent. A site's script may change
+// User-Agent in some browsers, and Accept-Language in all, but it cannot take a header away.
+func isBrowser(r *http.Request) bool {
+	return r.Header["Accept-Language"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/")
+}
+
 // forThose serves clients who have a right to something.
 func (c *Console) forThose(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
 	local := c.fromHere(serve)
@@ -112,6 +118,10 @@ func (c *Console) forThose(need func(*http.Request) acl.Need, serve http.Handler
 		needs := need(r)
 		if needs.Operation == acl.Alter && fromOtherSite(r) { // whatever the method: a profile costs time
 			c.refuse(w, r, http.StatusForbidden, forAnotherSite)
+			return
+		}
+		if isBrowser(r) && !c.goesBy(r.Host) {
+			c.refuseName(w, r)
 			return
 		}
 		if c.cfg.Access == nil {

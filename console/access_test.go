@@ -67,7 +67,9 @@ func ask(t *testing.T, client *http.Client, method, url, user string, headers ..
 		req.SetBasicAuth(user, "secret of "+strings.TrimPrefix(user, "false "))
 	}
 	for i := 0; i < len(headers); i += 2 {
-		req.Header.Set(headers[i], headers[i+1])
+		if req.Header.Set(headers[i], headers[i+1]); headers[i] == "Host" {
+			req.Host = headers[i+1]
+		}
 	}
 	res, err := client.Do(req)
 	if err != nil {
@@ -227,6 +229,34 @@ func TestNamesOfOtherSitesAreNotThisMachine(t *testing.T) {
 			res.Body.Close()
 			if res.StatusCode != want {
 				t.Errorf("%s %s, as %s: %d, want %d", method, path, host, res.StatusCode, want)
+			}
+		}
+	}
+}
+
+// By such a name a browser reads nothing but health and metrics. Monitors and verbs may call the node what they like.
+func TestOtherSitesReadNothing(t *testing.T) {
+	for _, access := range []*Access{nil, {Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{authorizer.Anonymous}}, slog.New(slog.DiscardHandler))}} {
+		c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: lists(t, nil).View, ZooKeeper: zooKeeper{}, Access: access})
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		defer c.Stop(context.Background())
+		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+		for path, open := range map[string]bool{"/v1/status": false, "/commands/dump": false, "/v1/groups/g/rebalances": false, "/healthz": true, "/metrics": true, "/commands/ruok": true} {
+			for _, asker := range []struct {
+				headers  []string
+				stranger bool
+			}{
+				{[]string{"Host", "site.example:8080", "User-Agent", "Mozilla/5.0"}, true},
+				{[]string{"Host", "site.example:8080", "User-Agent", "curl/8", "Accept-Language", ""}, true}, // the most that a script can hide
+				{[]string{"Host", "localhost:8080", "User-Agent", "Mozilla/5.0", "Accept-Language", "en"}, false},
+				{[]string{"Host", "kafka1.example:8080", "User-Agent", "curl/8"}, false},
+			} {
+				code, text := ask(t, client, "GET", "http://"+c.Addr().String()+path, "", asker.headers...)
+				if refused := asker.stranger && !open; refused && code != http.StatusForbidden || !refused && code != http.StatusOK && code != http.StatusNotFound {
+					t.Errorf("%s, %q, with an authorizer %v: %d %s", path, asker.headers, access != nil, code, clip(text))
+				}
 			}
 		}
 	}

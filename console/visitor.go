@@ -42,8 +42,8 @@ func VisitorOf(r *http.Request) Visitor { return r.Context().Value(visitorKey{})
 // forVisitors serves a page. Where there are logins, it is for those who have logged in, and for all if everybody may describe the cluster.
 func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !c.goesBy(r.Host) {
-			c.refuse(w, r, http.StatusForbidden, "no broker goes by the name "+clip(r.Host)+": open the node's address, or a name of advertised.listeners")
+		if byVerb := strings.HasPrefix(r.URL.Path, "/v1/") && !isBrowser(r); !byVerb && !c.goesBy(r.Host) {
+			c.refuseName(w, r)
 			return
 		}
 		v := Visitor{Client: acl.Client{Principal: authorizer.Anonymous}}
@@ -91,6 +91,10 @@ func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
 // would then read the answer.
 func (c *Console) goesBy(host string) bool {
 	return isOwnName(host) || c.isBroker(host)
+}
+
+func (c *Console) refuseName(w http.ResponseWriter, r *http.Request) {
+	c.refuse(w, r, http.StatusForbidden, "no broker goes by the name "+clip(r.Host)+": open the node's address, or a name of advertised.listeners")
 }
 
 func (c *Console) isBroker(host string) bool {

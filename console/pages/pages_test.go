@@ -249,6 +249,8 @@ func TestPagesKeepToThemselves(t *testing.T) {
 	for name, code := range map[string]int{"kafka1.example:8080": 200, "kafka1": 200, "127.0.0.1:1": 200, "[::1]:8080": 200, "evil.example": 403, "evil.example:8080": 403} {
 		has(t, name, open("/", "", "Host", name), code)
 	}
+	has(t, "the doctor, by any name", open("/v1/checkup", "", "Host", "alias.example"), 200)
+	has(t, "a browser, by any name", open("/v1/checkup", "", "Host", "evil.example", "Accept-Language", "en"), 403)
 	file := strings.SplitN(strings.SplitN(got.Body.String(), `href="/assets/style.css`, 2)[1], `"`, 2)[0]
 	has(t, "the style", open("/assets/style.css"+file, ""), 200, "--paper")
 	has(t, "another cluster is meant", open("/v1/checkup", "", "Barnabas-Cluster", "d"), 409, "another cluster")
