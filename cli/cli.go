@@ -80,7 +80,26 @@ func New(s Streams, version string) *cobra.Command {
 		a.configCommand(), a.manualCommand(), a.versionCommand())
 	MarkArgErrors(root)
 	markUnreached(root)
+	addCobraVerbs(root)
 	return root
+}
+
+// addCobraVerbs adds help and completion, which cobra would add later and without examples.
+func addCobraVerbs(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for path, example := range map[string]string{
+		"help":                  "help topic create",
+		"completion":            "completion bash > /etc/bash_completion.d/barnabas",
+		"completion bash":       "completion bash > /etc/bash_completion.d/barnabas",
+		"completion zsh":        "completion zsh > /usr/local/share/zsh/site-functions/_barnabas",
+		"completion fish":       "completion fish > ~/.config/fish/completions/barnabas.fish",
+		"completion powershell": "completion powershell | Out-String | Invoke-Expression",
+	} {
+		if cmd, _, err := root.Find(strings.Fields(path)); err == nil {
+			cmd.Example = "  barnabas " + example
+		}
+	}
 }
 
 // MarkArgErrors makes wrong arguments usage errors, for every verb below cmd.

@@ -103,7 +103,10 @@ func TestCommandsOfTheDocuments(t *testing.T) {
 			help(sub)
 		}
 	}
-	help(commands())
+	root := commands()
+	root.InitDefaultHelpCmd() // as a run does
+	root.InitDefaultCompletionCmd()
+	help(root)
 }
 
 // Every key that the guide has an operator set has an effect, and its default is what the guide says.
