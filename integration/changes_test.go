@@ -105,6 +105,44 @@ func TestConsoleChangesByKeyboard(t *testing.T) {
 	b.shows(".lead", "The topic orders is gone.")
 }
 
+// TestConsoleForms: each of the other changes leads a browser to what it will do.
+func TestConsoleForms(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	harness.CreateTopic(t, c.Brokers(), "orders", 1, 1, nil)
+	fill(t, c.Brokers(), "orders", 0, 10)
+	for _, args := range [][]string{{"user", "set", "alice"}, {"group", "reset-offsets", "readers", "--topic", "orders", "--to", "3"}} {
+		if out, err := verb(t, "secret\n", append(args, "-b", c.Bootstrap())...); err != nil {
+			t.Fatalf("%q: %v\n%s", args, err, out)
+		}
+	}
+	openTransaction(t, c, "copier", "orders")
+	b := newBrowser(t)
+	for _, change := range []struct {
+		name, form string
+		asks       bool // the link does not say all
+		shows      string
+	}{
+		{"set-topic", "topic=orders&setting=retention.ms&value=7000", true, "retention.ms of the topic orders will be 7000"},
+		{"write-record", "topic=orders&value=hello", true, "The record will be in partition 0 of orders"},
+		{"reset-offsets", "group=readers&topic=orders&to=7", true, "orders 0 3 7"},
+		{"set-user", "user=bob", true, "There will be a user bob"},
+		{"add-right", "who=User:bob&operations=read&name=orders", true, "1 right of User:bob will change"},
+		{"set-quota", "user=bob&key=consumer_byte_rate&rate=5000", true, "barnabas quota set --user bob consumer_byte_rate=5000"},
+		{"delete-user", "user=alice", false, "The user alice will not log in any more"},
+		{"delete-right", "who=User:bob&operations=read&type=topic&name=orders", false, "The lists will not allow User:bob this any more"},
+		{"abort-transaction", "id=copier", false, "What copier has written in its open transaction will not be read"},
+	} {
+		b.open("http://" + c.Node(1).Admin + "/change/" + change.name + "?" + change.form)
+		if change.asks {
+			b.picture(change.name)
+			b.press("[value=plan]")
+		}
+		b.shows(".change", change.shows, "The same in a terminal")
+		b.picture(change.name + "-plan")
+	}
+}
+
 // openTransaction begins a transaction of a new producer.
 func openTransaction(t *testing.T, c *harness.Cluster, name, topic string) {
 	t.Helper()

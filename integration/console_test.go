@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -279,6 +280,24 @@ func TestConsoleAndListsOfZnodes(t *testing.T) {
 		}
 		if page := adminText(t, c.Node(1).Admin, "/zookeeper?path=/closed"); strings.Contains(page, "treasure") != shown {
 			t.Errorf("skipACL=%s:\n%s", skip, page)
+		}
+	}
+}
+
+// TestConsoleByAStrangersName: a site whose name has come to lead to a node reads nothing there, whatever its script says of the browser.
+func TestConsoleByAStrangersName(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	b := newBrowser(t, chromedp.Flag("host-resolver-rules", "MAP site.example "+c.Node(1).Admin), chromedp.Flag("no-proxy-server", true), chromedp.UserAgent("curl/8"))
+	b.forgive("Failed to load resource")
+	b.open("http://site.example/")
+	b.shows("main", "no broker goes by the name site.example")
+	b.picture("refused")
+	b.open("http://site.example/livez") // stands for the site's page: it has no policy
+	for _, path := range []string{"/v1/status", "/v1/checkup", "/v1/groups/g/rebalances", "/commands/dump", "/topics"} {
+		script := fmt.Sprintf(`{ const r = new XMLHttpRequest(); r.open("GET", %q, false); r.setRequestHeader("Accept-Language", ""); r.send(); r.status }`, path)
+		if code := inBrowser(b, "read "+path, chromedp.Evaluate[int](script)); code != http.StatusForbidden {
+			t.Errorf("%s: %d", path, code)
 		}
 	}
 }

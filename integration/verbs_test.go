@@ -61,6 +61,23 @@ func TestTrimAndAbort(t *testing.T) {
 	}
 }
 
+// TestDefaultGroup: a member by ZooKeeper that names no group says which one it has. The next one goes on where it has stopped.
+func TestDefaultGroup(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	harness.CreateTopic(t, c.Brokers(), "orders", 1, 1, nil)
+	if out, err := verb(t, "apples\npears\n", "produce", "--topic", "orders", "-b", c.Bootstrap()); err != nil {
+		t.Fatal(err, out)
+	}
+	consume := []string{"consume", "--topic", "orders", "--zookeeper", c.ZooKeeper(), "--from-beginning", "--count", "1"}
+	if out, err := verb(t, "", consume...); err != nil || !strings.HasPrefix(out, `a member of the group "default"`) || !strings.Contains(out, "apples\n") {
+		t.Errorf("without a group: %v\n%s", err, out)
+	}
+	if out, err := verb(t, "", append(consume, "--group", "default")...); err != nil || !strings.Contains(out, "pears\n") {
+		t.Errorf("the next member: %v\n%s", err, out)
+	}
+}
+
 // TestVerbsFindTheAdminPort: -b does for the verbs of the admin port too. The doctor is found when there is no quorum.
 func TestVerbsFindTheAdminPort(t *testing.T) {
 	t.Parallel()
