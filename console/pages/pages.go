@@ -324,6 +324,9 @@ func (p *Pages) draw(w http.ResponseWriter, r *http.Request, code int, name, tit
 		return
 	}
 	guard(w.Header())
+	if r.Header.Get("Sec-Fetch-Site") != "" { // sent by https and to localhost alone: elsewhere browsers ignore this policy, and log an error
+		w.Header().Set("Cross-Origin-Opener-Policy", "same-origin")
+	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("ETag", tag(b.Bytes()))
@@ -348,7 +351,6 @@ func others(v *state.View, self id.BrokerID, path string) (out []other) {
 // guard keeps a page to itself: it runs no script but ours, asks no other host, and is shown in no other site's frame.
 func guard(h http.Header) {
 	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
-	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")

@@ -245,6 +245,11 @@ func TestPagesKeepToThemselves(t *testing.T) {
 			t.Errorf("the page has %s", foreign)
 		}
 	}
+	for site, want := range map[string]string{"": "", "none": "same-origin"} {
+		if policy := open("/", "", "Sec-Fetch-Site", site).Header().Get("Cross-Origin-Opener-Policy"); policy != want {
+			t.Errorf("with Sec-Fetch-Site %q the policy for openers is %q", site, policy)
+		}
+	}
 	has(t, "another node's console", got, 200, `href="//kafka2.example:8080/"`)
 	for name, code := range map[string]int{"kafka1.example:8080": 200, "kafka1": 200, "127.0.0.1:1": 200, "[::1]:8080": 200, "evil.example": 403, "evil.example:8080": 403} {
 		has(t, name, open("/", "", "Host", name), code)
