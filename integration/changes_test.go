@@ -109,7 +109,7 @@ func TestConsoleChangesByKeyboard(t *testing.T) {
 func TestConsoleForms(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
-	harness.CreateTopic(t, c.Brokers(), "orders", 1, 1, nil)
+	harness.CreateTopic(t, c.Brokers(), "orders", groupPartitions, 1, nil)
 	fill(t, c.Brokers(), "orders", 0, 10)
 	for _, args := range [][]string{{"user", "set", "alice"}, {"group", "reset-offsets", "readers", "--topic", "orders", "--to", "3"}} {
 		if out, err := verb(t, "secret\n", append(args, "-b", c.Bootstrap())...); err != nil {
