@@ -103,15 +103,17 @@ func (c *conn) shownACL(t Tree, list []ztree.ACL, path string) []ztree.ACL {
 // logChange writes down who changes the cluster itself: nobody else does.
 func (c *conn) logChange(w *Write) {
 	top, _, _ := strings.Cut(strings.TrimPrefix(w.Path, "/"), "/")
-	args := []any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "op", w.Op, "path", w.Path}
+	tell := func(what string, more ...any) {
+		c.s.cfg.Log.Info(what, append([]any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "op", w.Op, "path", w.Path}, more...)...)
+	}
 	switch top {
 	case "kafka-acl", "kafka-acl-extended":
-		c.s.cfg.Log.Info("zookeeper: an access control list has changed", append(args, "to", string(w.Data))...)
+		tell("zookeeper: an access control list has changed", "to", string(w.Data))
 	case "brokers", "config", "admin", "delegation_token":
-		c.s.cfg.Log.Info("zookeeper: a client changed the cluster", args...)
+		tell("zookeeper: a client changed the cluster")
 	default:
 		if w.Op == jute.OpSetACL { // the list itself may have what proves a password
-			c.s.cfg.Log.Info("zookeeper: the list of a znode has changed", args...)
+			tell("zookeeper: the list of a znode has changed")
 		}
 	}
 }

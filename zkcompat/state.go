@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
+	mathrand "math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -290,9 +292,7 @@ func makesQuota(w Write) bool {
 
 // plan is what a write becomes, or why it cannot be carried out.
 func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
-	topicID := make([]byte, 16)
-	_, _ = rand.Read(topicID)
-	plan := v.Plan(planned(*w), topicID)
+	plan := v.Plan(planned(*w), newTopicID())
 	if code, why := b.forbids(plan.Command); code != statepb.Code_OK {
 		return ztree.Plan{Code: code, Text: why}
 	}
@@ -301,6 +301,11 @@ func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: why}
 	}
 	return plan
+}
+
+// newTopicID is drawn for each write. It is no secret, and the system's random bytes would cost 3 % of a create.
+func newTopicID() []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), mathrand.Uint64()), mathrand.Uint64())
 }
 
 // limit has quotas refuse a write, where they are enforced.
@@ -343,30 +348,28 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 	if c.GetCreateZnode() == nil && c.GetSetZnode() == nil && c.GetSetAcl() == nil && c.GetClaimOwner() == nil || b.cfg.MaxZnodeBytes == 0 {
 		return ""
 	}
-	var next state.Znode
-	z, there := v.Znode(w.Path)
-	if there {
-		next = *z
-	}
-	if w.Op != jute.OpSetACL {
-		next.Data = w.Data
-	}
-	if w.Op != jute.OpSetData {
-		next.ACL = nil
-		for _, a := range w.ACL {
-			next.ACL = append(next.ACL, state.ACL(a))
-		}
-	}
-	more := next.Size() + len(w.Path)
-	if there {
-		more = next.Size() - z.Size()
-	}
 	most := b.cfg.MaxZnodeBytes
 	if ztree.Kafkas(w.Path) {
 		most *= 2
 	}
-	if more <= 0 || v.ZnodeBytes()+more <= most {
+	next := state.Znode{Data: w.Data}
+	for _, a := range w.ACL {
+		next.ACL = append(next.ACL, state.ACL(a))
+	}
+	room := most - v.ZnodeBytes()
+	if next.Size()+len(w.Path) <= room { // even as a new node
 		return ""
+	}
+	if z, there := v.Znode(w.Path); there {
+		switch w.Op {
+		case jute.OpSetACL:
+			next.Data = z.Data
+		case jute.OpSetData:
+			next.ACL = z.ACL
+		}
+		if next.Size()-z.Size() <= max(room, 0) {
+			return ""
+		}
 	}
 	return fmt.Sprintf("all znodes take %d bytes, and zookeeper.max.bytes is %d: delete some, or raise it on the brokers", v.ZnodeBytes(), b.cfg.MaxZnodeBytes)
 }

@@ -53,9 +53,12 @@ func (s *State) count(path string, more usage) {
 		return
 	}
 	limited := s.quotaOf(path)
+	if limited == "" {
+		return
+	}
 	key := znodeKey(quotasDir + limited + usageNode)
 	z, ok := s.znodes.get(key)
-	if limited == "" || !ok {
+	if !ok {
 		return
 	}
 	if u, ok := parseUsage(z.Data); ok {
