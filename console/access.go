@@ -214,7 +214,7 @@ func (c *Console) fromHere(serve http.HandlerFunc) http.HandlerFunc {
 }
 
 func isFromHere(r *http.Request) bool {
-	if r.Header.Get("Origin") != "" || isForwarded(r) || !isOwnName(r.Host) {
+	if r.Header.Get("Origin") != "" || isForwarded(r) || !isOwnName(r.Host) || isBrowser(r) && !isMachine(r.Host) {
 		return false
 	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)

@@ -234,6 +234,23 @@ func TestNamesOfOtherSitesAreNotThisMachine(t *testing.T) {
 	}
 }
 
+// In the same network a stranger can give this machine a name without a dot. By that no browser gets what is for the node's own machine.
+func TestShortNamesAreNotThisMachine(t *testing.T) {
+	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry()})
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer c.Stop(context.Background())
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	for _, path := range []string{"/v1/cluster/backup", "/debug/pprof/heap"} {
+		for asker, want := range map[[2]string]int{{"stranger:8080", "Mozilla/5.0"}: http.StatusForbidden, {"localhost:8080", "Mozilla/5.0"}: http.StatusOK, {"kafka1:8080", "curl/8"}: http.StatusOK} {
+			if code, _ := ask(t, client, "GET", "http://"+c.Addr().String()+path, "", "Host", asker[0], "User-Agent", asker[1]); code != want {
+				t.Errorf("%s, %q: %d, want %d", path, asker, code, want)
+			}
+		}
+	}
+}
+
 // By such a name a browser reads nothing but health and metrics. Monitors and verbs may call the node what they like.
 func TestOtherSitesReadNothing(t *testing.T) {
 	for _, access := range []*Access{nil, {Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{authorizer.Anonymous}}, slog.New(slog.DiscardHandler))}} {
