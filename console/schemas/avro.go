@@ -11,8 +11,9 @@ import (
 func avroDecoder(texts ...string) (_ decoder, err error) {
 	var types avro.SchemaCache
 	var schema *avro.Schema
+	var names avroNames
 	for _, text := range texts {
-		if text, err = withoutDefaults(text); err == nil {
+		if text, err = withoutDefaults(text, &names); err == nil {
 			schema, err = types.Parse(text)
 		}
 		if err != nil {
@@ -41,12 +42,15 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 }
 
 // withoutDefaults leaves out what only writers need. The parser writes each default out, with the defaults in it: some lines can make gigabytes.
-func withoutDefaults(text string) (string, error) {
+func withoutDefaults(text string, names *avroNames) (string, error) {
 	var schema any
 	if err := json.Unmarshal([]byte(text), &schema); err != nil {
 		return "", err
 	}
 	dropDefaults(schema)
+	if names.add(schema); names.values*names.longest > mostNames {
+		return "", errSchema
+	}
 	p, err := json.Marshal(schema)
 	return string(p), err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 
 	"github.com/bufbuild/protocompile"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -17,8 +18,12 @@ import (
 
 // compile returns the messages of a file, at least one. read gives the file and what it imports.
 func compile(ctx context.Context, name string, read func(name string) (string, error)) (protoreflect.MessageDescriptors, error) {
+	var names atomic.Int64
 	open := func(name string) (io.ReadCloser, error) {
 		text, err := read(name)
+		if bytes, ok := namesOfProtobuf(text); !ok || names.Add(bytes) > mostNames {
+			return nil, errSchema
+		}
 		return io.NopCloser(strings.NewReader(text)), err
 	}
 	c := protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{Accessor: open}), MaxParallelism: 1}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"text/scanner"
 
 	"github.com/twmb/avro"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -23,6 +24,51 @@ var (
 	errLarge  = errors.New("its schema makes too much of it")
 	errBroken = errors.New("it ends early, or has a number that cannot be")
 )
+
+// Parsers give each thing its whole name, with those of all that it is in. So a schema is measured too, before it is parsed.
+const mostNames = 64 << 20 // bytes that these could take at worst
+
+var errSchema = errors.New("it is nested too deeply, or has too many things with long names")
+
+// namesOfProtobuf is what the names of a file could take at worst; false: it is nested too deeply.
+func namesOfProtobuf(text string) (bytes int64, ok bool) {
+	var s scanner.Scanner
+	s.Init(strings.NewReader(text))
+	s.Mode, s.Error = scanner.GoTokens&^scanner.ScanRawStrings, func(*scanner.Scanner, string) {} // the parser says what is wrong
+	words, longest, depth, deepest := 0, 0, 0, 0
+	for token := s.Scan(); token != scanner.EOF; token = s.Scan() {
+		switch token {
+		case scanner.Ident:
+			words, longest = words+1, max(longest, len(s.TokenText()))
+		case '{', '[', '<':
+			depth++
+			deepest = max(deepest, depth)
+		case '}', ']', '>':
+			depth = max(depth-1, 0)
+		}
+	}
+	return int64(words) * int64(longest) * int64(deepest), deepest <= mostNested
+}
+
+// avroNames measures the JSON of a schema.
+type avroNames struct{ values, longest int64 }
+
+func (a *avroNames) add(of any) {
+	a.values++
+	switch of := of.(type) {
+	case map[string]any:
+		for key, inner := range of {
+			if name, ok := inner.(string); ok && (key == "name" || key == "namespace") {
+				a.longest = max(a.longest, int64(len(name)))
+			}
+			a.add(inner)
+		}
+	case []any:
+		for _, inner := range of {
+			a.add(inner)
+		}
+	}
+}
 
 // room is what a record may still take.
 type room int64

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -52,14 +53,23 @@ const (
 	keptFor       = time.Minute
 	mostKept      = 256
 	mostKeptBytes = 2 << 20
-	idBytes       = 5 // what serializers for a registry put first: a zero, and the id of the schema
+	longestError  = 500 // it may quote the schema, and a page shows it for each record
+	idBytes       = 5   // what serializers for a registry put first: a zero, and the id of the schema
 )
 
 // New reads nothing yet.
 func New(cfg Config) *Schemas { return &Schemas{cfg: cfg, known: map[source]found{}} }
 
 // JSON decodes a key or a value of a subject, such as orders-value. It returns nil for what has no schema.
-func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) ([]byte, error) {
+func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []byte, err error) {
+	defer func() {
+		if why := recover(); why != nil { // as by a message that only has the name of a well-known one
+			text, err = nil, fmt.Errorf("its schema is wrong: %v", why)
+		}
+		if err != nil && len(err.Error()) > longestError {
+			err = errors.New(strings.ToValidUTF8(err.Error()[:longestError], "") + "…")
+		}
+	}()
 	var f found
 	if s.cfg.Folder != "" {
 		f = s.find(ctx, source{subject: subject})
@@ -70,7 +80,7 @@ func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) ([]byte, e
 	if f.decode == nil {
 		return nil, f.err
 	}
-	text, err := f.decode(p)
+	text, err = f.decode(p)
 	if err != nil && !errors.Is(err, errLarge) {
 		return nil, fmt.Errorf("it does not fit its schema: %w", err)
 	}

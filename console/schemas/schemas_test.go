@@ -136,6 +136,12 @@ func TestHostileSchemas(t *testing.T) {
 		return text
 	}
 	long := strings.Repeat("n", 50_000)
+	numbered := func(format string) (text string) {
+		for i := range 1000 {
+			text += fmt.Sprintf(format, i+1)
+		}
+		return text
+	}
 	for name, c := range map[string]struct{ schema, record string }{
 		"nulls.avsc":    {array(array(`"null"`)), thousand("\xc0\x3e\x00")},
 		"doubled.avsc":  {doubled("", ""), ""},
@@ -144,6 +150,12 @@ func TestHostileSchemas(t *testing.T) {
 		"symbols.avsc":  {array(`{"type":"enum","name":"E","symbols":["` + long + `"]}`), thousand("\x00")},
 		"scale.avsc":    {array(`{"type":"bytes","logicalType":"decimal","precision":60000,"scale":60000}`), thousand("\x02\x01")},
 		"big.avsc":      {array(`{"type":"bytes","logicalType":"big-decimal"}`), thousand("\x0a\x02\x01\xc0\xa9\x07")},
+		"space.avsc":    {`{"type":"record","name":"R","namespace":"` + long + `","fields":[` + numbered(`{"name":"f%d","type":{"type":"fixed","name":"F%[1]d","size":1}},`) + `{"name":"n","type":"int"}]}`, ""},
+		"scope.proto":   {`syntax = "proto3"; message ` + long + ` {` + numbered("int32 f%d = %[1]d;") + `}`, "\x08"},
+		"deep.proto":    {strings.Repeat("message M { /* } */", 10_000) + strings.Repeat("}", 10_000), ""},
+		"option.proto":  {"option (a) = {" + strings.Repeat("b: '>' a <", 10_000) + strings.Repeat(">", 10_000) + "}; message M {}", ""},
+		"unknown.proto": {`syntax = "proto3"; message M { ` + long + ` m = 1; }`, ""},
+		"known.proto":   {`syntax = "proto3"; package google.protobuf; message Timestamp { string other = 7; }`, ""},
 		"fields.proto":  {`syntax = "proto3"; message M { repeated M m = 1; int32 ` + long + ` = 2; }`, strings.Repeat("\x0a\x00", 1000)},
 		"symbols.proto": {`syntax = "proto3"; message M { repeated E e = 1; } enum E { ` + long + ` = 0; }`, strings.Repeat("\x08\x00", 1000)},
 	} {
@@ -152,8 +164,8 @@ func TestHostileSchemas(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		_, err := withFile(t, name, c.schema).JSON(t.Context(), subject, []byte(c.record))
 		runtime.ReadMemStats(&after)
-		if took := (after.TotalAlloc - before.TotalAlloc) >> 20; err == nil || took > 16 {
-			t.Errorf("%s took %d MB: %v", name, took, err)
+		if took := (after.TotalAlloc - before.TotalAlloc) >> 20; err == nil || took > 16 || len(err.Error()) > 1000 {
+			t.Errorf("%s took %d MB: %.200v", name, took, err)
 		}
 	}
 }
