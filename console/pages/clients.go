@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/csv"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -114,13 +115,11 @@ func clientsFile(all []Guest, silent []id.BrokerID) *download {
 	return &download{name + ".csv", b.Bytes()}
 }
 
+// formula is how one may begin, at each place where a cell may: in many countries a spreadsheet splits lines at semicolons.
+var formula = regexp.MustCompile(`(^|[;\t\r\n])([-=+@" ])`)
+
 // noFormula keeps a spreadsheet from running what a client has called itself.
-func noFormula(name string) string {
-	if strings.IndexAny(name, "=+-@\t\r\n ") == 0 {
-		return "'" + name
-	}
-	return name
-}
+func noFormula(name string) string { return formula.ReplaceAllString(name, "$1'$2") }
 
 // SessionClient is the client of a ZooKeeper session, of which only the address is known.
 func SessionClient(v *state.View, session id.SessionID) Client {

@@ -22,6 +22,15 @@ func TestClients(t *testing.T) {
 	has(t, "nobody of one broker", open("/clients", ""), 200, "No client is known")
 }
 
+// In many countries a spreadsheet splits lines at semicolons.
+func TestNoFormula(t *testing.T) {
+	for name, want := range map[string]string{"": "", "orders-1": "orders-1", "a;b": "a;b", "-1": "'-1", "a;=1+1;@b": "a;'=1+1;'@b", "a\t=1": "a\t'=1", "a\n=1": "a\n'=1", `a;"=1`: `a;'"=1`, "\t=1": "\t'=1"} {
+		if got := noFormula(name); got != want {
+			t.Errorf("%q: %q, want %q", name, got, want)
+		}
+	}
+}
+
 func TestClientsThatHaveLeft(t *testing.T) {
 	n := newNode(t)
 	open := serve(t, n, nil)
