@@ -46,6 +46,7 @@ type clusterBody struct {
 	Index         id.Index
 
 	brokers []brokerRow
+	tooFew  []string // partitions that have a leader, and too few replicas in sync for acks=all
 }
 
 // trouble is one thing that somebody should look at.
@@ -118,6 +119,8 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 			tell.Add(&b.Partitions, p.Leader, p.Replicas, p.ISR)
 			if p.Leader == id.NoBroker {
 				offline = append(offline, fmt.Sprintf("%s-%d", t.Name, n))
+			} else if len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p) {
+				b.tooFew = append(b.tooFew, fmt.Sprintf("%s-%d", t.Name, n))
 			}
 			return true
 		})
@@ -223,7 +226,11 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		say(bad, "Partitions", "%s without a leader, which nobody can read or write until a broker that has all of their records is back: %s. "+
 			"If its disk is lost for good, kafka-leader-election.sh --election-type unclean goes on with the records that are left.", tell.Count(n, "partition"), some(offline))
 	}
-	if n := b.Partitions.UnderReplicated; n > 0 {
+	if n := len(b.tooFew); n > 0 {
+		say(bad, "Partitions", "%s with fewer replicas in sync than min.insync.replicas, which producers with acks=all cannot write: %s. Start the brokers that are away, or give them successors.",
+			tell.Count(n, "partition"), some(b.tooFew))
+	}
+	if n := b.Partitions.UnderReplicated - len(b.tooFew); n > 0 {
 		say(care, "Partitions", "%s without all copies. Clients are served. Copies catch up by themselves when their brokers are back.", tell.Count(n, "partition"))
 	}
 	for _, r := range b.brokers {
