@@ -192,6 +192,13 @@ func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 	}
 	switch body := body.(type) {
 	case *download:
+		if len(body.data) > smallDownload {
+			if err := p.exports.enter(v.Client.Host); err != nil {
+				p.explain(w, r, err)
+				return
+			}
+			defer p.exports.leave(v.Client.Host)
+		}
 		body.send(w)
 	case *export:
 		p.sendExport(w, v, r, body)
@@ -200,6 +207,9 @@ func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 		p.draw(w, r, http.StatusOK, pg.name, title, body)
 	}
 }
+
+// smallDownload is what all visitors may get at a time. A larger one counts as an export: it is held until its visitor has taken it.
+const smallDownload = 1 << 20
 
 // download is a body that a browser saves and never shows: clients have made what is in it.
 type download struct {

@@ -105,7 +105,12 @@ func serve(t *testing.T, n *fakeNode, access *console.Access) func(path, user st
 // start starts a console, to which forms can be sent too.
 func start(t *testing.T, n *fakeNode, access *console.Access, readOnly bool) func(method, path, form, user string, headers ...string) *httptest.ResponseRecorder {
 	t.Helper()
-	c := console.New(console.Config{Listen: "127.0.0.1:0", Access: access, Metrics: prometheus.NewRegistry(), View: n.View, Pages: New(n, readOnly, slog.New(slog.DiscardHandler))})
+	return startWith(t, n, access, New(n, readOnly, slog.New(slog.DiscardHandler)))
+}
+
+func startWith(t *testing.T, n *fakeNode, access *console.Access, p *Pages) func(method, path, form, user string, headers ...string) *httptest.ResponseRecorder {
+	t.Helper()
+	c := console.New(console.Config{Listen: "127.0.0.1:0", Access: access, Metrics: prometheus.NewRegistry(), View: n.View, Pages: p})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -328,5 +333,37 @@ func TestWords(t *testing.T) {
 	}
 	if got := link("groups", "team/app ü"); got != "/groups/team%2Fapp%20%C3%BC" {
 		t.Error(got)
+	}
+}
+
+// Nobody is told that clients are served while producers are refused.
+func TestTooFewInSync(t *testing.T) {
+	strict := &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "topics", Name: "strict", ZnodeVersion: -1, Entries: []*pb.ConfigEntry{{Name: "min.insync.replicas", Value: "2"}}}}}
+	n := newNode(t, topic("both", 1, 2), topic("strict", 1, 2), strict)
+	b, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{fence(n, 2)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.state.Apply(2, 1, b)
+	has(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer replicas in sync than min.insync.replicas`, ": strict-0.", "1 partition without all copies")
+}
+
+// Clients choose the names of znodes, of any length and depth. A page is held in memory until its visitor has taken it.
+func TestLongNamesMakeSmallPages(t *testing.T) {
+	var all []*pb.Command
+	create := func(path string) {
+		all = append(all, &pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
+	}
+	for depth := range 1000 {
+		create(strings.Repeat("/a", depth+1))
+	}
+	for i := range 10 {
+		create(fmt.Sprint("/a/", i, strings.Repeat("&", 100_000)))
+	}
+	open := serve(t, newNode(t, all...), nil)
+	for _, path := range []string{"/a", strings.Repeat("/a", 1000)} {
+		if got := open("/zookeeper?path="+path, ""); got.Code != http.StatusOK || got.Body.Len() > 300_000 {
+			t.Errorf("%.10s: %d, with %d bytes", path, got.Code, got.Body.Len())
+		}
 	}
 }

@@ -36,6 +36,7 @@ const (
 	mostShown     = 8 << 10 // of one value, and of all headers of a record
 	mostHeaders   = 100     // of one record
 	mostNested    = 50      // levels of JSON: each makes all lines within it longer
+	mostIndented  = 8       // times as long may JSON become by that
 	allPartitions = 64      // of a topic with more, one partition is shown
 	mostFetches   = 8       // until the newest are found behind large ones
 )
@@ -475,7 +476,7 @@ func readable(of rawBytes, as string) shown {
 	}
 	if as == "auto" && (p[0] == '{' || p[0] == '[') && more == 0 && depth(p) <= mostNested {
 		var b bytes.Buffer
-		if json.Indent(&b, p, "", "  ") == nil {
+		if json.Indent(&b, p, "", "  ") == nil && b.Len() <= mostIndented*len(p) {
 			return shown{Kind: "json", Text: b.String()}
 		}
 	}

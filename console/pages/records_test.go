@@ -3,6 +3,7 @@ package pages
 import (
 	"fmt"
 	"html"
+	"log/slog"
 	"regexp"
 	"slices"
 	"strings"
@@ -133,17 +134,19 @@ func TestPagesOfOddRecords(t *testing.T) {
 	open := serve(t, n, nil)
 	headers := make([]record.Header, 1_000_000)
 	nested := strings.Repeat("[", mostShown/2) + strings.Repeat("]", mostShown/2)
+	wide := []byte(strings.Repeat("[", mostNested) + strings.Repeat("1,", 4000) + "1" + strings.Repeat("]", mostNested))
 	for name, r := range map[string]record.Record{
 		"headers":          {},
 		"nested JSON":      {Value: []byte(nested)},
 		"brackets in text": {Value: []byte(`["\"` + strings.Repeat("]", 2000) + `",` + strings.Repeat("[", 2000) + strings.Repeat("]", 2001))},
+		"wide and deep":    {Key: wide, Value: wide},
 		"large values":     {Key: make([]byte, 4<<20), Value: make([]byte, 4<<20)},
 	} {
 		if name == "headers" {
 			r.SetHeaders(headers)
 		}
 		n.log(t, []record.Record{r})
-		if got := open("/topics/t/records", ""); got.Code != 200 || got.Body.Len() > 1<<20 {
+		if got := open("/topics/t/records", ""); got.Code != 200 || got.Body.Len() > 200_000 {
 			t.Errorf("%s: %d, a page of %d bytes", name, got.Code, got.Body.Len())
 		}
 	}
@@ -199,6 +202,28 @@ func TestDownloadOfAValue(t *testing.T) {
 	}
 	for _, place := range []string{"0/1", "0/4", "1/2", "0/2x"} {
 		has(t, place, open("/topics/t/records/"+place, ""), 404, "There is no such record")
+	}
+}
+
+// A large value is held until its visitor has taken it. So it counts among the downloads, of which there are few at a time.
+func TestLargeValuesCountAsDownloads(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	n.log(t, []record.Record{{Offset: 0, Value: make([]byte, 2<<20)}, {Offset: 1, Value: []byte("small")}})
+	p := New(n, true, slog.New(slog.DiscardHandler))
+	send := startWith(t, n, nil, p)
+	for range mostExports / 2 {
+		if err := p.exports.enter("127.0.0.1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for offset, want := range []int{503, 200} {
+		if got := send("GET", fmt.Sprint("/topics/t/records/0/", offset), "", ""); got.Code != want {
+			t.Errorf("offset %d, beside other downloads: %d, want %d", offset, got.Code, want)
+		}
+	}
+	p.exports.leave("127.0.0.1")
+	if got := send("GET", "/topics/t/records/0/0", "", ""); got.Body.Len() != 2<<20 {
+		t.Errorf("after one has ended: %d, with %d bytes", got.Code, got.Body.Len())
 	}
 }
 

@@ -63,6 +63,28 @@ func bytesOr(n int64, unknown string) cell {
 	return text(inBytes(n))
 }
 
+const (
+	longestText = 2000
+	longestLink = 16 << 10 // the port takes no longer request
+)
+
+// clipped keeps a page small: clients choose names, of up to a megabyte.
+func (c cell) clipped() cell {
+	short := func(s string) string {
+		if len(s) <= longestText {
+			return s
+		}
+		return strings.ToValidUTF8(s[:longestText], "") + "…"
+	}
+	for i := range c {
+		p := &c[i]
+		if p.Text, p.Help = short(p.Text), short(p.Help); len(p.Link) > longestLink {
+			p.Link = ""
+		}
+	}
+	return c
+}
+
 type head struct{ Name, Help, Class, Link string }
 
 // Heads are those of the columns. The link of one sorts by it, and that of the first puts the rows into their own order.
@@ -92,7 +114,7 @@ func (l *list[T]) Lines() (out [][]field) {
 	for i := range l.Rows {
 		var line []field
 		for _, c := range l.columns {
-			line = append(line, field{c.class, c.says(&l.Rows[i])})
+			line = append(line, field{c.class, c.says(&l.Rows[i]).clipped()})
 		}
 		out = append(out, line)
 	}

@@ -46,6 +46,7 @@ type sessionRow struct {
 
 const (
 	mostHeld     = 3  // nodes of a session that are named
+	mostSteps    = 20 // of a path that are named: each has a link with all before it
 	mostWatchers = 20 // of a node that are named
 )
 
@@ -138,6 +139,9 @@ func (b *zookeeperBody) climb() {
 		}
 		b.Steps = append(b.Steps, step{b.Path[i:end], b.Path[:end]})
 		i = end + 1
+	}
+	if above := len(b.Steps) - mostSteps; above > 1 {
+		b.Steps = slices.Replace(b.Steps, 1, above+1, step{"…", b.Steps[above].Path})
 	}
 }
 
