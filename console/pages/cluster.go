@@ -248,7 +248,7 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		}
 		for _, why := range r.Reasons {
 			mood := bad
-			if r.Serves {
+			if r.Serves && why.Name != "recovery" { // partitions that wait for it have a leader, and serve nobody
 				mood = care
 			}
 			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))

@@ -180,6 +180,9 @@ func TestCheckup(t *testing.T) {
 		{"bad Broker 2: disk: it is gone", nil, func(n *fakeNode) {
 			n.reports[1].Serves, n.reports[1].Reasons = false, []console.Reason{{Name: "disk", Detail: "it is gone"}}
 		}},
+		{"bad Broker 2: recovery: 5 partitions wait", nil, func(n *fakeNode) {
+			n.reports[1].Reasons = []console.Reason{{Name: "recovery", Detail: "5 partitions wait", Serves: true}}
+		}},
 		{"care Broker 2: /data has room for 5.0 GB more, of 100 GB.", nil, func(n *fakeNode) { n.reports[1].Disks[0].Free = 5e9 }},
 		{"care Broker 2: Its clock is 1h0m", nil, func(n *fakeNode) { n.reports[1].Clock = time.Now().Add(time.Hour + 30*time.Second).UnixMilli() }},
 		{"care Broker 2: Its clock is 1h0m", nil, func(n *fakeNode) { n.reports[1].Clock = time.Now().Add(-time.Hour - time.Second).UnixMilli() }},
