@@ -94,8 +94,12 @@ func TestBackupBeginsAgain(t *testing.T) {
 	if out, err := exec.Command(harness.Binary(t, false), "cluster", "backup", file, "-a", c.Node(1).Admin).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	harness.CreateTopic(t, c.Brokers(), "later", 1, 1, nil)
 	n := c.Node(1)
 	n.Kill()
+	if told := recovered(t, filepath.Join(filepath.Dir(n.Config), "data"), "--from", file); !strings.Contains(told, "own metadata is newer") {
+		t.Errorf("who has more than the backup is not told:\n%s", told)
+	}
 	data := filepath.Join(t.TempDir(), "new")
 	recovered(t, data, "--from", file, "--yes")
 	n.Configure(map[string]string{"log.dirs": data, "barnabas.replace": "true"})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -25,12 +26,20 @@ func (n *node) Backup(ctx context.Context, w io.Writer) error { return n.raft.Ba
 type Remains struct {
 	dir *dataDir
 	log *raftmeta.Remains
+	own id.Index // where the node's own metadata ends, whatever a backup says
 }
 
 // OpenRemains opens the first directory of a node's log.dirs. With a backup, Recover goes on with that; the directory may be empty or missing then.
 func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 	if _, err := os.Stat((&dataDir{path: path}).metaFile()); err != nil && backup == "" {
 		return nil, fmt.Errorf("%s is no data directory: name the first of a node's log.dirs, or a backup: %w", path, err)
+	}
+	owner := platform.Owner((&dataDir{path: path}).metaFile())
+	if owner < 0 {
+		owner = platform.Owner(path)
+	}
+	if os.Geteuid() == 0 && owner > 0 {
+		return nil, fmt.Errorf("%s belongs to the user %d, whose node could not read what root writes there: run this with sudo -u '#%[2]d'", path, owner)
 	}
 	d, err := openDataDir(vfs.OS(), path, identity{})
 	if err != nil {
@@ -41,6 +50,7 @@ func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 		d.close()
 		return nil, err
 	}
+	r.own = r.log.View().Index()
 	if backup != "" {
 		if err := r.log.TakeBackup(backup); err != nil {
 			return nil, errors.Join(err, r.Close())
@@ -68,6 +78,7 @@ func (r *Remains) runs() (addr string) {
 type Account struct {
 	Cluster       string // "": there is no metadata
 	Entry         id.Index
+	Own           id.Index // where the node's own metadata ends; with a backup that may be later than Entry
 	Written       time.Time
 	Topics, Nodes int
 	Lost          []string // the other voters
@@ -76,9 +87,9 @@ type Account struct {
 // Account describes it for people.
 func (r *Remains) Account() Account {
 	v := r.log.View()
-	a := Account{Cluster: v.ClusterID(), Entry: v.Index(), Written: time.UnixMilli(v.WallMs())}
+	a := Account{Cluster: v.ClusterID(), Entry: v.Index(), Own: r.own, Written: time.UnixMilli(v.WallMs())}
 	v.Topics(func(*state.Topic) bool { a.Topics++; return true })
-	v.Brokers(func(*state.Broker) bool { a.Nodes++; return true })
+	a.Nodes = len(v.RegisteredBrokers())
 	for _, voter := range r.log.Voters() {
 		if b, ok := v.BrokerByDirectory(voter); voter == r.dir.Directory {
 			continue

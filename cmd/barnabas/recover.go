@@ -76,6 +76,9 @@ func describeRemains(out io.Writer, a node.Account, backup string) {
 		what = "the backup"
 	}
 	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %d topics and %d nodes\n", a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), a.Topics, a.Nodes)
+	if a.Own > a.Entry {
+		fmt.Fprintf(out, "this node's own metadata is newer, and ends at entry %d: without --from less is lost\n", a.Own)
+	}
 	if len(a.Lost) > 0 {
 		fmt.Fprintln(out, "voters that it goes on without:", strings.Join(a.Lost, ", "))
 	}

@@ -60,6 +60,15 @@ func MountPoint(name string) string {
 	return name
 }
 
+// Owner is the id of the user to whom a file belongs; -1 if it is not known.
+func Owner(name string) int {
+	var s unix.Stat_t
+	if err := unix.Stat(name, &s); err != nil {
+		return -1
+	}
+	return int(s.Uid)
+}
+
 // OpenFiles is how many files this process may have open; 0 if it is not known.
 func OpenFiles() int {
 	var limit unix.Rlimit

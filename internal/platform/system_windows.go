@@ -50,6 +50,9 @@ func DiskUsage(name string) (total, usable int64) {
 // MountPoint is the volume that holds a name.
 func MountPoint(name string) string { return filepath.VolumeName(name) }
 
+// Owner is the id of the user to whom a file belongs; -1 if it is not known.
+func Owner(string) int { return -1 }
+
 // OpenFiles is how many files this process may have open; 0 if it is not known.
 func OpenFiles() int { return 0 }
 
