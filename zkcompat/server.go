@@ -152,7 +152,9 @@ type Server struct {
 	}
 	wg sync.WaitGroup // one per connection
 
-	lines loglimit.Limit[fault]
+	lines  loglimit.Limit[fault]
+	parted parted
+
 	acked atomic.Int64 // boot time, ns: when the newest answered touch report was sent
 	stats counters
 }
@@ -373,6 +375,9 @@ func (s *Server) unbind(c *conn) {
 	s.gate.Lock()
 	if s.bySession[c.caller.Session] == c {
 		delete(s.bySession, c.caller.Session)
+		if heard := time.Duration(c.heard.Load()); heard >= time.Duration(s.acked.Load()) {
+			s.parted.add(lastHeard{c.caller.Session, heard, c.timeout})
+		}
 	}
 	s.gate.Unlock()
 	s.watches.drop(c)
@@ -383,7 +388,7 @@ func (s *Server) unbind(c *conn) {
 type TouchReport struct {
 	At       time.Duration // CLOCK_BOOTTIME before the sessions were read: send after this
 	Sessions []id.SessionID
-	conns    []*conn // theirs
+	conns    []*conn // of those that have one
 }
 
 // Touches makes a report. Every 200 ms is enough for the shortest session timeout.
@@ -395,6 +400,11 @@ func (s *Server) Touches() TouchReport {
 	for session, c := range s.bySession {
 		if c.heard.Load() >= since {
 			r.Sessions, r.conns = append(r.Sessions, session), append(r.conns, c)
+		}
+	}
+	for _, session := range s.parted.unreported(time.Duration(since), r.At) {
+		if s.bySession[session] == nil {
+			r.Sessions = append(r.Sessions, session)
 		}
 	}
 	return r

@@ -120,3 +120,44 @@ func TestSlowClientKeepsItsSession(t *testing.T) {
 		return nil
 	})
 }
+
+// The timeout counts from a client's last request, also when its connection ends before the next report.
+func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
+	for name, c := range map[string]struct {
+		reported bool          // before the connection ends
+		later    time.Duration // the next report is made
+		named    int
+	}{
+		"not reported yet":    {false, time.Millisecond, 1},
+		"reported already":    {true, time.Millisecond, 0},
+		"the node is cut off": {false, time.Minute, 0}, // such old news would keep a dead client's locks
+	} {
+		t.Run(name, func(t *testing.T) {
+			clk := &bootClock{at: time.Hour}
+			s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.Clock = clk })
+			client := session(t, addr)
+			reportAll(s, clk)
+			client.must(jute.OpExists, &jute.PathWatch{Path: "/"})
+			if c.reported {
+				reportAll(s, clk)
+			}
+			_ = client.nc.Close()
+			testtool.Eventually(t, time.Minute, func() error {
+				if s.Stats().Connections > 0 {
+					return errors.New("the connection has not ended")
+				}
+				return nil
+			})
+			clk.add(c.later)
+			for range 2 { // the first may be lost
+				if got := s.Touches().Sessions; len(got) != c.named {
+					t.Fatalf("a report names %v, want %d sessions", got, c.named)
+				}
+			}
+			reportAll(s, clk)
+			if got := s.Touches().Sessions; len(got) != 0 {
+				t.Error("it is renewed again:", got)
+			}
+		})
+	}
+}
