@@ -267,7 +267,7 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 	defer end()
 	for try := range maxReplans {
 		t := b.rehearse(c, ws, examine)
-		if len(t.command.Parts) == 0 && try == 0 { // as in Write
+		if (len(t.command.Parts) == 0 || len(t.parts) < len(t.results)) && try == 0 { // as in Write: a part is answered without the log
 			if _, err := b.Sync(ctx); err != nil {
 				return nil, err
 			}

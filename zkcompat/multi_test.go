@@ -293,3 +293,28 @@ func TestMultiMeetsAnotherState(t *testing.T) {
 		})
 	}
 }
+
+// A part that has nothing to do needs no command. But a node that is behind must not think so by old news.
+func TestMultiSkipsNoPartByOldNews(t *testing.T) {
+	f := newFold(t, 2).raise(t, state.MaxLevel)
+	late := f.behind(t)
+	_, here := serve(t, f.backend(t), nil)
+	_, there := serve(t, late.b, nil)
+	first, second := session(t, here), session(t, there)
+	for topic, c := range map[string]struct {
+		part jute.Part
+		done func() bool
+	}{
+		"deleted": {creates("/admin/delete_topics/deleted", "", 0), func() bool { return !second.there("/brokers/topics/deleted") }},
+		"moved": {creates(state.ReassignedPath, `{"version":1,"partitions":[{"topic":"moved","partition":0,"replicas":[2]}]}`, 0),
+			func() bool { return second.there(state.ReassignedPath) }},
+	} {
+		second.must(jute.OpSync, &jute.Path{Path: "/"})
+		late.hold()
+		first.create("/brokers/topics/"+topic, `{"version":1,"partitions":{"0":[1]}}`, 0)
+		second.wantMulti(nil, c.part, creates("/"+topic, "", 0))
+		if !c.done() {
+			t.Errorf("the transaction was answered, and a topic that was made before it is not %s", topic)
+		}
+	}
+}
