@@ -74,6 +74,7 @@ func (m multi) write() {
 			c.noteWrite(&orders[i], &results[i])
 		}
 	}
+	markRewritten(ws, results)
 	c.replyWith(func(t Tree) (int32, jute.Code) {
 		for i := range results {
 			orders[i].finish(t, c.observer(), &results[i])
@@ -296,8 +297,9 @@ type transaction struct {
 
 // part is a write that is a part of the command.
 type part struct {
-	write int
-	plan  ztree.Plan
+	write   int
+	plan    ztree.Plan
+	version int32 // see versionAfter
 }
 
 // maxTopics of a transaction are made or deleted in it. Each is looked for in all groups, and no node does anything else until the whole entry is applied.
@@ -340,6 +342,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 			}
 		}
 		t.results = append(t.results, Result{Path: plan.Path, Index: before.Index()})
+		version := versionAfter(now, &w, plan)
 		r := stage.Do(int64(c.Session), plan.Command)
 		if r.Code == plan.Known && r.Code != statepb.Code_OK {
 			continue
@@ -347,7 +350,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		if w.Judged != nil && !judged[w.Judged.Path] {
 			plan.Command.Judged, judged[w.Judged.Path] = before.Judged(w.Judged.Path), true
 		}
-		t.command.Parts, t.parts = append(t.command.Parts, plan.Command), append(t.parts, part{i, plan})
+		t.command.Parts, t.parts = append(t.command.Parts, plan.Command), append(t.parts, part{i, plan, version})
 		if r.Code != statepb.Code_OK {
 			t.command.Unfinished = i < len(ws)-1
 			break
@@ -366,7 +369,7 @@ func (t *transaction) settle(r *statepb.Result) bool {
 		return true
 	case statepb.Code_OK:
 		for i, p := range t.parts {
-			t.results[p.write] = result(p.plan, r.Parts[i])
+			t.results[p.write] = result(p.plan, r.Parts[i]).owning(p.version, r)
 			t.results[p.write].Index = id.Index(r.Index)
 		}
 		return true

@@ -251,7 +251,7 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 			}
 			b.count(plan, r)
 		}
-		return result(plan, r), nil
+		return result(plan, r).owning(versionAfter(v, &w, plan), r), nil
 	}
 	return Result{}, fmt.Errorf("zkcompat: %s changes too fast to be written", w.Path)
 }
