@@ -298,6 +298,9 @@ func (c *conn) drain() {
 		c.queue[0] = request{}
 		c.queue = c.queue[1:]
 		c.queued -= r.size()
+		if c.unheard { // it counts for the frame that could be read now, if that were as small
+			c.heard.Store(int64(r.came + took))
+		}
 		c.cond.Broadcast()
 		c.mu.Unlock()
 	}

@@ -161,3 +161,32 @@ func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 		})
 	}
 }
+
+// A large request may wait long for room behind small ones. While those are answered, its client is not taken for silent.
+func TestQueueThatMovesRenewsItsSession(t *testing.T) {
+	const small, room = 5000, 900_000
+	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{}, 1)
+	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
+	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes = clk, room })
+	c := session(t, addr)
+	for range small {
+		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
+	}
+	c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/large", Data: make([]byte, room)})
+	awaitReceived(t, s, small+1)
+	reportAll(s, clk)
+	answerOne := func() {
+		turn <- struct{}{}
+		c.next()
+	}
+	testtool.Eventually(t, time.Minute, func() error {
+		if answerOne(); len(s.Touches().Sessions) == 0 {
+			return errors.New("the leader is not told of its session")
+		}
+		return nil
+	})
+	for range 8 { // two timeouts, and it is not sent away
+		clk.add(time.Duration(c.resp.TimeoutMs) * time.Millisecond / 4)
+		answerOne()
+	}
+}
