@@ -19,7 +19,7 @@ var ours = []string{
 func CheckSettings(settings []string) error {
 	for _, setting := range settings {
 		key, value, _ := strings.Cut(setting, "=")
-		key = strings.TrimSpace(key)
+		key = strings.ToLower(strings.TrimSpace(key)) // as a node reads it
 		switch {
 		case value == "" || key == "":
 			return fmt.Errorf("--set %s: use key=value", setting)
