@@ -194,7 +194,8 @@ func (c *Consumer) ID() string { return c.self }
 // start. The session is closed in any case, which takes the member out of the group at once.
 func (c *Consumer) Run(ctx context.Context) (err error) {
 	c.state = newSessionState(c.cfg.SessionTimeout, c.poke)
-	conn, _, err := zk.Connect(c.servers, c.cfg.SessionTimeout, zk.WithEventCallback(c.state.event), zk.WithLogInfo(false), zk.WithDialer(watchesFirst(c.cfg.Dial)),
+	dial := watchesFirst(c.cfg.Dial, c.cfg.SessionTimeout/time.Duration(min(len(c.servers), 3))) // as ZooKeeper's own client, for up to three servers
+	conn, _, err := zk.Connect(c.servers, c.cfg.SessionTimeout, zk.WithEventCallback(c.state.event), zk.WithLogInfo(false), zk.WithDialer(dial),
 		zk.WithLogger(zkLog{c.cfg.Log}))
 	if err != nil {
 		return fmt.Errorf("zookeeper %s: %w", c.cfg.ZooKeeper, err)

@@ -15,13 +15,15 @@ const watchesPatience = 500 * time.Millisecond
 
 // watchesFirst makes connections on which a session that goes on gets no answer before it has set its watches again. go-zookeeper sets them from the last
 // zxid that it has seen, and reads answers meanwhile, without a lock. An early answer would hide the changes that the session has missed.
-func watchesFirst(dial zk.Dialer) zk.Dialer {
+//
+// Such a session gives a server no longer than answerIn for its connect request. The library would wait for a frozen one until the session has expired.
+func watchesFirst(dial zk.Dialer, answerIn time.Duration) zk.Dialer {
 	return func(network, address string, limit time.Duration) (net.Conn, error) {
 		nc, err := dial(network, address, limit)
 		if err != nil {
 			return nil, err
 		}
-		c := &resumingConn{Conn: nc, released: make(chan struct{})}
+		c := &resumingConn{Conn: nc, answerIn: answerIn, released: make(chan struct{})}
 		c.release = sync.OnceFunc(func() { close(c.released) })
 		return c, nil
 	}
@@ -30,6 +32,8 @@ func watchesFirst(dial zk.Dialer) zk.Dialer {
 type resumingConn struct {
 	net.Conn
 	frames   atomic.Int64 // written; the first is the connect request
+	resumes  atomic.Bool  // that names a session
+	answerIn time.Duration
 	released chan struct{}
 	release  func()
 }
@@ -40,11 +44,21 @@ func (c *resumingConn) Write(frame []byte) (int, error) {
 	if c.frames.Add(1) == 1 {
 		if binary.BigEndian.Uint64(frame[sessionAt:]) == 0 {
 			c.release()
+		} else {
+			c.resumes.Store(true)
 		}
 	} else if binary.BigEndian.Uint32(frame[opAt:]) == setWatches {
 		c.release()
 	}
 	return c.Conn.Write(frame)
+}
+
+// SetReadDeadline is called by the library before each answer. The first is that to the connect request.
+func (c *resumingConn) SetReadDeadline(t time.Time) error {
+	if c.resumes.Swap(false) {
+		t = time.Now().Add(c.answerIn)
+	}
+	return c.Conn.SetReadDeadline(t)
 }
 
 func (c *resumingConn) Read(b []byte) (int, error) {

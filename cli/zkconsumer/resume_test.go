@@ -25,7 +25,7 @@ func TestAnswersWaitForTheWatches(t *testing.T) {
 				near, server := net.Pipe()
 				defer near.Close()
 				go func() { _, _ = io.Copy(io.Discard, server) }()
-				client, _ := watchesFirst(func(string, string, time.Duration) (net.Conn, error) { return near, nil })("", "", 0)
+				client, _ := watchesFirst(func(string, string, time.Duration) (net.Conn, error) { return near, nil }, time.Second)("", "", 0)
 				request := func(op uint32) []byte { return binary.BigEndian.AppendUint32(make([]byte, 8), op) }
 				began := time.Now()
 				ask := func(frame []byte) time.Duration {
@@ -46,6 +46,27 @@ func TestAnswersWaitForTheWatches(t *testing.T) {
 					}
 				}
 			})
+		})
+	}
+}
+
+// A frozen server takes connections and answers nothing. A session goes on to the next one while it lives.
+func TestNoSessionWaitsForAFrozenServer(t *testing.T) {
+	const answerIn, library = time.Second, time.Minute
+	for session, wants := range map[uint64][]time.Duration{0: {library}, 7: {answerIn, library}} { // for the connect request, and for later ones
+		synctest.Test(t, func(t *testing.T) {
+			near, server := net.Pipe()
+			defer near.Close()
+			go func() { _, _ = io.Copy(io.Discard, server) }()
+			client, _ := watchesFirst(func(string, string, time.Duration) (net.Conn, error) { return near, nil }, answerIn)("", "", 0)
+			_, _ = client.Write(binary.BigEndian.AppendUint64(make([]byte, 20), session))
+			for _, want := range wants {
+				began := time.Now()
+				_ = client.SetReadDeadline(began.Add(library))
+				if _, err := client.Read(make([]byte, 1)); err == nil || time.Since(began) != want {
+					t.Errorf("session %d: %v after %v, want an end after %v", session, err, time.Since(began), want)
+				}
+			}
 		})
 	}
 }
