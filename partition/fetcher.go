@@ -565,7 +565,16 @@ func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition
 	if start <= l.LogStart() || start > l.LogEnd() {
 		return nil
 	}
-	return r.checkDisk("raise the log start", l, r.setLogStart(l, start, "the leader deletes them"))
+	err := r.checkDisk("raise the log start", l, r.setLogStart(l, start, "the leader deletes them"))
+	switch {
+	case l.LogStart() < start && l.Failed() == nil && Code(err) == ErrStorage.Code:
+		r.refusedByDisk(err) // so it asks to leave the ISR, all of which the leader waits for
+	case err == nil && matches:
+		r.mu.Lock()
+		r.s.refusal = nil
+		r.mu.Unlock()
+	}
+	return err
 }
 
 // truncate cuts the log to where it left the leader's: the leader's largest epoch at most ours, and its end. That is the leader's log start if compaction has

@@ -77,7 +77,7 @@ type replicaState struct {
 	// startWatch: the log start of a follower has risen, or the role changed.
 	startWatch watchers
 	failure    error
-	refusal    error          // why the disk refused the last append (not for want of room); nil once one succeeded
+	refusal    error          // why the disk refused the last append or log start (not for want of room); nil once one succeeded
 	yielded    bool           // it has handed over because of that: where all disks refuse, the last one to lead stays
 	overEpoch  id.LeaderEpoch // this process may not lead at or below it: what followers have of that epoch may not be here
 	damagedAt  id.Offset      // bytes from here on are damaged; -1: none
@@ -118,7 +118,8 @@ func (r *replica) leaderLocked(now time.Duration) replication.Leader {
 	l := replication.Leader{
 		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: r.s.replicas, ISR: r.s.isr, Eligible: r.s.eligible, Followers: r.s.lead.followers,
 		Start: r.s.log.LogStart(), DeletesFrom: r.s.log.DeletesFrom(), End: r.s.log.LogEnd(), Synced: r.syncedEnd(r.s.log), Took: r.s.lead.epochStart,
-		MinISR: r.minISRLocked(), Lag: r.m.lag.at(now), LagMax: r.m.cfg.ReplicaLagMax, View: r.m.view(),
+		Unagreed: r.unagreedLocked(),
+		MinISR:   r.minISRLocked(), Lag: r.m.lag.at(now), LagMax: r.m.cfg.ReplicaLagMax, View: r.m.view(),
 	}
 	if p := r.s.lead.pending; p != nil {
 		l.Asked = p.isr
@@ -231,10 +232,18 @@ func (r *replica) shownLocked(hw id.Offset) (wait time.Duration, err error) {
 	if hw < r.s.lead.epochStart {
 		return parkedForEvent, fmt.Errorf("%w: the high watermark of %s was %d, epoch %d began at %d", ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
 	}
-	if r.s.startAgreed < r.s.lead.tookStart {
+	if r.unagreedLocked() > 0 {
 		return parkedForEvent, fmt.Errorf("%w: %s begins at %d, and a replica that may lead next is not known to", ErrOffsetNotAvailable, r, r.s.lead.tookStart)
 	}
 	return 0, nil
+}
+
+// unagreedLocked is the log start that this leader took over, until it is agreed; then 0.
+func (r *replica) unagreedLocked() id.Offset {
+	if r.s.startAgreed < r.s.lead.tookStart {
+		return r.s.lead.tookStart
+	}
+	return 0
 }
 
 // rightLocked is the right to serve (docs/design/leases.md).
@@ -351,7 +360,7 @@ func (r *replica) refusedByDisk(err error) {
 	r.s.yielded = r.s.yielded || yields
 	r.mu.Unlock()
 	if !quiet {
-		r.logger.Error("append refused by the disk; nothing is lost", slog.String("role", role.String()), slog.Any("error", err))
+		r.logger.Error("write refused by the disk; nothing is lost", slog.String("role", role.String()), slog.Any("error", err))
 	}
 	if yields {
 		r.m.resign(r, epoch, id.NoBroker)

@@ -275,12 +275,22 @@ func (f *replicaFetch) arrive(it *replicaItem, now time.Duration) {
 		r.startsChangedLocked()
 	}
 	follower.Leaving = ask.leave
-	if _, diverged := divergence(r.s.log, ask.last, ask.offset); !diverged && ask.offset <= r.s.log.LogEnd() {
+	if _, diverged := divergence(r.s.log, ask.last, ask.offset); !diverged && ask.offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, ask) {
 		r.noteFetchLocked(from, ask.offset, f.stamp, f.stamped, now)
 	} else {
 		r.s.lead.right.Fetched(from, f.stamp, f.stamped, now)
 	}
 	r.hearLocked(from.Broker, reach{ask.last, ask.offset})
+}
+
+// skipsLocked says that a follower's log is empty, and begins above this one. It has no record that could tell where the two part. After an unclean
+// election it would never get what this leader wrote below, and have the others delete that when it leads. So it starts anew, unless it may lead already.
+func (r *replica) skipsLocked(b id.BrokerID, ask *replicaAsk) bool {
+	if ask.last >= 0 || ask.start != ask.offset || ask.offset <= max(r.s.log.LogStart(), r.s.lead.start) {
+		return false
+	}
+	leader := r.leaderLocked(0)
+	return !leader.Counts(b)
 }
 
 // leave notes the end of the fetch's being parked.
@@ -379,6 +389,7 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 	if out.LogStartOffset = int64(start); start > r.s.startAgreed {
 		out.UnknownTags.Set(tagStartNamed, nil)
 	}
+	skips := r.leadsLocked(ask.epoch) == nil && r.skipsLocked(f.s.from.Broker, ask)
 	r.mu.Unlock()
 	if end, diverged := divergence(l, ask.last, ask.offset); diverged {
 		if end.Epoch < 0 { // an epoch newer than ours, and we lead: the follower cuts it all off
@@ -387,7 +398,7 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 		out.DivergingEpoch.Epoch, out.DivergingEpoch.EndOffset = int32(end.Epoch), int64(end.End)
 		return false, nil
 	}
-	if ask.offset < l.LogStart() || ask.offset > l.LogEnd() {
+	if ask.offset < l.LogStart() || ask.offset > l.LogEnd() || skips {
 		return false, fmt.Errorf("%w: %s has %d to %d, asked for %d", ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), ask.offset)
 	}
 	slowed := r.conf.Load().throttledOut.has(r.tp.Partition) && !r.row.Load().HasCommitted(f.s.from.Broker)

@@ -25,6 +25,7 @@ type Leader struct {
 	DeletesFrom id.Offset // compaction has dropped deletes and markers below
 	Synced      id.Offset // up to where it counts for replication
 	Took        id.Offset // log end when the leader took over: the high watermark is not shown below it
+	Unagreed    id.Offset // log start when the leader took over, as long as nothing is shown because it is not agreed; else 0
 
 	MinISR int           // min.insync.replicas
 	Lag    time.Duration // the time that followers are measured by
@@ -255,7 +256,8 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 }
 
 // NextISR is who should be in the ISR. Members that were not caught up for LagMax, that the metadata holds dead, or that ask for it or lack deletes
-// (while enough remain) leave; a follower that has all up to the high watermark and to what was taken over, deletes too, and has deleted what is
+// (while enough remain) leave. One that asks for it and keeps this leader from showing its log start leaves in any case.
+// A follower that has all up to the high watermark and to what was taken over, deletes too, and has deleted what is
 // deleted here, joins. Only a leader that may serve lets a follower join: before that, an earlier one may still be serving.
 func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	isr := slices.DeleteFunc(slices.Clone(l.ISR), func(b id.BrokerID) bool {
@@ -263,7 +265,7 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 		return f != nil && l.lagging(b, f)
 	})
 	for _, b := range l.Replicas {
-		if f := l.Followers[b]; f != nil && (f.Leaving || l.Lacks(b)) && len(isr) > l.MinISR {
+		if f := l.Followers[b]; f != nil && ((f.Leaving || l.Lacks(b)) && len(isr) > l.MinISR || f.Leaving && max(f.Start, 0) < l.Unagreed) {
 			isr = slices.DeleteFunc(isr, func(m id.BrokerID) bool { return m == b })
 		}
 	}

@@ -1,0 +1,114 @@
+package partition
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// tenRecords is a cluster whose three replicas of t-0 have ten records, and know that they are committed. Broker 1 leads.
+func tenRecords(t *testing.T, cfg Config) *cluster {
+	c := newCluster(t, 3, cfg)
+	c.createTopic("t", 1, []int32{1, 2, 3})
+	c.write(10)
+	time.Sleep(time.Second)
+	return c
+}
+
+func (c *cluster) write(records int) {
+	for range records {
+		mustProduce(c.t.(*testing.T), c.leader("t", 0), "t", 0, "v")
+	}
+}
+
+func (c *cluster) deleteBelow(offset id.Offset) error {
+	return c.leader("t", 0).m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: offset}}, time.Second)[0].Err
+}
+
+func (c *cluster) wantStart(want id.Offset) {
+	c.t.Helper()
+	leader := c.leader("t", 0)
+	if marks, err := leader.m.Marks("t", 0); err != nil || marks.LogStart != want {
+		c.t.Errorf("broker %d shows %+v, %v; want a log start of %d", leader.id, marks, err, want)
+	}
+}
+
+// A follower whose disk refuses the new log start leaves the ISR, also below min.insync.replicas. Else the next leader shows nothing for as long as that lasts.
+func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
+	for _, refusal := range []error{unix.EIO, unix.ENOSPC} {
+		for _, minISR := range []int{2, 3} {
+			t.Run(fmt.Sprintf("%v, min.insync.replicas %d", refusal, minISR), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := tenRecords(t, Config{MinISR: minISR})
+					noNewFiles := func(op vfs.Op) error {
+						if op.Kind == vfs.OpCreate && strings.HasPrefix(op.Name, "data/t-0") {
+							return refusal
+						}
+						return nil
+					}
+					c.brokers[3].fault.Store(&noNewFiles)
+					if c.deleteBelow(5) == nil {
+						t.Fatal("DeleteRecords is answered, and broker 3 has not deleted")
+					}
+					c.elect("t", 0, 2)
+					c.wantStart(5)
+
+					c.brokers[3].fault.Store(nil)
+					c.waitISR("t", 0, 3)
+					r := c.brokers[3].m.find(id.TopicPartition{Topic: "t"})
+					r.mu.Lock()
+					defer r.mu.Unlock()
+					if r.s.refusal != nil {
+						t.Errorf("its disk works again, and it still tells of %v", r.s.refusal)
+					}
+				})
+			})
+		}
+	}
+}
+
+// A replica is away with an empty log, while an unclean leader writes other records at offsets that were deleted there. It gets them, and has them when it leads.
+// One that was filled anew does not know the epoch of its last record.
+func TestEmptyLogSkipsNothingOfAnUncleanLeader(t *testing.T) {
+	for _, anew := range []bool{false, true} {
+		t.Run(fmt.Sprintf("filled anew: %v", anew), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := tenRecords(t, Config{MinISR: 1})
+				c.away(3)
+				if anew {
+					c.away(2)
+				}
+				c.write(5)
+				must(t, c.deleteBelow(15))
+				if anew {
+					c.brokers[2].start()
+					c.waitISR("t", 0, 2)
+				}
+				c.away(2, 1)
+				c.brokers[3].start()
+				row, tid := c.row("t", 0), id.TopicID{1, 1}
+				c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
+					{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: 3, Unclean: true},
+				}}}})
+				c.write(10)
+				c.brokers[2].start()
+				c.waitISR("t", 0, 2)
+				if !c.elect("t", 0, 2) {
+					t.Fatalf("broker 2 cannot lead: %+v", c.row("t", 0))
+				}
+				if got, err := c.leader("t", 0).read("t", 0, 10); err != nil || len(got) != 10 {
+					t.Errorf("%d are left of the 10 records that the unclean leader acknowledged, %v", len(got), err)
+				}
+			})
+		})
+	}
+}
