@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -254,6 +255,40 @@ func (c *cluster) overwrite() {
 		must(c.t, c.leader("t", 0).produce("t", 0, -1, time.Minute, keyValue(c.t, fmt.Sprint("k", i%3), fmt.Sprint("v", i))).Err)
 		time.Sleep(100 * time.Millisecond)
 	}
+}
+
+// A replica is elected with an empty log, and hands over to one that has more. The first batch that it gets then lies behind a hole, and is older than its own epoch.
+func TestWhoLedWithoutRecordsIsFilledFromACompactedLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := compacting(t)
+		c.overwrite()
+		c.resume(c.backup())
+		emptied := c.brokers[1]
+		must(t, vfs.RemoveAll(emptied.disk, "data/t-0"))
+		emptied.start()
+		eventually(t, "the empty log to be elected", func() bool {
+			r := emptied.m.find(id.TopicPartition{Topic: "t"})
+			if r == nil {
+				return false
+			}
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return r.s.role == leading
+		})
+		c.brokers[2].start()
+		c.brokers[3].start()
+		c.leader("t", 0)
+		c.waitISR("t", 0, 3)
+
+		epochs := func() []log.EpochStart { return emptied.m.find(id.TopicPartition{Topic: "t"}).s.log.Epochs() }
+		before := epochs()
+		emptied.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		emptied.start()
+		c.waitISR("t", 0, 3)
+		if after := epochs(); len(before) != 1 || !slices.Equal(before, after) {
+			t.Errorf("its epochs are %v, and %v after a kill", before, after)
+		}
+	})
 }
 
 // A leader dies with a record that nobody else has. Compaction drops the first records of its successor, so a replica that is filled afterwards does not

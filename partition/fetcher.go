@@ -504,7 +504,7 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 		before := l.LogEnd()
 		_, err = l.AppendAsFollower(part.RecordBatches, r.m.logNow())
 		wrote = l.LogEnd() > before
-		if errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous) || errors.Is(err, log.ErrStaleEpoch) {
+		if l.Failed() == nil && (errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous) || errors.Is(err, log.ErrStaleEpoch)) {
 			r.logger.Error("batch from the leader refused", slog.Any("error", err))
 		} else if err != nil {
 			if err = r.checkDisk("append what was fetched", l, err); l.Failed() == nil && Code(err) == ErrStorage.Code {

@@ -196,6 +196,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 			return l.fail("append", err) // both callers checked: a broken invariant
 		}
 		if n := len(epochs); n == 0 || epochs[n-1].Epoch != b.LeaderEpoch() {
+			epochs = cutEpochs(epochs, next.end) // one without records goes, also if this batch lies behind a hole
 			if epochs, err = addEpoch(epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()}); err != nil {
 				return l.fail("append", err)
 			}
