@@ -107,6 +107,7 @@ type broker struct {
 	absentSince time.Duration
 	flying      bool // a command about it is on its way
 
+	heard        time.Duration // when its last report came that counted; 0: none in this term
 	applied      id.Index      // the highest that it has reported
 	waitingSince time.Duration // its first report of applied while there was more to apply; 0: none
 	standsStill  bool          // as of its last report
@@ -200,6 +201,7 @@ func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index
 		if m.reported(applied, c.view.Index(), now); m.standsStill {
 			return false
 		}
+		m.heard = now
 	}
 	c.book.Heard(b, applied, now)
 	for _, s := range touched {
@@ -295,10 +297,12 @@ func (c *Controller) Applied(v *state.View, changes []state.Change, now time.Dur
 		switch ch.Kind {
 		case state.BrokerRegistered:
 			if row, ok := v.Broker(ch.Broker); ok {
+				c.reportsEnded(ch.Broker, now)
 				c.brokers[ch.Broker] = &broker{epoch: row.Epoch, absentSince: now}
 				c.book.Registered(ch.Broker, now)
 			}
 		case state.BrokerFenced:
+			c.reportsEnded(ch.Broker, now)
 			if m := c.brokers[ch.Broker]; m != nil {
 				m.absentSince = now
 			}
@@ -503,11 +507,22 @@ func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {
 	return tps
 }
 
+// reportsEnded takes in that an incarnation reports no more. What it heard of its sessions since its last report is lost.
+func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration) {
+	if m := c.brokers[b]; m != nil && m.heard != 0 {
+		c.sessions.unreported(b, m.heard, now)
+		m.heard = 0
+	}
+}
+
 func (c *Controller) decideSessions(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
 	if c.Deaf(now) { // of sessions too
 		return out
 	}
-	due, next := c.sessions.expired(now)
+	due, next := c.sessions.expired(now, func(b id.BrokerID) bool {
+		m := c.brokers[b]
+		return m != nil && m.heard != 0 && now-m.heard > Quiet
+	})
 	if next > 0 {
 		at(next)
 	}

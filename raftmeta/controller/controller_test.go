@@ -532,6 +532,32 @@ func TestSessionsExpireByTouches(t *testing.T) {
 	}
 }
 
+// A broker answers a ping, and is gone before it reports that. The session has its whole timeout from the ping on, and at most a third more.
+func TestLastPingOfABrokerThatIsGone(t *testing.T) {
+	for name, goes := range map[string]func(*fixture){
+		"killed":  func(f *fixture) { f.c.Dead(1, f.epoch[1]) },
+		"stopped": func(f *fixture) { f.c.Goodbye(1, f.epoch[1]) },
+		"frozen":  func(*fixture) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const timeout = 4 * second
+			f := newFixture(t, 2)
+			s := f.session(timeout)
+			f.begin(0)
+			f.run(timeout*6/10, 1, 2)
+			goes(f) // the ping is now
+			f.run(timeout-lease.ReportEvery/2, 2)
+			if _, ok := f.v.Session(s); !ok {
+				t.Fatal("it expired early")
+			}
+			f.run(timeout/3+lease.ReportEvery, 2)
+			if _, ok := f.v.Session(s); ok {
+				t.Fatal("it lives on")
+			}
+		})
+	}
+}
+
 func TestQuietNamesWhoIsWorthAProbe(t *testing.T) {
 	f := newFixture(t, 2)
 	f.begin(0)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -20,7 +21,8 @@ type session struct {
 	touched  time.Duration
 	timeout  time.Duration
 	attach   uint64
-	expiring bool // a command is on its way
+	broker   id.BrokerID // where its connection is
+	expiring bool        // a command is on its way
 }
 
 func newSessions() sessions { return sessions{rows: map[id.SessionID]*session{}} }
@@ -32,7 +34,7 @@ func (s *sessions) put(row *state.Session, now time.Duration) {
 		r = &session{id: row.ID}
 		s.rows[row.ID] = r
 	}
-	r.touched, r.timeout, r.attach = max(r.touched, now), time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch
+	r.touched, r.timeout, r.attach, r.broker = max(r.touched, now), time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch, row.Broker
 	s.next = 0
 }
 
@@ -41,6 +43,15 @@ func (s *sessions) remove(i id.SessionID) { delete(s.rows, i) }
 func (s *sessions) touch(i id.SessionID, now time.Duration) {
 	if r := s.rows[i]; r != nil {
 		r.touched = max(r.touched, now)
+	}
+}
+
+// unreported touches the sessions of a broker that is gone, as late as it may have answered their pings: for a third of the timeout after its last report.
+func (s *sessions) unreported(b id.BrokerID, lastReport, now time.Duration) {
+	for _, r := range s.rows {
+		if r.broker == b {
+			r.touched = max(r.touched, min(now, lastReport+r.timeout/3))
+		}
 	}
 }
 
@@ -74,7 +85,8 @@ func (s *sessions) again(i id.SessionID, decided bool, now time.Duration) {
 
 // expired returns the sessions whose time is up, in the order of their ids, and when to look again; 0 if there are none.
 // Touches only move deadlines later, so nothing is looked at before the earliest one known.
-func (s *sessions) expired(now time.Duration) (due []*session, next time.Duration) {
+// A session waits while a report of its broker is overdue: either that comes, or the broker is fenced.
+func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (due []*session, next time.Duration) {
 	if len(s.rows) == 0 {
 		return nil, 0
 	}
@@ -82,7 +94,11 @@ func (s *sessions) expired(now time.Duration) (due []*session, next time.Duratio
 		return nil, s.next
 	}
 	for _, r := range s.rows {
-		switch end := r.touched + r.timeout; {
+		end := r.touched + r.timeout
+		if now >= end && overdue(r.broker) {
+			end = now + lease.ReportEvery/2
+		}
+		switch {
 		case r.expiring:
 		case now >= end:
 			r.expiring = true
