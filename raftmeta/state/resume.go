@@ -66,7 +66,9 @@ func (s *State) Outdated() {
 // have been used here. All brokers have to register again; the ISRs stay as they were known last, and the first leaders compare their logs.
 func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	next := freshAt(max(s.index, after), now)
-	s.index, s.term, s.changes = id.Index(next.number(0)), max(max(s.term, term)+leap, id.Term(next)), nil
+	// Two nodes may be recovered in the same second. Raft would take their states for the same if both had one index and term.
+	apart := id.Index(now.Nanosecond() % (1 << perEpoch / 2))
+	s.index, s.term, s.changes = id.Index(next.number(0))+apart, max(max(s.term, term)+leap, id.Term(next)), nil
 	zx := s.zxid()
 	s.meta.NextProducer = next.number(s.meta.NextProducer)
 	s.meta.NextSession = next.number(s.meta.NextSession)

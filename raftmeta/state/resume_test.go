@@ -86,3 +86,14 @@ func TestResumeGivesNoNumberTwice(t *testing.T) {
 		})
 	}
 }
+
+// Raft takes two snapshots with one index and term for the same. So nodes that are recovered in the same second go on at different entries.
+func TestResumeTwiceInOneSecond(t *testing.T) {
+	f := newFold(t)
+	f.broker(1, "first")
+	now := time.Date(2026, 12, 24, 14, 0, 0, 0, time.UTC)
+	one, other := roundTrip(t, f.s).Resume(0, 0, now), roundTrip(t, f.s).Resume(0, 0, now.Add(3*time.Millisecond))
+	if one.Index() == other.Index() {
+		t.Errorf("both go on at entry %d", one.Index())
+	}
+}
