@@ -229,7 +229,7 @@ func isFromHere(r *http.Request) bool {
 
 // isForwarded says that a proxy asks for somebody else.
 func isForwarded(r *http.Request) bool {
-	return r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != ""
+	return r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("X-Real-IP") != ""
 }
 
 // isOwnName says whether a client calls this machine by its address, or by a name that nobody elsewhere can give it. A browser here may be led to this port

@@ -166,8 +166,10 @@ func TestLoginsWithoutAuthorizer(t *testing.T) {
 		}
 	}
 	// Nobody has been given the cluster, so who has a login changes it from its own machine alone.
-	if code, text := ask(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", "X-Forwarded-For", "10.1.2.3"); code != http.StatusForbidden || strings.Contains(text, "ticket") {
-		t.Errorf("from elsewhere: %d %s", code, text)
+	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Real-IP"} {
+		if code, text := ask(t, client, "POST", "http://"+c.Addr().String()+"/v1/cluster/token", "alice", header, "10.1.2.3"); code != http.StatusForbidden || strings.Contains(text, "ticket") {
+			t.Errorf("from elsewhere, by %s: %d %s", header, code, text)
+		}
 	}
 	// A browser sends its user's login along with what another site has it ask.
 	for _, h := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Origin", "https://elsewhere.example"}} {
