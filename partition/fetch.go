@@ -262,6 +262,9 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	if err != nil {
 		return failedResult(err), 0
 	}
+	if r.s.role == following && res.LogStart > r.s.startAgreed {
+		res.LogStart = -1 // the leader may still show a lower one
+	}
 	return res, 0
 }
 

@@ -112,3 +112,27 @@ func TestEmptyLogSkipsNothingOfAnUncleanLeader(t *testing.T) {
 		})
 	}
 }
+
+// A follower deletes before its leader does. Its readers hear of no log start until all who may lead have it.
+func TestNearbyReadersSeeAnAgreedLogStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{ReadNearby: true})
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		leader := c.leader("t", 0)
+		for range 10 {
+			mustProduce(t, leader, "t", 0, "v")
+		}
+		shown := func() FetchResult {
+			return c.brokers[2].m.Fetch(context.Background(), &FetchRequest{Version: 11, MaxBytes: 1 << 20, Rack: "rack-2", Listener: "L",
+				Items: []FetchItem{{Topic: "t", Offset: 7, LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
+		}
+		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+		time.Sleep(time.Second) // its last fetch is answered
+		leader.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)
+		if res := shown(); res.Err != nil || res.LogStart != -1 || c.logStart(2) != 5 {
+			t.Errorf("its log begins at %d, and it shows %d, %v", c.logStart(2), res.LogStart, res.Err)
+		}
+		c.brokers[3].cut.Clear()
+		eventually(t, "the follower to show the log start", func() bool { return shown().LogStart == 5 })
+	})
+}

@@ -118,8 +118,8 @@ func (r *replica) leaderLocked(now time.Duration) replication.Leader {
 	l := replication.Leader{
 		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: r.s.replicas, ISR: r.s.isr, Eligible: r.s.eligible, Followers: r.s.lead.followers,
 		Start: r.s.log.LogStart(), DeletesFrom: r.s.log.DeletesFrom(), End: r.s.log.LogEnd(), Synced: r.syncedEnd(r.s.log), Took: r.s.lead.epochStart,
-		Unagreed: r.unagreedLocked(),
-		MinISR:   r.minISRLocked(), Lag: r.m.lag.at(now), LagMax: r.m.cfg.ReplicaLagMax, View: r.m.view(),
+		Named: r.s.lead.start, Unagreed: r.unagreedLocked(),
+		MinISR: r.minISRLocked(), Lag: r.m.lag.at(now), LagMax: r.m.cfg.ReplicaLagMax, View: r.m.view(),
 	}
 	if p := r.s.lead.pending; p != nil {
 		l.Asked = p.isr

@@ -25,6 +25,7 @@ type Leader struct {
 	DeletesFrom id.Offset // compaction has dropped deletes and markers below
 	Synced      id.Offset // up to where it counts for replication
 	Took        id.Offset // log end when the leader took over: the high watermark is not shown below it
+	Named       id.Offset // where followers are told to begin, if that is above Start
 	Unagreed    id.Offset // log start when the leader took over, as long as nothing is shown because it is not agreed; else 0
 
 	MinISR int           // min.insync.replicas
@@ -271,7 +272,7 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	}
 	for _, b := range l.Replicas {
 		f := l.Followers[b]
-		if f == nil || f.Leaving || slices.Contains(l.ISR, b) || f.End < max(hw, l.Took) || f.Start < l.Start || l.Lacks(b) || !l.eligible(b, f.Epoch) || l.lagging(b, f) {
+		if f == nil || f.Leaving || slices.Contains(l.ISR, b) || f.End < max(hw, l.Took) || f.Start < max(l.Start, l.Named) || l.Lacks(b) || !l.eligible(b, f.Epoch) || l.lagging(b, f) {
 			continue
 		}
 		if !mayServe() {
