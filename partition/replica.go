@@ -233,7 +233,7 @@ func (r *replica) shownLocked(hw id.Offset) (wait time.Duration, err error) {
 		return parkedForEvent, fmt.Errorf("%w: the high watermark of %s was %d, epoch %d began at %d", ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
 	}
 	if r.unagreedLocked() > 0 {
-		return parkedForEvent, fmt.Errorf("%w: %s begins at %d, and a replica that may lead next is not known to", ErrOffsetNotAvailable, r, r.s.lead.tookStart)
+		return parkedForEvent, fmt.Errorf("%w: %s begins at %d, and a replica that may lead next may still begin lower", ErrOffsetNotAvailable, r, r.s.lead.tookStart)
 	}
 	return 0, nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // Retention. The leader alone decides what is too old or too much. Followers take the new log start over with their next fetch, and delete what is
-// below; the leader does so last, and tells them that the start is agreed. A follower that leads next without having heard that shows nothing until it is.
+// below; the leader does so last, and tells them that the start is agreed. A new leader serves no consumer until its log start is agreed.
 
 // retain deletes old segments of all partitions that are led here, time and again.
 func (m *Manager) retain(ctx context.Context) {

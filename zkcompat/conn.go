@@ -298,7 +298,7 @@ func (c *conn) drain() {
 		c.queue[0] = request{}
 		c.queue = c.queue[1:]
 		c.queued -= r.size()
-		if c.unheard { // it counts for the frame that could be read now, if that were as small
+		if c.unheard { // a large request waits for room: each answer before it renews the session
 			c.heard.Store(int64(r.came + took))
 		}
 		c.cond.Broadcast()

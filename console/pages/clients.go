@@ -115,7 +115,7 @@ func clientsFile(all []Guest, silent []id.BrokerID) *download {
 	return &download{name + ".csv", b.Bytes()}
 }
 
-// formula is how one may begin, at each place where a cell may: in many countries a spreadsheet splits lines at semicolons.
+// formula matches the first character of a formula wherever a cell may begin. In many countries a spreadsheet splits lines at semicolons.
 var formula = regexp.MustCompile(`(^|[;\t\r\n])([-=+@" ])`)
 
 // noFormula keeps a spreadsheet from running what a client has called itself.

@@ -36,7 +36,7 @@ const (
 	mostShown     = 8 << 10 // of one value, and of all headers of a record
 	mostHeaders   = 100     // of one record
 	mostNested    = 50      // levels of JSON: each makes all lines within it longer
-	mostIndented  = 8       // times as long may JSON become by that
+	mostIndented  = 8       // indenting may make JSON this many times as long
 	allPartitions = 64      // of a topic with more, one partition is shown
 	mostFetches   = 8       // until the newest are found behind large ones
 )

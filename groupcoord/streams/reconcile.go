@@ -82,8 +82,8 @@ func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role)
 	}
 }
 
-// moveIn is for a member that joins again from another process, in the place of the one called was. It works on nothing yet. It keeps only those tasks
-// that this process does not have already.
+// moveIn is for a member that joins again from another process. It keeps only the tasks that this process does not have already. It works on nothing
+// yet, so it has nothing to revoke. was is its former member id.
 func (c *Protocol) moveIn(g *group.Group, m *state.Member, was string) {
 	free, sm := c.free(g, &state.Member{ID: was, Streams: m.Streams}), m.Streams
 	kept := func(tasks state.TaskSet, as role) state.TaskSet {
