@@ -72,7 +72,7 @@ var plants = []plant{
 		{"zkcompat/server.go", "return s.cfg.UngatedPings ||", "return PLANTED || s.cfg.UngatedPings ||"},
 		{"integration/simulate/sessions.go", "return n.clock()-max(n.answered", "return PLANTED || n.clock()-max(n.answered"}}},
 	{"former-silence", "a new Raft leader counts the silence before its term", []edit{
-		{"raftmeta/controller/sessions.go", "r.touched, r.timeout, r.attach = ", "if PLANTED && r.timeout == 0 { now -= time.Duration(row.TimeoutMs) * time.Millisecond * 4 / 5 }; r.touched, r.timeout, r.attach = "}}},
+		{"raftmeta/controller/sessions.go", "r.touched, r.timeout, r.attach, r.broker = ", "if PLANTED && r.timeout == 0 { now -= time.Duration(row.TimeoutMs) * time.Millisecond * 4 / 5 }; r.touched, r.timeout, r.attach, r.broker = "}}},
 	{"ephemeral-stays", "an ephemeral node outlives its session", []edit{
 		{"raftmeta/state/apply_znodes.go", "s.removeNode(k[len(prefix):], zx)", "if !PLANTED { s.removeNode(k[len(prefix):], zx) }"}}},
 	{"stable-inclusive", "readers of committed records get the one at the last stable offset", []edit{
