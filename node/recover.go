@@ -62,7 +62,7 @@ func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 // runs finds another node of the cluster that answers; "" if there is none. A healthy majority would follow this node, and forget what is newer.
 func (r *Remains) runs() (addr string) {
 	r.log.View().Brokers(func(b *state.Broker) bool {
-		if b.Directory == r.dir.Directory || b.Cluster.Port == 0 {
+		if b.Directory == r.dir.Directory || b.Cluster.Port == 0 || b.Liveness == state.Unregistered {
 			return true
 		}
 		if c, err := net.DialTimeout("tcp", hostPort(b.Cluster), 2*time.Second); err == nil {

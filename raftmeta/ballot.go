@@ -41,6 +41,9 @@ type ballotPaper struct {
 	Gone     bool   `json:"gone,omitempty"`     // entries that it had stored are lost with it
 	Undone   bool   `json:"undone,omitempty"`   // the next start is to accept that the others have lost committed entries
 	Back     bool   `json:"back,omitempty"`     // the whole directory is older than the node: see Node.RolledBack
+
+	Recovered uint64 `json:"recovered,omitempty"` // after Recover, until it may lead: 1 + the last entry that it was recovered with
+	GivenUp   bool   `json:"givenUp,omitempty"`   // the next start is to drop the log: see giveUp
 }
 
 // ballot is the file of term and vote, raft's StableStore.

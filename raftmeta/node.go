@@ -121,6 +121,9 @@ func (n *Node) Start() (err error) {
 	}); err != nil {
 		return errors.Join(err, n.stores.close())
 	}
+	if err := n.stores.dropGivenUp(); err != nil {
+		return errors.Join(err, n.stores.close())
+	}
 	if err := n.stores.acceptLoss(n.cfg.Dir); err != nil {
 		return errors.Join(err, n.stores.close())
 	}
@@ -182,7 +185,7 @@ func (n *Node) open() error {
 	i := &instance{p: n.tr.open(), notify: make(chan bool, 16), events: make(chan raft.Observation, 64), quit: make(chan struct{})}
 	n.fsm.broken = nil // no FSM goroutine runs now
 	k := n.raftConfig(i.notify)
-	if n.recall.is(asking) && n.stores.ballot.paper().Lost != "" { // the log may name no other voter any more
+	if p := n.stores.ballot.paper(); n.recall.is(asking) && (p.Lost != "" || p.Recovered > 0) { // the log may name no other voter any more
 		k.HeartbeatTimeout, k.ElectionTimeout = never*time.Microsecond, never*time.Microsecond
 	}
 	r, err := raft.NewRaft(k, n.fsm, n.stores.log, termStore{n.stores.ballot, n.fail}, n.stores.snaps, i.p)

@@ -55,6 +55,10 @@ type memory struct {
 
 	ConfIndex uint64           `json:"confIndex"` // the newest configuration that it knows
 	Voters    []id.DirectoryID `json:"voters"`
+
+	Leads     uint64 `json:"leads,omitempty"`     // the term in which the sender leads
+	GoesOn    bool   `json:"goesOn,omitempty"`    // see Node.goesOn
+	Recovered uint64 `json:"recovered,omitempty"` // see ballotPaper
 }
 
 // recall is a node's knowledge of its own memory.
@@ -306,11 +310,16 @@ func (n *Node) tells(to id.DirectoryID) (m memory, err error) {
 	if m.Mine, err = n.reach(); err != nil {
 		return m, err
 	}
+	leads := n.leaderTerm()
 	end, err := n.stores.log.reaches()
-	m.EndIndex, m.EndTerm = end.index, end.term
+	if m.EndIndex, m.EndTerm = end.index, end.term; leads == n.leaderTerm() {
+		m.Leads = leads
+	}
+	m.Recovered = n.stores.ballot.paper().Recovered // before GoesOn: a node that just begins to lead says one of the two
 	m.Yours, m.Sound = n.stores.others.remembered(to), n.stores.ballot.paper().Lost == ""
 	own := n.config()
 	m.ConfIndex, m.Voters = own.index, own.voters
+	m.GoesOn = n.goesOn(own)
 	return m, err
 }
 
@@ -341,7 +350,14 @@ func (n *Node) ask(to id.DirectoryID) {
 	r.mu.Lock()
 	_, heard := r.heard[to]
 	r.mu.Unlock()
+	snapshot := n.stores.log.snapshot()
 	mine, answer, err := n.exchange(to, heard)
+	if err == nil {
+		n.meetRival(to, answer)
+	}
+	if err == nil && n.outlasts(snapshot, answer) {
+		n.giveUp(to, answer, fmt.Sprintf("the leader %s has other metadata than this node, for `cluster recover` was run on two nodes", to))
+	}
 	if err == nil && !heard { // first what it remembers, then what it is to remember: an answer may be lost
 		n.hearOfMyself(to, answer.Yours)
 		mine, answer, err = n.exchange(to, true)
@@ -382,6 +398,12 @@ func (n *Node) handleRecall(_ context.Context, from id.DirectoryID, p []byte) ([
 	var q memory
 	if err := json.Unmarshal(p, &q); err != nil {
 		return nil, fmt.Errorf("%w: %w", errBadRequest, err)
+	}
+	n.meetRival(from, q)
+	if n.outlasts(n.stores.log.snapshot(), q) { // the question may be old: this node asks back
+		n.recall.mu.Lock()
+		delete(n.recall.told, from)
+		n.recall.mu.Unlock()
 	}
 	m, err := n.tells(from) // before what it says of itself is noted
 	if err != nil {
@@ -444,8 +466,14 @@ func (n *Node) judge() error {
 	newest := r.newest(own)
 	heard, term, bar := r.witnesses(newest.voters)
 	need := len(newest.voters)/2 + 1
-	lost := n.stores.ballot.paper().Lost
-	if lost == "" {
+	paper := n.stores.ballot.paper()
+	lost := paper.Lost
+	switch {
+	case paper.GivenUp:
+		return nil
+	case lost == "" && paper.Recovered > 0:
+		return n.beginRecovered(ask)
+	case lost == "":
 		if newest.votes(n.cfg.ID) {
 			need-- // a quorum with itself
 		}
@@ -498,7 +526,7 @@ func (n *Node) learn(bar entryRef) error {
 	if err != nil || end.before(r.bar) {
 		return err
 	}
-	if err := n.stores.ballot.update(func(p *ballotPaper) { p.Lost, p.Gone = "", false }); err != nil {
+	if err := n.stores.ballot.update(func(p *ballotPaper) { p.Lost, p.Gone, p.Recovered = "", false, 0 }); err != nil {
 		return err
 	}
 	n.cfg.Logger.Info("this node has learnt what it had forgotten, and votes again", "entry", end.index, "term", end.term)

@@ -149,11 +149,13 @@ func (r *Remains) Recover(self Server) error {
 	if err != nil {
 		return err
 	}
+	had := uint64(r.state.View().Index())
 	next := r.state.Resume(id.Index(end.index), id.Term(max(end.term, r.stores.ballot.paper().Term)), time.Now())
 	index, term := uint64(next.Index()), uint64(next.Term())
 	// What the others remember of this node counts no more. Without the snapshot that follows this changes nothing.
 	err = errors.Join(r.stores.others.forget(), r.stores.ballot.update(func(p *ballotPaper) {
 		p.Lost, p.Gone, p.Lives, p.Term = "", false, p.Lives+1, term
+		p.Recovered, p.GivenUp = had+1, false
 	}))
 	if err != nil {
 		return err

@@ -242,19 +242,27 @@ func (s *stores) forget(self id.DirectoryID) error {
 	if err != nil || slices.ContainsFunc(conf.Servers, func(m raft.Server) bool { return m.ID != raft.ServerID(self) }) {
 		return err
 	}
+	return s.dropAll()
+}
+
+// dropAll deletes the log, and puts all snapshots aside.
+func (s *stores) dropAll() error {
 	first, last, err := s.log.bounds()
 	if err == nil && last > 0 {
 		err = s.log.inner.DeleteRange(first, last)
 	}
 	if err != nil {
-		return fmt.Errorf("raftmeta: delete the log of a sole voter: %w", err)
+		return fmt.Errorf("raftmeta: delete the log: %w", err)
 	}
 	names, err := s.snaps.names()
 	if err != nil {
 		return err
 	}
 	s.log.noSnapshot()
-	return s.putAside(names)
+	if err := s.putAside(names); err != nil {
+		return err
+	}
+	return s.fs.SyncDir(s.snaps.dir)
 }
 
 // acceptLossFile is made by an operator in the directory of Raft's state, for one start: what this node has lost exists nowhere any more,

@@ -1,0 +1,77 @@
+package raftmeta
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// `cluster recover` makes a node the only voter without asking anybody. It may have been run on two nodes, or the lost voters may be back. Then there are
+// two logs that have nothing in common any more, and Raft cannot tell. One must go. docs/design/membership.md says which.
+
+// goesOn reports whether this node's cluster has a leader, or needs nobody else to get one.
+func (n *Node) goesOn(own config) bool {
+	p := n.stores.ballot.paper()
+	return p.Recovered == 0 && !p.GivenUp && (n.Leader().ID != "" || p.Lost == "" && slices.Equal(own.voters, []id.DirectoryID{n.cfg.ID}))
+}
+
+// meetRival has a recovered node that has not led yet give way: to a cluster that goes on, and to a node that was recovered with newer metadata.
+func (n *Node) meetRival(from id.DirectoryID, m memory) {
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	switch mine := n.stores.ballot.paper().Recovered; {
+	case mine == 0:
+	case m.GoesOn:
+		n.giveUp(from, m, fmt.Sprintf("`cluster recover` has made this node the only voter, but the cluster of node %s has a leader", from))
+	case m.Recovered > mine || m.Recovered == mine && from > n.cfg.ID:
+		n.giveUp(from, m, fmt.Sprintf("`cluster recover` was run on this node and on node %s, whose metadata is at least as new", from))
+	}
+}
+
+// beginRecovered lets a recovered node lead, once it has tried to ask all others. The caller holds recall.mu.
+func (n *Node) beginRecovered(ask []id.DirectoryID) error {
+	for _, d := range ask {
+		if _, heard := n.recall.heard[d]; !heard && n.recall.failed[d] == "" {
+			return nil
+		}
+	}
+	if err := n.stores.ballot.update(func(p *ballotPaper) { p.Recovered = 0 }); err != nil {
+		return err
+	}
+	n.recall.standing.Store(int32(whole))
+	n.requestReopen() // with timers that run
+	return nil
+}
+
+// outlasts reports whether a snapshot of this node ends behind the log of a leader that it has to follow. A leader has all that was committed
+// up to its term, so the two come from different recoveries. The snapshot must be older than what the leader said.
+func (n *Node) outlasts(snapshot entryRef, m memory) bool {
+	return m.Leads > 0 && m.Leads >= n.stores.ballot.paper().Term && m.EndIndex < snapshot.index
+}
+
+// giveUp ends this node. At its next start it puts its log aside, and asks the other for theirs.
+func (n *Node) giveUp(to id.DirectoryID, m memory, why string) {
+	_, err := n.stores.others.told(to, m.Mine)
+	n.fail(errors.Join(fmt.Errorf("raftmeta: %s: start this node again, and it gives its own metadata up and follows. "+
+		"To go on with its own, first stop all nodes and repeat `cluster recover` here", why),
+		err, n.stores.ballot.update(func(p *ballotPaper) { p.GivenUp = true })))
+}
+
+// dropGivenUp removes a log that was given up. Its snapshots are kept under other names.
+func (s *stores) dropGivenUp() error {
+	if !s.ballot.paper().GivenUp {
+		return nil
+	}
+	if err := s.loses("it gave its log up after `cluster recover`", true); err != nil {
+		return err
+	}
+	if err := s.cut(); err != nil {
+		return err
+	}
+	if err := s.dropAll(); err != nil {
+		return err
+	}
+	return s.ballot.update(func(p *ballotPaper) { p.Lives, p.Recovered, p.GivenUp = p.Lives+1, 0, false })
+}
