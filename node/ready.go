@@ -49,6 +49,11 @@ func (n *node) Unready() []console.Reason {
 			"Start them. If their disks are lost for good, do without them: kafka-leader-election.sh --election-type unclean --all-topic-partitions",
 			brokers, len(waiting), waiting[0].Topic, waiting[0].Partition), Serves: true})
 	}
+	if astray := n.parts.Astray(); len(astray) > 0 {
+		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. "+
+			"If they had moved, reassign them to the brokers whose /healthz?verbose names their directories. If their topic was deleted, delete it again. "+
+			"Else they begin empty by kafka-leader-election.sh --election-type unclean", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
+	}
 	return why
 }
 

@@ -42,6 +42,7 @@ type comparison struct {
 	unclean bool // by an unclean election: what is left leads
 	unsure  bool // nobody knows who has the longest log
 	told    bool // the log says what it waits for
+	astray  bool // metadata was lost, and no replica that it knows has records
 	since   time.Duration
 }
 
@@ -90,6 +91,18 @@ func (m *Manager) Awaited() (partitions []id.TopicPartition, brokers []id.Broker
 	}
 	slices.Sort(brokers)
 	return partitions, slices.Compact(brokers)
+}
+
+// Astray lists the partitions that are not served because their records are on none of their replicas, since metadata was lost.
+func (m *Manager) Astray() (partitions []id.TopicPartition) {
+	for _, r := range m.all() {
+		r.mu.Lock()
+		if c := r.s.lead.compare; r.s.role == leading && c != nil && c.astray {
+			partitions = append(partitions, r.tp)
+		}
+		r.mu.Unlock()
+	}
+	return partitions
 }
 
 // hearLocked takes in what a follower's fetch says of its log.
@@ -141,6 +154,9 @@ func (r *replica) compareLocked() {
 			}
 		}
 	}
+	if r.astrayLocked(lost && silent == 0 && longest.end <= 0) {
+		return
+	}
 	switch all := doubt && silent == 0 && (r.s.lead.compare.unclean || !lost) || lost && missing == 0 && len(r.s.replicas) > 1; {
 	case inISR != self:
 		r.yieldLocked(inISR, own, longestInISR)
@@ -160,6 +176,19 @@ func (r *replica) compareLocked() {
 		r.logger.Warn("metadata was lost: this replica does not lead before all brokers that may have a longer log are back, or an operator does without them: "+
 			"kafka-leader-election.sh --election-type unclean", slog.Any("brokers", awaited))
 	}
+}
+
+// astrayLocked reports whether the partition waits for an operator to say where its records are. empty: this replica has lost its log, and no other has records.
+// Metadata that is older than a move names only brokers that have deleted theirs.
+func (r *replica) astrayLocked(empty bool) bool {
+	c := r.s.lead.compare
+	astray := empty && r.row.Load().MetadataLost
+	if astray && !c.astray {
+		r.logger.Error("metadata was lost, and no replica has the records of this partition. If it had moved, reassign it to the brokers that have them. " +
+			"If it was deleted, delete it again. Else it begins empty by kafka-leader-election.sh --election-type unclean")
+	}
+	c.astray = astray
+	return astray
 }
 
 // yieldLocked hands over to a replica with a longer log.

@@ -185,12 +185,7 @@ func TestPowerLossWaitsForNoDeadReplica(t *testing.T) {
 func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 	unregister := &statepb.Command{Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 3}}}
 	for name, decide := range map[string]func(*cluster) *statepb.Command{
-		"by an unclean election": func(c *cluster) *statepb.Command {
-			row, tid := c.row("t", 0), id.TopicID{1, 1}
-			return &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
-				{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: int32(row.Leader), Unclean: true}, // as broker/43_elect_leaders.go
-			}}}}
-		},
+		"by an unclean election":   uncleanElection,
 		"by forgetting its broker": func(*cluster) *statepb.Command { return unregister },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -222,4 +217,67 @@ func TestOperatorDoesWithoutALostDisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A backup is older than a move, and names only brokers that have deleted their logs. The partition does not begin empty, until an operator says so.
+// Sent to the brokers that it had moved to, it has all its records.
+func TestBackupFromBeforeAMove(t *testing.T) {
+	for _, from := range [][]int32{{1}, {1, 2}} {
+		for _, found := range []bool{true, false} {
+			t.Run(fmt.Sprintf("from %v, the records are found: %v", from, found), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := newCluster(t, 4, Config{})
+					c.createTopic("t", 1, from)
+					mustProduce(t, c.leader("t", 0), "t", 0, "0")
+					backup := c.backup()
+					c.reassign("t", 3, 4)
+					c.settle("t")
+					mustProduce(t, c.leader("t", 0), "t", 0, "1")
+					time.Sleep(time.Minute)
+					c.resume(backup)
+					for range 2 { // the second start finds the directories that the first has made
+						for b := range id.BrokerID(4) {
+							c.brokers[b+1].stop()
+							c.brokers[b+1].start()
+						}
+						time.Sleep(time.Hour)
+						leads := c.brokers[c.row("t", 0).Leader]
+						if _, err := leads.read("t", 0, 0); err == nil || len(leads.m.Astray()) != 1 {
+							t.Fatalf("a reader is told %v, and an operator %v", err, leads.m.Astray())
+						}
+					}
+					if found {
+						c.reassign("t", 3, 4)
+						c.settle("t")
+						c.wantRecords(2)
+					} else {
+						c.do(uncleanElection(c))
+						c.wantRecords(0)
+					}
+					mustProduce(t, c.leader("t", 0), "t", 0, "next")
+				})
+			})
+		}
+	}
+}
+
+// A partition without records is no partition that has moved.
+func TestEmptyPartitionBeginsAfterARecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{})
+		c.createTopic("t", 1, []int32{1, 2})
+		c.wantRecords(0)
+		c.resume(c.backup())
+		c.brokers[1].start()
+		c.brokers[2].start()
+		mustProduce(t, c.leader("t", 0), "t", 0, "0")
+	})
+}
+
+// uncleanElection is what an operator's comes to (broker/43_elect_leaders.go).
+func uncleanElection(c *cluster) *statepb.Command {
+	row, tid := c.row("t", 0), id.TopicID{1, 1}
+	return &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
+		{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: int32(row.Leader), Unclean: true},
+	}}}}
 }

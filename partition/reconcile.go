@@ -194,7 +194,7 @@ func (r *replica) open(conf *topicConfig) {
 	if !had.lost {
 		c.DurableTo = had.end
 	}
-	unsure, err := false, r.disk.usable()
+	unsure, missing, err := false, false, r.disk.usable()
 	if err == nil {
 		l = r.disk.closed.Open(r.m.deps.FS, r.dir, c, r.m.logNow())
 	}
@@ -207,7 +207,7 @@ func (r *replica) open(conf *topicConfig) {
 	}
 	if err == nil && l == nil {
 		if unsure, err = r.claimDir(); err == nil {
-			c.Synced = r.disk.keep()
+			c.Synced, missing = r.disk.keep(), r.missing()
 			l, found, err = log.Open(r.m.deps.FS, r.dir, c, r.m.logNow())
 		}
 	}
@@ -217,7 +217,7 @@ func (r *replica) open(conf *topicConfig) {
 		if had.end > l.LogEnd() {
 			lost = max(lost, had.end)
 		}
-		if unsure || r.m.rolledBack() {
+		if unsure || missing || r.m.rolledBack() {
 			lost = lostAll
 		}
 		if lost > 0 {
@@ -243,10 +243,21 @@ func (r *replica) open(conf *topicConfig) {
 		}
 	}
 	r.s.whole, r.s.lostBelow = false, lost
-	if lost > 0 {
+	if missing {
+		r.logger.Warn("the recovered metadata names this broker as a replica, and it has no such log; it fetches one from the others")
+	} else if lost > 0 {
 		r.logger.Error("records that this replica had acknowledged are gone from its disk; it fetches them from the others", slog.Int64("end", int64(l.LogEnd())),
 			slog.String("below", lostText(r.s.lostBelow)))
 	}
+}
+
+// missing: metadata was lost, and what is left of it has a replica here that the disk has not. The partition may have moved away since.
+func (r *replica) missing() bool {
+	if !r.row.Load().MetadataLost {
+		return false
+	}
+	_, err := r.m.deps.FS.Stat(r.dir)
+	return errors.Is(err, vfs.ErrNotExist)
 }
 
 // rolledBack: what is opened now was in a data directory that was put back from an older copy. What comes after the start is new.
