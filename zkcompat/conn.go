@@ -62,6 +62,7 @@ type conn struct {
 	cond      sync.Cond // queue or output shrank, or closed
 	queue     []request
 	queued    int // bytes
+	borrowed  int // of Server.borrowed
 	out       []byte
 	spare     []byte
 	unsent    int           // bytes of out, of held, and of what is being written
@@ -116,6 +117,7 @@ func (c *conn) run() {
 	c.note(err, context.Cause(c.ctx))
 	c.kill("the client closed it")
 	c.wg.Wait()
+	c.s.borrowed.Add(int64(-c.borrowed))
 	c.s.unbind(c)
 }
 
@@ -260,7 +262,7 @@ func (c *conn) pauseLocked(full func() bool) {
 func (c *conn) enqueue(r request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pauseLocked(func() bool { return len(c.queue) > 0 && c.queued+r.size() > c.s.cfg.MaxQueuedBytes })
+	c.pauseLocked(func() bool { return len(c.queue) > 0 && !c.borrowLocked(c.queued+r.size()) })
 	if c.closed || c.last {
 		return
 	}
@@ -270,6 +272,21 @@ func (c *conn) enqueue(r request) {
 		c.draining = true
 		c.wg.Go(c.drain)
 	}
+}
+
+// borrowLocked takes or gives back room, so that the queue may have some bytes; false if there is too little. What is left in the socket would be read late, and
+// renew the session of a client that has frozen since.
+func (c *conn) borrowLocked(bytes int) bool {
+	more := int64(max(bytes-c.s.cfg.MaxQueuedBytes, 0) - c.borrowed)
+	if more == 0 {
+		return true
+	}
+	if c.s.borrowed.Add(more) > int64(c.s.cfg.MaxBorrowed) && more > 0 {
+		c.s.borrowed.Add(-more)
+		return false
+	}
+	c.borrowed += int(more)
+	return true
 }
 
 // drain answers requests in order until none is left. A request that waits parks the whole queue with it; the
@@ -298,6 +315,9 @@ func (c *conn) drain() {
 		c.queue[0] = request{}
 		c.queue = c.queue[1:]
 		c.queued -= r.size()
+		if c.borrowed > 0 {
+			c.borrowLocked(c.queued)
+		}
 		if c.unheard { // a large request waits for room: each answer before it renews the session
 			c.heard.Store(int64(r.came + took))
 		}

@@ -15,6 +15,6 @@
 //   - Ephemerals end with their session: that is one command of the state; here the connection is closed after the
 //     events of that command.
 //
-// A client is read only as fast as it is answered: the queue and the unsent output are bounded, and the reader stops
-// when either is full.
+// The queue and the unsent output are bounded, and the reader stops when either is full. From then on a client is read
+// only as fast as it is answered.
 package zkcompat

@@ -29,7 +29,8 @@ type Config struct {
 	HandshakeTimeout time.Duration // 10 s: from accept to a whole connect request
 	TakeTimeout      time.Duration // 10 s: how long a client may take nothing of its replies
 	ConnectTimeout   time.Duration // 2.5 s: from then until the session is attached; then it must try another node
-	MaxQueuedBytes   int           // 4 MiB of requests of one connection that wait, some 30,000 small ones; then its socket is not read
+	MaxQueuedBytes   int           // 4 MiB of requests of one connection that wait, some 30,000 small ones; then it borrows
+	MaxBorrowed      int           // 64 MiB of requests beyond that, of all connections; then the sockets of those that want more are not read
 	MaxOutput        int           // 1 MiB of unsent replies of one connection; then its next request waits
 	MaxUnsent        int           // 64 MiB of unsent replies and events of all connections; then those are closed that do not take them
 	MaxUnfinished    int           // 128 MiB of requests that have begun to arrive, of all connections; then those are closed that began first
@@ -86,6 +87,7 @@ func (c Config) withDefaults() Config {
 	def(&c.TakeTimeout, 10*time.Second)
 	def(&c.ConnectTimeout, 2500*time.Millisecond)
 	num(&c.MaxQueuedBytes, 4<<20)
+	num(&c.MaxBorrowed, 64<<20)
 	num(&c.MaxOutput, 1<<20)
 	num(&c.MaxUnsent, 64<<20)
 	num(&c.MaxUnfinished, 128<<20)
@@ -111,7 +113,7 @@ func (c Config) validate() error {
 		return errors.New("zkcompat: Config.Backend is missing")
 	case c.MinTimeout <= 0 || c.MaxTimeout < c.MinTimeout:
 		return fmt.Errorf("zkcompat: session timeouts from %v to %v are no range", c.MinTimeout, c.MaxTimeout)
-	case c.MaxQueuedBytes < 1 || c.MaxOutput < 1 || c.MaxUnsent < 1 || c.MaxUnfinished < 1 || c.MaxWatches < 1 || c.MaxWatchBytes < 1 || c.ReadRate < 1 || c.ReadBurst < 1:
+	case c.MaxQueuedBytes < 1 || c.MaxBorrowed < 1 || c.MaxOutput < 1 || c.MaxUnsent < 1 || c.MaxUnfinished < 1 || c.MaxWatches < 1 || c.MaxWatchBytes < 1 || c.ReadRate < 1 || c.ReadBurst < 1:
 		return errors.New("zkcompat: every bound must be at least 1")
 	}
 	for _, root := range c.Chroots {
@@ -140,6 +142,7 @@ type Server struct {
 	listings chan struct{} // see inTurn
 
 	unfinished unfinished
+	borrowed   atomic.Int64  // bytes of requests: see MaxBorrowed
 	unsent     atomic.Int64  // bytes of replies and events, of all connections
 	crowded    chan struct{} // they are more than MaxUnsent
 

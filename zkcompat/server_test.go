@@ -153,7 +153,9 @@ func TestBackPressure(t *testing.T) {
 	b := newMemBackend()
 	hold := make(chan struct{})
 	b.park = func(w zkcompat.Write) <-chan struct{} { return hold }
-	s, addr := serve(t, b, func(c *zkcompat.Config) { c.MaxQueuedBytes, c.Clock = 1600, &bootClock{at: time.Hour} })
+	s, addr := serve(t, b, func(c *zkcompat.Config) {
+		c.MaxQueuedBytes, c.MaxBorrowed, c.Clock = 800, 800, &bootClock{at: time.Hour}
+	})
 	a := session(t, addr)
 	const n = 20_000
 	var wg sync.WaitGroup

@@ -51,11 +51,44 @@ func TestPingsBehindManyRequests(t *testing.T) {
 	}
 }
 
+// A client sends more than its own queue takes, and freezes. The answers to all that do not renew its session.
+func TestClientFreezesWithManyRequests(t *testing.T) {
+	const requests, size = 60, 100_000
+	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{})
+	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
+	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxBorrowed = clk, requests*size/2 })
+	for round := range int64(4) { // the room is enough for one client at a time
+		c := session(t, addr)
+		for range requests {
+			c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, size)})
+		}
+		awaitReceived(t, s, (round+1)*requests)
+		if round == 0 { // it gives the room back by leaving, the others as they are answered
+			_ = c.nc.Close()
+			testtool.Eventually(t, time.Minute, func() error {
+				if s.Stats().Connections > 0 {
+					return errors.New("the connection has not ended")
+				}
+				return nil
+			})
+			continue
+		}
+		reportAll(s, clk)
+		for range requests {
+			turn <- struct{}{}
+			c.next()
+		}
+		if got := s.Touches().Sessions; len(got) != 0 {
+			t.Fatal("a client that has frozen keeps its session:", got)
+		}
+	}
+}
+
 // A client whose queue is full may live or not. Its session is not renewed, and it is sent away in time to renew it by another connection.
 func TestFullQueueRenewsNoSession(t *testing.T) {
 	const timeout = 300 * time.Millisecond
 	clk := &bootClock{at: time.Hour}
-	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MinTimeout = clk, 1, timeout })
+	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MaxBorrowed, c.MinTimeout = clk, 1, 1, timeout })
 	c := connect(t, addr, jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds())})
 	for range 2 {
 		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
@@ -167,7 +200,7 @@ func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 	const small, room = 5000, 900_000
 	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{}, 1)
 	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
-	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes = clk, room })
+	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxQueuedBytes, c.MaxBorrowed = clk, room, 1 })
 	c := session(t, addr)
 	for range small {
 		c.send(jute.OpDelete, &jute.PathVersion{Path: "/held"})
