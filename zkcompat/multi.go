@@ -257,7 +257,7 @@ func (m multi) read() {
 const besideQuota = 10
 
 // Multi is Backend's. What goes into the log is one command, also for a refusal that others may have caused or lifted meanwhile.
-func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error) {
+func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) (results []Result, err error) {
 	if len(ws) > besideQuota && slices.ContainsFunc(ws, makesQuota) {
 		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a quota is made in a transaction of at most %d parts, since all nodes count what is below its path", besideQuota)}}, nil
 	}
@@ -266,6 +266,9 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 		return nil, err
 	}
 	defer end()
+	if h := b.follow(ws...); h != nil {
+		defer func() { b.tell(h, ws, results) }()
+	}
 	for try := range maxReplans {
 		t := b.rehearse(c, ws, examine)
 		if (len(t.command.Parts) == 0 || len(t.parts) < len(t.results)) && try == 0 { // as in Write: a part is answered without the log

@@ -1,6 +1,10 @@
 package zkcompat
 
 import (
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -37,6 +41,75 @@ func (res Result) owning(version int32, r *statepb.Result) Result {
 		res.own = ownStat{zxid: r.Zxid, version: version}
 	}
 	return res
+}
+
+// history is what has become of configurations since some writes of them began, by path. It tells the version that versionAfter can only guess.
+type history map[string]*versions
+
+type versions struct {
+	now  int32
+	made []ownStat // by each setData, of whichever client
+}
+
+// follow keeps the history of the configurations that some writes set; nil if they set none. tell ends that.
+func (b *StateBackend) follow(ws ...Write) *history {
+	var h history
+	for i := range ws {
+		if w := &ws[i]; w.Op == jute.OpSetData && strings.HasPrefix(w.Path, "/config/") {
+			if h == nil {
+				h = history{}
+			}
+			h[w.Path] = &versions{}
+		}
+	}
+	if h == nil {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	h.goOnFrom(b.view.Load())
+	b.histories = append(b.histories, new(h))
+	return b.histories[len(b.histories)-1]
+}
+
+func (h history) goOnFrom(v *state.View) {
+	for path, of := range h {
+		n, _ := ztree.New(v).Node(path, ztree.Observer{})
+		of.now = n.Stat.Version
+	}
+}
+
+func (h history) add(changes []state.Change) {
+	for i := range changes {
+		c := &changes[i]
+		if c.Kind != state.ConfigCreated && c.Kind != state.ConfigData {
+			continue
+		}
+		switch of := h[state.ConfigPath(c.Type, c.Name)]; {
+		case of == nil:
+		case c.Kind == state.ConfigCreated:
+			of.now = 0
+		default:
+			of.now++
+			of.made = append(of.made, ownStat{zxid: int64(c.ZXID), version: of.now})
+		}
+	}
+}
+
+// tell ends a history, and corrects the results of its writes. One that this node has only got with a snapshot keeps the guess.
+func (b *StateBackend) tell(h *history, ws []Write, results []Result) {
+	b.mu.Lock()
+	b.histories = slices.DeleteFunc(b.histories, func(other *history) bool { return other == h })
+	b.mu.Unlock()
+	for i := range results {
+		own, of := &results[i].own, (*h)[ws[i].Path]
+		if of == nil || ws[i].Op != jute.OpSetData {
+			continue
+		}
+		if at := slices.IndexFunc(of.made, func(o ownStat) bool { return o.zxid == own.zxid }); at >= 0 {
+			own.version, of.made = of.made[at].version, of.made[at+1:] // the parts of a transaction have one zxid
+		}
+	}
 }
 
 // markRewritten finds the parts of a transaction whose node a later one writes too.

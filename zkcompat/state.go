@@ -68,11 +68,12 @@ type StateBackend struct {
 
 	late, guarded atomic.Int64 // see GateCounts
 
-	mu       sync.Mutex // held while subscribers run: they see entries in order
-	subs     map[int]func(Update)
-	next     int
-	events   []ztree.Event // reused from entry to entry
-	sessions []id.SessionID
+	mu        sync.Mutex // held while subscribers run: they see entries in order
+	subs      map[int]func(Update)
+	next      int
+	events    []ztree.Event // reused from entry to entry
+	sessions  []id.SessionID
+	histories []*history // of the writes that are under way
 }
 
 var _ Backend = (*StateBackend)(nil)
@@ -99,6 +100,9 @@ func (b *StateBackend) Applied(v *state.View, changes []state.Change) {
 		return // a subscriber began with a newer view
 	}
 	b.view.Store(v)
+	for _, h := range b.histories {
+		h.add(changes)
+	}
 	if len(b.subs) == 0 {
 		return
 	}
@@ -113,6 +117,9 @@ func (b *StateBackend) Reset(v *state.View) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.view.Store(v)
+	for _, h := range b.histories {
+		h.goOnFrom(v)
+	}
 	for _, f := range b.subs {
 		f(Update{Tree: ztree.New(v), Reset: true})
 	}
@@ -220,6 +227,17 @@ const maxReplans = 10
 
 // Write is Backend's. There must be a subscriber.
 func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, error) {
+	h := b.follow(w)
+	res, err := b.write(ctx, c, w)
+	if h != nil {
+		results := []Result{res}
+		b.tell(h, []Write{w}, results)
+		res = results[0]
+	}
+	return res, err
+}
+
+func (b *StateBackend) write(ctx context.Context, c Caller, w Write) (Result, error) {
 	end, err := b.countSeldom(ctx, w)
 	if err != nil {
 		return Result{}, err
