@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os/exec"
 	"strings"
 	"sync"
@@ -16,8 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// A ZooKeeper session lives as long as its client does, whatever happens to nodes (cases 1, 18 and 19 of old servers'
-// faults); one whose client is gone ends, with its ephemerals.
+// A ZooKeeper session lives as long as its client does, whatever happens to nodes. One whose client is gone ends, with its ephemerals.
 
 const zkSession = 20 * time.Second
 
@@ -214,6 +214,88 @@ func TestCutOffNodeLetsItsClientsGo(t *testing.T) {
 			t.Logf("the client was let go after %v, its session of %v ended after %v", left, zkSession, ended)
 			c.Net.Heal()
 			c.AwaitServing()
+		})
+	}
+}
+
+// A client's node answers a ping, and is lost before it can report that. The client does not come back. Its session lasts the whole timeout from that ping on.
+func TestSessionOfALostNodeIsNotEarly(t *testing.T) {
+	t.Parallel()
+	const timeout = 9 * time.Second // a node that is cut off answers for a third of it, which is longer than it takes to fence it
+	cut := func(c *harness.Cluster, n *harness.Node) {
+		c.Net.Isolate(n.Name, c.Node(n.ID%3+1).Name, c.Node((n.ID+1)%3+1).Name)
+	}
+	for name, lose := range map[string]func(*harness.Cluster, *harness.Node){
+		"killed":  func(_ *harness.Cluster, n *harness.Node) { n.Kill() },
+		"frozen":  func(_ *harness.Cluster, n *harness.Node) { n.Pause() },
+		"cut off": cut, "Raft leader cut off": cut,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{Nodes: 3, Proxied: strings.HasSuffix(name, "cut off")})
+			other := c.Node(harness.Controller(t, c.Brokers()))
+			node := c.Node(other.ID%3 + 1)
+			if strings.HasPrefix(name, "Raft leader") {
+				node, other = other, node
+			}
+			var client net.Conn
+			var answered time.Time // when the last frame was sent that has got an answer
+			ask := func(limit time.Duration, frame []byte) error {
+				sent := time.Now()
+				_ = client.SetDeadline(sent.Add(limit))
+				if _, err := client.Write(zframe(frame)); err != nil {
+					return err
+				}
+				_, err := zread(client)
+				if err == nil {
+					answered = sent
+				}
+				return err
+			}
+			watcher, path, tries := dialZK(t, other.ZooKeeper), "", 0
+			there := func() (bool, error) {
+				if _, err := watcher.Sync("/"); err != nil {
+					return false, err
+				}
+				is, _, err := watcher.Exists(path)
+				return is, err
+			}
+			testtool.Eventually(t, harness.StartLimit, func() (err error) {
+				if client, err = net.Dial("tcp", node.ZooKeeper); err != nil {
+					return err
+				}
+				opened := client
+				t.Cleanup(func() { opened.Close() })
+				tries++
+				path = fmt.Sprint("/held-", tries)
+				connect := jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds()), Password: make([]byte, 16)}
+				create := jute.CreateRequest{Path: path, ACL: jute.OpenACL, Flags: jute.FlagEphemeral}
+				if err := errors.Join(ask(timeout, connect.Append(nil)), ask(timeout, create.Append(jute.RequestHeader{Xid: 1, Op: jute.OpCreate}.Append(nil)))); err != nil {
+					return err
+				}
+				if is, err := there(); !is {
+					return fmt.Errorf("%s was not made: %v", path, err)
+				}
+				return nil
+			})
+			ping := jute.RequestHeader{Xid: jute.XidPing, Op: jute.OpPing}.Append(nil)
+			time.Sleep(timeout / 3) // as clients do between pings
+			_ = ask(timeout, ping)  // if it fails, the create counts
+			lose(c, node)
+			for ask(time.Second, ping) == nil {
+				time.Sleep(100 * time.Millisecond)
+			}
+			testtool.Eventually(t, harness.StartLimit, func() error {
+				if is, err := there(); is || err != nil {
+					return fmt.Errorf("the session lives on: %v", err)
+				}
+				return nil
+			})
+			late := time.Since(answered) - timeout
+			if t.Logf("it expired %v late", late); late < 0 {
+				t.Error("that is early")
+			}
+			node.Kill()
 		})
 	}
 }

@@ -297,12 +297,12 @@ func (c *Controller) Applied(v *state.View, changes []state.Change, now time.Dur
 		switch ch.Kind {
 		case state.BrokerRegistered:
 			if row, ok := v.Broker(ch.Broker); ok {
-				c.reportsEnded(ch.Broker, now)
+				c.reportsEnded(ch.Broker, now, true)
 				c.brokers[ch.Broker] = &broker{epoch: row.Epoch, absentSince: now}
 				c.book.Registered(ch.Broker, now)
 			}
 		case state.BrokerFenced:
-			c.reportsEnded(ch.Broker, now)
+			c.reportsEnded(ch.Broker, now, false)
 			if m := c.brokers[ch.Broker]; m != nil {
 				m.absentSince = now
 			}
@@ -508,9 +508,10 @@ func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {
 }
 
 // reportsEnded takes in that an incarnation reports no more. What it heard of its sessions since its last report is lost.
-func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration) {
-	if m := c.brokers[b]; m != nil && m.heard != 0 {
-		c.sessions.unreported(b, m.heard, now)
+// replaced: the next incarnation has registered. One that is fenced may have reported only to the former Raft leader, or have been that leader.
+func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced bool) {
+	if m := c.brokers[b]; m != nil && (m.heard != 0 || !replaced) {
+		c.sessions.unreported(b, m.heard, now, replaced || m.dead || m.left)
 		m.heard = 0
 	}
 }

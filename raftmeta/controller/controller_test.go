@@ -558,6 +558,30 @@ func TestLastPingOfABrokerThatIsGone(t *testing.T) {
 	}
 }
 
+// A broker that is cut off answers pings for a third of their timeout, also after it was fenced.
+func TestLastPingOfABrokerThatIsCutOff(t *testing.T) {
+	const timeout = 30 * second
+	for name, reports := range map[string]time.Duration{"in this term": second, "before this term": 0} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, 2)
+			s := f.session(timeout)
+			f.begin(0)
+			if reports > 0 {
+				f.run(reports, 1, 2)
+			}
+			f.run(timeout/3-lease.ReportEvery, 2) // the ping is now
+			f.run(timeout-lease.ReportEvery, 2)
+			if _, ok := f.v.Session(s); !ok {
+				t.Fatal("it expired early")
+			}
+			f.run(second, 2)
+			if _, ok := f.v.Session(s); ok {
+				t.Fatal("it lives on")
+			}
+		})
+	}
+}
+
 func TestQuietNamesWhoIsWorthAProbe(t *testing.T) {
 	f := newFixture(t, 2)
 	f.begin(0)

@@ -34,7 +34,7 @@ func (s *sessions) put(row *state.Session, now time.Duration) {
 		r = &session{id: row.ID}
 		s.rows[row.ID] = r
 	}
-	r.touched, r.timeout, r.attach, r.broker = max(r.touched, now), time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch, row.Broker
+	r.touched, r.timeout, r.attach, r.broker = now, time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch, row.Broker
 	s.next = 0
 }
 
@@ -47,11 +47,17 @@ func (s *sessions) touch(i id.SessionID, now time.Duration) {
 }
 
 // unreported touches the sessions of a broker that is gone, as late as it may have answered their pings: for a third of the timeout after its last report.
-func (s *sessions) unreported(b id.BrokerID, lastReport, now time.Duration) {
+// That may be after now, unless it has ended: a broker that is only cut off is fenced while it still answers.
+func (s *sessions) unreported(b id.BrokerID, lastReport, now time.Duration, ended bool) {
 	for _, r := range s.rows {
-		if r.broker == b {
-			r.touched = max(r.touched, min(now, lastReport+r.timeout/3))
+		if r.broker != b {
+			continue
 		}
+		last := max(lastReport, r.touched) + r.timeout/3 // it may have been attached since, or the term have begun
+		if ended {
+			last = min(last, now)
+		}
+		r.touched = max(r.touched, last)
 	}
 }
 
