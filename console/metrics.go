@@ -18,7 +18,7 @@ import (
 var (
 	descBrokers    = desc("kafka_brokers", "Live brokers.")
 	descPartitions = desc("kafka_topic_partitions", "Partitions of a topic.", "topic")
-	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader.")
+	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader waits for a broker after `cluster recover`.")
 	descLacking    = desc("barnabas_partitions_under_replicated", "Partitions that have a leader, and a replica that is not in sync.")
 	descMembers    = desc("kafka_consumergroup_members", "Members of a group, of all kinds. Shown by the coordinator's node.", "consumergroup")
 	descLagSum     = desc("kafka_consumergroup_lag_sum", "Lag of a group in all partitions of a topic. Shown by the coordinator's node.", "consumergroup", "topic")
@@ -98,7 +98,11 @@ func wholeCluster(v *state.View, gauge gaugeFunc) {
 	v.Topics(func(t *state.Topic) bool {
 		gauge(descPartitions, float64(t.Partitions), t.Name)
 		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
-			tell.Add(&all, p.Leader, p.Replicas, p.ISR)
+			leader := p.Leader
+			if p.MetadataLost && slices.ContainsFunc(p.Replicas, v.Away) { // it serves nobody until they are back
+				leader = id.NoBroker
+			}
+			tell.Add(&all, leader, p.Replicas, p.ISR)
 			return true
 		})
 		return true

@@ -110,3 +110,47 @@ func TestGroupMetrics(t *testing.T) {
 		t.Errorf("a part of the lag is shown as all of it:\n%s", text)
 	}
 }
+
+// After a recovery a partition has a leader at once. It serves nobody while a broker is away that may have a longer log.
+func TestPartitionsThatWaitAfterARecoveryAreOffline(t *testing.T) {
+	s := state.New()
+	apply := func(commands ...*pb.Command) {
+		t.Helper()
+		for _, c := range commands {
+			c.Version = 1
+			e, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{c}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if r := s.Apply(s.View().Index()+1, max(s.View().Term(), 1), e).Settled[0].Result; r.Code != pb.Code_OK {
+				t.Fatal(r)
+			}
+		}
+	}
+	register := func(b int32, nonce string) *pb.Command {
+		return &pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: fmt.Sprint("d", b), Nonce: nonce, WantedId: b, MinLevel: 1, MaxLevel: state.MaxLevel}}}
+	}
+	offline := func(want int) {
+		t.Helper()
+		reg := prometheus.NewPedanticRegistry()
+		reg.MustRegister(StateMetrics{View: s.View})
+		if text := samples(t, reg); !strings.Contains(text, fmt.Sprintf("barnabas_partitions_offline{} %d\n", want)) {
+			t.Errorf("want %d offline:\n%s", want, text)
+		}
+	}
+	apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.MaxLevel}}}, register(1, "a"), register(2, "a"),
+		&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: "t", TopicId: make([]byte, 16),
+			Assignments: []*pb.Assignment{{Replicas: []int32{1}}, {Replicas: []int32{1, 2}}}}}})
+	s.Resume(0, 0, time.Now())
+	apply(register(1, "b"))
+	for n := range int32(2) {
+		p, _ := s.View().Partition("t", n)
+		apply(&pb.Command{Body: &pb.Command_ElectLeaders{ElectLeaders: &pb.ElectLeaders{Elections: []*pb.Election{{TopicId: make([]byte, 16), Partition: n, PartitionEpoch: int32(p.Epoch), Leader: 1}}}}})
+		if p, _ = s.View().Partition("t", n); p.Leader != 1 {
+			t.Fatalf("partition %d: %+v", n, p)
+		}
+	}
+	offline(1)
+	apply(register(2, "b"))
+	offline(0)
+}

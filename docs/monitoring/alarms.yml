@@ -23,7 +23,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no leader. Nobody can read or write them."
+          summary: "{{ $value }} partitions have no leader that serves. Nobody can read or write them."
           description: "Bring back a broker that has all of their records."
 
       - alert: BarnabasTooFewInSync
