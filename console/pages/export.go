@@ -1,7 +1,9 @@
 package pages
 
 import (
+	"bufio"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,31 +33,62 @@ type export struct {
 	wanted     func(*record.Record) bool
 }
 
-// exported is a line of the file, as `barnabas consume --format json` writes it.
-type exported struct {
-	Topic     string    `json:"topic"`
-	Partition int32     `json:"partition"`
-	Offset    id.Offset `json:"offset"`
-	Timestamp int64     `json:"timestamp"`
-	pair
-	Headers []pair `json:"headers,omitempty"`
-	Left    int    `json:"headersLeftOut,omitempty"`
+// writeLine writes a record as `barnabas consume --format json` does. It goes piece by piece: as JSON a value may be six times as long.
+func writeLine(w *bufio.Writer, tp id.TopicPartition, r *record.Record) error {
+	w.WriteString(`{"topic":`)
+	writeLossless(w, []byte(tp.Topic))
+	fmt.Fprintf(w, `,"partition":%d,"offset":%d,"timestamp":%d,`, tp.Partition, r.Offset, r.Timestamp)
+	writePair(w, r.Key, r.Value)
+	headers, before := r.FirstHeaders(mostExportedHeaders), `,"headers":[{`
+	for _, h := range headers {
+		w.WriteString(before)
+		writePair(w, []byte(h.Key), h.Value)
+		before = "},{"
+	}
+	if len(headers) > 0 {
+		w.WriteString("}]")
+	}
+	if left := r.HeaderCount() - len(headers); left > 0 {
+		fmt.Fprintf(w, `,"headersLeftOut":%d`, left)
+	}
+	_, err := w.WriteString("}\n") // w keeps its first error
+	return err
 }
 
-type pair struct {
-	Key   any `json:"key"`
-	Value any `json:"value"`
+func writePair(w *bufio.Writer, key, value []byte) {
+	w.WriteString(`"key":`)
+	writeLossless(w, key)
+	w.WriteString(`,"value":`)
+	writeLossless(w, value)
 }
 
-// lossless is null, a text, or {"base64": ...} for bytes that are no UTF-8.
-func lossless(p []byte) any {
+// exportPiece is how much of a text is made JSON at a time.
+const exportPiece = 8 << 10
+
+// writeLossless writes null, a text, or {"base64": ...} for bytes that are no UTF-8.
+func writeLossless(w *bufio.Writer, p []byte) {
 	switch {
 	case p == nil:
-		return nil
+		w.WriteString("null")
 	case utf8.Valid(p):
-		return string(p)
+		w.WriteByte('"')
+		for len(p) > 0 {
+			n := min(len(p), exportPiece)
+			for n < len(p) && !utf8.RuneStart(p[n]) {
+				n++
+			}
+			quoted, _ := json.Marshal(string(p[:n])) // a string never fails
+			w.Write(quoted[1 : len(quoted)-1])
+			p = p[n:]
+		}
+		w.WriteByte('"')
+	default:
+		w.WriteString(`{"base64":"`)
+		encoder := base64.NewEncoder(base64.StdEncoding, w)
+		encoder.Write(p)
+		encoder.Close()
+		w.WriteString(`"}`)
 	}
-	return map[string][]byte{"base64": p}
 }
 
 // downloaders are the addresses to which exports are being sent. That may take long, so nobody waits for a place.
@@ -88,13 +121,8 @@ func (d *downloaders) leave(host string) {
 }
 
 // sendExport breaks the connection off when it cannot go on, so that nobody takes a part for the whole.
-func (p *Pages) sendExport(w http.ResponseWriter, v *visit, r *http.Request, e *export) {
-	err := p.exports.enter(v.Client.Host)
-	if err != nil {
-		p.explain(w, r, err)
-		return
-	}
-	defer p.exports.leave(v.Client.Host)
+func (p *Pages) sendExport(w http.ResponseWriter, r *http.Request, e *export) {
+	var err error
 	(&download{name: e.topic.Name + ".jsonl"}).send(w)
 	for _, tp := range e.of {
 		for at, has := e.from[tp]; has && at < e.ends[tp]; {
@@ -111,21 +139,16 @@ func (p *Pages) sendExport(w http.ResponseWriter, v *visit, r *http.Request, e *
 
 // step writes what one fetch brings, and returns where the next one begins.
 func (e *export) step(v *visit, w io.Writer, tp id.TopicPartition, at id.Offset) (id.Offset, error) {
-	lines := json.NewEncoder(w)
+	lines := bufio.NewWriter(w)
 	var unsent error
 	_, next, _, err := fetch(v, e.topic, map[id.TopicPartition]id.Offset{tp: at}, func(r *record.Record) bool {
 		if unsent == nil && r.Offset < e.ends[tp] && e.wanted(r) {
-			line := exported{Topic: tp.Topic, Partition: tp.Partition, Offset: r.Offset, Timestamp: r.Timestamp, pair: pair{lossless(r.Key), lossless(r.Value)}}
-			for _, h := range r.FirstHeaders(mostExportedHeaders) {
-				line.Headers = append(line.Headers, pair{lossless([]byte(h.Key)), lossless(h.Value)})
-			}
-			line.Left = r.HeaderCount() - len(line.Headers)
-			unsent = lines.Encode(line)
+			unsent = writeLine(lines, tp, r)
 		}
 		return false // none is kept
 	})
 	if err == nil && next[tp] <= at {
 		err = fmt.Errorf("no leader gives offset %d", at)
 	}
-	return next[tp], errors.Join(err, unsent)
+	return next[tp], errors.Join(err, lines.Flush())
 }

@@ -1,6 +1,16 @@
 package pages
 
-import "testing"
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
 
 // One address cannot keep all others from downloading.
 func TestDownloadsShareThePlaces(t *testing.T) {
@@ -14,5 +24,40 @@ func TestDownloadsShareThePlaces(t *testing.T) {
 		for _, host := range []string{"b", "a", "a", "b"} {
 			d.leave(host)
 		}
+	}
+}
+
+// pieces keeps what it is given, and how much came at once.
+type pieces struct {
+	all     []byte
+	largest int
+}
+
+func (p *pieces) Write(b []byte) (int, error) {
+	p.all, p.largest = append(p.all, b...), max(p.largest, len(b))
+	return len(b), nil
+}
+
+// The line of a large record is never whole in memory, and no character is cut between its pieces.
+func TestLargeRecordIsExportedInPieces(t *testing.T) {
+	text, binary := strings.Repeat("\x01€😀\"<", 100_000), bytes.Repeat([]byte{0xff, 1}, 100_000)
+	r := record.Record{Key: binary, Value: []byte(text)}
+	r.SetHeaders(slices.Repeat([]record.Header{{Key: "h", Value: []byte{}}}, mostExportedHeaders+3))
+	var out pieces
+	w := bufio.NewWriter(&out)
+	if err := writeLine(w, id.TopicPartition{Topic: "t"}, &r); err != nil || w.Flush() != nil {
+		t.Fatal(err)
+	}
+	var got struct {
+		Key            struct{ Base64 []byte }
+		Value          string
+		Headers        []struct{ Key string }
+		HeadersLeftOut int
+	}
+	if err := json.Unmarshal(out.all, &got); err != nil || got.Value != text || !bytes.Equal(got.Key.Base64, binary) || len(got.Headers) != mostExportedHeaders || got.HeadersLeftOut != 3 {
+		t.Errorf("another record comes back: %v", err)
+	}
+	if out.largest > 6*exportPiece {
+		t.Errorf("%d bytes came at once", out.largest)
 	}
 }

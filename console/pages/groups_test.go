@@ -117,7 +117,7 @@ func TestDearPagesWaitForAPlace(t *testing.T) {
 	for _, pg := range all {
 		r := httptest.NewRequestWithContext(gone, http.MethodGet, "/", nil)
 		r.SetPathValue("topic", "t")
-		v := &visit{Request: r, node: n, view: n.View(), places: make(places, 1)}
+		v := &visit{Request: r, node: n, view: n.View(), places: make(places, 1), values: make(places, 1)}
 		v.places <- struct{}{}
 		if _, _, err := pg.show(v); errors.Is(err, context.Canceled) != (pg.name != clusterPage.name) {
 			t.Errorf("%s without a place: %v", pg.name, err)

@@ -66,8 +66,9 @@ type Report struct {
 	Free    int64            // bytes on all of its disks; -1: unknown
 	History []Sample
 	Disks   []Disk
-	Clock   int64 // its wall clock when it said this, in milliseconds since 1970; 0: an older build, which does not say
-	Files   int   // that it may have open; 0: unknown
+	Clock   int64  // its wall clock when it said this, in milliseconds since 1970; 0: an older build, which does not say
+	Files   int    // that it may have open; 0: unknown
+	Removed string // why it is no member any more; "": it is one
 }
 
 // Disk is one of log.dirs.
@@ -102,6 +103,7 @@ type Pages struct {
 	drawn    map[string]*template.Template
 
 	places  places // of visitors for whom records are unpacked, or all there are of something gone through
+	values  places // one: a value is read whole before it is known whether it has a place among the downloads
 	exports downloaders
 }
 
@@ -109,7 +111,7 @@ var _ console.Pages = (*Pages)(nil)
 
 // New reads the templates.
 func New(node Node, readOnly bool, log *slog.Logger) *Pages {
-	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces)}
+	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces), values: make(places, 1)}
 	frame := template.Must(template.New("").Funcs(words).ParseFS(files, "frame.html"))
 	for _, name := range append(names(), "change", "refused") {
 		p.drawn[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))
@@ -143,6 +145,7 @@ type visit struct {
 	now        time.Time
 	changes    bool // may be made here
 	places     places
+	values     places
 	partitions int // about which brokers were asked
 }
 
@@ -185,6 +188,13 @@ func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), answerWait)
 	defer cancel()
 	v := p.visit(ctx, r)
+	if pg.pattern == recordsPage.pattern && r.URL.Query().Has("download") { // before its first read, which takes memory too
+		if err := p.exports.enter(v.Client.Host); err != nil {
+			p.explain(w, r, err)
+			return
+		}
+		defer p.exports.leave(v.Client.Host)
+	}
 	title, body, err := pg.show(v)
 	if err != nil {
 		p.explain(w, r, err)
@@ -201,7 +211,7 @@ func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 		}
 		body.send(w)
 	case *export:
-		p.sendExport(w, v, r, body)
+		p.sendExport(w, r, body)
 	default:
 		w.Header().Set(pauseHeader, strconv.Itoa(v.pause()))
 		p.draw(w, r, http.StatusOK, pg.name, title, body)
@@ -226,7 +236,7 @@ func (d *download) send(w http.ResponseWriter) {
 }
 
 func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
-	return &visit{Request: r.WithContext(ctx), Visitor: console.VisitorOf(r), node: p.node, view: p.node.View(), now: time.Now(), changes: !p.readOnly, places: p.places}
+	return &visit{Request: r.WithContext(ctx), Visitor: console.VisitorOf(r), node: p.node, view: p.node.View(), now: time.Now(), changes: !p.readOnly, places: p.places, values: p.values}
 }
 
 // explain says why there is no such page now.

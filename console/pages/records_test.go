@@ -1,10 +1,13 @@
 package pages
 
 import (
+	"bytes"
 	"fmt"
 	"html"
 	"log/slog"
+	"net/http/httptest"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -224,6 +227,81 @@ func TestLargeValuesCountAsDownloads(t *testing.T) {
 	p.exports.leave("127.0.0.1")
 	if got := send("GET", "/topics/t/records/0/0", "", ""); got.Body.Len() != 2<<20 {
 		t.Errorf("after one has ended: %d, with %d bytes", got.Code, got.Body.Len())
+	}
+}
+
+// A download that has no place is refused before anything is read for it.
+func TestRefusedDownloadReadsNothing(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	n.answer = func(req kmsg.Request) kmsg.Response {
+		t.Errorf("a broker is asked: %T", req)
+		return nil
+	}
+	p := New(n, true, slog.New(slog.DiscardHandler))
+	for range mostExports / 2 {
+		if err := p.exports.enter("127.0.0.1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	has(t, "the third", startWith(t, n, nil, p)("GET", "/topics/t/records?download&from=oldest", "", ""), 503, "downloads already")
+}
+
+// Values are read one at a time.
+func TestValueIsReadAlone(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	n.log(t, []record.Record{{Value: []byte("v")}})
+	p, logged := New(n, true, slog.New(slog.DiscardHandler)), n.answer
+	n.answer = func(req kmsg.Request) kmsg.Response {
+		select {
+		case p.values <- struct{}{}:
+			t.Error("another value could be read meanwhile")
+		default:
+		}
+		return logged(req)
+	}
+	send := startWith(t, n, nil, p)
+	for range 2 {
+		has(t, "a value", send("GET", "/topics/t/records/0/0", "", ""), 200, "v")
+	}
+}
+
+// A large value is not copied for its download, and the batches behind it are not unpacked.
+func TestDownloadTakesTheMemoryOfOneBatch(t *testing.T) {
+	const size = 2 << 20
+	n := newNode(t, topic("t", 1))
+	n.log(t, []record.Record{{}})
+	var batches []byte
+	for o := range 8 {
+		h := record.PlainHeader()
+		h.Codec = record.Snappy
+		b, err := record.NewCodecs(0).Build(nil, h, []record.Record{{Offset: id.Offset(o), Value: bytes.Repeat([]byte{byte(o)}, size)}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		batches = append(batches, b...)
+	}
+	logged := n.answer
+	n.answer = func(req kmsg.Request) kmsg.Response {
+		resp := logged(req)
+		if f, ok := resp.(*kmsg.FetchResponse); ok {
+			f.Topics[0].Partitions[0].RecordBatches = batches
+		}
+		return resp
+	}
+	r := httptest.NewRequest("GET", "/", nil)
+	for name, value := range map[string]string{"topic": "t", "partition": "0", "offset": "0"} {
+		r.SetPathValue(name, value)
+	}
+	v := &visit{Request: r, node: n, view: n.View()}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, file, err := downloadValue(v)
+	runtime.ReadMemStats(&after)
+	if err != nil || !bytes.Equal(file.(*download).data, make([]byte, size)) {
+		t.Fatal("another value, or none:", err)
+	}
+	if took := after.TotalAlloc - before.TotalAlloc; took >= 2*size {
+		t.Errorf("a value of %d bytes took %d", size, took)
 	}
 }
 

@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,7 +13,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-var valuePage = page{"GET /topics/{topic}/records/{partition}/{offset}", "records", inTurn(downloadValue)}
+var valuePage = page{"GET /topics/{topic}/records/{partition}/{offset}", "records", func(v *visit) (string, any, error) {
+	leave, err := v.values.enter(v.Context())
+	if err != nil {
+		return "", nil, err
+	}
+	defer leave()
+	return inTurn(downloadValue)(v)
+}}
 
 // downloadValue gives the value of one record as it was written, whatever a page would leave out.
 func downloadValue(v *visit) (string, any, error) {
@@ -26,9 +34,17 @@ func downloadValue(v *visit) (string, any, error) {
 		return "", nil, missing
 	}
 	var file *download
-	_, _, _, err = fetch(v, t, map[id.TopicPartition]id.Offset{in: at}, func(r *record.Record) bool {
+	ctx, enough := context.WithCancel(v.Context())
+	defer enough()
+	until := *v
+	until.Request = v.WithContext(ctx)
+	_, _, _, err = fetch(&until, t, map[id.TopicPartition]id.Offset{in: at}, func(r *record.Record) bool {
 		if r.Offset == at {
-			file = &download{fmt.Sprintf("%s-%d-%d", t.Name, in.Partition, at), slices.Clone(r.Value)}
+			file = &download{fmt.Sprintf("%s-%d-%d", t.Name, in.Partition, at), r.Value}
+			if len(r.Value) <= smallDownload { // it has no place among the downloads, and must not keep its batch
+				file.data = slices.Clone(r.Value)
+			}
+			enough() // the next batch would be unpacked over this one
 		}
 		return true
 	})
