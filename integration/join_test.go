@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -322,6 +323,13 @@ func TestLostDirectoryOfAMember(t *testing.T) {
 	one.Configure(map[string]string{"log.dirs": data + "-lost"})
 	one.Start()
 	says(one, "another data directory has taken the place of")
+	testtool.Eventually(t, harness.StartLimit, func() error { // and nothing that only follows from it
+		out, _ := exec.CommandContext(t.Context(), harness.Binary(t, false), "cluster", "doctor", "-a", one.Admin).Output()
+		if strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "has taken the place of") {
+			return fmt.Errorf("the doctor says:\n%s", out)
+		}
+		return nil
+	})
 }
 
 // A broker that is stopped for good is unregistered by Kafka's own tool: tools do not list it any more, and its vote is free. It is not lost: started again, it is a

@@ -74,7 +74,7 @@ func (n *node) waits() (why []console.Reason) {
 	}
 	_, epoch := n.selfEpoch()
 	sent, reported := n.reporter.LastAcked()
-	switch {
+	switch removed := n.removed(); {
 	case full != "": // which is why there may be no Raft leader
 	case len(n.raft.Members()) == 0:
 		if len(n.cfg.Join) > 0 || n.cluster.Self().ClusterID != "" {
@@ -85,8 +85,9 @@ func (n *node) waits() (why []console.Reason) {
 		} else {
 			say("cluster", "this node belongs to no cluster yet: run `barnabas cluster init` on the first node, or start with --join host:7946")
 		}
-	case n.raft.Leader().ID == "" && n.gone.text() != "":
-		say("membership", "%s", n.gone.text())
+	case removed != "":
+		say("membership", "%s", removed)
+		return why // all else follows from it
 	case n.raft.Leader().ID == "":
 		say("raft", "no Raft leader is known: a majority of voters must run and reach each other%s", n.silent.text())
 	case epoch != 0 && reported && n.clock.Boot()-sent > leaseLate:
@@ -101,6 +102,14 @@ func (n *node) waits() (why []console.Reason) {
 		say("ports", "the client ports are not open")
 	}
 	return why
+}
+
+// removed says that this node has lost its place in the cluster; "" if it has not, or does not know.
+func (n *node) removed() string {
+	if n.raft.Leader().ID != "" {
+		return ""
+	}
+	return n.gone.text()
 }
 
 // Behind implements console.Node: somebody who takes the next node away waits for it.

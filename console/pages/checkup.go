@@ -28,6 +28,8 @@ func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
 	code, answer := http.StatusOK, any(nil)
 	if f := (*fault)(nil); errors.As(err, &f) {
 		code, answer = f.code, map[string]string{"error": f.text}
+	} else if b.removed {
+		answer = map[string]any{"brokers": b.Size, "topics": b.Topics, "found": b.Troubles}
 	} else {
 		found := advice{view: v.view, self: v.node.Self(), begun: begun, ended: time.Now(), all: append([]trouble{}, b.Troubles...)}
 		found.brokers(reports)

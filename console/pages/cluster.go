@@ -47,6 +47,7 @@ type clusterBody struct {
 
 	brokers []brokerRow
 	tooFew  []string // partitions that have a leader, and too few replicas in sync for acks=all
+	removed bool     // the node that shows it
 }
 
 // trouble is one thing that somebody should look at.
@@ -107,6 +108,11 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	}
 	b.listBrokers(v.view, reports, quorum)
 	b.findTroubles(quorum, offline, reports)
+	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
+		// The others do not answer it, and its metadata is old: what it finds wrong with them is not so.
+		b.removed, b.Troubles = true, []trouble{{bad, "This node", "membership: " + reports[i].Removed + "."}}
+		b.Mood, b.Verdict = bad, "This node is no member of the cluster any more"
+	}
 	b.Size = len(b.brokers)
 	return b, reports, nil
 }

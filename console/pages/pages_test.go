@@ -180,6 +180,9 @@ func TestCheckup(t *testing.T) {
 		{"bad Broker 2: disk: it is gone", nil, func(n *fakeNode) {
 			n.reports[1].Serves, n.reports[1].Reasons = false, []console.Reason{{Name: "disk", Detail: "it is gone"}}
 		}},
+		{"bad This node: membership: it was unregistered.", []*pb.Command{topic("one", 2)}, func(n *fakeNode) {
+			n.reports = []Report{{Broker: 1, Removed: "it was unregistered", Reasons: []console.Reason{{Name: "membership", Detail: "it was unregistered"}}}, {Broker: 2, Silent: true}}
+		}},
 		{"bad Broker 2: recovery: 5 partitions wait", nil, func(n *fakeNode) {
 			n.reports[1].Reasons = []console.Reason{{Name: "recovery", Detail: "5 partitions wait", Serves: true}}
 		}},
