@@ -99,10 +99,10 @@ func (c *Groups) reservedFor(g *group, r *state.Reservation) time.Duration {
 	if c.cfg.Fetching == nil {
 		return left
 	}
-	lines := c.cfg.Fetching(tp)
-	c.findReader(g, f, r, tp, lines)
+	fetchers := c.cfg.Fetching(tp)
+	c.findReader(g, f, r, tp, fetchers)
 	switch settled := max(f.seen+ReportsSettle, ReportsBegin); {
-	case !c.stopped(g, f, r, tp, lines):
+	case !c.stopped(g, f, r, tp, fetchers):
 		return min(left, reservationBeat)
 	case c.Now < settled:
 		return min(left, reservationBeat, settled-c.Now)
@@ -113,8 +113,8 @@ func (c *Groups) reservedFor(g *group, r *state.Reservation) time.Duration {
 // stopped reports whether none of the connections goes on that fetched a partition when the session ended: from its host, or, as a
 // machine may have several addresses, under the group's name. One that is there and asks for nothing, as that of a frozen process,
 // counts as stopped when it can be cut off before the partition has another owner.
-func (c *Groups) stopped(g *group, f *reservedFetch, r *state.Reservation, tp id.TopicPartition, lines []core.Fetcher) bool {
-	now := open(lines)
+func (c *Groups) stopped(g *group, f *reservedFetch, r *state.Reservation, tp id.TopicPartition, fetchers []core.Fetcher) bool {
+	now := open(fetchers)
 	if c.Now-f.seen <= ReportsSettle || c.Now <= ReportsBegin {
 		since := c.sinceClaim(g, r, tp) // what fetched before is of an owner before, who may be the next
 		for _, x := range now {
@@ -138,8 +138,8 @@ func (c *Groups) fetching(tp id.TopicPartition) []core.Fetcher {
 }
 
 // open are those of the connections that have not closed.
-func open(lines []core.Fetcher) []core.Fetcher {
-	return slices.DeleteFunc(slices.Clone(lines), func(x core.Fetcher) bool { return x.Closed })
+func open(fetchers []core.Fetcher) []core.Fetcher {
+	return slices.DeleteFunc(slices.Clone(fetchers), func(x core.Fetcher) bool { return x.Closed })
 }
 
 // sinceClaim is how long ago a partition that is reserved was claimed, as far as is known in this term.
@@ -152,11 +152,11 @@ func (c *Groups) sinceClaim(g *group, r *state.Reservation, tp id.TopicPartition
 
 // findReader settles on the connection of an expired member when the reports have named the same one for a while: one report may be from
 // before the partition has moved.
-func (c *Groups) findReader(g *group, f *reservedFetch, r *state.Reservation, tp id.TopicPartition, lines []core.Fetcher) {
+func (c *Groups) findReader(g *group, f *reservedFetch, r *state.Reservation, tp id.TopicPartition, fetchers []core.Fetcher) {
 	if f.reader != nil {
 		return
 	}
-	x := c.readerOf(g, r, tp, lines)
+	x := c.readerOf(g, r, tp, fetchers)
 	if x == nil || f.seems == nil || !f.seems.Is(*x) {
 		f.seems, f.seemsAt = x, c.Now
 	}
@@ -171,7 +171,7 @@ func (c *Groups) findReader(g *group, f *reservedFetch, r *state.Reservation, tp
 // knows. When of all that fetched since the claim, under its address and client id if they are known from the commit, there is but one, that
 // is the member's. nil: it cannot be told, and the reservation's bound is what there is. It is wrong only if the commit is the late one of an
 // owner before with the same client id and address, the member never fetched, and somebody else did under these too.
-func (c *Groups) readerOf(g *group, r *state.Reservation, tp id.TopicPartition, lines []core.Fetcher) *core.Fetcher {
+func (c *Groups) readerOf(g *group, r *state.Reservation, tp id.TopicPartition, fetchers []core.Fetcher) *core.Fetcher {
 	o, ok := c.View.Offset(g.name, tp.Topic, tp.Partition)
 	p, there := c.View.Partition(tp.Topic, tp.Partition)
 	if !ok || !there || r.Claimed == 0 || o.Mzxid <= r.Claimed {
@@ -185,7 +185,7 @@ func (c *Groups) readerOf(g *group, r *state.Reservation, tp id.TopicPartition, 
 	since := c.sinceClaim(g, r, tp)
 	var all []core.Fetcher
 	told := false
-	for _, x := range lines {
+	for _, x := range fetchers {
 		others := x.Closed && x.Host == ""
 		switch {
 		case x.Broker != p.Leader:

@@ -136,7 +136,7 @@ func InOrder(final []Record) []Fault {
 	slices.SortFunc(final, func(a, b Record) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
 	})
-	type lane struct {
+	type source struct {
 		topic     string
 		partition int32
 		producer  string
@@ -145,7 +145,7 @@ func InOrder(final []Record) []Fault {
 		number int
 		at     Place
 	}
-	last, told := map[lane]sent{}, map[lane]bool{}
+	last, told := map[source]sent{}, map[source]bool{}
 	var faults []Fault
 	for _, r := range final {
 		cut := strings.LastIndexByte(r.Key, '-')
@@ -154,12 +154,12 @@ func InOrder(final []Record) []Fault {
 			faults = append(faults, Fault{"stranger", fmt.Sprintf("%s holds the key %q, which nobody sent", r.Place(), r.Key)})
 			continue
 		}
-		l := lane{r.Topic, r.Partition, r.Key[:cut]}
-		if was, ok := last[l]; ok && n < was.number && !told[l] {
-			told[l] = true
-			faults = append(faults, Fault{"order of writes", fmt.Sprintf("%s sent %d before %d, but they are at %s and %s", l.producer, n, was.number, r.Place(), was.at)})
+		from := source{r.Topic, r.Partition, r.Key[:cut]}
+		if was, ok := last[from]; ok && n < was.number && !told[from] {
+			told[from] = true
+			faults = append(faults, Fault{"order of writes", fmt.Sprintf("%s sent %d before %d, but they are at %s and %s", from.producer, n, was.number, r.Place(), was.at)})
 		}
-		last[l] = sent{n, r.Place()}
+		last[from] = sent{n, r.Place()}
 	}
 	return faults
 }
