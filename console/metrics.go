@@ -18,7 +18,7 @@ import (
 var (
 	descBrokers    = desc("kafka_brokers", "Live brokers.")
 	descPartitions = desc("kafka_topic_partitions", "Partitions of a topic.", "topic")
-	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader waits for a broker after `cluster recover`.")
+	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader has not begun since `cluster recover`.")
 	descLacking    = desc("barnabas_partitions_under_replicated", "Partitions that have a leader, and a replica that is not in sync.")
 	descMembers    = desc("kafka_consumergroup_members", "Members of a group, of all kinds. Shown by the coordinator's node.", "consumergroup")
 	descLagSum     = desc("kafka_consumergroup_lag_sum", "Lag of a group in all partitions of a topic. Shown by the coordinator's node.", "consumergroup", "topic")
@@ -99,7 +99,7 @@ func wholeCluster(v *state.View, gauge gaugeFunc) {
 		gauge(descPartitions, float64(t.Partitions), t.Name)
 		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
 			leader := p.Leader
-			if p.MetadataLost && slices.ContainsFunc(p.Replicas, v.Away) { // it serves nobody until they are back
+			if p.MetadataLost { // its leader waits for brokers, or for an operator
 				leader = id.NoBroker
 			}
 			tell.Add(&all, leader, p.Replicas, p.ISR)

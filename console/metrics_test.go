@@ -150,7 +150,10 @@ func TestPartitionsThatWaitAfterARecoveryAreOffline(t *testing.T) {
 			t.Fatalf("partition %d: %+v", n, p)
 		}
 	}
+	offline(2)
+	alone, _ := s.View().Partition("t", 0)
+	leader, _ := s.View().Broker(1)
+	apply(&pb.Command{Body: &pb.Command_AlterPartition{AlterPartition: &pb.AlterPartition{TopicId: make([]byte, 16), Broker: 1, BrokerEpoch: uint64(leader.Epoch),
+		LeaderEpoch: int32(alone.LeaderEpoch), PartitionEpoch: int32(alone.Epoch), Isr: []int32{1}, Begun: true}}})
 	offline(1)
-	apply(register(2, "b"))
-	offline(0)
 }
