@@ -182,7 +182,7 @@ func (e *logEnds) close() error {
 	return e.file.Close()
 }
 
-// beginAt lets a log begin later. The file of log ends says so first: on a full disk segments go before the log itself can say it, and would be missed.
+// beginAt lets a log begin later. The file of log ends says so first, if it can: what was deleted does not come back with an older copy of the log.
 func (r *replica) beginAt(l *log.Log, at id.Offset) error {
 	if at > l.LogEnd() {
 		return l.SetLogStart(at, r.m.logNow()) // which refuses it

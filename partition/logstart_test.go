@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -32,6 +33,14 @@ func (c *cluster) write(records int) {
 
 func (c *cluster) deleteBelow(offset id.Offset) error {
 	return c.leader("t", 0).m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: offset}}, time.Second)[0].Err
+}
+
+// electUnclean is an operator's unclean election for t-0.
+func (c *cluster) electUnclean(b id.BrokerID) {
+	row, tid := c.row("t", 0), id.TopicID{1, 1}
+	c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
+		{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: int32(b), Unclean: true},
+	}}}})
 }
 
 func (c *cluster) wantStart(want id.Offset) {
@@ -95,10 +104,7 @@ func TestEmptyLogSkipsNothingOfAnUncleanLeader(t *testing.T) {
 				}
 				c.away(2, 1)
 				c.brokers[3].start()
-				row, tid := c.row("t", 0), id.TopicID{1, 1}
-				c.do(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
-					{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: 3, Unclean: true},
-				}}}})
+				c.electUnclean(3)
 				c.write(10)
 				c.brokers[2].start()
 				c.waitISR("t", 0, 2)
@@ -134,5 +140,28 @@ func TestNearbyReadersSeeAnAgreedLogStart(t *testing.T) {
 		}
 		c.brokers[3].cut.Clear()
 		eventually(t, "the follower to show the log start", func() bool { return shown().LogStart == 5 })
+	})
+}
+
+// A disk refuses every write, even over what is there, and deleting makes no room on it. The log start that was shown outlasts a crash.
+func TestLogStartOutlastsACrashOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{SegmentBytes: 200})
+		c.createTopic("t", 1, []int32{1})
+		c.write(10)
+		time.Sleep(2 * time.Second) // the file of log ends knows the log
+		b := c.leader("t", 0)
+		b.fill(true)
+		for _, start := range []id.Offset{5, 9} {
+			if err := c.deleteBelow(start); err != nil {
+				t.Errorf("delete below %d: %v", start, err)
+			}
+			b.crash(rand.New(rand.NewPCG(1, 1)), 0)
+			b.start()
+			c.wantStart(start)
+			if got, err := c.leader("t", 0).read("t", 0, start); err != nil || len(got) != 10-int(start) {
+				t.Fatalf("%d records from %d on, %v", len(got), start, err)
+			}
+		}
 	})
 }

@@ -41,7 +41,10 @@ func (l *Log) writeCheckpoint(c checkpoint) error {
 		body += fmt.Sprintf(checkpointEpochs, c.epochs)
 	}
 	body += fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE([]byte(body)))
-	return vfs.WriteFileAtomic(l.fs, filepath.Join(l.dir, checkpointFile), []byte(body))
+	if err := vfs.WriteFileAtomic(l.fs, filepath.Join(l.dir, checkpointFile), []byte(body)); err != nil {
+		return err
+	}
+	return l.removeMarks()
 }
 
 // readCheckpoint returns ok false if there is none, or none that can be trusted.

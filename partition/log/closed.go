@@ -225,6 +225,9 @@ func (l *Log) describe(v *view) ([]byte, error) {
 	if slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.kept != nil }) {
 		return nil, nil // a full disk kept a list of aborted transactions from its file
 	}
+	if len(l.writer.marks) > 0 {
+		return nil, nil // only Open finds them, or removes them if it is an earlier build's
+	}
 	d := description{topic: l.writer.cfg.TopicID, view: *v, since: l.writer.bytesSince, gaps: l.gaps(), cleaned: l.cleaned(),
 		deletesFrom: l.DeletesFrom(), txnIndexed: l.writer.txnIndexed}
 	d.producers = snapshot{l.writer.producers, l.writer.transactional, l.unstable.unsettled()}.encode()

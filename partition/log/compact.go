@@ -164,7 +164,7 @@ type compactor struct {
 
 // meanwhile judges an error that came of segments: nil if the first was deleted, errCut if any is gone for another reason.
 func (c *compactor) meanwhile(of []*segment, err error) error {
-	v := c.l.view.Load()
+	v := c.l.viewAfterRenames()
 	switch {
 	case err == nil || !v.closed && !slices.ContainsFunc(of, func(s *segment) bool { return !slices.Contains(v.sealed, s) }):
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -87,11 +88,8 @@ func (l *life) retain() error {
 		l.start += id.Offset(l.rng.Int64N(int64(l.hw-l.start)/2 + 1))
 	}
 	err := l.l.SetLogStart(l.start, now)
-	if err == nil {
-		l.from = l.start
-	}
-	if errors.Is(err, unix.ENOSPC) {
-		l.cfg.StartsAt = l.start // the caller has noted it before, where there is room
+	if l.from = l.l.LogStart(); err == nil && l.from != l.start { // readers have seen it, whatever the error
+		l.t.Fatalf("the log starts at %d, not at %d", l.from, l.start)
 	}
 	return err
 }
@@ -285,6 +283,82 @@ func TestDiskFaultsAtEachMoment(t *testing.T) {
 	}
 }
 
+// Retention runs twice on a disk that takes no write, and the power is lost or the process killed at each moment of it. The log start that readers have seen stays,
+// and nothing is missed. The log opens while the disk is still full, and has made room.
+func TestCrashWhileRetentionMakesRoom(t *testing.T) {
+	codecs := record.NewCodecs(0)
+	seeds := []uint64{testtool.FreshSeed(t), 0, 1, 2, 3, 4, 5, 6, 7}
+	for _, seed := range seeds {
+		for _, keep := range []float64{0, 0.5, 1} {
+			for moment, over := 1, false; !over; moment++ {
+				var err error
+				if over, err = crashOnFullDisk(t, codecs, seed, keep, moment); err != nil {
+					t.Fatalf("seed %d, a crash that keeps %v at operation %d: %v", seed, keep, moment, err)
+				}
+			}
+		}
+	}
+}
+
+func noWrites(op vfs.Op) error {
+	if op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate {
+		return unix.ENOSPC
+	}
+	return nil
+}
+
+func crashOnFullDisk(t *testing.T, codecs *record.Codecs, seed uint64, keep float64, moment int) (over bool, err error) {
+	k := newKeyed(t, seed)
+	k.codecs, k.cfg.SegmentBytes, k.keys, k.most = codecs, 250, 4, 2
+	l := &life{keyed: k}
+	must(t, k.l.Close())
+	var left *vfs.Mem
+	full, n := false, 0
+	crash := func() { left = k.fs.CrashClone(newRand(seed+uint64(moment)), vfs.Crash{Keep: keep, Torn: true}) }
+	l.l, _, err = Open(vfs.WithFaults(k.fs, func(op vfs.Op) error {
+		if !full {
+			return nil
+		}
+		if n++; n == moment {
+			crash()
+		}
+		if left != nil {
+			return errors.New("power lost")
+		}
+		return noWrites(op)
+	}), "data/t-0", k.cfg, now)
+	must(t, err)
+	for len(l.l.view.Load().sealed) < 5 {
+		must(t, l.append())
+	}
+	must(t, l.sync())
+	l.hw, full = l.durable, true
+	sealed := l.l.view.Load().sealed
+	for _, l.start = range []id.Offset{sealed[0].next, sealed[3].next + 1} {
+		err := l.l.SetLogStart(l.start, now)
+		if l.from = l.l.LogStart(); left != nil {
+			break
+		}
+		must(t, err)
+	}
+	if over = left == nil; over {
+		crash()
+	}
+	log, _, err := Open(vfs.WithFaults(left, noWrites), "data/t-0", l.cfg, now)
+	if err != nil {
+		return over, err
+	}
+	names, err := left.ReadDir("data/t-0")
+	must(t, err)
+	for _, name := range names {
+		if info, err := left.Stat("data/t-0/" + name); strings.HasSuffix(name, startSuffix) && (err != nil || info.Size > 0) {
+			return over, fmt.Errorf("%s has %d bytes, %v", name, info.Size, err)
+		}
+	}
+	must(t, log.Abandon())
+	return over, l.examine(left.CrashClone(newRand(seed), vfs.Crash{}))
+}
+
 const (
 	lostAll  = "a power loss that keeps nothing unsynced"
 	lostHalf = "a power loss that keeps half"
@@ -309,10 +383,8 @@ func faultAt(t *testing.T, codecs *record.Codecs, seed uint64, fault string, mom
 			return nil
 		case fault == oneError:
 			return unix.EIO
-		case fault == fullDisk && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate):
-			return unix.ENOSPC
 		case fault == fullDisk:
-			return nil
+			return noWrites(op)
 		}
 		keep := 0.0
 		if fault == lostHalf {

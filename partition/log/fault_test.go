@@ -593,6 +593,66 @@ func TestStartAnewOnAFullDisk(t *testing.T) {
 	}
 }
 
+// A log start that only a name tells counts for all who read the directory, and no longer than the log starts there.
+func TestLogStartInAName(t *testing.T) {
+	cfg := Config{SegmentBytes: 800}
+	// marked is a log that has deleted on a full disk, which has room again. With noNames the disk takes a new name only after an old one has gone.
+	marked := func(t *testing.T, noNames bool) (l *Log, mem *vfs.Mem, start id.Offset) {
+		mem, full := vfs.NewMem(nil), false
+		l, _ = open(t, vfs.WithFaults(mem, func(op vfs.Op) error {
+			if !full {
+				return nil
+			}
+			if noNames = noNames && op.Kind != vfs.OpRemove; noNames && op.Kind == vfs.OpRename {
+				return unix.ENOSPC
+			}
+			return noWrites(op)
+		}), cfg)
+		for range 12 {
+			appendN(t, l, 2, 0)
+		}
+		start, full = l.view.Load().sealed[0].next+1, true
+		size := l.Size()
+		must(t, l.SetLogStart(start, now))
+		if full = false; sizeOf(mem, l.dir) >= size {
+			t.Fatal("no room was made")
+		}
+		return l, mem, start
+	}
+	want := func(t *testing.T, mem *vfs.Mem, dir string, start id.Offset) {
+		t.Helper()
+		if got, err := Inspect(mem, dir, nil); err != nil || got.Start != start || len(got.Damaged) > 0 {
+			t.Errorf("inspected: %+v, %v; want a start of %d", got, err, start)
+		}
+		l, r, err := openAgain(mem, dir, cfg)
+		must(t, err)
+		if l.LogStart() != start || len(r.Damaged) > 0 {
+			t.Errorf("opened: it starts at %d, want %d; %+v", l.LogStart(), start, r)
+		}
+	}
+	t.Run("no room for a name", func(t *testing.T) {
+		l, mem, start := marked(t, true)
+		want(t, mem, l.dir, start)
+	})
+	t.Run("moved", func(t *testing.T) {
+		l, mem, start := marked(t, false)
+		must(t, l.Abandon())
+		m, err := BeginMove(mem, l.dir, "other", "x")
+		must(t, err)
+		must(t, m.End(func(int) error { return nil }))
+		want(t, mem, m.to, start)
+	})
+	t.Run("stopped, and begun anew below", func(t *testing.T) {
+		l, mem, _ := marked(t, false)
+		c := CloseAll(mem, "data")
+		must(t, errors.Join(c.Close(l), c.End()))
+		l, _, err := openAgain(mem, l.dir, cfg)
+		must(t, err)
+		must(t, l.TruncateFullyAndStartAt(1, now))
+		want(t, mem.CrashClone(newRand(1), vfs.Crash{}), l.dir, 1)
+	})
+}
+
 // The system does not tell that it has changed a byte of a time index while the log is open. Whoever searches by time finds the same all the same.
 func TestSearchByTimeBesideChangedIndex(t *testing.T) {
 	fsys := vfs.NewMem(nil)

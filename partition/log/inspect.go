@@ -36,6 +36,8 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 	if err != nil {
 		return out, err
 	}
+	marked, _ := markedStart(names)
+	cp.start = max(cp.start, marked)
 	files := segmentFiles(names)
 	bases := slices.Sorted(maps.Keys(files))
 	if len(bases) == 0 {

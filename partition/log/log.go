@@ -46,7 +46,7 @@ type Config struct {
 	EpochsBelow id.LeaderEpoch
 	// Synced says, for Open, that the whole file system was synced after anybody last wrote to the log.
 	Synced bool
-	// StartsAt is known to be deleted up to here, for Open: a checkpoint that says less is lost or of an older copy, or found no room.
+	// StartsAt is known to be deleted up to here, for Open: a checkpoint that says less is lost or of an older copy.
 	StartsAt id.Offset
 	// DurableTo is how far the log is known to have been on disk, for Open: a crash has torn nothing below it.
 	DurableTo id.Offset
@@ -118,9 +118,10 @@ type Log struct {
 		bytesSince    int64 // bytes appended since the last index entry
 		producers     producers
 		recoveryPoint id.Offset
-		transactional bool // the log has had a transaction
-		txnIndexed    bool // each sealed segment has a .txnindex file
-		settled       bool // the directory is as Close would leave it, or the log as new
+		marks         []id.Offset // log starts that names in the directory tell (startmark.go)
+		transactional bool        // the log has had a transaction
+		txnIndexed    bool        // each sealed segment has a .txnindex file
+		settled       bool        // the directory is as Close would leave it, or the log as new
 	}
 }
 
@@ -352,7 +353,7 @@ func (l *Log) Segments() ([]SegmentInfo, error) {
 	out = append(out, SegmentInfo{Base: v.active.base, Size: v.active.size, MaxTimestamp: v.active.maxTS})
 	for i := range out {
 		info, err := l.fs.Stat(segmentPath(l.dir, out[i].Base, logSuffix))
-		if err != nil && l.view.Load().gen != v.gen {
+		if err != nil && l.viewAfterRenames().gen != v.gen {
 			return l.Segments() // removed meanwhile
 		}
 		if err != nil {
@@ -361,6 +362,13 @@ func (l *Log) Segments() ([]SegmentInfo, error) {
 		out[i].ModTime = info.ModTime.UnixMilli()
 	}
 	return out, nil
+}
+
+// viewAfterRenames is the view for one who has missed a file without holding replacing: whoever took its name away has published by then.
+func (l *Log) viewAfterRenames() *view {
+	l.replacing.RLock()
+	defer l.replacing.RUnlock()
+	return l.view.Load()
 }
 
 // publish lets readers see v; the writer lock is held.

@@ -81,9 +81,7 @@ func (m *Move) End(work func(bytes int) error) error {
 	if err != nil {
 		return err
 	}
-	names = slices.DeleteFunc(names, func(name string) bool {
-		return strings.HasSuffix(name, ".tmp") || strings.HasSuffix(name, deletedSuffix)
-	}) // they may be removed at any time
+	names = slices.DeleteFunc(names, isLeftover)
 	for _, name := range names {
 		if err := m.file(name, work); err != nil {
 			return err

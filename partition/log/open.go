@@ -194,6 +194,9 @@ func (o *opener) segments() ([]id.Offset, error) {
 			}
 		}
 	}
+	if err == nil {
+		err = o.settleMarks(names)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -237,13 +240,18 @@ func (o *opener) segments() ([]id.Offset, error) {
 				}
 			}
 		}
-		if strings.HasSuffix(name, ".tmp") || strings.HasSuffix(name, deletedSuffix) {
+		if isLeftover(name) {
 			if err := l.fs.Remove(filepath.Join(l.dir, name)); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 				return nil, err
 			}
 		}
 	}
 	return bases, nil
+}
+
+// isLeftover says that a file is no part of the log, and may be removed at any time.
+func isLeftover(name string) bool {
+	return strings.HasSuffix(name, ".tmp") && !strings.HasSuffix(name, startSuffix) || strings.HasSuffix(name, deletedSuffix)
 }
 
 func (o *opener) openFile(base id.Offset) (vfs.File, int64, error) {

@@ -290,8 +290,8 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	}
 	c := checkpoint{start: offset, recovery: min(l.writer.recoveryPoint, v.start, offset)}
 	err := l.writeCheckpoint(c)
-	for errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // what goes makes room
-		if v, err = l.dropFirst(v); err == nil {
+	if errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // what goes makes room
+		if v, err = l.makeRoom(v, len(v.sealed), max(v.start, v.active.base)); err == nil {
 			err = l.writeCheckpoint(c)
 		}
 	}
@@ -356,8 +356,7 @@ func (l *Log) forget() error {
 }
 
 // SetLogStart raises the log start, durably, and removes the segments that lie below it wholly (DeleteRecords, retention). A lower
-// or equal offset does nothing. Producer state stays. now is as for appends. On a full disk it makes room for what it has to write; who opens the log after a
-// crash then must know the offset (Config.StartsAt). Errors:
+// or equal offset does nothing. Producer state stays. now is as for appends. On a full disk it needs no room, if a segment goes. Errors:
 // ErrOffsetOutOfRange above the log end, ErrClosed, ErrFailed, the disk's.
 func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	l.writer.Lock()
@@ -380,33 +379,30 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 		}
 		v = l.view.Load()
 	}
-	err = l.writeCheckpoint(checkpoint{start: offset, recovery: l.writer.recoveryPoint})
-	for errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 && v.sealed[0].next <= offset {
-		// A log starts where its first segment does, whatever the checkpoint says. One at a time: a crash leaves no hole.
-		if v, err = l.dropFirst(v); err == nil {
-			err = l.writeCheckpoint(checkpoint{start: offset, recovery: l.writer.recoveryPoint})
-		}
-	}
-	if err != nil {
-		return err
-	}
-	next := *v
-	next.start = offset
 	n := 0
 	for n < len(v.sealed) && v.sealed[n].next <= offset {
 		n++
 	}
-	next.sealed = v.sealed[n:]
-	next.epochs = cutEpochsBelow(v.epochs, offset)
-	next.gen++
-	l.publish(&next)
+	c := checkpoint{start: offset, recovery: l.writer.recoveryPoint}
+	err = l.writeCheckpoint(c)
+	if errors.Is(err, syscall.ENOSPC) && n > 0 {
+		if v, err = l.makeRoom(v, n, offset); err != nil {
+			return err
+		}
+		return errors.Join(l.pruneProducers(v), spare(l.writeCheckpoint(c)))
+	}
+	if err != nil {
+		return err
+	}
+	next := v.from(n, offset)
+	l.publish(next)
 	for _, s := range v.sealed[:n] {
 		if l.writer.cfg.KeepsDeleted {
 			_ = l.fs.Rename(segmentPath(l.dir, s.base, logSuffix), segmentPath(l.dir, s.base, deletedSuffix)) // else it goes now
 		}
 		err = errors.Join(err, removeFiles(l.fs, l.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
 	}
-	return errors.Join(err, l.pruneProducers(&next))
+	return errors.Join(err, l.pruneProducers(next))
 }
 
 // RemoveDeleted removes the files that Config.KeepsDeleted has left of segments that began below an offset. The log may be closed, or gone.
@@ -423,13 +419,11 @@ func (l *Log) RemoveDeleted(below id.Offset) error {
 	return err
 }
 
-// dropFirst removes the oldest segment, durably.
-func (l *Log) dropFirst(v *view) (*view, error) {
-	s := v.sealed[0]
+// from is the view without its oldest n segments, and with a later start.
+func (v *view) from(n int, start id.Offset) *view {
 	next := *v
-	next.start, next.sealed = max(v.start, s.next), v.sealed[1:]
-	next.epochs = cutEpochsBelow(v.epochs, next.start)
+	next.start, next.sealed = start, v.sealed[n:]
+	next.epochs = cutEpochsBelow(v.epochs, start)
 	next.gen++
-	l.publish(&next)
-	return &next, l.removeSegment(s.base, s.log)
+	return &next
 }
