@@ -33,7 +33,7 @@ type AppendItem struct {
 type AppendResult struct {
 	BaseOffset id.Offset // of the first record; -1 with an error, or when there was no record
 	AppendTime int64     // ms, with message.timestamp.type=LogAppendTime; else -1
-	LogStart   id.Offset // -1 with an error that is no RecordsError
+	LogStart   id.Offset // -1 while it is not agreed, and with an error that is no RecordsError
 	Err        error     // nil: appended, and with acks=all committed
 }
 
@@ -134,16 +134,15 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		})
 		return err
 	}); err != nil {
-		l, no := r.leaderAt(-1)
-		if no != nil {
+		if _, no := r.leaderAt(-1); no != nil {
 			return no
 		}
 		if wrong := (*RecordsError)(nil); errors.As(err, &wrong) { // as in Kafka, and with no other error
-			a.results[i].LogStart = l.LogStart()
+			a.results[i].LogStart = r.startForProducers()
 		}
 		return err
 	}
-	out, l, err := r.appendAsLeader(prepared.Batches, item, acks, a, i)
+	out, err := r.appendAsLeader(prepared.Batches, item, acks, a, i)
 	if err != nil {
 		return err
 	}
@@ -151,7 +150,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		r.traffic.written.Add(int64(len(prepared.Batches)))
 	}
 	res := &a.results[i]
-	res.LogStart = l.LogStart()
+	res.LogStart = r.startForProducers()
 	if prepared.Records > 0 {
 		res.BaseOffset = out.Base
 		if conf.timestampType == record.LogAppendTime {
@@ -161,8 +160,18 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 	return nil
 }
 
+// startForProducers is the log start, or -1 if the next leader may begin lower. A new leader takes records before it serves consumers.
+func (r *replica) startForProducers() id.Offset {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.role != leading || r.unagreedLocked() > 0 {
+		return -1
+	}
+	return r.s.log.LogStart()
+}
+
 // appendAsLeader writes under the replica's order, wakes its followers, and enters the wait for the ack.
-func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a *Appending, i int) (log.Appended, *log.Log, error) {
+func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a *Appending, i int) (log.Appended, error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
@@ -182,14 +191,14 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 		}
 	}
 	if err != nil {
-		return log.Appended{}, nil, err
+		return log.Appended{}, err
 	}
 	out, err := l.AppendAsLeader(batches, epoch, r.m.logNow())
 	if err != nil {
 		if err = r.checkDiskOfAppend(l, err); errors.Is(err, ErrOutOfOrderSequence) || errors.Is(err, ErrInvalidProducerEpoch) {
 			err = a.judge(r, epoch, err, false)
 		}
-		return out, nil, err
+		return out, err
 	}
 	r.mu.Lock()
 	if !out.Duplicate && len(batches) > 0 {
@@ -206,7 +215,7 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 	if !out.Duplicate && len(batches) > 0 {
 		r.m.syncs.mark(r)
 	}
-	return out, l, nil
+	return out, nil
 }
 
 // checkDiskOfAppend is checkDisk for errors that may be the client's. What the disk refused, after which the log is as it was, is answered;

@@ -165,3 +165,25 @@ func TestLogStartOutlastsACrashOnAFullDisk(t *testing.T) {
 		}
 	})
 }
+
+// A new leader takes records before its log start is agreed. Producers do not hear of that start: the next leader may begin lower.
+func TestProducersSeeAnAgreedLogStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tenRecords(t, Config{})
+		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
+		c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
+		time.Sleep(time.Second) // its last fetch is answered
+		if err := c.deleteBelow(5); err == nil || c.logStart(2) != 5 || c.logStart(3) != 0 {
+			t.Fatalf("the followers begin at %d and %d, %v", c.logStart(2), c.logStart(3), err)
+		}
+		c.elect("t", 0, 2)
+		synctest.Wait()
+		if res := c.brokers[2].produce("t", 0, 1, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 {
+			t.Errorf("before it is agreed: %+v", res)
+		}
+		c.brokers[3].cut.Clear()
+		if res := c.leader("t", 0).produce("t", 0, 1, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != 5 {
+			t.Errorf("when it is agreed: %+v", res)
+		}
+	})
+}
