@@ -17,7 +17,7 @@ import (
 // say how far their logs reach, and hands over to one that has more. Nothing is appended, shown or cut before.
 
 // reach is how far a log goes. Of two logs that reach equally far in the same epoch, each has what the other has; one that ends in
-// a newer epoch has all that was committed before that epoch. A log that was filled anew after all records had been deleted does not know
+// a newer epoch has all that was committed before that epoch. A log that was filled anew after all records had been deleted may not have been told
 // the epoch of the last one: then the ends alone tell.
 type reach struct {
 	epoch id.LeaderEpoch // of the last record, -1: none

@@ -484,7 +484,10 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 	case part.ErrorCode == ErrOffsetOutOfRange.Code && (id.Offset(part.LogStartOffset) > l.LogEnd() || l.LogStart() == l.LogEnd()):
 		// Below the leader's log, or, without a record that could tell where the two part, above it.
 		r.logger.Warn("the leader does not have the offset; starting anew", slog.Int64("end", int64(l.LogEnd())), slog.Int64("leaderStart", part.LogStartOffset))
-		return false, r.startAnew(l, id.Offset(part.LogStartOffset))
+		if err := r.startAnew(l, id.Offset(part.LogStartOffset)); err != nil {
+			return false, err
+		}
+		return false, r.learnEpochBefore(l, part)
 	case part.ErrorCode != 0:
 		return false, fmt.Errorf("kafka error %d from the leader", part.ErrorCode)
 	case part.DivergingEpoch.Epoch >= 0:
@@ -498,7 +501,7 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 		if err = r.beginWithin(l, part.RecordBatches); err != nil {
 			break
 		}
-		if err = r.missDeletes(l, readDeletesFrom(&part.UnknownTags), id.Offset(part.LogStartOffset)); err != nil {
+		if err = r.missDeletes(l, id.Offset(readNumber(&part.UnknownTags, tagDeletesFrom)), id.Offset(part.LogStartOffset)); err != nil {
 			break
 		}
 		before := l.LogEnd()
@@ -516,7 +519,16 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 			r.mu.Unlock()
 		}
 	}
-	return wrote, errors.Join(err, r.followMarks(l, part, err == nil))
+	return wrote, errors.Join(err, r.followMarks(l, part, err == nil), r.learnEpochBefore(l, part))
+}
+
+// learnEpochBefore gives an empty log the epoch in which it ends, if the reply tells it. Else only its end would count when logs are compared. appendMu is held.
+func (r *replica) learnEpochBefore(l *log.Log, part *kmsg.FetchResponseTopicPartition) error {
+	epoch := readNumber(&part.UnknownTags, tagEpochBefore)
+	if epoch < 0 {
+		return nil
+	}
+	return r.checkDisk("note a leader epoch", l, l.SetEpochBefore(id.Offset(part.LogStartOffset), id.LeaderEpoch(epoch)))
 }
 
 // beginWithin lets an empty log begin with the first batch that it gets: the leader's log start may lie within it. appendMu is held.

@@ -187,3 +187,40 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 		}
 	})
 }
+
+// A replica was filled anew when all records had been deleted. Its empty log beats one that is merely behind, so that nothing deleted comes back.
+// It does not beat one that has got records in a later epoch, though that ends lower.
+func TestEmptyLogIsComparedByItsEpoch(t *testing.T) {
+	for _, later := range []bool{false, true} {
+		t.Run(fmt.Sprintf("records of a later epoch: %v", later), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := tenRecords(t, Config{MinISR: 1})
+				c.away(3, 2)
+				c.write(10)
+				must(t, c.deleteBelow(20))
+				c.brokers[2].start()
+				c.waitISR("t", 0, 2)
+				c.brokers[2].crash(rand.New(rand.NewPCG(1, 1)), 0)
+				c.fence(2, true)
+				c.away(1)
+				want := id.Offset(20)
+				if later {
+					c.brokers[3].start()
+					c.electUnclean(3)
+					c.write(2)
+					c.away(3)
+					want = 0
+				}
+				c.brokers[2].cut.Store(id.BrokerID(3), struct{}{})
+				c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
+				c.brokers[2].start()
+				c.brokers[3].start()
+				c.electUnclean(2)
+				synctest.Wait()
+				c.brokers[2].cut.Clear()
+				c.brokers[3].cut.Clear()
+				c.wantStart(want)
+			})
+		})
+	}
+}

@@ -53,13 +53,22 @@ const tagDeletesFrom = 10003
 // tagStartNamed is a tag of a partition in the reply: its log start is not agreed yet. A replica that may lead still begins lower.
 const tagStartNamed = 10004
 
-func readDeletesFrom(tags *kmsg.Tags) (from id.Offset) {
-	tags.Each(func(tag uint32, b []byte) {
-		if tag == tagDeletesFrom && len(b) == 8 {
-			from = id.Offset(binary.BigEndian.Uint64(b))
+// tagEpochBefore is a tag of a partition in the reply, for a follower that begins at the log start: 8 bytes of the leader epoch of the record before.
+const tagEpochBefore = 10005
+
+func setNumber(tags *kmsg.Tags, tag uint32, n int64) {
+	tags.Set(tag, binary.BigEndian.AppendUint64(nil, uint64(n)))
+}
+
+// readNumber is -1 if the tag is missing.
+func readNumber(tags *kmsg.Tags, tag uint32) int64 {
+	n := int64(-1)
+	tags.Each(func(t uint32, b []byte) {
+		if t == tag && len(b) == 8 {
+			n = int64(binary.BigEndian.Uint64(b))
 		}
 	})
-	return from
+	return n
 }
 
 func hasTag(tags *kmsg.Tags, tag uint32) (found bool) {
@@ -398,7 +407,11 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 		out.DivergingEpoch.Epoch, out.DivergingEpoch.EndOffset = int32(end.Epoch), int64(end.End)
 		return false, nil
 	}
-	if ask.offset < l.LogStart() || ask.offset > l.LogEnd() || skips {
+	outside := ask.offset < l.LogStart() || ask.offset > l.LogEnd() || skips
+	if start > 0 && (outside || ask.last < 0) {
+		setNumber(&out.UnknownTags, tagEpochBefore, int64(l.EpochAt(start-1)))
+	}
+	if outside {
 		return false, fmt.Errorf("%w: %s has %d to %d, asked for %d", ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), ask.offset)
 	}
 	slowed := r.conf.Load().throttledOut.has(r.tp.Partition) && !r.row.Load().HasCommitted(f.s.from.Broker)
@@ -435,7 +448,7 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 			}
 			return false, nil
 		}
-		out.UnknownTags.Set(tagDeletesFrom, binary.BigEndian.AppendUint64(nil, uint64(from)))
+		setNumber(&out.UnknownTags, tagDeletesFrom, int64(from))
 	}
 	if r.s.hw >= r.s.lead.epochStart { // before, it does not say what is committed, and a follower that reaches it is not whole
 		out.HighWatermark, out.LastStableOffset = int64(r.s.hw), int64(r.s.hw)

@@ -90,6 +90,24 @@ func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 	return nil
 }
 
+// SetEpochBefore tells a log that was begun anew at an offset, and is still empty, the leader epoch of the record before. Then it can be compared with
+// others as one that has deleted its records. Any other log stays as it is. Errors: ErrClosed, ErrFailed, the disk's.
+func (l *Log) SetEpochBefore(start id.Offset, epoch id.LeaderEpoch) error {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	v, err := l.writable()
+	if err != nil || epoch < 0 || start <= 0 || v.start != start || v.end != start || len(v.epochs) > 0 {
+		return err
+	}
+	next := *v
+	next.epochs = []EpochStart{{epoch, start - 1}}
+	if err := l.writeEpochs(next.epochs); err != nil {
+		return err
+	}
+	l.publish(&next)
+	return nil
+}
+
 // addEpoch appends an entry if its epoch is new. Entries that begin at or after it hold no records and go.
 func addEpoch(epochs []EpochStart, e EpochStart) ([]EpochStart, error) {
 	if e.Epoch < 0 {
