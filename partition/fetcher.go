@@ -593,6 +593,9 @@ func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition
 // dropped deletes there that this log never got. appendMu is held.
 func (r *replica) truncate(l *log.Log, epoch id.LeaderEpoch, end, leaderStart id.Offset) error {
 	to := replication.CutAt(replication.EpochEnd{Epoch: epoch, End: end}, replication.EpochEnd(l.EndOffsetForEpoch(epoch)), l.LogEnd())
+	if to == l.LogEnd() && to == l.LogStart() { // the logs differ only in the epoch of a deleted record, which no cut changes
+		return r.startAnew(l, to)
+	}
 	r.mu.Lock()
 	hw := r.s.hw
 	r.mu.Unlock()

@@ -224,3 +224,32 @@ func TestEmptyLogIsComparedByItsEpoch(t *testing.T) {
 		})
 	}
 }
+
+// A leader dies with records that nobody else has. Its successor writes others there, and deletes all. So the two logs name different epochs for the record before
+// their start, and neither has a record to cut off. When the first leads again, the other follows it all the same.
+func TestEmptyLogsWithDifferentEpochs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{})
+		c.latency = 10 * time.Millisecond // else a loop of fetches would stop the clock
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		c.write(10)
+		for _, b := range []id.BrokerID{2, 3} {
+			c.brokers[b].cut.Store(id.BrokerID(1), struct{}{})
+		}
+		must(t, c.brokers[1].produce("t", 0, 1, time.Minute, batchOf(t, "never", "committed")).Err)
+		c.away(1)
+		c.brokers[2].cut.Clear()
+		c.brokers[3].cut.Clear()
+		c.write(2)
+		must(t, c.deleteBelow(12))
+		c.brokers[1].start()
+		c.waitISR("t", 0, 3)
+		if !c.elect("t", 0, 1) {
+			t.Fatalf("broker 1 cannot lead: %+v", c.row("t", 0))
+		}
+		c.write(1)
+		if isr := c.row("t", 0).ISR; len(isr) != 3 {
+			t.Errorf("the ISR is %v", isr)
+		}
+	})
+}
