@@ -349,3 +349,49 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 		})
 	}
 }
+
+// Compaction has dropped a record for a later one, and an unclean election takes the later one away. The new leader still has the first. So has a replica
+// that follows it, whether it had compacted its log itself or was filled from a compacted one.
+func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
+	for i := range 4 {
+		filled, killed := i&1 != 0, i&2 != 0
+		t.Run(fmt.Sprintf("filled: %v, killed: %v", filled, killed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := compacting(t, "min.insync.replicas", "1")
+				put := func(key, value string) {
+					must(t, c.leader("t", 0).produce("t", 0, -1, time.Minute, keyValue(t, key, value)).Err)
+				}
+				put("key", "first")
+				put("other", "stays")
+				c.away(3)
+				if filled {
+					c.away(2)
+					must(t, vfs.RemoveAll(c.brokers[2].disk, "data/t-0"))
+				}
+				put("key", "second")
+				c.overwrite()
+				if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || got[0] != "" {
+					t.Fatalf("not compacted: %v, %v", got, err)
+				}
+				c.setConfig("t", "cleanup.policy", "delete")
+				if filled {
+					c.brokers[2].start()
+					c.waitISR("t", 0, 2)
+				}
+				if killed {
+					c.brokers[2].crash(rand.New(rand.NewPCG(1, 1)), 0)
+				}
+				c.away(2, 1)
+				c.brokers[3].start()
+				c.electUnclean(3)
+				put("third", "v")
+				c.brokers[2].start()
+				c.waitISR("t", 0, 2)
+				eventually(t, "broker 2 to lead", func() bool { return c.elect("t", 0, 2) })
+				if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || got[0] != "first" || len(got) != 3 {
+					t.Errorf("it has %v, %v", got, err)
+				}
+			})
+		})
+	}
+}

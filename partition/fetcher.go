@@ -501,7 +501,7 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 		if err = r.beginWithin(l, part.RecordBatches); err != nil {
 			break
 		}
-		if err = r.missDeletes(l, id.Offset(readNumber(&part.UnknownTags, tagDeletesFrom)), id.Offset(part.LogStartOffset)); err != nil {
+		if err = r.fillFromCompacted(l, part); err != nil {
 			break
 		}
 		before := l.LogEnd()
@@ -540,15 +540,16 @@ func (r *replica) beginWithin(l *log.Log, batches []byte) error {
 	return r.startAnew(l, b.BaseOffset())
 }
 
-// missDeletes readies a log to be filled from one that lacks deletes and markers below an offset. What is open here from before the leader's log start is
-// forgotten: its marker may never come. appendMu is held.
-func (r *replica) missDeletes(l *log.Log, below, leaderStart id.Offset) error {
-	if end := l.LogEnd(); end < below && end <= leaderStart && len(l.OpenTransactions()) > 0 {
+// fillFromCompacted readies a log to be filled from one that lacks records, perhaps also deletes and markers. What is open here from before the leader's log start is
+// forgotten then: its marker may never come. appendMu is held.
+func (r *replica) fillFromCompacted(l *log.Log, part *kmsg.FetchResponseTopicPartition) error {
+	deletesFrom := id.Offset(readNumber(&part.UnknownTags, tagDeletesFrom))
+	if end := l.LogEnd(); end < deletesFrom && end <= id.Offset(part.LogStartOffset) && len(l.OpenTransactions()) > 0 {
 		if err := r.startAnew(l, end); err != nil {
 			return err
 		}
 	}
-	return l.RaiseDeletesFrom(below)
+	return l.FilledFrom(deletesFrom, id.Offset(readNumber(&part.UnknownTags, tagReplacedBy)))
 }
 
 // startAnew empties a log, and lets it begin at an offset. appendMu is held.
@@ -599,20 +600,24 @@ func (r *replica) truncate(l *log.Log, epoch id.LeaderEpoch, end, leaderStart id
 	r.mu.Lock()
 	hw := r.s.hw
 	r.mu.Unlock()
+	self, _ := r.m.deps.Self()
 	level, what := slog.LevelInfo, "log truncated"
+	shorten := func() error { _, err := l.TruncateTo(to); return err }
 	switch {
 	case to <= leaderStart:
 		level, what = slog.LevelWarn, "log emptied, to be filled anew from the leader's: it shares no records with that, or was away while compaction dropped deletes there"
+	case to < l.ReplacedBy() && !r.row.Load().HasCommitted(self): // who may lead keeps what it has
+		to, shorten = leaderStart, func() error { return l.TruncateFullyAndStartAt(leaderStart, r.m.logNow()) }
+		level, what = slog.LevelWarn, "log emptied, to be filled anew from the leader's: compaction has dropped records for the sake of some that are cut off"
 	case to < hw:
 		level = slog.LevelError // never with a leader from the ISR
 	}
 	r.logger.Log(context.Background(), level, what, slog.Int64("from", int64(l.LogEnd())), slog.Int64("to", int64(to)),
 		slog.Int("leaderEpoch", int(epoch)), slog.Int64("leaderEnd", int64(end)), slog.Int64("highWatermark", int64(hw)))
-	var got id.Offset
-	err := r.cut(to, func() (err error) { got, err = l.TruncateTo(to); return err })
-	if err != nil {
+	if err := r.cut(to, shorten); err != nil {
 		return r.checkDisk("truncate", l, err)
 	}
+	got := l.LogEnd()
 	r.mu.Lock()
 	r.s.whole = r.s.whole && r.s.hw <= got
 	r.s.hw = min(r.s.hw, got)

@@ -56,6 +56,9 @@ const tagStartNamed = 10004
 // tagEpochBefore is a tag of a partition in the reply, for a follower that begins at the log start: 8 bytes of the leader epoch of the record before.
 const tagEpochBefore = 10005
 
+// tagReplacedBy is a tag of a partition in the reply, beside records that may be compacted: 8 bytes of the log's ReplacedBy.
+const tagReplacedBy = 10006
+
 func setNumber(tags *kmsg.Tags, tag uint32, n int64) {
 	tags.Set(tag, binary.BigEndian.AppendUint64(nil, uint64(n)))
 }
@@ -449,6 +452,9 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 			return false, nil
 		}
 		setNumber(&out.UnknownTags, tagDeletesFrom, int64(from))
+	}
+	if by := l.ReplacedBy(); ask.offset < by {
+		setNumber(&out.UnknownTags, tagReplacedBy, int64(by))
 	}
 	if r.s.hw >= r.s.lead.epochStart { // before, it does not say what is committed, and a follower that reaches it is not whole
 		out.HighWatermark, out.LastStableOffset = int64(r.s.hw), int64(r.s.hw)

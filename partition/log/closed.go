@@ -229,7 +229,7 @@ func (l *Log) describe(v *view) ([]byte, error) {
 		return nil, nil // only Open finds them, or removes them if it is an earlier build's
 	}
 	d := description{topic: l.writer.cfg.TopicID, view: *v, since: l.writer.bytesSince, gaps: l.gaps(), cleaned: l.cleaned(),
-		deletesFrom: l.DeletesFrom(), txnIndexed: l.writer.txnIndexed}
+		deletesFrom: l.DeletesFrom(), replacedBy: l.ReplacedBy(), txnIndexed: l.writer.txnIndexed}
 	d.producers = snapshot{l.writer.producers, l.writer.transactional, l.unstable.unsettled()}.encode()
 	var err error
 	if d.names, d.newest, err = l.changed(v.active.base); err != nil {
@@ -298,6 +298,7 @@ func (l *Log) resume(said []byte, now int64) bool {
 	l.loose.Store(d.gaps == anywhere)
 	l.cleanedTo.Store(int64(d.cleaned))
 	l.deletesFrom.Store(int64(d.deletesFrom))
+	l.replacedBy.Store(int64(d.replacedBy))
 	l.writer.bytesSince, l.writer.producers, l.writer.transactional, l.writer.txnIndexed = d.since, s.producers, s.transactional, d.txnIndexed
 	l.writer.recoveryPoint = v.end
 	l.unstable.become(restored(s.producers, s.ended))
@@ -356,6 +357,7 @@ type description struct {
 	gaps          gaps
 	cleaned       id.Offset
 	deletesFrom   id.Offset
+	replacedBy    id.Offset
 	txnIndexed    bool
 	producers     []byte // a snapshot
 }
@@ -424,8 +426,10 @@ func (c *coder) description(d *description) {
 	number(c, &d.cleaned)
 	c.bool(&d.txnIndexed)
 	c.string(&d.producers)
-	if !c.reads || len(c.b) > 0 { // else an earlier build wrote it
-		number(c, &d.deletesFrom)
+	for _, later := range []*id.Offset{&d.deletesFrom, &d.replacedBy} {
+		if !c.reads || len(c.b) > 0 { // else an earlier build wrote it
+			number(c, later)
+		}
 	}
 }
 

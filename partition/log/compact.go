@@ -304,7 +304,7 @@ func (c *compactor) group(ctx context.Context) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return c.meanwhile(old, errors.Join(err, c.l.fs.Remove(name)))
 	}
-	if c.last, err = c.l.swap(name, old, &a, c.dropped); errors.Is(err, errCut) {
+	if c.last, err = c.l.swap(name, old, &a, c.dropped, c.done.To); errors.Is(err, errCut) {
 		return c.meanwhile(old, err)
 	} else if err != nil {
 		return err
@@ -453,9 +453,9 @@ func (l *Log) indexInterval() int64 {
 	return l.writer.cfg.IndexIntervalBytes
 }
 
-// swap puts a compacted segment, written to name, in the place of the old ones. It may lack deletes and markers below dropped. errCut: the old ones are
-// not what the log has any more.
-func (l *Log) swap(name string, old []*segment, a *active, dropped id.Offset) (*segment, error) {
+// swap puts a compacted segment, written to name, in the place of the old ones. It may lack deletes and markers below dropped, and what records below
+// replacedBy replace. errCut: the old ones are not what the log has any more.
+func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.writable()
@@ -466,8 +466,8 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped id.Offset) (*
 	if i < 0 || len(v.sealed) < i+len(old) || !slices.Equal(v.sealed[i:i+len(old)], old) {
 		return nil, errors.Join(errCut, l.fs.Remove(name))
 	}
-	if !l.holes.Load() || dropped > l.DeletesFrom() {
-		if err := l.noteCompacted(l.cleaned(), max(dropped, l.DeletesFrom())); err != nil {
+	if !l.holes.Load() || dropped > l.DeletesFrom() || replacedBy > l.ReplacedBy() {
+		if err := l.noteReplaced(l.cleaned(), max(dropped, l.DeletesFrom()), max(replacedBy, l.ReplacedBy())); err != nil {
 			return nil, errors.Join(err, l.fs.Remove(name))
 		}
 	}
@@ -541,17 +541,22 @@ func (l *Log) settleSwap(ready string, base, next id.Offset) error {
 const (
 	compactedFormat = "barnabas compacted 1\nto %d\n"
 	// Earlier builds neither read nor write these.
-	compactedDeletes = "deletes from %d\n"
-	compactedTight   = "tight\n" // not loose
+	compactedDeletes  = "deletes from %d\n"
+	compactedReplaced = "replaced by %d\n"
+	compactedTight    = "tight\n" // not loose
 )
 
 // DeletesFrom is from where on the log has every delete and every marker. Compaction has dropped some below, here or at the leader that the log was filled from.
 // From there on it also knows where each leader epoch began, by which followers find what they have to cut off.
 func (l *Log) DeletesFrom() id.Offset { return id.Offset(l.deletesFrom.Load()) }
 
-// RaiseDeletesFrom says that the log is being filled from one that lacks deletes or markers below an offset.
-func (l *Log) RaiseDeletesFrom(to id.Offset) error {
-	if to <= l.DeletesFrom() {
+// ReplacedBy is above each record for whose sake compaction has dropped an earlier one, here or at the leader that the log was filled from. A log that is cut
+// below it may have neither.
+func (l *Log) ReplacedBy() id.Offset { return max(id.Offset(l.replacedBy.Load()), l.cleaned()) }
+
+// FilledFrom says that the log is being filled from a compacted one, with that DeletesFrom and ReplacedBy.
+func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
+	if deletesFrom <= l.DeletesFrom() && replacedBy <= l.ReplacedBy() {
 		return nil
 	}
 	l.writer.Lock()
@@ -559,14 +564,22 @@ func (l *Log) RaiseDeletesFrom(to id.Offset) error {
 	if _, err := l.writable(); err != nil {
 		return err
 	}
-	return l.noteCompacted(l.cleaned(), max(to, l.DeletesFrom()))
+	return l.noteReplaced(l.cleaned(), max(deletesFrom, l.DeletesFrom()), max(replacedBy, l.ReplacedBy()))
 }
 
 // noteCompacted makes it durable that the log may have holes, how far it is compacted, and DeletesFrom. The writer lock is held, or the log is being opened.
 func (l *Log) noteCompacted(to, deletesFrom id.Offset) error {
+	return l.noteReplaced(to, deletesFrom, l.ReplacedBy())
+}
+
+// noteReplaced is noteCompacted with another ReplacedBy.
+func (l *Log) noteReplaced(to, deletesFrom, replacedBy id.Offset) error {
 	body := fmt.Sprintf(compactedFormat, to)
 	if deletesFrom > 0 {
 		body += fmt.Sprintf(compactedDeletes, deletesFrom)
+	}
+	if replacedBy > to {
+		body += fmt.Sprintf(compactedReplaced, replacedBy)
 	}
 	if !l.loose.Load() {
 		body += compactedTight
@@ -578,6 +591,7 @@ func (l *Log) noteCompacted(to, deletesFrom id.Offset) error {
 	l.holes.Store(true)
 	l.cleanedTo.Store(int64(to))
 	l.deletesFrom.Store(int64(deletesFrom))
+	l.replacedBy.Store(int64(replacedBy))
 	return nil
 }
 
@@ -592,7 +606,7 @@ func (l *Log) readCompacted() error {
 	}
 	l.holes.Store(true)
 	l.loose.Store(true)
-	var to, deletesFrom int64
+	var to, deletesFrom, replacedBy int64
 	text := string(data)
 	if i := strings.LastIndex(text, "crc "); i >= 0 && text[i:] == fmt.Sprintf("crc %08x\n", crc32.ChecksumIEEE(data[:i])) {
 		if _, err := fmt.Sscanf(text[:i], compactedFormat, &to); err == nil {
@@ -600,6 +614,11 @@ func (l *Log) readCompacted() error {
 			l.loose.Store(!strings.HasSuffix(text[:i], compactedTight))
 			if _, err := fmt.Sscanf(text[:i], compactedFormat+compactedDeletes, &to, &deletesFrom); err == nil {
 				l.deletesFrom.Store(deletesFrom)
+			}
+			for line := range strings.Lines(text[:i]) {
+				if _, err := fmt.Sscanf(line, compactedReplaced, &replacedBy); err == nil {
+					l.replacedBy.Store(replacedBy)
+				}
 			}
 		}
 	}

@@ -421,7 +421,7 @@ func TestDeletesFrom(t *testing.T) {
 	expect("after a start with the file of closed logs", same)
 	must(t, k.l.TruncateFullyAndStartAt(3, now))
 	expect("of a log that begins anew", func(from id.Offset) bool { return from == 3 })
-	must(t, k.l.RaiseDeletesFrom(100))
+	must(t, k.l.FilledFrom(100, 0))
 	must(t, k.l.BeginEpoch(1000))
 	expect("of a log that leads before it is filled", func(from id.Offset) bool { return from == 3 })
 }

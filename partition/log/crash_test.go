@@ -248,9 +248,21 @@ func (l *life) whole(log *Log) error {
 			return fmt.Errorf("offset %d was %v and is %v", at, w, g)
 		case !there && (at >= l.hw || fates[at] == undecided || fates[at] == committed && newest[w.key] == at && w.value != ""):
 			return fmt.Errorf("offset %d, %v, is gone; the high watermark is %d", at, w, l.hw)
+		case !there && fates[at] == committed && w.value != "" && !l.replaced(at, log.ReplacedBy()):
+			return fmt.Errorf("offset %d, %v, is gone, and no record below %d replaces it", at, w, log.ReplacedBy())
 		}
 	}
 	return nil
+}
+
+// replaced says whether a record's key was written again below an offset.
+func (l *life) replaced(at, below id.Offset) bool {
+	for later := at + 1; later < below; later++ {
+		if l.written[later].key == l.written[at].key {
+			return true
+		}
+	}
+	return false
 }
 
 // The disk fails, fills up or loses power at each moment of a log's life: appends, compaction, retention, truncation, restarts, deletion. Nothing that

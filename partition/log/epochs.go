@@ -87,6 +87,7 @@ func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 	l.publish(&next)
 	// A log that was being filled may end below. Its own records follow, with their deletes. After a crash it is too high again: that costs time, no records.
 	l.deletesFrom.Store(min(l.deletesFrom.Load(), int64(v.end)))
+	l.replacedBy.Store(min(l.replacedBy.Load(), int64(v.end)))
 	return nil
 }
 

@@ -102,7 +102,9 @@ type Log struct {
 	cleanedTo atomic.Int64 // compacted up to here
 	// deletesFrom is DeletesFrom.
 	deletesFrom atomic.Int64
-	forgetAt    atomic.Int64 // the log end when Forget was called last
+	// replacedBy is ReplacedBy, as far as it is not cleanedTo.
+	replacedBy atomic.Int64
+	forgetAt   atomic.Int64 // the log end when Forget was called last
 	// replacing is held by readers, and by who gives files other content.
 	replacing sync.RWMutex
 

@@ -321,8 +321,10 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	l.writer.producers, l.writer.bytesSince, l.writer.recoveryPoint = producers{}, 0, offset
 	l.writer.transactional, l.writer.txnIndexed = false, false
 	l.publish(&ready)
-	if err := l.lowerDeletesFrom(offset); err != nil {
-		return err
+	if l.DeletesFrom() > offset || l.ReplacedBy() > offset { // other records will stand there
+		if err := l.noteReplaced(l.cleaned(), min(l.DeletesFrom(), offset), offset); err != nil {
+			return err
+		}
 	}
 	return l.writeCheckpoint(checkpoint{start: offset, recovery: offset})
 }
