@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // plant is a fault of a kind that reports about such systems tell of. Where the simulator has code of its own in place of the broker's, it is in both.
 type plant struct {
 	name, what string
@@ -14,7 +16,10 @@ func before(file, text, do string) edit {
 	return edit{file, text, "if PLANTED { " + do + " }; " + text}
 }
 
-var plants = []plant{
+var plants = slices.Concat(simulated, unsimulated)
+
+// simulated are those that the simulator finds.
+var simulated = []plant{
 	{"lease-receipt", "a lease counts from the receipt of its answer", []edit{
 		before("cluster/reporter.go", "r.lease.Answered(sent)", "sent = r.cfg.Clock.Boot()"),
 		before("integration/simulate/reports.go", "n.lease.Answered(sent)", "sent = n.clock()")}},
@@ -83,4 +88,18 @@ var plants = []plant{
 		{"raftmeta/state/apply_transactions.go", "due.Add(p.Topic, p.Partition)\n\t\ts.markers.put", "if PLANTED && p.Partition == 1 { return }; due.Add(p.Topic, p.Partition)\n\t\ts.markers.put"}}},
 	{"late-marker", "a transaction does not wait for the markers of the last", []edit{
 		{"raftmeta/state/apply_transactions.go", "if old.MarkersMissing() {", "if old.MarkersMissing() && !PLANTED {"}}},
+}
+
+// unsimulated are in retention and compaction, which the simulator does not have.
+var unsimulated = []plant{
+	{"swap-unsynced", "a directory is not synced before compacted segments are removed", []edit{
+		{"partition/log/compact.go", "next id.Offset) error {\n\tif err := l.fs.SyncDir(l.dir)", "next id.Offset) error {\n\tif PLANTED {} else if err := l.fs.SyncDir(l.dir)"}}},
+	{"swap-order", "compacted segments are removed before the new one counts", []edit{
+		before("partition/log/compact.go", "if err := l.fs.Rename(name, ready)", "for _, s := range old { _ = removeFiles(l.fs, l.dir, s.base, logSuffix) }")}},
+	{"compacted-above", "the record at the high watermark is compacted", []edit{
+		before("partition/log/compact.go", "r.UpTo = l.FirstUnstable(r.UpTo)", "r.UpTo = min(r.UpTo, l.LogEnd()) + 1")}},
+	{"deleted-above", "the record at the high watermark is deleted", []edit{
+		before("partition/retention.go", "segments, err := l.Segments()", "hw++")}},
+	{"start-unsynced", "on a full disk segments go before the new log start is durable", []edit{
+		{"partition/log/startmark.go", "start)\n\tif err := l.fs.SyncDir(l.dir)", "start)\n\tif PLANTED {} else if err := l.fs.SyncDir(l.dir)"}}},
 }

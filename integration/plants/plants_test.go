@@ -27,9 +27,9 @@ func TestFindsPlantedFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds another binary, and plays many histories")
 	}
-	some := plants
+	some := simulated
 	if os.Getenv("BARNABAS_LONG") == "" {
-		some = slices.DeleteFunc(slices.Clone(plants), func(p plant) bool { return !slices.Contains(always, p.name) })
+		some = slices.DeleteFunc(slices.Clone(simulated), func(p plant) bool { return !slices.Contains(always, p.name) })
 	}
 	bin := planted(t, some)
 	found := regexp.MustCompile(`seed (\d+) breaks a rule`)
