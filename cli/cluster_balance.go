@@ -45,7 +45,7 @@ func (a *app) clusterBalance() *cobra.Command {
 	return cmd
 }
 
-const removeHelp = `Take a broker out of the cluster for good: its replicas move to the others, and it is forgotten.
+const removeHelp = `Take a broker out of the cluster for good: its replicas move to the others, and it is forgotten. No other replica moves.
 
 Without --yes it only shows what would move. The broker should run, so that what it alone has is copied; it may be dead if each of its
 partitions has another replica in sync. When everything has moved, stop the broker, and run the command again: then it is forgotten, and its

@@ -70,7 +70,8 @@ func Loads(parts []Partition, brokers []Broker) []Load {
 // enough: the fullest and the emptiest broker may differ by a tenth of the mean. Less is not worth a move.
 const enough = 10
 
-// Plan empties the brokers that are to leave, and brings each partition into as many racks as it can be in. Then it evens out how full the disks
+// Plan empties the brokers that are to leave, and moves nothing else.
+// If none is to leave, it brings each partition into as many racks as it can be in. Then it evens out how full the disks
 // are and how many replicas the brokers hold, with few bytes moved. Then who leads.
 // What lies on brokers that are not given, since they are away, stays there. short are partitions for which too few brokers are left.
 func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition) {
@@ -93,10 +94,14 @@ func Plan(parts []Partition, brokers []Broker) (moves []Move, short []Partition)
 		if !p.leave(&moves[i]) {
 			short = append(short, moves[i].Partition)
 		}
-		p.spreadRacks(&moves[i])
 	}
-	p.evenOut(moves)
-	for p.spreadLeaders(moves) {
+	if len(p.stay) == len(brokers) {
+		for i := range moves {
+			p.spreadRacks(&moves[i])
+		}
+		p.evenOut(moves)
+		for p.spreadLeaders(moves) {
+		}
 	}
 	moves = slices.DeleteFunc(moves, func(m Move) bool { return slices.Equal(m.Replicas, m.To) })
 	slices.SortFunc(moves, func(a, b Move) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number)) })

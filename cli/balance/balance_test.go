@@ -71,6 +71,20 @@ func TestWhoIsAwayKeepsWhatItHas(t *testing.T) {
 	}
 }
 
+// However unevenly the rest lies: only the replicas of the broker that leaves move, and after them nothing.
+func TestWhoLeavesMovesOnlyItsOwn(t *testing.T) {
+	all := brokers(4, 2)
+	all[3].Leave = true
+	parts := append(alike(20, 1, 3), Partition{Topic: "u", Bytes: 1000, Replicas: []int32{1, 4}})
+	moves, _ := Plan(parts, all)
+	if len(moves) != 1 || moves[0].Topic != "u" || !slices.Equal(moves[0].To, []int32{1, 2}) {
+		t.Errorf("%d moves: %v", len(moves), moves)
+	}
+	if moves, _ := Plan(alike(20, 1, 3), all); len(moves) > 0 {
+		t.Errorf("broker 4 has nothing, and %d partitions move", len(moves))
+	}
+}
+
 // Whatever there is: no broker twice, no fewer racks, nothing on those that leave, nothing left to do, and nobody much fuller than before.
 func TestPlansAreSound(t *testing.T) {
 	for seed := range uint64(300) {
