@@ -45,6 +45,7 @@ const maxClosed = 8
 type clientConn struct {
 	client  Client
 	fetches map[id.TopicPartition]time.Duration // Boot time of the last request
+	claims  map[id.TopicPartition]claim         // only those that its host has ever claimed while it fetched them
 }
 
 // fetched notes a request. Only partitions that exist are: a client may name any.
@@ -68,6 +69,9 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 		it := &req.Items[i]
 		if tp := (id.TopicPartition{Topic: it.Topic, Partition: it.Partition}); m.find(tp) != nil {
 			conn.fetches[tp] = now
+			if req.nearby() {
+				it.bound = conn.bind(tp, m.view().ClaimedFrom(client.Host, tp.Topic, tp.Partition), now)
+			}
 		}
 	}
 }

@@ -78,6 +78,8 @@ type FetchItem struct {
 	Offset      id.Offset
 	LeaderEpoch id.LeaderEpoch // the client's current leader epoch, -1: not checked (KIP-320)
 	MaxBytes    int
+
+	bound bound // set by Fetch
 }
 
 // FetchResult answers one item. The marks are -1 with an error.
@@ -221,8 +223,11 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	}
 	r.mu.Lock()
 	err = r.readableLocked(req, item.LeaderEpoch)
+	if err == nil && r.s.role == following && item.bound.goesBack {
+		err = fmt.Errorf("%w: a consumer by ZooKeeper at %s owns %s, and reads from the leader", ErrNotLeader, req.Client.Host, r)
+	}
 	l, hw, epoch := r.s.log, r.s.hw, r.s.epoch
-	nearby := r.nearbyLocked(req, item.Offset)
+	nearby := r.nearbyLocked(req, item)
 	r.mu.Unlock()
 	if err != nil {
 		return failedResult(err), 0

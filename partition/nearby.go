@@ -3,6 +3,7 @@ package partition
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -34,13 +35,45 @@ func (r *replica) readableLocked(req *FetchRequest, epoch id.LeaderEpoch) error 
 
 // nearbyLocked is the replica that a client should read from in place of this leader; nil: none. Followers of builds of level 1 refuse consumers, and franz-go
 // would ask one again and again for half an hour after its node has gone back.
-func (r *replica) nearbyLocked(req *FetchRequest, offset id.Offset) *id.BrokerID {
-	if r.s.role != leading || !r.m.cfg.ReadNearby || !req.nearby() || r.m.view().Level() < state.NearbyLevel {
+func (r *replica) nearbyLocked(req *FetchRequest, item *FetchItem) *id.BrokerID {
+	if r.s.role != leading || item.bound.stays || !r.m.cfg.ReadNearby || !req.nearby() || r.m.view().Level() < state.NearbyLevel {
 		return nil
 	}
 	leader := r.leaderLocked(r.m.deps.Clock.Boot())
-	if b := leader.Nearby(req.Rack, req.Listener, offset); b != id.NoBroker {
+	if b := leader.Nearby(req.Rack, req.Listener, item.Offset); b != id.NoBroker {
 		return &b
 	}
 	return nil
+}
+
+// A fence cuts off one connection, and only the leader knows which one got a record. So whoever fetches from the address of a consumer by ZooKeeper that
+// owns the partition reads from the leader (docs/design/zookeeper-groups.md).
+
+// sendBackFor is how long a follower refuses such a connection. The leader has heard of the claim by then. If it still sends the client here, it sees it
+// at another address, and the client would go to and fro for ever.
+const sendBackFor = 10 * time.Second
+
+// bound is what ties a fetch to the leader.
+type bound struct {
+	stays    bool // the leader does not send it elsewhere
+	goesBack bool // a follower refuses it
+}
+
+// claim is what a connection's last fetch of a partition has met.
+type claim struct {
+	holds bool
+	since time.Duration
+}
+
+// bind notes whether a partition is claimed from the connection's host. The connection stays with the leader when the claim has ended: its fence comes only then.
+func (c *clientConn) bind(tp id.TopicPartition, claimed bool, now time.Duration) bound {
+	last, ever := c.claims[tp]
+	if claimed != last.holds {
+		if c.claims == nil {
+			c.claims = map[id.TopicPartition]claim{}
+		}
+		last = claim{holds: claimed, since: now}
+		c.claims[tp] = last
+	}
+	return bound{stays: ever || claimed, goesBack: claimed && now-last.since < sendBackFor}
 }

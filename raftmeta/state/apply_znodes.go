@@ -89,6 +89,9 @@ func (s *State) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 	z.Stat = s.newStat(zx, owner)
 	s.noteWritten(z)
 	s.znodes.put(znodeKey(path), z)
+	if key, ok := claimKey(path, z); ok {
+		s.claims.put(key, &marker{})
+	}
 	parent, _ := SplitPath(path)
 	s.bumpParent(parent, 1, zx)
 	s.count(path, usage{1, int64(len(z.Data))})
@@ -105,6 +108,9 @@ func (s *State) removeNode(path string, zx id.ZXID) {
 	s.znodes.del(znodeKey(path))
 	if o := z.Stat.EphemeralOwner; o != 0 {
 		s.ephemerals.del(ephemeralKey(o, path))
+	}
+	if key, ok := claimKey(path, z); ok {
+		s.claims.del(key)
 	}
 	parent, _ := SplitPath(path)
 	s.bumpParent(parent, -1, zx)

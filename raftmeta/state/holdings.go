@@ -179,6 +179,39 @@ func (v *View) GivesUp(group, host, topic string, partition int32) bool {
 	return ok && owner.Host == host
 }
 
+// claimKey puts the owner znodes of a partition side by side, whatever their groups are; false for other znodes, and for owners without a session.
+func claimKey(path string, z *Znode) (string, bool) {
+	if z.Stat.Session() == 0 || !strings.HasPrefix(path, "/consumers/") {
+		return "", false
+	}
+	p := ParsePath(path)
+	partition, _ := claimPartition(p.Name)
+	if p.Kind != PathOwner || partition < 0 {
+		return "", false
+	}
+	return claimsOf(OwnersTopic(p.Topic), partition) + keyU64(uint64(z.Stat.Session())) + keyName(p.Group) + path, true
+}
+
+func claimsOf(topic string, partition int32) string {
+	return keyName(topic) + keyU32(uint32(partition))
+}
+
+// ClaimedFrom reports whether a consumer by ZooKeeper at a host owns a partition, in a group that would cut it off when its session expires.
+func (v *View) ClaimedFrom(host, topic string, partition int32) (claimed bool) {
+	if v.claims.size() == 0 {
+		return false
+	}
+	prefix := claimsOf(topic, partition)
+	walkKeys(v.claims.rows, prefix, func(key string, _ *marker) bool {
+		session, rest := key[len(prefix):len(prefix)+8], key[len(prefix)+8:]
+		group, _, _ := strings.Cut(rest, "\x00")
+		owner, ok := v.sessions.get(session)
+		claimed = ok && owner.Host == host && v.GateOn(group, GateFence)
+		return !claimed
+	})
+	return claimed
+}
+
 // OffsetAwaited reports whether a member's read of an offset is to wait: another session owns the partition since before the
 // present generation and is about to give it up, or it is reserved for another consumer whose session expired, or a transaction
 // decides about the offset.

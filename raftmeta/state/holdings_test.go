@@ -30,3 +30,26 @@ func TestClaimedIsWhatIsHeld(t *testing.T) {
 		})
 	}
 }
+
+// Who owns a partition is found without the group's name, also after a snapshot.
+func TestClaimedFrom(t *testing.T) {
+	for dir, name := range map[string]string{"t": "1", "b't'": "1-1"} {
+		f := newFold(t)
+		f.broker(1, "a")
+		f.ok(mkTopic("t", 1, []int32{1}, []int32{1}))
+		owner := f.consumers("g", "a", "b")["b"]
+		claim := claimAs(owner, name, "b-0")
+		claim.GetClaimOwner().Topic = dir
+		f.ok(create("/consumers/g/owners/b't'", ""))
+		f.ok(claim)
+		for _, v := range []*View{f.s.View(), roundTrip(t, f.s).View()} {
+			if !v.ClaimedFrom("10.0.0.1", "t", 1) || v.ClaimedFrom("10.0.0.0", "t", 1) || v.ClaimedFrom("10.0.0.1", "t", 0) || v.ClaimedFrom("10.0.0.1", "u", 1) {
+				t.Errorf("%s/%s is not found as that of its host alone", dir, name)
+			}
+		}
+		f.ok(expireSession(owner))
+		if n := f.s.View().claims.size(); n > 0 {
+			t.Errorf("%d claims outlast their session", n)
+		}
+	}
+}

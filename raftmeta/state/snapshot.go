@@ -303,7 +303,7 @@ func (s *State) restoreSection(r *snapReader, table byte) error {
 		})
 	}
 	for _, t := range s.written {
-		if t.id == table && t.in != derived {
+		if t.id == table && t.in != derived && t.in != private {
 			return t.readRows(r)
 		}
 	}

@@ -205,7 +205,9 @@ func New() *State {
 func (s *State) TrackHash() {
 	s.sum = new(uint64)
 	for _, t := range s.written {
-		t.hashInto(s.sum)
+		if t.in != private {
+			t.hashInto(s.sum)
+		}
 	}
 }
 

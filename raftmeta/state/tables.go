@@ -35,6 +35,8 @@ type tables struct {
 	parts   table[part, *part]     // by keyU32(number): of the command that is on its way
 	deleted table[marker, *marker] // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
 	inDirs  table[inDirs, *inDirs] // by inDirsKey: replicas that do not lie in the first directory of their broker
+
+	claims table[marker, *marker] // by claimKey: the owner znodes of sessions
 }
 
 // registered is a table with its number in snapshots and in the state hash.
@@ -50,10 +52,11 @@ const (
 	stored  place = iota // in each snapshot
 	ifAny                // only when it has rows: older builds refuse sections that they do not know, even empty ones
 	derived              // in no snapshot: State.derive makes it from other tables
+	private              // derived, and not in the state hash either: older builds make the same state without it
 )
 
 // all lists the tables by number, which is their order in snapshots. Numbers are only ever appended. What is added now
-// is ifAny or derived.
+// is ifAny, derived or private.
 func (t *tables) all() []registered {
 	return []registered{
 		{3, stored, &t.brokers},
@@ -75,6 +78,7 @@ func (t *tables) all() []registered {
 		{19, ifAny, &t.parts},
 		{20, ifAny, &t.deleted},
 		{21, ifAny, &t.inDirs},
+		{22, private, &t.claims},
 	}
 }
 
@@ -108,6 +112,9 @@ func (s *State) derive() error {
 		}
 		if o := z.Stat.EphemeralOwner; o < 0 || o >= firstSession && o < brokerOwner {
 			s.ephemerals.put(ephemeralKey(o, path), &marker{})
+		}
+		if key, ok := claimKey(path, z); ok {
+			s.claims.put(key, &marker{})
 		}
 		return true
 	})
