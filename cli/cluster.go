@@ -162,7 +162,8 @@ const levelsHelp = `Level 2 unlocks:
   for clients     transactions, share groups, groups of Streams, very large groups, fetch sessions, reading in their own rack
   for ZooKeeper   multi, containers, times to live, quotas, zk import
   for operators   moving replicas, removing brokers, more kinds of quotas, clients' metrics, eligible leader replicas
-Level 3 unlocks mends of rare races: late offsets of transactions, and late registrations of brokers.`
+Level 3 unlocks mends of rare races: late offsets of transactions, and late registrations of brokers.
+From then on the other nodes also stop dialling one that was removed.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort

@@ -3,7 +3,6 @@ package cluster
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -78,10 +77,10 @@ func (c *Cluster) Address(d id.DirectoryID) (addr string, known bool) {
 }
 
 // addresses returns where all nodes of the address book listen.
-func (c *Cluster) addresses() []string {
+func (c *Cluster) addresses() map[id.DirectoryID]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.Collect(maps.Values(c.addrs))
+	return maps.Clone(c.addrs)
 }
 
 // resolve returns the address to dial and the directory that must answer ("" for any).

@@ -21,6 +21,8 @@ import (
 type GossipConfig struct {
 	// Seeds are cluster addresses, "host:port", of which any one leads to all peers. So does any address of the address book.
 	Seeds []string
+	// Gone says that a directory of the address book is not to be looked for; nil: all are.
+	Gone func(id.DirectoryID) bool
 	// Gossip, Probe and PushPull are memberlist's intervals. Defaults 1 s, 5 s, 30 s: discovery is not liveness.
 	Gossip, Probe, PushPull time.Duration
 }
@@ -183,7 +185,12 @@ func (g *Gossip) run() {
 
 // missing returns the addresses to try that are neither this node's nor a known peer's.
 func (g *Gossip) missing() []string {
-	seeds := append(g.c.addresses(), g.cfg.Seeds...)
+	seeds := slices.Clone(g.cfg.Seeds)
+	for d, addr := range g.c.addresses() {
+		if g.cfg.Gone == nil || !g.cfg.Gone(d) {
+			seeds = append(seeds, addr)
+		}
+	}
 	slices.Sort(seeds)
 	known := map[string]bool{g.c.Self().Addr: true}
 	g.mu.Lock()

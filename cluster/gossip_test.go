@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"testing"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 func startGossip(t *testing.T, c *Cluster, seeds ...string) *Gossip {
@@ -173,5 +175,15 @@ func TestGossipLogSpeaksOfTroubleOnly(t *testing.T) {
 		if n, err := l.Write([]byte(line)); n != len(line) || err != nil || out.Len() > 0 != shown {
 			t.Errorf("%q: %d %v, logged %q", line, n, err, out.String())
 		}
+	}
+}
+
+func TestGossipDoesNotLookForWhoIsGone(t *testing.T) {
+	c := start(t, "a", nil)
+	c.SetAddress("away", "127.0.0.1:1")
+	c.SetAddress("removed", "127.0.0.1:2")
+	g := &Gossip{c: c, cfg: GossipConfig{Gone: func(d id.DirectoryID) bool { return d == "removed" }}}
+	if got := g.missing(); len(got) != 1 || got[0] != "127.0.0.1:1" {
+		t.Errorf("it dials %v", got)
 	}
 }

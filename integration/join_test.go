@@ -358,6 +358,9 @@ func TestUnregisteredBrokerMayReturn(t *testing.T) {
 	if members := harness.Tool(t, testtool.Kafka44, "org.apache.kafka.tools.MetadataQuorumCommand", "", "--bootstrap-server", one.Kafka, "describe", "--replication"); strings.Contains(members, "Observer") {
 		t.Errorf("an unregistered broker is a member that is missed:\n%s", members)
 	}
+	testtool.Eventually(t, harness.StartLimit, func() error { // Raft dials all its members
+		return addressed(one, one.Property("cluster.listener"), c.Node(2).Property("cluster.listener"))
+	})
 	three.Start()
 	c.AwaitServing()
 	one.AwaitVoters(3)

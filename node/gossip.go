@@ -2,8 +2,11 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
 // discover finds peers by gossip: their addresses go into the cluster port's book, so that a node is reached at a new
@@ -16,10 +19,11 @@ func (n *node) discover(ctx context.Context) error {
 			seeds = append(seeds, v.Address)
 		}
 	}
-	g, err := n.cluster.StartGossip(cluster.GossipConfig{Seeds: seeds})
+	g, err := n.cluster.StartGossip(cluster.GossipConfig{Seeds: seeds, Gone: n.forgotten})
 	if err != nil {
 		return err
 	}
+	n.gossip.Store(g)
 	defer func() {
 		if err := g.Stop(); err != nil {
 			n.log.Debug("discovery did not end cleanly", "err", err)
@@ -32,6 +36,9 @@ func (n *node) discover(ctx context.Context) error {
 				n.cluster.SetAddress(p.Directory, p.Addr)
 			}
 		}
+		if slices.ContainsFunc(peers, func(p cluster.Identity) bool { return n.dismissed(p.Directory) }) {
+			n.quorum.Look()
+		}
 		select {
 		case <-ctx.Done():
 			return nil
@@ -39,3 +46,29 @@ func (n *node) discover(ctx context.Context) error {
 		}
 	}
 }
+
+// heard are the other nodes that gossip knows to run.
+func (n *node) heard() (all []raftmeta.Server) {
+	if g := n.gossip.Load(); g != nil {
+		peers, _ := g.Peers()
+		for _, p := range peers {
+			all = append(all, raftmeta.Server{ID: p.Directory, Addr: p.Addr})
+		}
+	}
+	return all
+}
+
+// outsideRaft says that this node knows a Raft configuration, and that a directory is not in it.
+func (n *node) outsideRaft(d id.DirectoryID) bool {
+	members := n.raft.Members()
+	return len(members) > 0 && !slices.ContainsFunc(members, func(m raftmeta.Member) bool { return m.ID == d })
+}
+
+// dismissed says that a directory is a broker's, and does not get the metadata log.
+func (n *node) dismissed(d id.DirectoryID) bool {
+	_, known := n.raft.View().BrokerByDirectory(d)
+	return known && n.outsideRaft(d)
+}
+
+// forgotten says that a directory was unregistered or replaced, and that nobody is to look for it.
+func (n *node) forgotten(d id.DirectoryID) bool { return n.outsideRaft(d) && !isMember(n.raft.View(), d) }

@@ -86,6 +86,7 @@ type node struct {
 	collector  *cluster.Collector
 	reporter   *cluster.Reporter
 	deaths     *control.Deaths
+	gossip     atomic.Pointer[cluster.Gossip] // nil until discovery runs
 
 	blank      bool                         // Raft has not run in this directory; set before anything runs
 	member     bool                         // this directory was registered as a broker's before; set before anything runs

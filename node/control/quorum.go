@@ -64,6 +64,8 @@ type QuorumConfig struct {
 	Ask func(ctx context.Context, node id.DirectoryID, others []raftmeta.Server) (Reached, error)
 	// Entrust gives a node what it must have before it votes.
 	Entrust func(ctx context.Context, node id.DirectoryID) error
+	// Heard are the other nodes that gossip knows to run. Look is to be called when they change.
+	Heard func() []raftmeta.Server
 	// ReplaceAfter is for how long a voter may be away before another node gets its vote; 0: for ever.
 	ReplaceAfter time.Duration
 	Log          *slog.Logger
@@ -81,7 +83,7 @@ type Quorum struct {
 	leads atomic.Bool
 	stays atomic.Bool
 
-	away map[id.DirectoryID]time.Time // voters, and since when in this term; Run's
+	away map[id.DirectoryID]absence // of voters, in this term; Run's
 
 	changing sync.Mutex   // held by who changes the voters
 	began    time.Time    // of this term; voting counts from there
@@ -159,7 +161,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 		case m.Addr == s.Addr && known && b.Liveness == state.Fenced && !m.Voter && !c.Replace:
 			// It may come back elsewhere, and is heard only as a member. Raft lets no two members have one address.
 			q.cfg.Log.Warn("a new node has the address of a broker that is away", "broker", b.ID, "address", s.Addr, "new", s.ID)
-			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: "an unknown address (" + string(m.ID) + ")"}); err != nil {
+			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: nowhere(m.ID)}); err != nil {
 				return err
 			}
 		case known && (c.Replace || b.Liveness == state.Unregistered) && int32(b.ID) == c.WantedId, m.Addr == s.Addr && (!m.Voter || c.Replace):
@@ -213,7 +215,7 @@ func (q *Quorum) readdress(ctx context.Context, v *state.View) {
 	}
 }
 
-// demote takes the votes of nodes that are not expected back, so that others can have them. They stay members: if one does come back, it is heard.
+// demote takes the votes of nodes that are not expected back, so that others can have them.
 func (q *Quorum) demote(ctx context.Context, v *state.View) {
 	for _, m := range q.cfg.Raft.Members() {
 		if b, ok := v.BrokerByDirectory(m.ID); !m.Voter || !ok || b.Liveness != state.Unregistered {
@@ -225,6 +227,49 @@ func (q *Quorum) demote(ctx context.Context, v *state.View) {
 		}
 	}
 }
+
+// dismiss takes unregistered nodes that do not answer out of the configuration: Raft would dial them for ever. It says whether none is left in there.
+func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
+	if v.Level() < state.DismissLevel {
+		return true
+	}
+	done = true
+	for _, m := range q.cfg.Raft.Members() {
+		if b, ok := v.BrokerByDirectory(m.ID); !ok || b.Liveness != state.Unregistered {
+			continue
+		}
+		if m.Voter || q.cfg.Dial(ctx, raftmeta.Server{ID: m.ID}) == nil || q.cfg.Raft.RemoveServer(ctx, m.ID) != nil {
+			done = false
+			continue
+		}
+		q.cfg.Log.Info("a node was unregistered, and gets the metadata log no more", "directory", m.ID, "address", m.Addr)
+	}
+	return done
+}
+
+// readmit takes brokers in again that were dismissed, and run: without the log they cannot register. It says whether none is left outside.
+func (q *Quorum) readmit(ctx context.Context, v *state.View) (done bool) {
+	done = true
+	for _, s := range q.cfg.Heard() {
+		members := q.cfg.Raft.Members()
+		if _, known := v.BrokerByDirectory(s.ID); !known || slices.ContainsFunc(members, func(m raftmeta.Member) bool { return m.ID == s.ID }) {
+			continue
+		}
+		err := q.cfg.Dial(ctx, s)
+		if slices.ContainsFunc(members, func(m raftmeta.Member) bool { return m.Addr == s.Addr }) {
+			s.Addr = nowhere(s.ID)
+		}
+		if err != nil || q.cfg.Raft.AddNonvoter(ctx, s) != nil {
+			done = false
+			continue
+		}
+		q.cfg.Log.Info("a node that was unregistered is back, and gets the metadata log again", "directory", s.ID, "address", s.Addr)
+	}
+	return done
+}
+
+// nowhere stands for the address of a member when another one has that in the configuration.
+func nowhere(d id.DirectoryID) string { return "an unknown address (" + string(d) + ")" }
 
 // forgetPredecessor removes the lost directory whose address and broker id this node has taken. Join does so for others, but who begins with a backup does not join.
 func (q *Quorum) forgetPredecessor(ctx context.Context, v *state.View) {
@@ -242,6 +287,12 @@ func (q *Quorum) forgetPredecessor(ctx context.Context, v *state.View) {
 	}
 }
 
+// absence is that of a voter that is no live broker, and does not go on with the metadata log.
+type absence struct {
+	since   time.Time
+	applied id.Index // as it said last; 0: it has not answered
+}
+
 // replace takes the vote of a node that has been away for too long, if another one can have it. First this: with four voters the death of
 // one more would be one too many.
 func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
@@ -250,11 +301,12 @@ func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
 	}
 	var lost *seat
 	for _, s := range voters(seats) {
-		if s.live || s.answers {
+		switch was, known := q.away[s.ID]; {
+		case s.live || s.answers && s.Index >= q.view().Index():
 			delete(q.away, s.ID)
-		} else if since, known := q.away[s.ID]; !known {
-			q.away[s.ID] = time.Now()
-		} else if time.Since(since) >= q.cfg.ReplaceAfter {
+		case !known || s.answers && s.Index != was.applied:
+			q.away[s.ID] = absence{time.Now(), s.Index}
+		case time.Since(was.since) >= q.cfg.ReplaceAfter && !s.needed(seats):
 			lost = s
 		}
 	}
@@ -263,7 +315,7 @@ func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
 		return false
 	}
 	q.cfg.Log.Warn("a voter has been away for too long: another node gets its vote, and it follows without one when it comes back", "away", lost.ID, "address", lost.Addr,
-		"since", q.away[lost.ID], "next", able[0].ID)
+		"since", q.away[lost.ID].since, "answers while its metadata stands still", lost.answers, "next", able[0].ID)
 	if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, lost.ID) }); err != nil {
 		q.cfg.Log.Warn("a voter that is away still has its vote; trying again", "directory", lost.ID, "err", err)
 		return false
@@ -300,13 +352,14 @@ func (q *Quorum) Run(ctx context.Context) {
 	q.changing.Unlock()
 	q.leads.Store(true)
 	defer func() { q.leads.Store(false); q.stays.Store(false) }()
-	q.away = map[id.DirectoryID]time.Time{}
+	q.away = map[id.DirectoryID]absence{}
 	pause, outvoted, told, begun := surveyFirst, false, "", time.Now()
 	for ctx.Err() == nil {
 		v := q.view()
 		q.readdress(ctx, v)
 		q.demote(ctx, v)
 		q.forgetPredecessor(ctx, v)
+		dismissed, readmitted := q.dismiss(ctx, v), q.readmit(ctx, v)
 		seats := q.survey(ctx)
 		if q.replace(ctx, seats) {
 			seats = q.survey(ctx)
@@ -350,7 +403,7 @@ func (q *Quorum) Run(ctx context.Context) {
 				q.cfg.Log.Warn("a node gets no vote: voters must reach each other", "why", why)
 			}
 		}
-		pause = q.rest(ctx, pause, !outvoted && unfound == "" && settled(q.cfg.Self, seats, most))
+		pause = q.rest(ctx, pause, !outvoted && unfound == "" && dismissed && readmitted && settled(q.cfg.Self, seats, most))
 	}
 }
 
@@ -383,6 +436,13 @@ type seat struct {
 }
 
 func (s *seat) reaches(to id.DirectoryID) bool { return s.answers && s.Failed[to] == "" }
+
+// needed says that a voter answers, and that without it too few would. One that applies nothing may still store entries.
+func (s *seat) needed(seats []*seat) bool {
+	rest := slices.DeleteFunc(voters(seats), func(o *seat) bool { return o == s })
+	answering := slices.DeleteFunc(slices.Clone(rest), func(o *seat) bool { return !o.answers })
+	return s.answers && len(answering) <= len(rest)/2
+}
 
 // unreaching names the members that do not reach a node.
 func unreaching(seats []*seat, to id.DirectoryID) (from []id.DirectoryID) {
@@ -547,12 +607,12 @@ func reliefOf(self id.DirectoryID, seats []*seat) *seat {
 	return nil
 }
 
-// settled says that there is nothing to look at until a broker comes or goes: all voters reach each other, self serves, and no vote is left
+// settled says that there is nothing to look at until a broker comes or goes: all voters are live and reach each other, self serves, and no vote is left
 // that a live node could have.
 func settled(self id.DirectoryID, seats []*seat, most int) bool {
 	waiting := 0
 	for _, s := range seats {
-		if s.Voter && (!s.answers || len(s.Failed) > 0) || s.ID == self && !s.Serves {
+		if s.Voter && (!s.live || !s.answers || len(s.Failed) > 0) || s.ID == self && !s.Serves {
 			return false
 		}
 		if !s.Voter {

@@ -37,21 +37,25 @@ type nodes struct {
 	led     id.DirectoryID // by transfer
 	hollow  id.DirectoryID // has forgotten something
 	unfound string
+	heard   []raftmeta.Server
 	trusted map[id.DirectoryID]bool // what every voter must be
 	changes []time.Time             // of the voters, by the quorum
 }
 
-func newNodes(t *testing.T) *nodes {
+func newNodes(t *testing.T) *nodes { return newNodesAt(t, 1) }
+
+func newNodesAt(t *testing.T, level uint32) *nodes {
 	s := &nodes{t: t, st: state.New(), closed: map[id.DirectoryID]bool{}, cut: map[string]bool{}, down: map[id.DirectoryID]bool{}, trusted: map[id.DirectoryID]bool{}}
 	s.q = NewQuorum(QuorumConfig{Self: "d1", Unfound: func(context.Context) string { s.mu.Lock(); defer s.mu.Unlock(); return s.unfound }, Views: s, Raft: s, Ask: s.ask, Entrust: s.entrust, Dial: func(_ context.Context, to raftmeta.Server) error { return s.dial("d1", to) }})
+	s.q.cfg.Heard = func() []raftmeta.Server { s.mu.Lock(); defer s.mu.Unlock(); return s.heard }
 	s.members = []raftmeta.Member{{Server: raftmeta.Server{ID: "d1", Addr: "h:1"}, Voter: true}}
-	s.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: 1}}})
+	s.apply(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "c", Level: level}}})
 	s.register(registration(1))
 	return s
 }
 
 func registration(n int32) *statepb.RegisterBroker {
-	return &statepb.RegisterBroker{DirectoryId: fmt.Sprint("d", n), Nonce: "x", WantedId: n, MinLevel: 1, MaxLevel: 1, Cluster: &statepb.Endpoint{Host: "h", Port: n}}
+	return &statepb.RegisterBroker{DirectoryId: fmt.Sprint("d", n), Nonce: "x", WantedId: n, MinLevel: 1, MaxLevel: state.MaxLevel, Cluster: &statepb.Endpoint{Host: "h", Port: n}}
 }
 
 func (s *nodes) apply(c *statepb.Command) *statepb.Result {
@@ -423,6 +427,38 @@ func TestUnregisteredVoterGivesItsVote(t *testing.T) {
 	})
 }
 
+// Nobody dials a node that was unregistered: it leaves the configuration. It is taken in again when it runs, also at the address of another member.
+func TestUnregisteredNodeIsDismissed(t *testing.T) {
+	for _, addr := range []string{"h:3", "h:2"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newNodesAt(t, state.DismissLevel)
+			var epoch uint64
+			for n := int32(2); n <= 3; n++ {
+				s.set(raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", n)), Addr: fmt.Sprint("h:", n)}, true)
+				epoch = s.register(registration(n)).Epoch
+			}
+			s.lead(func() {
+				s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 3, Epoch: epoch}}})
+				s.apply(&statepb.Command{Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: 3}}})
+				s.want("d1 d2 / d3") // it still answers
+				s.change(func() { s.down["d3"] = true })
+				s.want("d1 d2 / ")
+				s.change(func() {
+					s.heard = []raftmeta.Server{{ID: "d2", Addr: "h:2"}, {ID: "d3", Addr: addr}, {ID: "stranger", Addr: "h:9"}}
+				})
+				s.q.Look()
+				s.want("d1 d2 / ")
+				s.change(func() { delete(s.down, "d3") })
+				s.want("d1 d2 / d3")
+				back := registration(3)
+				back.Nonce = "y"
+				s.register(back)
+				s.want("d1 d2 d3 / ")
+			})
+		})
+	}
+}
+
 // A voter that stays away gives its vote to another node, if there is one; it comes back without.
 func TestLostVoterIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -459,6 +495,48 @@ func TestLostVoterIsReplaced(t *testing.T) {
 			s.want("d1 d3 d4 / d2")
 		})
 	})
+}
+
+// A voter that answers, is fenced, and applies nothing counts as away. One that goes on with the log does not, however long it opens its replicas.
+func TestVoterThatStandsStillIsReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		applied func(newest id.Index, since time.Duration) id.Index
+		dies    bool // d2, a minute before d3's time is over
+		want    string
+	}{
+		"it stands still":   {applied: func(id.Index, time.Duration) id.Index { return 2 }, want: "d1 d2 d4 / d3"},
+		"it has all":        {applied: func(newest id.Index, _ time.Duration) id.Index { return newest }, want: "d1 d2 d3 / d4"},
+		"it catches up":     {applied: func(_ id.Index, since time.Duration) id.Index { return id.Index(since / (4 * time.Minute)) }, want: "d1 d2 d3 / d4"},
+		"a quorum needs it": {applied: func(id.Index, time.Duration) id.Index { return 2 }, dies: true, want: "d1 d2 d3 / d4"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newNodes(t)
+				s.q.cfg.ReplaceAfter = 10 * time.Minute
+				epochs := map[int32]uint64{}
+				for n := int32(2); n <= 4; n++ {
+					s.set(raftmeta.Server{ID: id.DirectoryID(fmt.Sprint("d", n)), Addr: fmt.Sprint("h:", n)}, n <= 3)
+					epochs[n] = s.register(registration(n)).Epoch
+				}
+				begun := time.Now()
+				s.q.cfg.Ask = func(ctx context.Context, at id.DirectoryID, others []raftmeta.Server) (Reached, error) {
+					r, err := s.ask(ctx, at, others)
+					if r.Index = s.View().Index(); at == "d3" {
+						r.Index = c.applied(r.Index, time.Since(begun))
+					}
+					return r, err
+				}
+				s.lead(func() {
+					s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 3, Epoch: epochs[3]}}})
+					time.Sleep(9 * time.Minute)
+					s.want("d1 d2 d3 / d4")
+					s.change(func() { s.down["d2"] = c.dies })
+					time.Sleep(2 * time.Minute)
+					s.want(c.want)
+				})
+			})
+		})
+	}
 }
 
 // The configuration names the addresses at which the nodes are now: it is all that voters know after a stop of all of them.

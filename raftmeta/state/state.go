@@ -69,7 +69,9 @@ const (
 	StagedOrderLevel = 3
 	// FormerLevel forgets a producer's former epoch when a transaction ends in the present one.
 	FormerLevel = 3
-	newestLevel = 3
+	// DismissLevel takes unregistered nodes out of the Raft configuration: a leader of an older build would not take them in again.
+	DismissLevel = 3
+	newestLevel  = 3
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
