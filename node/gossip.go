@@ -71,4 +71,6 @@ func (n *node) dismissed(d id.DirectoryID) bool {
 }
 
 // forgotten says that a directory was unregistered or replaced, and that nobody is to look for it.
-func (n *node) forgotten(d id.DirectoryID) bool { return n.outsideRaft(d) && !isMember(n.raft.View(), d) }
+func (n *node) forgotten(d id.DirectoryID) bool {
+	return n.outsideRaft(d) && !isMember(n.raft.View(), d)
+}
