@@ -24,6 +24,16 @@ import (
 func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	t.Parallel()
 	earlier, earlierReplay := harness.Earlier(t)
+	upgradeAndBack(t, earlier, earlierReplay)
+	if os.Getenv("BARNABAS_LONG") != "" {
+		t.Run("from before retention", func(t *testing.T) {
+			earlier, earlierReplay := harness.OfCommit(t, "cffe22103d718ab4e6f96c3267093058bf0bab45")
+			upgradeAndBack(t, earlier, earlierReplay)
+		})
+	}
+}
+
+func upgradeAndBack(t *testing.T, earlier, earlierReplay string) {
 	c := harness.Prepare(t, harness.Options{Nodes: 3})
 	for _, n := range c.Nodes {
 		n.Use(earlier)

@@ -79,25 +79,31 @@ func Replay(t testing.TB) string {
 // earlierBuild is the commit whose build a cluster is upgraded from, node by node.
 const earlierBuild = "dea74e9d0b9958c454016918c5573a88833962dd"
 
-// Earlier builds barnabas of earlierBuild, and this tree's integration/replay with that commit's state. Later runs find them in bin/test. A
-// clone without history has no such commit: there it says so, and gives this tree's.
+// Earlier is OfCommit for earlierBuild.
 func Earlier(t testing.TB) (barnabas, replay string) {
 	t.Helper()
+	return OfCommit(t, earlierBuild)
+}
+
+// OfCommit builds barnabas of a commit, and this tree's integration/replay with that commit's state. Later runs find them in bin/test. A
+// clone without history has no such commit: there it says so, and gives this tree's.
+func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
+	t.Helper()
 	root := testtool.Root(t)
-	if has := exec.Command("git", "-C", root, "cat-file", "-e", earlierBuild+"^{commit}"); has.Run() != nil {
-		t.Logf("this clone does not have commit %s (git fetch --unshallow brings all): the earlier build is this one", earlierBuild)
+	if has := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}"); has.Run() != nil {
+		t.Logf("this clone does not have commit %s (git fetch --unshallow brings all): the earlier build is this one", commit)
 		return Binary(t, false), Replay(t)
 	}
 	source, err := os.ReadFile(filepath.Join(root, replaySource))
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder := buildOnce(t, fmt.Sprintf("%.12s-%08x", earlierBuild, crc32.ChecksumIEEE(source)), func(root, to string) {
+	folder := buildOnce(t, fmt.Sprintf("%.12s-%08x", commit, crc32.ChecksumIEEE(source)), func(root, to string) {
 		if _, err := os.Stat(to); err == nil {
 			return
 		}
 		tree, part := t.TempDir(), to+".part"
-		export(t, root, earlierBuild, tree)
+		export(t, root, commit, tree)
 		main := filepath.Join(tree, replaySource)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o755), os.WriteFile(main, source, 0o644)); err != nil {
 			t.Fatal(err)
