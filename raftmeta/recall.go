@@ -65,7 +65,8 @@ type memory struct {
 type recall struct {
 	standing atomic.Int32
 	run      uint64
-	wake     chan struct{} // 1
+	wake     chan struct{}          // 1
+	bygone   atomic.Pointer[Leader] // the last one that was refused: see Node.refuses
 
 	mu      sync.Mutex
 	heard   map[id.DirectoryID]memory // answers since this start
@@ -356,7 +357,7 @@ func (n *Node) ask(to id.DirectoryID) {
 		n.meetRival(to, answer)
 	}
 	if err == nil && n.outlasts(snapshot, answer) {
-		n.giveUp(to, answer, fmt.Sprintf("the leader %s has other metadata than this node, for `cluster recover` was run on two nodes", to))
+		n.giveUp(to, answer, fmt.Sprintf("the leader %s has other metadata than this node, for the two have parted at a `cluster recover`", to))
 	}
 	if err == nil && !heard { // first what it remembers, then what it is to remember: an answer may be lost
 		n.hearOfMyself(to, answer.Yours)
@@ -570,6 +571,9 @@ func (n *Node) relearn() error {
 // admit says what becomes of a request of another member: it is answered here if it is not admitted.
 func (n *Node) admit(q any) (answer any, err error, ok bool) {
 	r := n.recall
+	if n.refuses(q) {
+		return nil, errBygone, false
+	}
 	if r.is(whole) {
 		return nil, nil, true
 	}

@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // `cluster recover` makes a node the only voter without asking anybody. It may have been run on two nodes, or the lost voters may be back. Then there are
@@ -48,8 +51,35 @@ func (n *Node) beginRecovered(ask []id.DirectoryID) error {
 // outlasts reports whether a snapshot of this node ends behind the log of a leader that it has to follow. A leader has all that was committed
 // up to its term, so the two come from different recoveries. The snapshot must be older than what the leader said.
 func (n *Node) outlasts(snapshot entryRef, m memory) bool {
-	return m.Leads > 0 && m.Leads >= n.stores.ballot.paper().Term && m.EndIndex < snapshot.index
+	return m.Leads > 0 && m.Leads >= n.stores.ballot.paper().Term && m.EndIndex < snapshot.index && !n.bygone(m.EndIndex)
 }
+
+// bygone reports whether a log that ends at an entry is from before a recovery that this node goes on with, as a voter. Lost voters that come back
+// learn the new term from any answer, and may elect a leader in the next one. So their term says nothing.
+func (n *Node) bygone(end uint64) bool {
+	return end+state.IndexLeap/2 < n.stores.log.snapshot().index && n.config().votes(n.cfg.ID)
+}
+
+// refuses keeps a leader with a bygone log away from Raft, for all of its term. The voters of the recovery then elect one that it has to follow.
+// A leader of an earlier term is let through: the answer deposes it.
+func (n *Node) refuses(request any) bool {
+	q, ok := request.(*raft.AppendEntriesRequest)
+	if !ok {
+		return false
+	}
+	from, end := Leader{ID: id.DirectoryID(q.ID), Term: id.Term(q.Term)}, q.PrevLogEntry+uint64(len(q.Entries))
+	if known := n.recall.bygone.Load(); known == nil || *known != from {
+		if end == 0 || !n.bygone(end) || q.Term < n.stores.ballot.paper().Term { // a heartbeat names no entry
+			return false
+		}
+		n.recall.bygone.Store(&from)
+		n.cfg.Logger.Warn("voters that were lost are back, and have a leader with metadata from before `cluster recover`: this node does not follow it. "+
+			"They follow when the recovered cluster has a leader", "leader", from.ID, "term", from.Term)
+	}
+	return q.Term >= n.stores.ballot.paper().Term
+}
+
+var errBygone = errors.New("raftmeta: this node goes on after `cluster recover`, and follows no leader with metadata from before")
 
 // giveUp ends this node. At its next start it puts its log aside, and asks the other for theirs.
 func (n *Node) giveUp(to id.DirectoryID, m memory, why string) {

@@ -2,11 +2,13 @@ package raftmeta
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // recoveredOn has three nodes that do not run, and recovers some in turn. The first one lacks the last three of six writes.
@@ -68,7 +70,7 @@ func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
 			earlier, later := c.ids[0], c.ids[1]
 			r, err := OpenRemains(c.dirs[later], quiet())
 			must(t, err)
-			r.state.Resume(0, 0, time.Now()) // so that it counts from further on than the first
+			r.state.Resume(0, 0, time.Now().Add(time.Minute-(state.IndexLeap>>20)*time.Second)) // so that it counts from a minute further on than the first
 			must(t, r.Recover(Server{ID: id.DirectoryID(later), Addr: c.addr[later]}))
 			must(t, r.Close())
 			s, err := openStores(c.dirs[c.ids[higher]], vfs.OS(), walSegmentBytes, quiet(), nil)
@@ -88,6 +90,35 @@ func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
 			c.check()
 		})
 	}
+}
+
+// The lost voters are back, learn the new term, and elect a leader in a later one. What was ordered since the recovery stays.
+func TestLostVotersDoNotUndoARecovery(t *testing.T) {
+	t.Parallel()
+	c := recoveredOn(t, 2)
+	recovered, lost := c.ids[2], c.ids[:2]
+	n := c.start(recovered, nil)
+	c.write(2)
+	c.m.isolate(recovered, c.ids)
+	for _, x := range lost {
+		c.start(x, nil)
+	}
+	leads := func() uint64 { return max(c.node(lost[0]).leaderTerm(), c.node(lost[1]).leaderTerm()) }
+	c.until("the lost voters have a leader", func() bool { return leads() > 0 })
+	term := n.stores.ballot.paper().Term
+	c.m.mu.Lock()
+	for _, x := range lost { // they reach it before it reaches them
+		delete(c.m.cuts, [2]string{x, recovered})
+	}
+	c.m.mu.Unlock()
+	c.until("their leader of a later term has spoken to it", func() bool {
+		return leads() > term && (n.Leader().ID != n.cfg.ID && n.Leader().ID != "" || n.recall.bygone.Load() != nil)
+	})
+	c.m.heal()
+	c.until("all follow one", func() bool {
+		return !slices.ContainsFunc(c.up(), func(o *testNode) bool { return o.Leader().ID == "" || o.Leader() != c.node(recovered).Leader() })
+	})
+	c.check()
 }
 
 // heldPeers makes no call before a channel is closed.
