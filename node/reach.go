@@ -178,7 +178,7 @@ func (n *node) reached(ctx context.Context) (ok bool, why string) {
 
 // learnMembers fills the address book with what the Raft configuration says, for those that nothing newer is known of.
 func (n *node) learnMembers() {
-	for _, m := range n.raft.Members() {
+	for _, m := range append(n.raft.Members(), n.raft.FormerMembers()...) {
 		if _, known := n.cluster.Address(m.ID); !known && m.ID != n.dir.Directory {
 			if _, _, err := net.SplitHostPort(m.Addr); err == nil {
 				n.cluster.SetAddress(m.ID, m.Addr)

@@ -100,8 +100,18 @@ func (s *stores) dropGivenUp() error {
 	if err := s.cut(); err != nil {
 		return err
 	}
+	conf, _, err := s.configuration()
+	if err != nil {
+		return err
+	}
+	for _, m := range conf.Servers {
+		s.former = append(s.former, Member{Server: Server{ID: id.DirectoryID(m.ID), Addr: string(m.Address)}})
+	}
 	if err := s.dropAll(); err != nil {
 		return err
 	}
 	return s.ballot.update(func(p *ballotPaper) { p.Lives, p.Recovered, p.GivenUp = p.Lives+1, 0, false })
 }
+
+// FormerMembers are those of the log that Start has dropped, if any. Nothing else tells this node where the others are.
+func (n *Node) FormerMembers() []Member { return n.stores.former }

@@ -42,6 +42,10 @@ func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
 			c.write(2)
 			late := c.start(c.ids[0], nil)
 			eventually(t, "it ends, and says why", func() bool { return late.Err() != nil })
+			c.revive()
+			if former := c.node(c.ids[0]).FormerMembers(); len(former) != len(c.ids) || former[1].Addr == "" {
+				t.Errorf("it has dropped its log, and knows of the others only %v", former)
+			}
 			c.check()
 		})
 	}

@@ -33,6 +33,7 @@ type stores struct {
 	wal    *walLog
 	log    *healStore
 	snaps  *snapStore
+	former []Member // see Node.FormerMembers
 
 	confMu sync.Mutex
 	confOf []raft.Server // the configuration that stands at confAt
