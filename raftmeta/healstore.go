@@ -127,6 +127,7 @@ func (h *healStore) dropUnlessHolds(s entryRef) (past bool, err error) {
 		return false, err
 	}
 	h.at("heal-delete")
+	h.begin(entryRef{})
 	if err := h.inner.DeleteRange(first, last); err != nil {
 		return false, fmt.Errorf("raftmeta: delete log %d..%d that conflicts with snapshot %d: %w", first, last, s.index, err)
 	}

@@ -351,3 +351,14 @@ func TestHealStoreRules(t *testing.T) {
 		t.Error("raft would delete the whole log after each InstallSnapshot")
 	}
 }
+
+// After a recovery a snapshot may take the place of entries of a later term. A node that still counted those would seem to have lost the snapshot.
+func TestDroppedEntriesOfALaterTermDoNotCount(t *testing.T) {
+	h := newHealStore(raft.NewInmemStore(), func() {})
+	must(t, h.StoreLogs([]*raft.Log{{Index: 1, Term: 9}}))
+	snapshot := entryRef{100, 3}
+	must(t, h.received(snapshot))
+	if end, err := h.reaches(); err != nil || end != snapshot {
+		t.Errorf("the log reaches %v, %v; want %v", end, err, snapshot)
+	}
+}
