@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/balance"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 const balanceHelp = `Show how replicas could lie more evenly on the brokers, and move them with --yes.
@@ -92,7 +93,8 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 		}
 	}
 	if slices.ContainsFunc(now.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }) {
-		_, err = fmt.Fprintf(a.Out, "broker %d is not needed any more: stop it, and run this command again, so that it is forgotten\n", id)
+		q, _ := describeQuorum(ctx, cl) // who is not told gets the usual advice
+		_, err = fmt.Fprintln(a.Out, afterEmptying(id, q))
 		return err
 	}
 	known, err := unregister(ctx, cl, id)
@@ -105,6 +107,17 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 		_, err = fmt.Fprintf(a.Out, "the cluster has no broker %d\n", id)
 	}
 	return err
+}
+
+// afterEmptying says what is to be done with a broker that runs, and has no replicas. q may be nil.
+func afterEmptying(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) string {
+	const next = "stop it, and run this command again, so that it is forgotten"
+	votes := func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return r.ReplicaID == id }
+	if q == nil || !slices.ContainsFunc(q.CurrentVoters, votes) || tell.QuorumOf(q).MayFail > 0 {
+		return fmt.Sprintf("broker %d is not needed any more: %s", id, next)
+	}
+	return fmt.Sprintf("broker %d has no replicas any more, but the cluster stands still without its vote: %s\n"+
+		"start the voters that are away, or let another node join, until `barnabas cluster status` says that one may fail\nonly then %s", id, tell.QuorumOf(q), next)
 }
 
 // unregister forgets a broker that is away. One that is not known, or not any more, is no error.

@@ -57,3 +57,27 @@ func TestRemovingWhoIsAwayNeedsAllTopics(t *testing.T) {
 		ok(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", loginAs(t, user))
 	}
 }
+
+// Nobody is told that a broker is not needed while the cluster would stand still without its vote.
+func TestRemoveKnowsWhoseVoteIsNeeded(t *testing.T) {
+	const away = -1
+	for name, c := range map[string]struct {
+		ends   []int64 // of the voters 1, 2, ...
+		broker int32
+		needed bool
+	}{
+		"the only voter":      {[]int64{5}, 1, true},
+		"one of two":          {[]int64{5, 5}, 2, true},
+		"another one is away": {[]int64{5, 5, away}, 1, true},
+		"one of three":        {[]int64{5, 5, 5}, 1, false},
+		"it has no vote":      {[]int64{5}, 2, false},
+	} {
+		q := new(kmsg.DescribeQuorumResponseTopicPartition)
+		for i, end := range c.ends {
+			q.CurrentVoters = append(q.CurrentVoters, kmsg.DescribeQuorumResponseTopicPartitionReplicaState{ReplicaID: int32(i + 1), LogEndOffset: end})
+		}
+		if said := afterEmptying(c.broker, q); strings.Contains(said, "not needed") == c.needed {
+			t.Errorf("%s: %s", name, said)
+		}
+	}
+}
