@@ -55,9 +55,9 @@ func (n *Node) outlasts(snapshot entryRef, m memory) bool {
 }
 
 // bygone reports whether a log that ends at an entry is from before a recovery that this node goes on with, as a voter. Lost voters that come back
-// learn the new term from any answer, and may elect a leader in the next one. So their term says nothing.
+// learn the new term from any answer, and may elect a leader in the next one. So their term says nothing. A node that has not led yet gives way: see meetRival.
 func (n *Node) bygone(end uint64) bool {
-	return end+state.IndexLeap/2 < n.stores.log.snapshot().index && n.config().votes(n.cfg.ID)
+	return end+state.IndexLeap/2 < n.stores.log.snapshot().index && n.stores.ballot.paper().Recovered == 0 && n.config().votes(n.cfg.ID)
 }
 
 // refuses keeps a leader with a bygone log away from Raft, for all of its term. The voters of the recovery then elect one that it has to follow.
