@@ -25,6 +25,7 @@ package controller
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -48,6 +49,8 @@ const (
 	// DecideEvery is the longest time between two calls of Decide; after a longer gap than lease.Settle the controller
 	// takes it that it was stopped.
 	DecideEvery = lease.ReportEvery
+
+	never = time.Duration(math.MaxInt64)
 
 	maxExpire = 256 // sessions in one command
 	maxElect  = 1024
@@ -164,6 +167,9 @@ func New(v *state.View, now, youngest time.Duration, barrier id.Index) *Controll
 	})
 	v.Sessions(func(s *state.Session) bool {
 		c.sessions.put(s, now)
+		if b, ok := v.Broker(s.Broker); ok && b.Liveness == state.Fenced { // it may be cut off, and answer still
+			c.sessions.rows[s.ID].unreported(now, never)
+		}
 		return true
 	})
 	return c
@@ -200,6 +206,9 @@ func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index
 	if m := c.brokers[b]; m != nil {
 		if m.reported(applied, c.view.Index(), now); m.standsStill {
 			return false
+		}
+		if last := max(m.heard, m.absentSince); now-last > Quiet {
+			c.reportsGoOn(b, last, now)
 		}
 		m.heard = now
 	}
@@ -297,7 +306,9 @@ func (c *Controller) Applied(v *state.View, changes []state.Change, now time.Dur
 		switch ch.Kind {
 		case state.BrokerRegistered:
 			if row, ok := v.Broker(ch.Broker); ok {
-				c.reportsEnded(ch.Broker, now, true)
+				if old, ok := before.Broker(ch.Broker); ok && old.Liveness == state.Live {
+					c.reportsEnded(ch.Broker, now, true)
+				}
 				c.brokers[ch.Broker] = &broker{epoch: row.Epoch, absentSince: now}
 				c.book.Registered(ch.Broker, now)
 			}
@@ -508,12 +519,31 @@ func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {
 }
 
 // reportsEnded takes in that an incarnation reports no more. What it heard of its sessions since its last report is lost.
-// replaced: the next incarnation has registered. One that is fenced may have reported only to the former Raft leader, or have been that leader.
+// replaced: the next incarnation has registered. One that is only cut off is fenced while it still answers.
 func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced bool) {
-	if m := c.brokers[b]; m != nil && (m.heard != 0 || !replaced) {
-		c.sessions.unreported(b, m.heard, now, replaced || m.dead || m.left)
-		m.heard = 0
+	m := c.brokers[b]
+	if m == nil {
+		return
 	}
+	ended, until := m.dead || m.left, never
+	if ended || replaced {
+		until = now
+	}
+	c.sessions.at(b, func(r *session) {
+		if r.unreported(m.heard, until); ended {
+			r.broker = id.NoBroker
+		}
+	})
+	m.heard = 0
+}
+
+// reportsGoOn takes in a report after a pause. It does not name a session whose connection has ended, and that was heard more than a third of its timeout ago.
+func (c *Controller) reportsGoOn(b id.BrokerID, lastReport, now time.Duration) {
+	c.sessions.at(b, func(r *session) {
+		if now-lastReport > r.timeout/3 {
+			r.unreported(lastReport, now)
+		}
+	})
 }
 
 func (c *Controller) decideSessions(out []Decision, now time.Duration, at func(time.Duration)) []Decision {

@@ -516,7 +516,7 @@ func TestSessionsExpireByTouches(t *testing.T) {
 	}
 	// Attached elsewhere between decision and apply: the command meets another attach epoch, the session lives on.
 	f.now += 5 * second
-	f.c.lastRun = f.now
+	f.c.lastRun, f.c.brokers[1].heard = f.now, f.now
 	f.c.Heard(1, f.epoch[1], f.v.Index(), nil, f.now)
 	ds, _ := f.c.Decide(f.now)
 	if len(ds) != 1 {
@@ -577,6 +577,89 @@ func TestLastPingOfABrokerThatIsCutOff(t *testing.T) {
 			f.run(second, 2)
 			if _, ok := f.v.Session(s); ok {
 				t.Fatal("it lives on")
+			}
+		})
+	}
+}
+
+// expiry runs until a session has ended, while something happens again and again, and returns when that was.
+func (f *fixture) expiry(s id.SessionID, meanwhile func()) time.Duration {
+	for begun := f.now; f.now < begun+time.Hour; meanwhile() {
+		if _, ok := f.v.Session(s); !ok {
+			return f.now
+		}
+	}
+	f.t.Fatalf("the session lives on after an hour")
+	return 0
+}
+
+// A client is dead, and its broker is lost again and again. That does not keep its session for ever.
+func TestSessionOfABrokerThatComesAndGoes(t *testing.T) {
+	const timeout, round = 30 * second, 4 * second
+	for name, c := range map[string]struct {
+		goes func(*fixture)
+		late time.Duration
+	}{
+		"killed":        {func(f *fixture) { f.run(second, 1, 2); f.c.Dead(1, f.epoch[1]); f.run(round-second, 2) }, second},
+		"back at once":  {func(f *fixture) { f.run(round, 1, 2) }, timeout},
+		"cut off":       {func(f *fixture) { f.run(second, 1, 2); f.run(round-second, 2) }, timeout},
+		"never reports": {func(f *fixture) { f.run(round, 2) }, timeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, 2)
+			s := f.session(timeout)
+			f.begin(0)
+			begun := f.now
+			ended := f.expiry(s, func() {
+				c.goes(f)
+				f.register(1, fmt.Sprint(f.now))
+			})
+			if late := ended - begun - timeout; late < 0 || late > c.late+round {
+				t.Errorf("it expired %v late", late)
+			}
+		})
+	}
+}
+
+// A broker answers a ping that no report ever names, though this leader does not fence it.
+func TestLastPingOfABrokerThatIsNotFenced(t *testing.T) {
+	for name, c := range map[string]struct {
+		timeout time.Duration
+		happens func(*fixture) (ping time.Duration)
+	}{
+		"the former leader has fenced it": {30 * second, func(f *fixture) time.Duration {
+			ping := f.now + 10*second
+			f.run(3*second, 2, 3)
+			f.begin(0)
+			return ping
+		}},
+		"it starts again before it has reported to a new leader": {30 * second, func(f *fixture) time.Duration {
+			f.begin(0)
+			f.run(second, 2, 3)
+			f.register(1, "second")
+			return f.now
+		}},
+		"the leader is deaf": {30 * second, func(f *fixture) time.Duration {
+			ping := f.now + 10*second
+			f.c.Voters = []id.BrokerID{1, 2, 3}
+			f.run(25*second, 2)
+			return ping
+		}},
+		"it is cut off for less than it takes to fence it": {4 * second, func(f *fixture) time.Duration {
+			f.run(second, 1, 2, 3)
+			ping := f.now
+			f.run(1600*time.Millisecond, 2, 3)
+			return ping
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, 3)
+			s := f.session(c.timeout)
+			f.begin(0)
+			f.run(lease.ReportEvery, 1, 2, 3)
+			ping := c.happens(f)
+			if late := f.expiry(s, func() { f.run(lease.ReportEvery, 1, 2, 3) }) - ping - c.timeout; late < 0 || late > c.timeout/3+lease.ReportEvery {
+				t.Errorf("it expired %v late", late)
 			}
 		})
 	}

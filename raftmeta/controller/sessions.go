@@ -19,9 +19,10 @@ type sessions struct {
 type session struct {
 	id       id.SessionID
 	touched  time.Duration
+	perhaps  time.Duration // its broker may have heard it until then, and not have reported that
 	timeout  time.Duration
 	attach   uint64
-	broker   id.BrokerID // where its connection is
+	broker   id.BrokerID // where its connection is; NoBroker when that process has ended
 	expiring bool        // a command is on its way
 }
 
@@ -35,6 +36,7 @@ func (s *sessions) put(row *state.Session, now time.Duration) {
 		s.rows[row.ID] = r
 	}
 	r.touched, r.timeout, r.attach, r.broker = now, time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch, row.Broker
+	r.perhaps = 0
 	s.next = 0
 }
 
@@ -46,25 +48,29 @@ func (s *sessions) touch(i id.SessionID, now time.Duration) {
 	}
 }
 
-// unreported touches the sessions of a broker that is gone, as late as it may have answered their pings: for a third of the timeout after its last report.
-// That may be after now, unless it has ended: a broker that is only cut off is fenced while it still answers.
-func (s *sessions) unreported(b id.BrokerID, lastReport, now time.Duration, ended bool) {
+// unreported takes in that a broker may have answered the session's pings for a third of the timeout after its last report, though not after until.
+// Nor after the timeout was over: else a broker that is lost again and again would keep a dead client's session for ever.
+func (r *session) unreported(lastReport, until time.Duration) {
+	last := max(lastReport, r.touched) + r.timeout/3 // it may have been attached since, or the term have begun
+	r.perhaps = max(r.perhaps, min(last, until, r.touched+r.timeout))
+}
+
+// heard is when its client may have been heard last.
+func (r *session) heard() time.Duration { return max(r.touched, r.perhaps) }
+
+// at calls fn for the sessions whose connection is at a broker.
+func (s *sessions) at(b id.BrokerID, fn func(*session)) {
 	for _, r := range s.rows {
-		if r.broker != b {
-			continue
+		if r.broker == b {
+			fn(r)
 		}
-		last := max(lastReport, r.touched) + r.timeout/3 // it may have been attached since, or the term have begun
-		if ended {
-			last = min(last, now)
-		}
-		r.touched = max(r.touched, last)
 	}
 }
 
 // silence is for how long nothing has been heard of a session; 0 for one that is not there.
 func (s *sessions) silence(i id.SessionID, now time.Duration) time.Duration {
 	if r := s.rows[i]; r != nil {
-		return max(now-r.touched, 0)
+		return max(now-r.heard(), 0)
 	}
 	return 0
 }
@@ -100,7 +106,7 @@ func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (d
 		return nil, s.next
 	}
 	for _, r := range s.rows {
-		end := r.touched + r.timeout
+		end := r.heard() + r.timeout
 		if now >= end && overdue(r.broker) {
 			end = now + lease.ReportEvery/2
 		}
