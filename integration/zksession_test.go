@@ -239,14 +239,21 @@ func TestSessionOfALostNodeIsNotEarly(t *testing.T) {
 				node, other = other, node
 			}
 			var client net.Conn
-			var answered time.Time // when the last frame was sent that has got an answer
+			var answered time.Time // when the last connect request or ping was sent that has got an answer
 			ask := func(limit time.Duration, frame []byte) error {
-				sent := time.Now()
-				_ = client.SetDeadline(sent.Add(limit))
-				if _, err := client.Write(zframe(frame)); err != nil {
-					return err
+				_ = client.SetDeadline(time.Now().Add(limit))
+				_, err := client.Write(zframe(frame))
+				if err == nil {
+					_, err = zread(client)
 				}
-				_, err := zread(client)
+				if err != nil {
+					client.Close() // a late answer would be taken for that to the next frame
+				}
+				return err
+			}
+			renew := func(limit time.Duration, frame []byte) error { // other requests are answered even while the expiry is on its way
+				sent := time.Now()
+				err := ask(limit, frame)
 				if err == nil {
 					answered = sent
 				}
@@ -270,7 +277,7 @@ func TestSessionOfALostNodeIsNotEarly(t *testing.T) {
 				path = fmt.Sprint("/held-", tries)
 				connect := jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds()), Password: make([]byte, 16)}
 				create := jute.CreateRequest{Path: path, ACL: jute.OpenACL, Flags: jute.FlagEphemeral}
-				if err := errors.Join(ask(timeout, connect.Append(nil)), ask(timeout, create.Append(jute.RequestHeader{Xid: 1, Op: jute.OpCreate}.Append(nil)))); err != nil {
+				if err := errors.Join(renew(timeout, connect.Append(nil)), ask(timeout, create.Append(jute.RequestHeader{Xid: 1, Op: jute.OpCreate}.Append(nil)))); err != nil {
 					return err
 				}
 				if is, err := there(); !is {
@@ -279,10 +286,10 @@ func TestSessionOfALostNodeIsNotEarly(t *testing.T) {
 				return nil
 			})
 			ping := jute.RequestHeader{Xid: jute.XidPing, Op: jute.OpPing}.Append(nil)
-			time.Sleep(timeout / 3) // as clients do between pings
-			_ = ask(timeout, ping)  // if it fails, the create counts
+			time.Sleep(timeout / 3)  // as clients do between pings
+			_ = renew(timeout, ping) // if it fails, the connect request counts
 			lose(c, node)
-			for ask(time.Second, ping) == nil {
+			for renew(time.Second, ping) == nil {
 				time.Sleep(100 * time.Millisecond)
 			}
 			testtool.Eventually(t, harness.StartLimit, func() error {
