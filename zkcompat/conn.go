@@ -275,11 +275,14 @@ func (c *conn) enqueue(r request) {
 }
 
 // borrowLocked takes or gives back room, so that the queue may have some bytes; false if there is too little. What is left in the socket would be read late, and
-// renew the session of a client that has frozen since.
+// renew the session of a client that has frozen since. One connection gets half at most: who sends without an end would take all.
 func (c *conn) borrowLocked(bytes int) bool {
 	more := int64(max(bytes-c.s.cfg.MaxQueuedBytes, 0) - c.borrowed)
 	if more == 0 {
 		return true
+	}
+	if c.borrowed+int(more) > c.s.cfg.MaxBorrowed/2 {
+		return false
 	}
 	if c.s.borrowed.Add(more) > int64(c.s.cfg.MaxBorrowed) && more > 0 {
 		c.s.borrowed.Add(-more)

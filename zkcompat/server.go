@@ -30,7 +30,7 @@ type Config struct {
 	TakeTimeout      time.Duration // 10 s: how long a client may take nothing of its replies
 	ConnectTimeout   time.Duration // 2.5 s: from then until the session is attached; then it must try another node
 	MaxQueuedBytes   int           // 4 MiB of requests of one connection that wait, some 30,000 small ones; then it borrows
-	MaxBorrowed      int           // 64 MiB of requests beyond that, of all connections; then the sockets of those that want more are not read
+	MaxBorrowed      int           // 64 MiB of requests beyond that, of all connections, and half for one; then the sockets of those that want more are not read
 	MaxOutput        int           // 1 MiB of unsent replies of one connection; then its next request waits
 	MaxUnsent        int           // 64 MiB of unsent replies and events of all connections; then those are closed that do not take them
 	MaxUnfinished    int           // 128 MiB of requests that have begun to arrive, of all connections; then those are closed that began first

@@ -56,14 +56,14 @@ func TestClientFreezesWithManyRequests(t *testing.T) {
 	const requests, size = 60, 100_000
 	clk, b, turn := &bootClock{at: time.Hour}, newMemBackend(), make(chan struct{})
 	b.park = func(zkcompat.Write) <-chan struct{} { return turn }
-	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxBorrowed = clk, requests*size/2 })
-	for round := range int64(4) { // the room is enough for one client at a time
+	s, addr := serve(t, b, func(c *zkcompat.Config) { c.Clock, c.MaxBorrowed = clk, requests*size*2/3 })
+	for round := range int64(5) { // the room is enough for two clients at a time
 		c := session(t, addr)
 		for range requests {
 			c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, size)})
 		}
 		awaitReceived(t, s, (round+1)*requests)
-		if round == 0 { // it gives the room back by leaving, the others as they are answered
+		if round < 2 { // these give the room back by leaving, the others as they are answered
 			_ = c.nc.Close()
 			testtool.Eventually(t, time.Minute, func() error {
 				if s.Stats().Connections > 0 {
@@ -82,6 +82,24 @@ func TestClientFreezesWithManyRequests(t *testing.T) {
 			t.Fatal("a client that has frozen keeps its session:", got)
 		}
 	}
+}
+
+// A client that sends too much does not take all the room: the ping behind the requests of another is heard.
+func TestOneClientDoesNotBorrowAll(t *testing.T) {
+	const requests, size = 20, 1000
+	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) {
+		c.Clock, c.MaxQueuedBytes, c.MaxBorrowed = &bootClock{at: time.Hour}, 1, requests*size
+	})
+	request := &jute.SetDataRequest{Path: "/held", Data: make([]byte, size)}
+	greedy, other := session(t, addr), session(t, addr)
+	for range requests {
+		greedy.send(jute.OpSetData, request)
+	}
+	awaitReceived(t, s, requests/3)
+	for range requests / 3 {
+		other.send(jute.OpSetData, request)
+	}
+	other.must(jute.OpPing, nil)
 }
 
 // A client whose queue is full may live or not. Its session is not renewed, and it is sent away in time to renew it by another connection.
