@@ -54,6 +54,13 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 		return
 	}
 	client, c := req.Client, &m.clients
+	var claimed []bool
+	if req.nearby() { // not under the lock, which all fetches take: a partition may have owners in thousands of groups
+		claimed = make([]bool, len(req.Items))
+		for i := range req.Items {
+			claimed[i] = m.view().ClaimedFrom(client.Host, req.Items[i].Topic, req.Items[i].Partition)
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conns == nil {
@@ -67,10 +74,11 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 	conn.client = client
 	for i := range req.Items {
 		it := &req.Items[i]
-		if tp := (id.TopicPartition{Topic: it.Topic, Partition: it.Partition}); m.find(tp) != nil {
+		tp := id.TopicPartition{Topic: it.Topic, Partition: it.Partition}
+		if r := m.find(tp); r != nil {
 			conn.fetches[tp] = now
 			if req.nearby() {
-				it.bound = conn.bind(tp, m.view().ClaimedFrom(client.Host, tp.Topic, tp.Partition), now)
+				it.bound = conn.bind(tp, claimed[i], r.row.Load().LeaderEpoch, now)
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func (r *replica) nearbyLocked(req *FetchRequest, item *FetchItem) *id.BrokerID 
 // A fence cuts off one connection, and only the leader knows which one got a record. So whoever fetches from the address of a consumer by ZooKeeper that
 // owns the partition reads from the leader (docs/design/zookeeper-groups.md).
 
-// sendBackFor is how long a follower refuses such a connection. The leader has heard of the claim by then. If it still sends the client here, it sees it
+// sendBackFor is how long a follower refuses such a connection in one leader epoch. The leader has heard of the claim by then. If it still sends the client here, it sees it
 // at another address, and the client would go to and fro for ever.
 const sendBackFor = 10 * time.Second
 
@@ -62,17 +62,18 @@ type bound struct {
 // claim is what a connection's last fetch of a partition has met.
 type claim struct {
 	holds bool
+	epoch id.LeaderEpoch // a former leader, or the follower of a new one, has not sent it back yet
 	since time.Duration
 }
 
 // bind notes whether a partition is claimed from the connection's host. The connection stays with the leader when the claim has ended: its fence comes only then.
-func (c *clientConn) bind(tp id.TopicPartition, claimed bool, now time.Duration) bound {
+func (c *clientConn) bind(tp id.TopicPartition, claimed bool, epoch id.LeaderEpoch, now time.Duration) bound {
 	last, ever := c.claims[tp]
-	if claimed != last.holds {
+	if claimed != last.holds || claimed && epoch != last.epoch {
 		if c.claims == nil {
 			c.claims = map[id.TopicPartition]claim{}
 		}
-		last = claim{holds: claimed, since: now}
+		last = claim{holds: claimed, epoch: epoch, since: now}
 		c.claims[tp] = last
 	}
 	return bound{stays: ever || claimed, goesBack: claimed && now-last.since < sendBackFor}

@@ -124,6 +124,18 @@ func TestOwnersByZooKeeperReadFromTheLeader(t *testing.T) {
 		time.Sleep(sendBackFor)
 		want("the owner, if a leader goes on sending it", member, "served", "served")
 
+		former := leader
+		if leader = c.brokers[near.id%3+1]; !c.elect("t", 0, leader.id) {
+			t.Fatal("no election")
+		}
+		mustProduce(t, c.leader("t", 0), "t", 0, "v")
+		eventually(t, "the followers to know what is committed", func() bool { return meets(near, stranger) == "served" && meets(former, stranger) == "served" })
+		want("under the next leader", member, "served", "sent back")
+		if got := meets(former, member); got != "sent back" { // a client that names no leader epoch hears of the election in no other way
+			t.Errorf("the owner is %s by the former leader", got)
+		}
+		time.Sleep(sendBackFor)
+
 		c.do(&statepb.Command{Body: &statepb.Command_ExpireSessions{ExpireSessions: &statepb.ExpireSessions{
 			Sessions: []*statepb.CloseSession{{Session: session.Value, AttachEpoch: session.Epoch}}}}})
 		want("expired", member, "served", "served")
