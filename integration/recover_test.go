@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -119,6 +120,80 @@ func TestBackupBeginsAgain(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// A partition has moved to a broker of which the backup knows nothing. That one says that its disk is needed, and its records come back as the guide says.
+func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{Nodes: 2, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	one.Start()
+	one.Init()
+	testtool.Eventually(t, harness.StartLimit, func() error { return ready(one) })
+	brokers := []string{one.Kafka}
+	harness.CreateTopic(t, brokers, "moved", groupPartitions, 1, nil)
+	fill(t, brokers, "moved", 0, 5)
+	file := filepath.Join(t.TempDir(), "metadata")
+	if out, err := verb(t, "", "cluster", "backup", file, "-a", one.Admin); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	two.Start()
+	c.AwaitServing()
+	replica := func(logDir string) string { return filepath.Join(logDir, "partitions", "moved-0") }
+	move := func() {
+		t.Helper()
+		admin := kadm.NewClient(harness.Client(t, brokers))
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			answers, err := admin.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"moved": {0: {2}}})
+			return errors.Join(err, answers.Error())
+		})
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if _, err := os.Stat(replica(one.Property("log.dirs"))); !errors.Is(err, os.ErrNotExist) {
+				return errors.New("broker 1 still has the partition")
+			}
+			return nil
+		})
+	}
+	says := func(n *harness.Node, text string) {
+		t.Helper()
+		testtool.Eventually(t, harness.StartLimit, func() error {
+			if n.Logged(text) == 0 {
+				return fmt.Errorf("node %d does not say %q:\n%s", n.ID, text, n.Log(5))
+			}
+			return nil
+		})
+	}
+	move()
+	two.Kill()
+	one.Kill()
+	recovered(t, one.Property("log.dirs"), "--from", file, "--yes")
+	one.Start()
+	two.Start()
+	says(one, "no replica has the records")
+	says(two, "may have no other copy")
+
+	two.Kill()
+	data := two.Property("log.dirs")
+	if err := os.Rename(data, data+"-old"); err != nil {
+		t.Fatal(err)
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		token, err := one.Token()
+		two.Configure(map[string]string{"barnabas.token": token})
+		return err
+	})
+	two.Start()
+	c.AwaitServing()
+	two.Stop()
+	if err := os.Rename(replica(data+"-old"), replica(data)); err != nil {
+		t.Fatal(err)
+	}
+	two.Start()
+	c.AwaitServing()
+	move()
+	if got := harness.ReadAll(t, brokers, "moved", "after"); len(got) != 5*groupPartitions {
+		t.Errorf("%d records were acknowledged, %d are left", 5*groupPartitions, len(got))
+	}
 }
 
 // All voters are lost, and with them the key that signs certificates. Whoever asks a node that goes on hears what to do, and then others vote again.

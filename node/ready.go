@@ -51,7 +51,8 @@ func (n *node) Unready() []console.Reason {
 	}
 	if astray := n.parts.Astray(); len(astray) > 0 {
 		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. "+
-			"If they had moved, reassign them to the brokers whose /healthz?verbose names their directories. If their topic was deleted, delete it again. "+
+			"If they had moved, reassign them to the brokers whose /healthz?verbose names their directories. They may also be on a node that joined after the backup. "+
+			"If their topic was deleted, delete it again. "+
 			"Else they begin empty by kafka-leader-election.sh --election-type unclean", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
 	}
 	return why
@@ -210,7 +211,9 @@ func (n *node) displaced(ctx context.Context) string {
 			return "this node was unregistered, and the others do not let it in any more: to take it in again, start it with a join token (`barnabas cluster token` on one of them)"
 		}
 		if answer == knowsNot || errors.Is(err, cluster.ErrRemoved) {
-			return fmt.Sprintf("another data directory has taken the place of %s in the cluster (--replace): start this node with that one, or with an empty log.dirs", n.dir.path)
+			return fmt.Sprintf("another data directory has taken the place of %s in the cluster (--replace), or `cluster recover` went on with metadata from before this node joined: "+
+				"start this node with the other directory, or with an empty log.dirs. After a recovery keep %s: partitions that had moved here may have no other copy",
+				n.dir.path, n.dir.partitions())
 		}
 	}
 	return ""

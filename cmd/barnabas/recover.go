@@ -19,7 +19,7 @@ nodes that are left, and run this on one of them: on the one whose metadata is t
 
 First it says what may be lost, and changes nothing. With --yes it makes this node the only voter: do that on one node only. Start it, then the
 others: they follow it, and get votes again. Never start the lost nodes with their old data again. A node that had joined only after the entry that is
-printed is not known any more, and joins with an empty log.dirs.
+printed is not known any more, and joins with an empty log.dirs. Keep its old one: partitions that had moved there may have no other copy.
 
 With --from it goes on with a backup that ` + "`barnabas cluster backup`" + ` has made. DIRECTORY may then be empty: where all nodes were lost,
 their cluster begins again there, without its records.`
