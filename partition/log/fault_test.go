@@ -593,6 +593,43 @@ func TestStartAnewOnAFullDisk(t *testing.T) {
 	}
 }
 
+// The disk fails at each step of shortening a log. The log can be used and closed without a panic, and opened again.
+func TestErrorWhileALogIsShortened(t *testing.T) {
+	for name, shorten := range map[string]func(*Log) error{
+		"anew above": func(l *Log) error { return l.TruncateFullyAndStartAt(100, now) },
+		"anew at 0":  func(l *Log) error { return l.TruncateFullyAndStartAt(0, now) },
+		"cut":        func(l *Log) error { _, err := l.TruncateTo(2); return err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			for step, left := 0, -1; left < 1; step++ {
+				mem, armed := vfs.NewMem(nil), false
+				l, _ := open(t, vfs.WithFaults(mem, func(vfs.Op) error {
+					if left--; armed && left < 0 {
+						return unix.EIO
+					}
+					return nil
+				}), Config{SegmentBytes: 800})
+				for range 12 {
+					appendN(t, l, 2, 0)
+				}
+				armed, left = true, step
+				err := shorten(l)
+				unused := left
+				if (err != nil) != (l.Failed() != nil) {
+					t.Errorf("step %d: %v, and the log's failure is %v", step, err, l.Failed())
+				}
+				_, _ = l.Sync()
+				_, _ = l.Segments()
+				_, _ = l.Read(Fetch{Offset: l.LogStart(), UpTo: All, MaxBytes: 1000})
+				_ = l.Close()
+				again, _ := open(t, mem, Config{SegmentBytes: 800})
+				appendN(t, again, 2, 0)
+				left = unused
+			}
+		})
+	}
+}
+
 // A log start that only a name tells counts for all who read the directory, and no longer than the log starts there.
 func TestLogStartInAName(t *testing.T) {
 	cfg := Config{SegmentBytes: 800}

@@ -327,7 +327,10 @@ func (l *Log) closeFiles(v *view) error {
 	next.closed = true
 	next.gen++
 	l.view.Store(&next)
-	err := v.active.log.Close()
+	var err error
+	if v.active.log != nil { // else it failed while it began anew
+		err = v.active.log.Close()
+	}
 	for _, s := range v.sealed {
 		err = errors.Join(err, s.log.Close())
 	}

@@ -73,15 +73,9 @@ func (l *Log) cut(v *view, offset id.Offset) (id.Offset, error) {
 	l.publish(&next)
 	l.writer.recoveryPoint, l.writer.bytesSince = recovery, since
 	l.synced.Store(min(l.synced.Load(), int64(next.end)))
-	// Newest first, each durable before the next: whatever a crash leaves has no hole.
 	if i < len(v.sealed) {
-		if err := l.removeSegment(v.active.base, v.active.log); err != nil {
+		if err := l.removeFrom(v, i+1); err != nil {
 			return 0, err
-		}
-		for _, s := range slices.Backward(v.sealed[i+1:]) {
-			if err := l.removeSegment(s.base, s.log); err != nil {
-				return 0, err
-			}
 		}
 	}
 	if err := next.active.log.Truncate(next.active.size); err != nil {
@@ -160,6 +154,25 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 	kept := sort.Search(len(a.aborted), func(i int) bool { return a.aborted[i].marker >= end })
 	a.aborted = a.aborted[:kept:kept]
 	return a, end, since, nil
+}
+
+// removeFrom removes segment i of a former view, and all later ones. Newest first, each durable before the next: whatever a crash leaves has no hole.
+// After an error their files are closed all the same, for no view has them any more.
+func (l *Log) removeFrom(v *view, i int) error {
+	var err error
+	remove := func(base id.Offset, f vfs.File) {
+		if err == nil {
+			err = l.removeSegment(base, f)
+		}
+		if err != nil {
+			_ = f.Close()
+		}
+	}
+	remove(v.active.base, v.active.log)
+	for _, s := range slices.Backward(v.sealed[i:]) {
+		remove(s.base, s.log)
+	}
+	return err
 }
 
 // removeSegment deletes the files of a segment, durably.
@@ -301,13 +314,8 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	next := view{gen: v.gen + 1, start: offset, end: offset, active: newActive(offset, nil, now)}
 	l.synced.Store(int64(offset))
 	l.publish(&next)
-	if err := l.removeSegment(v.active.base, v.active.log); err != nil {
+	if err := l.removeFrom(v, 0); err != nil {
 		return err
-	}
-	for _, s := range slices.Backward(v.sealed) {
-		if err := l.removeSegment(s.base, s.log); err != nil {
-			return err
-		}
 	}
 	if err := l.forget(); err != nil {
 		return err
