@@ -6,10 +6,14 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -393,5 +397,56 @@ func TestUncleanElectionBelowWhatWasCompacted(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The same, and the follower's disk stops at each step of getting rid of its log. What is left is never taken for a part of the leader's.
+func TestStopWhileACompactedLogIsEmptied(t *testing.T) {
+	for step, over := int32(1), false; !over; step++ {
+		synctest.Test(t, func(t *testing.T) {
+			c := compacting(t, "min.insync.replicas", "1", "segment.bytes", "100")
+			put := func(key, value string) {
+				must(t, c.leader("t", 0).produce("t", 0, -1, time.Minute, keyValue(t, key, value)).Err)
+			}
+			put("key", "first")
+			put("other", strings.Repeat("stays", 4))
+			put("another", strings.Repeat("stays", 4))
+			c.away(3)
+			put("key", "second")
+			put("last", "v")
+			put("last", "v")
+			time.Sleep(10 * time.Second)
+			if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || got[0] != "" {
+				t.Fatalf("not compacted: %v, %v", got, err)
+			}
+			c.setConfig("t", "cleanup.policy", "delete")
+			c.away(2, 1)
+			c.brokers[3].start()
+			c.electUnclean(3)
+			put("third", "v")
+
+			b := c.brokers[2]
+			var steps atomic.Int32
+			stops := func(op vfs.Op) error {
+				goes := (op.Kind == vfs.OpRemove || op.Kind == vfs.OpRename) && strings.HasPrefix(op.Name, "data/t-0") && (op.Name == "data/t-0" || strings.HasSuffix(op.Name, ".log"))
+				if goes && steps.Add(1) >= step || steps.Load() >= step && strings.HasPrefix(op.Name, "data/t-0") {
+					return unix.EIO
+				}
+				return nil
+			}
+			b.fault.Store(&stops)
+			b.start()
+			time.Sleep(5 * time.Second)
+			over = steps.Load() < step
+			b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+			b.fault.Store(nil)
+			b.start()
+			c.waitISR("t", 0, 2)
+			eventually(t, "broker 2 to lead", func() bool { return c.elect("t", 0, 2) })
+			if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || got[0] != "first" || len(got) != 4 {
+				t.Errorf("stopped at step %d, it has %v, %v", step, got, err)
+			}
+		})
+		over = over || t.Failed()
 	}
 }

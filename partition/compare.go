@@ -166,7 +166,7 @@ func (r *replica) compareLocked() {
 		r.yieldLocked(best, own, longest)
 	case all:
 		r.beginLocked()
-	case lost && !r.s.lead.compare.told:
+	case lost && len(awaited) == 0 && !r.s.lead.compare.told:
 		r.s.lead.compare.told = true
 		r.logger.Error("this replica is the last in the ISR and has lost records: it does not lead before all other replicas have shown their logs. "+
 			"Put its directory back, start the other brokers, or accept the loss: kafka-leader-election.sh --election-type unclean",

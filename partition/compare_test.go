@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -280,4 +281,49 @@ func uncleanElection(c *cluster) *statepb.Command {
 	return &statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: []*statepb.Election{
 		{TopicId: tid[:], PartitionEpoch: int32(row.Epoch), Leader: int32(row.Leader), Unclean: true},
 	}}}}
+}
+
+// After a backup a partition goes on without its newest records: with the old log of a broker that was away during a move, or empty. Then it is sent to the broker
+// that has them. Its log is set aside, not cut.
+func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
+	for _, stale := range []bool{true, false} {
+		t.Run(fmt.Sprintf("an old log leads: %v", stale), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3, Config{MinISR: 1})
+				c.createTopic("t", 1, []int32{1, 2})
+				mustProduce(t, c.leader("t", 0), "t", 0, "0")
+				c.waitISR("t", 0, 2)
+				backup := c.backup()
+				if stale {
+					c.away(2)
+				}
+				c.reassign("t", 3)
+				c.settle("t")
+				mustProduce(t, c.leader("t", 0), "t", 0, "only here")
+				time.Sleep(time.Minute)
+				c.resume(backup)
+				for b := range id.BrokerID(3) {
+					c.brokers[b+1].start()
+				}
+				time.Sleep(time.Minute)
+				if !stale {
+					c.do(uncleanElection(c))
+				}
+				mustProduce(t, c.leader("t", 0), "t", 0, "it has begun")
+				c.reassign("t", 3)
+				c.settle("t")
+				mustProduce(t, c.leader("t", 0), "t", 0, "next")
+
+				b := c.brokers[3]
+				aside := b.m.Unknown()
+				if len(aside) != 1 {
+					t.Fatalf("set aside: %v", aside)
+				}
+				segment, err := vfs.ReadFile(b.disk, aside[0].Path+"/00000000000000000000.log")
+				if !bytes.Contains(segment, []byte("only here")) {
+					t.Errorf("the record is gone: %v", err)
+				}
+			})
+		})
+	}
 }

@@ -597,24 +597,22 @@ func (r *replica) truncate(l *log.Log, epoch id.LeaderEpoch, end, leaderStart id
 	if to == l.LogEnd() && to == l.LogStart() { // the logs differ only in the epoch of a deleted record, which no cut changes
 		return r.startAnew(l, to)
 	}
+	if w := r.renewalInsteadOfCut(l, to, leaderStart); w != nil {
+		return r.askForRenewal(w)
+	}
 	r.mu.Lock()
 	hw := r.s.hw
 	r.mu.Unlock()
-	self, _ := r.m.deps.Self()
 	level, what := slog.LevelInfo, "log truncated"
-	shorten := func() error { _, err := l.TruncateTo(to); return err }
 	switch {
 	case to <= leaderStart:
 		level, what = slog.LevelWarn, "log emptied, to be filled anew from the leader's: it shares no records with that, or was away while compaction dropped deletes there"
-	case to < l.ReplacedBy() && !r.row.Load().HasCommitted(self): // who may lead keeps what it has
-		to, shorten = leaderStart, func() error { return l.TruncateFullyAndStartAt(leaderStart, r.m.logNow()) }
-		level, what = slog.LevelWarn, "log emptied, to be filled anew from the leader's: compaction has dropped records for the sake of some that are cut off"
 	case to < hw:
 		level = slog.LevelError // never with a leader from the ISR
 	}
 	r.logger.Log(context.Background(), level, what, slog.Int64("from", int64(l.LogEnd())), slog.Int64("to", int64(to)),
 		slog.Int("leaderEpoch", int(epoch)), slog.Int64("leaderEnd", int64(end)), slog.Int64("highWatermark", int64(hw)))
-	if err := r.cut(to, shorten); err != nil {
+	if err := r.cut(to, func() error { _, err := l.TruncateTo(to); return err }); err != nil {
 		return r.checkDisk("truncate", l, err)
 	}
 	got := l.LogEnd()

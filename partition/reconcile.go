@@ -147,7 +147,7 @@ func (m *Manager) reconcilePartition(v *state.View, tp id.TopicPartition) {
 		return
 	}
 	var moved *replica
-	if r != nil && m.finishMove(r) {
+	if r != nil && (m.renew(r, row) || m.finishMove(r)) {
 		r, moved = nil, r
 	}
 	conf := m.topicConfig(v, tp.Topic, topic.ID)
@@ -568,7 +568,7 @@ func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
 	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)
 }
 
-const whyAside = "of an earlier topic of this name, or a shorter copy of a replica"
+const whyAside = "of an earlier topic of this name, or a copy of a replica that is shorter or differs"
 
 func (m *Manager) whyUnknown(v *state.View, name string) string {
 	topic, partition, ok := parseDir(name)

@@ -87,6 +87,7 @@ type replicaState struct {
 	marked     bool           // this follower has heard what its leader takes for committed, and has it
 	lostBelow  id.Offset      // records up to here were durable and are gone; 0: none known
 	cutting    bool           // the log is being shortened: how far it reaches is noted by whoever does it
+	renewal    *renewal       // asked for, and not yet looked at (renew.go)
 	refused    id.LeaderEpoch // the last leadership refused, so that it is logged once
 
 	lead leadState // meaningful while leading

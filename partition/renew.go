@@ -1,0 +1,91 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Some logs that have left their leader's must not be cut. The follower gets a new directory instead, and is filled anew. One rename takes the old one
+// away, so a crash leaves all of it or nothing.
+
+// renewal is a follower's wish for a new directory.
+type renewal struct {
+	epoch id.LeaderEpoch // of the leader whose log it has left
+	keep  bool           // the old directory is set aside, not deleted
+	why   string
+}
+
+var errRenewal = errors.New("the log waits for a new directory")
+
+// renewalInsteadOfCut says why a log is not to be cut at an offset; nil: it is. Who may lead keeps what it has.
+func (r *replica) renewalInsteadOfCut(l *log.Log, to, leaderStart id.Offset) *renewal {
+	self, _ := r.m.deps.Self()
+	switch row := r.row.Load(); {
+	case row.HasCommitted(self):
+	case to < l.LogEnd() && l.LogStart() < l.LogEnd() && slices.Contains(row.Adding, self) && state.Leapt(l.LatestEpoch(), row.LeaderEpoch):
+		return &renewal{keep: true, why: "it is from before metadata was lost, and may have the only copy of acknowledged records"}
+	case leaderStart < to && to < l.ReplacedBy():
+		return &renewal{why: "compaction has dropped records for the sake of some that the leader does not have"}
+	}
+	return nil
+}
+
+// askForRenewal leaves it to the reconciler, which alone opens and closes logs. appendMu is held.
+func (r *replica) askForRenewal(w *renewal) error {
+	r.mu.Lock()
+	w.epoch, r.s.renewal = r.s.epoch, w
+	r.mu.Unlock()
+	r.m.work.partition(r.tp)
+	r.m.work.wake()
+	return errRenewal
+}
+
+// renew takes a follower's directory away if it has asked for that, and reports whether the replica is to be opened again.
+func (m *Manager) renew(r *replica, row *state.Partition) bool {
+	r.mu.Lock()
+	w := r.s.renewal
+	r.s.renewal = nil
+	r.mu.Unlock()
+	if self, _ := m.deps.Self(); w == nil || w.epoch != row.LeaderEpoch || row.HasCommitted(self) {
+		return false
+	}
+	m.moves.drop(r.tp)
+	m.release(r, (*log.Log).Close)
+	if err := m.takeAway(r, w); err != nil {
+		r.logger.Error("a log that has left its leader's cannot be taken away; trying again", slog.Any("error", err))
+		return true
+	}
+	r.disk.replicas.Add(-1)
+	if err := m.ends.forget(func(k partitionKey) bool { return k == r.key() }); err != nil { // the new log counts as one that has lost records then
+		r.logger.Warn("a log that was taken away stays in the file of log ends", slog.Any("error", err))
+	}
+	return true
+}
+
+func (m *Manager) takeAway(r *replica, w *renewal) error {
+	unique := fmt.Sprint(encodeID(r.topicID), "-", m.logNow())
+	if !w.keep {
+		if err := log.Discard(m.deps.FS, r.dir, unique); err != nil {
+			return err
+		}
+		r.logger.Warn("log emptied, to be filled anew from the leader's", slog.String("why", w.why))
+		m.spawn(func(context.Context) { r.disk.finishDeletes(w.why) })
+		return nil
+	}
+	to, err := log.SetAside(m.deps.FS, r.dir, unique)
+	if err != nil {
+		return err
+	}
+	r.logger.Warn("a log that differs from the leader's was set aside; barnabas log dump reads it", slog.String("to", to), slog.String("why", w.why))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unknown = append(m.unknown, UnknownDirectory{to, whyAside})
+	return nil
+}
