@@ -41,7 +41,8 @@ type comparison struct {
 	heard   map[id.BrokerID]reach
 	unclean bool // by an unclean election: what is left leads
 	unsure  bool // nobody knows who has the longest log
-	told    bool // the log says what it waits for
+	told    bool // the log says that it has lost records
+	awaits  bool // the log says whom it waits for
 	astray  bool // metadata was lost, and no replica that it knows has records
 	since   time.Duration
 }
@@ -171,8 +172,8 @@ func (r *replica) compareLocked() {
 		r.logger.Error("this replica is the last in the ISR and has lost records: it does not lead before all other replicas have shown their logs. "+
 			"Put its directory back, start the other brokers, or accept the loss: kafka-leader-election.sh --election-type unclean",
 			slog.Int64("end", int64(own.end)), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
-	case len(awaited) > 0 && !r.s.lead.compare.told:
-		r.s.lead.compare.told = true
+	case len(awaited) > 0 && !r.s.lead.compare.awaits:
+		r.s.lead.compare.awaits = true
 		r.logger.Warn("metadata was lost: this replica does not lead before all brokers that may have a longer log are back, or an operator does without them: "+
 			"kafka-leader-election.sh --election-type unclean", slog.Any("brokers", awaited))
 	}
