@@ -12,19 +12,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Some logs that have left their leader's must not be cut. The follower gets a new directory instead, and is filled anew. One rename takes the old one
-// away, so a crash leaves all of it or nothing.
+// A follower's log that diverges from the leader's is usually truncated. In two cases it must not be.
+// The follower gets a new directory instead, and is filled anew. One rename takes the old one away, so a crash leaves all of it or nothing.
 
 // renewal is a follower's wish for a new directory.
 type renewal struct {
-	epoch id.LeaderEpoch // of the leader whose log it has left
+	epoch id.LeaderEpoch // of the leader from whose log it diverges
 	keep  bool           // the old directory is set aside, not deleted
 	why   string
 }
 
 var errRenewal = errors.New("the log waits for a new directory")
 
-// renewalInsteadOfCut says why a log is not to be cut at an offset; nil: it is. Who may lead keeps what it has.
+// renewalInsteadOfCut says why a log is not to be cut at an offset; nil: it is. A replica that may be elected keeps its directory.
 func (r *replica) renewalInsteadOfCut(l *log.Log, to, leaderStart id.Offset) *renewal {
 	self, _ := r.m.deps.Self()
 	switch row := r.row.Load(); {

@@ -20,7 +20,7 @@ func (n *Node) goesOn(own config) bool {
 	return p.Recovered == 0 && !p.GivenUp && (n.Leader().ID != "" || p.Lost == "" && slices.Equal(own.voters, []id.DirectoryID{n.cfg.ID}))
 }
 
-// meetRival has a recovered node that has not led yet give way: to a cluster that goes on, and to a node that was recovered with newer metadata.
+// meetRival concerns a recovered node that has not led yet. It gives its log up if the other's cluster goes on, or the other was recovered with newer metadata.
 func (n *Node) meetRival(from id.DirectoryID, m memory) {
 	n.recall.mu.Lock()
 	defer n.recall.mu.Unlock()
@@ -49,7 +49,7 @@ func (n *Node) beginRecovered(ask []id.DirectoryID) error {
 }
 
 // outlasts reports whether a snapshot of this node ends behind the log of a leader that it has to follow. A leader has all that was committed
-// up to its term, so the two come from different recoveries. The snapshot must be older than what the leader said.
+// up to its term, so the two come from different recoveries. The caller reads the snapshot before it asks the leader.
 func (n *Node) outlasts(snapshot entryRef, m memory) bool {
 	return m.Leads > 0 && m.Leads >= n.stores.ballot.paper().Term && m.EndIndex < snapshot.index && !n.bygone(m.EndIndex)
 }
@@ -81,7 +81,7 @@ func (n *Node) refuses(request any) bool {
 
 var errBygone = errors.New("raftmeta: this node goes on after `cluster recover`, and follows no leader with metadata from before")
 
-// giveUp ends this node. At its next start it puts its log aside, and asks the other for theirs.
+// giveUp ends this node. At its next start it puts its log aside, and fetches that of the others.
 func (n *Node) giveUp(to id.DirectoryID, m memory, why string) {
 	_, err := n.stores.others.told(to, m.Mine)
 	n.fail(errors.Join(fmt.Errorf("raftmeta: %s: start this node again, and it gives its own metadata up and follows. "+
