@@ -44,6 +44,7 @@ type ballotPaper struct {
 
 	Recovered uint64 `json:"recovered,omitempty"` // after Recover, until it may lead: 1 + the last entry that it was recovered with
 	GivenUp   bool   `json:"givenUp,omitempty"`   // the next start is to drop the log: see giveUp
+	Overtaken string `json:"overtaken,omitempty"` // the node with a later recovery: see yield
 }
 
 // ballot is the file of term and vote, raft's StableStore.

@@ -121,6 +121,9 @@ func (n *Node) Start() (err error) {
 	}); err != nil {
 		return errors.Join(err, n.stores.close())
 	}
+	if err := n.stores.settleOvertaken(n.cfg.Dir); err != nil {
+		return errors.Join(err, n.stores.close())
+	}
 	if err := n.stores.dropGivenUp(); err != nil {
 		return errors.Join(err, n.stores.close())
 	}

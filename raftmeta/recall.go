@@ -19,6 +19,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // A voter that has forgotten a vote, or an entry that it acknowledged, can undo what a majority has committed. So a node takes part in
@@ -59,6 +60,8 @@ type memory struct {
 	Leads     uint64 `json:"leads,omitempty"`     // the term in which the sender leads
 	GoesOn    bool   `json:"goesOn,omitempty"`    // see Node.goesOn
 	Recovered uint64 `json:"recovered,omitempty"` // see ballotPaper
+
+	Recoveries state.Recoveries `json:"recoveries,omitempty"` // see Node.recoveries
 }
 
 // recall is a node's knowledge of its own memory.
@@ -320,7 +323,7 @@ func (n *Node) tells(to id.DirectoryID) (m memory, err error) {
 	m.Yours, m.Sound = n.stores.others.remembered(to), n.stores.ballot.paper().Lost == ""
 	own := n.config()
 	m.ConfIndex, m.Voters = own.index, own.voters
-	m.GoesOn = n.goesOn(own)
+	m.GoesOn, m.Recoveries = n.goesOn(own), n.recoveries()
 	return m, err
 }
 
@@ -573,6 +576,11 @@ func (n *Node) admit(q any) (answer any, err error, ok bool) {
 	r := n.recall
 	if n.refuses(q) {
 		return nil, errBygone, false
+	}
+	if q, ok := q.(*raft.InstallSnapshotRequest); ok && !r.is(asking) {
+		if err := n.mayInstall(id.DirectoryID(q.ID)); err != nil {
+			return nil, err, false
+		}
 	}
 	if r.is(whole) {
 		return nil, nil, true

@@ -138,7 +138,9 @@ func (r *Remains) Voters() (ids []id.DirectoryID) {
 }
 
 // Recover makes a node the only voter. The others stay members, and follow it if they come back. After an error it can be repeated.
-func (r *Remains) Recover(self Server) error {
+func (r *Remains) Recover(self Server) error { return r.recoverAt(self, time.Now()) }
+
+func (r *Remains) recoverAt(self Server, now time.Time) error {
 	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ID), Address: raft.ServerAddress(self.Addr)}}}
 	for _, m := range r.members {
 		if m.Suffrage = raft.Nonvoter; m.ID != raft.ServerID(self.ID) {
@@ -150,19 +152,19 @@ func (r *Remains) Recover(self Server) error {
 		return err
 	}
 	had := uint64(r.state.View().Index())
-	next := r.state.Resume(id.Index(end.index), id.Term(max(end.term, r.stores.ballot.paper().Term)), time.Now())
+	next := r.state.Resume(id.Index(end.index), id.Term(max(end.term, r.stores.ballot.paper().Term)), now)
 	index, term := uint64(next.Index()), uint64(next.Term())
 	// What the others remember of this node counts no more. Without the snapshot that follows this changes nothing.
 	err = errors.Join(r.stores.others.forget(), r.stores.ballot.update(func(p *ballotPaper) {
 		p.Lost, p.Gone, p.Lives, p.Term = "", false, p.Lives+1, term
-		p.Recovered, p.GivenUp = had+1, false
+		p.Recovered, p.GivenUp, p.Overtaken = had+1, false, ""
 	}))
 	if err != nil {
 		return err
 	}
-	now := make(chan struct{})
-	close(now)
-	r.stores.snaps.stopped = now // it need not spare anybody
+	stopped := make(chan struct{})
+	close(stopped)
+	r.stores.snaps.stopped = stopped // it need not spare anybody
 	sink, err := r.stores.snaps.Create(raft.SnapshotVersionMax, index, term, alone, index, nil)
 	if err != nil {
 		return err

@@ -3,11 +3,13 @@ package raftmeta
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -20,11 +22,22 @@ func (n *Node) goesOn(own config) bool {
 	return p.Recovered == 0 && !p.GivenUp && (n.Leader().ID != "" || p.Lost == "" && slices.Equal(own.voters, []id.DirectoryID{n.cfg.ID}))
 }
 
-// meetRival concerns a recovered node that has not led yet. It gives its log up if the other's cluster goes on, or the other was recovered with newer metadata.
+// recoveries are those that this node goes on with. One that has not led yet, or that ends, has none to hold against another.
+func (n *Node) recoveries() state.Recoveries {
+	if p := n.stores.ballot.paper(); p.Recovered > 0 || p.GivenUp || p.Overtaken != "" {
+		return nil
+	}
+	return n.View().Recoveries()
+}
+
+// meetRival ends this node if its log is the one to go. A recovered node that has not led yet gives way to a cluster that goes on, and to a node
+// that was recovered with newer metadata. Of two recoveries that have both led, the later one goes on.
 func (n *Node) meetRival(from id.DirectoryID, m memory) {
 	n.recall.mu.Lock()
 	defer n.recall.mu.Unlock()
 	switch mine := n.stores.ballot.paper().Recovered; {
+	case n.recoveries().Overtaken(m.Recoveries):
+		n.yield(from, m)
 	case mine == 0:
 	case m.GoesOn:
 		n.giveUp(from, m, fmt.Sprintf("`cluster recover` has made this node the only voter, but the cluster of node %s has a leader", from))
@@ -50,9 +63,30 @@ func (n *Node) beginRecovered(ask []id.DirectoryID) error {
 
 // outlasts reports whether a snapshot of this node ends behind the log of a leader that it has to follow. A leader has all that was committed
 // up to its term, so the two come from different recoveries. The caller reads the snapshot before it asks the leader.
+// Where both know their recoveries, those decide instead.
 func (n *Node) outlasts(snapshot entryRef, m memory) bool {
-	return m.Leads > 0 && m.Leads >= n.stores.ballot.paper().Term && m.EndIndex < snapshot.index && !n.bygone(m.EndIndex)
+	return m.Leads > 0 && m.Leads >= n.stores.ballot.paper().Term && m.EndIndex < snapshot.index && !n.bygone(m.EndIndex) &&
+		!n.View().Recoveries().Rivals(m.Recoveries)
 }
+
+// mayInstall asks a leader for its recoveries, before its snapshot replaces a state that has gone through one. Raft would take any.
+func (n *Node) mayInstall(leader id.DirectoryID) error {
+	mine := n.View().Recoveries()
+	if len(mine) == 0 {
+		return nil
+	}
+	_, m, err := n.exchange(leader, false)
+	if err != nil {
+		return fmt.Errorf("raftmeta: ask the leader %s which recoveries its snapshot has gone through: %w", leader, err)
+	}
+	n.meetRival(leader, m)
+	if mine.Rivals(m.Recoveries) {
+		return errRival
+	}
+	return nil
+}
+
+var errRival = errors.New("raftmeta: this node takes no snapshot that is of another `cluster recover` than its own metadata")
 
 // bygone reports whether a log that ends at an entry is from before a recovery that this node goes on with, as a voter. Lost voters that come back
 // learn the new term from any answer, and may elect a leader in the next one. So their term says nothing. A node that has not led yet gives way: see meetRival.
@@ -87,6 +121,35 @@ func (n *Node) giveUp(to id.DirectoryID, m memory, why string) {
 	n.fail(errors.Join(fmt.Errorf("raftmeta: %s: start this node again, and it gives its own metadata up and follows. "+
 		"To go on with its own, first stop all nodes and repeat `cluster recover` here", why),
 		err, n.stores.ballot.update(func(p *ballotPaper) { p.GivenUp = true })))
+}
+
+// yield ends this node. Clients may have been told of what its log has since the recovery, so only an operator gives that up.
+func (n *Node) yield(to id.DirectoryID, m memory) {
+	_, err := n.stores.others.told(to, m.Mine)
+	err = errors.Join(err, n.stores.ballot.update(func(p *ballotPaper) { p.Overtaken = string(to) }))
+	n.fail(errors.Join(errOvertaken(n.cfg.Dir, string(to)), err))
+}
+
+func errOvertaken(dir, by string) error {
+	return fmt.Errorf("raftmeta: `cluster recover` was run twice: node %s goes on with the later one, which knows nothing of what this node has decided since the earlier. "+
+		"Nothing is dropped yet. To keep this node's metadata, stop all nodes and repeat `cluster recover` here. "+
+		"To give it up, with the records of its new topics, make the empty file %s and start this node again", by, filepath.Join(dir, acceptLossFile))
+}
+
+// settleOvertaken lets a node that has yielded start only when an operator gives its log up.
+func (s *stores) settleOvertaken(dir string) error {
+	by := s.ballot.paper().Overtaken
+	if by == "" {
+		return nil
+	}
+	err := s.fs.Remove(filepath.Join(dir, acceptLossFile))
+	if errors.Is(err, vfs.ErrNotExist) {
+		return errOvertaken(dir, by)
+	}
+	if err = errors.Join(err, s.fs.SyncDir(dir)); err != nil {
+		return fmt.Errorf("raftmeta: %w", err)
+	}
+	return s.ballot.update(func(p *ballotPaper) { p.Overtaken, p.GivenUp = "", true })
 }
 
 // dropGivenUp removes a log that was given up. Its snapshots are kept under other names.

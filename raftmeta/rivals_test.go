@@ -2,18 +2,24 @@ package raftmeta
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // recoveredOn has three nodes that do not run, and recovers some in turn. The first one lacks the last three of six writes.
-func recoveredOn(t *testing.T, recovered ...int) *damagedCluster {
+func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
 	c := smallWounded(t, 3)
+	_, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
+	must(t, err)
 	c.write(3)
 	c.converge()
 	c.stop(c.ids[0])
@@ -21,13 +27,25 @@ func recoveredOn(t *testing.T, recovered ...int) *damagedCluster {
 	c.converge()
 	c.stopAll()
 	for _, k := range recovered {
-		x := c.ids[k]
-		r, err := OpenRemains(c.dirs[x], quiet())
-		must(t, err)
-		must(t, r.Recover(Server{ID: id.DirectoryID(x), Addr: c.addr[x]}))
-		must(t, r.Close())
+		c.recover(c.ids[k], 0)
 	}
 	return c
+}
+
+// recover runs `cluster recover` on a node, as if the clock were ahead by so much.
+func (c *damagedCluster) recover(x string, ahead time.Duration) {
+	r, err := OpenRemains(c.dirs[x], quiet())
+	must(c.t, err)
+	must(c.t, r.recoverAt(Server{ID: id.DirectoryID(x), Addr: c.addr[x]}, time.Now().Add(ahead)))
+	must(c.t, r.Close())
+}
+
+// raiseTerm has a node that does not run win against the others when Raft compares terms.
+func (c *damagedCluster) raiseTerm(x string) {
+	s, err := openStores(c.dirs[x], vfs.OS(), walSegmentBytes, quiet(), nil)
+	must(c.t, err)
+	must(c.t, s.ballot.update(func(p *ballotPaper) { p.Term += 1 << 20 }))
+	must(c.t, s.close())
 }
 
 // The one that starts second follows the first, whichever was recovered later. What the first has ordered meanwhile stays.
@@ -35,7 +53,7 @@ func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
 	for name, recovered := range map[string][]int{"it was recovered earlier": {0, 1}, "it was recovered later": {1, 0}, "the others were not lost": {0}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := recoveredOn(t, recovered...)
+			c := recoveredOn(t, state.MaxLevel, recovered...)
 			c.tune = func(k *Config) { k.HeartbeatTimeout = 3 * time.Second } // a busy machine must not depose the leader
 			c.start(c.ids[1], nil)
 			c.start(c.ids[2], nil)
@@ -54,7 +72,7 @@ func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
 // Neither leads before they have met. The newer metadata goes on.
 func TestNewerOfTwoRecoveredNodesGoesOn(t *testing.T) {
 	t.Parallel()
-	c := recoveredOn(t, 1, 0)
+	c := recoveredOn(t, state.MaxLevel, 1, 0)
 	met := make(chan struct{})
 	tune := c.tune
 	c.tune = func(k *Config) { tune(k); k.Peers = heldPeers{k.Peers, met} }
@@ -65,23 +83,15 @@ func TestNewerOfTwoRecoveredNodesGoesOn(t *testing.T) {
 	c.check()
 }
 
-// Both have led before they meet. One's metadata goes, and all nodes end with the other's.
+// Both have led before they meet, at a level that knows no recoveries. One's metadata goes, and all nodes end with the other's.
 func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
 	for _, higher := range []int{0, 1} { // whose term is
 		t.Run([]string{"the earlier one leads", "the later one leads"}[higher], func(t *testing.T) {
 			t.Parallel()
-			c := recoveredOn(t, 0)
+			c := recoveredOn(t, state.RecoveriesLevel-1, 0)
 			earlier, later := c.ids[0], c.ids[1]
-			r, err := OpenRemains(c.dirs[later], quiet())
-			must(t, err)
-			r.state.Resume(0, 0, time.Now().Add(time.Minute-(state.IndexLeap>>20)*time.Second)) // so that it counts from a minute further on than the first
-			must(t, r.Recover(Server{ID: id.DirectoryID(later), Addr: c.addr[later]}))
-			must(t, r.Close())
-			s, err := openStores(c.dirs[c.ids[higher]], vfs.OS(), walSegmentBytes, quiet(), nil)
-			must(t, err)
-			must(t, s.ballot.update(func(p *ballotPaper) { p.Term += 1 << 20 }))
-			must(t, s.close())
-
+			c.recover(later, time.Minute)
+			c.raiseTerm(c.ids[higher])
 			c.m.isolate(earlier, c.ids)
 			a, b := c.start(earlier, nil), c.start(later, nil)
 			c.until("both lead", func() bool { return a.leaderTerm() > 0 && b.leaderTerm() > 0 })
@@ -96,10 +106,82 @@ func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
 	}
 }
 
+// Both have led before they meet. The nodes of the earlier recovery end, and lose nothing until an operator has chosen.
+func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
+	for name, with := range map[string]struct {
+		higher     int  // whose term is
+		snapshot   bool // it comes before any other word
+		keepsFirst bool
+	}{
+		"the earlier one has the higher term":    {higher: 0},
+		"the later one has the higher term":      {higher: 1, keepsFirst: true},
+		"the later one's snapshot comes unasked": {higher: 1, snapshot: true, keepsFirst: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := recoveredOn(t, state.MaxLevel, 0)
+			earlier, later, follower := c.ids[0], c.ids[1], c.ids[2]
+			c.recover(later, time.Minute)
+			c.raiseTerm(c.ids[with.higher])
+			c.acked = c.acked[:3]
+			c.start(earlier, nil)
+			c.start(follower, nil)
+			c.write(2)
+			c.converge()
+
+			c.m.isolate(later, c.ids)
+			tune := c.tune
+			if with.snapshot {
+				c.tune = func(k *Config) { tune(k); k.Peers = mutePeers{k.Peers} }
+			}
+			b := c.start(later, nil)
+			c.tune = tune
+			eventually(t, "both lead", func() bool { return b.leaderTerm() > 0 })
+			c.m.heal()
+			for _, x := range []string{earlier, follower} {
+				n := c.node(x)
+				eventually(t, x+" ends", func() bool { return n.Err() != nil })
+				if _, kept := n.View().Znode(c.acked[4]); !kept || !strings.Contains(n.Err().Error(), "was run twice") {
+					t.Fatalf("%s has its metadata: %t; it says %v", x, kept, n.Err())
+				}
+				c.stop(x)
+				again, err := New(n.cfg)
+				must(t, err)
+				if err := again.Start(); err == nil || !strings.Contains(err.Error(), acceptLossFile) {
+					t.Fatalf("%s at its next start: %v", x, err)
+				}
+			}
+			if b.Err() != nil {
+				t.Fatalf("the later one has ended too: %v", b.Err())
+			}
+			c.stop(later)
+
+			giveUp := func(x string) { must(t, os.WriteFile(filepath.Join(c.dirs[x], acceptLossFile), nil, 0o600)) }
+			if with.keepsFirst {
+				c.recover(earlier, 0)
+				a := c.start(earlier, nil)
+				eventually(t, "the earlier one leads again", func() bool { return a.leaderTerm() > 0 })
+				b := c.start(later, nil)
+				eventually(t, "the later one ends", func() bool { return b.Err() != nil })
+				c.stop(later)
+				giveUp(later)
+			} else {
+				c.acked = c.acked[:3]
+				giveUp(earlier)
+				c.start(earlier, nil)
+			}
+			giveUp(follower)
+			c.start(later, nil)
+			c.start(follower, nil)
+			c.check()
+		})
+	}
+}
+
 // The lost voters are back, learn the new term, and elect a leader in a later one. What was ordered since the recovery stays.
 func TestLostVotersDoNotUndoARecovery(t *testing.T) {
 	t.Parallel()
-	c := recoveredOn(t, 2)
+	c := recoveredOn(t, state.MaxLevel, 2)
 	recovered, lost := c.ids[2], c.ids[:2]
 	n := c.start(recovered, nil)
 	c.write(2)
@@ -134,4 +216,11 @@ type heldPeers struct {
 func (p heldPeers) Call(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
 	<-p.until
 	return p.Peers.Call(context.WithoutCancel(ctx), to, method, payload)
+}
+
+// mutePeers makes no call.
+type mutePeers struct{ Peers }
+
+func (mutePeers) Call(context.Context, id.DirectoryID, string, []byte) ([]byte, error) {
+	return nil, os.ErrDeadlineExceeded
 }

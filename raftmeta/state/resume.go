@@ -2,6 +2,7 @@ package state
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -31,6 +32,20 @@ func freshAt(known id.Index, now time.Time) fresh {
 
 func (f fresh) epoch(old int32) int32  { return max(old+leap, int32(f)) }
 func (f fresh) number(old int64) int64 { return max(old+leap<<perEpoch, int64(f)<<perEpoch) }
+
+// Recoveries are the indexes at which a state has gone on after a loss, the oldest first.
+type Recoveries []id.Index
+
+// Recoveries are those that this state has gone through since RecoveriesLevel.
+func (v *View) Recoveries() Recoveries { return v.meta.Recoveries }
+
+// Overtaken reports whether the other state is of a later recovery, which knew nothing of this one's last.
+func (r Recoveries) Overtaken(by Recoveries) bool {
+	return len(r) > 0 && len(by) > 0 && slices.Max(by) > slices.Max(r) && !slices.Contains(by, slices.Max(r))
+}
+
+// Rivals reports whether each of two states has gone through a recovery that the other knows nothing of.
+func (r Recoveries) Rivals(other Recoveries) bool { return r.Overtaken(other) || other.Overtaken(r) }
 
 // Leapt reports whether metadata was lost between two leader epochs of a partition. Half a leap shows it: elections after the last backup may have raised
 // the first epoch.
@@ -70,6 +85,9 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	apart := id.Index(now.Nanosecond() % (1 << perEpoch / 2))
 	s.index, s.term, s.changes = id.Index(next.number(0))+apart, max(max(s.term, term)+leap, id.Term(next)), nil
 	zx := s.zxid()
+	if s.meta.Level >= RecoveriesLevel {
+		s.meta.Recoveries = append(slices.Clip(s.meta.Recoveries), s.index)
+	}
 	s.meta.NextProducer = next.number(s.meta.NextProducer)
 	s.meta.NextSession = next.number(s.meta.NextSession)
 	s.meta.ControllerEpoch = next.epoch(s.meta.ControllerEpoch) // logs refuse markers of a controller before the last one that they know

@@ -659,6 +659,7 @@ type meta struct {
 	Controller      id.BrokerID
 	ControllerTerm  id.Term
 	Note            string // of the next level
+	Recoveries      Recoveries
 }
 
 func (m *meta) encode(e *enc) {
@@ -673,6 +674,9 @@ func (m *meta) encode(e *enc) {
 	e.i64(9, int64(m.Controller))
 	e.u64(10, uint64(m.ControllerTerm))
 	e.str(11, m.Note)
+	for _, at := range m.Recoveries {
+		e.u64(12, uint64(at))
+	}
 }
 
 func (m *meta) decode(d *dec) {
@@ -700,6 +704,8 @@ func (m *meta) decode(d *dec) {
 			m.ControllerTerm = id.Term(d.u64())
 		case 11:
 			m.Note = d.str()
+		case 12:
+			m.Recoveries = append(m.Recoveries, id.Index(d.u64()))
 		default:
 			d.unknown()
 		}

@@ -71,7 +71,9 @@ const (
 	FormerLevel = 3
 	// DismissLevel takes unregistered nodes out of the Raft configuration: a leader of an older build would not take them in again.
 	DismissLevel = 3
-	newestLevel  = 3
+	// RecoveriesLevel is the one from which on the metadata remembers each `cluster recover` that it has gone through.
+	RecoveriesLevel = 3
+	newestLevel     = 3
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
