@@ -221,7 +221,7 @@ func TestCutOffNodeLetsItsClientsGo(t *testing.T) {
 // A client's node answers a ping, and is lost before it can report that. The client does not come back. Its session lasts the whole timeout from that ping on.
 func TestSessionOfALostNodeIsNotEarly(t *testing.T) {
 	t.Parallel()
-	const timeout = 9 * time.Second // a node that is cut off answers for a third of it, which is longer than it takes to fence it
+	const timeout = 9 * time.Second // a node that is cut off keeps the connection for a third of it, which is longer than it takes to fence it
 	cut := func(c *harness.Cluster, n *harness.Node) {
 		c.Net.Isolate(n.Name, c.Node(n.ID%3+1).Name, c.Node((n.ID+1)%3+1).Name)
 	}

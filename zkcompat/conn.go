@@ -212,7 +212,7 @@ func (c *conn) receive(body []byte) error {
 		return fmt.Errorf("a request of %d bytes has no whole header: %w", len(body), err)
 	}
 	if h.Op == jute.OpPing {
-		if !c.readOnly && !c.s.leaderHears(c) {
+		if !c.readOnly && !c.s.leaderHears(c, c.timeout/3) {
 			return errors.New("a ping could not be answered: the leader does not hear from this node")
 		}
 		if !lasts {
@@ -469,10 +469,20 @@ func (c *conn) wakeLocked() {
 	}
 }
 
-// flush writes until there is nothing to write.
+// flush writes until there is nothing to write. It waits while the leader does not hear from this node: an answer tells the client that its session lasts.
 func (c *conn) flush() {
 	c.mu.Lock()
 	for len(c.out) > 0 && !c.closed {
+		if ack := *c.s.acks.Load(); !c.last && !c.readOnly && !c.s.leaderHears(c, lease.AnswersFor) {
+			c.mu.Unlock()
+			select {
+			case <-ack:
+			case <-c.ctx.Done():
+				c.kill("it ended while the leader did not hear from this node")
+			}
+			c.mu.Lock()
+			continue
+		}
 		b := c.out
 		c.out = c.spare[:0]
 		c.mu.Unlock()

@@ -158,7 +158,8 @@ type Server struct {
 	lines  loglimit.Limit[fault]
 	parted parted
 
-	acked atomic.Int64 // boot time, ns: when the newest answered touch report was sent
+	acked atomic.Int64                  // boot time, ns: when the newest answered touch report was sent
+	acks  atomic.Pointer[chan struct{}] // closed by the next answer to a touch report
 	stats counters
 }
 
@@ -185,6 +186,7 @@ func New(cfg Config) (*Server, error) {
 	s.unfinished.most = cfg.MaxUnfinished
 	s.conns.all = make(map[*conn]struct{})
 	s.acked.Store(int64(cfg.Clock.Boot()))
+	s.acks.Store(new(make(chan struct{})))
 	return s, nil
 }
 
@@ -413,7 +415,7 @@ func (s *Server) Touches() TouchReport {
 	return r
 }
 
-// AckTouches tells that the leader has taken a report. Pings are answered only in the light of it.
+// AckTouches tells that the leader has taken a report. Clients are answered only in the light of it.
 func (s *Server) AckTouches(r TouchReport) {
 	now := s.cfg.Clock.Boot()
 	for _, c := range r.conns {
@@ -424,16 +426,16 @@ func (s *Server) AckTouches(r TouchReport) {
 	for {
 		old := s.acked.Load()
 		if int64(r.At) <= old || s.acked.CompareAndSwap(old, int64(r.At)) {
-			return
+			break
 		}
 	}
+	close(*s.acks.Swap(new(make(chan struct{}))))
 }
 
-// leaderHears tells whether the leader acknowledged a report sent within a third of the session's timeout, or took the
-// session itself within it.
-func (s *Server) leaderHears(c *conn) bool {
+// leaderHears tells whether the leader acknowledged a report that was sent within some time, or took the session itself within it.
+func (s *Server) leaderHears(c *conn, within time.Duration) bool {
 	last := max(time.Duration(s.acked.Load()), c.attached)
-	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= c.timeout/3
+	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= within
 }
 
 // sweep closes connections whose sessions the leader may be about to expire without this node knowing, so that their
@@ -456,7 +458,7 @@ func (s *Server) sweep(ctx context.Context) {
 		}
 		s.gate.RLock()
 		for _, c := range s.bySession {
-			if !s.leaderHears(c) {
+			if !s.leaderHears(c, c.timeout/3) {
 				c.kill("the leader has not answered a touch report for a third of the session timeout")
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -521,8 +522,7 @@ func (c *bootClock) add(d time.Duration) {
 	c.at += d
 }
 
-// Pings are answered only while the leader acknowledges touch reports; after a third of the timeout without, the
-// connection is closed.
+// Clients are answered only while the leader acknowledges touch reports. Without, answers wait, and after a third of the timeout the connection is closed.
 func TestPingGate(t *testing.T) {
 	clk := &bootClock{at: time.Hour}
 	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
@@ -535,7 +535,7 @@ func TestPingGate(t *testing.T) {
 			t.Fatal(m)
 		}
 	}
-	clk.add(1900 * time.Millisecond)
+	clk.add(lease.AnswersFor)
 	ping(short)
 	r := s.Touches()
 	if len(r.Sessions) != 2 {
@@ -546,16 +546,24 @@ func TestPingGate(t *testing.T) {
 	if r := s.Touches(); len(r.Sessions) != 1 && len(r.Sessions) != 0 {
 		t.Fatal("silent sessions are touched:", r)
 	}
-	clk.add(1900 * time.Millisecond)
-	ping(short)
+	s.AckTouches(s.Touches())
+	clk.add(lease.AnswersFor + time.Millisecond)
+	short.sendXid(jute.XidPing, jute.OpPing, nil)
+	short.send(jute.OpExists, &jute.PathWatch{Path: "/"})
+	awaitReceived(t, s, 3)
 	if r := s.Touches(); len(r.Sessions) != 1 || r.Sessions[0] != id.SessionID(short.resp.SessionID) {
 		t.Fatal(r)
 	}
-	clk.add(200 * time.Millisecond)
+	long.sendXid(jute.XidPing, jute.OpPing, nil)
+	awaitReceived(t, s, 4)
+	clk.add(2 * time.Second)
 	if closed, got := short.closed(time.Minute); !closed || len(got) > 0 {
-		t.Fatal("a third of the timeout passed without an answered report, and the connection stays open", got)
+		t.Fatalf("no report was answered for a third of the timeout: closed %v, answered %v", closed, got)
 	}
-	ping(long)
+	s.AckTouches(s.Touches())
+	if m := long.next(); m.Xid != jute.XidPing {
+		t.Fatal(m)
+	}
 }
 
 // A ping that comes just before its session expires gets no answer: the leader may hear of it too late. That other sessions are reported does not help.

@@ -140,7 +140,7 @@ func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*st
 				session = id.SessionID(res.Value)
 			}
 			if row, ok := n.view.Session(session); ok && row.AttachEpoch == res.Epoch { // else it has moved on already
-				n.sessions[session] = &attachment{session: session, epoch: res.Epoch, since: n.clock(), heard: n.clock(), timeout: timeout, lease: lease.NewSession(timeout, asked)}
+				n.sessions[session] = &attachment{session: session, epoch: res.Epoch, since: asked, heard: n.clock(), timeout: timeout, lease: lease.NewSession(timeout, asked)}
 				n.tellOfLists()
 			}
 		}
@@ -157,7 +157,7 @@ func (n *node) pinged(session id.SessionID, epoch uint64) bool {
 		return false
 	}
 	a.heard = n.clock()
-	return n.clock()-max(n.answered, a.since) <= a.timeout/3 && a.lease.Lasts(n.clock())
+	return n.clock()-max(n.answered, a.since) <= lease.AnswersFor && a.lease.Lasts(n.clock())
 }
 
 // heardSince are the sessions for the next report.

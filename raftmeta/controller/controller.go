@@ -167,9 +167,6 @@ func New(v *state.View, now, youngest time.Duration, barrier id.Index) *Controll
 	})
 	v.Sessions(func(s *state.Session) bool {
 		c.sessions.put(s, now)
-		if b, ok := v.Broker(s.Broker); ok && b.Liveness == state.Fenced { // it may be cut off, and answer still
-			c.sessions.rows[s.ID].unreported(now, never)
-		}
 		return true
 	})
 	return c
@@ -519,7 +516,7 @@ func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {
 }
 
 // reportsEnded takes in that an incarnation reports no more. What it heard of its sessions since its last report is lost.
-// replaced: the next incarnation has registered. One that is only cut off is fenced while it still answers.
+// replaced: the next incarnation has registered. One that is only cut off has answered for a moment more.
 func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced bool) {
 	m := c.brokers[b]
 	if m == nil {

@@ -532,7 +532,7 @@ func TestSessionsExpireByTouches(t *testing.T) {
 	}
 }
 
-// A broker answers a ping, and is gone before it reports that. The session has its whole timeout from the ping on, and at most a third more.
+// A broker answers a ping, and is gone before it reports that. The session has its whole timeout from the ping on, and less than a second more.
 func TestLastPingOfABrokerThatIsGone(t *testing.T) {
 	for name, goes := range map[string]func(*fixture){
 		"killed":  func(f *fixture) { f.c.Dead(1, f.epoch[1]) },
@@ -550,7 +550,7 @@ func TestLastPingOfABrokerThatIsGone(t *testing.T) {
 			if _, ok := f.v.Session(s); !ok {
 				t.Fatal("it expired early")
 			}
-			f.run(timeout/3+lease.ReportEvery, 2)
+			f.run(second, 2)
 			if _, ok := f.v.Session(s); ok {
 				t.Fatal("it lives on")
 			}
@@ -558,7 +558,7 @@ func TestLastPingOfABrokerThatIsGone(t *testing.T) {
 	}
 }
 
-// A broker that is cut off answers pings for a third of their timeout, also after it was fenced.
+// A broker that is cut off answers pings for a moment more.
 func TestLastPingOfABrokerThatIsCutOff(t *testing.T) {
 	const timeout = 30 * second
 	for name, reports := range map[string]time.Duration{"in this term": second, "before this term": 0} {
@@ -569,7 +569,7 @@ func TestLastPingOfABrokerThatIsCutOff(t *testing.T) {
 			if reports > 0 {
 				f.run(reports, 1, 2)
 			}
-			f.run(timeout/3-lease.ReportEvery, 2) // the ping is now
+			f.run(lease.AnswersFor-lease.ReportEvery, 2) // the ping is now
 			f.run(timeout-lease.ReportEvery, 2)
 			if _, ok := f.v.Session(s); !ok {
 				t.Fatal("it expired early")
@@ -628,19 +628,18 @@ func TestLastPingOfABrokerThatIsNotFenced(t *testing.T) {
 		happens func(*fixture) (ping time.Duration)
 	}{
 		"the former leader has fenced it": {30 * second, func(f *fixture) time.Duration {
-			ping := f.now + 10*second
 			f.run(3*second, 2, 3)
 			f.begin(0)
-			return ping
+			return f.now // a new leader counts from its begin
 		}},
 		"it starts again before it has reported to a new leader": {30 * second, func(f *fixture) time.Duration {
 			f.begin(0)
 			f.run(second, 2, 3)
 			f.register(1, "second")
-			return f.now
+			return f.now - second + lease.AnswersFor
 		}},
 		"the leader is deaf": {30 * second, func(f *fixture) time.Duration {
-			ping := f.now + 10*second
+			ping := f.now + lease.AnswersFor - lease.ReportEvery
 			f.c.Voters = []id.BrokerID{1, 2, 3}
 			f.run(25*second, 2)
 			return ping
@@ -658,7 +657,7 @@ func TestLastPingOfABrokerThatIsNotFenced(t *testing.T) {
 			f.begin(0)
 			f.run(lease.ReportEvery, 1, 2, 3)
 			ping := c.happens(f)
-			if late := f.expiry(s, func() { f.run(lease.ReportEvery, 1, 2, 3) }) - ping - c.timeout; late < 0 || late > c.timeout/3+lease.ReportEvery {
+			if late := f.expiry(s, func() { f.run(lease.ReportEvery, 1, 2, 3) }) - ping - c.timeout; late < 0 || late > second {
 				t.Errorf("it expired %v late", late)
 			}
 		})

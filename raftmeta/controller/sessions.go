@@ -48,10 +48,10 @@ func (s *sessions) touch(i id.SessionID, now time.Duration) {
 	}
 }
 
-// unreported takes in that a broker may have answered the session's pings for a third of the timeout after its last report, though not after until.
+// unreported takes in that a broker may have answered the session's client for lease.AnswersFor after its last report, though not after until.
 // Nor after the timeout was over: else a broker that is lost again and again would keep a dead client's session for ever.
 func (r *session) unreported(lastReport, until time.Duration) {
-	last := max(lastReport, r.touched) + r.timeout/3 // it may have been attached since, or the term have begun
+	last := max(lastReport, r.touched) + lease.AnswersFor // it may have been attached since, or the term have begun
 	r.perhaps = max(r.perhaps, min(last, until, r.touched+r.timeout))
 }
 
