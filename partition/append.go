@@ -33,7 +33,7 @@ type AppendItem struct {
 type AppendResult struct {
 	BaseOffset id.Offset // of the first record; -1 with an error, or when there was no record
 	AppendTime int64     // ms, with message.timestamp.type=LogAppendTime; else -1
-	LogStart   id.Offset // -1 while it is not agreed, and with an error that is no RecordsError
+	LogStart   id.Offset // -1 while it is not agreed or another may lead, and with an error that is no RecordsError
 	Err        error     // nil: appended, and with acks=all committed
 }
 
@@ -138,7 +138,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 			return no
 		}
 		if wrong := (*RecordsError)(nil); errors.As(err, &wrong) { // as in Kafka, and with no other error
-			a.results[i].LogStart = r.startForProducers()
+			a.results[i].LogStart = r.startForProducers(true)
 		}
 		return err
 	}
@@ -150,7 +150,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		r.traffic.written.Add(int64(len(prepared.Batches)))
 	}
 	res := &a.results[i]
-	res.LogStart = r.startForProducers()
+	res.LogStart = r.startForProducers(acks == 1 || out.Duplicate || prepared.Records == 0)
 	if prepared.Records > 0 {
 		res.BaseOffset = out.Base
 		if conf.timestampType == record.LogAppendTime {
@@ -161,13 +161,20 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 }
 
 // startForProducers is the log start, or -1 if the next leader may begin lower. A new leader takes records before it serves consumers.
-func (r *replica) startForProducers() id.Offset {
+// alone: no follower takes part in the answer, so a leader that was replaced would give it too. Its successor may begin higher.
+func (r *replica) startForProducers(alone bool) id.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.s.role != leading || r.unagreedLocked() > 0 {
 		return -1
 	}
-	return r.s.log.LogStart()
+	start := r.s.log.LogStart()
+	if alone {
+		if _, err := r.rightLocked(r.m.deps.Clock.Boot()); err != nil {
+			return -1
+		}
+	}
+	return start
 }
 
 // appendAsLeader writes under the replica's order, wakes its followers, and enters the wait for the ack.

@@ -188,6 +188,29 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 	})
 }
 
+// A leader that was replaced, and does not know it, still answers some producers. Its successor may have shown a higher log start.
+func TestReplacedLeaderTellsProducersNoLogStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tenRecords(t, Config{})
+		old := c.brokers[1]
+		repeated := func() []byte { return batchWith(t, idempotent(77, 0, 0), "a") }
+		if res := old.produce("t", 0, -1, time.Second, repeated()); res.Err != nil || res.LogStart != 0 {
+			t.Fatalf("while it leads: %+v", res)
+		}
+		old.lag(true)
+		old.leased.Store(false)
+		c.fence(1, false)
+		must(t, c.deleteBelow(5))
+		c.wantStart(5)
+		if res := old.produce("t", 0, 1, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 {
+			t.Errorf("with acks=1: %+v", res)
+		}
+		if res := old.produce("t", 0, -1, time.Second, repeated()); res.Err != nil || res.LogStart != -1 {
+			t.Errorf("a repeat with acks=all: %+v", res)
+		}
+	})
+}
+
 // A replica was filled anew when all records had been deleted. Its empty log beats one that is merely behind, so that nothing deleted comes back.
 // It does not beat one that has got records in a later epoch, though that ends lower.
 func TestEmptyLogIsComparedByItsEpoch(t *testing.T) {
