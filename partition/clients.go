@@ -55,7 +55,7 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 	}
 	client, c := req.Client, &m.clients
 	var claimed []bool
-	if req.nearby() { // not under the lock, which all fetches take: a partition may have owners in thousands of groups
+	if req.nearby() { // not under the lock, which all fetches take
 		claimed = make([]bool, len(req.Items))
 		for i := range req.Items {
 			claimed[i] = m.view().ClaimedFrom(client.Host, req.Items[i].Topic, req.Items[i].Partition)

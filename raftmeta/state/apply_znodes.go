@@ -40,6 +40,9 @@ func (s *State) attachSession(c *statepb.AttachSession) *statepb.Result {
 		ses.TimeoutMs = c.TimeoutMs
 	}
 	s.sessions.put(keyU64(uint64(ses.ID)), &ses)
+	if ses.Host != old.Host {
+		s.moveClaims(&ses, old.Host)
+	}
 	s.changed(Change{Kind: SessionAttached, ZXID: s.meta.ZXID, Session: ses.ID, Broker: ses.Broker})
 	return &statepb.Result{Zxid: int64(s.meta.ZXID), Value: int64(ses.TimeoutMs), Epoch: ses.AttachEpoch}
 }
@@ -89,7 +92,7 @@ func (s *State) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 	z.Stat = s.newStat(zx, owner)
 	s.noteWritten(z)
 	s.znodes.put(znodeKey(path), z)
-	if key, ok := claimKey(path, z); ok {
+	if key, ok := s.claimKey(path, z); ok {
 		s.claims.put(key, &marker{})
 	}
 	parent, _ := SplitPath(path)
@@ -109,7 +112,7 @@ func (s *State) removeNode(path string, zx id.ZXID) {
 	if o := z.Stat.EphemeralOwner; o != 0 {
 		s.ephemerals.del(ephemeralKey(o, path))
 	}
-	if key, ok := claimKey(path, z); ok {
+	if key, ok := s.claimKey(path, z); ok {
 		s.claims.del(key)
 	}
 	parent, _ := SplitPath(path)

@@ -179,21 +179,36 @@ func (v *View) GivesUp(group, host, topic string, partition int32) bool {
 	return ok && owner.Host == host
 }
 
-// claimKey puts the owner znodes of a partition side by side, whatever their groups are; false for other znodes, and for owners without a session.
-func claimKey(path string, z *Znode) (string, bool) {
+// claimKey puts the owner znodes that a host has of a partition side by side, whatever their groups are; false for other znodes, and for owners without a session.
+func (s *State) claimKey(path string, z *Znode) (string, bool) {
 	if z.Stat.Session() == 0 || !strings.HasPrefix(path, "/consumers/") {
 		return "", false
 	}
 	p := ParsePath(path)
 	partition, _ := claimPartition(p.Name)
-	if p.Kind != PathOwner || partition < 0 {
+	owner, ok := s.sessions.get(keyU64(uint64(z.Stat.Session())))
+	if !ok || p.Kind != PathOwner || partition < 0 {
 		return "", false
 	}
-	return claimsOf(OwnersTopic(p.Topic), partition) + keyU64(uint64(z.Stat.Session())) + keyName(p.Group) + path, true
+	return claimsOf(owner.Host, OwnersTopic(p.Topic), partition) + keyName(p.Group) + path, true
 }
 
-func claimsOf(topic string, partition int32) string {
-	return keyName(topic) + keyU32(uint32(partition))
+func claimsOf(host, topic string, partition int32) string {
+	return keyName(host) + keyName(topic) + keyU32(uint32(partition))
+}
+
+// moveClaims follows a session, whose row names its new host already.
+func (s *State) moveClaims(ses *Session, from string) {
+	prefix := keyU64(uint64(ses.ID))
+	walkKeys(s.ephemerals.rows, prefix+"/consumers/", func(k string, _ *marker) bool {
+		path := k[len(prefix):]
+		z, _ := s.znodes.get(znodeKey(path))
+		if key, ok := s.claimKey(path, z); ok {
+			s.claims.del(from + key[len(ses.Host):])
+			s.claims.put(key, &marker{})
+		}
+		return true
+	})
 }
 
 // ClaimedFrom reports whether a consumer by ZooKeeper at a host owns a partition, in a group that would cut it off when its session expires.
@@ -201,12 +216,10 @@ func (v *View) ClaimedFrom(host, topic string, partition int32) (claimed bool) {
 	if v.claims.size() == 0 {
 		return false
 	}
-	prefix := claimsOf(topic, partition)
+	prefix := claimsOf(host, topic, partition)
 	walkKeys(v.claims.rows, prefix, func(key string, _ *marker) bool {
-		session, rest := key[len(prefix):len(prefix)+8], key[len(prefix)+8:]
-		group, _, _ := strings.Cut(rest, "\x00")
-		owner, ok := v.sessions.get(session)
-		claimed = ok && owner.Host == host && v.GateOn(group, GateFence)
+		group, _, _ := strings.Cut(key[len(prefix):], "\x00")
+		claimed = v.GateOn(group, GateFence)
 		return !claimed
 	})
 	return claimed

@@ -1,8 +1,11 @@
 package state
 
 import (
+	"fmt"
 	"reflect"
 	"testing"
+
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // However a library spells topic, partition and owner: a group is described as its partitions are held.
@@ -47,9 +50,31 @@ func TestClaimedFrom(t *testing.T) {
 				t.Errorf("%s/%s is not found as that of its host alone", dir, name)
 			}
 		}
+		owner.AttachEpoch = f.ok(&pb.Command{Body: &pb.Command_AttachSession{AttachSession: &pb.AttachSession{Session: owner.Session, Password: make([]byte, 16), Host: "10.0.0.10"}}}).Epoch
+		if v := f.s.View(); v.ClaimedFrom("10.0.0.1", "t", 1) || !v.ClaimedFrom("10.0.0.10", "t", 1) {
+			t.Errorf("%s/%s has not gone with its session to another host", dir, name)
+		}
 		f.ok(expireSession(owner))
 		if n := f.s.View().claims.size(); n > 0 {
 			t.Errorf("%d claims outlast their session", n)
+		}
+	}
+}
+
+// A fetch with a rack asks this for each of its partitions. Here 2,000 groups own the partition, and none from the host that asks.
+func BenchmarkClaimedFrom(b *testing.B) {
+	f := newFold(b)
+	f.broker(1, "a")
+	f.ok(mkTopic("t", 1, []int32{1}))
+	for n := range 2000 {
+		group := fmt.Sprint("g", n)
+		claim := claimAs(f.consumers(group, "a")["a"], "0", "a-0")
+		claim.GetClaimOwner().Group = group
+		f.ok(claim)
+	}
+	for v := f.s.View(); b.Loop(); {
+		if v.ClaimedFrom("10.0.0.1", "t", 0) {
+			b.Fatal("claimed")
 		}
 	}
 }

@@ -113,7 +113,7 @@ func (s *State) derive() error {
 		if o := z.Stat.EphemeralOwner; o < 0 || o >= firstSession && o < brokerOwner {
 			s.ephemerals.put(ephemeralKey(o, path), &marker{})
 		}
-		if key, ok := claimKey(path, z); ok {
+		if key, ok := s.claimKey(path, z); ok {
 			s.claims.put(key, &marker{})
 		}
 		return true

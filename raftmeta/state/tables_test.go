@@ -47,7 +47,7 @@ func TestSnapshotBytesStay(t *testing.T) {
 	s.offsets.put(offsetsKey("g", "t", 0), &offsets{rows: []*Offset{{Offset: 3}}})
 	s.legacies.put("g", &Legacy{Group: "g"})
 	s.fences.put(fenceKey(1, 9, "t", 0), &Fence{Broker: 1, Topic: "t"})
-	s.claims.put(claimsOf("t", 0), &marker{}) // in neither
+	s.claims.put(claimsOf("h", "t", 0), &marker{}) // in neither
 	s.view = s.freeze()
 	snapshot := fmt.Sprintf("%x", sha256.Sum256(snapshotBytes(t, s).Bytes()))
 	if want := "90562863a941bddbfedd272c3ac7b77bfd5ebfb0690135bd0f6c7480f5559bf7"; snapshot != want {
