@@ -88,8 +88,6 @@ type Result struct {
 	Reason string // of a refusal that is worth a log line
 	// Stale: nothing was written, since the list has changed that the write was judged by. It is to be judged again.
 	Stale bool
-
-	own ownStat // where Stat is nil
 }
 
 // ErrSessionGone means that a session does not exist, or its password differs.

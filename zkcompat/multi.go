@@ -74,7 +74,6 @@ func (m multi) write() {
 			c.noteWrite(&orders[i], &results[i])
 		}
 	}
-	markRewritten(ws, results)
 	c.replyWith(func(t Tree) (int32, jute.Code) {
 		for i := range results {
 			orders[i].finish(t, c.observer(), &results[i])
@@ -257,7 +256,7 @@ func (m multi) read() {
 const besideQuota = 10
 
 // Multi is Backend's. What goes into the log is one command, also for a refusal that others may have caused or lifted meanwhile.
-func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) (results []Result, err error) {
+func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error) {
 	if len(ws) > besideQuota && slices.ContainsFunc(ws, makesQuota) {
 		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a quota is made in a transaction of at most %d parts, since all nodes count what is below its path", besideQuota)}}, nil
 	}
@@ -266,9 +265,6 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 		return nil, err
 	}
 	defer end()
-	if h := b.follow(ws...); h != nil {
-		defer func() { b.tell(h, ws, results) }()
-	}
 	for try := range maxReplans {
 		t := b.rehearse(c, ws, examine)
 		if (len(t.command.Parts) == 0 || len(t.parts) < len(t.results)) && try == 0 { // as in Write: a part is answered without the log
@@ -284,7 +280,10 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 		if err != nil {
 			return nil, err
 		}
-		if t.settle(r) {
+		if t.lacksStat(r) {
+			return nil, errNoStat
+		}
+		if t.settle(ws, r) {
 			return t.results, nil
 		}
 	}
@@ -296,13 +295,13 @@ type transaction struct {
 	command statepb.Multi
 	parts   []part   // of the command
 	results []Result // of the writes; the last may be a refusal
+	repeats []int    // the writes that give a topic what earlier ones have given it
 }
 
 // part is a write that is a part of the command.
 type part struct {
-	write   int
-	plan    ztree.Plan
-	version int32 // see versionAfter
+	write int
+	plan  ztree.Plan
 }
 
 // maxTopics of a transaction are made or deleted in it. Each is looked for in all groups, and no node does anything else until the whole entry is applied.
@@ -336,7 +335,10 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 			if res := result(plan, &statepb.Result{Code: plan.Code, Text: plan.Text}); res.Code != jute.OK {
 				return refuse(res)
 			}
-			t.results = append(t.results, Result{Path: plan.Path, Index: before.Index()})
+			t.results = append(t.results, Result{Path: plan.Path, Stat: plan.Unchanged, Index: before.Index()})
+			if plan.Unchanged != nil && plan.Unchanged.Mzxid > int64(before.ZXID()) { // an earlier part has made it, and only in the rehearsal
+				t.results[i].Stat, t.repeats = nil, append(t.repeats, i)
+			}
 			continue
 		}
 		if plan.Command.GetCreateTopic() != nil || plan.Command.GetDeleteTopic() != nil {
@@ -345,7 +347,6 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 			}
 		}
 		t.results = append(t.results, Result{Path: plan.Path, Index: before.Index()})
-		version := versionAfter(now, &w, plan)
 		r := stage.Do(int64(c.Session), plan.Command)
 		if r.Code == plan.Known && r.Code != statepb.Code_OK {
 			continue
@@ -353,7 +354,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		if w.Judged != nil && !judged[w.Judged.Path] {
 			plan.Command.Judged, judged[w.Judged.Path] = before.Judged(w.Judged.Path), true
 		}
-		t.command.Parts, t.parts = append(t.command.Parts, plan.Command), append(t.parts, part{i, plan, version})
+		t.command.Parts, t.parts = append(t.command.Parts, plan.Command), append(t.parts, part{i, plan})
 		if r.Code != statepb.Code_OK {
 			t.command.Unfinished = i < len(ws)-1
 			break
@@ -362,8 +363,30 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 	return t
 }
 
+// lacksStat is ztree.Plan.LacksStat for all parts.
+func (t *transaction) lacksStat(r *statepb.Result) bool {
+	for i, part := range r.Parts {
+		if r.Code == statepb.Code_OK && t.parts[i].plan.LacksStat(part) {
+			return true
+		}
+	}
+	return false
+}
+
+// tellRepeats gives each the Stat of the write of its node before it.
+func (t *transaction) tellRepeats(ws []Write) {
+	last, left := map[string]*ztree.Stat{}, t.repeats
+	for i := 0; len(left) > 0; i++ {
+		if res := &t.results[i]; i == left[0] {
+			res.Stat, left = last[ws[i].Path], left[1:]
+		} else if res.Stat != nil {
+			last[ws[i].Path] = res.Stat
+		}
+	}
+}
+
 // settle takes in what the command came to; false: it is to be planned again.
-func (t *transaction) settle(r *statepb.Result) bool {
+func (t *transaction) settle(ws []Write, r *statepb.Result) bool {
 	switch r.Code {
 	case statepb.Code_STALE:
 		return false
@@ -372,9 +395,10 @@ func (t *transaction) settle(r *statepb.Result) bool {
 		return true
 	case statepb.Code_OK:
 		for i, p := range t.parts {
-			t.results[p.write] = result(p.plan, r.Parts[i]).owning(p.version, r)
+			t.results[p.write] = result(p.plan, r.Parts[i])
 			t.results[p.write].Index = id.Index(r.Index)
 		}
+		t.tellRepeats(ws)
 		return true
 	}
 	refused := t.parts[r.Value]

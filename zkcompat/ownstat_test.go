@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
 const noSettings = `{"version":1,"config":{}}`
@@ -113,6 +115,139 @@ func TestPartIsToldItsOwnVersion(t *testing.T) {
 	m := c.must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{sets(config, noSettings), sets(config, noSettings), sets(config, noSettings),
 		sets(topic, `{"partitions":{"0":[1],"1":[1]}}`), sets(topic, `{"partitions":{"0":[1],"1":[1],"2":[1]}}`), creates("/admin/delete_topics/t", "", 0)}})
 	if versions, want := versionsOf(m.body), []int32{1, 2, 3, 1, 2}; !slices.Equal(versions, want) {
+		t.Errorf("versions %v, want %v", versions, want)
+	}
+}
+
+// crowded is a node whose next write has a command of others before it, and one behind it.
+type crowded struct {
+	*foldNode
+	bySnapshot bool // how it learns of all entries, and of their results
+	path       string
+	others     chan [2]*statepb.Command
+	made       chan ztree.Stat // what path was like between the write and the command behind it
+}
+
+func newCrowded(t *testing.T, level uint32, bySnapshot bool, path string) (*crowded, string) {
+	f := newFold(t, 3).raise(t, level)
+	f.apply(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{Name: "t", TopicId: make([]byte, 16),
+		Assignments: []*statepb.Assignment{{Replicas: []int32{1, 2}}}}}})
+	n := &crowded{&foldNode{f: f}, bySnapshot, path, make(chan [2]*statepb.Command, 1), make(chan ztree.Stat, 1)}
+	n.cond.L = &n.mu
+	var err error
+	if n.b, err = zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: n, Views: n}); err != nil {
+		t.Fatal(err)
+	}
+	if bySnapshot {
+		n.applied = func(v *state.View, _ []state.Change) { n.b.Reset(v) }
+	}
+	f.join(t, n.foldNode, 0)
+	_, addr := serve(t, n.b, nil)
+	return n, addr
+}
+
+func (n *crowded) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	if len(n.others) == 0 {
+		return n.foldNode.Propose(ctx, c)
+	}
+	others := <-n.others
+	n.f.apply(others[0])
+	broker, _ := n.View().Broker(1)
+	c.BrokerEpoch, c.Seq = uint64(broker.Epoch), 1
+	r, _ := n.foldNode.Propose(ctx, c)
+	node, _ := ztree.New(n.View()).Node(n.path, ztree.Observer{})
+	n.made <- node.Stat
+	if n.bySnapshot {
+		r, _, _ = n.f.s.SequenceResult(c.BrokerEpoch, c.Seq)
+	}
+	_, err := n.foldNode.Propose(ctx, others[1])
+	return r, err
+}
+
+func reorder(replicas ...int32) *statepb.Command {
+	return &statepb.Command{Body: &statepb.Command_ReassignPartitions{ReassignPartitions: &statepb.ReassignPartitions{
+		Reassignments: []*statepb.Reassignment{{TopicId: make([]byte, 16), Replicas: replicas}}}}}
+}
+
+func configure(typ, value string) *statepb.Command {
+	return &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: typ, Name: "t", ZnodeVersion: -1,
+		Entries: []*statepb.ConfigEntry{{Name: "k", Value: value}}}}}
+}
+
+// All of the Stat is what the write has made, whatever others do just before and after it.
+func TestWriteIsToldItsOwnStat(t *testing.T) {
+	const settings = `{"config": {"b": "\"", "a": "1"}, "version": 1}`
+	for _, learns := range []struct {
+		level      uint32
+		bySnapshot bool
+	}{{state.KeptStatLevel - 1, false}, {state.KeptStatLevel, false}, {state.KeptStatLevel, true}} {
+		for _, inMulti := range []bool{false, true} {
+			for _, w := range []struct {
+				op         jute.Op
+				path, data string
+				others     [2]*statepb.Command
+			}{
+				{jute.OpSetData, "/brokers/topics/t", `{"partitions":{"0":[1,2],"1":[3]}}`, [2]*statepb.Command{reorder(2, 1), reorder(1, 2, 3)}},
+				{jute.OpSetData, "/config/topics/t", settings, [2]*statepb.Command{configure("topics", "1"), configure("topics", "2")}},
+				{jute.OpCreate2, "/config/users/t", settings, [2]*statepb.Command{configure("topics", "1"), configure("users", "2")}},
+				{jute.OpCreate2, "/brokers/topics/u", `{"partitions":{"0":[1]}}`, [2]*statepb.Command{reorder(2, 1),
+					{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: "u"}}}}},
+			} {
+				t.Run(fmt.Sprintf("%+v multi %v %s", learns, inMulti, w.path), func(t *testing.T) {
+					n, addr := newCrowded(t, learns.level, learns.bySnapshot, w.path)
+					c, part := session(t, addr), sets(w.path, w.data)
+					if w.op == jute.OpCreate2 {
+						part = creates(w.path, w.data, 0)
+						part.Op = w.op
+					}
+					n.others <- w.others
+					var answer []byte
+					if inMulti {
+						answer = c.must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{part}}).body[len(jute.AppendMultiHeader(nil, w.op, jute.OK)):]
+					} else {
+						answer = c.must(part.Op, part.Record).body
+					}
+					if w.op == jute.OpCreate2 {
+						answer = answer[len(jute.AppendString(nil, w.path)):]
+					}
+					d := jute.NewDecoder(answer)
+					if told, made := ztree.Stat(d.Stat()), <-n.made; told != made {
+						t.Errorf("told %+v\nmade %+v", told, made)
+					}
+				})
+			}
+		}
+	}
+}
+
+// Snapshots of earlier builds do not have the Stat. Then the client is told none, as by a ZooKeeper that needs a snapshot.
+func TestStatThatNoSnapshotHasIsNotGuessed(t *testing.T) {
+	const path = "/config/topics/t"
+	for _, inMulti := range []bool{false, true} {
+		n, _ := newCrowded(t, state.KeptStatLevel-1, true, path)
+		ses, err := n.b.OpenSession(t.Context(), time.Minute, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.others <- [2]*statepb.Command{configure("topics", "1"), configure("topics", "2")}
+		w := zkcompat.Write{Op: jute.OpSetData, Path: path, Data: []byte(noSettings), Version: -1}
+		if inMulti {
+			_, err = n.b.Multi(t.Context(), ses.Caller, []zkcompat.Write{w}, func(zkcompat.Tree, *zkcompat.Write) jute.Code { return jute.OK })
+		} else {
+			_, err = n.b.Write(t.Context(), ses.Caller, w)
+		}
+		if made := <-n.made; err == nil || made.Version != 2 {
+			t.Errorf("in a multi %v: version %d was made, %v", inMulti, made.Version, err)
+		}
+	}
+}
+
+// A write that changes nothing is told the Stat of the data that it has written.
+func TestSamePartitionsAreToldTheirVersion(t *testing.T) {
+	const topic, one, two, three = "/brokers/topics/t", `{"partitions":{"0":[1,2]}}`, `{"partitions":{"0":[1,2],"1":[1]}}`, `{"partitions":{"0":[1,2],"1":[1],"2":[1]}}`
+	_, addr := newCrowded(t, state.MultiLevel, false, topic)
+	m := session(t, addr).must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{sets(topic, one), sets(topic, two), sets(topic, two), sets(topic, three)}})
+	if versions, want := versionsOf(m.body), []int32{0, 1, 1, 2}; !slices.Equal(versions, want) {
 		t.Errorf("versions %v, want %v", versions, want)
 	}
 }

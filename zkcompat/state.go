@@ -68,12 +68,11 @@ type StateBackend struct {
 
 	late, guarded atomic.Int64 // see GateCounts
 
-	mu        sync.Mutex // held while subscribers run: they see entries in order
-	subs      map[int]func(Update)
-	next      int
-	events    []ztree.Event // reused from entry to entry
-	sessions  []id.SessionID
-	histories []*history // of the writes that are under way
+	mu       sync.Mutex // held while subscribers run: they see entries in order
+	subs     map[int]func(Update)
+	next     int
+	events   []ztree.Event // reused from entry to entry
+	sessions []id.SessionID
 }
 
 var _ Backend = (*StateBackend)(nil)
@@ -100,9 +99,6 @@ func (b *StateBackend) Applied(v *state.View, changes []state.Change) {
 		return // a subscriber began with a newer view
 	}
 	b.view.Store(v)
-	for _, h := range b.histories {
-		h.add(changes)
-	}
 	if len(b.subs) == 0 {
 		return
 	}
@@ -117,9 +113,6 @@ func (b *StateBackend) Reset(v *state.View) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.view.Store(v)
-	for _, h := range b.histories {
-		h.goOnFrom(v)
-	}
 	for _, f := range b.subs {
 		f(Update{Tree: ztree.New(v), Reset: true})
 	}
@@ -225,19 +218,12 @@ func (b *StateBackend) Sync(ctx context.Context) (id.Index, error) {
 // maxReplans bounds how often a write is planned anew because rows moved under it.
 const maxReplans = 10
 
+// errNoStat closes the connection, as a ZooKeeper does that needs a snapshot. The tree may show a later write, and a client that is told
+// that version would overwrite what it has never seen.
+var errNoStat = errors.New("zkcompat: a write was carried out, but this node knows that from a snapshot which lacks its Stat")
+
 // Write is Backend's. There must be a subscriber.
 func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, error) {
-	h := b.follow(w)
-	res, err := b.write(ctx, c, w)
-	if h != nil {
-		results := []Result{res}
-		b.tell(h, []Write{w}, results)
-		res = results[0]
-	}
-	return res, err
-}
-
-func (b *StateBackend) write(ctx context.Context, c Caller, w Write) (Result, error) {
 	end, err := b.countSeldom(ctx, w)
 	if err != nil {
 		return Result{}, err
@@ -269,7 +255,10 @@ func (b *StateBackend) write(ctx context.Context, c Caller, w Write) (Result, er
 			}
 			b.count(plan, r)
 		}
-		return result(plan, r).owning(versionAfter(v, &w, plan), r), nil
+		if plan.LacksStat(r) {
+			return Result{}, errNoStat
+		}
+		return result(plan, r), nil
 	}
 	return Result{}, fmt.Errorf("zkcompat: %s changes too fast to be written", w.Path)
 }
@@ -430,7 +419,7 @@ func planned(w Write) ztree.Write {
 }
 
 func result(plan ztree.Plan, r *statepb.Result) Result {
-	res := Result{Code: codeOf(r.Code), Index: id.Index(r.Index), Path: r.Path}
+	res := Result{Code: codeOf(r.Code), Index: id.Index(r.Index), Path: r.Path, Stat: plan.Stat(r)}
 	if r.Code == plan.Known {
 		res.Code = jute.OK
 	}
@@ -438,14 +427,9 @@ func result(plan ztree.Plan, r *statepb.Result) Result {
 		res.Path = plan.Path
 	}
 	switch {
-	case r.Stat != nil:
-		res.Stat = &ztree.Stat{Czxid: r.Stat.Czxid, Mzxid: r.Stat.Mzxid, Pzxid: r.Stat.Pzxid, Ctime: r.Stat.Ctime,
-			Mtime: r.Stat.Mtime, Version: r.Stat.Version, Cversion: r.Stat.Cversion, Aversion: r.Stat.Aversion,
-			EphemeralOwner: r.Stat.EphemeralOwner, DataLength: r.Stat.DataLength, NumChildren: r.Stat.NumChildren}
 	case res.Code == jute.NoAuth, res.Code == jute.BadArguments, res.Code == jute.SystemError:
 		res.Reason = r.Text
-	}
-	if r.Code == statepb.Code_OK {
+	case r.Code == statepb.Code_OK:
 		res.Reason = r.Text // answered so that old clients go on, and not done
 	}
 	return res

@@ -63,14 +63,14 @@ func (o *order) finish(t Tree, by ztree.Observer, res *Result) {
 			return
 		}
 		n, ok := t.Node(o.Path, by)
-		if !ok && res.own.zxid == 0 {
+		if !ok {
 			res.Code = jute.NoNode // there was nothing to write, and it has been deleted since
 		}
-		res.Stat = res.own.of(n.Stat)
+		res.Stat = &n.Stat
 	case jute.OpCreate2:
 		if res.Stat == nil {
 			n, _ := t.Node(res.Path, by) // none: it is gone again, as a request to delete a topic
-			res.Stat = res.own.of(n.Stat)
+			res.Stat = &n.Stat
 		}
 	}
 }

@@ -69,7 +69,7 @@ func (s *State) createTopic(c *statepb.CreateTopic) *statepb.Result {
 		s.bumpParent("/brokers/topics", 1, zx)
 	}
 	s.changed(Change{Kind: TopicCreated, ZXID: zx, Topic: t.Name, TopicID: t.ID})
-	return &statepb.Result{Zxid: int64(zx)}
+	return &statepb.Result{Zxid: int64(zx), Stat: t.Stat.told(0)}
 }
 
 // checkTotal keeps the cluster within the number of partitions that the proposing broker's configuration allows.
@@ -199,7 +199,7 @@ func (s *State) createPartitions(c *statepb.CreatePartitions) *statepb.Result {
 	t.Stat.Mzxid, t.Stat.Mtime = zx, s.wallMs
 	s.addPartitions(&t, c.Assignments, zx)
 	s.changed(Change{Kind: TopicGrown, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: old.Partitions})
-	return &statepb.Result{Zxid: int64(zx), Value: int64(t.Partitions)}
+	return &statepb.Result{Zxid: int64(zx), Value: int64(t.Partitions), Stat: t.Stat.told(0)}
 }
 
 func (s *State) partition(topic string, p int32) (*Partition, bool) {
@@ -411,8 +411,8 @@ func (s *State) setConfig(c *statepb.SetConfig) *statepb.Result {
 			s.writeConfig("users", user, nil, false)
 		}
 	}
-	s.writeConfig(c.Type, c.Name, c.Entries, c.Replace)
-	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
+	written := s.writeConfig(c.Type, c.Name, c.Entries, c.Replace)
+	return &statepb.Result{Zxid: int64(s.meta.ZXID), Stat: written.Stat.told(0)}
 }
 
 func (s *State) configurable(typ string) bool {
@@ -430,7 +430,7 @@ func (s *State) hasClients(user string) (has bool) {
 	return has
 }
 
-func (s *State) writeConfig(typ, name string, entries []*statepb.ConfigEntry, replace bool) {
+func (s *State) writeConfig(typ, name string, entries []*statepb.ConfigEntry, replace bool) *Config {
 	zx := s.zxid()
 	key := keyNames(typ, name)
 	n := Config{Type: typ, Name: name}
@@ -467,6 +467,7 @@ func (s *State) writeConfig(typ, name string, entries []*statepb.ConfigEntry, re
 		s.bumpConfigs(typ, 1, zx)
 	}
 	s.changed(Change{Kind: kind, ZXID: zx, Type: typ, Name: name})
+	return &n
 }
 
 func (s *State) bumpConfigs(typ string, by int32, zx id.ZXID) {

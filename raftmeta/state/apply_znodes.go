@@ -187,11 +187,14 @@ func (s *State) noteACL(path string) {
 }
 
 // Stat as clients see it.
-func (z *Znode) stat() *statepb.Stat {
+func (z *Znode) stat() *statepb.Stat { return z.Stat.told(len(z.Data)) }
+
+// told is the Stat in a result. Topics and configurations have no length there: zkcompat/ztree makes their data.
+func (s *Stat) told(length int) *statepb.Stat {
 	return &statepb.Stat{
-		Czxid: int64(z.Stat.Czxid), Mzxid: int64(z.Stat.Mzxid), Pzxid: int64(z.Stat.Pzxid), Ctime: z.Stat.Ctime, Mtime: z.Stat.Mtime,
-		Version: z.Stat.Version, Cversion: z.Stat.Cversion(), Aversion: z.Stat.Aversion, EphemeralOwner: int64(z.Stat.Session()),
-		DataLength: int32(len(z.Data)), NumChildren: z.Stat.Children,
+		Czxid: int64(s.Czxid), Mzxid: int64(s.Mzxid), Pzxid: int64(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime,
+		Version: s.Version, Cversion: s.Cversion(), Aversion: s.Aversion, EphemeralOwner: int64(s.Session()),
+		DataLength: int32(length), NumChildren: s.Children,
 	}
 }
 

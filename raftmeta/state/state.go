@@ -9,6 +9,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -72,8 +73,10 @@ const (
 	// DismissLevel takes unregistered nodes out of the Raft configuration: a leader of an older build would not take them in again.
 	DismissLevel = 3
 	// RecoveriesLevel is the one from which on the metadata remembers each `cluster recover` that it has gone through.
-	RecoveriesLevel = 3
-	newestLevel     = 3
+	RecoveriesLevel = 4
+	// KeptStatLevel keeps the Stat of a topic or configuration with the result of its write, and so in snapshots.
+	KeptStatLevel = 4
+	newestLevel   = 4
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
@@ -308,8 +311,32 @@ func (s *State) command(c *statepb.Command) *statepb.Result {
 	}
 	r := s.settle(c)
 	l.last++
-	l.results = append(l.results, r)
+	if s.meta.Level >= KeptStatLevel {
+		l.results = append(l.results, r)
+	} else {
+		l.results = append(l.results, withoutRowStats(c, r))
+	}
 	return r
+}
+
+// withoutRowStats is a result as builds below KeptStatLevel make it: those that are kept are a part of the state. r is not changed.
+func withoutRowStats(c *statepb.Command, r *statepb.Result) *statepb.Result {
+	parts := c.GetMulti().GetParts()
+	if r.Code != statepb.Code_OK || !tellsRowStat(c) && !slices.ContainsFunc(parts, tellsRowStat) {
+		return r
+	}
+	r = proto.Clone(r).(*statepb.Result)
+	r.Stat = nil
+	for i, part := range parts {
+		if tellsRowStat(part) {
+			r.Parts[i].Stat = nil
+		}
+	}
+	return r
+}
+
+func tellsRowStat(c *statepb.Command) bool {
+	return c.GetCreateTopic() != nil || c.GetCreatePartitions() != nil || c.GetSetConfig() != nil
 }
 
 func (s *State) settle(c *statepb.Command) *statepb.Result {

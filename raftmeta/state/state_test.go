@@ -869,3 +869,28 @@ func TestOvertakenRegistrationIsRefused(t *testing.T) {
 	f.s.meta.Level = SuccessionLevel - 1 // builds that do not look take it
 	f.ok(late)
 }
+
+// The write of a topic or configuration is told its Stat at every level. Kept results are state, so they have it only where no build lacks it.
+func TestStatsOfRowsAreKeptFromTheirLevelOn(t *testing.T) {
+	for _, level := range []uint32{KeptStatLevel - 1, KeptStatLevel} {
+		f := foundedAt(t, level)
+		epoch := f.broker(1, "a").Epoch
+		set := &pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "topics", Name: "t", ZnodeVersion: -1}}}
+		grow := &pb.Command{Body: &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{Name: "t", From: 1, Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}}}
+		both := &pb.Command{Body: &pb.Command_Multi{Multi: &pb.Multi{Parts: []*pb.Command{create("/x", ""), mkTopic("u", 2, []int32{1})}}}}
+		for i, c := range []*pb.Command{mkTopic("t", 1, []int32{1}), grow, set, both} {
+			c.BrokerEpoch, c.Seq = epoch, uint64(i+1)
+			told := f.ok(c)
+			kept, _, _ := roundTrip(t, f.s).SequenceResult(epoch, c.Seq)
+			if c == both {
+				if kept.Parts[0].Stat == nil {
+					t.Errorf("level %d: the Stat of a stored znode is not kept", level)
+				}
+				told, kept = told.Parts[1], kept.Parts[1]
+			}
+			if told.Stat == nil || (kept.Stat != nil) != (level >= KeptStatLevel) {
+				t.Errorf("level %d, %v: told %v, kept %v", level, c, told, kept)
+			}
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Documents as Kafka writes them. Every number fits a signed 32-bit integer: the JSON parser of 0.8 to 0.10
@@ -35,7 +36,7 @@ func plain(s string) bool {
 	return true
 }
 
-func appendIDs(b []byte, ids []id.BrokerID) []byte {
+func appendIDs[ID ~int32](b []byte, ids []ID) []byte {
 	b = append(b, '[')
 	for i, n := range ids {
 		if i > 0 {
@@ -102,19 +103,34 @@ func securityProtocol(name string) bool {
 
 // topicJSON is of the first partitions of a topic.
 func (v View) topicJSON(t *state.Topic, partitions int32) []byte {
-	b := append(make([]byte, 0, 40+12*int(t.Partitions)), `{"version":1,"partitions":{`...)
+	b := append(make([]byte, 0, 40+12*int(t.Partitions)), topicHead...)
 	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 		if n >= partitions {
 			return false
 		}
-		if n > 0 {
-			b = append(b, ',')
-		}
-		b = strconv.AppendInt(append(b, '"'), int64(n), 10)
-		b = appendIDs(append(b, `":`...), p.Replicas)
+		b = appendPartition(b, n, p.Replicas)
 		return true
 	})
 	return append(b, `}}`...)
+}
+
+// assignmentsJSON is topicJSON of a topic that is being written.
+func assignmentsJSON(as []*statepb.Assignment) []byte {
+	b := []byte(topicHead)
+	for n, a := range as {
+		b = appendPartition(b, int32(n), a.GetReplicas())
+	}
+	return append(b, `}}`...)
+}
+
+const topicHead = `{"version":1,"partitions":{`
+
+func appendPartition[ID ~int32](b []byte, n int32, replicas []ID) []byte {
+	if n > 0 {
+		b = append(b, ',')
+	}
+	b = strconv.AppendInt(append(b, '"'), int64(n), 10)
+	return appendIDs(append(b, `":`...), replicas)
 }
 
 // reassignmentJSON names the partitions that are being reassigned, with their targets.

@@ -2,6 +2,7 @@ package ztree
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -56,6 +57,31 @@ type Plan struct {
 	Known statepb.Code
 	// Path is what a create answers with when the command's result has none.
 	Path string
+	// Unchanged is the Stat of a node that has the data already.
+	Unchanged *Stat
+
+	length int  // of the data that a topic or configuration is shown with; 0: it writes none
+	user   bool // the configuration is a user's
+}
+
+// Stat is the one that the command has made, by its result; nil if that has none.
+func (p Plan) Stat(r *statepb.Result) *Stat {
+	s := r.Stat
+	if s == nil {
+		return p.Unchanged
+	}
+	made := &Stat{Czxid: s.Czxid, Mzxid: s.Mzxid, Pzxid: s.Pzxid, Ctime: s.Ctime, Mtime: s.Mtime, Version: s.Version, Cversion: s.Cversion,
+		Aversion: s.Aversion, EphemeralOwner: s.EphemeralOwner, DataLength: cmp.Or(s.DataLength, int32(p.length)), NumChildren: s.NumChildren}
+	if p.user {
+		made.addClientsDir()
+	}
+	return made
+}
+
+// LacksStat reports whether a topic or configuration was written, and the result does not say which Stat that has made. Such a one is
+// from a snapshot below state.KeptStatLevel.
+func (p Plan) LacksStat(r *statepb.Result) bool {
+	return p.length > 0 && r.Code == statepb.Code_OK && r.Stat == nil
 }
 
 func refuse(code statepb.Code, format string, args ...any) Plan {
@@ -254,7 +280,7 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	if w.Op == OpCreate {
 		plan := command(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: &statepb.CreateTopic{
 			Name: p.Topic, TopicId: topicID, Assignments: as, KeepConfig: true}}})
-		plan.Path = w.Path
+		plan.Path, plan.length = w.Path, len(assignmentsJSON(as))
 		return plan
 	}
 	return v.planGrowth(w, t, as)
@@ -271,11 +297,11 @@ func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan
 	case !same:
 		return refuse(statepb.Code_NO_AUTH, "%s: replicas are not moved by writing here, and partitions are never taken away", w.Path)
 	case len(as) == int(t.Partitions):
-		return Plan{} // the same again: nothing changes, nobody is woken
+		return Plan{Unchanged: new(stat(&t.Stat, len(assignmentsJSON(as))))} // the same again: nothing changes, nobody is woken
 	}
 	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: &statepb.CreatePartitions{
 		Name: t.Name, From: t.Partitions, Assignments: as[t.Partitions:]}}})
-	plan.Moved = true
+	plan.Moved, plan.length = true, len(assignmentsJSON(as))
 	return plan
 }
 
@@ -313,6 +339,8 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		set.RemoveRow = true
 		return plan
 	}
+	var written state.Config
+	plan.length, plan.user = len(configJSON(&written)), p.Type == "users"
 	set.CreateOnly, set.ExistsOnly = w.Op == OpCreate, w.Op == OpSetData
 	if w.Op == OpCreate {
 		set.ZnodeVersion = -1
@@ -342,7 +370,9 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 	}
 	for _, k := range slices.Sorted(maps.Keys(doc.Config)) {
 		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: k, Value: doc.Config[k]})
+		written.Entries = append(written.Entries, state.KV{Name: k, Value: doc.Config[k]})
 	}
+	plan.length = len(configJSON(&written))
 	return plan
 }
 

@@ -216,13 +216,15 @@ func (v View) config(path string) (Node, bool) {
 	data := configJSON(c)
 	n := Node{Data: data, Stat: stat(&c.Stat, len(data))}
 	if p.Type == "users" {
-		n.Stat.NumChildren, n.Stat.Cversion = 1, 1
+		n.Stat.addClientsDir()
 	}
 	return n, true
 }
 
 // clientsDir is below each user, with the configurations of the user's clients.
 const clientsDir = "/clients"
+
+func (s *Stat) addClientsDir() { s.NumChildren, s.Cversion = 1, 1 }
 
 // clientsOf says whose clients are below a path.
 func clientsOf(path string) (user string, ok bool) {
