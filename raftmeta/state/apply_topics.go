@@ -184,6 +184,9 @@ func (s *State) createPartitions(c *statepb.CreatePartitions) *statepb.Result {
 	if old.Partitions != c.From {
 		return s.refuse(statepb.Code_STALE, "topic %s has %d partitions, not %d", c.Name, old.Partitions, c.From)
 	}
+	if c.NextVersion != 0 && c.NextVersion != old.Stat.Version+1 {
+		return s.refuse(statepb.Code_STALE, "the znode of topic %s is at version %d", c.Name, old.Stat.Version)
+	}
 	if len(c.Assignments) == 0 || int(old.Partitions)+len(c.Assignments) > MaxPartitions {
 		return s.refuse(statepb.Code_INVALID, "topic %s with %d partitions cannot get %d more", c.Name, old.Partitions, len(c.Assignments))
 	}

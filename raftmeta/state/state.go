@@ -76,7 +76,9 @@ const (
 	RecoveriesLevel = 4
 	// KeptStatLevel keeps the Stat of a topic or configuration with the result of its write, and so in snapshots.
 	KeptStatLevel = 4
-	newestLevel   = 4
+	// TopicVersionLevel checks the version that a write of a topic's znode names when the write is applied, not only when it is planned.
+	TopicVersionLevel = 4
+	newestLevel       = 4
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.

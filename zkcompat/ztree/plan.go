@@ -299,8 +299,11 @@ func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan
 	case len(as) == int(t.Partitions):
 		return Plan{Unchanged: new(stat(&t.Stat, len(assignmentsJSON(as))))} // the same again: nothing changes, nobody is woken
 	}
-	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: &statepb.CreatePartitions{
-		Name: t.Name, From: t.Partitions, Assignments: as[t.Partitions:]}}})
+	grow := &statepb.CreatePartitions{Name: t.Name, From: t.Partitions, Assignments: as[t.Partitions:]}
+	if v.s.Level() >= state.TopicVersionLevel {
+		grow.NextVersion = w.Version + 1
+	}
+	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
 	plan.Moved, plan.length = true, len(assignmentsJSON(as))
 	return plan
 }

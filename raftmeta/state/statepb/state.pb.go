@@ -2525,9 +2525,10 @@ func (x *DeleteTopic) GetTopicId() []byte {
 type CreatePartitions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	From          int32                  `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`              // partitions that the proposer saw; another count is STALE
-	Assignments   []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"` // of the new partitions
-	Most          int32                  `protobuf:"varint,4,opt,name=most,proto3" json:"most,omitempty"`              // as for CreateTopic
+	From          int32                  `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`                                  // partitions that the proposer saw; another count is STALE
+	Assignments   []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"`                     // of the new partitions
+	Most          int32                  `protobuf:"varint,4,opt,name=most,proto3" json:"most,omitempty"`                                  // as for CreateTopic
+	NextVersion   int32                  `protobuf:"varint,5,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"` // that the topic's znode is to get; another is STALE; 0: any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2586,6 +2587,13 @@ func (x *CreatePartitions) GetAssignments() []*Assignment {
 func (x *CreatePartitions) GetMost() int32 {
 	if x != nil {
 		return x.Most
+	}
+	return 0
+}
+
+func (x *CreatePartitions) GetNextVersion() int32 {
+	if x != nil {
+		return x.NextVersion
 	}
 	return 0
 }
@@ -7718,12 +7726,13 @@ const file_state_proto_rawDesc = "" +
 	"\x04most\x18\x06 \x01(\x05R\x04most\"<\n" +
 	"\vDeleteTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\fR\atopicId\"\x8f\x01\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\"\xb2\x01\n" +
 	"\x10CreatePartitions\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x05R\x04from\x12?\n" +
 	"\vassignments\x18\x03 \x03(\v2\x1d.barnabas.state.v1.AssignmentR\vassignments\x12\x12\n" +
-	"\x04most\x18\x04 \x01(\x05R\x04most\"\xc5\x02\n" +
+	"\x04most\x18\x04 \x01(\x05R\x04most\x12!\n" +
+	"\fnext_version\x18\x05 \x01(\x05R\vnextVersion\"\xc5\x02\n" +
 	"\x0eAlterPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +

@@ -251,3 +251,26 @@ func TestSamePartitionsAreToldTheirVersion(t *testing.T) {
 		t.Errorf("versions %v, want %v", versions, want)
 	}
 }
+
+// Replicas are moved between the plan of a write and its turn in the log. The version that it names is the topic's no more.
+func TestTopicIsNotWrittenAtAnOldVersion(t *testing.T) {
+	const topic = "/brokers/topics/t"
+	part := jute.Part{Op: jute.OpSetData, Record: &jute.SetDataRequest{Path: topic, Data: []byte(`{"partitions":{"0":[1,2],"1":[3]}}`)}}
+	for _, inMulti := range []bool{false, true} {
+		n, addr := newCrowded(t, state.TopicVersionLevel, false, topic)
+		c, got := session(t, addr), jute.OK
+		n.others <- [2]*statepb.Command{reorder(2, 1), configure("topics", "1")}
+		if inMulti {
+			d := jute.NewDecoder(c.must(jute.OpMulti, &jute.Multi{Parts: []jute.Part{part}}).body)
+			d.Int()
+			d.Bool()
+			got = jute.Code(d.Int())
+		} else {
+			c.send(part.Op, part.Record)
+			got = c.next().Err
+		}
+		if row, _ := n.View().Topic("t"); got != jute.BadVersion || row.Partitions != 1 {
+			t.Errorf("in a multi %v: %v, and %d partitions", inMulti, got, row.Partitions)
+		}
+	}
+}
