@@ -102,7 +102,9 @@ func (h *configHandlers) describeBroker(v *state.View, req *kmsg.DescribeConfigs
 	}
 	for _, row := range rows {
 		for _, kv := range row.entries {
-			dynamic[kv.Name] = append(dynamic[kv.Name], synonym{kv.Name, kv.Value, row.source})
+			if !state.SecretSetting(kv.Name) { // earlier builds kept them, without effect
+				dynamic[kv.Name] = append(dynamic[kv.Name], synonym{kv.Name, kv.Value, row.source})
+			}
 		}
 	}
 	names := sortedKeys(static)

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // The defaults of topics are changed while brokers run, for all of them or for one: the nearest value is in force, and what is taken back gives way to
@@ -83,5 +85,17 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 	}
 	if got := set("9", "log.retention.ms", "1"); got != 42 {
 		t.Errorf("a broker that is not there: error %d", got)
+	}
+}
+
+// Earlier builds kept the passwords that old tools wrote to /config/brokers.
+func TestPasswordsOfBrokersAreNotDescribed(t *testing.T) {
+	f := start(t, nil)
+	f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: "1", ZnodeVersion: -1,
+		Entries: []*statepb.ConfigEntry{{Name: "ssl.key.password", Value: "hidden"}, {Name: "ssl.keystore.location", Value: "shown"}}}}})
+	req := &kmsg.DescribeConfigsRequest{Version: 4, IncludeSynonyms: true,
+		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}}}
+	if got := string(ask[*kmsg.DescribeConfigsResponse](f.dial(t), req).AppendTo(nil)); strings.Contains(got, "hidden") || !strings.Contains(got, "shown") {
+		t.Errorf("%q", got)
 	}
 }

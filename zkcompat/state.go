@@ -162,8 +162,12 @@ func settled(r *statepb.Result) (*statepb.Result, error) {
 func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, host string) (Session, error) {
 	s := Session{Password: make([]byte, 16), Timeout: timeout}
 	_, _ = rand.Read(s.Password) // never fails (crypto/rand)
+	kept := s.Password
+	if b.cfg.Views.View().Level() >= state.SessionVerifierLevel {
+		kept = verifier(s.Password)
+	}
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{
-		TimeoutMs: int32(timeout.Milliseconds()), Password: s.Password, Broker: int32(b.cfg.Broker()), Host: host}}})
+		TimeoutMs: int32(timeout.Milliseconds()), Password: kept, Broker: int32(b.cfg.Broker()), Host: host}}})
 	switch {
 	case err != nil:
 		return Session{}, err
@@ -176,8 +180,18 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 
 // AttachSession is Backend's.
 func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, password []byte, timeout time.Duration, host string) (Session, error) {
-	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{
-		Session: int64(sid), Password: password, TimeoutMs: int32(timeout.Milliseconds()), Broker: int32(b.cfg.Broker()), Host: host}}})
+	attach := func(proof []byte) (*statepb.Result, error) {
+		return b.propose(ctx, &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{
+			Session: int64(sid), Password: proof, TimeoutMs: int32(timeout.Milliseconds()), Broker: int32(b.cfg.Broker()), Host: host}}})
+	}
+	proof, plain := password, keepsPassword(b.cfg.Views.View(), sid)
+	if !plain {
+		proof = verifier(password)
+	}
+	r, err := attach(proof)
+	if err == nil && r.Code == statepb.Code_NO_AUTH && !plain && keepsPassword(b.cfg.Views.View(), sid) { // this node had not heard of the session
+		r, err = attach(password)
+	}
 	switch {
 	case err != nil:
 		return Session{}, err

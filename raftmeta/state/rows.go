@@ -497,7 +497,7 @@ func (c *Config) decode(d *dec) {
 // Session is a ZooKeeper session.
 type Session struct {
 	ID          id.SessionID
-	Password    []byte // 16 bytes
+	Password    []byte // 16 bytes; from SessionVerifierLevel on a verifier of it
 	TimeoutMs   int32
 	AttachEpoch uint64      // raised by every attach; writes carry it
 	Broker      id.BrokerID // where its connection is

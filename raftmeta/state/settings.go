@@ -2,6 +2,7 @@ package state
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
@@ -52,6 +53,12 @@ var brokerSettings = map[string]string{
 
 // BrokerSetting is what a topic's or a group's setting is called in a broker's configuration; empty: it has none there.
 func BrokerSetting(name string) string { return brokerSettings[name] }
+
+// SecretSetting says whether a broker's setting holds a password or a private key, for all listeners or for one.
+func SecretSetting(name string) bool {
+	last := name[strings.LastIndexByte(name, '.')+1:]
+	return last == "password" || last == "passphrase" || last == "secret" || last == "key" || strings.HasSuffix(name, ".jaas.config")
+}
 
 // VoterCount is the setting of all brokers that says how many nodes vote; further ones follow the metadata log without a vote.
 const VoterCount = "barnabas.voter.count"

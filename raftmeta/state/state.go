@@ -78,7 +78,9 @@ const (
 	KeptStatLevel = 4
 	// TopicVersionLevel checks the version that a write of a topic's znode names when the write is applied, not only when it is planned.
 	TopicVersionLevel = 4
-	newestLevel       = 4
+	// SessionVerifierLevel has verifiers of the passwords of ZooKeeper sessions in the log: nodes of an older build would compare them with the passwords.
+	SessionVerifierLevel = 4
+	newestLevel          = 4
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.

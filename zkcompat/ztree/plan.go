@@ -372,6 +372,9 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 		return refuse(statepb.Code_INVALID, "%s: version must be 1", w.Path)
 	}
 	for _, k := range slices.Sorted(maps.Keys(doc.Config)) {
+		if p.Type == "brokers" && state.SecretSetting(k) {
+			return refuse(statepb.Code_INVALID, "%s: the metadata keeps no secrets: leave %.200s out, and put it into the broker's configuration file", w.Path, k)
+		}
 		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: k, Value: doc.Config[k]})
 		written.Entries = append(written.Entries, state.KV{Name: k, Value: doc.Config[k]})
 	}

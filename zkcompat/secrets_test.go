@@ -1,0 +1,95 @@
+package zkcompat_test
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// Who reads the metadata can take no session with what it has. Sessions from before the level go on with their passwords.
+func TestMetadataHasNoPasswordOfASession(t *testing.T) {
+	f := newFold(t, 1)
+	n := f.node(t, 0)
+	_, addr := serve(t, n.b, nil)
+	earlier := session(t, addr).resp
+	f.raise(t, state.SessionVerifierLevel)
+	session(t, addr) // the node has heard of it after that
+	later := session(t, addr).resp
+	kept := func(of jute.ConnectResponse) []byte {
+		row, _ := n.View().Session(id.SessionID(of.SessionID))
+		return row.Password
+	}
+	comesBack := func(to jute.ConnectResponse, password []byte) bool {
+		return connect(t, addr, jute.ConnectRequest{SessionID: to.SessionID, Password: password, TimeoutMs: 10_000}).resp.SessionID == to.SessionID
+	}
+	if !bytes.Equal(kept(earlier), earlier.Password) {
+		t.Error("older builds cannot attach a session of their level")
+	}
+	if bytes.Equal(kept(later), later.Password) || comesBack(later, kept(later)) {
+		t.Error("what the metadata has opens the session")
+	}
+	if !comesBack(earlier, earlier.Password) || !comesBack(later, later.Password) {
+		t.Error("a session is lost")
+	}
+}
+
+// uninformed is a node that has the metadata of some time ago, until it proposes something.
+type uninformed struct {
+	*foldNode
+	old *state.View
+}
+
+func (n *uninformed) View() *state.View { return cmp.Or(n.old, n.foldNode.View()) }
+
+func (n *uninformed) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
+	n.old = nil
+	return n.foldNode.Propose(ctx, c)
+}
+
+// A node that has not heard of a session does not know what the metadata keeps of its password.
+func TestSessionsMoveToNodesThatAreBehind(t *testing.T) {
+	for _, level := range []uint32{state.SessionVerifierLevel - 1, state.SessionVerifierLevel} {
+		f := newFold(t, 1).raise(t, level)
+		n := f.node(t, 0)
+		late := &uninformed{n, n.View()}
+		b, err := zkcompat.NewStateBackend(zkcompat.StateConfig{Proposer: late, Views: late, Broker: func() id.BrokerID { return 1 }, Log: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := n.b.OpenSession(t.Context(), time.Minute, "h")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := b.AttachSession(t.Context(), s.Session, s.Password, time.Minute, "h"); err != nil {
+			t.Errorf("at level %d: %v", level, err)
+		}
+	}
+}
+
+// Old tools write passwords of brokers into their configuration. The metadata log would keep them.
+func TestNoPasswordsInConfigurationsOfBrokers(t *testing.T) {
+	var log testtool.Log
+	_, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	c := session(t, addr)
+	with := func(key string) string { return `{"version":1,"config":{"` + key + `":"Marked"}}` }
+	for _, key := range []string{"ssl.key.password", "listener.name.a.ssl.keystore.key", "listener.name.a.plain.sasl.jaas.config", "password.encoder.secret"} {
+		if m, _ := c.call(jute.OpCreate, &jute.CreateRequest{Path: "/config/brokers/1", Data: []byte(with(key)), ACL: jute.OpenACL}); m.Err != jute.BadArguments {
+			t.Fatalf("%s: %v", key, m.Err)
+		}
+	}
+	c.create("/config/brokers/1", with("ssl.keystore.location"), 0)
+	if got := log.String(); !strings.Contains(got, "ssl.key.password") || strings.Contains(got, "Marked") {
+		t.Errorf("the log does not say why, or has the password: %s", got)
+	}
+}
