@@ -1,9 +1,11 @@
 package zkcompat_test
 
 import (
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -60,5 +62,31 @@ func TestChecksAreNoChanges(t *testing.T) {
 	session(t, addr).wantMulti(nil, checks("/brokers", -1))
 	if strings.Contains(log.String(), "changed") {
 		t.Errorf("after a check: %s", log.String())
+	}
+}
+
+// Whichever way a client asks for what it may not have, the log says who, from where, what, and which right it lacks.
+func TestRefusalsAreInTheLog(t *testing.T) {
+	var log testtool.Log
+	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
+	g := guard(t, b, b, func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	c := session(t, g.closed)
+	for op, body := range map[jute.Op]func(path string) appender{
+		jute.OpGetData:     pathWatch,
+		jute.OpDescendants: operations[jute.OpDescendants].body,
+		jute.OpCreateTTL:   operations[jute.OpCreateTTL].body,
+		jute.OpMulti:       func(p string) appender { return &jute.Multi{Parts: []jute.Part{sets(p, "")}} },
+		jute.OpMultiRead: func(p string) appender {
+			return &jute.Multi{Parts: []jute.Part{{Op: jute.OpGetData, Record: &jute.PathWatch{Path: p}}}}
+		},
+		jute.OpSetWatches: func(p string) appender { return &jute.SetWatches{Data: []string{"/brokers/ids", p}} },
+	} {
+		topic := fmt.Sprint("t", int(op))
+		c.call(op, body("/brokers/topics/"+topic))
+		c.must(jute.OpSync, &jute.Path{Path: "/"}) // the line may follow the answer
+		line := `not authorized" principal=User:ANONYMOUS remote=127.0.0.1:.* path=/brokers/topics/` + topic + ` needs="\w+ on Topic ` + topic
+		if !regexp.MustCompile(line).MatchString(log.String()) {
+			t.Errorf("%v: %s", op, log.String())
+		}
 	}
 }

@@ -79,9 +79,11 @@ func (c *conn) hearsAlways(t Tree, watched, changed string) bool {
 }
 
 // deny has the log say what the client wanted without the right to it.
-func (c *conn) deny(op jute.Op, path string) {
+func (c *conn) deny(op jute.Op, path string) { c.denyAccess(op, accesses[op], path) }
+
+func (c *conn) denyAccess(op jute.Op, want ztree.Access, path string) {
 	who := c.who.Load()
-	needs := ztree.New(c.s.published().State()).Needs(accesses[op], path)
+	needs := ztree.New(c.s.published().State()).Needs(want, path)
 	c.s.say(slog.LevelWarn, fault{host: who.Host, why: "denied " + who.Principal + op.String()}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(),
 		"session", c.sessionName(), "op", op, "path", clip(path), "needs", clip(needs))
 }

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -36,11 +37,24 @@ func (w watchRequest) restore() {
 			c.s.gate.RUnlock()
 		}
 	}
-	each(req.Data, func(t Tree, shown string) { w.rearm(t, dataTable, shown, req.RelativeZxid, false) })
-	each(req.Exist, func(t Tree, shown string) { w.rearm(t, dataTable, shown, req.RelativeZxid, true) })
-	each(req.Child, func(t Tree, shown string) { w.rearm(t, childTable, shown, req.RelativeZxid, false) })
+	denied := "" // the first path that the client may not read
+	rearm := func(tab table, absent bool) func(Tree, string) {
+		return func(t Tree, shown string) {
+			if _, path := c.s.cutChroot(shown); c.may(t, ztree.Read, path) {
+				w.rearm(t, tab, shown, req.RelativeZxid, absent)
+			} else {
+				denied = cmp.Or(denied, path, "/")
+			}
+		}
+	}
+	each(req.Data, rearm(dataTable, false))
+	each(req.Exist, rearm(dataTable, true))
+	each(req.Child, rearm(childTable, false))
 	each(req.Persistent, func(t Tree, shown string) { w.arm(t, persistentTable, shown) })
 	each(req.Recursive, func(t Tree, shown string) { w.arm(t, recursiveTable, shown) })
+	if denied != "" {
+		c.denyAccess(w.r.Op, ztree.Read, denied)
+	}
 	c.reply(w.r.Xid, jute.OK)
 }
 
@@ -48,9 +62,6 @@ func (w watchRequest) restore() {
 func (w watchRequest) rearm(t Tree, tab table, shown string, zxid int64, absent bool) {
 	c := w.c
 	as, p := c.s.cutChroot(shown)
-	if !c.may(t, ztree.Read, p) {
-		return
-	}
 	typ := missed(t, tab, p, c.observer(), zxid, absent)
 	if since, gated := t.Gated(p, c.observer()); typ == 0 && !absent && gated && int64(since) > zxid {
 		typ = changed[tab] // the node itself may have changed earlier, but the client was still shown the generation before
