@@ -185,10 +185,14 @@ type refusal struct {
 	code int
 }
 
-func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why string, args ...any) {
+func (c *Console) logRefusal(r *http.Request, code int, why string, args ...any) {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host, code}, time.Now(), "console: not authorized",
 		append(args, "address", r.RemoteAddr, "method", r.Method, "path", clip(r.URL.Path), "why", why)...)
+}
+
+func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why string, args ...any) {
+	c.logRefusal(r, code, why, args...)
 	if code == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Basic realm="barnabas", charset="UTF-8"`)
 	}

@@ -27,6 +27,8 @@ type Pages interface {
 type Visitor struct {
 	acl.Client
 	Authorizer *authorizer.Authorizer // nil: he may see everything
+	// Refused has the log say why a page refuses him.
+	Refused func(why string)
 }
 
 // May says whether he has a right.
@@ -59,6 +61,7 @@ func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 			}
 			v.Client, v.Authorizer = who, c.cfg.Access.Authorizer
 		}
+		v.Refused = func(why string) { c.logRefusal(r, http.StatusForbidden, why, "principal", v.Principal) }
 		page(w, r.WithContext(context.WithValue(r.Context(), visitorKey{}, v)))
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/console"
 )
 
 // Every change goes the same way: a form, what will be done with the command that does the same, and how it ended. Brokers are asked by the requests that the
@@ -195,6 +197,7 @@ func deeds[T any](v *visit, of func(*T) cell) []column[T] {
 
 func (p *Pages) change(c *change, w http.ResponseWriter, r *http.Request) {
 	if p.readOnly {
+		console.VisitorOf(r).Refused("this console changes nothing (barnabas.console.changes)")
 		p.draw(w, r, http.StatusForbidden, "refused", "This console changes nothing", "Its node's configuration says so: see barnabas.console.changes.")
 		return
 	}

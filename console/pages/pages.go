@@ -293,9 +293,11 @@ type fault struct {
 
 func (f *fault) Error() string { return f.text }
 
-// forbidden says which right is missing.
+// forbidden tells the visitor and the log which right is missing.
 func forbidden(v *visit, need acl.Need) error {
-	return &fault{http.StatusForbidden, "You may not see this", v.Principal + " has not the right " + need.String() + "."}
+	why := v.Principal + " has not the right " + need.String()
+	v.Refused(why)
+	return &fault{http.StatusForbidden, "You may not see this", why + "."}
 }
 
 // Refuse implements console.Pages.

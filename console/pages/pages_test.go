@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -110,7 +111,7 @@ func start(t *testing.T, n *fakeNode, access *console.Access, readOnly bool) fun
 
 func startWith(t *testing.T, n *fakeNode, access *console.Access, p *Pages) func(method, path, form, user string, headers ...string) *httptest.ResponseRecorder {
 	t.Helper()
-	c := console.New(console.Config{Listen: "127.0.0.1:0", Access: access, Metrics: prometheus.NewRegistry(), View: n.View, Pages: p})
+	c := console.New(console.Config{Listen: "127.0.0.1:0", Access: access, Metrics: prometheus.NewRegistry(), View: n.View, Pages: p, Log: p.log})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -293,6 +294,26 @@ func TestRightsToPages(t *testing.T) {
 	has(t, "a stranger's checkup", open("/v1/checkup", ""), 401, "!kafka2.example")
 	has(t, "alice's checkup", open("/v1/checkup", "alice"), 403, `{"error":"User:alice has not the right Describe on Cluster`)
 	has(t, "without an authorizer", serve(t, n, &console.Access{Password: access.Password})("/", "alice"), 200, "All is well")
+}
+
+// What a page refuses by itself is in the log, as is what brokers refuse.
+func TestRefusedPagesAreInTheLog(t *testing.T) {
+	n := newNode(t, topic("t", 1))
+	access := &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))}
+	for path, why := range map[string]string{
+		"/": "Describe on Cluster", "/clients": "Describe on Cluster", "/v1/checkup": "Describe on Cluster", "/groups/g": "Describe on Group g",
+		"/topics/t": "Describe on Topic t", "/topics/t/records": "Describe on Topic t", "/zookeeper?path=/brokers/topics/t": "Describe on Topic t",
+		"/change/create-topic": "barnabas.console.changes",
+	} {
+		var log testtool.Log
+		startWith(t, n, access, New(n, true, slog.New(slog.NewTextHandler(&log, nil))))(http.MethodGet, path, "", "alice")
+		page, _, _ := strings.Cut(path, "?")
+		for _, want := range []string{"not authorized", "principal=User:alice", "address=127.0.0.1:", "path=" + page + " ", why} {
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("%s: the log does not say %q: %s", path, want, log.String())
+			}
+		}
+	}
 }
 
 func TestSum(t *testing.T) {

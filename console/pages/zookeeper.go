@@ -83,7 +83,11 @@ func showZooKeeper(v *visit) (string, any, error) {
 		b.Path = strings.TrimSuffix(b.Path, "/")
 	}
 	n, ok := tree.Node(b.Path, ztree.Observer{})
-	if !v.mayZnode(tree, ztree.See, b.Path) || !ok {
+	if !v.mayZnode(tree, ztree.See, b.Path) {
+		v.Refused("the znode " + b.Path + " needs " + cmp.Or(tree.Needs(ztree.See, b.Path), "another path"))
+		ok = false
+	}
+	if !ok {
 		return "", nil, &fault{http.StatusNotFound, "There is no node " + b.Path, "It may have been deleted, or you may not see it."}
 	}
 	b.climb()
