@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,10 +15,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas)
+var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas).named()
 
 // alterClientQuotas sets and removes quotas (KIP-546).
-func (h *configHandlers) alterClientQuotas(ctx context.Context, _ *call, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
+func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	resp.Entries = make([]kmsg.AlterClientQuotasResponseEntry, len(req.Entries))
 	twice := appearsTwice(req.Entries, func(a *kmsg.AlterClientQuotasRequestEntry) quota.Entity {
@@ -29,13 +30,13 @@ func (h *configHandlers) alterClientQuotas(ctx context.Context, _ *call, req *km
 		for _, p := range req.Entries[i].Entity {
 			out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: p.Type, Name: p.Name})
 		}
-		out.ErrorCode, out.ErrorMessage = h.alterQuotas(ctx, &req.Entries[i], twice, req.ValidateOnly).answer()
+		out.ErrorCode, out.ErrorMessage = h.alterQuotas(ctx, c, &req.Entries[i], twice, req.ValidateOnly).answer()
 		resp.Entries[i] = out
 	})
 	return resp
 }
 
-func (h *configHandlers) alterQuotas(ctx context.Context, asked *kmsg.AlterClientQuotasRequestEntry, twice map[quota.Entity]bool, validateOnly bool) *fault {
+func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.AlterClientQuotasRequestEntry, twice map[quota.Entity]bool, validateOnly bool) *fault {
 	e, f := quotaEntity(asked.Entity)
 	if f != nil {
 		return f
@@ -45,6 +46,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, asked *kmsg.AlterClien
 	}
 	cmd := &statepb.SetConfig{ZnodeVersion: -1}
 	cmd.Type, cmd.Name = e.Row()
+	var changes []string // nothing after the sign: it is removed
 	for _, op := range asked.Ops {
 		entry := &statepb.ConfigEntry{Name: op.Key, Remove: op.Remove}
 		if !op.Remove {
@@ -53,7 +55,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, asked *kmsg.AlterClien
 		if why := quota.Check(e, quota.Kind(op.Key), op.Value, op.Remove); why != "" {
 			return faultOf(kerr.InvalidRequest, why)
 		}
-		cmd.Entries = append(cmd.Entries, entry)
+		cmd.Entries, changes = append(cmd.Entries, entry), append(changes, entry.Name+"="+entry.Value)
 	}
 	v := h.deps.Views.View()
 	if (cmd.Type == state.UserClientConfigs || cmd.Type == state.IPConfigs) && v.Level() < state.QuotasLevel {
@@ -64,7 +66,11 @@ func (h *configHandlers) alterQuotas(ctx context.Context, asked *kmsg.AlterClien
 		return nil
 	}
 	r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: cmd}})
-	return settled(r, err)
+	if f := settled(r, err); f != nil {
+		return f
+	}
+	h.log.Info("broker: a quota has changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "of", clip(cmd.Type+"/"+cmd.Name), "to", clip(strings.Join(changes, " ")))
+	return nil
 }
 
 // quotaEntity says whom a change is for.

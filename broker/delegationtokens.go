@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"crypto/hmac"
+	"log/slog"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,11 +16,17 @@ import (
 func (h *securityHandlers) refusesTokens(c *call) int16 {
 	switch {
 	case !c.delegates:
+		h.logTokenRefusal(c, "the client has not shown who it is, or only by a delegation token")
 		return kerr.DelegationTokenRequestNotAllowed.Code
 	case h.cfg.Delegation.Key == "":
 		return kerr.DelegationTokenAuthDisabled.Code
 	}
 	return 0
+}
+
+func (h *securityHandlers) logTokenRefusal(c *call, why string) {
+	h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "denied " + c.principal, key: c.api.key}, time.Now(), "broker: not authorized",
+		"principal", c.principal, "address", c.addr, "client", c.clientID, "api", c.api.name, "why", why)
 }
 
 // provenToken finds a token by its proof.
@@ -53,8 +60,10 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 		next := expires(now)
 		switch {
 		case !ok:
+			h.logTokenRefusal(c, "no token has this HMAC")
 			return -1, kerr.DelegationTokenNotFound.Code
 		case !t.BelongsTo(c.principal):
+			h.logTokenRefusal(c, "the token "+t.ID+" does not belong to the client")
 			return -1, kerr.DelegationTokenOwnerMismatch.Code
 		case next > now && t.Expired(now):
 			return -1, kerr.DelegationTokenExpired.Code

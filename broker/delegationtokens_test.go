@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -189,6 +190,12 @@ func TestDelegationTokens(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	sees("ann", ann, "")
+	log := strings.Join(f.lines.take(), "\n")
+	for _, want := range []string{`principal=User:cat.*does not belong to`, `principal=User:bob.*no token has this HMAC`} {
+		if !regexp.MustCompile("not authorized.*" + want).MatchString(log) {
+			t.Errorf("the log does not say %s: %s", want, log)
+		}
+	}
 
 	user, name := "User", "ann"
 	forAnn := createToken()
@@ -230,6 +237,9 @@ func TestNoDelegationTokens(t *testing.T) {
 		}
 	}
 	check(f.dial(t), kerr.DelegationTokenRequestNotAllowed.Code)
+	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "not authorized") {
+		t.Errorf("the log has no refusal: %s", log)
+	}
 	f.closed(t)
 	c := f.dial(t)
 	logIn(c, "PLAIN", "\x00ann\x00secret")

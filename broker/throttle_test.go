@@ -27,6 +27,17 @@ func setQuota(c *client, typ, name string, kind quota.Kind, rate float64) {
 	}
 }
 
+func TestChangesOfQuotasAreInTheLog(t *testing.T) {
+	f := start(t, nil)
+	setQuota(f.dial(t), quotaClient, "greedy", quota.Produced, 1000)
+	log := strings.Join(f.lines.take(), "\n")
+	for _, want := range []string{"a quota has changed", "address=127.0.0.1:", "clients/greedy", "producer_byte_rate=1000"} {
+		if !strings.Contains(log, want) {
+			t.Errorf("the log does not say %q: %s", want, log)
+		}
+	}
+}
+
 // A client that uses more than its quota is answered at once, told how long to rest, and not read before. Others are.
 func TestClientsRestOverTheirQuotas(t *testing.T) {
 	const rate, window = 100_000, 100 * time.Millisecond
