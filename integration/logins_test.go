@@ -119,6 +119,14 @@ func TestLoginsAreRenewed(t *testing.T) {
 	}
 }
 
+const kafkaPythonToken = `
+import sys, kafka
+class Provider:
+    def token(self): return sys.argv[2]
+print(kafka.KafkaConsumer(bootstrap_servers=sys.argv[1], api_version=(2, 5), security_protocol="SASL_PLAINTEXT", sasl_mechanism="OAUTHBEARER",
+    sasl_oauth_token_provider=Provider()).topics())
+`
+
 // TestClientsWithTokens: clients of each kind log in by OAUTHBEARER.
 func TestClientsWithTokens(t *testing.T) {
 	python := testtool.Need(t, testtool.Python)
@@ -176,6 +184,9 @@ func TestClientsWithTokens(t *testing.T) {
 	}
 	if out, err := exec.CommandContext(t.Context(), python, "-c", confluentLogin, addr, "1", "OAUTHBEARER", good).CombinedOutput(); err != nil {
 		t.Errorf("librdkafka 2.16: %v %s", err, out)
+	}
+	if out, err := exec.CommandContext(t.Context(), python, "-c", kafkaPythonToken, addr, good).CombinedOutput(); err != nil || !strings.Contains(string(out), "'t'") {
+		t.Errorf("kafka-python: %v %s", err, out)
 	}
 	if one := c.Nodes[0]; one.Logged("login by OAUTHBEARER refused", "aud") == 0 || one.Logged(bad) > 0 {
 		t.Errorf("the log does not say why a token was refused, or has it: %s", one.Log(20))
