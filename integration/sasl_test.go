@@ -57,9 +57,11 @@ func TestClientsThatLogIn(t *testing.T) {
 		harness.Tool(t, tool, class, line+"\n", server, closed, "--topic", "t", config, settings(mechanism, "in wonderland"))
 	}
 	write(testtool.Kafka0102, "PLAIN") // its SCRAM needs Java 8
+	write(testtool.Kafka111, "PLAIN")
 	write(testtool.Kafka111, "SCRAM-SHA-256")
 	write(testtool.Kafka111, "SCRAM-SHA-512")
 	write(testtool.Kafka44, "PLAIN")
+	write(testtool.Kafka44, "SCRAM-SHA-256")
 	write(testtool.Kafka44, "SCRAM-SHA-512")
 	rdkafka := func(mechanism, password string) []string {
 		return []string{"-b", closed, "-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=" + mechanism, "-X", "sasl.username=alice", "-X", "sasl.password=" + password}
