@@ -469,22 +469,38 @@ func (c *conn) wakeLocked() {
 	}
 }
 
-// flush writes until there is nothing to write. It waits while the leader does not hear from this node: an answer tells the client that its session lasts.
+// awaitLeaderLocked waits while the leader does not hear from this node: an answer tells the client that its session lasts. Where reports are answered slowly,
+// what has been made by now goes out with one that is sent from now on: the leader knows of its requests then. False if the connection ended.
+func (c *conn) awaitLeaderLocked() bool {
+	if c.last || c.readOnly || c.s.leaderHears(c, lease.AnswersFor) {
+		return true
+	}
+	for made := c.s.cfg.Clock.Boot(); !c.closed; {
+		ack := *c.s.acks.Load()
+		reported := time.Duration(c.s.acked.Load()) >= made && c.s.leaderHears(c, c.timeout/3)
+		if reported || c.last || c.s.leaderHears(c, lease.AnswersFor) {
+			return true
+		}
+		c.mu.Unlock()
+		select {
+		case <-ack:
+		case <-c.ctx.Done():
+			c.kill("it ended while the leader did not hear from this node")
+		}
+		c.mu.Lock()
+	}
+	return false
+}
+
+// flush writes until there is nothing to write.
 func (c *conn) flush() {
 	c.mu.Lock()
 	for len(c.out) > 0 && !c.closed {
-		if ack := *c.s.acks.Load(); !c.last && !c.readOnly && !c.s.leaderHears(c, lease.AnswersFor) {
-			c.mu.Unlock()
-			select {
-			case <-ack:
-			case <-c.ctx.Done():
-				c.kill("it ended while the leader did not hear from this node")
-			}
-			c.mu.Lock()
-			continue
-		}
 		b := c.out
-		c.out = c.spare[:0]
+		c.out, c.spare = c.spare[:0], nil
+		if !c.awaitLeaderLocked() {
+			break
+		}
 		c.mu.Unlock()
 		err := c.put(b)
 		c.mu.Lock()

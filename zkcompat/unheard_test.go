@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -239,5 +240,50 @@ func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 	for range 8 { // two timeouts, and it is not sent away
 		clk.add(time.Duration(c.resp.TimeoutMs) * time.Millisecond / 4)
 		answerOne()
+	}
+}
+
+// awaitMade waits until so many answers have been made, whether or not they may be sent.
+func awaitMade(t *testing.T, s *zkcompat.Server, answers int64) {
+	t.Helper()
+	testtool.Eventually(t, time.Minute, func() error {
+		if got := s.Stats().Sent; got < answers {
+			return fmt.Errorf("%d of %d answers are made", got, answers)
+		}
+		return nil
+	})
+}
+
+// Each report is answered later than lease.AnswersFor, but soon enough for the broker's lease. An answer waits for one that was sent after it was made.
+func TestReportsAreAnsweredSlowly(t *testing.T) {
+	clk := &bootClock{at: time.Hour}
+	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	short, long := connect(t, addr, jute.ConnectRequest{TimeoutMs: 6000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
+	before := s.Touches()
+	clk.add(lease.AnswersFor + time.Millisecond)
+	short.sendXid(jute.XidPing, jute.OpPing, nil)
+	long.sendXid(jute.XidPing, jute.OpPing, nil)
+	awaitMade(t, s, 2)
+	s.AckTouches(before)
+	clk.add(2 * time.Second)
+	if closed, got := short.closed(time.Minute); !closed || len(got) > 0 {
+		t.Fatalf("the leader has not heard of the ping: closed %v, answered %v", closed, got)
+	}
+	answered := make(chan error, 1)
+	go func() {
+		_, err := long.tryNext(time.Minute)
+		answered <- err
+	}()
+	testtool.Eventually(t, time.Minute, func() error {
+		r := s.Touches()
+		clk.add(lease.AnswersFor + time.Millisecond)
+		s.AckTouches(r)
+		if len(answered) == 0 {
+			return errors.New("the answer waits")
+		}
+		return nil
+	})
+	if err := <-answered; err != nil {
+		t.Fatal(err)
 	}
 }
