@@ -74,6 +74,7 @@ type conn struct {
 	unheard   bool // run waits, and reads no frame
 	draining  bool
 	flushing  bool
+	putting   bool // flush waits for the client, not for the leader
 	ending    bool // the head is a closeSession: its reply is still to be sent
 	last      bool // nothing may be appended any more; close when out is sent
 	closed    bool
@@ -504,6 +505,7 @@ func (c *conn) flush() {
 		c.mu.Unlock()
 		err := c.put(b)
 		c.mu.Lock()
+		c.putting = false
 		if !c.closed {
 			c.countLocked(-len(b))
 		}
@@ -533,7 +535,7 @@ const stretch = 64 << 10
 func (c *conn) put(b []byte) error {
 	for len(b) > 0 {
 		c.mu.Lock()
-		c.took = c.s.cfg.Clock.Boot()
+		c.took, c.putting = c.s.cfg.Clock.Boot(), true
 		if c.unheard && c.unsent > c.s.cfg.MaxOutput { // a dead client's socket takes little, but not so much for long
 			c.heard.Store(int64(c.took))
 		}

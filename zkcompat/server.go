@@ -494,17 +494,17 @@ const stalled = time.Second
 // slowest is the stalled client that has the most to take. If none is stalled and it has to be somebody, it is the one of all that has the most.
 func (s *Server) slowest(somebody bool) (slowest *conn, most int) {
 	now := s.cfg.Clock.Boot()
-	look := func(least time.Duration) {
+	look := func(all bool) {
 		s.eachConn(func(c *conn) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			if c.unsent > most && now-c.took >= least {
+			if c.unsent > most && (all || c.putting && now-c.took >= stalled) {
 				slowest, most = c, c.unsent
 			}
 		})
 	}
-	if look(stalled); slowest == nil && somebody {
-		look(0)
+	if look(false); slowest == nil && somebody {
+		look(true)
 	}
 	return slowest, most
 }

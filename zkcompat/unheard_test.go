@@ -287,3 +287,23 @@ func TestReportsAreAnsweredSlowly(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A client whose answers wait for the leader is not one that does not take them.
+func TestWhoWaitsForTheLeaderIsNotStalled(t *testing.T) {
+	clk := &bootClock{at: time.Hour}
+	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock, c.MaxUnsent = false, clk, 10_000 })
+	modest, greedy := connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000}), connect(t, addr, jute.ConnectRequest{TimeoutMs: 30_000})
+	greedy.create("/large", strings.Repeat("x", 100_000), 0)
+	clk.add(time.Second)
+	modest.sendXid(jute.XidPing, jute.OpPing, nil)
+	awaitMade(t, s, 2)
+	clk.add(2 * time.Second)
+	greedy.send(jute.OpGetData, &jute.PathWatch{Path: "/large"})
+	if closed, _ := greedy.closed(time.Minute); !closed {
+		t.Fatal("answers that wait have no bound")
+	}
+	s.AckTouches(s.Touches())
+	if m := modest.next(); m.Xid != jute.XidPing {
+		t.Fatal(m)
+	}
+}
