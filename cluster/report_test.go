@@ -227,9 +227,12 @@ func TestTouchesAreAnsweredOnlyWithProof(t *testing.T) {
 		f := newFakeLeader(c)
 		answered := 0
 		r := NewReporter(ReporterConfig{Caller: f, Clock: c, Self: func() (id.BrokerID, id.BrokerEpoch) { return 4, 9 }, Leader: f.Leader,
-			Applied:  func() id.Index { return 1 },
-			Sessions: func() ([]id.SessionID, func()) { return []id.SessionID{7, 8}, func() { answered++ } }})
-		if err := r.report(t.Context(), "l", 4, 9); err != nil || answered != 1 || !reflect.DeepEqual(f.heard[0].Sessions, []id.SessionID{7, 8}) {
+			Applied: func() id.Index { return 1 },
+			Sessions: func() ([]id.SessionID, map[id.SessionID]time.Duration, func()) {
+				return []id.SessionID{7, 8}, map[id.SessionID]time.Duration{9: time.Second}, func() { answered++ }
+			}})
+		if err := r.report(t.Context(), "l", 4, 9); err != nil || answered != 1 || !reflect.DeepEqual(f.heard[0].Sessions, []id.SessionID{7, 8}) ||
+			f.heard[0].Earlier[9] != time.Second {
 			t.Fatal(err, answered, f.heard)
 		}
 		f.proofs = false

@@ -43,7 +43,7 @@ type ReporterConfig struct {
 	Vote func() id.Term
 	// Sessions names the ZooKeeper sessions heard since the last answered report; answered is called when a leader that had
 	// proved itself has taken them.
-	Sessions func() (sessions []id.SessionID, answered func())
+	Sessions func() (sessions []id.SessionID, earlier map[id.SessionID]time.Duration, answered func())
 	// Fetches lists who fetches what from this broker, or did. It may wait for somebody who asks for the Lease.
 	Fetches func() []Fetch
 	Log     *slog.Logger
@@ -187,7 +187,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 	}
 	rep.Applied = r.cfg.Applied()
 	if r.cfg.Sessions != nil {
-		rep.Sessions, answered = r.cfg.Sessions()
+		rep.Sessions, rep.Earlier, answered = r.cfg.Sessions()
 	}
 	delta := r.registryDelta(leader, rep, sent)
 	raw, err := r.cfg.Caller.Call(ctx, ToDirectory(leader), MethodReport, rep.encode())

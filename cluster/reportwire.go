@@ -35,6 +35,9 @@ type Report struct {
 	// round would ask it next.
 	Voted    id.Term
 	Sessions []id.SessionID // ZooKeeper sessions heard since the last answered report
+	// Earlier are those that were heard before a pause in the reports, and how long ago. They are not among Sessions.
+	// A leader of a build below state.SessionAgeLevel refuses a report that has any.
+	Earlier map[id.SessionID]time.Duration
 	// Registry is the change of this broker's fetch registry since report RegistrySeq-1; its absence (RegistrySeq 0) says
 	// nothing. Number 1 is the whole registry.
 	RegistrySeq uint64
@@ -71,7 +74,7 @@ func (r *Report) encode() []byte {
 		b = appendFetchKey(b, FetchKey{f.Conn, f.TopicPartition})
 		b = appendString(b, f.ClientID)
 		b = appendString(b, f.Host)
-		b = binary.BigEndian.AppendUint32(b, uint32(min(max(f.Age, 0)/time.Millisecond, 1<<32-1)))
+		b = appendAge(b, f.Age)
 		b = append(b, flag(f.Closed))
 		b = binary.BigEndian.AppendUint64(b, uint64(f.End))
 	}
@@ -79,7 +82,18 @@ func (r *Report) encode() []byte {
 	for _, k := range r.Gone {
 		b = appendFetchKey(b, k)
 	}
+	if len(r.Earlier) == 0 {
+		return b
+	}
+	b = binary.BigEndian.AppendUint32(b, uint32(len(r.Earlier)))
+	for s, age := range r.Earlier {
+		b = appendAge(binary.BigEndian.AppendUint64(b, uint64(s)), age)
+	}
 	return b
+}
+
+func appendAge(b []byte, age time.Duration) []byte {
+	return binary.BigEndian.AppendUint32(b, uint32(min(max(age, 0)/time.Millisecond, 1<<32-1)))
 }
 
 func appendFetchKey(b []byte, k FetchKey) []byte {
@@ -117,6 +131,14 @@ func decodeReport(b []byte) (*Report, error) {
 	}
 	for range d.count(fetchKeyMin) {
 		r.Gone = append(r.Gone, d.fetchKey())
+	}
+	if len(d.b) > 0 {
+		r.Earlier = map[id.SessionID]time.Duration{}
+		for range d.count(8 + 4) {
+			s := id.SessionID(d.uint64())
+			r.Earlier[s] = time.Duration(d.uint32()) * time.Millisecond
+		}
+		d.bad = d.bad || len(r.Earlier) == 0
 	}
 	if d.bad || len(d.b) > 0 {
 		return nil, fmt.Errorf("malformed report of %d bytes", len(b))

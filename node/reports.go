@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/controller"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // assembleLeading makes what runs on the Raft leader, and what every node reports to it.
@@ -59,13 +60,18 @@ func (n *node) assembleLeading() {
 	n.reporter = cluster.NewReporter(cluster.ReporterConfig{
 		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.selfEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("room", "cluster"),
 		// Partitions are fenced before a view can be read, so they follow the state up to the view.
-		Applied: func() id.Index { return n.raft.View().Index() },
-		Sessions: func() ([]id.SessionID, func()) {
-			r := n.zk.Touches()
-			return r.Sessions, func() { n.zk.AckTouches(r) }
-		},
-		Fetches: n.fetches,
+		Applied:  func() id.Index { return n.raft.View().Index() },
+		Sessions: n.touches, Fetches: n.fetches,
 	})
+}
+
+func (n *node) touches() (_ []id.SessionID, earlier map[id.SessionID]time.Duration, answered func()) {
+	r := n.zk.Touches()
+	answered = func() { n.zk.AckTouches(r) }
+	if n.raft.View().Level() < state.SessionAgeLevel {
+		return r.All(), nil, answered
+	}
+	return r.Sessions, r.Earlier, answered
 }
 
 func groupsConfig(g config.Groups, maxMetadata int) core.Config {

@@ -38,7 +38,7 @@ func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
 			f.mu.Unlock()
 			for _, s := range servers {
 				r := s.Touches()
-				for _, sid := range r.Sessions {
+				for _, sid := range r.All() {
 					if h, ok := last[sid]; ok {
 						last[sid] = heard{h.epoch, clk.Boot()}
 					}

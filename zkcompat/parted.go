@@ -26,13 +26,10 @@ func (p *parted) add(h lastHeard) {
 }
 
 // unreported returns those that were heard since the last answered report, and forgets the others. A node that was cut off for a third of a timeout has
-// no news any more: the leader would count from now.
-func (p *parted) unreported(since, now time.Duration) (sessions []id.SessionID) {
+// no news any more: a leader below state.SessionAgeLevel would count from now.
+func (p *parted) unreported(since, now time.Duration) []lastHeard {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last = slices.DeleteFunc(p.last, func(h lastHeard) bool { return h.at < since || now-h.at > h.timeout/3 })
-	for _, h := range p.last {
-		sessions = append(sessions, h.session)
-	}
-	return sessions
+	return slices.Clone(p.last)
 }

@@ -435,7 +435,7 @@ func TestIdleSessionsAreCheap(t *testing.T) {
 	if st := s.Stats(); st.Watches != 0 {
 		t.Fatalf("%+v", st)
 	}
-	ids := s.Touches().Sessions
+	ids := s.Touches().All()
 	slices.Sort(ids)
 	if len(slices.Compact(ids)) != 500 || ids[0] == id.SessionID(0) {
 		t.Fatal(len(ids))

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
+	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
 )
 
@@ -393,7 +396,25 @@ func (s *Server) unbind(c *conn) {
 type TouchReport struct {
 	At       time.Duration // CLOCK_BOOTTIME before the sessions were read: send after this
 	Sessions []id.SessionID
-	conns    []*conn // of those that have one
+	Earlier  map[id.SessionID]time.Duration // in place of Sessions, those that were heard before a pause in the reports: how long before At
+	conns    []*conn                        // of those that have one
+}
+
+// All are the sessions that the report names, whenever they were heard.
+func (r TouchReport) All() []id.SessionID {
+	return slices.AppendSeq(slices.Clip(r.Sessions), maps.Keys(r.Earlier))
+}
+
+func (r *TouchReport) add(session id.SessionID, heard time.Duration) {
+	age := r.At - heard
+	if age <= lease.AnswersFor {
+		r.Sessions = append(r.Sessions, session)
+		return
+	}
+	if r.Earlier == nil {
+		r.Earlier = map[id.SessionID]time.Duration{}
+	}
+	r.Earlier[session] = age
 }
 
 // Touches makes a report. Every 200 ms is enough for the shortest session timeout.
@@ -403,13 +424,14 @@ func (s *Server) Touches() TouchReport {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
 	for session, c := range s.bySession {
-		if c.heard.Load() >= since {
-			r.Sessions, r.conns = append(r.Sessions, session), append(r.conns, c)
+		if heard := c.heard.Load(); heard >= since {
+			r.add(session, time.Duration(heard))
+			r.conns = append(r.conns, c)
 		}
 	}
-	for _, session := range s.parted.unreported(time.Duration(since), r.At) {
-		if s.bySession[session] == nil {
-			r.Sessions = append(r.Sessions, session)
+	for _, h := range s.parted.unreported(time.Duration(since), r.At) {
+		if s.bySession[h.session] == nil {
+			r.add(h.session, h.at)
 		}
 	}
 	return r
@@ -420,7 +442,7 @@ func (s *Server) AckTouches(r TouchReport) {
 	now := s.cfg.Clock.Boot()
 	for _, c := range r.conns {
 		c.mu.Lock()
-		c.lease.Reported(r.At, now)
+		c.lease.Reported(r.At-r.Earlier[c.caller.Session], now)
 		c.mu.Unlock()
 	}
 	for {

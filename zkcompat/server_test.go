@@ -538,12 +538,12 @@ func TestPingGate(t *testing.T) {
 	clk.add(lease.AnswersFor)
 	ping(short)
 	r := s.Touches()
-	if len(r.Sessions) != 2 {
+	if len(r.All()) != 2 {
 		t.Fatal(r)
 	}
 	s.AckTouches(r)
 	clk.add(time.Millisecond)
-	if r := s.Touches(); len(r.Sessions) != 1 && len(r.Sessions) != 0 {
+	if r := s.Touches(); len(r.All()) != 1 && len(r.All()) != 0 {
 		t.Fatal("silent sessions are touched:", r)
 	}
 	s.AckTouches(s.Touches())
@@ -551,7 +551,7 @@ func TestPingGate(t *testing.T) {
 	short.sendXid(jute.XidPing, jute.OpPing, nil)
 	short.send(jute.OpExists, &jute.PathWatch{Path: "/"})
 	awaitReceived(t, s, 3)
-	if r := s.Touches(); len(r.Sessions) != 1 || r.Sessions[0] != id.SessionID(short.resp.SessionID) {
+	if r := s.Touches(); len(r.All()) != 1 || r.All()[0] != id.SessionID(short.resp.SessionID) {
 		t.Fatal(r)
 	}
 	long.sendXid(jute.XidPing, jute.OpPing, nil)

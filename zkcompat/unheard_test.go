@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -47,7 +48,7 @@ func TestPingsBehindManyRequests(t *testing.T) {
 	}
 	c.must(jute.OpPing, nil)
 	reportAll(s, clk)
-	if got := s.Touches().Sessions; len(got) != 0 {
+	if got := s.Touches().All(); len(got) != 0 {
 		t.Error("a client that says nothing keeps its session:", got)
 	}
 }
@@ -79,7 +80,7 @@ func TestClientFreezesWithManyRequests(t *testing.T) {
 			turn <- struct{}{}
 			c.next()
 		}
-		if got := s.Touches().Sessions; len(got) != 0 {
+		if got := s.Touches().All(); len(got) != 0 {
 			t.Fatal("a client that has frozen keeps its session:", got)
 		}
 	}
@@ -114,7 +115,7 @@ func TestFullQueueRenewsNoSession(t *testing.T) {
 	}
 	awaitReceived(t, s, 2)
 	reportAll(s, clk)
-	if got := s.Touches().Sessions; len(got) != 0 {
+	if got := s.Touches().All(); len(got) != 0 {
 		t.Fatal("a client that is not heard keeps its session:", got)
 	}
 	clk.add(timeout * 2 / 3)
@@ -166,7 +167,7 @@ func TestSlowClientKeepsItsSession(t *testing.T) {
 	reportAll(s, clk)
 	testtool.Eventually(t, time.Minute, func() error {
 		turns <- struct{}{}
-		if len(s.Touches().Sessions) == 0 {
+		if len(s.Touches().All()) == 0 {
 			return errors.New("the leader is not told of its session")
 		}
 		return nil
@@ -202,12 +203,12 @@ func TestLastRequestOfAConnectionRenewsItsSession(t *testing.T) {
 			})
 			clk.add(c.later)
 			for range 2 { // the first may be lost
-				if got := s.Touches().Sessions; len(got) != c.named {
+				if got := s.Touches().All(); len(got) != c.named {
 					t.Fatalf("a report names %v, want %d sessions", got, c.named)
 				}
 			}
 			reportAll(s, clk)
-			if got := s.Touches().Sessions; len(got) != 0 {
+			if got := s.Touches().All(); len(got) != 0 {
 				t.Error("it is renewed again:", got)
 			}
 		})
@@ -232,7 +233,7 @@ func TestQueueThatMovesRenewsItsSession(t *testing.T) {
 		c.next()
 	}
 	testtool.Eventually(t, time.Minute, func() error {
-		if answerOne(); len(s.Touches().Sessions) == 0 {
+		if answerOne(); len(s.Touches().All()) == 0 {
 			return errors.New("the leader is not told of its session")
 		}
 		return nil
@@ -305,5 +306,27 @@ func TestWhoWaitsForTheLeaderIsNotStalled(t *testing.T) {
 	s.AckTouches(s.Touches())
 	if m := modest.next(); m.Xid != jute.XidPing {
 		t.Fatal(m)
+	}
+}
+
+// After a pause, a report says how long ago a session was heard. The node counts its timeout from then, as the leader does.
+func TestReportAfterAPauseHasAges(t *testing.T) {
+	const timeout, pause = 21 * time.Second, 5 * time.Second
+	clk := &bootClock{at: time.Hour}
+	s, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.UngatedPings, c.Clock = false, clk })
+	c := connect(t, addr, jute.ConnectRequest{TimeoutMs: int32(timeout.Milliseconds())})
+	clk.add(pause)
+	r := s.Touches()
+	if len(r.Sessions) != 0 || r.Earlier[id.SessionID(c.resp.SessionID)] != pause {
+		t.Fatalf("%+v", r)
+	}
+	s.AckTouches(r)
+	for range 2 {
+		clk.add(pause)
+		s.AckTouches(s.Touches())
+	}
+	c.sendXid(jute.XidPing, jute.OpPing, nil)
+	if closed, got := c.closed(20 * time.Second); !closed || len(got) > 0 {
+		t.Fatalf("a ping after more than two thirds of the timeout: closed %v, answered %v", closed, got)
 	}
 }

@@ -263,7 +263,9 @@ var _ cluster.Ledger = ledger{}
 func (l ledger) Heard(r *cluster.Report) bool {
 	live := true
 	l.term.Do(func(s *service, now time.Duration) {
-		live = s.controller.Heard(r.Broker, r.Epoch, r.Applied, r.Sessions, now)
+		if live = s.controller.Heard(r.Broker, r.Epoch, r.Applied, r.Sessions, now); live {
+			s.controller.HeardEarlier(r.Earlier, now)
+		}
 	})
 	return live
 }

@@ -216,6 +216,13 @@ func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index
 	return true
 }
 
+// HeardEarlier takes in the sessions that a report names with how long ago they were heard. Heard has taken the report.
+func (c *Controller) HeardEarlier(ages map[id.SessionID]time.Duration, now time.Duration) {
+	for s, age := range ages {
+		c.sessions.touch(s, now-age)
+	}
+}
+
 // Silence is for how long, at now, no broker has reported a touch of a session; 0 for one that does not live.
 func (c *Controller) Silence(s id.SessionID, now time.Duration) time.Duration {
 	return c.sessions.silence(s, now)

@@ -859,3 +859,19 @@ func TestLeadershipsSpreadAgain(t *testing.T) {
 		t.Errorf("broker 1 leads %d after the check", led(1))
 	}
 }
+
+// A broker reports again after a pause, and names a session that it heard long ago. The timeout counts from then.
+func TestSessionThatWasHeardBeforeAPause(t *testing.T) {
+	const timeout = 21 * second
+	f := newFixture(t, 2)
+	s := f.session(timeout)
+	f.begin(0)
+	f.run(5*second, 1, 2)
+	heard := f.now
+	f.run(1600*time.Millisecond, 2)
+	f.c.Heard(1, f.epoch[1], f.v.Index(), nil, f.now)
+	f.c.HeardEarlier(map[id.SessionID]time.Duration{s: f.now - heard}, f.now)
+	if late := f.expiry(s, func() { f.run(lease.ReportEvery, 1, 2) }) - heard - timeout; late < 0 || late > second {
+		t.Errorf("it expired %v late", late)
+	}
+}

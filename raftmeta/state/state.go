@@ -80,7 +80,9 @@ const (
 	TopicVersionLevel = 4
 	// SessionVerifierLevel has verifiers of the passwords of ZooKeeper sessions in the log: nodes of an older build would compare them with the passwords.
 	SessionVerifierLevel = 4
-	newestLevel          = 4
+	// SessionAgeLevel has reports say how long ago a ZooKeeper session was heard.
+	SessionAgeLevel = 4
+	newestLevel     = 4
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
