@@ -61,7 +61,8 @@ type memory struct {
 	GoesOn    bool   `json:"goesOn,omitempty"`    // see Node.goesOn
 	Recovered uint64 `json:"recovered,omitempty"` // see ballotPaper
 
-	Recoveries state.Recoveries `json:"recoveries,omitempty"` // see Node.recoveries
+	Recoveries state.Recoveries `json:"recoveries,omitempty"` // also of a sender that ends: it may lead for a moment yet
+	Stands     bool             `json:"stands,omitempty"`     // see Node.stands
 }
 
 // recall is a node's knowledge of its own memory.
@@ -323,7 +324,7 @@ func (n *Node) tells(to id.DirectoryID) (m memory, err error) {
 	m.Yours, m.Sound = n.stores.others.remembered(to), n.stores.ballot.paper().Lost == ""
 	own := n.config()
 	m.ConfIndex, m.Voters = own.index, own.voters
-	m.GoesOn, m.Recoveries = n.goesOn(own), n.recoveries()
+	m.GoesOn, m.Stands, m.Recoveries = n.goesOn(own), n.stands(), n.View().Recoveries()
 	return m, err
 }
 

@@ -22,12 +22,10 @@ func (n *Node) goesOn(own config) bool {
 	return p.Recovered == 0 && !p.GivenUp && (n.Leader().ID != "" || p.Lost == "" && slices.Equal(own.voters, []id.DirectoryID{n.cfg.ID}))
 }
 
-// recoveries are those that this node goes on with. One that has not led yet, or that ends, has none to hold against another.
-func (n *Node) recoveries() state.Recoveries {
-	if p := n.stores.ballot.paper(); p.Recovered > 0 || p.GivenUp || p.Overtaken != "" {
-		return nil
-	}
-	return n.View().Recoveries()
+// stands reports whether this node goes on with its recoveries. One that has not led yet, or that ends, holds none against another.
+func (n *Node) stands() bool {
+	p := n.stores.ballot.paper()
+	return p.Recovered == 0 && !p.GivenUp && p.Overtaken == ""
 }
 
 // meetRival ends this node if its log is the one to go. A recovered node that has not led yet gives way to a cluster that goes on, and to a node
@@ -35,10 +33,12 @@ func (n *Node) recoveries() state.Recoveries {
 func (n *Node) meetRival(from id.DirectoryID, m memory) {
 	n.recall.mu.Lock()
 	defer n.recall.mu.Unlock()
+	own := n.View().Recoveries()
 	switch mine := n.stores.ballot.paper().Recovered; {
-	case n.recoveries().Overtaken(m.Recoveries):
+	case n.stands() && m.Stands && own.Overtaken(m.Recoveries):
 		n.yield(from, m)
 	case mine == 0:
+	case len(own) > 1 && own[:len(own)-1].Rivals(m.Recoveries): // they were rivals before: by this recovery an operator has chosen
 	case m.GoesOn:
 		n.giveUp(from, m, fmt.Sprintf("`cluster recover` has made this node the only voter, but the cluster of node %s has a leader", from))
 	case m.Recovered > mine || m.Recovered == mine && from > n.cfg.ID:
@@ -132,8 +132,8 @@ func (n *Node) yield(to id.DirectoryID, m memory) {
 
 func errOvertaken(dir, by string) error {
 	return fmt.Errorf("raftmeta: `cluster recover` was run twice: node %s goes on with the later one, which knows nothing of what this node has decided since the earlier. "+
-		"Nothing is dropped yet. To keep this node's metadata, stop all nodes and repeat `cluster recover` here. "+
-		"To give it up, with the records of its new topics, make the empty file %s and start this node again", by, filepath.Join(dir, acceptLossFile))
+		"Nothing is dropped yet. Choose one node whose metadata is to stay: stop all nodes, repeat `cluster recover` on that one, and start it. "+
+		"If that is done, make the empty file %s and start this node again: it gives its own metadata up and follows", by, filepath.Join(dir, acceptLossFile))
 }
 
 // settleOvertaken lets a node that has yielded start only when an operator gives its log up.

@@ -2,6 +2,7 @@ package raftmeta
 
 import (
 	"context"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -144,6 +145,9 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 				if _, kept := n.View().Znode(c.acked[4]); !kept || !strings.Contains(n.Err().Error(), "was run twice") {
 					t.Fatalf("%s has its metadata: %t; it says %v", x, kept, n.Err())
 				}
+				if !with.snapshot {
+					wantNoHarmFrom(t, n.Node, b.Node)
+				}
 				c.stop(x)
 				again, err := New(n.cfg)
 				must(t, err)
@@ -176,6 +180,37 @@ func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
 			c.check()
 		})
 	}
+}
+
+// wantNoHarmFrom checks a node that has yielded. It may lead for a moment yet, and in the higher term.
+func wantNoHarmFrom(t *testing.T, yielded, other *Node) {
+	t.Helper()
+	m, err := yielded.tells(other.cfg.ID)
+	must(t, err)
+	m.Leads = math.MaxUint64
+	if other.outlasts(other.stores.log.snapshot(), m) {
+		t.Errorf("%s gives its log up for that of %s, which has yielded", other.cfg.ID, yielded.cfg.ID)
+	}
+	if other.mayInstall(yielded.cfg.ID) == nil {
+		t.Errorf("%s takes a snapshot of %s, which has yielded", other.cfg.ID, yielded.cfg.ID)
+	}
+}
+
+// An operator has chosen a side by recovering it again. The other side is started first all the same.
+func TestChosenRecoveryStaysWhoeverStartsFirst(t *testing.T) {
+	t.Parallel()
+	c := recoveredOn(t, state.MaxLevel, 0)
+	chosen, other := c.ids[0], c.ids[1]
+	c.recover(other, time.Minute)
+	c.recover(chosen, 0)
+	b := c.start(other, nil)
+	eventually(t, "the other one leads", func() bool { return b.leaderTerm() > 0 })
+	a := c.start(chosen, nil)
+	eventually(t, "one ends", func() bool { return a.Err() != nil || b.Err() != nil })
+	if a.Err() != nil {
+		t.Fatalf("the chosen one has ended: %v", a.Err())
+	}
+	c.stop(other)
 }
 
 // The lost voters are back, learn the new term, and elect a leader in a later one. What was ordered since the recovery stays.
