@@ -286,8 +286,12 @@ func uncleanElection(c *cluster) *statepb.Command {
 // After a backup a partition goes on without its newest records: with the old log of a broker that was away during a move, or empty. Then it is sent to the broker
 // that has them. Its log is set aside, not cut.
 func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
-	for _, stale := range []bool{true, false} {
-		t.Run(fmt.Sprintf("an old log leads: %v", stale), func(t *testing.T) {
+	for _, with := range []struct {
+		stale            bool // an old log leads
+		written, deleted int  // records, before the reassignment
+	}{{true, 0, 0}, {true, 1, 0}, {true, 5, 4}, {false, 0, 0}, {false, 1, 0}, {false, 5, 2}, {false, 5, 5}} {
+		stale := with.stale
+		t.Run(fmt.Sprintf("%+v", with), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3, Config{MinISR: 1})
 				c.createTopic("t", 1, []int32{1, 2})
@@ -309,7 +313,13 @@ func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
 				if !stale {
 					c.do(uncleanElection(c))
 				}
-				mustProduce(t, c.leader("t", 0), "t", 0, "it has begun")
+				for range with.written {
+					mustProduce(t, c.leader("t", 0), "t", 0, "it has begun")
+				}
+				time.Sleep(time.Minute)
+				if with.deleted > 0 {
+					must(t, c.deleteBelow(id.Offset(with.deleted)))
+				}
 				c.reassign("t", 3)
 				c.settle("t")
 				mustProduce(t, c.leader("t", 0), "t", 0, "next")

@@ -481,6 +481,8 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 	}
 	l := a.log
 	switch {
+	case id.Offset(part.LogStartOffset) >= l.LogEnd() && r.mayBeOnlyCopy(l): // the leader has no record left that could tell whether the two differ
+		return false, r.askForRenewal(&renewal{keep: true, why: whyOnlyCopy})
 	case part.ErrorCode == ErrOffsetOutOfRange.Code && (id.Offset(part.LogStartOffset) > l.LogEnd() || l.LogStart() == l.LogEnd()):
 		// Below the leader's log, or, without a record that could tell where the two part, above it.
 		r.logger.Warn("the leader does not have the offset; starting anew", slog.Int64("end", int64(l.LogEnd())), slog.Int64("leaderStart", part.LogStartOffset))

@@ -27,14 +27,23 @@ var errRenewal = errors.New("the log waits for a new directory")
 // renewalInsteadOfCut says why a log is not to be cut at an offset; nil: it is. A replica that may be elected keeps its directory.
 func (r *replica) renewalInsteadOfCut(l *log.Log, to, leaderStart id.Offset) *renewal {
 	self, _ := r.m.deps.Self()
-	switch row := r.row.Load(); {
-	case row.HasCommitted(self):
-	case to < l.LogEnd() && l.LogStart() < l.LogEnd() && slices.Contains(row.Adding, self) && state.Leapt(l.LatestEpoch(), row.LeaderEpoch):
-		return &renewal{keep: true, why: "it is from before metadata was lost, and may have the only copy of acknowledged records"}
+	switch {
+	case r.row.Load().HasCommitted(self):
+	case to < l.LogEnd() && r.mayBeOnlyCopy(l):
+		return &renewal{keep: true, why: whyOnlyCopy}
 	case leaderStart < to && to < l.ReplacedBy():
 		return &renewal{why: "compaction has dropped records for the sake of some that the leader does not have"}
 	}
 	return nil
+}
+
+const whyOnlyCopy = "it is from before metadata was lost, and may have the only copy of acknowledged records"
+
+// mayBeOnlyCopy reports whether a reassignment has found a log here whose records are from before metadata was lost.
+func (r *replica) mayBeOnlyCopy(l *log.Log) bool {
+	self, _ := r.m.deps.Self()
+	row := r.row.Load()
+	return slices.Contains(row.Adding, self) && !row.HasCommitted(self) && l.LogStart() < l.LogEnd() && state.Leapt(l.LatestEpoch(), row.LeaderEpoch)
 }
 
 // askForRenewal leaves it to the reconciler, which alone opens and closes logs. appendMu is held.
