@@ -195,8 +195,10 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	for _, c := range k.Authorities {
 		roots.AddCert(c)
 	}
-	for _, c := range shown[1:] {
-		between.AddCert(c)
+	if k.Foreign { // the cluster's own authority signs nodes alone, and a stranger's chain may take a hundred signatures to follow
+		for _, c := range shown[1:] {
+			between.AddCert(c)
+		}
 	}
 	own := shown[0]
 	at := now

@@ -186,3 +186,32 @@ func FuzzToken(f *testing.F) {
 		}
 	})
 }
+
+// Five certificates that have signed each other make a hundred signatures to check, 70 ms with P-521. The cluster's own authority signs nodes alone, so
+// nothing else of what a stranger shows is looked at.
+func TestStrangersChainsAreNotFollowed(t *testing.T) {
+	k, err := Blank()
+	must(t, err)
+	key, err := NewKey()
+	must(t, err)
+	var shown []*x509.Certificate
+	for i := range 6 {
+		c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "stranger"}, DNSNames: []string{strings.Repeat("n", i+1)},
+			NotBefore: began, NotAfter: never, IsCA: true, BasicConstraintsValid: true}
+		raw, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
+		must(t, err)
+		c, err = x509.ParseCertificate(raw)
+		must(t, err)
+		shown = append(shown, c)
+	}
+	work := func(shown []*x509.Certificate) float64 {
+		return testing.AllocsPerRun(10, func() {
+			if _, err := k.Read(shown, began); !errors.Is(err, ErrUntrusted) {
+				t.Errorf("%d certificates: %v", len(shown), err)
+			}
+		})
+	}
+	if one, all := work(shown[:1]), work(shown); all > 2*one {
+		t.Errorf("%v allocations for one certificate, %v for all", one, all)
+	}
+}
