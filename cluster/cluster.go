@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -231,16 +232,27 @@ func (c *Cluster) accept(ln net.Listener) {
 // maxHandshakes bounds connections that have not said who they are.
 const maxHandshakes = 64
 
-// dropSlowestLocked closes the one that has had the most time for it: nodes need milliseconds, and strangers must not keep them out.
+// dropSlowestLocked closes the one that has had the most time for it, of the address that has most: nodes need milliseconds, and strangers must not keep
+// them out.
 func (c *Cluster) dropSlowestLocked() {
+	has := map[netip.Addr]int{}
+	for nc := range c.sockets {
+		has[addressOf(nc)]++
+	}
 	var slowest net.Conn
+	most := 0
 	for nc, since := range c.sockets {
-		if slowest == nil || since.Before(c.sockets[slowest]) {
-			slowest = nc
+		if n := has[addressOf(nc)]; n > most || n == most && since.Before(c.sockets[slowest]) {
+			slowest, most = nc, n
 		}
 	}
 	delete(c.sockets, slowest)
 	slowest.Close()
+}
+
+func addressOf(nc net.Conn) netip.Addr {
+	tcp, _ := nc.RemoteAddr().(*net.TCPAddr)
+	return tcp.AddrPort().Addr() // also of nil
 }
 
 var errNotYet = errors.New("nobody here takes connections yet")

@@ -655,3 +655,27 @@ func TestSilentStrangersKeepNobodyOut(t *testing.T) {
 		t.Errorf("%d connections that have not said who they are", len(b.sockets))
 	}
 }
+
+// from is a connection that only says where it comes from.
+type from struct {
+	net.Conn
+	addr net.TCPAddr
+}
+
+func (f *from) RemoteAddr() net.Addr { return &f.addr }
+func (f *from) Close() error         { return nil }
+
+// A stranger who connects faster than a node shakes hands takes his own places.
+func TestHastyStrangersKeepNobodyOut(t *testing.T) {
+	node := &from{addr: net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}}
+	c := &Cluster{sockets: map[net.Conn]time.Time{node: time.Unix(0, 0)}}
+	for i := range 4 * maxHandshakes {
+		if len(c.sockets) >= maxHandshakes {
+			c.dropSlowestLocked()
+		}
+		c.sockets[&from{addr: net.TCPAddr{IP: net.IPv4(10, 0, 1, byte(i%8)), Port: i}}] = time.Unix(int64(i+1), 0)
+	}
+	if _, ok := c.sockets[node]; !ok || len(c.sockets) > maxHandshakes {
+		t.Errorf("the node has a place: %t, of %d", ok, len(c.sockets))
+	}
+}
