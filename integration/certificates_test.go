@@ -99,6 +99,7 @@ func TestJoinTokens(t *testing.T) {
 		for _, wish := range []map[string]any{
 			{"key": public},
 			{"key": public, "directory": "stranger"},
+			{"key": public, "proof": "wrong", "directory": "stranger"},
 			{"key": public, "proof": proof},
 			{"key": public, "proof": proof, "directory": one.Property("barnabas.directory.id")},
 			{"key": public, "proof": proof, "directory": two.Property("barnabas.directory.id")},
@@ -109,6 +110,8 @@ func TestJoinTokens(t *testing.T) {
 			}
 			if answer, err := stranger.AskToJoin(t.Context(), n.Property("cluster.listener"), fingerprint, question); err == nil {
 				t.Errorf("node %d gives a certificate for %v: %s", n.ID, wish, answer)
+			} else if cluster.CodeOf(err) == cluster.CodeInternal {
+				t.Errorf("node %d answers %v: %v", n.ID, wish, err)
 			}
 		}
 	}

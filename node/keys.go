@@ -330,7 +330,11 @@ func (n *node) admit(ctx context.Context, question []byte) ([]byte, error) {
 		return nil, errors.New("it shows no join token") // passed on, it would be this node's own question
 	}
 	if k := n.cluster.Keys(); k == nil || !k.Signs() {
-		return n.cluster.Call(ctx, cluster.ToDirectory(n.raft.Leader().ID), methodCertify, question)
+		answer, err := n.cluster.Call(ctx, cluster.ToDirectory(n.raft.Leader().ID), methodCertify, question)
+		if cluster.CodeOf(err) == cluster.CodeInternal { // the Raft leader would not have told it
+			err = errors.New(err.Error())
+		}
+		return answer, err
 	}
 	return n.sign(ctx, "", question)
 }
