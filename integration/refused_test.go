@@ -138,6 +138,7 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 		"listeners": one.Property("listeners") + more, "advertised.listeners": one.Property("advertised.listeners") + more,
 		"ssl.keystore.location": in("broker.p12"), "ssl.keystore.password": "secret1", "ssl.truststore.location": in("ours.p12"), "ssl.truststore.password": "secret1",
 		"ssl.client.auth": "required", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "listener.name.sasl_ssl.plain.sasl.jaas.config": plainUsers,
+		"zookeeper.sasl.jaas.config": `org.apache.zookeeper.server.auth.DigestLoginModule required user_alice="in wonderland";`,
 	})
 	one.Start()
 	c.AwaitServing()
@@ -213,6 +214,15 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 			return cmd
 		})
 	}
+	jaas := in("wrong.jaas")
+	if err := os.WriteFile(jaas, []byte(`Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="alice" password="wrong"; };`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	untilItSays(t, "ZooKeeper's shell", "state:AuthFailed", func(ctx context.Context) *exec.Cmd {
+		cmd := testtool.JavaCommand(ctx, t, testtool.ZooKeeper395, "org.apache.zookeeper.ZooKeeperMain", "-server", one.ZooKeeper, "ls", "/")
+		cmd.Env = append(cmd.Environ(), "JAVA_TOOL_OPTIONS=-Dzookeeper.fips-mode=false -Djava.security.auth.login.config="+jaas)
+		return cmd
+	})
 	producer(testtool.Kafka111, "SaslAuthenticationException", byPassword, "security.protocol=SASL_SSL", "sasl.mechanism=PLAIN",
 		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="wrong";`)
 }

@@ -403,7 +403,7 @@ func (c *conn) replyLocked(t Tree, xid int32, code jute.Code, body func([]byte) 
 func (c *conn) frameLocked(t Tree, xid int32, code jute.Code, body func([]byte) []byte) {
 	b, start := jute.BeginFrame(c.out)
 	b = jute.ReplyHeader{Xid: xid, Zxid: int64(t.Zxid()), Err: code}.Append(b)
-	if code == jute.OK && body != nil {
+	if (code == jute.OK || code == jute.AuthFailed) && body != nil { // see refuseLogin
 		b = body(b)
 	}
 	c.s.stats.sent.Add(1)

@@ -171,7 +171,11 @@ func (c *conn) loginFailed(r request, user string, err error) {
 
 // refuseLogin says so, and closes: a client that thinks it is somebody must not go on as nobody.
 func (c *conn) refuseLogin(r request) {
-	c.reply(r.Xid, jute.AuthFailed)
+	var body func([]byte) []byte
+	if r.Op == jute.OpSASL { // as ZooKeeper does. Java's client fails by this null token alone; without it, it connects again.
+		body = new(jute.Token).Append
+	}
+	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.AuthFailed }, body)
 	c.mu.Lock()
 	c.finishLocked()
 	c.mu.Unlock()

@@ -62,7 +62,8 @@ func TestLogin(t *testing.T) {
 	data(jute.NoNode)
 	for user, password := range map[string]string{"root": "wrong", "nobody": "r"} {
 		c = session(t, g.closed)
-		if m := c.logIn(user, password); m.Err != jute.AuthFailed {
+		// Java's client does not look at the error. It fails by a token that is null, and connects again if there is none.
+		if m := c.logIn(user, password); m.Err != jute.AuthFailed || string(m.body) != "\xff\xff\xff\xff" {
 			t.Errorf("%v", m)
 		}
 		if ended, more := c.closed(time.Minute); !ended || len(more) > 0 {
