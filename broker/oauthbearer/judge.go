@@ -50,7 +50,8 @@ func (v *Verifier) Judge(ctx context.Context, text string, now time.Time) (user 
 		return "", until, fmt.Errorf("its claim %s: %w", v.cfg.ScopeClaim, err)
 	}
 	user, _ = named[v.cfg.SubClaim].(string)
-	if user = strings.TrimSpace(user); user == "" {
+	// As String.trim of Java. Unicode has more spaces, and who put one beside his name would become another.
+	if user = strings.TrimFunc(user, func(r rune) bool { return r <= ' ' }); user == "" {
 		return "", until, fmt.Errorf("its claim %s names nobody", v.cfg.SubClaim)
 	}
 	return user, claims.Expiry.Time(), nil

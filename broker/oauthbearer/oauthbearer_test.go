@@ -113,6 +113,7 @@ func TestJudge(t *testing.T) {
 		{"with several scopes", p.sign(t, claims("scope", []string{"a", "b"})), config("file://" + file), "ann", ""},
 		{"without a scope", p.sign(t, claims("scope", nil)), config("file://" + file), "ann", ""},
 		{"for nobody in particular", p.sign(t, claims("aud", nil, "iss", nil)), open, "ann@x", ""},
+		{"of another than ann", p.sign(t, claims("sub", "\u2003ann\u00a0")), config("file://" + file), "\u2003ann\u00a0", ""},
 		{"for others", p.sign(t, claims("aud", "mail")), config("file://" + file), "", "aud"},
 		{"for nobody", p.sign(t, claims("aud", nil)), config("file://" + file), "", "aud"},
 		{"of others", p.sign(t, claims("iss", "https://id/")), config("file://" + file), "", "iss"},
