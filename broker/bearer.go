@@ -9,11 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
 )
 
-const (
-	// invalidToken is what a client is told of a token that is no good. It confirms that, and then its login is refused with the same text.
-	invalidToken = `{"status":"invalid_token"}`
-	confirmed    = "\x01"
-)
+// invalidToken is what a client is told of a token that is no good. It confirms that, and then its login is refused with the same text.
+const invalidToken = `{"status":"invalid_token"}`
 
 // tokenRefused is why a token is no good. That is for the log alone.
 type tokenRefused struct{ error }
@@ -54,7 +51,7 @@ func consistsOf(s, others string) bool {
 
 // bearer takes what a client of OAUTHBEARER says.
 func (l *login) bearer(ctx context.Context, said string) (answer []byte, who identity, err error) {
-	if l.denied != nil && said == confirmed {
+	if l.denied != nil { // whatever it says: a connection has one try
 		return nil, who, tokenRefused{l.denied}
 	}
 	as, token, ok := bearerSays(said)

@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -188,4 +189,39 @@ func TestStrangersTextsCostLittle(t *testing.T) {
 			t.Errorf("%s takes %s", name, best)
 		}
 	}
+}
+
+// A connection has one try. Else a stranger tries thousands of tokens a second, and the log says nothing.
+func TestOneTokenForEachConnection(t *testing.T) {
+	f := start(t, nil)
+	by, token := tokens(t)
+	f.closedBy(t, by)
+	bad, good := "n,,\x01auth=Bearer "+token("ann", -time.Hour)+"\x01\x01", "n,,\x01auth=Bearer "+token("ann", time.Hour)+"\x01\x01"
+	logged := func() {
+		t.Helper()
+		waitFor(t, func() bool { return strings.Contains(strings.Join(f.lines.take(), "\n"), "token is expired") })
+	}
+	c := f.dial(t)
+	logIn(c, "OAUTHBEARER", bad)
+	if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate(good)); got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
+		t.Fatalf("a second token: %+v", got)
+	}
+	logged()
+
+	c = f.dial(t)
+	logIn(c, "OAUTHBEARER", bad)
+	c.send(handshake(1, "OAUTHBEARER"))
+	if _, _, err := c.frame(); err == nil {
+		t.Fatal("a second login may begin")
+	}
+	logged()
+
+	c = f.dial(t) // without a request around the token
+	ask[*kmsg.SASLHandshakeResponse](c, handshake(0, "OAUTHBEARER"))
+	c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(bad))), bad...))
+	if _, _, err := c.frame(); err != nil {
+		t.Fatal(err)
+	}
+	_ = c.c.Close()
+	logged()
 }

@@ -152,8 +152,7 @@ func (c *conn) read(ctx context.Context) error {
 		}
 		if c.login != nil && c.login.bare {
 			if err := c.readBare(ctx, fr.in); err != nil {
-				c.logEnd(ctx, &frame{key: saslAuthenticateKey}, err)
-				return err
+				return c.endOf(ctx, &frame{key: saslAuthenticateKey}, err)
 			}
 			continue
 		}
@@ -170,13 +169,18 @@ func (c *conn) read(ctx context.Context) error {
 			err = c.enqueue(ctx, sl)
 		}
 		if err != nil {
-			if c.login != nil && c.login.denied != nil { // the client went away instead of confirming it
-				f, err = frame{key: saslAuthenticateKey}, refuse("login", "login by OAUTHBEARER refused: %v", c.login.denied)
-			}
-			c.logEnd(ctx, &f, err)
-			return err
+			return c.endOf(ctx, &f, err)
 		}
 	}
+}
+
+// endOf is why the reader ends, and has the log say so.
+func (c *conn) endOf(ctx context.Context, f *frame, err error) error {
+	if c.login != nil && c.login.denied != nil { // the client may have gone away instead of confirming it
+		f, err = &frame{key: saslAuthenticateKey}, refuse("login", "login by OAUTHBEARER refused: %v", c.login.denied)
+	}
+	c.logEnd(ctx, f, err)
+	return err
 }
 
 // logEnd writes the one line of a connection that is closed for what it sent; ends of the network's making are no news.

@@ -245,3 +245,40 @@ func TestNoDelegationTokens(t *testing.T) {
 	logIn(c, "PLAIN", "\x00ann\x00secret")
 	check(c, kerr.DelegationTokenAuthDisabled.Code)
 }
+
+// A login by SCRAM may be begun, and kept for days. It does not end well with a password or a token that counts no more.
+func TestBegunLoginsEndWithTheirSecrets(t *testing.T) {
+	f := withTokens(t)
+	ann := f.user("ann")
+	for _, c := range []struct {
+		what   string
+		change func(proof []byte)
+		byID   bool
+		want   int16
+	}{
+		{"a password", func([]byte) {}, false, 0},
+		{"a token", func([]byte) {}, true, 0},
+		{"a password that was set anew", func([]byte) { f.meta.must(t, scramUser(t, "ann")) }, false, kerr.SaslAuthenticationFailed.Code},
+		{"a token that was deleted", func(proof []byte) { tell[*kmsg.ExpireDelegationTokenResponse](t, ann, expire(proof, -1)) }, true, kerr.SaslAuthenticationFailed.Code},
+	} {
+		f.meta.must(t, scramUser(t, "ann"))
+		token := tell[*kmsg.CreateDelegationTokenResponse](t, ann, createToken())
+		by := scram.Auth{User: "ann", Pass: "secret"}
+		if c.byID {
+			by = scram.Auth{User: token.TokenID, Pass: base64.StdEncoding.EncodeToString(token.HMAC), IsToken: true}
+		}
+		session, first, err := by.AsSha256Mechanism().Authenticate(t.Context(), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn := f.dial(t)
+		_, last, err := session.Challenge(logIn(conn, "SCRAM-SHA-256", string(first)).SASLAuthBytes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.change(token.HMAC)
+		if got := ask[*kmsg.SASLAuthenticateResponse](conn, authenticate(string(last))); got.ErrorCode != c.want {
+			t.Errorf("%s: error %d, want %d", c.what, got.ErrorCode, c.want)
+		}
+	}
+}

@@ -147,6 +147,9 @@ func (l *login) ask(ctx context.Context, v *state.View, token []byte) (answer []
 		answer, err = l.scram.begin(v, l.mechanism, string(token))
 		return answer, who, err
 	}
+	if !l.scram.counts(v) { // the client decides how long ago it began
+		return nil, who, errLogin
+	}
 	answer, err = l.scram.end(string(token))
 	return answer, l.scram.who, err
 }
@@ -162,6 +165,8 @@ func (l *login) lasts() time.Duration {
 // refuses says why a request is not read now, before or after its client has logged in; nil: it is.
 func (l *login) refuses(a *api) error {
 	switch {
+	case l.denied != nil && a.key != saslAuthenticateKey:
+		return l.denied
 	case l.user == "":
 		if a.key != apiVersionsKey && a.key != saslHandshakeKey && a.key != saslAuthenticateKey {
 			return refuse("login", "%s before the client has logged in: it needs security.protocol=SASL_PLAINTEXT or SASL_SSL", a.name)

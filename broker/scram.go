@@ -30,6 +30,7 @@ type scramLogin struct {
 	bind     string // what the client's last message must repeat
 	first    string // both first messages, as they are signed
 	nonce    string
+	counts   func(*state.View) bool // whether the password or the token still does
 	credentials
 }
 
@@ -53,6 +54,10 @@ func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (
 	if !byToken {
 		l.who = identity{user: name}
 		l.credentials, err = verifier(v, name, mechanism)
+		l.counts = func(v *state.View) bool {
+			now, err := verifier(v, name, mechanism)
+			return err == nil && hmac.Equal(now.storedKey, l.storedKey)
+		}
 		return err
 	}
 	t, ok := delegation.Find(v, name)
@@ -66,6 +71,10 @@ func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (
 		return err
 	}
 	l.who, l.credentials = identity{user: user, until: time.UnixMilli(t.Expires), byToken: true}, credentialsOf(l.hash, salted, salt, tokenIterations)
+	l.counts = func(v *state.View) bool {
+		now, ok := delegation.Find(v, name)
+		return ok && !now.Expired(time.Now().UnixMilli())
+	}
 	return nil
 }
 
