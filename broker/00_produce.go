@@ -22,6 +22,7 @@ var produceAPI = registerEarly(produceKey, 13, (*handlers).produce).frames(0).ch
 // acks in its turn. With acks=0 there is no response; as in Kafka, an error then ends the connection, which is all that such a
 // producer can notice.
 func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) turn {
+	defer dropRecords(req.Topics)
 	acks := req.Acks
 	if acks > 1 {
 		acks = -1 // old clients counted replicas; Kafka has since taken it for all
@@ -52,7 +53,6 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 			p := &t.Partitions[j]
 			items = append(items, partition.AppendItem{Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition, Records: p.Records,
 				Version: req.Version, TransactionalID: transactionalID})
-			p.Records = nil
 		}
 	}
 	h.awaitOpen(ctx, items)
@@ -71,6 +71,15 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 		}
 		return h.produced(c, req, results)
 	}}
+}
+
+// dropRecords lets go of the frame, also where its records are refused: the rest of the request waits for its turn.
+func dropRecords(topics []kmsg.ProduceRequestTopic) {
+	for i := range topics {
+		for j := range topics[i].Partitions {
+			topics[i].Partitions[j].Records = nil
+		}
+	}
 }
 
 // withInternal puts a refusal in the place of each partition of a topic that only the cluster writes, as Kafka does
@@ -294,6 +303,9 @@ func checkProduce(version int16, body []byte) error {
 	if w.bad {
 		return errProduceShape
 	}
+	if w.tagged > maxProduceParts {
+		return fmt.Errorf("more than %d tags in one request", maxProduceParts)
+	}
 	return nil
 }
 
@@ -302,6 +314,7 @@ type walker struct {
 	b        []byte
 	flexible bool
 	bad      bool
+	tagged   int // how many tags there were
 }
 
 func (w *walker) skip(n int) {
@@ -359,7 +372,7 @@ func (w *walker) tags() {
 		w.skip(-1)
 		return
 	}
-	w.b = rest
+	w.b, w.tagged = rest, w.tagged+int(n)
 	for range n {
 		_, rest, ok := uvarint(w.b)
 		if !ok {

@@ -59,6 +59,8 @@ type Config struct {
 	// UnsentMaxBytes bounds the responses above 64 KiB that clients have not taken yet, over all connections. Default 128 MiB, and not below
 	// RequestMaxBytes: a batch as large as may come in must also fit out.
 	UnsentMaxBytes int64
+	// UnansweredMaxBytes bounds the memory of decoded requests above 16 KiB, over all connections. Default 256 MiB.
+	UnansweredMaxBytes int64
 	// MaxInFlight is how many requests of one connection may be read ahead of the oldest unanswered one. Default 16.
 	MaxInFlight int
 	// IdleTimeout is connections.max.idle.ms: a connection without a request for so long is closed. Default 10 min.
@@ -118,6 +120,7 @@ func (c Config) withDefaults() Config {
 	def(&c.QueuedMaxBytes, 4*int64(c.RequestMaxBytes))
 	def(&c.FetchMaxBytes, 55<<20)
 	def(&c.UnsentMaxBytes, max(128<<20, int64(c.RequestMaxBytes)))
+	def(&c.UnansweredMaxBytes, 256<<20)
 	def(&c.MaxInFlight, 16)
 	def(&c.IdleTimeout, 10*time.Minute)
 	def(&c.StallTimeout, 10*time.Second)

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -50,6 +51,7 @@ type conn struct {
 	slots     chan slot
 	answered  atomic.Bool            // anything but ApiVersions
 	ahead     atomic.Int64           // bytes of requests in slots
+	held      atomic.Int64           // of Server.unanswered
 	freed     chan struct{}          // signalled when ahead falls
 	client    atomic.Pointer[string] // id of its newest request
 	software  atomic.Pointer[software]
@@ -73,6 +75,7 @@ type slot struct {
 	call  *call
 	turn  turn
 	bytes int64
+	held  int64 // of Server.unanswered
 }
 
 func newConn(s *Server, nc net.Conn, as Listener) *conn {
@@ -134,6 +137,7 @@ func (c *conn) serve(ctx context.Context) {
 	cancel(errPeerGone)
 	_ = c.wire.Close()
 	<-written
+	c.srv.unanswered.give(c.host, c.held.Swap(0))
 	c.srv.deps.Partitions.ConnectionClosed(c.id)
 	c.srv.handlers.connectionClosed(c.id)
 }
@@ -142,7 +146,7 @@ func (c *conn) serve(ctx context.Context) {
 func (c *conn) read(ctx context.Context) error {
 	fr := frameReader{
 		in: bufio.NewReaderSize(c.net, readAhead), deadline: c.net.SetReadDeadline, idle: c.srv.cfg.IdleTimeout,
-		timeout: c.srv.cfg.FrameTimeout, budget: c.srv.budget, host: c.host, most: c.srv.cfg.RequestMaxBytes, limit: c.limit, rest: c.rest,
+		timeout: c.srv.cfg.FrameTimeout, budget: c.srv.budget, host: c.host, most: c.srv.cfg.RequestMaxBytes, limit: c.limit, rest: c.rest, room: c.room,
 	}
 	defer fr.done()
 	for {
@@ -269,11 +273,9 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 		sl.turn = apiVersionsUnsupported(cl)
 		return sl, nil
 	}
-	done := cl.working()
-	req, err := decode(a, f, cl)
-	done()
+	req, err := c.admit(ctx, f, &sl)
 	if err != nil {
-		return sl, refuse("undecodable", "the request cannot be decoded: %v", err)
+		return sl, err
 	}
 	if had := c.client.Load(); had == nil || *had != cl.clientID {
 		name := cl.clientID // the call is not kept
@@ -290,13 +292,14 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 		sl.bytes = 0
 	}
 	cl.large = asksForMuch(req)
-	if err := c.room(ctx, sl.bytes); err != nil {
+	if err := c.room(ctx, f.key, len(f.body)); err != nil {
 		return sl, err
 	}
+	c.ahead.Add(sl.bytes)
 	if c.srv.cfg.Authorizer != nil || cl.limited || a.isNamed {
 		cl.principal, cl.delegates = c.principal(), c.delegates()
 	}
-	done = cl.working()
+	done := cl.working()
 	sl.turn = c.srv.begin(countWaits(ctx, cl), cl, req)
 	done()
 	if cl.limited && f.key == produceKey {
@@ -305,6 +308,33 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 		c.restFor(rest) // now: more may be under way
 	}
 	return sl, nil
+}
+
+// admit decodes a request, and finds room for it until it is answered.
+func (c *conn) admit(ctx context.Context, f *frame, sl *slot) (kmsg.Request, error) {
+	cl := sl.call
+	if len(f.body) > smallFrame && cl.api.check == nil {
+		select {
+		case c.srv.decoding <- struct{}{}:
+			defer func() { <-c.srv.decoding }()
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	done := cl.working()
+	req, err := decode(cl.api, f, cl)
+	done()
+	if err != nil {
+		return nil, refuse("undecodable", "the request cannot be decoded: %v", err)
+	}
+	if cl.weight > lightRequest {
+		if !c.srv.unanswered.take(c.host, cl.weight) {
+			return nil, refuse("no room", "the request takes %d bytes of memory, and those that wait for their answers have all there is", cl.weight)
+		}
+		sl.held = cl.weight
+		c.held.Add(sl.held)
+	}
+	return req, nil
 }
 
 func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
@@ -320,11 +350,12 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 		}
 	}
 	if a.hasBytes && !a.early { // its turn comes when others use the buffer again
-		body = bytes.Clone(body)
+		body, cl.weight = bytes.Clone(body), int64(len(body))
 	}
 	if req.ReadFrom(body) != nil { // kmsg knows one error, whose text speaks of a response
 		return nil, errors.New("it ends in the middle of a field, or a length in it is wrong")
 	}
+	cl.weight += a.shape.shed(reflect.ValueOf(req))
 	if a.once != nil {
 		a.once(req)
 	}
@@ -332,11 +363,10 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 }
 
 // room waits until the requests read ahead leave room for n more bytes; one request always has room.
-func (c *conn) room(ctx context.Context, n int64) error {
+func (c *conn) room(ctx context.Context, key int16, n int) error {
 	for {
 		ahead := c.ahead.Load()
-		if ahead == 0 || ahead+n <= aheadBytes {
-			c.ahead.Add(n)
+		if key == produceKey || ahead == 0 || ahead+int64(n) <= aheadBytes {
 			return nil
 		}
 		select {
@@ -409,6 +439,8 @@ func (c *conn) write(ctx context.Context) {
 }
 
 func (c *conn) done(sl slot) {
+	c.held.Add(-sl.held)
+	c.srv.unanswered.give(c.host, sl.held)
 	if sl.bytes == 0 {
 		return
 	}

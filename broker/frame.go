@@ -57,6 +57,8 @@ type frameReader struct {
 	limit func(key, version int16) (int, error)
 	// rest waits while the client is over its quota. Nothing of its next request is kept meanwhile. nil: there are no quotas.
 	rest func(context.Context) error
+	// room waits until a large request may be read ahead. It takes nothing of the budget meanwhile: others would wait for that. nil: it may.
+	room func(ctx context.Context, key int16, n int) error
 	// Bodies live until done: in buf if they are small, or else in what others use again, so that no connection that rests holds much.
 	buf   [4 << 10]byte
 	large *[]byte
@@ -162,6 +164,11 @@ func (r *frameReader) body(ctx context.Context, f *frame, n int) error {
 	if n <= smallFrame {
 		f.body = b
 		return nil
+	}
+	if r.room != nil {
+		if err := r.room(ctx, f.key, n); err != nil {
+			return err
+		}
 	}
 	if err := r.budget.take(ctx, r.host, int64(n)); err != nil {
 		return err

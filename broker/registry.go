@@ -25,6 +25,7 @@ type api struct {
 	early    bool
 	isNamed  bool          // start asks for the principal, also without an authorizer
 	hasBytes bool          // see hasBytes
+	shape    *shape        // of its requests
 	took     *atomic.Int64 // how large the last answer was of those that asksForMuch means
 	errors   *errorFields  // of its responses
 	// start runs when the request has been read, on the connection's reader, and must not block for long. What it returns runs when
@@ -58,6 +59,7 @@ type call struct {
 	delegates bool   // the client has shown who it is, and not by a delegation token
 	hangUp    string // why the connection is closed; set by the turn
 	large     bool   // it asks for much
+	weight    int64  // memory of the decoded request
 	lent      loan   // of the memory of responses; only the turn uses it
 	spent     spent  // set by the turn
 
@@ -99,10 +101,10 @@ func declare(key, max int16) api {
 		panic(fmt.Sprintf("broker: API %d cannot be served up to version %d", key, max))
 	}
 	return api{key: key, max: max, name: kmsg.NameForKey(key), maxBytes: adminFrames, took: new(atomic.Int64), hasBytes: hasBytes(reflect.TypeOf(req)),
-		errors: errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem())}
+		shape: shapeOf(reflect.TypeOf(req)), errors: errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem())}
 }
 
-// hasBytes says whether a request, once decoded, still refers to the bytes of its frame. Strings do not.
+// hasBytes says whether a request, once decoded, still refers to the bytes of its frame. Strings do not, and unknown tags are shed.
 func hasBytes(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Pointer:

@@ -659,6 +659,9 @@ func produceRight(ctx context.Context, a *asker, request kmsg.Request) (func(kms
 	if refused == nil {
 		return nil, false
 	}
+	for i := range refused {
+		dropRecords([]kmsg.ProduceRequestTopic{refused[i].item})
+	}
 	req.Topics = left
 	return func(resp kmsg.Response) {
 		if req.Acks == 0 { // there is no answer, so the end of the connection is all that the producer can notice

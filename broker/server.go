@@ -22,6 +22,9 @@ type Server struct {
 	budget   *budget // of requests
 	unsent   *budget // of responses
 
+	unanswered unanswered
+	decoding   chan struct{} // has a place for each of the decoders
+
 	ctx    context.Context // of all connections; ends with Stop
 	cancel context.CancelCauseFunc
 	nextID atomic.Uint64
@@ -45,6 +48,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s := &Server{
 		broker: &broker{cfg: cfg, deps: timed(deps), log: cfg.Logger, throttle: newThrottle(deps.Views, cfg.Quotas)},
 		apis:   map[int16]*api{}, budget: newBudget(cfg.QueuedMaxBytes), unsent: newBudget(cfg.UnsentMaxBytes),
+		unanswered: unanswered{most: cfg.UnansweredMaxBytes, byHost: map[string]int64{}}, decoding: make(chan struct{}, decoders),
 		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{},
 	}
 	apis := served()

@@ -38,6 +38,10 @@ func (h *shareHandlers) shareAsk(c *call, group, member *string) *shareAsk {
 		a.fault = faultOf(kerr.InvalidRequest, "A share group and its member must be named.")
 		return a
 	}
+	if len(*group) > state.MaxText || len(*member) > state.MaxText { // its session keeps both
+		a.fault = faultOf(kerr.InvalidRequest, "The name of the share group or of its member is too long.")
+		return a
+	}
 	a.who, a.settings = shareMember{*group, *member}, h.shareSettings(*group)
 	if code := a.asker.refuses(need{acl.Read, acl.Group, *group}); code != 0 {
 		a.fault = &fault{code: code}

@@ -1,0 +1,165 @@
+package broker
+
+import (
+	"bytes"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// tagAll gives each list an item, and each structure an unknown tag.
+func tagAll(v reflect.Value, with []byte) {
+	switch {
+	case v.Type() == reflect.TypeFor[kmsg.Tags]():
+		v.Addr().Interface().(*kmsg.Tags).Set(77, with)
+	case v.Kind() == reflect.Pointer:
+		if v.IsNil() {
+			v.Set(reflect.New(v.Type().Elem()))
+		}
+		tagAll(v.Elem(), with)
+	case v.Kind() == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		tagAll(v.Index(0), with)
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			tagAll(v.Field(i), with)
+		}
+	}
+}
+
+// Unknown tags refer to a buffer that other clients' frames come into. The description of a topology had them, and showed those frames to its author.
+// Fetch sessions kept them, without counting them.
+func TestUnknownTagsAreNotKept(t *testing.T) {
+	mark, tagged := []byte("an unknown tag"), 0
+	for _, a := range served() {
+		for version := a.min; version <= a.max; version++ {
+			sent := a.newRequest(version)
+			tagAll(reflect.ValueOf(sent), mark)
+			sent.SetVersion(version)
+			body := frameOf(sent, 1)[4+headSize:]
+			if bytes.Contains(body, mark) {
+				tagged++
+			}
+			req, err := decode(&a, &frame{key: a.key, version: version, body: body}, &call{})
+			if err != nil {
+				t.Fatalf("%s v%d: %v", a.name, version, err)
+			}
+			if bytes.Contains(req.AppendTo(nil), mark) {
+				t.Errorf("%s v%d has kept a tag", a.name, version)
+			}
+		}
+	}
+	if tagged == 0 {
+		t.Error("no request had a tag")
+	}
+}
+
+func TestTagsOfAProduceAreBounded(t *testing.T) {
+	req := produceOne(9, 1, "t", 0, batch(t, "x"))
+	for i := range maxProduceParts + 1 {
+		req.UnknownTags.Set(uint32(i), nil)
+	}
+	if err := checkProduce(9, req.AppendTo(nil)); err == nil {
+		t.Error("they are decoded")
+	}
+}
+
+// A Produce that waits for its turn does not keep its frame.
+func TestRefusedRecordsAreNotKept(t *testing.T) {
+	f := withTokens(t)
+	for name, principal := range map[string]string{"t": "User:ann", state.OffsetsTopic: "User:root"} {
+		req := produceOne(9, 1, name, 0, batch(t, "x"))
+		p := &req.Topics[0].Partitions[0]
+		f.begin(t.Context(), &call{api: f.apis[produceKey], principal: principal}, req)
+		if p.Records != nil {
+			t.Errorf("the records of %s for %s are kept", principal, name)
+		}
+	}
+}
+
+func (u *unanswered) taken() int64 {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.all
+}
+
+// Requests count by what they take when they are decoded, as long as they wait.
+func TestUnansweredRequestsAreBounded(t *testing.T) {
+	const most = 1 << 20
+	f := start(t, func(c *Config) { c.UnansweredMaxBytes = most })
+	f.meta.must(t, createT())
+	heavy := fetchOne(12, "t", 0, 3_600_000, 1)
+	heavy.ForgottenTopics = make([]kmsg.FetchRequestForgottenTopic, most*2/3/reflect.TypeFor[kmsg.FetchRequestForgottenTopic]().Size())
+	first, second := f.dial(t), f.dial(t)
+	first.send(heavy)
+	waitFor(t, func() bool { return f.unanswered.taken() > most/2 })
+	second.send(heavy)
+	ended(t, second)
+	if got := produced1(f.dial(t), produceOne(7, 1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
+		t.Fatalf("%+v", got)
+	}
+	first.receive(heavy)
+	waitFor(t, func() bool { return f.unanswered.taken() == 0 })
+
+	first.send(fetchOne(12, "t", 1, 3_600_000, 1)) // what waits behind it never has its turn
+	first.send(heavy)
+	waitFor(t, func() bool { return f.unanswered.taken() > 0 })
+	_ = first.c.Close()
+	waitFor(t, func() bool { return f.unanswered.taken() == 0 })
+}
+
+func TestOtherAddressesHaveRoomForRequests(t *testing.T) {
+	u := unanswered{most: 6400, byHost: map[string]int64{}}
+	if !u.take("stranger", 6400) || u.take("stranger", 1) || u.take("client", 101) {
+		t.Error("the bound does not hold")
+	}
+	others := 0
+	for others < 100 && u.take(strings.Repeat("c", others), 100) {
+		others++
+	}
+	if others != 64 {
+		t.Errorf("%d other addresses had room", others)
+	}
+}
+
+// A large frame that may not be read ahead yet takes nothing of the budget: a hundred such would stop all producers of large batches.
+func TestFramesThatWaitTakeNoBudget(t *testing.T) {
+	f := start(t, func(c *Config) { c.RequestMaxBytes, c.QueuedMaxBytes = listFrames, listFrames })
+	f.meta.must(t, createT())
+	long := fetchOne(12, "t", 0, 3_600_000, 1)
+	long.Rack = strings.Repeat("r", listFrames-1000)
+	c := f.dial(t)
+	c.send(long)
+	c.send(long)
+	waitFor(t, func() bool { return f.unanswered.taken() > int64(2*len(long.Rack)) })
+	third := frameOf(long, 3)
+	go func() { _, _ = c.c.Write(third) }() // ends with the connection
+	other, large := f.dial(t), batch(t, strings.Repeat("x", 2*smallFrame))
+	for range 50 { // the third frame comes meanwhile
+		if got := produced1(other, produceOne(7, 1, state.OffsetsTopic, 0, large)); got.ErrorCode != kerr.InvalidTopicException.Code {
+			t.Fatalf("%+v", got)
+		}
+	}
+	if f.unanswered.taken() > int64(3*len(long.Rack)) {
+		t.Error("the third frame was decoded")
+	}
+}
+
+// A share session keeps the names of its group and its member.
+func TestNamesOfShareSessionsAreBounded(t *testing.T) {
+	f := start(t, nil)
+	f.meta.raise(t, state.ShareLevel)
+	short, long := "x", strings.Repeat("x", state.MaxText+1)
+	for _, names := range [][2]*string{{&short, &long}, {&long, &short}} {
+		req := kmsg.NewPtrShareFetchRequest()
+		req.Version, req.GroupID, req.MemberID = 1, names[0], names[1]
+		if got := ask[*kmsg.ShareFetchResponse](f.dial(t), req); got.ErrorCode != kerr.InvalidRequest.Code {
+			t.Errorf("a group of %d bytes, a member of %d: error %d", len(*names[0]), len(*names[1]), got.ErrorCode)
+		}
+	}
+}
