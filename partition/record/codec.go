@@ -61,7 +61,6 @@ type Codecs struct {
 
 	gzipReader *gzip.Reader
 	gzipWriter *gzip.Writer
-	lz4Reader  *lz4.Reader
 	lz4Writer  *lz4.Writer
 	zstdReader *zstd.Decoder
 	zstdWriter *zstd.Encoder
@@ -117,7 +116,7 @@ func (c *Codecs) decompress(codec Codec, magic int8, src []byte) (out []byte, er
 		c.unpacked = out
 		return out, nil
 	}
-	c.gzipReader, c.lz4Reader = nil, nil // their state after an error is nobody's promise
+	c.gzipReader = nil // its state after an error is nobody's promise
 	if _, ours := Code(err); !ours {
 		err = fmt.Errorf("%w: %v does not unpack: %w", ErrCorrupt, codec, err)
 	}

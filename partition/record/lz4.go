@@ -37,15 +37,12 @@ func (c *Codecs) unlz4(magic int8, src []byte) ([]byte, error) {
 		fixed[n] = byte(xxh32(src[4:n]) >> 8)
 		in = io.MultiReader(bytes.NewReader(fixed[:n+1]), bytes.NewReader(src[n+1:]))
 	}
-	if c.lz4Reader == nil {
-		c.lz4Reader = lz4.NewReader(in)
-		if err := c.lz4Reader.Apply(lz4.ConcurrencyOption(1)); err != nil {
-			return nil, err
-		}
-	} else {
-		c.lz4Reader.Reset(in)
+	// A new reader each time: Reset keeps what linked blocks unpacked to, and the next batch could refer to that. Its buffers are the library's pool's.
+	r := lz4.NewReader(in)
+	if err := r.Apply(lz4.ConcurrencyOption(1)); err != nil {
+		return nil, err
 	}
-	return c.readAll(c.lz4Reader)
+	return c.readAll(r)
 }
 
 // lz4 packs as Kafka's KafkaLZ4BlockOutputStream does: independent blocks of 64 KiB, no checksums but the header's.
