@@ -120,6 +120,9 @@ func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterCon
 	return cmd, nil
 }
 
+// mostIncrements is how many items one operation may add to a list, or take from it: each is looked for in the list.
+const mostIncrements = 1000
+
 func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, *fault) {
 	if op.Value == nil {
 		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("configuration %s has no value", clip(op.Name)))
@@ -130,6 +133,9 @@ func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfig
 	def, ok := k.setting(op.Name)
 	if !ok || def.typ != kmsg.ConfigTypeList || op.Op != kmsg.IncrementalAlterConfigOpAppend && op.Op != kmsg.IncrementalAlterConfigOpSubtract {
 		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d cannot be done on configuration %s", op.Op, clip(op.Name)))
+	}
+	if strings.Count(*op.Value, ",") >= mostIncrements {
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("one operation adds or takes at most %d items of configuration %s", mostIncrements, clip(op.Name)))
 	}
 	now, ok := row.Get(op.Name)
 	if !ok {

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -285,7 +286,7 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 		c.noteOld(a.name, f.version)
 	}
 	if v, ok := req.(*kmsg.ApiVersionsRequest); ok && v.ClientSoftwareName != "" {
-		c.software.Store(&software{v.ClientSoftwareName, v.ClientSoftwareVersion})
+		c.software.Store(&software{strings.Clone(shortened(v.ClientSoftwareName)), strings.Clone(shortened(v.ClientSoftwareVersion))})
 	}
 	cl.software = c.software.Load()
 	if a.maxBytes == 0 {
@@ -355,7 +356,10 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 	if req.ReadFrom(body) != nil { // kmsg knows one error, whose text speaks of a response
 		return nil, errors.New("it ends in the middle of a field, or a length in it is wrong")
 	}
-	cl.weight += a.shape.shed(reflect.ValueOf(req))
+	has := a.shape.shed(reflect.ValueOf(req))
+	if cl.weight += has.bytes; has.repeated > mostRepeated {
+		return nil, errors.New("it has a very long name, and many partitions or other items below it")
+	}
 	if a.once != nil {
 		a.once(req)
 	}

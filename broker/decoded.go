@@ -2,6 +2,7 @@ package broker
 
 import (
 	"reflect"
+	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,7 +19,8 @@ type shape struct {
 }
 
 type fieldShape struct {
-	index int
+	index      int
+	expression bool // it may be long, and is no name
 	*shape
 }
 
@@ -34,7 +36,7 @@ func shapeOf(t reflect.Type) *shape {
 	case s.kind == reflect.Struct:
 		for i := range t.NumField() {
 			if f := shapeOf(t.Field(i).Type); f != nil {
-				s.fields = append(s.fields, fieldShape{i, f})
+				s.fields = append(s.fields, fieldShape{i, strings.HasSuffix(t.Field(i).Name, "Regex"), f})
 			}
 		}
 	default:
@@ -43,32 +45,56 @@ func shapeOf(t reflect.Type) *shape {
 	return s
 }
 
-// shed takes the unknown tags out of a value, and returns about how much memory the rest has. Tags refer to the buffer of the frame, which holds
-// the frames of other clients next. Who kept or showed them would show those.
-func (s *shape) shed(v reflect.Value) (n int64) {
+// A name may be said again for each item below it: in errors, in keys, in commands.
+const (
+	usualName    = 255      // bytes; no topic has more
+	mostRepeated = 16 << 20 // of one request
+)
+
+// tally is what a value has.
+type tally struct {
+	bytes    int64 // of memory, about
+	items    int64 // in its lists, at any depth
+	long     int64 // of a string: bytes beyond usualName
+	repeated int64 // such bytes, once for each item below them
+}
+
+func (t *tally) add(part tally) {
+	t.bytes, t.items, t.repeated = t.bytes+part.bytes, t.items+part.items, t.repeated+part.repeated
+}
+
+// shed takes the unknown tags out of a value, and counts the rest. Tags refer to the buffer of the frame, which holds the frames of other clients next.
+// Who kept or showed them would show those.
+func (s *shape) shed(v reflect.Value) (t tally) {
 	if s == nil {
-		return 0
+		return t
 	}
 	switch s.kind {
 	case reflect.Map:
 		v.SetZero()
 	case reflect.String:
-		n = int64(v.Len())
+		t.bytes, t.long = int64(v.Len()), int64(max(v.Len()-usualName, 0))
 	case reflect.Pointer:
 		if !v.IsNil() {
-			n = s.size + s.of.shed(v.Elem())
+			t = s.of.shed(v.Elem())
+			t.bytes += s.size
 		}
 	case reflect.Slice:
-		n = s.size * int64(v.Cap())
+		t.bytes, t.items = s.size*int64(v.Cap()), int64(v.Len())
 		for i := 0; s.of != nil && i < v.Len(); i++ {
-			n += s.of.shed(v.Index(i))
+			t.add(s.of.shed(v.Index(i)))
 		}
 	default:
+		long := int64(0)
 		for _, f := range s.fields {
-			n += f.shed(v.Field(f.index))
+			part := f.shed(v.Field(f.index))
+			if t.add(part); !f.expression {
+				long += part.long
+			}
 		}
+		t.repeated += long * t.items
 	}
-	return n
+	return t
 }
 
 const (

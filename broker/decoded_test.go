@@ -163,3 +163,39 @@ func TestNamesOfShareSessionsAreBounded(t *testing.T) {
 		}
 	}
 }
+
+// Errors, keys and commands have the name of a topic or a group once for each partition. A request of 160 KB made a command of 300 MB.
+func TestLongNamesAreNotMultiplied(t *testing.T) {
+	long, many := strings.Repeat("n", state.MaxText), make([]int32, 1000)
+	producers := func(topic string, partitions []int32) kmsg.Request {
+		return &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: partitions}}}
+	}
+	offsets := func(group string, partitions []int32) kmsg.Request {
+		return &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{
+			{GroupID: group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "t", Partitions: partitions}}}}}
+	}
+	f := start(t, nil)
+	for i, c := range []struct {
+		req   kmsg.Request
+		taken bool
+	}{
+		{producers(long, many), false}, {offsets(long, many), false}, {producers(long, many[:100]), true}, {offsets(long, many[:100]), true},
+		{producers(long[:249], make([]int32, 100_000)), true},
+		{&kmsg.ConsumerGroupHeartbeatRequest{Version: 1, SubscribedTopicRegex: &long, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{{Partitions: many}}}, true},
+	} {
+		_, err := decode(f.apis[c.req.Key()], &frame{version: c.req.GetVersion(), body: frameOf(c.req, 1)[4+headSize:]}, &call{})
+		if (err == nil) != c.taken {
+			t.Errorf("request %d: %v", i, err)
+		}
+	}
+}
+
+// A connection keeps what its client calls itself.
+func TestNamesOfSoftwareAreCut(t *testing.T) {
+	f := start(t, nil)
+	long := strings.Repeat("n", 100_000)
+	ask[*kmsg.ApiVersionsResponse](f.dial(t), &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: long, ClientSoftwareVersion: long})
+	if got := f.Clients(); len(got) != 1 || len(got[0].Software) > 1000 {
+		t.Errorf("%.100v", got)
+	}
+}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // What package partition does not read has no effect, and its documentation says so: nothing else reads settings of topics, but for the one that the
@@ -51,5 +53,18 @@ func TestTopicSettingsFitEachOther(t *testing.T) {
 	}
 	if code := set("max.compaction.lag.ms", "1"); code != kerr.InvalidConfig.Code {
 		t.Errorf("the second: error %d", code)
+	}
+}
+
+// Each item was compared with all before it: a request of 160 KB took four seconds.
+func TestLongListsAreNotAppended(t *testing.T) {
+	for _, op := range []kmsg.IncrementalAlterConfigOp{kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract} {
+		for items, taken := range map[int]bool{mostIncrements: true, mostIncrements + 1: false} {
+			value := strings.Repeat("compact,", items-1) + "compact"
+			_, f := increment(&state.Config{}, configKinds[kmsg.ConfigResourceTypeTopic], &kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "cleanup.policy", Op: op, Value: &value})
+			if (f == nil) != taken {
+				t.Errorf("operation %d with %d items: %v", op, items, f)
+			}
+		}
 	}
 }
