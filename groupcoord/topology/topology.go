@@ -42,6 +42,9 @@ type Problem struct {
 // Partitions tells how many partitions a topic has; 0: it is not there.
 type Partitions func(topic string) int32
 
+// maxTasks bounds what one application has the coordinator assign, and every node keep.
+const maxTasks = 100_000
+
 // Of lays a topology out, or tells what is in the way.
 func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 	d := &decision{t: t, there: there, external: make([][]string, len(t.Subtopologies)), count: map[string]int32{}, fixed: map[string]bool{}}
@@ -61,7 +64,7 @@ func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 	if why := d.repartitions(); why != "" {
 		return nil, &Problem{Status: WronglyPartitioned, Text: why}
 	}
-	l := &Layout{Partitions: d.count}
+	l, tasks := &Layout{Partitions: d.count}, int64(0)
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		w := assign.Work{Subtopology: s.ID, Partitions: d.most(i), Stateful: len(s.Changelogs) > 0}
@@ -71,10 +74,13 @@ func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 				d.count[c.Name] = w.Partitions
 			}
 		}
-		l.Work = append(l.Work, w)
+		l.Work, tasks = append(l.Work, w), tasks+int64(w.Partitions)
 	}
 	if p := d.internal(); p != nil {
 		return l, p
+	}
+	if tasks > maxTasks {
+		return nil, &Problem{Status: WronglyPartitioned, Text: fmt.Sprintf("The application has %d tasks, at most %d are assigned.", tasks, maxTasks)}
 	}
 	return l, nil
 }

@@ -126,3 +126,17 @@ func TestLargestTopologiesAreLaidOutQuickly(t *testing.T) {
 		}
 	}
 }
+
+// A thousand subtopologies may all read one topic with thousands of partitions. The coordinator would make a task of each pair, and every node keep it.
+func TestTasksAreBounded(t *testing.T) {
+	app := &state.Topology{}
+	for i := range 1000 {
+		app.Subtopologies = append(app.Subtopologies, state.Subtopology{ID: fmt.Sprint(i), Sources: []string{"s"}})
+	}
+	if l, p := Of(app, there(map[string]int32{"s": 100})); l == nil || p != nil {
+		t.Errorf("100,000 tasks: %+v", p)
+	}
+	if l, p := Of(app, there(map[string]int32{"s": 101})); l != nil || p == nil || p.Status != WronglyPartitioned {
+		t.Errorf("101,000 tasks: %+v", p)
+	}
+}
