@@ -143,3 +143,25 @@ func TestSlowStrangersGiveWay(t *testing.T) {
 		first.must(jute.OpExists, &jute.PathWatch{Path: "/"})
 	}
 }
+
+// Few children with long names are listed for one client at a time, as many are: 30 connections that asked for 30 MB of names took 2.5 GB.
+func TestLongNamesAreListedInTurn(t *testing.T) {
+	s, addr := serve(t, newFold(t, 1).backend(t), nil)
+	c, other := session(t, addr), session(t, addr)
+	c.create("/long", "", 0)
+	for _, letter := range []string{"a", "b"} {
+		c.create("/long/"+strings.Repeat(letter, jute.MaxFrame*2/5), "", 0)
+	}
+	done := s.AnswerMuch()
+	c.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
+	for range 200 {
+		other.must(jute.OpGetChildren, &jute.PathWatch{Path: "/"})
+	}
+	_, err := c.tryNext(10 * time.Millisecond)
+	if done(); err == nil {
+		t.Fatal("the names were listed beside another large answer")
+	}
+	if m := c.next(); m.Err != jute.OK || len(m.body) < jute.MaxFrame*4/5 {
+		t.Errorf("%v, %d bytes", m.Err, len(m.body))
+	}
+}

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -59,8 +60,19 @@ func (c *conn) find(t Tree, op jute.Op, path string) (f found, code jute.Code) {
 	return f, jute.OK
 }
 
-// manyChildren are listed for one client at a time.
-const manyChildren = 10_000
+// manyChildren are listed for one client at a time, and so are names of more than longList bytes in all.
+const (
+	manyChildren = 10_000
+	longList     = 512 << 10
+)
+
+// listSize is what names take in an answer.
+func listSize(names []string) (n int) {
+	for _, name := range names {
+		n += 4 + len(name)
+	}
+	return n
+}
 
 // look finds a node that the client may ask something of.
 func (c *conn) look(t Tree, want ztree.Access, path string) (n ztree.Node, code jute.Code) {
@@ -112,11 +124,18 @@ func (c *conn) read(r request) {
 		return r.Xid, code
 	}, func(t Tree, b []byte) []byte {
 		if lists {
-			if f.Stat.NumChildren > manyChildren {
+			many := f.Stat.NumChildren > manyChildren
+			if many {
 				c.s.large.Lock()
 				defer c.s.large.Unlock()
 			}
 			f, _ = c.find(t, r.Op, path)
+			size := listSize(f.names)
+			if !many && size > longList {
+				c.s.large.Lock()
+				defer c.s.large.Unlock()
+			}
+			b = slices.Grow(b, size+128) // with the Stat
 		}
 		return f.append(b, r.Op)
 	})
