@@ -29,6 +29,13 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 	}
 	full := req.SessionEpoch <= beginSession
 	session, code := h.sessions.begin(req, h.deps.Views.View().Level(), time.Now())
+	if n := weightOf(req.Topics); session != nil && !full && n > lightRequest { // what it has named before was not counted with it
+		if h.unanswered.take(c.host, n) {
+			defer h.unanswered.give(c.host, n)
+		} else {
+			code = kerr.FetchSessionIDNotFound.Code // the client begins anew
+		}
+	}
 	if code != 0 {
 		resp := req.ResponseKind().(*kmsg.FetchResponse)
 		resp.ErrorCode = code

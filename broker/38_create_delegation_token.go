@@ -21,6 +21,7 @@ const (
 	// What one client may leave in the memory of each node. Kafka has no such bounds; nobody should meet these.
 	mostRenewers = 100
 	mostTokens   = 1000
+	largestToken = 16 << 10 // bytes: each request about tokens reads all of them
 )
 
 // createDelegationToken makes a token by which others log in for its owner (KIP-48): for him who asks, or for somebody else (KIP-373).
@@ -43,7 +44,7 @@ func (h *securityHandlers) createDelegationToken(ctx context.Context, c *call, r
 	if resp.PrincipalType != userType {
 		resp.ErrorCode = kerr.InvalidPrincipalType.Code
 	}
-	if len(req.Renewers) > mostRenewers || h.tokensOf(c.principal) >= mostTokens {
+	if len(req.Renewers) > mostRenewers || len(t.Encode()) > largestToken || h.tokensOf(c.principal) >= mostTokens {
 		resp.ErrorCode = kerr.PolicyViolation.Code
 	}
 	if resp.ErrorCode != 0 {

@@ -52,7 +52,7 @@ type conn struct {
 	slots     chan slot
 	answered  atomic.Bool            // anything but ApiVersions
 	ahead     atomic.Int64           // bytes of requests in slots
-	held      atomic.Int64           // of Server.unanswered
+	held      atomic.Int64           // of broker.unanswered
 	freed     chan struct{}          // signalled when ahead falls
 	client    atomic.Pointer[string] // id of its newest request
 	software  atomic.Pointer[software]
@@ -76,7 +76,7 @@ type slot struct {
 	call  *call
 	turn  turn
 	bytes int64
-	held  int64 // of Server.unanswered
+	held  int64 // of broker.unanswered
 }
 
 func newConn(s *Server, nc net.Conn, as Listener) *conn {

@@ -199,3 +199,28 @@ func TestNamesOfSoftwareAreCut(t *testing.T) {
 		t.Errorf("%.100v", got)
 	}
 }
+
+// A request of a few bytes may stand for all partitions of a fetch session. They count while it waits.
+func TestPartitionsOfSessionsCountWhileTheyWait(t *testing.T) {
+	const partitions = 1000
+	f := start(t, func(c *Config) { c.UnansweredMaxBytes = partitions * 300 })
+	f.meta.raise(t, state.FetchSessionsLevel)
+	f.meta.must(t, createT())
+	all := fetchOne(12, "t", 0, 0, 0)
+	for n := range int32(partitions - 1) {
+		all.Topics[0].Partitions = append(all.Topics[0].Partitions, kmsg.FetchRequestTopicPartition{Partition: n + 1})
+	}
+	all.SessionEpoch = beginSession
+	c := f.dial(t)
+	next := &kmsg.FetchRequest{Version: 12, ReplicaID: -1, SessionID: ask[*kmsg.FetchResponse](c, all).SessionID, SessionEpoch: 1}
+	if got := ask[*kmsg.FetchResponse](c, next); got.ErrorCode != 0 || got.SessionID == 0 {
+		t.Fatalf("error %d, session %d", got.ErrorCode, got.SessionID)
+	}
+	if n := f.unanswered.taken(); n != 0 || !f.unanswered.take("127.0.0.1", partitions*200) { // as by the same session's request before
+		t.Fatalf("%d bytes are still taken", n)
+	}
+	next.SessionEpoch++
+	if got := ask[*kmsg.FetchResponse](c, next); got.ErrorCode != kerr.FetchSessionIDNotFound.Code {
+		t.Errorf("without room: error %d", got.ErrorCode)
+	}
+}

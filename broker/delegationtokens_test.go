@@ -156,6 +156,9 @@ func TestDelegationTokensAreBounded(t *testing.T) {
 	if got := tell[*kmsg.CreateDelegationTokenResponse](t, f.user("ann"), createToken(slices.Repeat([]string{"bob"}, mostRenewers+1)...)); got.ErrorCode != kerr.PolicyViolation.Code {
 		t.Errorf("%d renewers: %+v", mostRenewers+1, got)
 	}
+	if got := tell[*kmsg.CreateDelegationTokenResponse](t, f.user("ann"), createToken(strings.Repeat("%", 10_000))); got.ErrorCode != kerr.PolicyViolation.Code {
+		t.Errorf("a renewer with a long name: error %d", got.ErrorCode)
+	}
 }
 
 // Tokens are seen and changed by those whom they belong to. Lists say who else may see some, and make them for others.

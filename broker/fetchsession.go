@@ -52,7 +52,17 @@ type fetchedBefore struct {
 }
 
 // size is about what it takes of memory. Whoever asks decides how long the name is.
-func (p *fetchedBefore) size() int { return len(p.topic.name) + 192 }
+func (p *fetchedBefore) size() int { return len(p.topic.name) + partitionWeight }
+
+const partitionWeight = 192
+
+// weightOf is about what the partitions of a session take while a request for them waits.
+func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
+	for i := range topics {
+		n += partitionWeight * int64(len(topics[i].Partitions))
+	}
+	return n
+}
 
 // begin finds or makes the session of a request, and has the request name all partitions of it. nil without an error: there is none, and
 // the request names everything by itself. The level is the cluster's feature level: below theirs there are no sessions (docs/design/replication.md).

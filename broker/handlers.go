@@ -18,6 +18,8 @@ type broker struct {
 	log      *slog.Logger
 	lines    loglimit.Limit[lineKind]
 	throttle *throttle
+
+	unanswered unanswered // memory of requests
 }
 
 // handlers has the handler of each API key. Each part answers for one subject, and knows of the others only what it has a field for.

@@ -22,8 +22,7 @@ type Server struct {
 	budget   *budget // of requests
 	unsent   *budget // of responses
 
-	unanswered unanswered
-	decoding   chan struct{} // has a place for each of the decoders
+	decoding chan struct{} // has a place for each of the decoders
 
 	ctx    context.Context // of all connections; ends with Stop
 	cancel context.CancelCauseFunc
@@ -46,9 +45,10 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		broker: &broker{cfg: cfg, deps: timed(deps), log: cfg.Logger, throttle: newThrottle(deps.Views, cfg.Quotas)},
-		apis:   map[int16]*api{}, budget: newBudget(cfg.QueuedMaxBytes), unsent: newBudget(cfg.UnsentMaxBytes),
-		unanswered: unanswered{most: cfg.UnansweredMaxBytes, byHost: map[string]int64{}}, decoding: make(chan struct{}, decoders),
+		broker: &broker{cfg: cfg, deps: timed(deps), log: cfg.Logger, throttle: newThrottle(deps.Views, cfg.Quotas),
+			unanswered: unanswered{most: cfg.UnansweredMaxBytes, byHost: map[string]int64{}}},
+		apis: map[int16]*api{}, budget: newBudget(cfg.QueuedMaxBytes), unsent: newBudget(cfg.UnsentMaxBytes),
+		decoding:  make(chan struct{}, decoders),
 		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{},
 	}
 	apis := served()
