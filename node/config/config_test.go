@@ -358,6 +358,7 @@ func TestListenersWithTokens(t *testing.T) {
 	for wrong, says := range map[string]string{
 		"sasl.oauthbearer.jwks.endpoint.url=":                      "those that nobody signed are not taken",
 		"sasl.oauthbearer.jwks.endpoint.url=/etc/keys":             "is neither file:///path nor",
+		"sasl.oauthbearer.jwks.endpoint.url=htps://a:secret@id/":   "url: is neither file:///path nor",
 		"sasl.oauthbearer.expected.audience=":                      "say for whom the tokens are",
 		"sasl.oauthbearer.expected.issuer=":                        "say who signs the tokens",
 		of + "sasl.server.callback.handler.class=com.example.Mine": "com.example.Mine is not built",

@@ -126,7 +126,7 @@ func (p *parser) tokens(listener string) *Tokens {
 	case t.Keys == "":
 		p.fault("sasl.oauthbearer.jwks.endpoint.url", "is missing: OAUTHBEARER needs the public keys of who signs the tokens; those that nobody signed are not taken")
 	case err != nil || !(u.Scheme == "file" && u.Path != "" || (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""):
-		p.fault(name("sasl.oauthbearer.jwks.endpoint.url"), "%q is neither file:///path nor an http or https URL", t.Keys)
+		p.fault(name("sasl.oauthbearer.jwks.endpoint.url"), "is neither file:///path nor an http or https URL") // it may have a password, and is not repeated
 	}
 	if t.Audiences == nil && number("allow.unverified.audience") == 0 {
 		p.fault("sasl.oauthbearer.expected.audience", "is missing: say for whom the tokens are, or set sasl.oauthbearer.allow.unverified.audience=true")
