@@ -20,23 +20,32 @@ var describeConfigsAPI = once(register(32, 4, (*handlers).describeConfigs).frame
 	})
 })
 
+// mostDescribed is how many resources but topics one request may name. Any name has all settings, some kilobytes of them.
+const mostDescribed = 5000
+
 func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	v := h.deps.Views.View()
 	resp.Resources = []kmsg.DescribeConfigsResponseResource{}
+	others := 0
 	for i := range req.Resources {
 		r := &req.Resources[i]
+		if r.ResourceType != kmsg.ConfigResourceTypeTopic {
+			others++
+		}
 		out := kmsg.NewDescribeConfigsResponseResource()
 		out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
 		var f *fault
-		switch r.ResourceType {
-		case kmsg.ConfigResourceTypeTopic:
+		switch typ := r.ResourceType; {
+		case typ == kmsg.ConfigResourceTypeTopic:
 			out.Configs, f = h.describeTopic(v, req, r)
-		case kmsg.ConfigResourceTypeGroupConfig:
+		case others > mostDescribed:
+			f = faultOf(kerr.InvalidRequest, "ask for it in another request")
+		case typ == kmsg.ConfigResourceTypeGroupConfig:
 			out.Configs, f = h.describeGroup(v, req, r)
-		case kmsg.ConfigResourceTypeBroker:
+		case typ == kmsg.ConfigResourceTypeBroker:
 			out.Configs, f = h.describeBroker(v, req, r)
-		case kmsg.ConfigResourceTypeClientMetrics:
+		case typ == kmsg.ConfigResourceTypeClientMetrics:
 			out.Configs, f = h.describeSubscription(v, req, r)
 		default:
 			f = faultOf(kerr.InvalidRequest, fmt.Sprintf("configurations of resource type %d are not kept", r.ResourceType))

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -66,5 +67,20 @@ func TestLongListsAreNotAppended(t *testing.T) {
 				t.Errorf("operation %d with %d items: %v", op, items, f)
 			}
 		}
+	}
+}
+
+// Any name is that of a group, with all its settings: a request of 100 KB was answered with 22 MB. Topics have to be there.
+func TestDescribedGroupsAreBounded(t *testing.T) {
+	f := start(t, nil)
+	f.meta.must(t, createT())
+	req := &kmsg.DescribeConfigsRequest{Version: 4}
+	for i := range mostDescribed + 1 {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: strconv.Itoa(i), ConfigNames: []string{}})
+	}
+	req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"})
+	got := ask[*kmsg.DescribeConfigsResponse](f.dial(t), req).Resources[mostDescribed-1:]
+	if got[0].ErrorCode != 0 || got[1].ErrorCode != kerr.InvalidRequest.Code || got[2].ErrorCode != 0 {
+		t.Errorf("the last group within the bound: %d, the next: %d, a topic: %d", got[0].ErrorCode, got[1].ErrorCode, got[2].ErrorCode)
 	}
 }
