@@ -1,12 +1,14 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/sharepartition"
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
@@ -115,8 +117,10 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg
 	}
 	results := h.manager.Fetch(ctx, &fr)
 	a.asker = h.asker(c) // rights may have been taken away meanwhile
+	group := a.asker.refuses(need{acl.Read, acl.Group, a.who.group})
+	told.resp.ErrorCode = group // clients know it as the error of the whole request alone
 	for i, r := range results {
-		if code := a.refusesTopic(asked[i].topic); code != 0 {
+		if code := cmp.Or(group, a.refusesTopic(asked[i].topic)); code != 0 {
 			told.of(asked[i]).ErrorCode = code
 			h.manager.Release(sharepartition.Key{Group: a.who.group, Topic: asked[i].topic, Partition: asked[i].partition}, a.who.member)
 			continue

@@ -305,6 +305,16 @@ func TestRightsToShareOffsets(t *testing.T) {
 
 // Who loses the right to a topic while he waits for its records gets none of them, in a share group too. There they are the others'.
 func TestShareFetchAfterTheRightIsGone(t *testing.T) {
+	testShareFetchAfterTheRightIsGone(t, need{acl.Write, acl.Topic, "t"}, kerr.TopicAuthorizationFailed.Code)
+}
+
+// So does who loses the right to the group.
+func TestShareFetchAfterTheGroupIsGone(t *testing.T) {
+	testShareFetchAfterTheRightIsGone(t, need{acl.Describe, acl.Group, "g"}, kerr.GroupAuthorizationFailed.Code)
+}
+
+// left is all that the client may then do with its topic or its group.
+func testShareFetchAfterTheRightIsGone(t *testing.T, left need, want int16) {
 	f := start(t, func(c *Config) { c.Authorizer = authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler)) })
 	f.raiseLevel(t)
 	e := newShared(t, f.addr)
@@ -318,13 +328,24 @@ func TestShareFetchAfterTheRightIsGone(t *testing.T) {
 		answer <- e.fetch("a", "", nil, func(r *kmsg.ShareFetchRequest) { r.MaxWaitMillis = 60_000 })
 	}()
 	time.Sleep(100 * time.Millisecond) // it is to wait already; if it comes later, the test is only milder
-	f.grant(t, need{acl.Write, acl.Topic, "t"})
+	f.grant(t, left)
 	if p := produced1(e.at("tool"), produceOne(9, -1, "t", 0, batch(t, "secret"))); p.ErrorCode != 0 {
 		t.Fatal(p.ErrorCode)
 	}
-	p := (<-answer).Topics[0].Partitions[0]
-	if p.ErrorCode != kerr.TopicAuthorizationFailed.Code || len(p.Records) > 0 || len(p.AcquiredRecords) > 0 {
-		t.Errorf("%+v", p)
+	got := <-answer
+	for _, topic := range got.Topics {
+		if p := topic.Partitions[0]; p.ErrorCode != want || len(p.Records) > 0 || len(p.AcquiredRecords) > 0 {
+			t.Errorf("%+v", p)
+		}
+	}
+	if left.typ == acl.Group { // the whole request is refused, and its client begins anew
+		if got.ErrorCode != want {
+			t.Errorf("error %d", got.ErrorCode)
+		}
+		return
+	}
+	if len(got.Topics) != 1 {
+		t.Fatalf("%+v", got)
 	}
 	f.grant(t, need{acl.Read, acl.Topic, "t"})
 	e.asked["a"]++
