@@ -56,7 +56,11 @@ func (h *groupHandlers) setShareOffsets(ctx context.Context, cmd *statepb.SetSha
 	if code := h.refuseGroup(h.deps.Views.View(), cmd.Group, 1); code != 0 {
 		return nil, &fault{code: code}
 	}
-	r, err := h.doGroupCommand(ctx, &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_SetShareOffsets{SetShareOffsets: cmd}})
+	command := &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_SetShareOffsets{SetShareOffsets: cmd}}
+	if why := h.deps.Views.View().Full(command, h.cfg.MaxMetadataBytes); why != "" {
+		return nil, faultOf(kerr.InvalidRequest, why)
+	}
+	r, err := h.doGroupCommand(ctx, command)
 	f := settled(r, err)
 	if r.GetCode() == statepb.Code_NOT_EMPTY {
 		f = faultOf(kerr.NonEmptyGroup, "")

@@ -76,3 +76,24 @@ func TestMetadataHasABound(t *testing.T) {
 		t.Errorf("after a deletion: %d", code)
 	}
 }
+
+// The offsets of share groups count too, each with the name of its group.
+func TestOffsetsOfShareGroupsHaveABound(t *testing.T) {
+	const most, name = 100_000, 10_000
+	f := start(t, func(c *Config) { c.MaxMetadataBytes = most })
+	f.upgrade(t)
+	f.meta.must(t, createT())
+	c := f.dial(t)
+	alter := func(n int) int16 {
+		return ask[*kmsg.AlterShareGroupOffsetsResponse](c, &kmsg.AlterShareGroupOffsetsRequest{GroupID: strings.Repeat("g", name+n),
+			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "t", Partitions: make([]kmsg.AlterShareGroupOffsetsRequestTopicPartition, 1)}}}).ErrorCode
+	}
+	for groups := 0; alter(groups) == 0; groups++ {
+		if groups > most/(3*name) { // a group's row counts its name twice
+			t.Fatalf("%d groups are taken", groups+1)
+		}
+	}
+	if code := alter(0); code != 0 {
+		t.Errorf("an offset that is there: %d", code)
+	}
+}

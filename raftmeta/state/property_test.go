@@ -262,6 +262,7 @@ func checkCounts(t *rapid.T, s *State) {
 		return true
 	})
 	s.configs.rows.Scan(func(_ string, c *Config) bool { bytes += c.size(); return true })
+	s.shares.rows.Scan(func(key string, p *SharePartition) bool { bytes += len(key) + p.size(); return true })
 	if v.ClientBytes() != bytes {
 		t.Fatalf("%d bytes of offsets, groups, transactional ids and settings are counted, there are %d", v.ClientBytes(), bytes)
 	}

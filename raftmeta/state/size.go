@@ -33,6 +33,8 @@ func (t *Transaction) size() int {
 	return n
 }
 
+func (p *SharePartition) size() int { return rowSize + len(p.Records) }
+
 func (c *Config) size() int { return rowSize + 2*len(c.Name) + sizeOfEntries(c.Entries) }
 
 // Told is how many bytes a member's client tells of itself.
@@ -128,11 +130,12 @@ func (s *State) weighTables() {
 	s.transactions.weigh = func(_ string, t *Transaction) int { return t.size() }
 	s.groups.weigh = func(_ string, g *Group) int { return g.size() }
 	s.configs.weigh = func(_ string, c *Config) int { return c.size() }
+	s.shares.weigh = func(key string, p *SharePartition) int { return len(key) + p.size() }
 }
 
 // ClientBytes is about what offsets, groups, transactional ids and settings take of memory.
 func (v *View) ClientBytes() int {
-	return v.offsets.weight + v.staged.weight + v.groups.weight + v.transactions.weight + v.configs.weight
+	return v.offsets.weight + v.staged.weight + v.groups.weight + v.transactions.weight + v.configs.weight + v.shares.weight
 }
 
 // Full is why there is no room for a client's command when ClientBytes may be most (0: any number); "" if there is, or if it needs none.
@@ -167,6 +170,8 @@ func (v *View) grows(c *statepb.Command) int {
 		if p := ParsePath(b.CreateZnode.Path); p.Kind == PathOffset {
 			return rowSize
 		}
+	case *statepb.Command_SetShareOffsets:
+		return v.growsByShares(b.SetShareOffsets)
 	case *statepb.Command_InitTransactionalId:
 		if _, ok := v.Transaction(b.InitTransactionalId.Id); !ok {
 			return (&Transaction{ID: b.InitTransactionalId.Id}).size()
@@ -191,6 +196,20 @@ func (v *View) growsByOffsets(c *statepb.CommitOffsets) (n int) {
 			n += max(len(it.Metadata)-len(old.Metadata), 0) // who commits changes with each address
 		} else {
 			n += rowSize + len(it.Metadata) + len(c.By)
+		}
+	}
+	return n
+}
+
+func (v *View) growsByShares(c *statepb.SetShareOffsets) (n int) {
+	if _, ok := v.Group(c.Group); !ok && len(c.Offsets) > 0 {
+		n = (&Group{Name: c.Group}).size()
+	}
+	for _, o := range c.Offsets {
+		if t, ok := v.Topic(o.Topic); ok {
+			if _, had := v.SharePartition(c.Group, t.ID, o.Partition); !had {
+				n += rowSize + len(c.Group)
+			}
 		}
 	}
 	return n
