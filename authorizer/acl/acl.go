@@ -5,6 +5,7 @@
 package acl
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -107,7 +108,17 @@ type Policy struct {
 type Client struct{ Principal, Host string }
 
 func (e *Entry) means(c Client) bool {
-	return (e.Principal == c.Principal || e.Principal == everyone) && (e.Host == c.Host || e.Host == every)
+	return (e.Principal == c.Principal || e.Principal == everyone) && (e.Host == c.Host || e.Host == every || sameIPv6(e.Host, c.Host))
+}
+
+// sameIPv6 says that two texts are one address. Java writes 0:0:0:0:0:0:0:1 where Go writes ::1.
+func sameIPv6(a, b string) bool {
+	if !strings.Contains(a, ":") || !strings.Contains(b, ":") {
+		return false
+	}
+	x, err := netip.ParseAddr(a)
+	y, _ := netip.ParseAddr(b)
+	return err == nil && x == y
 }
 
 // covers says whether an entry speaks of an operation. Who is allowed to use something may also see it; who is denied to may still do that.

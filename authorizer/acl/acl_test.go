@@ -136,3 +136,20 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+// Lists from Kafka have addresses of IPv6 as Java writes them. One that denies has to count, however it is written.
+func TestAddressesCountHoweverTheyAreWritten(t *testing.T) {
+	for _, c := range []struct {
+		listed, client string
+		same           bool
+	}{
+		{"0:0:0:0:0:0:0:1", "::1", true}, {"2001:DB8:0:0:0:0:0:1", "2001:db8::1", true}, {"2001:db8::1", "2001:db8::1", true},
+		{"2001:db8:0:0:0:0:0:2", "2001:db8::1", false}, {"no:address", "nor:this", false}, {"::1", "127.0.0.1", false},
+	} {
+		r := NewRules(map[Pattern][]Entry{{Type: Topic, Name: "t"}: {
+			{Principal: everyone, Host: every, Operation: All, Allow: true}, {Principal: everyone, Host: c.listed, Operation: All}}})
+		if denied := !new(Policy).Allowed(r, Client{Principal: "User:ann", Host: c.client}, Read, Topic, "t"); denied != c.same {
+			t.Errorf("a list denies %s, and %s is denied: %t", c.listed, c.client, denied)
+		}
+	}
+}
