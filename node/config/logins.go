@@ -19,8 +19,8 @@ const (
 // mechanisms of SASL that are served.
 var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", oauthBearer, gssapi}
 
-// jaasOption is an option of a login module: user_alice="secret".
-var jaasOption = regexp.MustCompile(`([^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
+// jaasOption is an option of a login module: user_alice="secret". Or it is a comment, which names nothing.
+var jaasOption = regexp.MustCompile(`(?s:/\*.*?(?:\*/|$))|//.*|([^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
 
 // jaasOptions are the options of a JAAS configuration.
 func jaasOptions(config string) map[string]string {
@@ -31,11 +31,11 @@ func jaasOptions(config string) map[string]string {
 	return out
 }
 
-// jaasUsers are the users that a JAAS configuration names, with their passwords.
+// jaasUsers are the users that a JAAS configuration names, with their passwords. An empty one lets nobody in, as in Kafka.
 func jaasUsers(config string) map[string]string {
 	out := map[string]string{}
 	for name, password := range jaasOptions(config) {
-		if user, ok := strings.CutPrefix(name, "user_"); ok {
+		if user, ok := strings.CutPrefix(name, "user_"); ok && password != "" {
 			out[user] = password
 		}
 	}
