@@ -40,7 +40,7 @@ func (h *telemetryHandlers) take(who *telemetry.Client, conn uint64, req *kmsg.P
 	if pushed != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.clients.Keep(time.Now(), who.Instance, &w, pushed)
+		h.clients.Keep(time.Now(), who, &w, pushed)
 	}
 	return refused
 }

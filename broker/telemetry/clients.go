@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -30,11 +31,19 @@ const least = time.Minute
 
 // Clients are those that have asked this broker what to push. One goroutine at a time may use it.
 type Clients struct {
-	all     map[InstanceID]*client
-	conns   map[uint64]InstanceID // by connection: the client that came with it
-	values  int                   // of all clients
+	all     map[key]*client
+	conns   map[uint64]key // by connection: the client that came with it
+	values  int            // of all clients
 	dropped uint64
 }
+
+// key tells clients apart. The instance id alone would not: anybody may read it in /metrics.
+type key struct {
+	instance InstanceID
+	address  string
+}
+
+func (c *Client) key() key { return key{c.Instance, c.Address} }
 
 // client is one of them. The rules of its times and errors are those of org.apache.kafka.server.ClientMetricsManager.
 type client struct {
@@ -51,7 +60,7 @@ type client struct {
 
 // New returns Clients without any.
 func New() *Clients {
-	return &Clients{all: map[InstanceID]*client{}, conns: map[uint64]InstanceID{}}
+	return &Clients{all: map[key]*client{}, conns: map[uint64]key{}}
 }
 
 // Ask is GetTelemetrySubscriptions of a client that came by a connection.
@@ -108,8 +117,8 @@ func (cl *client) refuses(now time.Time, w *Wanted, req *kmsg.PushTelemetryReque
 }
 
 // Keep takes what was read of a client's push, unless the client is forgotten or is to push something else by now.
-func (c *Clients) Keep(now time.Time, who InstanceID, w *Wanted, push *Pushed) {
-	cl := c.all[who]
+func (c *Clients) Keep(now time.Time, who *Client, w *Wanted, push *Pushed) {
+	cl := c.all[who.key()]
 	if cl == nil || cl.subscription != w.ID {
 		return
 	}
@@ -130,11 +139,11 @@ func (c *Clients) Keep(now time.Time, who InstanceID, w *Wanted, push *Pushed) {
 
 // client returns what is known of a client. One that is new, comes back, or is to push something else begins anew.
 func (c *Clients) client(now time.Time, who *Client, conn uint64, w *Wanted) *client {
-	cl := c.all[who.Instance]
+	cl := c.all[who.key()]
 	if cl == nil {
 		c.makeRoom(now)
 		cl = &client{}
-		c.all[who.Instance] = cl
+		c.all[who.key()] = cl
 	}
 	if cl.subscription != w.ID {
 		c.empty(cl)
@@ -142,7 +151,7 @@ func (c *Clients) client(now time.Time, who *Client, conn uint64, w *Wanted) *cl
 	if cl.conn == 0 || cl.subscription != w.ID {
 		id := strings.ToValidUTF8(who.ID[:min(len(who.ID), maxName)], "?")
 		*cl = client{id: strings.Clone(id), address: who.Address, conn: conn, subscription: w.ID, values: cl.values}
-		c.conns[conn] = who.Instance
+		c.conns[conn] = who.key()
 	}
 	cl.until = now.Add(max(least, 3*w.Interval))
 	return cl
@@ -165,7 +174,7 @@ func (c *Clients) forget(now time.Time) {
 	}
 }
 
-func (c *Clients) drop(id InstanceID) {
+func (c *Clients) drop(id key) {
 	c.empty(c.all[id])
 	delete(c.all, id)
 }
@@ -216,7 +225,8 @@ func largest(sums map[string]int) (address string) {
 	return address
 }
 
-// makeRoom lets one more client in. Without room one goes of the address that has most: that which would be forgotten first.
+// makeRoom lets one more client in. Without room some go of the address that has most: those that would be forgotten first.
+// It is one in 64 of them, so that not each request has all clients looked at.
 func (c *Clients) makeRoom(now time.Time) {
 	if len(c.all) < maxClients {
 		return
@@ -226,14 +236,20 @@ func (c *Clients) makeRoom(now time.Time) {
 		return
 	}
 	most := largest(c.byAddress(func(*client) int { return 1 }))
-	var first InstanceID
-	var until time.Time
+	type known struct {
+		id    key
+		until time.Time
+	}
+	var its []known
 	for id, cl := range c.all {
-		if cl.address == most && (until.IsZero() || cl.until.Before(until)) {
-			first, until = id, cl.until
+		if cl.address == most {
+			its = append(its, known{id, cl.until})
 		}
 	}
-	c.drop(first)
+	slices.SortFunc(its, func(a, b known) int { return a.until.Compare(b.until) })
+	for _, k := range its[:max(1, len(its)/64)] {
+		c.drop(k.id)
+	}
 }
 
 // Value is a metric of a client as it is shown.
@@ -252,7 +268,7 @@ func (c *Clients) Values(now time.Time) (all []Value, dropped uint64) {
 			if p.kind != increase && !now.Before(cl.stale) {
 				continue
 			}
-			all = append(all, Value{id, cl.id, cl.address, name, p.value})
+			all = append(all, Value{id.instance, cl.id, cl.address, name, p.value})
 		}
 	}
 	return all, c.dropped

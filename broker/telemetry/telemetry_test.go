@@ -89,7 +89,7 @@ func (p *pusher) push(data []byte, codec record.Codec) *kerr.Error {
 	}
 	pushed, refused := p.reader.Read(&w, req)
 	if pushed != nil {
-		p.of.Keep(p.now, p.who.Instance, &w, pushed)
+		p.of.Keep(p.now, &p.who, &w, pushed)
 	}
 	return refused
 }
@@ -200,7 +200,7 @@ func TestWhatClientsMakeUpIsBounded(t *testing.T) {
 	for i := range maxClients + 100 {
 		binary.BigEndian.PutUint32(p.who.Instance[:], uint32(i+1))
 		p.conn = uint64(i + 1)
-		if i == maxClients { // from now on the one that was heard of longest ago makes room
+		if i == maxClients { // from now on those that were heard of longest ago make room
 			push = metrics(many...)
 		}
 		if refused := p.push(push, record.None); refused != nil {
@@ -209,7 +209,7 @@ func TestWhatClientsMakeUpIsBounded(t *testing.T) {
 		p.now = p.now.Add(time.Microsecond - time.Second)
 	}
 	all, dropped := p.of.Values(p.now)
-	if len(p.of.all) != maxClients || len(all) > maxValues || len(all) < maxValues-maxMetrics || dropped < maxValues {
+	if len(p.of.all) > maxClients || len(p.of.all) < maxClients-maxClients/64 || len(all) > maxValues || len(all) < maxValues-maxMetrics || dropped < maxValues {
 		t.Errorf("%d clients with %d values, %d dropped", len(p.of.all), len(all), dropped)
 	}
 	if id := all[0].ClientID; len(id) > maxName {
@@ -347,5 +347,39 @@ func TestNobodyEndsThePushesOfAnother(t *testing.T) {
 	c.Push(now, who, 2, subs, &kmsg.PushTelemetryRequest{SubscriptionID: w.ID, Terminating: true})
 	if _, refused := c.Push(now.Add(w.Interval), who, 1, subs, &kmsg.PushTelemetryRequest{SubscriptionID: w.ID}); refused != nil {
 		t.Error(refused)
+	}
+}
+
+// Anybody may read a client's instance id in /metrics. What he pushes with it is shown as his own, and does not hold the client up.
+func TestNobodyPushesAsAnother(t *testing.T) {
+	p := newPusher(t)
+	p.who.Address = "client"
+	stranger := *p
+	stranger.who.Address, stranger.conn, stranger.now = "stranger", 2, p.now.Add(time.Second)
+	for i, p := range []*pusher{p, &stranger, p} {
+		if refused := p.push(metrics(gaugeOf("lag", float64(i))), record.None); refused != nil {
+			t.Errorf("push %d: %v", i, refused)
+		}
+	}
+	got := map[string]float64{}
+	all, _ := p.of.Values(p.now)
+	for _, v := range all {
+		got[v.Address] = v.Value
+	}
+	if got["client"] != 2 || got["stranger"] != 1 {
+		t.Errorf("shown: %v", got)
+	}
+}
+
+// To find room all clients are looked at. A request of 30 bytes must not get that done each time.
+func TestRoomIsMadeForManyAtOnce(t *testing.T) {
+	c := New()
+	for i := range maxClients + 1 {
+		var who Client
+		binary.BigEndian.PutUint32(who.Instance[:], uint32(i))
+		c.Ask(start, &who, 1, nil)
+	}
+	if free := maxClients - len(c.all); free < 100 || free > 1000 {
+		t.Errorf("room for %d", free)
 	}
 }
