@@ -132,7 +132,7 @@ func (f *Filter) Match(topic string) bool {
 	left := maxSteps
 	match = f.run(topic, &left)
 	if left < 0 && f.costly == nil {
-		f.costly = fmt.Errorf("it is too complex: topic %s cannot be matched in %d steps", topic, maxSteps)
+		f.costly = fmt.Errorf("it is too complex: a topic cannot be matched in %d steps", maxSteps) // the client may have no right to its name
 	}
 	if len(f.known) >= maxKnown/8 {
 		clear(f.known)

@@ -95,3 +95,15 @@ func TestCostIsBounded(t *testing.T) {
 		t.Errorf("%d filters with %d names are remembered", len(filters.all), filters.known)
 	}
 }
+
+// The error goes to the client, who may have no right to know of the topic.
+func TestErrorNamesNoTopic(t *testing.T) {
+	f, err := Compile("[^m]" + strings.Repeat(".?", 12_000))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Match("hidden")
+	if err := f.Err(); err == nil || strings.Contains(err.Error(), "hidden") {
+		t.Errorf("the error is: %v", err)
+	}
+}
