@@ -76,7 +76,7 @@ func latin1(s string) string {
 	return string(b)
 }
 
-// parse takes a list of name=value apart; values may be in quotes.
+// parse takes a list of name=value apart; values may be in quotes. Its errors repeat nothing: a client of another mechanism sends its password.
 func parse(s string) (map[string]string, error) {
 	if !utf8.ValidString(s) {
 		return nil, errors.New("the response is no UTF-8")
@@ -86,11 +86,11 @@ func parse(s string) (map[string]string, error) {
 		name, rest, ok := strings.Cut(s, "=")
 		name = strings.ToLower(strings.TrimSpace(name))
 		if _, twice := out[name]; !ok || twice {
-			return nil, fmt.Errorf("the response has no value for %.100q, or two", name)
+			return nil, errors.New("the response is not of DIGEST-MD5: a name in it has no value, or two")
 		}
 		var value string
 		if value, s, ok = cutValue(strings.TrimLeft(rest, " ")); !ok {
-			return nil, fmt.Errorf("the value of %.100q does not end", name)
+			return nil, errors.New("the response is not of DIGEST-MD5: a value in it does not end")
 		}
 		out[name] = value
 	}

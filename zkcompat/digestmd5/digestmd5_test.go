@@ -56,6 +56,15 @@ func TestOtherResponses(t *testing.T) {
 	}
 }
 
+// Errors go to the log, and a client of another mechanism sends its password.
+func TestErrorsRepeatNoPassword(t *testing.T) {
+	for _, r := range []string{"\x00alice\x00secret", "\x00alice\x00secret=\"1"} {
+		if _, _, err := Verify([]byte(r), "n", is("secret")); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: %v", r, err)
+		}
+	}
+}
+
 func FuzzVerify(f *testing.F) {
 	f.Add([]byte(toAlice))
 	f.Add([]byte(`username="a\"b" , nc = 1`))
