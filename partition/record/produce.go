@@ -264,7 +264,7 @@ func (in *legacyInput) add(outer *message, rec *Record) error {
 	if err := in.rules.checkKey(rec); err != nil {
 		return err
 	}
-	if size := len(in.bytes) + len(rec.Key) + len(rec.Value); size > in.most {
+	if size := len(in.bytes) + len(rec.Key) + len(rec.Value) + len(in.ends)*msgOverhead(0); size > in.most { // empty ones take memory too
 		return tooLarge(size, in.most)
 	}
 	lr := legacyRecord{timestamp: rec.Timestamp, key: -1, value: -1}

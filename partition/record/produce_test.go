@@ -612,6 +612,19 @@ func TestManyBombsInOneSet(t *testing.T) {
 	}
 }
 
+// Messages without a key and a value take memory too, and pack best.
+func TestEmptyMessagesCount(t *testing.T) {
+	const most = 1 << 20
+	bomb := set(wrap(t, Gzip, message{magic: 0}, bytes.Repeat(set(message{magic: 0}), most/2/msgOverhead(0))))
+	c, rules := NewCodecs(most), ProduceRules{Version: 0, MaxBatchBytes: most, Now: testNow}
+	if _, err := c.PrepareProduce(bomb, rules); err != nil {
+		t.Errorf("one: %v", err)
+	}
+	if p, err := c.PrepareProduce(bytes.Repeat(bomb, 20), rules); !errors.Is(err, ErrTooLarge) {
+		t.Errorf("%d bytes made %d records: %v", 20*len(bomb), p.Records, err)
+	}
+}
+
 // The records for which a batch is refused are named, whether it is packed or not; too many are not.
 func TestProduceBlamesRecords(t *testing.T) {
 	good, keyless, late := Record{Timestamp: testNow, Key: []byte("k")}, Record{Timestamp: testNow}, Record{Timestamp: testNow + 1001, Key: []byte("k")}
