@@ -109,3 +109,6 @@ func (r *Replacement) replace(s string, most int) string {
 	}
 	return out.String() + s[at:]
 }
+
+// Lower makes small letters. An I with a dot keeps it, as in Java: Go would make a plain i, and so another's name.
+func Lower(s string) string { return strings.ToLower(strings.ReplaceAll(s, "\u0130", "i\u0307")) }

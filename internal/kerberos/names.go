@@ -35,7 +35,7 @@ func ParseNames(rules []string) (out Names, err error) {
 		if m == nil {
 			return nil, fmt.Errorf("%q is neither DEFAULT nor like RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
 		}
-		r := nameRule{text: text, form: m[2], all: m[7] != "", letters: map[string]func(string) string{"L": strings.ToLower, "U": strings.ToUpper}[m[8]]}
+		r := nameRule{text: text, form: m[2], all: m[7] != "", letters: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[8]]}
 		r.parts, _ = strconv.Atoi(m[1]) // nobody has so many that they are no number
 		for _, p := range parameter.FindAllString(r.form, -1) {
 			if n, err := strconv.Atoi(p[1:]); err != nil || n > r.parts {

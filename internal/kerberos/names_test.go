@@ -64,3 +64,12 @@ func TestNamesAreKafkas(t *testing.T) {
 		}
 	}
 }
+
+// Go makes a plain i of an I with a dot. Java keeps the dot, and so the name stays another.
+func TestDottedIStaysAnotherLetter(t *testing.T) {
+	rules, err := ParseNames([]string{"RULE:[1:$1]/L"})
+	must(t, err)
+	if name, err := rules.user([]string{"adm\u0130n"}, home, home); err != nil || name != "admi\u0307n" {
+		t.Errorf("%+q, %v", name, err)
+	}
+}

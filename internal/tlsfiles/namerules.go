@@ -31,7 +31,7 @@ func ParseNameRules(text string) (rules NameRules, err error) {
 			return nil, fmt.Errorf("%q is no RULE:pattern/replacement/, with L or U after it or not, and not DEFAULT", rest)
 		}
 		rest = strings.TrimSpace(rest[len(m[0]):])
-		r := nameRule{letters: map[string]func(string) string{"L": strings.ToLower, "U": strings.ToUpper}[m[3]]}
+		r := nameRule{letters: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[3]]}
 		if strings.Contains(m[0], "RULE:") {
 			if r.Replacement, err = javaregexp.Compile(m[1], m[2]); err != nil {
 				return nil, err

@@ -66,3 +66,11 @@ func TestNameRulesAreKafkas(t *testing.T) {
 		}
 	}
 }
+
+// Go makes a plain i of an I with a dot. Java keeps the dot, and so the name stays another.
+func TestDottedIStaysAnotherLetter(t *testing.T) {
+	rules, err := ParseNameRules("RULE:^CN=(.*?),.*$/$1/L")
+	if name, _ := rules.Name("CN=adm\u0130n,O=Acme"); err != nil || name != "admi\u0307n" {
+		t.Errorf("%+q, %v", name, err)
+	}
+}
