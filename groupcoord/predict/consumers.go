@@ -49,6 +49,9 @@ const maxStreams = 10_000
 // maxAllStreams bounds it for a group, over all topics.
 const maxAllStreams = 200_000
 
+// usualID is for how many bytes of a member's id each of its streams counts once more: their names repeat it.
+const usualID = 256
+
 // javaPattern is a topic filter as kafka.consumer.TopicFilter reads it: quotes and blanks are dropped, a comma is an alternative,
 // and the whole name must match. What Java and Go read differently is refused.
 func javaPattern(raw string) (func(topic string) bool, error) {
@@ -104,7 +107,7 @@ func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 			return nil, err
 		}
 		for _, n := range m.Streams {
-			all += n
+			all += n * (1 + len(m.ID)/usualID)
 		}
 		if all > maxAllStreams {
 			return nil, fmt.Errorf("the group's members ask for more than %d streams in all", maxAllStreams)

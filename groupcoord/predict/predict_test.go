@@ -350,3 +350,13 @@ func TestUnknownLayoutIsAllTheirs(t *testing.T) {
 		t.Error("of static subscriptions their topics are theirs, and no more")
 	}
 }
+
+// Each stream has a name of its own, with its member's id in it.
+func TestLongIDsAreNotMultiplied(t *testing.T) {
+	reg := state.Registration{Dialect: state.DialectJVM, Pattern: "static", Topics: []state.Subscription{{Topic: "t", Threads: maxStreams}}}
+	for length, taken := range map[int]bool{200: true, 100_000: false} {
+		if _, err := MembersOf([]Consumer{{strings.Repeat("a", length), reg}}, nil); (err == nil) != taken {
+			t.Errorf("an id of %d bytes, %d times: %v", length, maxStreams, err)
+		}
+	}
+}
