@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 )
@@ -49,11 +50,11 @@ func (a *app) clusterBackup() *cobra.Command {
 
 // writeWhole makes a file for its owner alone, which has its name only when it is complete.
 func writeWhole(name string, from io.Reader) (size int64, err error) {
-	part := name + ".part"
-	f, err := os.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part*") // a file that is there already may be another's
 	if err != nil {
 		return 0, err
 	}
+	part := f.Name()
 	defer func() {
 		if err != nil {
 			_ = f.Close()

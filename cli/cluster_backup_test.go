@@ -1,0 +1,22 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Somebody has put a file where a backup might be begun. He does not get to read it.
+func TestBackupIsItsOwnersAlone(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "metadata")
+	if err := os.WriteFile(name+".part", nil, 0o666); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := writeWhole(name, strings.NewReader("secret")); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the backup is %v, %v", info, err)
+	}
+}
