@@ -40,7 +40,7 @@ func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *k
 			told = invalidToken
 		}
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &told
-		c.login.refused = true
+		c.login.refusal = refused
 	} else {
 		resp.SASLAuthBytes, resp.SessionLifetimeMillis = answer, c.login.lasts().Milliseconds()
 	}

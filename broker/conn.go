@@ -151,7 +151,7 @@ func (c *conn) read(ctx context.Context) error {
 	}
 	defer fr.done()
 	for {
-		if c.login != nil && c.login.refused {
+		if c.login != nil && c.login.refusal != "" {
 			<-ctx.Done() // the writer ends the connection when the client has been told
 			return context.Cause(ctx)
 		}
@@ -181,7 +181,7 @@ func (c *conn) read(ctx context.Context) error {
 
 // endOf is why the reader ends, and has the log say so.
 func (c *conn) endOf(ctx context.Context, f *frame, err error) error {
-	if c.login != nil && c.login.denied != nil { // the client may have gone away instead of confirming it
+	if c.login != nil && c.login.denied != nil && c.login.refusal == "" { // the client may have gone away instead of confirming it
 		f, err = &frame{key: saslAuthenticateKey}, refuse("login", "login by OAUTHBEARER refused: %v", c.login.denied)
 	}
 	c.logEnd(ctx, f, err)
@@ -303,6 +303,9 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 	done := cl.working()
 	sl.turn = c.srv.begin(countWaits(ctx, cl), cl, req)
 	done()
+	if c.login != nil && c.login.refusal != "" {
+		c.logRefusal(cl.clientID, f.version)
+	}
 	if cl.limited && f.key == produceKey {
 		rest := c.srv.throttle.take(quota.Produced, cl, float64(len(f.body)))
 		cl.owes(rest)
@@ -436,7 +439,9 @@ func (c *conn) write(ctx context.Context) {
 		c.observe(sl.call, resp, time.Since(sl.call.arrived))
 		if sl.call.hangUp != "" {
 			out.flush()
-			c.logClosed("hung up", sl.call.hangUp, sl.call.clientID, sl.call.api.key, sl.call.version)
+			if sl.call.api.key != saslAuthenticateKey { // see logRefusal
+				c.logClosed("hung up", sl.call.hangUp, sl.call.clientID, sl.call.api.key, sl.call.version)
+			}
 			return
 		}
 	}

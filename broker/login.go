@@ -59,7 +59,8 @@ type login struct {
 	identity
 	ends    atomic.Pointer[time.Time] // until, for others than the reader
 	by      string                    // the mechanism that user logged in by
-	refused bool                      // nothing more is read, and the connection ends when its answers are written
+	tried   string                    // the user whose password the last login was for, if there is such a user
+	refusal string                    // why the login was refused: nothing more is read, and the connection ends when its answers are written
 }
 
 // identity is who has logged in.
@@ -74,7 +75,7 @@ func (l *login) open() bool { return l.user == "" || !l.until.IsZero() }
 
 // begin agrees on a mechanism.
 func (l *login) begin(mechanism string, version int16) bool {
-	l.scram, l.ticket, l.denied, l.mechanism, l.bare = nil, nil, nil, "", false
+	l.scram, l.ticket, l.denied, l.mechanism, l.tried, l.bare = nil, nil, nil, "", "", false
 	if !slices.Contains(l.sasl.Mechanisms, mechanism) {
 		return false
 	}
@@ -144,7 +145,9 @@ func (l *login) ask(ctx context.Context, v *state.View, token []byte) (answer []
 			return nil, who, errLogin
 		}
 		l.scram = &scramLogin{tokenKey: l.tokenKey}
-		answer, err = l.scram.begin(v, l.mechanism, string(token))
+		if answer, err = l.scram.begin(v, l.mechanism, string(token)); err == nil {
+			l.tried = l.scram.who.user
+		}
 		return answer, who, err
 	}
 	if !l.scram.counts(v) { // the client decides how long ago it began
@@ -189,6 +192,9 @@ func (l *login) plain(token []byte) (string, error) {
 	}
 	user := string(parts[1])
 	want, known := l.sasl.Passwords[user]
+	if known {
+		l.tried = user
+	}
 	if same := subtle.ConstantTimeCompare([]byte(want), parts[2]) == 1; !known || !same {
 		return "", errLogin
 	}
@@ -227,6 +233,15 @@ func verifier(v *state.View, user, mechanism string) (c credentials, err error) 
 	return c, nil
 }
 
+// logRefusal writes the line of a refused login at once, for its client may not wait for the answer. A name that is nobody's is left out: it may be a password.
+func (c *conn) logRefusal(client string, version int16) {
+	msg := c.login.refusal
+	if c.login.tried != "" {
+		msg += ", for user " + clip(c.login.tried)
+	}
+	c.logClosed("login refused", msg, client, saslAuthenticateKey, version)
+}
+
 // bareToken is an answer without a response around it.
 type bareToken struct{ *kmsg.SASLAuthenticateResponse }
 
@@ -256,8 +271,10 @@ func (c *conn) readBare(ctx context.Context, in io.Reader) error {
 func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 	answer, err := c.login.step(ctx, c.srv.deps.Views.View(), token)
 	if err != nil {
+		c.login.refusal = fmt.Sprintf("login refused: %v", err)
+		c.logRefusal("", 0)
 		c.srv.afterRefusal(ctx)
-		return slot{}, refuse("login", "login refused: %v", err) // such clients take the end for an answer
+		return slot{}, errLogin // such clients take the end for an answer
 	}
 	if c.login.mechanism == "" && c.login.by == gssapi {
 		return slot{}, nil // the client has the last word

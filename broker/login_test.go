@@ -334,3 +334,27 @@ func TestLoginThatLasts(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// The log has a wrong password before its client is answered, who may not wait for that. It names the user, if there is one.
+func TestRefusedLoginsAreLoggedAtOnce(t *testing.T) {
+	for _, version := range []int16{0, 1} {
+		for user, named := range map[string]bool{"ann": true, "s3cret": false} {
+			f := start(t, func(c *Config) { c.RefusalDelay = time.Hour })
+			f.closed(t)
+			c, token, line := f.dial(t), "\x00"+user+"\x00wrong", ""
+			ask[*kmsg.SASLHandshakeResponse](c, handshake(version, "PLAIN"))
+			if version == 0 {
+				c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(token))), token...))
+			} else {
+				c.send(authenticate(token))
+			}
+			waitFor(t, func() bool {
+				line += strings.Join(f.lines.take(), "\n")
+				return strings.Contains(line, errLogin.Error())
+			})
+			if strings.Contains(line, "user "+user) != named {
+				t.Errorf("handshake of version %d, user %s: %s", version, user, line)
+			}
+		}
+	}
+}
