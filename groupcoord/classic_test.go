@@ -2,6 +2,7 @@ package groupcoord
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -217,6 +218,14 @@ func TestRequestsGoStraight(t *testing.T) {
 	bad.GetClaimOwner().Name = "\xff"
 	if _, err := c.Do(within(t), bad); cluster.CodeOf(err) != codeMalformed {
 		t.Fatalf("a text that the log cannot carry: %v", err)
+	}
+}
+
+// A principal whose length does not fit does not come over as its beginning.
+func TestLongPrincipalIsNotCut(t *testing.T) {
+	who := acl.Client{Principal: "User:admin" + strings.Repeat("x", 1<<16)}
+	if _, err := encodeRequest(&core.Request{Kafka: &core.KafkaRequest{Body: joinAs("m", time.Minute), Client: who}}); err == nil {
+		t.Error("it is passed on")
 	}
 }
 

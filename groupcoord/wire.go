@@ -50,6 +50,9 @@ func encodeRequest(r *core.Request) ([]byte, error) {
 		parts = append(parts, k.Principal)
 	}
 	for _, s := range parts {
+		if len(s) > math.MaxUint16 { // its beginning would pass for the whole, and may be another's name
+			return nil, fmt.Errorf("groupcoord: a client's name of %d bytes is too long for the coordinator", len(s))
+		}
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(s))), s...)
 	}
 	return k.Body.AppendTo(b), nil
