@@ -181,7 +181,10 @@ func (c *conn) read(ctx context.Context) error {
 
 // endOf is why the reader ends, and has the log say so.
 func (c *conn) endOf(ctx context.Context, f *frame, err error) error {
-	if c.login != nil && c.login.denied != nil && c.login.refusal == "" { // the client may have gone away instead of confirming it
+	if c.login != nil && c.login.refusal != "" {
+		return err // see logRefusal
+	}
+	if c.login != nil && c.login.denied != nil { // the client may have gone away instead of confirming it
 		f, err = &frame{key: saslAuthenticateKey}, refuse("login", "login by OAUTHBEARER refused: %v", c.login.denied)
 	}
 	c.logEnd(ctx, f, err)

@@ -274,7 +274,7 @@ func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 		c.login.refusal = fmt.Sprintf("login refused: %v", err)
 		c.logRefusal("", 0)
 		c.srv.afterRefusal(ctx)
-		return slot{}, errLogin // such clients take the end for an answer
+		return slot{}, refuse("login", "%s", c.login.refusal) // such clients take the end for an answer
 	}
 	if c.login.mechanism == "" && c.login.by == gssapi {
 		return slot{}, nil // the client has the last word
