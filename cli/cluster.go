@@ -164,8 +164,8 @@ const levelsHelp = `Level 2 unlocks:
   for operators   moving replicas, removing brokers, more kinds of quotas, clients' metrics, eligible leader replicas
 Level 3 unlocks mends of rare races: late offsets of transactions, and late registrations of brokers.
 From then on the other nodes also stop dialling one that was removed.
-Level 4 remembers each cluster recover, so that two of them do not overwrite each other. It makes the versions of topics' znodes exact in rare races.
-The metadata no longer has the passwords of new ZooKeeper sessions.`
+Level 4 unlocks mends of rare races: two recoveries that meet, versions of topics' znodes, and sessions of a node that was cut off.
+From then on the metadata no longer has the passwords of new ZooKeeper sessions.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort
