@@ -22,7 +22,7 @@ func (n *Node) goesOn(own config) bool {
 	return p.Recovered == 0 && !p.GivenUp && (n.Leader().ID != "" || p.Lost == "" && slices.Equal(own.voters, []id.DirectoryID{n.cfg.ID}))
 }
 
-// stands reports whether this node goes on with its recoveries. One that has not led yet, or that ends, holds none against another.
+// stands reports whether this node's recoveries count against another's. They do not before it has led, nor once it ends.
 func (n *Node) stands() bool {
 	p := n.stores.ballot.paper()
 	return p.Recovered == 0 && !p.GivenUp && p.Overtaken == ""

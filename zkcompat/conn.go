@@ -470,8 +470,8 @@ func (c *conn) wakeLocked() {
 	}
 }
 
-// awaitLeaderLocked waits while the leader does not hear from this node: an answer tells the client that its session lasts. Where reports are answered slowly,
-// what has been made by now goes out with one that is sent from now on: the leader knows of its requests then. False if the connection ended.
+// awaitLeaderLocked waits while the leader does not hear from this node: an answer tells the client that its session lasts.
+// An answered report that was sent after this call ends the wait, however long it took: it has named the session. False if the connection ended.
 func (c *conn) awaitLeaderLocked() bool {
 	if c.last || c.readOnly || c.s.leaderHears(c, lease.AnswersFor) {
 		return true

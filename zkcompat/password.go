@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// verifierMark tells a verifier from the password that a session of before state.SessionVerifierLevel has in its place.
+// verifierMark begins each verifier. Sessions from before state.SessionVerifierLevel have the password itself.
 const verifierMark = "\x00sha"
 
 // verifier is what the metadata keeps of a session's password. It has as many bytes. The password is random, so it needs no salt.

@@ -3,7 +3,7 @@ package lease
 import "time"
 
 // AnswersFor is how long a broker answers ZooKeeper clients, counted from the sending of an answered report. Later answers wait for the next one.
-// So the sessions of a broker that is lost need last only so much longer. The Raft leader reports to itself every 0.6 s.
+// The sessions of a lost broker get this much more time. It must exceed the 0.6 s between the Raft leader's reports to itself.
 const AnswersFor = 800 * time.Millisecond
 
 // Session is what a broker knows of a ZooKeeper session that is connected to it: the Raft leader does not expire it before a certain time.
