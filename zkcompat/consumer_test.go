@@ -33,9 +33,7 @@ func (f *fold) lead(t testing.TB, servers ...*zkcompat.Server) {
 				return
 			case <-time.After(100 * time.Millisecond):
 			}
-			f.mu.Lock()
-			v := f.s.View()
-			f.mu.Unlock()
+			v := f.view()
 			for _, s := range servers {
 				r := s.Touches()
 				for _, sid := range r.All() {

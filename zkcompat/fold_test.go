@@ -72,6 +72,13 @@ func (f *fold) raise(t testing.TB, level uint32) *fold {
 	return f
 }
 
+// view is the newest state. A node's own may lag behind what its clients have heard.
+func (f *fold) view() *state.View {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.s.View()
+}
+
 func (f *fold) apply(c *statepb.Command) *statepb.Result {
 	c.Version = state.CommandVersion
 	data, err := proto.Marshal(&statepb.Entry{ClockStepMs: 1, WallMs: time.Now().UnixMilli(), Commands: []*statepb.Command{c}})

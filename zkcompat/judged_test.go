@@ -202,7 +202,7 @@ func TestHeldClaimsNeedTheirRight(t *testing.T) {
 	if ended, got := client.closed(time.Minute); !ended || len(got) > 0 {
 		t.Fatalf("its claim goes on: %v", got)
 	}
-	if _, there := n.View().Session(id.SessionID(client.resp.SessionID)); there {
+	if _, there := f.view().Session(id.SessionID(client.resp.SessionID)); there {
 		t.Error("its session goes on, and what it claims may be granted yet")
 	}
 }

@@ -134,7 +134,7 @@ func TestMultiRegistersAConsumer(t *testing.T) {
 	c.wantMulti([]jute.Code{0, jute.NoNode}, register, checks("/none", -1))
 	c.wantMulti([]jute.Code{jute.BadArguments, jute.RuntimeInconsistency}, register, creates("/a", strings.Repeat("x", 64<<10), 0))
 	c.wantMulti(nil, register, creates("/a", "", 0))
-	if row, ok := n.View().Legacy("g"); !ok || len(row.Members) != 1 {
+	if row, ok := f.view().Legacy("g"); !ok || len(row.Members) != 1 {
 		t.Errorf("it was answered before its generation: %+v", row)
 	}
 }
