@@ -24,9 +24,8 @@ func (c *conn) countDescendants(r request) {
 	} else if _, ok := t.Node(path, c.observer()); !ok {
 		code = jute.NoNode
 	} else { // a large tree takes its time: changes of it do not wait for that
-		c.s.large.Lock()
+		c.awaitLarge()
 		count = c.descendants(t, path)
-		c.s.large.Unlock()
 	}
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, code }, func(b []byte) []byte { return jute.AppendInt(b, count) })
 	if code == jute.NoAuth {

@@ -165,3 +165,25 @@ func TestLongNamesAreListedInTurn(t *testing.T) {
 		t.Errorf("%v, %d bytes", m.Err, len(m.body))
 	}
 }
+
+// Answers are made faster than it is found out who does not take them: 55 connections that asked for long names took 1.5 GB.
+func TestAnswersDoNotPileUp(t *testing.T) {
+	const most = 2 << 20
+	s, addr := serve(t, newFold(t, 1).backend(t), func(c *zkcompat.Config) { c.MaxUnsent, c.TakeTimeout, c.Clock = most, time.Hour, &bootClock{} })
+	c := session(t, addr)
+	c.create("/long", "", 0)
+	for letter := range 6 {
+		c.create("/long/"+strings.Repeat(fmt.Sprint(letter), jute.MaxFrame*9/10), "", 0)
+	}
+	for range 8 {
+		deaf := session(t, addr)
+		_ = deaf.nc.(*net.TCPConn).SetReadBuffer(4 << 10)
+		deaf.send(jute.OpGetChildren, &jute.PathWatch{Path: "/long"})
+		_, _ = deaf.nc.Read(make([]byte, 1)) // it is answered, or closed
+		done := s.AnswerMuch()
+		unsent := s.Unsent()
+		if done(); unsent > 4*most {
+			t.Fatalf("the next answer may be made while %d bytes wait", unsent)
+		}
+	}
+}

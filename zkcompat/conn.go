@@ -48,8 +48,7 @@ type conn struct {
 	// Only drain touches these.
 	nonce  string          // of the login by DIGEST-MD5 that has begun
 	ticket *kerberos.Login // that has begun
-	quiet  time.Duration   // no log line before
-	muted  int             // log lines left out since the last
+	large  bool            // it has Server.large, until its answer is counted
 	reads  bucket
 	// listed is the generation of the last list of a group's members that it read.
 	listed *state.Legacy
@@ -120,6 +119,7 @@ func (c *conn) run() {
 	c.wg.Wait()
 	c.s.borrowed.Add(int64(-c.borrowed))
 	c.s.unbind(c)
+	c.s.judgeParting(c)
 }
 
 // note logs the end of the connection, in one line: err is what its reader met, ours why this side ended it.
@@ -312,6 +312,11 @@ func (c *conn) drain() {
 		c.mu.Unlock()
 
 		c.execute(r)
+		c.s.shed()
+		if c.large {
+			c.large = false
+			c.s.large.Unlock()
+		}
 
 		took, now := c.s.cfg.Clock.Boot()-r.came, c.s.cfg.Clock.Now()
 		c.mu.Lock()
@@ -327,6 +332,14 @@ func (c *conn) drain() {
 		}
 		c.cond.Broadcast()
 		c.mu.Unlock()
+	}
+}
+
+// awaitLarge waits until no other client is given a large answer. The turn ends with the request.
+func (c *conn) awaitLarge() {
+	if !c.large {
+		c.s.large.Lock()
+		c.large = true
 	}
 }
 

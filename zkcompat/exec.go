@@ -2,7 +2,7 @@ package zkcompat
 
 import (
 	"errors"
-	"time"
+	"log/slog"
 
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
@@ -69,20 +69,9 @@ func (c *conn) unserved(r request) {
 	c.reply(r.Xid, jute.Unimplemented)
 }
 
-// warn logs about this client, once a second at most: one that repeats itself for ever must not fill the disk. Only drain
-// calls it.
+// warn logs about this client.
 func (c *conn) warn(what string, args ...any) {
-	now := c.s.cfg.Clock.Boot()
-	if c.quiet > now {
-		c.muted++
-		return
-	}
-	args = append(args, "remote", c.nc.RemoteAddr(), "session", c.sessionName())
-	if c.muted > 0 {
-		args = append(args, "muted", c.muted)
-	}
-	c.quiet, c.muted = now+time.Second, 0
-	c.s.cfg.Log.Warn("zookeeper: "+what, args...)
+	c.s.say(slog.LevelWarn, fault{host: hostOf(c.nc), why: what}, what, append(args, "remote", c.nc.RemoteAddr(), "session", c.sessionName())...)
 }
 
 // malformed answers a request whose body could not be read, as ZooKeeper does.

@@ -5,3 +5,6 @@ func (s *Server) AnswerMuch() (done func()) {
 	s.large.Lock()
 	return s.large.Unlock
 }
+
+// Unsent is what all clients have still to take, in bytes.
+func (s *Server) Unsent() int64 { return s.unsent.Load() }

@@ -73,6 +73,9 @@ func (c *conn) attach(ctx context.Context, req *jute.ConnectRequest) (Session, e
 	if req.SessionID == 0 {
 		return c.s.cfg.Backend.OpenSession(ctx, timeout, host)
 	}
+	if c.s.escapes.tooMany(id.SessionID(req.SessionID)) {
+		return Session{}, fmt.Errorf("session 0x%x holds what its last %d connections here had no right to: this node does not renew it", uint64(req.SessionID), mostEscapes)
+	}
 	return c.s.cfg.Backend.AttachSession(ctx, id.SessionID(req.SessionID), req.Password, timeout, host)
 }
 

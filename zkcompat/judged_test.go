@@ -11,6 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -204,5 +205,47 @@ func TestHeldClaimsNeedTheirRight(t *testing.T) {
 	}
 	if _, there := f.view().Session(id.SessionID(client.resp.SessionID)); there {
 		t.Error("its session goes on, and what it claims may be granted yet")
+	}
+}
+
+// A session lives by connecting alone, and each connection may be over before it is looked at.
+func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
+	b := newFold(t, 1).backend(t)
+	g := guard(t, b, b, func(c *zkcompat.Config) { withUsers(c); c.HandshakeTimeout = time.Hour })
+	g.make("/consumers/g/owners/t", "")
+	root := session(t, g.closed)
+	root.logIn("root", "r")
+	root.create("/consumers/g/owners/t/0", "m-0", jute.FlagEphemeral)
+	comeBack := func() (*rawClient, error) {
+		c := dialRaw(t, g.closed)
+		return c, c.handshake(jute.ConnectRequest{TimeoutMs: 10_000, SessionID: root.resp.SessionID, Password: root.resp.Password})
+	}
+	leave := func(c *rawClient) {
+		_ = c.nc.Close()
+		testtool.Eventually(t, time.Minute, func() error {
+			if n := g.server.Stats().Connections; n > 0 {
+				return fmt.Errorf("%d connections", n)
+			}
+			return nil
+		})
+	}
+	leave(root)
+	// Who logs in may lose connections before he has.
+	for _, logsIn := range []bool{false, false, true, false, false, true, false, false, false} {
+		c, err := comeBack()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if logsIn {
+			c.logIn("root", "r")
+		}
+		leave(c)
+	}
+	before, _ := b.Sync(t.Context())
+	if _, err := comeBack(); err == nil {
+		t.Error("a client that never says who it is keeps its claim")
+	}
+	if after, _ := b.Sync(t.Context()); after != before+1 {
+		t.Error("its session was renewed")
 	}
 }

@@ -90,3 +90,40 @@ func TestRefusalsAreInTheLog(t *testing.T) {
 		}
 	}
 }
+
+// Connections cost nothing: what is said of a client is limited by its address.
+func TestWarningsAreLimitedByAddress(t *testing.T) {
+	var log testtool.Log
+	_, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	begin := time.Now()
+	for range 20 * loglimit.Burst {
+		c := session(t, addr)
+		c.call(jute.Op(999), nil)
+		c.call(jute.OpAuth, &jute.AuthRequest{Scheme: "none"})
+		_ = c.nc.Close()
+	}
+	most := loglimit.Burst + 1 + int(time.Since(begin)/loglimit.Every)
+	for _, line := range []string{"is not served", "is not known"} {
+		if n := strings.Count(log.String(), line); n < 1 || n > most {
+			t.Errorf("%d lines say %q, %d are the most", n, line, most)
+		}
+	}
+}
+
+// A list that would go by itself would go without a line in the log.
+func TestRightsDoNotGoByThemselves(t *testing.T) {
+	b := newFold(t, 1).raise(t, state.TransientLevel).backend(t)
+	g := guard(t, b, b, nil)
+	for _, dir := range []string{"/kafka-acl/Topic", "/kafka-acl-extended/prefixed/Topic"} {
+		g.make(dir, "")
+		list := jute.CreateRequest{Path: dir + "/t", ACL: jute.OpenACL}
+		ephemeral, container, timed := list, list, jute.CreateTTLRequest{CreateRequest: list, TTL: 1000}
+		ephemeral.Flags, container.Flags, timed.Flags = jute.FlagEphemeral, jute.FlagContainer, jute.FlagTTL
+		for op, body := range map[jute.Op]appender{jute.OpCreate: &ephemeral, jute.OpContainer: &container, jute.OpCreateTTL: &timed} {
+			if m, _ := g.root.call(op, body); m.Err != jute.NoAuth {
+				t.Errorf("%v below %s: %v", op, dir, m.Err)
+			}
+		}
+		g.root.must(jute.OpCreate, &list)
+	}
+}

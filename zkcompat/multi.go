@@ -225,8 +225,7 @@ func (m multi) read() {
 	}
 	var denied []int
 	c.answer(func(Tree) (int32, jute.Code) { return m.r.Xid, jute.OK }, func(t Tree, b []byte) []byte {
-		c.s.large.Lock()
-		defer c.s.large.Unlock()
+		c.awaitLarge()
 		names := 0
 		for i, p := range parts {
 			f, code := found{}, jute.MarshallingError

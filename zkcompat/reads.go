@@ -124,16 +124,13 @@ func (c *conn) read(r request) {
 		return r.Xid, code
 	}, func(t Tree, b []byte) []byte {
 		if lists {
-			many := f.Stat.NumChildren > manyChildren
-			if many {
-				c.s.large.Lock()
-				defer c.s.large.Unlock()
+			if f.Stat.NumChildren > manyChildren {
+				c.awaitLarge()
 			}
 			f, _ = c.find(t, r.Op, path)
 			size := listSize(f.names)
-			if !many && size > longList {
-				c.s.large.Lock()
-				defer c.s.large.Unlock()
+			if size > longList {
+				c.awaitLarge()
 			}
 			b = slices.Grow(b, size+128) // with the Stat
 		}

@@ -1,13 +1,10 @@
 package zkcompat
 
 import (
-	"context"
 	"log/slog"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -118,72 +115,4 @@ func (c *conn) logChange(w *Write) {
 			tell("zookeeper: the list of a znode has changed")
 		}
 	}
-}
-
-// takeBackEvery is how soon a member without the right to its group or its partitions is none.
-const takeBackEvery = time.Second
-
-// takeBack ends the sessions of clients that hold a registration or a partition which they may not have any more.
-func (s *Server) takeBack(ctx context.Context) {
-	if s.cfg.Authorizer == nil {
-		return
-	}
-	beat := clock.NewBeat(s.cfg.Clock, takeBackEvery)
-	defer beat.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-beat.C:
-			beat.Next()
-		}
-		s.gate.RLock()
-		t, due := s.tree, []*conn(nil)
-		lists := uint64(t.State().ACLs()) + 1
-		for _, c := range s.bySession {
-			if c.judged.Load() != lists && c.introduced() {
-				due = append(due, c)
-			}
-		}
-		s.gate.RUnlock()
-		for _, c := range due {
-			c.judged.Store(lists)
-			s.gate.RLock()
-			t = s.tree // to end a session takes time
-			s.gate.RUnlock()
-			if path := c.holdsWithoutRight(t); path != "" && !s.endSession(ctx, c, path) {
-				c.judged.Store(0)
-			}
-		}
-	}
-}
-
-// introduced says whether the client has said who it is, if it ever will: it logs in before it asks for anything else.
-func (c *conn) introduced() bool {
-	return c.asked.Load() || c.s.cfg.Clock.Boot()-c.attached > c.s.cfg.HandshakeTimeout
-}
-
-// holdsWithoutRight is an ephemeral node of Kafka's that the client might not make now, or one that it still waits to write.
-func (c *conn) holdsWithoutRight(t Tree) string {
-	if w := c.writes.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, accesses[w.Op], w.named()) {
-		return w.Path
-	}
-	for _, path := range t.State().Ephemerals(c.caller.Session) {
-		if ztree.Kafkas(path) && !c.may(t, ztree.Create, path) {
-			return path
-		}
-	}
-	return ""
-}
-
-func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ConnectTimeout)
-	defer cancel()
-	k, args := fault{host: hostOf(c.nc), why: "taken back"}, []any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "path", clip(path)}
-	if _, err := s.cfg.Backend.CloseSession(ctx, c.caller); err != nil {
-		s.say(slog.LevelWarn, k, "a client has lost the right to what it holds, and its session could not be ended yet", append(args, "err", err)...)
-		return false
-	}
-	s.say(slog.LevelWarn, k, "a client has lost the right to what it holds: its session has ended", args...)
-	return true
 }

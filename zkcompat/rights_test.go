@@ -19,20 +19,21 @@ import (
 type guarded struct {
 	t            *testing.T
 	root         *rawClient
-	open, closed string // addresses
+	open, closed string           // addresses
+	server       *zkcompat.Server // the closed one
 	lists        map[acl.Pattern][]acl.Entry
 }
 
 func guard(t *testing.T, b, behind zkcompat.Backend, edit func(*zkcompat.Config)) *guarded {
 	t.Helper()
 	_, open := serve(t, b, func(c *zkcompat.Config) { c.SkipACL = true })
-	_, closed := serve(t, behind, func(c *zkcompat.Config) {
+	server, closed := serve(t, behind, func(c *zkcompat.Config) {
 		c.Authorizer = authorizer.New(acl.Policy{SuperUsers: []string{"User:root"}}, slog.New(slog.DiscardHandler))
 		if edit != nil {
 			edit(c)
 		}
 	})
-	return &guarded{t: t, root: session(t, open), open: open, closed: closed}
+	return &guarded{t: t, root: session(t, open), open: open, closed: closed, server: server}
 }
 
 // make creates a node with all that is missing above it.

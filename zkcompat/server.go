@@ -158,8 +158,9 @@ type Server struct {
 	}
 	wg sync.WaitGroup // one per connection
 
-	lines  loglimit.Limit[fault]
-	parted parted
+	lines   loglimit.Limit[fault]
+	parted  parted
+	escapes escapes
 
 	acked atomic.Int64                  // boot time, ns: when the newest answered touch report was sent
 	acks  atomic.Pointer[chan struct{}] // closed by the next answer to a touch report
@@ -187,6 +188,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, watches: newWatches(cfg.MaxWatchBytes), bySession: make(map[id.SessionID]*conn),
 		waiters: make(map[*waiter]struct{}), crowded: make(chan struct{}, 1), listings: make(chan struct{}, mostListings)}
 	s.unfinished.most = cfg.MaxUnfinished
+	s.escapes.of = make(map[id.SessionID]int)
 	s.conns.all = make(map[*conn]struct{})
 	s.acked.Store(int64(cfg.Clock.Boot()))
 	s.acks.Store(new(make(chan struct{})))
@@ -497,8 +499,7 @@ func (s *Server) makeRoom(ctx context.Context) {
 		case <-s.crowded:
 		}
 		for s.unsent.Load() > int64(s.cfg.MaxUnsent) {
-			if c, bytes := s.slowest(s.unsent.Load() > 4*int64(s.cfg.MaxUnsent)); c != nil {
-				c.kill(fmt.Sprintf("it does not take %d bytes of answers and events", bytes))
+			if s.shed(); s.unsent.Load() > int64(s.cfg.MaxUnsent) && s.closeSlowest(false) {
 				continue
 			}
 			select {
@@ -510,12 +511,19 @@ func (s *Server) makeRoom(ctx context.Context) {
 	}
 }
 
+// shed does not wait until clients have stalled: beyond four times MaxUnsent somebody has to go.
+func (s *Server) shed() {
+	for s.unsent.Load() > 4*int64(s.cfg.MaxUnsent) && s.closeSlowest(true) {
+	}
+}
+
 // stalled clients have taken nothing for so long, and give way to others.
 const stalled = time.Second
 
-// slowest is the stalled client that has the most to take. If none is stalled and it has to be somebody, it is the one of all that has the most.
-func (s *Server) slowest(somebody bool) (slowest *conn, most int) {
-	now := s.cfg.Clock.Boot()
+// closeSlowest closes the stalled client that has the most to take. If none is stalled and it has to be somebody, it is the one of all that has the most.
+func (s *Server) closeSlowest(somebody bool) (closed bool) {
+	var slowest *conn
+	most, now := 0, s.cfg.Clock.Boot()
 	look := func(all bool) {
 		s.eachConn(func(c *conn) {
 			c.mu.Lock()
@@ -528,7 +536,10 @@ func (s *Server) slowest(somebody bool) (slowest *conn, most int) {
 	if look(false); slowest == nil && somebody {
 		look(true)
 	}
-	return slowest, most
+	if slowest != nil {
+		slowest.kill(fmt.Sprintf("it does not take %d bytes of answers and events", most))
+	}
+	return slowest != nil
 }
 
 // Stats is what the monitoring words and metrics show.

@@ -181,9 +181,14 @@ func (s *State) noteGroup(path string) {
 }
 
 func (s *State) noteACL(path string) {
-	if strings.HasPrefix(path, "/kafka-acl/") || strings.HasPrefix(path, "/kafka-acl-extended/") {
+	if HoldsRights(path) {
 		s.acls = s.index
 	}
+}
+
+// HoldsRights says whether a node is where Kafka keeps its access control lists.
+func HoldsRights(path string) bool {
+	return strings.HasPrefix(path, "/kafka-acl/") || strings.HasPrefix(path, "/kafka-acl-extended/")
 }
 
 // Stat as clients see it.

@@ -107,6 +107,9 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	if w.Path == state.ServersPath {
 		return v.planProjected(w)
 	}
+	if state.HoldsRights(w.Path) && (w.Ephemeral || w.Container || w.TTL > 0) {
+		return refuse(statepb.Code_NO_AUTH, "%s: an access control list must be a persistent node, since the log names who changes a right", w.Path)
+	}
 	switch p := state.ParsePath(w.Path); p.Kind {
 	case state.PathTopic:
 		return v.planTopic(w, p, topicID)
