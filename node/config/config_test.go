@@ -199,6 +199,7 @@ func TestListeners(t *testing.T) {
 		"listener.security.protocol.map=PLAINTEXT:SSL":         "PLAINTEXT cannot be SSL",
 		"process.roles=broker,wizard":                          "neither broker nor controller",
 		"barnabas.directory.id=" + strings.Repeat("x", 65):     "1 to 64 characters",
+		"barnabas.cluster.secret=" + strings.Repeat("x", 21):   "fewer than 22 characters",
 		"advertised.listeners=PLAINTEXT://a:1,PLAINTEXT://b:2": "named twice",
 		"socket.request.max.bytes=1048576":                     "could not arrive",
 	} {

@@ -70,7 +70,7 @@ var specs = []spec{
 	{name: "barnabas.voters", kind: kList, help: "first quorum, <directory id>@host:port,... (written by `dev`)"},
 	{name: "barnabas.join", kind: kList, help: "cluster addresses (host:port,...) of nodes to join through"},
 	{name: "barnabas.token", kind: kText, help: "join token, from `barnabas cluster token`; not needed any more once the node has joined"},
-	{name: "barnabas.cluster.secret", kind: kText, help: "the same on all of barnabas.voters: of it they make the certificates by which they know each other (written by `dev`)"},
+	{name: "barnabas.cluster.secret", kind: kText, help: "22 random characters or more, the same on all of barnabas.voters: of it they make the certificates by which they know each other (written by `dev`)"},
 	{name: "metadata.log.max.record.bytes.between.snapshots", kind: kInt, def: "67108864", min: 1, max: maxInt32, help: "how much the metadata log grows, at least, before a snapshot takes its place; half as much stays for nodes that are behind"},
 	{name: "barnabas.voter.replace.after", kind: kMillis, def: "600000", min: 0, max: maxInt64, help: "for how long a voter may be away before another node gets its vote; 0: for ever"},
 	{name: "barnabas.replace", kind: kBool, def: "false", help: "with a new data directory: the one that had this node.id, or this address, is lost for good"},

@@ -256,6 +256,10 @@ func (p *parser) identity(c *Config) {
 		p.fault("barnabas.replace", "needs the node.id of the lost data directory, whose place this node is to take")
 	}
 	c.Token, c.Secret, c.Certificate = p.given["barnabas.token"], p.given["barnabas.cluster.secret"], p.given["cluster.certificate"]
+	if c.Secret != "" && len(c.Secret) < shortestSecret {
+		p.fault("barnabas.cluster.secret", "has fewer than %d characters, and whoever reaches the cluster port can try secrets at home: take what `openssl rand -hex 16` prints. "+
+			"If the cluster has begun with this one, leave the key out, and run `barnabas cluster certify`", shortestSecret)
+	}
 	c.Rack = p.given["broker.rack"]
 	p.quorum(c)
 	dirs := p.lists["log.dirs"]
@@ -273,6 +277,9 @@ func (p *parser) identity(c *Config) {
 	}
 	c.DataDirs = dirs
 }
+
+// shortestSecret holds 128 bits in base64.
+const shortestSecret = 22
 
 func (p *parser) roles(roles []string) {
 	broker := false
