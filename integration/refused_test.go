@@ -167,8 +167,8 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 		return kgo.DialTLSConfig(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{*shown[name]}})
 	}
 	franz("<nil>", "serving clients", byCertificate, showing("good"))
-	franz("tls: expired certificate", "certificate has expired", byCertificate, showing("expired"))
-	franz("tls: unknown certificate authority", "signed by unknown authority", byCertificate, showing("foreign"))
+	franz("tls: bad certificate", "certificate has expired", byCertificate, showing("expired"))
+	franz("tls: bad certificate", "signed by unknown authority", byCertificate, showing("foreign"))
 	franz("SASL_AUTHENTICATION_FAILED", "login by SCRAM-SHA-512 refused", byPassword, showing("good"), kgo.SASL(scram.Auth{User: "alice", Pass: "wrong"}.AsSha512Mechanism()))
 
 	script := func(want, library, addr, mechanism, secret string) {
@@ -180,8 +180,8 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 	const served = "served ['t']"
 	for library, addr := range map[string]string{"kafka_python": byCertificate, "librdkafka": byCertificate, "kazoo": one.ZooKeeper} {
 		script(served, library, addr, "", in("good.pem"))
-		script("alert certificate expired", library, addr, "", in("expired.pem"))
-		script("alert unknown ca", library, addr, "", in("foreign.pem"))
+		script("alert bad certificate", library, addr, "", in("expired.pem"))
+		script("alert bad certificate", library, addr, "", in("foreign.pem"))
 	}
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"} {
 		script(served, "kafka_python", byPassword, mechanism, "in wonderland")
@@ -202,7 +202,8 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 			return cmd
 		})
 	}
-	for name, alert := range map[string]string{"expired": "Received fatal alert: certificate_expired", "foreign": "Received fatal alert: unknown_ca"} {
+	const alert = "Received fatal alert: bad_certificate"
+	for _, name := range []string{"expired", "foreign"} {
 		for _, tool := range []testtool.Tool{testtool.Kafka090, testtool.Kafka111, testtool.Kafka44} {
 			producer(tool, alert, byCertificate, "security.protocol=SSL", "ssl.keystore.type=PKCS12", "ssl.keystore.location="+in(name+".p12"), "ssl.keystore.password=secret1")
 		}

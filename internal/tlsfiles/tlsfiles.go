@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/chain"
 	"github.com/barnabas-mq/barnabas/internal/reread"
 )
 
@@ -42,9 +43,9 @@ func (c Config) server() (*tls.Config, error) {
 	case "", "none":
 		return out, nil
 	case "requested":
-		out.ClientAuth = tls.VerifyClientCertIfGiven
+		out.ClientAuth = tls.RequestClientCert
 	case "required":
-		out.ClientAuth = tls.RequireAndVerifyClientCert
+		out.ClientAuth = tls.RequireAnyClientCert
 	default:
 		return nil, fmt.Errorf("ssl.client.auth: %q is none of none, requested, required", c.ClientAuth)
 	}
@@ -52,11 +53,25 @@ func (c Config) server() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ssl.truststore: %w", err)
 	}
-	out.ClientCAs = x509.NewCertPool()
-	for _, ca := range trusted {
-		out.ClientCAs.AddCert(ca)
-	}
+	checkClients(out, chain.Trust(trusted))
 	return out, nil
+}
+
+// checkClients takes the place of TLS's own check, whose cost a stranger chooses. It is done for resumed sessions too.
+func checkClients(c *tls.Config, roots chain.Roots) {
+	c.ClientCAs = roots.Pool // by their names a client chooses its certificate
+	c.VerifyConnection = func(s tls.ConnectionState) error {
+		if len(s.PeerCertificates) == 0 {
+			return nil // ClientAuth has judged that
+		}
+		now := time.Now
+		if c.Time != nil {
+			now = c.Time
+		}
+		return roots.Verify(s.PeerCertificates, now(), x509.ExtKeyUsageClientAuth)
+	}
+	// Sessions end with these files. Else a client with a new certificate would be refused for the old one in its session.
+	c.WrapSession, c.UnwrapSession = c.EncryptTicket, c.DecryptTicket
 }
 
 // Check says what is wrong with the files and settings of a server.

@@ -1,0 +1,161 @@
+package tlsfiles
+
+import (
+	"crypto/ecdsa"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"io"
+	"log/slog"
+	"math/big"
+	"net"
+	"strings"
+	"testing"
+	"time"
+)
+
+// below is an authority that this one has signed.
+func (a *authority) below(name string) *authority {
+	b := &authority{t: a.t}
+	b.cert, b.key = a.sign(name, true)
+	return b
+}
+
+func showing(key *ecdsa.PrivateKey, certs ...*x509.Certificate) tls.Certificate {
+	own := tls.Certificate{PrivateKey: key}
+	for _, c := range certs {
+		own.Certificate = append(own.Certificate, c.Raw)
+	}
+	return own
+}
+
+// wanting is the configuration of a server that wants certificates of the authority.
+func (a *authority) wanting() Config {
+	c := a.stores("broker")["PEM in the configuration"]
+	c.ClientAuth = "required"
+	return c
+}
+
+// visit connects once, and says whether a session was resumed, and what the server says of the client.
+func visit(t *testing.T, server *tls.Config, own tls.Certificate, version uint16, sessions tls.ClientSessionCache) (resumed bool, err error) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // on a pipe, both ends would wait for their writes
+	must(t, err)
+	defer ln.Close()
+	b, err := net.Dial("tcp", ln.Addr().String())
+	must(t, err)
+	a, err := ln.Accept()
+	must(t, err)
+	gone := make(chan struct{})
+	go func() {
+		defer close(gone)
+		c := tls.Client(b, &tls.Config{InsecureSkipVerify: true, ServerName: "broker", MaxVersion: version, ClientSessionCache: sessions,
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil }})
+		_, _ = io.Copy(io.Discard, c)
+		b.Close()
+	}()
+	s := tls.Server(a, server)
+	err = s.Handshake()
+	_ = a.(*net.TCPConn).CloseWrite()
+	<-gone
+	a.Close()
+	return s.ConnectionState().DidResume, err
+}
+
+func TestChainsOfClients(t *testing.T) {
+	root := newAuthority(t)
+	upper := root.below("upper")
+	lower := upper.below("lower")
+	cert, key := lower.sign("client", false)
+	root.ends = -time.Minute
+	late := root.below("late")
+	root.ends = 0
+	ofLate, lateKey := late.sign("client", false)
+	forged := newAuthority(t).below("upper") // by an authority of the same name
+	ofForged, forgedKey := forged.sign("client", false)
+	ofClient, clientsKey := (&authority{t: t, cert: cert, key: key}).sign("admin", false)
+	raw, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: cert.NotAfter,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, root.cert, key.Public(), root.key)
+	must(t, err)
+	server, err := Server(root.wanting(), slog.New(slog.DiscardHandler))
+	must(t, err)
+	for _, tt := range []struct {
+		name    string
+		own     tls.Certificate
+		refused string
+	}{
+		{"in order", showing(key, cert, lower.cert, upper.cert), ""},
+		{"in another order, with more", showing(key, cert, root.cert, forged.cert, upper.cert, upper.cert, lower.cert), ""},
+		{"with a gap", showing(key, cert, lower.cert), "unknown authority"},
+		{"through one that has expired", showing(lateKey, ofLate, late.cert), "expired"},
+		{"through one that is forged", showing(forgedKey, ofForged, forged.cert, upper.cert), "unknown authority"},
+		{"signed by a client", showing(clientsKey, ofClient, cert, lower.cert, upper.cert), "unknown authority"},
+		{"for servers alone", tls.Certificate{PrivateKey: key, Certificate: [][]byte{raw}}, "key usage"},
+		{"without its key", showing(lateKey, cert, lower.cert, upper.cert), "invalid signature"},
+	} {
+		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+			if _, err := visit(t, server, tt.own, version, nil); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
+				t.Errorf("%s, %s: %v", tt.name, tls.VersionName(version), err)
+			}
+		}
+	}
+}
+
+// A session is worth no more than the certificates with which it began.
+func TestResumedSessions(t *testing.T) {
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		first, second := newAuthority(t), newAuthority(t)
+		first.ends = 30 * time.Minute
+		between := first.below("between")
+		first.ends = 0
+		cert, key := between.sign("client", false)
+		own, sessions := showing(key, cert, between.cert), tls.NewLRUClientSessionCache(1)
+		files, err := first.wanting().server()
+		must(t, err)
+		server := &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return files, nil }}
+		expect := func(when string, resumes bool) {
+			t.Helper()
+			if resumed, err := visit(t, server, own, version, sessions); err != nil || resumed != resumes {
+				t.Errorf("%s, %s: resumed %v, %v", tls.VersionName(version), when, resumed, err)
+			}
+		}
+		expect("at first", false)
+		expect("again", true)
+		files.Time = func() time.Time { return time.Now().Add(45 * time.Minute) }
+		if _, err := visit(t, server, own, version, sessions); err == nil {
+			t.Errorf("%s: taken when the authority in between has expired", tls.VersionName(version))
+		}
+		files.Time, sessions = nil, tls.NewLRUClientSessionCache(1)
+		expect("anew", false)
+		files, err = second.wanting().server()
+		must(t, err)
+		cert, key = second.sign("client", false)
+		own = showing(key, cert)
+		expect("when both have changed to another authority", false)
+	}
+}
+
+// Five certificates that have signed each other make a hundred signatures to check, by keys that the stranger has chosen.
+func TestStrangersChainsAreNotFollowed(t *testing.T) {
+	server, err := Server(newAuthority(t).wanting(), slog.New(slog.DiscardHandler))
+	must(t, err)
+	key := newAuthority(t).key
+	work := func(issuer string) float64 {
+		own := tls.Certificate{PrivateKey: key}
+		for i := range 6 {
+			c := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "stranger"}, DNSNames: []string{strings.Repeat("n", i+1)},
+				NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
+			raw, err := x509.CreateCertificate(rand.Reader, c, &x509.Certificate{Subject: pkix.Name{CommonName: issuer}}, key.Public(), key)
+			must(t, err)
+			own.Certificate = append(own.Certificate, raw)
+		}
+		return testing.AllocsPerRun(3, func() {
+			if _, err := visit(t, server, own, tls.VersionTLS13, nil); err == nil {
+				t.Error("the stranger is let in")
+			}
+		})
+	}
+	if dead, circle := work("nobody"), work("stranger"); circle > 1.3*dead {
+		t.Errorf("%v allocations for certificates that lead nowhere, %v for those that have signed each other", dead, circle)
+	}
+}
