@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,18 +94,25 @@ func (a *app) printJoin(i invitation) error {
 
 const tokenHelp = `Print the line that starts another node of this cluster.
 
-Its token counts for an hour, for any number of nodes. After the dot it has the fingerprint of the cluster's certificate authority, by
-which the new node knows the cluster. A token also gives a new certificate to a node of the cluster that was away for too long: start it
-once with --token. ` + whoMay
+Its token counts for an hour, for any number of new nodes. Keep it secret: who has it can become a node, and a node can do everything.
+After the dot it has the fingerprint of the cluster's certificate authority, by which the new node knows the cluster.
+
+A node of the cluster that has no certificate that counts any more needs a token of its own: name it with --for, and start it once
+with that --token. ` + whoMay
 
 func (a *app) clusterToken() *cobra.Command {
 	var admin adminPort
+	var member string
 	cmd := &cobra.Command{Use: "token", Short: "Print the line that starts another node",
-		Example: "  barnabas cluster token",
+		Example: "  barnabas cluster token\n  barnabas cluster token --for 3",
 		Long:    tokenHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var answer invitation
-			if err := admin.post(cmd.Context(), "cluster token", "/v1/cluster/token", nil, &answer); err != nil {
+			path := "/v1/cluster/token"
+			if member != "" {
+				path += "?for=" + url.QueryEscape(member)
+			}
+			if err := admin.post(cmd.Context(), "cluster token", path, nil, &answer); err != nil {
 				return err
 			}
 			if answer.Join == "" {
@@ -113,8 +121,13 @@ func (a *app) clusterToken() *cobra.Command {
 			if a.output == "json" {
 				return a.json(answer)
 			}
+			if member != "" && answer.Token != "" {
+				_, err := fmt.Fprintf(a.Out, "within an hour, start that node once with\n  --token %s\n", answer.Token)
+				return err
+			}
 			return a.printJoin(answer)
 		}}
+	cmd.Flags().StringVar(&member, "for", "", "broker id or directory.id of the node that is to come back")
 	admin.flag(cmd, "admin address of the node")
 	return cmd
 }
@@ -145,7 +158,7 @@ func (a *app) clusterCertify() *cobra.Command {
 			}
 			fmt.Fprintln(a.Out, "all nodes that are there have new certificates")
 			for _, node := range answer.Away {
-				fmt.Fprintf(a.Out, "%s is away: start it once with --token, and what `barnabas cluster token` prints then\n", node)
+				fmt.Fprintf(a.Out, "%s is away: start it once with --token, and what `barnabas cluster token --for` with its broker id prints then\n", node)
 			}
 			return nil
 		}}
@@ -165,7 +178,7 @@ const levelsHelp = `Level 2 unlocks:
 Level 3 unlocks mends of rare races: late offsets of transactions, and late registrations of brokers.
 From then on the other nodes also stop dialling one that was removed.
 Level 4 unlocks mends of rare races: two recoveries that meet, versions of topics' znodes, and sessions of a node that was cut off.
-From then on the metadata no longer has the passwords of new ZooKeeper sessions.`
+From then on the metadata no longer has the passwords of new ZooKeeper sessions, and nodes that join do not show their token.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort

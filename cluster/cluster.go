@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -370,9 +371,9 @@ func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.Dire
 }
 
 func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr string, want id.DirectoryID) (net.Conn, Peer, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
+	connect, cancel := context.WithTimeout(ctx, c.cfg.DialTimeout)
 	defer cancel()
-	raw, err := c.cfg.Dial(ctx, addr)
+	raw, err := c.cfg.Dial(connect, addr)
 	if err != nil {
 		return nil, Peer{}, unreachable(addr, err)
 	}
@@ -384,17 +385,22 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 	if err != nil {
 		raw.Close()
 		if ctx.Err() != nil {
-			err = fmt.Errorf("no answer to the handshake within %v: %w", c.cfg.DialTimeout, ctx.Err())
+			err = fmt.Errorf("no answer to the handshake yet: %w", ctx.Err())
+		} else if errors.Is(err, os.ErrDeadlineExceeded) {
+			err = fmt.Errorf("no answer to the handshake within %v: %w", c.cfg.DialTimeout, context.DeadlineExceeded)
 		}
 		return nil, Peer{}, unreachable(addr, err)
 	}
+	_ = raw.SetDeadline(time.Time{}) // it fails on one that is closed, as its next use does
 	return nc, peer, nil
 }
 
 func (c *Cluster) introduce(ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID) (net.Conn, Peer, error) {
 	self := c.Self()
+	nextTrip := func() { _ = nc.SetDeadline(time.Now().Add(c.cfg.DialTimeout)) }
 	var card *trust.Card
 	if keys != nil {
+		nextTrip()
 		var err error
 		if nc, card, err = c.secure(ctx, nc, keys); err != nil {
 			if nc != nil && errors.Is(err, errPlain) { // an empty node is to know who looked there for which other
@@ -403,6 +409,7 @@ func (c *Cluster) introduce(ctx context.Context, nc net.Conn, keys *trust.Keys, 
 			return nil, Peer{}, err
 		}
 	}
+	nextTrip()
 	if err := writeHello(nc, kind, want, self); err != nil {
 		return nil, Peer{}, err
 	}

@@ -32,7 +32,7 @@ type Config struct {
 	Version            string
 	MinLevel, MaxLevel uint32
 
-	// DialTimeout bounds connecting and the handshake. Default 1 s.
+	// DialTimeout bounds each round trip of a new connection: to connect, for TLS, and for the hello. Default 1 s.
 	DialTimeout time.Duration
 	// WriteTimeout closes a connection whose peer takes nothing for so long. Default 10 s.
 	WriteTimeout time.Duration

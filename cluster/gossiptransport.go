@@ -91,7 +91,7 @@ func (t *gossipTransport) send(addr string, q chan []byte) {
 		delete(t.senders, addr)
 		t.mu.Unlock()
 	}()
-	nc, err := t.packets.dial(ToAddr(addr), t.c.cfg.DialTimeout)
+	nc, err := t.packets.dial(ToAddr(addr), 0)
 	if err != nil {
 		return
 	}

@@ -222,7 +222,7 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 			err = errors.New("it asks for a certificate in plain text")
 		}
 		if c.refusesPlain() {
-			err = errors.New("it speaks plain text, and the nodes of this cluster show certificates: if it is one of them, start it once with a join token (`barnabas cluster token`)")
+			err = errors.New("it speaks plain text, and the nodes of this cluster show certificates: if it is one of them, start it once with a join token (`barnabas cluster token --for` and its broker id)")
 		}
 		return nc, first[0], nil, err
 	}
@@ -275,6 +275,9 @@ func (c *Cluster) judgeCard(nc net.Conn, kind byte, card *trust.Card, peer Ident
 		return statusRemoved, "another data directory has taken the place of " + string(peer.Directory)
 	case Unregistered:
 		return statusUnregistered, string(peer.Directory) + " comes back with a join token (`barnabas cluster token`)"
+	}
+	if card.Expired && standing == Member && card.Since == 0 { // else a token would count for ever
+		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)", peer.Directory)
 	}
 	if card.Expired && standing != Member {
 		return statusNotMember, "the certificate has expired: start that node with a join token (`barnabas cluster token`)"

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
@@ -201,6 +202,25 @@ func TestExpiredAndRemovedMembers(t *testing.T) {
 				t.Errorf("to %s, kind %c: %v", c.Self().Directory, kind, err)
 			}
 		}
+	}
+}
+
+// A first certificate is worth what a token is, and no longer: also one that names a member.
+func TestFirstCertificateOfAMemberEnds(t *testing.T) {
+	k, err := trust.Found(authority(t, "secret"), "a", time.Now().Add(-2*trust.FirstLifetime))
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := start(t, "a", func(c *Config) { c.Keys = k })
+	b := start(t, "b", func(c *Config) { c.Standing = func(id.DirectoryID, id.Index) Standing { return Member } })
+	newStreams(b, kindRaft)
+	for _, kind := range []byte{kindRaft, kindRPC} {
+		if _, _, err := a.dial(testCtx(t), kind, b.Addr().String(), "b"); !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "token --for a") {
+			t.Errorf("kind %c: %v", kind, err)
+		}
+	}
+	if _, err := b.Probe(testCtx(t), ToAddr(a.Addr().String())); !errors.Is(err, ErrHandshake) {
+		t.Errorf("it is called: %v", err)
 	}
 }
 
@@ -412,6 +432,58 @@ func TestTwoAuthorities(t *testing.T) {
 	if _, err := a.Call(testCtx(t), ToDirectory("b"), "echo", nil); !errors.Is(err, trust.ErrOtherAuthority) || errors.Is(err, ErrOtherCluster) || !NotSent(err) {
 		t.Errorf("where the second does not count: %v", err)
 	}
+}
+
+// distant is a connection on which each answer takes a while.
+type distant struct {
+	net.Conn
+	trip  time.Duration
+	asked bool
+}
+
+func (d *distant) Write(b []byte) (int, error) {
+	d.asked = true
+	return d.Conn.Write(b)
+}
+
+func (d *distant) Read(b []byte) (int, error) {
+	if d.asked {
+		d.asked = false
+		time.Sleep(d.trip)
+	}
+	return d.Conn.Read(b)
+}
+
+// A handshake is three round trips. Each has the whole timeout, and a node that is silent is given up after one.
+func TestHandshakeOverASlowLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := func(dir string, dial func(context.Context, string) (net.Conn, error)) *Cluster {
+			c, err := New(Config{Directory: id.DirectoryID(dir), Incarnation: 1, Keys: signed(t, authority(t, "secret"), dir, time.Now()), Dial: dial})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(c.Stop)
+			return c
+		}
+		b := node("b", nil)
+		a := node("a", func(_ context.Context, addr string) (net.Conn, error) {
+			x, y := net.Pipe()
+			if addr == "silent:1" {
+				return x, nil
+			}
+			go b.greet(y)
+			const trip = 900 * time.Millisecond
+			time.Sleep(trip)
+			return &distant{Conn: x, trip: trip}, nil
+		})
+		if _, err := a.Probe(t.Context(), ToAddr("slow:1")); err != nil {
+			t.Error(err)
+		}
+		began := time.Now()
+		if _, err := a.Probe(t.Context(), ToAddr("silent:1")); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != a.cfg.DialTimeout {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
 }
 
 // FuzzAccept has a node read what a stranger may send first.

@@ -51,8 +51,8 @@ type Node interface {
 	Status() any
 	// InitCluster founds a cluster on this node and returns its id, when it serves clients or ctx ends. With a user, he is its first one.
 	InitCluster(ctx context.Context, user, password string) (clusterID string, err error)
-	// JoinToken makes a token with which other nodes join through the address; empty if they need none.
-	JoinToken(ctx context.Context) (token, address string, err error)
+	// JoinToken makes a token with which new nodes join through the address; empty if they need none. With a broker id or a data directory it is for that member alone.
+	JoinToken(ctx context.Context, member string) (token, address string, err error)
 	// Recertify gives all nodes certificates of a new authority, and returns those that were away.
 	Recertify(ctx context.Context) (away []string, err error)
 	// RaiseLevel raises the cluster's feature level; level 0 means the highest that all live brokers serve. It returns
@@ -242,7 +242,7 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
 		return
 	}
-	token, address, err := c.cfg.Node.JoinToken(r.Context())
+	token, address, err := c.cfg.Node.JoinToken(r.Context(), "")
 	if err != nil {
 		c.cfg.Log.Warn("no join token was made", "err", err) // the cluster has begun: `cluster token` makes one
 	}
@@ -255,7 +255,7 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *Console) token(w http.ResponseWriter, r *http.Request) {
-	token, address, err := c.cfg.Node.JoinToken(r.Context())
+	token, address, err := c.cfg.Node.JoinToken(r.Context(), r.URL.Query().Get("for"))
 	if err != nil {
 		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
 		return

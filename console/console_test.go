@@ -27,7 +27,7 @@ func (f *fakeNode) Unready() []Reason   { return f.unready }
 func (f *fakeNode) Behind() []Reason    { return f.behind }
 func (f *fakeNode) Unhealthy() []Reason { return f.unhealthy }
 func (f *fakeNode) Status() any         { return map[string]int{"index": 7} }
-func (f *fakeNode) JoinToken(context.Context) (string, string, error) {
+func (f *fakeNode) JoinToken(context.Context, string) (string, string, error) {
 	return "ticket", "host:7946", nil
 }
 func (f *fakeNode) Backup(_ context.Context, w io.Writer) error {

@@ -54,19 +54,14 @@ func TestJoinTokens(t *testing.T) {
 	one.Init()
 	c.AwaitServing()
 	token := two.Property("barnabas.token")
-	late, err := keysOf(t, one).Signer.Token(time.Now().Add(-time.Minute))
-	if err != nil {
-		t.Fatal(err)
-	}
+	signer := keysOf(t, one).Signer
+	late := signer.Token(time.Now().Add(-time.Minute), "").Text()
 	proof, fingerprint, _ := strings.Cut(token, ".")
 	other, err := trust.NewAuthority("other")
 	if err != nil {
 		t.Fatal(err)
 	}
-	theirs, err := other.Token(time.Now().Add(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
+	theirs := other.Token(time.Now().Add(time.Hour), "").Text()
 	forged, _, _ := strings.Cut(theirs, ".")
 	for _, m := range []struct{ token, says string }{
 		{"", "a node joins with a token"},
@@ -95,6 +90,13 @@ func TestJoinTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stranger.Stop()
+	if parsed, err := trust.ParseToken(token); err != nil || parsed.Proof("stranger", public) == proof {
+		t.Errorf("the token of `cluster init` is one that nodes show (%v)", err)
+	}
+	inNameOf := func(n *harness.Node) map[string]any { // even with a token that is for it
+		d := id.DirectoryID(n.Property("barnabas.directory.id"))
+		return map[string]any{"key": public, "proof": signer.Token(time.Now().Add(time.Hour), d).Proof(d, public), "directory": d}
+	}
 	for _, n := range []*harness.Node{one, two} { // the second has not the authority's key, and passes questions on
 		for _, wish := range []map[string]any{
 			{"key": public},
@@ -103,6 +105,8 @@ func TestJoinTokens(t *testing.T) {
 			{"key": public, "proof": proof},
 			{"key": public, "proof": proof, "directory": one.Property("barnabas.directory.id")},
 			{"key": public, "proof": proof, "directory": two.Property("barnabas.directory.id")},
+			inNameOf(one),
+			inNameOf(two),
 		} {
 			question, err := json.Marshal(wish)
 			if err != nil {
@@ -236,12 +240,7 @@ func TestPlainClusterGetsCertificates(t *testing.T) {
 	c.Node(3).Start()
 	says(t, c.Node(3), "with a join token")
 	c.Node(3).Kill()
-	var token string
-	testtool.Eventually(t, harness.StartLimit, func() (err error) {
-		token, err = c.Node(1).Token()
-		return err
-	})
-	c.Node(3).Configure(map[string]string{"barnabas.token": token})
+	c.Node(3).Configure(map[string]string{"barnabas.token": tokenFor(t, c.Node(1), c.Node(3))})
 	c.Node(3).Start()
 	c.AwaitServing()
 	p.AwaitAcks(t, 100)
@@ -417,4 +416,39 @@ func TestCertifyDoesNotMissRemovedNodes(t *testing.T) {
 	if out, err := verb(t, "", "cluster", "certify", "-a", c.Node(1).Admin); err != nil || strings.Contains(out, "is away") {
 		t.Errorf("%s (%v)", out, err)
 	}
+}
+
+// A token for new nodes does not get the name of a member, also while that one is down. The member itself comes back with a token that is made for it.
+func TestTokensTakeNobodysName(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	directory := keysOf(t, two).Own.Leaf.Subject.CommonName
+	two.Stop()
+	if err := os.Remove(filepath.Join(two.Property("log.dirs"), "cluster.pem")); err != nil {
+		t.Fatal(err)
+	}
+	two.Start() // with the token by which it has joined
+	says(t, two, "barnabas cluster token --for "+directory)
+	two.Kill()
+	if _, err := verb(t, "", "cluster", "token", "--for", "7", "-a", one.Admin); err == nil {
+		t.Error("a token is made for a broker that there is not")
+	}
+	two.Configure(map[string]string{"barnabas.token": tokenFor(t, one, two)})
+	two.Start()
+	c.AwaitServing()
+}
+
+// tokenFor is a token with which a member comes back.
+func tokenFor(t *testing.T, at, member *harness.Node) string {
+	t.Helper()
+	var answer struct{ Token string }
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		out, err := verb(t, "", "cluster", "token", "--for", fmt.Sprint(member.ID), "-a", at.Admin, "-o", "json")
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal([]byte(out), &answer)
+	})
+	return answer.Token
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
@@ -31,7 +32,7 @@ const (
 	// methodEntrust brings a node the key of the cluster's authority before it votes; methodSigner is how a voter asks for it that has lost it.
 	methodEntrust = "node.entrust"
 	methodSigner  = "node.signer"
-	// methodToken makes a join token, for a node that has not that key.
+	// methodToken makes a join token, for a node that has not that key. The payload is the data directory that it is for, if any.
 	methodToken = "node.token"
 
 	keysEvery = 2 * time.Second // a look at whether a certificate or a key is wanted
@@ -45,6 +46,11 @@ type wish struct {
 	Proof     string         `json:"proof,omitempty"` // of a join token; "": the caller is a member
 	Directory id.DirectoryID `json:"directory,omitempty"`
 	Key       []byte         `json:"key"` // public, PKIX
+}
+
+func (w wish) question() []byte {
+	b, _ := json.Marshal(w) // strings and bytes
+	return b
 }
 
 // grant is its answer, and what the Raft leader tells all members when the authority changes.
@@ -66,7 +72,7 @@ func (n *node) openKeys() (*trust.Keys, error) {
 	if err == nil {
 		k, err := trust.Parse(text)
 		if err != nil {
-			return nil, fmt.Errorf("%s is damaged: %w: take it away, and start this node with a join token (`barnabas cluster token` on another one)", n.dir.keysFile(), err)
+			return nil, fmt.Errorf("%s is damaged: %w: take it away, and start this node with a join token (`barnabas cluster token --for %s` on another one)", n.dir.keysFile(), err, n.dir.Directory)
 		}
 		return n.again(k)
 	}
@@ -173,15 +179,15 @@ func (n *node) standing(d id.DirectoryID, since id.Index) cluster.Standing {
 
 // certify gets this node a certificate by its join token, if it has none that counts.
 func (n *node) certify(ctx context.Context) error {
-	token, err := n.token()
-	if token == "" {
+	text, err := n.token()
+	if text == "" {
 		return err
 	}
-	proof, fingerprint, err := trust.SplitToken(token)
+	token, err := trust.ParseToken(text)
 	if err != nil {
 		return err
 	}
-	if n.certified(ctx, fingerprint) {
+	if n.certified(ctx, token.Fingerprint) {
 		return nil
 	}
 	seeds := slices.Clone(n.cfg.Join)
@@ -192,8 +198,13 @@ func (n *node) certify(ctx context.Context) error {
 	}
 	for {
 		for _, seed := range seeds {
-			err := n.ask(ctx, wish{Proof: proof, Directory: n.dir.Directory}, func(ctx context.Context, question []byte) ([]byte, error) {
-				return n.cluster.AskToJoin(ctx, seed, fingerprint, question)
+			err := n.ask(ctx, func(ctx context.Context, key []byte) ([]byte, error) {
+				w := wish{Proof: token.Proof(n.dir.Directory, key), Directory: n.dir.Directory, Key: key}
+				sealed, err := n.cluster.AskToJoin(ctx, seed, token.Fingerprint, w.question())
+				if err != nil {
+					return nil, err
+				}
+				return token.Open(sealed)
 			})
 			switch {
 			case err == nil:
@@ -225,7 +236,16 @@ func (n *node) token() (string, error) {
 	if err != nil || !k.Trusts(trust.Fingerprint(a.Certificate)) { // it has been changed since
 		return "", err
 	}
-	return a.Token(time.Now().Add(trust.TokenLifetime))
+	return n.newToken(a, ""), nil
+}
+
+// newToken is for one data directory, or with "" for all that are new.
+func (n *node) newToken(a *trust.Authority, of id.DirectoryID) string {
+	ends := time.Now().Add(trust.TokenLifetime)
+	if of == "" && n.raft.View().Level() < state.ProvedTokenLevel {
+		return a.OldToken(ends).Text()
+	}
+	return a.Token(ends, of).Text()
 }
 
 // certified says whether this node has a certificate that counts. One that was a member before waits until it is registered, or hears that it was unregistered.
@@ -235,7 +255,7 @@ func (n *node) certified(ctx context.Context, fingerprint string) bool {
 		return false
 	case k.Foreign:
 		return true
-	case !n.member:
+	case !n.member || k.First():
 		return k.Left(time.Now()) > 0
 	}
 	for {
@@ -255,7 +275,7 @@ func (n *node) certified(ctx context.Context, fingerprint string) bool {
 }
 
 // ask makes a key, has it certified, and uses both.
-func (n *node) ask(ctx context.Context, w wish, send func(context.Context, []byte) ([]byte, error)) error {
+func (n *node) ask(ctx context.Context, send func(ctx context.Context, key []byte) ([]byte, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, keysLimit)
 	defer cancel()
 	before := n.cluster.Keys()
@@ -263,14 +283,11 @@ func (n *node) ask(ctx context.Context, w wish, send func(context.Context, []byt
 	if err != nil {
 		return err
 	}
-	if w.Key, err = x509.MarshalPKIXPublicKey(key.Public()); err != nil {
-		return err
-	}
-	question, err := json.Marshal(w)
+	public, err := x509.MarshalPKIXPublicKey(key.Public())
 	if err != nil {
 		return err
 	}
-	answer, err := send(ctx, question)
+	answer, err := send(ctx, public)
 	if err != nil {
 		return err
 	}
@@ -361,17 +378,14 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 	if k == nil || !k.Signs() {
 		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: n.noSigner()}
 	}
-	var since id.Index
-	if w.Proof != "" {
-		if err := k.Signer.Admits(w.Proof, time.Now()); errors.Is(err, trust.ErrTokenExpired) {
-			return nil, &cluster.Error{Code: control.CodeNotTakenIn, Message: err.Error()}
-		} else if err != nil {
+	answer := func(d id.DirectoryID, since id.Index) ([]byte, error) {
+		own, err := k.Signer.Sign(public, d, since, time.Now())
+		if err != nil {
 			return nil, err
 		}
-		if err := n.vacant(ctx, w.Directory); err != nil {
-			return nil, err
-		}
-	} else {
+		return json.Marshal(grant{ClusterID: n.cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain})
+	}
+	if w.Proof == "" {
 		if _, err := n.raft.Prove(ctx); err != nil { // one that has been cut off does not know who was removed
 			return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: err.Error()}
 		}
@@ -379,27 +393,46 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 		if !isMember(v, from) {
 			return nil, fmt.Errorf("%s is no member", from)
 		}
-		w.Directory, since = from, v.Index()
+		return answer(from, v.Index())
 	}
-	own, err := k.Signer.Sign(public, w.Directory, since, time.Now())
+	token, err := k.Signer.Admits(w.Proof, w.Directory, w.Key, time.Now())
+	if errors.Is(err, trust.ErrTokenExpired) {
+		return nil, &cluster.Error{Code: control.CodeNotTakenIn, Message: err.Error()}
+	} else if err != nil {
+		return nil, err
+	}
+	if err := n.vacant(ctx, w.Directory, token); err != nil {
+		return nil, err
+	}
+	b, err := answer(w.Directory, 0)
 	if err != nil {
 		return nil, err
 	}
-	if w.Proof != "" {
-		n.log.Info("a node without a certificate has got one by a join token", "directory", w.Directory)
-	}
-	return json.Marshal(grant{ClusterID: n.cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain})
+	n.log.Info("a node without a certificate has got one by a join token", "directory", w.Directory)
+	return token.Seal(b), nil
 }
 
-// vacant refuses a token's owner the name of a node that runs and has a certificate: it would be taken for that one.
-func (n *node) vacant(ctx context.Context, d id.DirectoryID) error {
+// vacant refuses a token's owner the name of another node: he would be taken for that one.
+func (n *node) vacant(ctx context.Context, d id.DirectoryID, token trust.Token) error {
 	if d == "" {
 		return errors.New("it does not say which data directory it has")
+	}
+	if !token.Named() && n.taken(d) {
+		return &cluster.Error{Code: control.CodeNotTakenIn,
+			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: `barnabas cluster token --for %[1]s` makes one with which it comes back", d)}
 	}
 	if p, err := n.cluster.Probe(ctx, cluster.ToDirectory(d)); d == n.dir.Directory || err == nil && p.Certified && !p.Expired {
 		return fmt.Errorf("%s runs, and has a certificate", d)
 	}
 	return nil
+}
+
+// taken says that a data directory is a member's, also on a node that has just started and has no metadata yet.
+func (n *node) taken(d id.DirectoryID) bool {
+	if b, known := n.raft.View().BrokerByDirectory(d); known {
+		return b.Liveness != state.Unregistered
+	}
+	return slices.Contains(n.noted.Members, d) || slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == d })
 }
 
 // isMember says that a data directory belongs to the cluster.
@@ -478,8 +511,8 @@ func (n *node) tendKeys(ctx context.Context) error {
 		noSigner = n.getSigner(ctx)
 	}
 	if k.First() || k.Left(time.Now()) < trust.Lifetime/3 {
-		if err := n.ask(ctx, wish{}, func(ctx context.Context, question []byte) ([]byte, error) {
-			return n.cluster.Call(ctx, cluster.ToDirectory(lead), methodCertify, question)
+		if err := n.ask(ctx, func(ctx context.Context, key []byte) ([]byte, error) {
+			return n.cluster.Call(ctx, cluster.ToDirectory(lead), methodCertify, wish{Key: key}.question())
 		}); err != nil {
 			return errors.Join(err, noSigner)
 		}
@@ -588,22 +621,39 @@ func (n *node) authorityLost() string {
 	return "the key that signs the nodes' certificates was lost with the nodes that voted, so that no other node can vote or join: run `barnabas cluster certify` on this node"
 }
 
-// JoinToken makes a token with which nodes join, and says through which address.
-func (n *node) JoinToken(ctx context.Context) (token, join string, err error) {
+// JoinToken makes a token with which new nodes join, or the one member comes back that is named. It says through which address.
+func (n *node) JoinToken(ctx context.Context, member string) (token, join string, err error) {
+	of, err := n.directoryOf(member)
+	if err != nil {
+		return "", "", err
+	}
 	join = n.advertised()
 	switch k := n.cluster.Keys(); {
 	case k == nil || k.Foreign:
 		return "", join, nil
 	case k.Signs():
-		token, err = k.Signer.Token(time.Now().Add(trust.TokenLifetime))
-		return token, join, err
+		return n.newToken(k.Signer, of), join, nil
 	}
-	b, err := n.cluster.Call(ctx, cluster.ToDirectory(n.raft.Leader().ID), methodToken, nil)
+	b, err := n.cluster.Call(ctx, cluster.ToDirectory(n.raft.Leader().ID), methodToken, []byte(of))
 	return string(b), join, err
 }
 
+// directoryOf is that of a node that an operator names by its broker id, or by that directory.
+func (n *node) directoryOf(name string) (id.DirectoryID, error) {
+	v, d := n.raft.View(), id.DirectoryID(name)
+	if number, err := strconv.ParseInt(name, 10, 32); err == nil {
+		if b, known := v.Broker(id.BrokerID(number)); known {
+			return b.Directory, nil
+		}
+	}
+	if _, known := v.BrokerByDirectory(d); name == "" || known || n.taken(d) {
+		return d, nil
+	}
+	return "", fmt.Errorf("this node knows no broker or data directory %q: name the directory.id that is in meta.properties of the node that is to come back", name)
+}
+
 // handleToken answers methodToken.
-func (n *node) handleToken(_ context.Context, p cluster.Peer, _ []byte) ([]byte, error) {
+func (n *node) handleToken(_ context.Context, p cluster.Peer, of []byte) ([]byte, error) {
 	if !p.Certified || !isMember(n.raft.View(), p.Directory) {
 		return nil, errors.New("join tokens are for the members of the cluster")
 	}
@@ -611,6 +661,5 @@ func (n *node) handleToken(_ context.Context, p cluster.Peer, _ []byte) ([]byte,
 	if k == nil || !k.Signs() {
 		return nil, errors.New(n.noSigner())
 	}
-	token, err := k.Signer.Token(time.Now().Add(trust.TokenLifetime))
-	return []byte(token), err
+	return []byte(n.newToken(k.Signer, id.DirectoryID(of))), nil
 }

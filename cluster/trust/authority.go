@@ -6,19 +6,13 @@ import (
 	"crypto"
 	"crypto/ed25519"
 	"crypto/hkdf"
-	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/base32"
-	"encoding/binary"
 	"encoding/hex"
-	"errors"
-	"fmt"
 	"math/big"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -91,56 +85,4 @@ func (a *Authority) Sign(public crypto.PublicKey, of id.DirectoryID, since id.In
 func Fingerprint(c *x509.Certificate) string {
 	sum := sha256.Sum256(c.Raw)
 	return hex.EncodeToString(sum[:])
-}
-
-// Errors of tokens.
-var (
-	ErrToken        = errors.New("the join token is not one of this cluster")
-	ErrTokenExpired = errors.New("the join token has expired: `barnabas cluster token` on a node of the cluster makes a new one")
-)
-
-// tokens have letters and digits only, and go into a shell as they are.
-var tokens = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
-
-const macSize = 16
-
-// Token lets nodes join until it ends: a proof for the cluster, and after a dot the authority's fingerprint, by which the node knows the cluster.
-func (a *Authority) Token(ends time.Time) (string, error) {
-	b := binary.BigEndian.AppendUint32(nil, uint32(ends.Unix()))
-	mac, err := a.mac(b)
-	return tokens.EncodeToString(append(b, mac...)) + "." + Fingerprint(a.Certificate), err
-}
-
-func (a *Authority) mac(b []byte) ([]byte, error) {
-	key, err := hkdf.Key(sha256.New, a.key.Seed(), nil, "barnabas join token", sha256.Size)
-	if err != nil {
-		return nil, err
-	}
-	h := hmac.New(sha256.New, key)
-	h.Write(b)
-	return h.Sum(nil)[:macSize], nil
-}
-
-// Admits checks the proof of a token.
-func (a *Authority) Admits(proof string, now time.Time) error {
-	b, err := tokens.DecodeString(proof)
-	if err != nil || len(b) != 4+macSize {
-		return ErrToken
-	}
-	if mac, err := a.mac(b[:4]); err != nil || !hmac.Equal(mac, b[4:]) {
-		return ErrToken
-	}
-	if now.Unix() >= int64(binary.BigEndian.Uint32(b)) {
-		return ErrTokenExpired
-	}
-	return nil
-}
-
-// SplitToken takes a token apart.
-func SplitToken(token string) (proof, fingerprint string, err error) {
-	proof, fingerprint, _ = strings.Cut(token, ".")
-	if b, err := hex.DecodeString(fingerprint); err != nil || len(b) != sha256.Size || proof == "" {
-		return "", "", fmt.Errorf("a join token has %d characters, a dot and %d more, as `barnabas cluster token` prints them", tokens.EncodedLen(4+macSize), 2*sha256.Size)
-	}
-	return proof, fingerprint, nil
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/chain"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -183,7 +184,7 @@ type Card struct {
 var (
 	ErrUntrusted = errors.New("its certificate is not of an authority of this cluster")
 	// ErrOtherAuthority: the cluster is the same. It also is an ErrUntrusted.
-	ErrOtherAuthority = fmt.Errorf("%w any more, or not yet: start the node that was away when the authority changed with a join token (`barnabas cluster token`)", ErrUntrusted)
+	ErrOtherAuthority = fmt.Errorf("%w any more, or not yet: start the node that was away when the authority changed with a join token (`barnabas cluster token --for` and its broker id)", ErrUntrusted)
 )
 
 // Read checks who has signed a certificate, and reads it. Whether an expired one counts is for the caller to say.
@@ -191,21 +192,12 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	if len(shown) == 0 {
 		return Card{}, errors.New("it shows no certificate")
 	}
-	roots, between := x509.NewCertPool(), x509.NewCertPool()
-	for _, c := range k.Authorities {
-		roots.AddCert(c)
-	}
-	if k.Foreign { // the cluster's own authority signs nodes alone, and a stranger's chain may take a hundred signatures to follow
-		for _, c := range shown[1:] {
-			between.AddCert(c)
-		}
-	}
 	own := shown[0]
 	at := now
 	if own.NotAfter.Before(at) {
 		at = own.NotAfter
 	}
-	if _, err := own.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
+	if err := chain.Trust(k.Authorities).Verify(shown, at, x509.ExtKeyUsageAny); err != nil {
 		if unknown := (x509.UnknownAuthorityError{}); errors.As(err, &unknown) {
 			if slices.ContainsFunc(k.Authorities, func(a *x509.Certificate) bool { return bytes.Equal(a.RawSubject, own.RawIssuer) }) {
 				return Card{}, ErrOtherAuthority

@@ -22,38 +22,96 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// given is a token as a node has it.
+func given(t *testing.T, token Token) Token {
+	t.Helper()
+	token, err := ParseToken(token.Text())
+	must(t, err)
+	return token
+}
+
 func TestTokens(t *testing.T) {
 	a, err := NewAuthority("c")
 	must(t, err)
 	b, err := NewAuthority("c")
 	must(t, err)
-	now := time.Now()
-	token, err := a.Token(now.Add(time.Hour))
-	must(t, err)
-	proof, fingerprint, err := SplitToken(token)
-	must(t, err)
-	if fingerprint != Fingerprint(a.Certificate) {
-		t.Errorf("the fingerprint is %s", fingerprint)
-	}
-	if err := a.Admits(proof, now); err != nil {
-		t.Error(err)
-	}
-	if err := a.Admits(proof, now.Add(time.Hour)); !errors.Is(err, ErrTokenExpired) {
-		t.Errorf("an hour later: %v", err)
-	}
-	if err := b.Admits(proof, now); !errors.Is(err, ErrToken) {
-		t.Errorf("another authority: %v", err)
-	}
-	for i := range proof {
-		changed := []byte(proof)
-		changed[i] ^= 1
-		if err := a.Admits(string(changed), now); !errors.Is(err, ErrToken) {
-			t.Errorf("with another letter %d: %v", i, err)
+	now, key := time.Now(), []byte("key")
+	ends := now.Add(time.Hour)
+	for _, token := range []Token{a.Token(ends, ""), a.Token(ends, "dir"), a.OldToken(ends)} {
+		if token = given(t, token); token.Fingerprint != Fingerprint(a.Certificate) {
+			t.Errorf("the fingerprint is %s", token.Fingerprint)
+		}
+		proof := token.Proof("dir", key)
+		if got, err := a.Admits(proof, "dir", key, now); err != nil || got.Named() != token.Named() {
+			t.Errorf("named: %v, %v", got.Named(), err)
+		}
+		if _, err := a.Admits(proof, "dir", key, ends); !errors.Is(err, ErrTokenExpired) {
+			t.Errorf("an hour later: %v", err)
+		}
+		if _, err := b.Admits(proof, "dir", key, now); !errors.Is(err, ErrToken) {
+			t.Errorf("another authority: %v", err)
+		}
+		if _, err := a.Admits(token.Proof("other", key), "other", key, now); (err != nil) != token.Named() {
+			t.Errorf("for another directory, named %v: %v", token.Named(), err)
+		}
+		for i := range proof {
+			changed := []byte(proof)
+			changed[i] ^= 1
+			if _, err := a.Admits(string(changed), "dir", key, now); !errors.Is(err, ErrToken) {
+				t.Errorf("with another letter %d: %v", i, err)
+			}
+		}
+		for _, bad := range []string{"", "x", proof, "." + token.Fingerprint, token.Text() + "0", token.Text()[1:], proof + "." + token.Fingerprint[1:]} {
+			if _, err := ParseToken(bad); err == nil {
+				t.Errorf("%q is a token", bad)
+			}
 		}
 	}
-	for _, bad := range []string{"", "x", proof, "." + fingerprint, token + "0", proof + "." + fingerprint[1:]} {
-		if _, _, err := SplitToken(bad); err == nil {
-			t.Errorf("%q is a token", bad)
+}
+
+// A node that joins may ask one that was removed. That one gets nothing by the question, and cannot answer it.
+func TestTokensAreNotShown(t *testing.T) {
+	a, err := NewAuthority("c")
+	must(t, err)
+	now, key, theirs := time.Now(), []byte("key"), []byte("their key")
+	token := given(t, a.Token(now.Add(time.Hour), ""))
+	heard := token.Proof("dir", key)
+	guessed, err := ParseToken(heard + "." + token.Fingerprint)
+	must(t, err)
+	for _, proof := range []string{heard, guessed.Proof("dir", theirs)} {
+		if _, err := a.Admits(proof, "dir", theirs, now); !errors.Is(err, ErrToken) {
+			t.Errorf("for another key: %v", err)
+		}
+	}
+	if _, err := a.Admits(heard, "other", key, now); !errors.Is(err, ErrToken) {
+		t.Errorf("for another directory: %v", err)
+	}
+	admitted, err := a.Admits(heard, "dir", key, now)
+	must(t, err)
+	sealed := admitted.Seal([]byte("answer"))
+	if got, err := token.Open(sealed); err != nil || string(got) != "answer" {
+		t.Errorf("%q, %v", got, err)
+	}
+	for _, forged := range [][]byte{nil, []byte("answer"), guessed.Seal([]byte("answer")), append(sealed, '!')} {
+		if _, err := token.Open(forged); err == nil {
+			t.Errorf("%q is taken for the cluster's answer", forged)
+		}
+	}
+}
+
+// Older builds send what is before the dot, and know no seal. The first token here is one that such a build has made.
+func TestTokensOfOlderBuilds(t *testing.T) {
+	a, err := SharedAuthority("c", "s")
+	must(t, err)
+	ends := time.Unix(2e9, 0)
+	const old = "o42ziac42eddacivnolgempcwxpftf4x"
+	if got := given(t, a.OldToken(ends)).Proof("dir", nil); got != old {
+		t.Errorf("an older build is shown %s", got)
+	}
+	newer, _, _ := strings.Cut(a.Token(ends, "dir").Text(), ".")
+	for _, shown := range []string{old, newer} {
+		if token, err := a.Admits(shown, "dir", nil, began); err != nil || string(token.Seal([]byte("answer"))) != "answer" {
+			t.Errorf("%s: %v", shown, err)
 		}
 	}
 }
@@ -171,24 +229,17 @@ func FuzzToken(f *testing.F) {
 		f.Fatal(err)
 	}
 	now := time.Now()
-	token, err := a.Token(now.Add(time.Hour))
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(token[:20] + "x" + token[21:])
+	proof := a.Token(now.Add(time.Hour), "").Proof("dir", nil)
+	f.Add(proof[:20] + "x" + proof[21:])
 	f.Fuzz(func(t *testing.T, said string) {
-		proof, _, _ := SplitToken(said)
-		if proof == "" {
-			proof = said
-		}
-		if err := a.Admits(proof, now); err == nil && !strings.HasPrefix(token, proof) {
+		_, _ = ParseToken(said)
+		if _, err := a.Admits(said, "dir", nil, now); err == nil && strings.NewReplacer("\r", "", "\n", "").Replace(said) != proof {
 			t.Errorf("%q lets a node in", said)
 		}
 	})
 }
 
-// Five certificates that have signed each other make a hundred signatures to check, 70 ms with P-521. The cluster's own authority signs nodes alone, so
-// nothing else of what a stranger shows is looked at.
+// Five certificates that have signed each other make a hundred signatures to check, 70 ms with P-521.
 func TestStrangersChainsAreNotFollowed(t *testing.T) {
 	k, err := Blank()
 	must(t, err)
@@ -211,7 +262,9 @@ func TestStrangersChainsAreNotFollowed(t *testing.T) {
 			}
 		})
 	}
-	if one, all := work(shown[:1]), work(shown); all > 2*one {
-		t.Errorf("%v allocations for one certificate, %v for all", one, all)
+	for _, k.Foreign = range []bool{false, true} {
+		if one, all := work(shown[:1]), work(shown); all > 2*one {
+			t.Errorf("an operator's authority %v: %v allocations for one certificate, %v for all", k.Foreign, one, all)
+		}
 	}
 }

@@ -82,6 +82,8 @@ const (
 	SessionVerifierLevel = 4
 	// SessionAgeLevel has reports say how long ago a ZooKeeper session was heard.
 	SessionAgeLevel = 4
+	// ProvedTokenLevel has join tokens that nodes prove without showing them: a voter of an older build could not check that.
+	ProvedTokenLevel = 4
 	newestLevel     = 4
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1

@@ -1,0 +1,155 @@
+package trust
+
+import (
+	"crypto/hkdf"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// Errors of tokens.
+var (
+	ErrToken        = errors.New("the join token is not one of this cluster")
+	ErrTokenExpired = errors.New("the join token has expired: `barnabas cluster token` on a node of the cluster makes a new one")
+)
+
+// letters are letters and digits only, and go into a shell as they are.
+var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+
+// A token is `end u32 | whom u8 | secret`. One of the older form has no whom, and a shorter secret. Each secret is a MAC of what is before it.
+const (
+	endSize       = 4
+	secretSize    = 20
+	oldSecretSize = 16
+
+	forNewNodes  byte = 0
+	forDirectory byte = 1 // which is in the MAC, and not in the token
+)
+
+// Token gets a node its first certificate. Who asks and who answers both prove that they know its secret, and neither says it.
+type Token struct {
+	Fingerprint  string // of the authority, by which the node knows the cluster
+	head, secret []byte
+	shown        bool // the secret itself is the proof, as for older builds
+}
+
+// Token is for one data directory, or with "" for all that are new.
+func (a *Authority) Token(ends time.Time, of id.DirectoryID) Token {
+	whom := forNewNodes
+	if of != "" {
+		whom = forDirectory
+	}
+	return a.token(append(binary.BigEndian.AppendUint32(nil, uint32(ends.Unix())), whom), of)
+}
+
+// OldToken is for new nodes of a cluster in which older builds may have to check it.
+func (a *Authority) OldToken(ends time.Time) Token {
+	return a.token(binary.BigEndian.AppendUint32(nil, uint32(ends.Unix())), "")
+}
+
+func (a *Authority) token(head []byte, of id.DirectoryID) Token {
+	t := Token{Fingerprint: Fingerprint(a.Certificate), head: head, shown: len(head) == endSize}
+	if !t.Named() {
+		of = ""
+	}
+	key, _ := hkdf.Key(sha256.New, a.key.Seed(), nil, "barnabas join token", sha256.Size) // fails for other lengths only
+	if t.secret = mac(key, head, []byte(of)); t.shown {
+		t.secret = t.secret[:oldSecretSize]
+	}
+	return t
+}
+
+func mac(key []byte, parts ...[]byte) []byte {
+	h := hmac.New(sha256.New, key)
+	h.Write(slices.Concat(parts...))
+	return h.Sum(nil)[:secretSize]
+}
+
+// Named says that the token is for one data directory.
+func (t Token) Named() bool { return len(t.head) > endSize && t.head[endSize] == forDirectory }
+
+// Text is what an operator is given.
+func (t Token) Text() string {
+	return letters.EncodeToString(slices.Concat(t.head, t.secret)) + "." + t.Fingerprint
+}
+
+// ParseToken reads what Text wrote.
+func ParseToken(text string) (Token, error) {
+	first, fingerprint, _ := strings.Cut(text, ".")
+	head, secret, ok := split(first)
+	if b, err := hex.DecodeString(fingerprint); !ok || err != nil || len(b) != sha256.Size {
+		return Token{}, fmt.Errorf("a join token has %d or %d characters, a dot and %d more, as `barnabas cluster token` prints them",
+			letters.EncodedLen(endSize+oldSecretSize), letters.EncodedLen(endSize+1+secretSize), 2*sha256.Size)
+	}
+	return Token{Fingerprint: fingerprint, head: head, secret: secret, shown: len(head) == endSize}, nil
+}
+
+// split takes a token or a proof apart.
+func split(text string) (head, rest []byte, ok bool) {
+	switch b, err := letters.DecodeString(text); {
+	case err != nil:
+	case len(b) == endSize+oldSecretSize:
+		return b[:endSize], b[endSize:], true
+	case len(b) == endSize+1+secretSize:
+		return b[:endSize+1], b[endSize+1:], true
+	}
+	return nil, nil, false
+}
+
+// Proof asks for the certificate of one directory and one public key. Who overhears it gets no other by it.
+func (t Token) Proof(d id.DirectoryID, key []byte) string {
+	return letters.EncodeToString(slices.Concat(t.head, t.proof(d, key)))
+}
+
+func (t Token) proof(d id.DirectoryID, key []byte) []byte {
+	if t.shown {
+		return t.secret
+	}
+	sum := sha256.Sum256(key)
+	return mac(t.secret, []byte("question"), sum[:], []byte(d))
+}
+
+// Admits checks a proof, and returns the token that it was made of.
+func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.Time) (Token, error) {
+	head, said, ok := split(proof)
+	if !ok {
+		return Token{}, ErrToken
+	}
+	t := a.token(head, d)
+	t.shown = t.shown || hmac.Equal(said, t.secret) // an older build shows any token
+	if !hmac.Equal(said, t.proof(d, key)) {
+		return Token{}, ErrToken
+	}
+	if now.Unix() >= int64(binary.BigEndian.Uint32(head)) {
+		return Token{}, ErrTokenExpired
+	}
+	return t, nil
+}
+
+// Seal shows that an answer is the cluster's. The node that passes it on may be one that was removed, and could add an authority of its own.
+func (t Token) Seal(answer []byte) []byte {
+	if t.shown {
+		return answer
+	}
+	return append(mac(t.secret, []byte("answer"), answer), answer...)
+}
+
+// Open returns the answer that was sealed.
+func (t Token) Open(sealed []byte) ([]byte, error) {
+	if t.shown {
+		return sealed, nil
+	}
+	if len(sealed) < secretSize || !hmac.Equal(sealed, t.Seal(sealed[secretSize:])) {
+		return nil, errors.New("who answers there does not know the join token: join through another node")
+	}
+	return sealed[secretSize:], nil
+}
