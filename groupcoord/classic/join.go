@@ -50,7 +50,7 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 		if old := g.Current().Member(m.ID); old != nil {
 			known = true // repeated: an earlier coordinator took it in
 		} else if req.Version >= 4 {
-			c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs), true)
+			c.GiveID(g, r.Kafka, m.ID, group.Milliseconds(m.SessionMs))
 			c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, kerr.MemberIDRequired, m.ID)})
 			return
 		}
@@ -172,7 +172,7 @@ func (c *Protocol) replaceStatic(g *group.Group, r core.Request, old, m *state.M
 		d.Row.Leader = m.ID
 	}
 	c.drop(g, old.ID, kerr.FencedInstanceID)
-	c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs), false)
+	c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	chosen, _ := Vote(g.Everyone())
 	d.Requests = append(d.Requests, r)
 	if g.Rebalance != nil || g.Row.State != state.GroupStable || chosen != d.Row.Protocol {

@@ -121,7 +121,7 @@ func (c *Protocol) Complete(g *group.Group) {
 // record explains a generation.
 func (c *Protocol) record(g *group.Group, members []*state.Member) *statepb.Rebalance {
 	r := &statepb.Rebalance{Generation: g.Highest + 1, Cause: g.Rebalance.Cause, Text: g.Rebalance.Text, Before: int32(len(g.Rebalance.Before)),
-		After: int32(len(members)), WaitedMs: (c.Now - g.Rebalance.Began).Milliseconds(), WaitedFor: g.Rebalance.Last}
+		After: int32(len(members)), WaitedMs: (c.Now - g.Rebalance.Began).Milliseconds(), WaitedFor: state.Clip(g.Rebalance.Last)}
 	before := map[string]bool{}
 	for _, id := range g.Rebalance.Before {
 		before[id] = true
@@ -146,7 +146,7 @@ func (c *Protocol) RefuseAll(g *group.Group, e *kerr.Error) {
 		c.Fail(j.Request, e)
 		delete(g.Joins, j.Member.ID)
 		if g.Current().Member(j.Member.ID) != nil {
-			c.StartSession(g, j.Member.ID, group.Milliseconds(j.Member.SessionMs), false)
+			c.StartSession(g, j.Member.ID, group.Milliseconds(j.Member.SessionMs))
 		} else {
 			delete(g.Sessions, j.Member.ID)
 		}
@@ -237,7 +237,7 @@ func (c *Protocol) Stands(g *group.Group, p *group.Put) {
 		g.Rebalance = nil
 		for _, j := range g.Arrived() {
 			delete(g.Joins, j.Member.ID)
-			c.StartSession(g, j.Member.ID, group.Milliseconds(j.Member.SessionMs), false)
+			c.StartSession(g, j.Member.ID, group.Milliseconds(j.Member.SessionMs))
 			c.Do(core.Action{Request: j.Request.ID, Answer: Joined(g.Row, j.Member.ID, j.Version)})
 		}
 		c.Adopt(g) // those whose connection broke while the generation was being put

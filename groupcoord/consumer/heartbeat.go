@@ -106,7 +106,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		return
 	}
 	m, changed := updated(old, member, r.Kafka, req)
-	if changed && (c.Crowded(g, r, m) || c.Gather(g, r)) {
+	if (changed || m.Told() > old.Told()) && c.Crowded(g, r, m) || changed && c.Gather(g, r) {
 		return
 	}
 	t := group.Reply{Request: r, Member: member, Owned: owned, Heard: req.Topics != nil}
@@ -135,7 +135,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		}
 	}
 	if s := g.Sessions[member]; s == nil || s.Pending {
-		c.StartSession(g, member, group.Milliseconds(m.SessionMs), false)
+		c.StartSession(g, member, group.Milliseconds(m.SessionMs))
 	} else {
 		s.Timeout = group.Milliseconds(m.SessionMs)
 		c.Alive(g, member)

@@ -46,7 +46,7 @@ var _ core.Coordinator = (*Coordinator)(nil)
 // New starts a term without memory of earlier ones.
 func New(cfg core.Config) *Coordinator {
 	cfg = cfg.WithDefaults()
-	c := &Coordinator{Groups: group.NewGroups(core.NewTurn(), &cfg), open: map[core.RequestID]bool{}, expiry: expiry{busy: map[core.RequestID]string{}}}
+	c := &Coordinator{Groups: group.NewGroups(core.NewTurn(&cfg), &cfg), open: map[core.RequestID]bool{}, expiry: expiry{busy: map[core.RequestID]string{}}}
 	c.migration, c.sharing = &migration{c}, newSharing(c)
 	c.Others = c.sharing
 	c.classic, c.consumer = classic.New(c.Groups), consumer.New(c.Groups, c.migration)

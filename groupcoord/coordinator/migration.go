@@ -242,7 +242,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		m.ID = m.Instance + "-" + r.Kafka.Nonce
 	case m.ID == "":
 		if m.ID = r.Kafka.ClientID + "-" + r.Kafka.Nonce; req.Version >= 4 && g.Current().Member(m.ID) == nil {
-			c.StartSession(g, m.ID, session, true)
+			c.GiveID(g, r.Kafka, m.ID, session)
 			c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, kerr.MemberIDRequired, m.ID)})
 			return
 		}
@@ -272,7 +272,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	if meta.Rack != nil {
 		m.Consumer.Rack = *meta.Rack
 	}
-	if changed && c.Crowded(g, r, m) {
+	if c.Crowded(g, r, m) {
 		return
 	}
 	if !g.IsConsumer() {
@@ -283,7 +283,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		delete(g.Sessions, old.ID)
 	}
 	g.PutMember(m)
-	c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs), false)
+	c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	if c.Downgrades(g) { // it took the place of the last consumer member
 		c.Downgrade(g, "join", group.MemberText(m)+" took the place of a consumer member")
 		c.classic.Park(g, r, g.Current().Member(m.ID), req)

@@ -323,9 +323,12 @@ func (c *Coordinator) cancelIn(g *group.Group, r core.RequestID) (found bool) {
 	for member, j := range g.Joins {
 		if j.Request.ID == r {
 			delete(g.Joins, member)
-			if g.Row.Member(member) != nil || j.Version >= 4 {
-				c.StartSession(g, member, group.Milliseconds(j.Member.SessionMs), g.Row.Member(member) == nil)
-			} else {
+			switch session := group.Milliseconds(j.Member.SessionMs); {
+			case g.Row.Member(member) != nil:
+				c.StartSession(g, member, session)
+			case j.Version >= 4:
+				c.GiveID(g, j.Request.Kafka, member, session)
+			default:
 				delete(g.Sessions, member)
 			}
 			return true

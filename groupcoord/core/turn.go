@@ -20,14 +20,15 @@ type Turn struct {
 	Now  time.Duration
 	Next time.Duration // the earliest deadline, or earlier
 
-	actions []Action
-	last    RequestID // of the coordinator's own proposals
-	told    map[string]time.Duration
+	maxMetadata int
+	actions     []Action
+	last        RequestID // of the coordinator's own proposals
+	told        map[string]time.Duration
 }
 
 // NewTurn is for a term that begins.
-func NewTurn() *Turn {
-	return &Turn{Next: Never, last: ownIDs, told: map[string]time.Duration{}}
+func NewTurn(cfg *Config) *Turn {
+	return &Turn{Next: Never, maxMetadata: cfg.MaxMetadata, last: ownIDs, told: map[string]time.Duration{}}
 }
 
 // Begin starts the next call.
@@ -58,6 +59,9 @@ func (t *Turn) Propose(cmd *statepb.Command) RequestID {
 	return id
 }
 
+// KeepsHistory reports whether there is room for what explains groups to people. The log has it in any case.
+func (t *Turn) KeepsHistory() bool { return !t.View.FullForHistory(t.maxMetadata) }
+
 // explainAgain is how often the same refusal is told.
 const explainAgain = time.Minute
 
@@ -72,6 +76,9 @@ func (t *Turn) ExplainRefusal(group, member, text string) {
 	}
 	t.told[key] = t.Now
 	t.Do(Action{Note: &Note{"a member was refused: " + text, []any{"group", group, "member", member}}})
+	if !t.KeepsHistory() {
+		return
+	}
 	r := &statepb.Rebalance{Cause: "refused", Text: state.Clip(member) + " was refused: " + text}
 	if row, ok := t.View.Group(group); ok {
 		r.Generation = row.Generation

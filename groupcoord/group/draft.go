@@ -116,7 +116,9 @@ func (d *Draft) Remove(member string) {
 func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup) {
 	row := &d.Row
 	cmd.Group, cmd.Generation, cmd.State, cmd.Protocol = g.Name, max(row.Generation, 1), statepb.GroupState(row.State), row.Protocol
-	cmd.Subscribed, cmd.Rebalance = row.Subscribed, d.Record
+	if cmd.Subscribed = row.Subscribed; c.KeepsHistory() {
+		cmd.Rebalance = d.Record
+	}
 	if g.Row != nil {
 		cmd.GroupVersion = g.Row.Version
 	}

@@ -39,6 +39,9 @@ type Groups struct {
 	Others Others
 	All    map[string]*Group         // with members, joining members, or an end to come
 	Puts   map[core.RequestID]*Group // proposals of our own
+
+	keptBytes int // at least what sessions keep: those that end are not taken off
+	keptOrder int
 }
 
 // Get returns the memory of a group, with its newest row.

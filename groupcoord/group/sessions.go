@@ -22,6 +22,8 @@ type Session struct {
 
 	// Of a member of a streams group: how far the state of tasks goes that it has, and how far it could go, as it says.
 	Offsets, EndOffsets []kmsg.TaskOffset
+
+	kept kept
 }
 
 // NewSession ends at a moment.
@@ -49,11 +51,9 @@ func (s *Session) Pardon(now, stood time.Duration) {
 // heard begins a session anew.
 func (s *Session) heard(now time.Duration) { s.Ends, s.pardoned = now+s.Timeout, false }
 
-// StartSession begins a member's; pending when only its id was given out.
-func (c *Groups) StartSession(g *Group, member string, timeout time.Duration, pending bool) {
-	s := NewSession(timeout, c.At(c.Now+timeout))
-	s.Pending = pending
-	g.Sessions[member] = s
+// StartSession begins a member's.
+func (c *Groups) StartSession(g *Group, member string, timeout time.Duration) {
+	g.Sessions[member] = NewSession(timeout, c.At(c.Now+timeout))
 }
 
 // Alive renews a member's session. A member that waits here needs none.
@@ -78,7 +78,7 @@ func (c *Groups) Adopt(g *Group) {
 	}
 	for _, m := range g.Row.Members {
 		if s := g.Sessions[m.ID]; s == nil || s.Pending {
-			c.StartSession(g, m.ID, Milliseconds(m.SessionMs), false)
+			c.StartSession(g, m.ID, Milliseconds(m.SessionMs))
 			if m.Consumer != nil && m.Consumer.State == state.MemberUnrevoked && !m.Classic() || m.Streams != nil && m.Streams.State == state.MemberUnrevoked {
 				g.Sessions[m.ID].RevokeBy = c.At(c.Now + Milliseconds(m.RebalanceMs))
 			}

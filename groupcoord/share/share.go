@@ -98,7 +98,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		g.NewEpoch("member", group.MemberText(m)+" is another one than it was")
 	}
 	if s := g.Sessions[m.ID]; s == nil || s.Pending {
-		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs), false)
+		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	} else {
 		s.Timeout = group.Milliseconds(m.SessionMs)
 		c.Alive(g, m.ID)

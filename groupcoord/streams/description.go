@@ -34,6 +34,10 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, fmt.Sprintf("The description has %d bytes, at most %d are kept.", len(b), maxDescription))
 		return
 	}
+	if why := c.View.FullForMembers(c.Config.MaxMetadata); why != "" && len(b) > len(g.Current().Streams.Description) {
+		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, "There is no room for the description: "+why+".")
+		return
+	}
 	d := g.Edit()
 	s := *d.Row.Streams
 	s.Description, d.Row.Streams = b, &s

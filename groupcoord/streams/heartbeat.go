@@ -191,7 +191,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	case g.Current().Streams.Standbys != c.standbys(g.Name):
 		g.NewEpoch("settings", state.StreamsStandbys+" has changed")
 	}
-	c.heard(g, m, req)
+	c.heard(g, m, r.Kafka, req)
 	t := group.Reply{Request: r, Member: m.ID, Full: req.MemberEpoch == 0 || r.Repeat}
 	if g.Draft != nil && g.Draft.NewEpoch != nil {
 		g.Draft.Replies = append(g.Draft.Replies, t)
@@ -201,19 +201,19 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 }
 
 // heard keeps what a member says, for as long as it is a member of this term.
-func (c *Protocol) heard(g *group.Group, m *state.Member, req *heartbeat) {
+func (c *Protocol) heard(g *group.Group, m *state.Member, k *core.KafkaRequest, req *heartbeat) {
 	if s := g.Sessions[m.ID]; s == nil || s.Pending {
-		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs), false)
+		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	} else {
 		s.Timeout = group.Milliseconds(m.SessionMs)
 		c.Alive(g, m.ID)
 	}
 	s := g.Sessions[m.ID]
 	if req.TaskOffsets != nil {
-		s.Offsets = c.known(g, req.TaskOffsets)
+		c.KeepOffsets(s, k, c.known(g, req.TaskOffsets), s.EndOffsets)
 	}
 	if req.TaskEndOffsets != nil {
-		s.EndOffsets = c.known(g, req.TaskEndOffsets)
+		c.KeepOffsets(s, k, s.Offsets, c.known(g, req.TaskEndOffsets))
 	}
 	if req.ShutdownApplication && g.Shutdown == "" {
 		g.Shutdown = m.ID
@@ -237,7 +237,7 @@ func (c *Protocol) known(g *group.Group, told []kmsg.TaskOffset) (out []kmsg.Tas
 	for _, o := range told {
 		if t := (state.Task{Subtopology: o.SubtopologyID, Partition: o.Partition}); t.Partition >= 0 && t.Partition < partitions[t.Subtopology] && !seen[t] {
 			seen[t] = true
-			out = append(out, o)
+			out = append(out, kmsg.TaskOffset{SubtopologyID: o.SubtopologyID, Partition: o.Partition, Offset: o.Offset}) // without unknown tags
 		}
 	}
 	return out

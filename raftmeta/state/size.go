@@ -155,6 +155,10 @@ func (v *View) FullForMembers(most int) string {
 	return v.fullText(most)
 }
 
+// FullForHistory reports whether there is no room for more that explains a group to people. It may take a half more than max.metadata.bytes: the refusal
+// of a member is still explained.
+func (v *View) FullForHistory(most int) bool { return most > 0 && v.ClientBytes()-most > most/2 }
+
 func (v *View) fullText(most int) string {
 	return fmt.Sprintf("offsets, groups, transactional ids and settings take %d bytes of memory, and max.metadata.bytes is %d: delete some, or raise it on the brokers", v.ClientBytes(), most)
 }

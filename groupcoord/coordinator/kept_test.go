@@ -1,0 +1,180 @@
+package coordinator
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// mostKept is what sessions may keep with such a max.metadata.bytes.
+const maxMetadata, mostKept = 16 << 20, 1 << 20
+
+// joinAs sends a JoinGroup of a version in which new members come twice. nil: it waits.
+func (s *large) joinAs(who acl.Client, client, group, member string, data []byte) (core.RequestID, *kmsg.JoinGroupResponse) {
+	req := kmsg.NewPtrJoinGroupRequest()
+	req.Version, req.Group, req.MemberID, req.ProtocolType, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 5, group, member, "consumer", 1_800_000, 60_000
+	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: (&kmsg.ConsumerMemberMetadata{UserData: data}).AppendTo(nil)}}
+	s.nonces++
+	delete(s.joined, "joins")
+	id := s.ask("joins", core.Request{Kafka: &core.KafkaRequest{Body: req, ClientID: client, Client: who, Nonce: fmt.Sprint(s.nonces)}})
+	s.expire()
+	resp, _ := s.joined["joins"].(*kmsg.JoinGroupResponse)
+	return id, resp
+}
+
+// Ids that nobody uses have a bound over all groups. Who asks for most loses his, and the others join.
+func TestUnusedMemberIDsAreBounded(t *testing.T) {
+	long := strings.Repeat("x", 32_000)
+	good := acl.Client{Principal: "User:good", Host: "h"}
+	for name, c := range map[string]struct {
+		kind  string // of the member that group g has
+		who   func(i int) acl.Client
+		group func(i int) string
+		hangs bool // it joins with the id, and hangs up
+	}{
+		"in a classic group":  {"", func(int) acl.Client { return acl.Client{Principal: "User:bad", Host: "h"} }, func(int) string { return "g" }, false},
+		"in a consumer group": {"consumer", func(int) acl.Client { return acl.Client{Principal: good.Principal, Host: "other"} }, func(int) string { return "g" }, false},
+		"in many groups, from many addresses": {"", func(i int) acl.Client { return acl.Client{Principal: "User:bad", Host: fmt.Sprint(i)} },
+			func(i int) string { return fmt.Sprint(i) }, false},
+		"of joins that were given up": {"", func(int) acl.Client { return acl.Client{Principal: "User:bad", Host: "h"} }, func(int) string { return "g" }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLargeWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
+			if s.kind, s.topics = c.kind, []string{"t"}; c.kind != "" {
+				s.beat("member")
+			}
+			_, given := s.joinAs(good, long, "g", "", nil)
+			const asked = mostKept / 32_000 * 3
+			for i := range asked {
+				_, resp := s.joinAs(c.who(i), long, c.group(i), "", nil)
+				if resp.ErrorCode != kerr.MemberIDRequired.Code {
+					t.Fatalf("request %d: %s", i, errName(resp.ErrorCode))
+				}
+				if c.hangs {
+					id, _ := s.joinAs(c.who(i), "c", c.group(i), resp.MemberID, nil)
+					s.act(s.coordinator.Cancel(s.s.View(), id, s.now))
+				}
+				s.out.Reset()
+			}
+			s.expire()
+			bytes := 0
+			for _, g := range s.coordinator.All {
+				for id := range g.Sessions {
+					bytes += len(id)
+				}
+			}
+			if bytes > mostKept || len(s.coordinator.All) >= asked {
+				t.Errorf("ids of %d bytes are kept, in %d groups", bytes, len(s.coordinator.All))
+			}
+			if _, resp := s.joinAs(good, long, "g", given.MemberID, nil); resp != nil && resp.ErrorCode != 0 {
+				t.Errorf("who was given his id before them is told %s", errName(resp.ErrorCode))
+			}
+		})
+	}
+}
+
+// Each member of a streams group may say how far it is with each task. That has the same bound.
+func TestOffsetsOfTasksAreBounded(t *testing.T) {
+	const tasks, members = 200, 8
+	s := newLargeWith(t, core.Config{MaxMetadata: maxMetadata}, "", state.PartsLevel)
+	s.grow("t", tasks)
+	name := strings.Repeat("0", 1000)
+	told := make([]kmsg.TaskOffset, tasks)
+	for n := range told {
+		told[n] = kmsg.TaskOffset{SubtopologyID: name, Partition: int32(n)}
+		told[n].UnknownTags.Set(1, nil)
+	}
+	for i := range members {
+		req, member := kmsg.NewPtrStreamsGroupHeartbeatRequest(), fmt.Sprint(i)
+		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.ProcessID, req.TaskOffsets = 1, "g", member, 60_000, &member, told
+		req.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: name, SourceTopics: []string{"t"}}}}
+		s.kafka(member, req)
+	}
+	bytes, sessions := 0, s.coordinator.All["g"].Sessions
+	for _, session := range sessions {
+		if bytes += len(session.Offsets) * len(name); len(session.Offsets) > 0 && session.Offsets[0].UnknownTags.Len() > 0 {
+			t.Error("unknown tags are kept")
+		}
+	}
+	if bytes == 0 || bytes > mostKept || len(sessions) != members {
+		t.Errorf("%d members have offsets of %d bytes", len(sessions), bytes)
+	}
+}
+
+// When there is no room, a member that is there cannot tell more of itself either, though its group needs no new plan for it.
+func TestMembersThatAreThereDoNotGrow(t *testing.T) {
+	long := strings.Repeat("x", 10_000)
+	full := func(s *large) { s.coordinator.Config.MaxMetadata = s.s.View().ClientBytes() / 2 }
+	t.Run("a consumer's rack", func(t *testing.T) {
+		s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+		s.kind, s.topics = "consumer", []string{"t"}
+		s.beat("a")
+		full(s)
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis, req.RackID = 1, "g", "a", s.row().Generation, -1, &long
+		s.kafka("grows", req)
+		if code := s.joined["grows"].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != kerr.GroupMaxSizeReached.Code {
+			t.Errorf("it is told %s", errName(code))
+		}
+		if code, _ := s.beat("a"); code != 0 {
+			t.Errorf("as it was: %s", errName(code))
+		}
+	})
+	t.Run("a classic member of a consumer group", func(t *testing.T) {
+		s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+		s.kind, s.topics = "consumer", []string{"t"}
+		s.beat("a")
+		_, given := s.joinAs(acl.Client{}, "c", "g", "", nil)
+		s.joinAs(acl.Client{}, "c", "g", given.MemberID, nil)
+		full(s)
+		if _, resp := s.joinAs(acl.Client{}, "c", "g", given.MemberID, []byte(long)); resp.ErrorCode != kerr.GroupMaxSizeReached.Code {
+			t.Errorf("it is told %s", errName(resp.ErrorCode))
+		}
+		if _, resp := s.joinAs(acl.Client{}, "c", "g", given.MemberID, nil); resp.ErrorCode != 0 {
+			t.Errorf("as it was: %s", errName(resp.ErrorCode))
+		}
+	})
+	t.Run("a topology's description", func(t *testing.T) {
+		s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+		s.grow("t", 1)
+		s.kind = "streams"
+		s.beat("a")
+		full(s)
+		req := kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateRequest()
+		req.Group, req.MemberID = "g", "a"
+		s.kafka("describes", req)
+		if code := s.joined["describes"].(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse).ErrorCode; code != kerr.StreamsTopologyDescriptionUpdateFailed.Code {
+			t.Errorf("it is told %s", errName(code))
+		}
+	})
+}
+
+// The history of a group grows with each rebalance and each refusal. It has no long ids, and it ends where there is no room.
+func TestHistoryIsBounded(t *testing.T) {
+	s := newLargeWith(t, core.Config{}, "", state.PartsLevel)
+	long := strings.Repeat("x", 10_000)
+	_, given := s.joinAs(acl.Client{}, long, "g", "", []byte{0})
+	s.joinAs(acl.Client{}, long, "g", given.MemberID, []byte{0})
+	if r := s.row().Rebalances[0]; len(r.WaitedFor) >= len(long) {
+		t.Errorf("an id of %d bytes is kept", len(r.WaitedFor))
+	}
+	before := s.s.View().ClientBytes()
+	s.cfg.MaxMetadata = before / 2
+	s.failover()
+	for i := range byte(5) {
+		if _, resp := s.joinAs(acl.Client{}, long, "g", given.MemberID, []byte{i + 1}); resp.ErrorCode != 0 || resp.Generation != int32(i)+2 {
+			t.Fatalf("a rebalance: %s in generation %d", errName(resp.ErrorCode), resp.Generation)
+		}
+		s.joinAs(acl.Client{}, fmt.Sprint(i), "g", "", nil) // refused
+	}
+	if now := s.s.View().ClientBytes(); now > before {
+		t.Errorf("the group has grown from %d to %d bytes", before, now)
+	}
+}

@@ -1,0 +1,97 @@
+package group
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+)
+
+// Sessions keep two things for clients that are in no row, and so are not weighed with the metadata: ids that were given out, and offsets of tasks. Both
+// may be lost. A member whose id is unknown asks for another, and without offsets a task may be given to a member that has less of its state.
+// So nobody is refused when they take too much: those who have most lose their oldest.
+
+// kept is the weight of what a session keeps.
+type kept struct {
+	of    acl.Client
+	bytes int
+	order int
+}
+
+// About what a session and the memory of its group take, and an offset of a task, without their names.
+const (
+	idSize         = 1 << 10
+	taskOffsetSize = 40
+)
+
+// GiveID begins the session of an id that no member has joined with.
+func (c *Groups) GiveID(g *Group, k *core.KafkaRequest, member string, timeout time.Duration) {
+	c.StartSession(g, member, timeout)
+	s := g.Sessions[member]
+	s.Pending = true
+	c.keep(s, k.Client, idSize+len(g.Name)+len(member))
+}
+
+// KeepOffsets keeps how far the state of a member's tasks goes, and how far it could go.
+func (c *Groups) KeepOffsets(s *Session, k *core.KafkaRequest, offsets, ends []kmsg.TaskOffset) {
+	s.Offsets, s.EndOffsets = offsets, ends
+	bytes := 0
+	for _, list := range [][]kmsg.TaskOffset{offsets, ends} {
+		for i := range list {
+			bytes += taskOffsetSize + len(list[i].SubtopologyID)
+		}
+	}
+	c.keep(s, k.Client, bytes)
+}
+
+func (c *Groups) keep(s *Session, who acl.Client, bytes int) {
+	c.keptBytes += bytes - s.kept.bytes
+	c.keptOrder++
+	s.kept = kept{who, bytes, c.keptOrder}
+	if most := max(c.Config.MaxMetadata/16, 1<<20); c.Config.MaxMetadata > 0 && c.keptBytes > most {
+		c.keepOnly(most / 2) // it looks at all sessions, and must be rare
+	}
+}
+
+// keepOnly shares some bytes out evenly among principals, and the share of each among its addresses.
+func (c *Groups) keepOnly(most int) {
+	var all []*Session
+	for _, g := range c.All {
+		g.Sessions = maps.Collect(maps.All(g.Sessions)) // a map keeps the room of what was deleted
+		for _, s := range g.Sessions {
+			if s.kept.bytes > 0 {
+				all = append(all, s)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b *Session) int { return cmp.Compare(b.kept.order, a.kept.order) })
+	inTurns(all, func(who acl.Client) acl.Client { return who })
+	inTurns(all, func(who acl.Client) acl.Client { return acl.Client{Principal: who.Principal} })
+	c.keptBytes = 0
+	for _, s := range all {
+		if c.keptBytes+s.kept.bytes <= most {
+			c.keptBytes += s.kept.bytes
+			continue
+		}
+		s.kept, s.Offsets, s.EndOffsets = kept{}, nil, nil
+		if s.Pending {
+			s.Ends = c.At(c.Now)
+		}
+	}
+}
+
+// inTurns sorts sessions by how many bytes their owner has up to each.
+func inTurns(all []*Session, owner func(acl.Client) acl.Client) {
+	has, upTo := map[acl.Client]int{}, make(map[*Session]int, len(all))
+	for _, s := range all {
+		who := owner(s.kept.of)
+		has[who] += s.kept.bytes
+		upTo[s] = has[who]
+	}
+	slices.SortStableFunc(all, func(a, b *Session) int { return cmp.Compare(upTo[a], upTo[b]) })
+}
