@@ -36,12 +36,13 @@ const (
 	codeMalformed
 )
 
-// DriverConfig is what a Driver needs; all fields but Log are required.
+// DriverConfig is what a Driver needs; all fields but Sees and Log are required.
 type DriverConfig struct {
 	Proposer       term.Proposer
 	Views          term.Views
 	Clock          clock.Clock
 	NewCoordinator func() core.Coordinator // one per term
+	Sees           core.Sight              // as the coordinator has it
 	Log            *slog.Logger
 }
 
@@ -133,7 +134,7 @@ func (d *Driver) Run(ctx context.Context, n id.Term) {
 	})
 	d.cfg.Log.Info("group coordinator starts", "term", n)
 	var beside sync.WaitGroup
-	beside.Go(func() { learnGroups(ctx, first) })
+	beside.Go(func() { learnGroups(ctx, first, d.cfg.Sees) })
 	defer beside.Wait()
 	d.terms.Run(ctx, t)
 	d.cfg.Log.Info("group coordinator ends", "term", n)
@@ -208,7 +209,7 @@ func (d *Driver) do(ctx context.Context, req core.Request) (*reply, error) {
 	if t == nil {
 		return nil, errNotCoordinator
 	}
-	learnTopics(ctx, d.cfg.Views.View(), &req)
+	learnTopics(ctx, d.cfg.Views.View(), d.cfg.Sees, &req)
 	r := &request{Request: req, reply: make(chan *reply, 1)}
 	t.Post(func(s *service, now time.Duration) { s.request(r, now) })
 	select {

@@ -5,17 +5,18 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// learnTopics matches the expressions that a request brings with all topics, on its caller's goroutine: the coordinator, for which all groups wait,
+// learnTopics matches the expressions that a request brings with the topics that its client sees, on its caller's goroutine: the coordinator, for which all groups wait,
 // then finds them matched.
-func learnTopics(ctx context.Context, v *state.View, r *core.Request) {
+func learnTopics(ctx context.Context, v *state.View, sight core.Sight, r *core.Request) {
 	if r.Kafka != nil {
 		if b, ok := r.Kafka.Body.(*kmsg.ConsumerGroupHeartbeatRequest); ok && b.SubscribedTopicRegex != nil {
-			learn(ctx, v, *b.SubscribedTopicRegex)
+			learn(ctx, v, *b.SubscribedTopicRegex, sight.Of(v, r.Kafka.Client))
 		}
 		return
 	}
@@ -27,29 +28,27 @@ func learnTopics(ctx context.Context, v *state.View, r *core.Request) {
 }
 
 func learnRegistration(ctx context.Context, v *state.View, data []byte) {
-	if reg, ok := state.ParseRegistration(data); ok && reg.Pattern != "static" {
-		for _, t := range reg.Topics {
-			learn(ctx, v, topicfilter.Old(t.Topic))
-		}
+	if reg, ok := state.ParseRegistration(data); ok && reg.Pattern != "static" && len(reg.Topics) == 1 { // several are not read
+		learn(ctx, v, topicfilter.Old(reg.Topics[0].Topic), topicfilter.All)
 	}
 }
 
-func learn(ctx context.Context, v *state.View, expression string) {
+func learn(ctx context.Context, v *state.View, expression string, sees func(topic string) bool) {
 	filter, err := topicfilter.Compile(expression)
 	if expression == "" || err != nil {
 		return // the coordinator refuses it
 	}
 	filter.Learn(func(yield func(string) bool) {
-		v.Topics(func(t *state.Topic) bool { return ctx.Err() == nil && yield(t.Name) })
+		v.Topics(func(t *state.Topic) bool { return ctx.Err() == nil && (!sees(t.Name) || yield(t.Name)) })
 	})
 }
 
 // learnGroups does it for the members that a new coordinator finds, beside its first work.
-func learnGroups(ctx context.Context, v *state.View) {
+func learnGroups(ctx context.Context, v *state.View, sight core.Sight) {
 	v.Groups(func(g *state.Group) bool {
 		for _, m := range g.Members {
-			if m.Consumer != nil {
-				learn(ctx, v, m.Consumer.Regex)
+			if m.Consumer != nil && m.Consumer.Regex != "" {
+				learn(ctx, v, m.Consumer.Regex, sight.Of(v, acl.Client{Principal: m.Principal, Host: m.Host}))
 			}
 		}
 		v.Members(g.Name, func(_ string, z *state.Znode) bool {

@@ -23,7 +23,7 @@ type examiner struct {
 }
 
 func (e *examiner) Request(_ *state.View, r core.Request, _ time.Duration) []core.Action {
-	e.matched = topicfilter.Check(e.expression) != nil // too complex, as only matching finds out
+	e.matched = topicfilter.Check(e.expression, topicfilter.All) != nil // too complex, as only matching finds out
 	if r.Kafka != nil {
 		return []core.Action{{Request: r.ID, Answer: r.Kafka.Body.ResponseKind()}}
 	}
@@ -76,9 +76,29 @@ func TestExpressionsAreMatchedBeforeTheCoordinator(t *testing.T) {
 		}
 	}
 	defer w.lead("b")()
-	for end := time.Now().Add(time.Minute); topicfilter.Check(found) == nil; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(time.Minute); topicfilter.Check(found, topicfilter.All) == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the new coordinator has not matched what it found")
 		}
+	}
+}
+
+// A hidden topic is not matched: the time that it takes would tell of its name. Nor does it end the matching of the others.
+func TestHiddenTopicsAreNotMatched(t *testing.T) {
+	w := newWorld(t, nil)
+	w.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "d", WantedId: 1, MinLevel: 1, MaxLevel: 1,
+		Endpoints: []*pb.Endpoint{{Listener: "PLAINTEXT", Host: "h", Port: 1}}}}})
+	const hidden, open = "hidden-topic-abc", "open-topic-abcde"
+	for _, name := range []string{hidden, open} {
+		w.apply(&pb.Command{Body: &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{Name: name, TopicId: []byte(name), Assignments: []*pb.Assignment{{Replicas: []int32{1}}}}}})
+	}
+	expression := strings.Repeat(".?", 12_000)
+	sight := func(*state.View, acl.Client) func(string) bool {
+		return func(topic string) bool { return topic != hidden }
+	}
+	learnTopics(t.Context(), w.View(), sight, &core.Request{Kafka: &core.KafkaRequest{Client: acl.Client{Principal: "User:a"},
+		Body: &kmsg.ConsumerGroupHeartbeatRequest{SubscribedTopicRegex: &expression}}})
+	if f, _ := topicfilter.Compile(expression); f.GaveUp(hidden) || !f.GaveUp(open) {
+		t.Errorf("the hidden one was matched: %t, the open one: %t", f.GaveUp(hidden), f.GaveUp(open))
 	}
 }

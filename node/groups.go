@@ -7,6 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/groupcoord/coordinator"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -15,13 +16,20 @@ import (
 func (n *node) newCoordinator() core.Coordinator {
 	cfg := groupsConfig(n.cfg.Groups, n.cfg.Topics.MaxMetadataBytes)
 	cfg.Fetching, cfg.Silence = n.fetching, n.controller.Silence
-	if a := n.authorizer; a != nil {
-		cfg.Sees = func(v *state.View, who acl.Client) func(string) bool {
-			rules := a.Rules(v)
-			return func(topic string) bool { return a.Allowed(rules, who, acl.Describe, acl.Topic, topic) }
-		}
+	if n.authorizer != nil {
+		cfg.Sees = n.sees
 	}
 	return coordinator.New(cfg)
+}
+
+// sees is a core.Sight.
+func (n *node) sees(v *state.View, who acl.Client) func(topic string) bool {
+	a := n.authorizer
+	if a == nil {
+		return topicfilter.All
+	}
+	rules := a.Rules(v)
+	return func(topic string) bool { return a.Allowed(rules, who, acl.Describe, acl.Topic, topic) }
 }
 
 // fetching is who fetches a partition, or did, as the brokers have reported it to this node, which leads.

@@ -19,7 +19,7 @@ import (
 // assembleLeading makes what runs on the Raft leader, and what every node reports to it.
 func (n *node) assembleLeading() {
 	n.groups = groupcoord.NewDriver(groupcoord.DriverConfig{
-		Proposer: n.raft, Views: n.raft, Clock: n.clock, NewCoordinator: n.newCoordinator,
+		Proposer: n.raft, Views: n.raft, Clock: n.clock, NewCoordinator: n.newCoordinator, Sees: n.sees,
 		Log: n.log.With("room", "groupcoord"),
 	})
 	n.collector = cluster.NewCollector(cluster.CollectorConfig{

@@ -46,7 +46,7 @@ type Protocol struct {
 func New(g *group.Groups, m Migration) *Protocol { return &Protocol{g, m} }
 
 // Validate checks what needs no group (GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid).
-func Validate(req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
+func (c *Protocol) Validate(k *core.KafkaRequest, req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	switch {
 	case (req.Version >= 1 || req.MemberEpoch > 0 || req.MemberEpoch == -1) && req.MemberID == "":
@@ -70,7 +70,7 @@ func Validate(req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	case req.ServerAssignor != nil && !slices.Contains(assign.Assignors, *req.ServerAssignor):
 		return kerr.UnsupportedAssignor, "ServerAssignor " + *req.ServerAssignor + " is not supported. Supported assignors: uniform, range."
 	case req.SubscribedTopicRegex != nil && *req.SubscribedTopicRegex != "":
-		if err := topicfilter.Check(*req.SubscribedTopicRegex); err != nil {
+		if err := topicfilter.Check(*req.SubscribedTopicRegex, c.Config.Sees.Of(c.View, k.Client)); err != nil {
 			return kerr.InvalidRegularExpression, "SubscribedTopicRegex `" + state.Clip(*req.SubscribedTopicRegex) + "` is not a valid regular expression: " + err.Error() + "."
 		}
 	}

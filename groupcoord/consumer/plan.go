@@ -63,12 +63,9 @@ func (c *Protocol) Reads(g *group.Group, m *state.Member) []id.TopicID {
 	}
 	if m.Consumer.Regex != "" {
 		if filter, err := topicfilter.Compile(m.Consumer.Regex); err == nil { // checked when it came
-			sees := func(string) bool { return true }
-			if c.Config.Sees != nil && m.Principal != "" { // else it joined before members had one
-				sees = c.Config.Sees(c.View, acl.Client{Principal: m.Principal, Host: m.Host})
-			}
+			sees := c.Config.Sees.Of(c.View, acl.Client{Principal: m.Principal, Host: m.Host})
 			c.View.Topics(func(t *state.Topic) bool {
-				if filter.Match(t.Name) && sees(t.Name) {
+				if sees(t.Name) && filter.Match(t.Name) { // in this order: how long it takes must not tell of hidden ones
 					out = append(out, t.ID)
 				}
 				return true

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/groupcoord/consumer"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/group"
 	"github.com/barnabas-mq/barnabas/groupcoord/share"
@@ -33,7 +32,7 @@ func (c *Coordinator) kafka(r core.Request) {
 	case *kmsg.LeaveGroupRequest:
 		c.change(req.Group, r)
 	case *kmsg.ConsumerGroupHeartbeatRequest:
-		if e, why := consumer.Validate(req); e != nil {
+		if e, why := c.consumer.Validate(r.Kafka, req); e != nil {
 			c.Refuse(r, e, why)
 			return
 		}

@@ -3,13 +3,16 @@ package coordinator
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -70,5 +73,54 @@ func TestListsAreLookedUpOnceForAllTopics(t *testing.T) {
 	s.kafka("a", req)
 	if has := s.row().Members[0].Consumer.Target; len(has) != topics || looked == 0 || looked >= topics/10 {
 		t.Errorf("%d topics were assigned, after %d looks", len(has), looked)
+	}
+}
+
+// costlyFor is an expression that is too complex for the topics that begin with some letters, and cheap for the others.
+func costlyFor(beginning string) string { return beginning + strings.Repeat(".?", 12_000) + "x|open" }
+
+// seesNoSecret hides a topic from all but one principal.
+func seesNoSecret(_ *state.View, who acl.Client) func(string) bool {
+	return func(topic string) bool { return topic != "secret-topic" || who.Principal == "User:a" }
+}
+
+// Whether an expression is refused tells nothing of hidden topics, also when somebody who sees them has brought the same.
+func TestCostTellsNothingOfHiddenTopics(t *testing.T) {
+	s := newLargeWith(t, core.Config{Sees: seesNoSecret}, "", state.PartsLevel)
+	s.grow("open", 1)
+	s.grow("secret-topic", 1)
+	expression := costlyFor("sec")
+	filter, _ := topicfilter.Compile(expression)
+	filter.Match("secret-topic")
+	for name, want := range map[string]int16{"a": kerr.InvalidRegularExpression.Code, "b": 0} {
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Version, req.Group, req.MemberID, req.RebalanceTimeoutMillis = 1, "g", name, 60_000
+		req.SubscribedTopicRegex, req.Topics = &expression, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		s.kafka(name, req)
+		if code := s.joined[name].(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode; code != want {
+			t.Errorf("%s is told %s", name, errName(code))
+		}
+	}
+}
+
+// What consumers by ZooKeeper may see is not known. With an authorizer, nobody is refused for what their expressions cost.
+func TestCostOfOldConsumersTellsNothingOfHiddenTopics(t *testing.T) {
+	for _, hides := range []bool{false, true} {
+		w := newMixedGroup(t)
+		if w.check = func() {}; hides {
+			w.cfg.Sees = seesNoSecret
+			w.failover()
+		}
+		w.topic("open", 2)
+		w.topic("secret-topic", 1)
+		old := w.add("g_x", state.DialectJVM, "~"+costlyFor("se"))
+		old.start()
+		old.paused = true
+		w.pass(time.Second)
+		w.consumer("M1", "open").start()
+		w.pass(time.Second)
+		if refused := w.refusals(); (len(refused) == 0) != hides {
+			t.Errorf("with hidden topics %t: %.200q", hides, refused)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -180,7 +181,7 @@ func (m *plan) computeNow(c *sharing, group string, names []string) error {
 		counts[t.Name] = state.AllPartitions(t.Partitions)
 	}
 	members, err := predict.MembersShown(group, all, names)
-	if err != nil {
+	if err = cmp.Or(err, c.tooCostly(all)); err != nil {
 		m.published = predict.AllTheirs(all)
 		return err
 	}
@@ -200,7 +201,7 @@ func (m *plan) computeNow(c *sharing, group string, names []string) error {
 // computeNext is for the list that would be published now, with the placeholders that the other members need.
 func (m *plan) computeNext(c *sharing, group string, raw []predict.Consumer, names []string, counts map[string][]int32) error {
 	members, err := predict.MembersOf(raw, names)
-	if err != nil {
+	if err = cmp.Or(err, c.tooCostly(raw)); err != nil {
 		m.next = predict.AllTheirs(raw)
 		return err
 	}
@@ -212,6 +213,14 @@ func (m *plan) computeNext(c *sharing, group string, raw []predict.Consumer, nam
 	}
 	m.next = predict.LayoutOf(m.assignors, group, append(slices.Clone(members), m.placeholders...), counts)
 	return nil
+}
+
+// tooCostly is predict.TooCostly, unless topics may be hidden: a refusal would tell of their names.
+func (c *sharing) tooCostly(members []predict.Consumer) error {
+	if c.Config.Sees != nil {
+		return nil
+	}
+	return predict.TooCostly(members)
 }
 
 // Partitions is group's.
@@ -334,7 +343,8 @@ func (c *sharing) Refuse(group, memberID string, reg state.Registration) string 
 		}
 		return true
 	})
-	if _, err := predict.MembersOf(all, nil); err != nil {
+	_, err := predict.MembersOf(all, nil)
+	if err = cmp.Or(err, c.tooCostly(all)); err != nil {
 		return "the group has members by Kafka's protocol, and " + err.Error()
 	}
 	g = c.Get(group)

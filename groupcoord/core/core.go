@@ -96,9 +96,7 @@ type Config struct {
 	MinSession   time.Duration // group.min.session.timeout.ms; default 6 s
 	MaxSession   time.Duration // group.max.session.timeout.ms; default 30 min
 	MaxSize      int           // group.max.size; default no limit
-	// Sees tells which topics a client may see, by the lists of a view, which it looks up once; nil: everybody sees all. Nobody here knows it of
-	// consumers by ZooKeeper.
-	Sees func(v *state.View, who acl.Client) func(topic string) bool
+	Sees         Sight
 
 	// Of groups that the coordinator assigns (KIP-848).
 	ConsumerHeartbeat time.Duration // group.consumer.heartbeat.interval.ms; default 1 s (Kafka: 5 s), so that a change reaches all in about that
@@ -132,6 +130,18 @@ type Config struct {
 
 	OffsetsRetention time.Duration // offsets.retention.minutes; default 7 days
 	OffsetsCheck     time.Duration // offsets.retention.check.interval.ms; default 10 min
+}
+
+// Sight tells which topics a client may see, by the lists of a view, which it looks up once; nil: everybody sees all. Nobody here knows it of
+// consumers by ZooKeeper.
+type Sight func(v *state.View, who acl.Client) func(topic string) bool
+
+// Of is what a client sees. A member that joined before members had a principal sees all.
+func (s Sight) Of(v *state.View, who acl.Client) func(topic string) bool {
+	if s == nil || who.Principal == "" {
+		return func(string) bool { return true }
+	}
+	return s(v, who)
 }
 
 // WithDefaults fills in what is not set.

@@ -60,13 +60,22 @@ func javaPattern(raw string) (func(topic string) bool, error) {
 		return nil, fmt.Errorf("the set operations of %q are Java's own", state.Clip(raw))
 	}
 	re, err := topicfilter.Compile(p)
-	if err == nil {
-		err = re.Err()
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%q is not understood here: %w", state.Clip(raw), err)
 	}
 	return re.Match, nil
+}
+
+// TooCostly tells of a consumer whose pattern took too much for a topic: MembersOf has taken that topic as not matched.
+func TooCostly(members []Consumer) error {
+	for _, m := range members {
+		if reg := m.Registration; reg.Pattern != "static" && len(reg.Topics) == 1 {
+			if err := topicfilter.Check(topicfilter.Old(reg.Topics[0].Topic), topicfilter.All); err != nil {
+				return fmt.Errorf("the pattern of member %s: %q is not understood here: %w", state.Clip(m.ID), state.Clip(reg.Topics[0].Topic), err)
+			}
+		}
+	}
+	return nil
 }
 
 // nestedClass reports a '[' inside a character class: a union in Java, a literal or a named class in Go.

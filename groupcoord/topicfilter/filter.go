@@ -31,7 +31,7 @@ type Filter struct {
 	mu     sync.Mutex
 	prog   *syntax.Prog
 	known  map[string]bool
-	costly error // of a name that took too much
+	costly map[string]bool // those of known that took too much
 	at     threads
 	next   threads
 }
@@ -86,7 +86,7 @@ func compile(text string) (*Filter, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &Filter{prog: prog, known: map[string]bool{}}
+	f := &Filter{prog: prog, known: map[string]bool{}, costly: map[string]bool{}}
 	if f.size() > maxProgram {
 		return nil, fmt.Errorf("it is too complex: it takes %d bytes of memory", f.size())
 	}
@@ -111,17 +111,19 @@ func Old(list string) string {
 	return strings.TrimRight(strings.TrimLeft(s, `"'`), `"'`)
 }
 
-// Check tells what is wrong with an expression, as far as it is known: one that cannot be read, or is too complex for a topic that it was
-// matched with.
-func Check(text string) error {
+// All is for a client who sees every topic.
+func All(string) bool { return true }
+
+// Check tells a client what is wrong with an expression, as far as it is known: it cannot be read, or it has an Err.
+func Check(text string, sees func(topic string) bool) error {
 	f, err := Compile(text)
 	if err != nil {
 		return err
 	}
-	return f.Err()
+	return f.Err(sees)
 }
 
-// Match reports whether the expression means a topic. One that takes too much to tell is not meant; see Err.
+// Match reports whether the expression means a topic. One that takes too much to tell is not meant; see GaveUp.
 func (f *Filter) Match(topic string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -131,11 +133,12 @@ func (f *Filter) Match(topic string) bool {
 	}
 	left := maxSteps
 	match = f.run(topic, &left)
-	if left < 0 && f.costly == nil {
-		f.costly = fmt.Errorf("it is too complex: a topic cannot be matched in %d steps", maxSteps) // the client may have no right to its name
-	}
 	if len(f.known) >= maxKnown/8 {
 		clear(f.known)
+		clear(f.costly)
+	}
+	if left < 0 {
+		f.costly[topic] = true
 	}
 	f.known[topic] = match
 	filters.Lock()
@@ -144,18 +147,31 @@ func (f *Filter) Match(topic string) bool {
 	return match
 }
 
-// Err tells why not all topics that were asked for could be matched.
-func (f *Filter) Err() error {
+// GaveUp reports whether a topic that was asked for took too much.
+func (f *Filter) GaveUp(topic string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.costly
+	return f.costly[topic]
+}
+
+// Err tells a client that a topic which he sees took too much. Others do not count: an expression can be made to be costly just for names that begin
+// with certain letters.
+func (f *Filter) Err(sees func(topic string) bool) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for topic := range f.costly {
+		if sees(topic) {
+			return fmt.Errorf("it is too complex: a topic cannot be matched in %d steps", maxSteps)
+		}
+	}
+	return nil
 }
 
 // Learn matches topics ahead, until one takes too much.
 func (f *Filter) Learn(topics func(yield func(name string) bool)) {
 	topics(func(name string) bool {
 		f.Match(name)
-		return f.Err() == nil
+		return !f.GaveUp(name)
 	})
 }
 

@@ -73,7 +73,7 @@ func TestCostIsBounded(t *testing.T) {
 		}
 		begun := time.Now()
 		f.Learn(topics)
-		if err := f.Err(); (err != nil) != c.costly {
+		if err := f.Err(All); (err != nil) != c.costly {
 			t.Errorf("%s: %v, after %v", name, err, time.Since(begun))
 		}
 	}
@@ -103,7 +103,7 @@ func TestErrorNamesNoTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Match("hidden")
-	if err := f.Err(); err == nil || strings.Contains(err.Error(), "hidden") {
+	if err := f.Err(All); err == nil || strings.Contains(err.Error(), "hidden") {
 		t.Errorf("the error is: %v", err)
 	}
 }

@@ -16,7 +16,7 @@ func TestSearchKeepsNothing(t *testing.T) {
 	if !s.Match("copier-1") || !s.Match(long) || s.Match("mover-1") || s.Err() != nil {
 		t.Errorf("%q does not find what it means: %v", text, s.Err())
 	}
-	if err := Check(text); err != nil {
+	if err := Check(text, All); err != nil {
 		t.Errorf("%q is refused to groups: %v", text, err)
 	}
 	s, err = NewSearch("(.*a.{900})*")

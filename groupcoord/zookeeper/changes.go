@@ -51,7 +51,7 @@ func (c *Groups) desire(g *group) {
 	seen := make(map[string]parsed, len(g.regs)+1)
 	g.families = map[string]int{}
 	topics := map[string]bool{}
-	var patterns []state.Registration
+	patterns := map[string]state.Registration{} // members mostly have the same
 	c.View.Members(g.name, func(memberID string, z *state.Znode) bool {
 		old, ok := g.regs[memberID]
 		p := c.registration(g, memberID, z)
@@ -65,7 +65,7 @@ func (c *Groups) desire(g *group) {
 		w.members = append(w.members, memberID)
 		g.families[p.reg.Dialect.Family()]++
 		if p.reg.Pattern != "static" {
-			patterns = append(patterns, p.reg)
+			patterns[p.key] = p.reg
 			return true
 		}
 		for _, t := range p.reg.Topics {
@@ -75,9 +75,11 @@ func (c *Groups) desire(g *group) {
 	})
 	g.regs = seen
 	clear(g.fresh)
-	if w.all = len(patterns) > 0; w.all {
+	w.all = len(patterns) > 0
+	for _, r := range patterns {
+		means := selects(r)
 		c.View.Topics(func(t *state.Topic) bool {
-			if !state.InternalTopic(t.Name) && slices.ContainsFunc(patterns, func(r state.Registration) bool { return g.selects(r, t.Name) }) {
+			if !topics[t.Name] && !state.InternalTopic(t.Name) && means(t.Name) {
 				topics[t.Name] = true
 			}
 			return true
@@ -109,7 +111,7 @@ func (g *group) listTells() bool {
 		if !p.ok || p.reg.Pattern == "static" {
 			continue
 		}
-		if !slices.ContainsFunc(moved, func(name string) bool { return g.selects(p.reg, name) }) || !g.understands(p.reg) {
+		if !slices.ContainsFunc(moved, selects(p.reg)) || !understands(p.reg) {
 			return false
 		}
 	}

@@ -19,17 +19,19 @@ func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 	maps.DeleteFunc(g.failed, func(_ id.SessionID, f *failedMember) bool { return !f.unregistered })
 	clear(g.budget)
 	c.readPublished(g, row)
-	g.digest, g.shown, g.read = c.shownDigest(g), nil, map[string]bool{}
+	g.digest, g.read = c.shownDigest(g), nil
 	if g.number == 0 || row.Withdrawn {
 		return
 	}
+	var shown []state.Registration
 	for _, m := range row.Members {
 		if p := g.published[m.ID]; p.ok && !m.Placeholder {
-			g.shown = append(g.shown, p.reg)
+			shown = append(shown, p.reg)
 		}
 	}
-	g.gone = slices.ContainsFunc(g.shown, func(reg state.Registration) bool {
-		return reg.Pattern != "static" && (c.cfg.Sees != nil || !g.understands(reg))
+	g.read = readBy(shown, row.Topics)
+	g.gone = slices.ContainsFunc(shown, func(reg state.Registration) bool {
+		return reg.Pattern != "static" && (c.cfg.Sees != nil || !understands(reg))
 	})
 	g.missing = map[id.TopicPartition]struct{}{}
 	c.countMissing(g)
@@ -42,7 +44,7 @@ func (c *Groups) countMissing(g *group) {
 	}
 	clear(g.missing)
 	for _, t := range g.row.Topics {
-		if !c.isRead(g, t.Name) {
+		if !g.read[t.Name] {
 			continue
 		}
 		for p := range t.Partitions {
@@ -51,21 +53,6 @@ func (c *Groups) countMissing(g *group) {
 			}
 		}
 	}
-}
-
-// isRead reports whether a shown member of the generation reads a topic.
-func (c *Groups) isRead(g *group, topic string) bool {
-	read, known := g.read[topic]
-	if !known {
-		read = slices.ContainsFunc(g.shown, func(reg state.Registration) bool {
-			if reg.Pattern != "static" {
-				return g.selects(reg, topic)
-			}
-			return slices.ContainsFunc(reg.Topics, func(t state.Subscription) bool { return t.Topic == topic && t.Threads > 0 })
-		})
-		g.read[topic] = read
-	}
-	return read
 }
 
 // isClaimed reports whether a partition has the owner that the generation gives it. All but pykafka release everything and
@@ -148,7 +135,7 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 	g.row = row
 	switch {
 	case !c.isClaimed(g, tp):
-		if c.isRead(g, tp.Topic) {
+		if g.read[tp.Topic] {
 			g.missing[tp] = struct{}{}
 		}
 	default:

@@ -110,10 +110,9 @@ type changes struct {
 	want     wanted
 	regs     map[string]parsed // registrations by id, as they were when want was made
 	fresh    map[string]parsed // and those that were read since
-	pattern  map[string]pattern
-	families map[string]int // readable registrations by family
-	since    time.Duration  // of the first change; never: none
-	last     time.Duration  // of the newest that is no session's end by silence
+	families map[string]int    // readable registrations by family
+	since    time.Duration     // of the first change; never: none
+	last     time.Duration     // of the newest that is no session's end by silence
 	why      []reason
 	deaths   bool          // ends of sessions by silence are among them
 	died     time.Duration // the last one
@@ -125,8 +124,7 @@ type generation struct {
 	began     time.Duration                  // when it was published, or seen first in this term
 	published map[string]parsed              // registrations that it shows, by id
 	digest    string                         // of what it shows, as wanted.digest
-	shown     []state.Registration           // of its members, but the placeholders
-	read      map[string]bool                // topics that they read, as far as asked
+	read      map[string]bool                // topics that its members read, but the placeholders
 	missing   map[id.TopicPartition]struct{} // not claimed in it
 	claimedBy string                         // who claimed last
 	claimedAt time.Duration                  // when; began before the first
@@ -177,7 +175,7 @@ func (c *Groups) group(name string) *group {
 	g := c.groups[name]
 	if g == nil {
 		g = &group{name: name, next: core.Never, retryAt: core.Never, publishAt: core.Never,
-			changes:   changes{stale: true, since: core.Never, regs: map[string]parsed{}, fresh: map[string]parsed{}, pattern: map[string]pattern{}},
+			changes:   changes{stale: true, since: core.Never, regs: map[string]parsed{}, fresh: map[string]parsed{}},
 			requests:  requests{used: map[state.Gate]gateUse{}, budget: map[spender]time.Duration{}},
 			leftovers: leftovers{failed: map[id.SessionID]*failedMember{}, releases: map[id.SessionID]core.RequestID{}, fetchers: map[id.TopicPartition]*reservedFetch{}, owned: map[id.TopicPartition]ownedSince{}}}
 		c.groups[name] = g

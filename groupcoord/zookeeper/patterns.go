@@ -1,47 +1,48 @@
 package zookeeper
 
 import (
-	"slices"
-
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// pattern is a member's expression; nil: it cannot be read here, so that it may mean any topic.
-type pattern struct{ re *topicfilter.Filter }
-
-// compilePattern reads an expression as kafka.consumer.TopicFilter does.
-func compilePattern(raw string) pattern {
-	re, err := topicfilter.Compile(topicfilter.Old(raw))
-	if err != nil {
-		return pattern{}
+// filterOf reads the pattern of a registration as kafka.consumer.TopicFilter does; nil: it cannot be read here. Of several patterns each client reads
+// another one. A filter may take megabytes, so no group keeps it: package topicfilter remembers as many as it has room for.
+func filterOf(r state.Registration) *topicfilter.Filter {
+	if len(r.Topics) != 1 {
+		return nil
 	}
-	return pattern{re}
+	f, _ := topicfilter.Compile(topicfilter.Old(r.Topics[0].Topic))
+	return f
 }
 
-func (p pattern) matches(topic string) bool { return p.re == nil || p.re.Match(topic) }
-
-// read reports whether the expression can be read here, and told of each topic that it was asked for.
-func (p pattern) read() bool { return p.re != nil && p.re.Err() == nil }
-
-func (g *group) patternOf(expression string) pattern {
-	p, ok := g.pattern[expression]
-	if !ok {
-		p = compilePattern(expression)
-		g.pattern[expression] = p
+// selects tells whether a registration with a pattern means a topic, or may mean it.
+func selects(r state.Registration) func(topic string) bool {
+	f := filterOf(r)
+	return func(topic string) bool {
+		return len(r.Topics) > 0 && (f == nil || f.Match(topic) == (r.Pattern != "black_list") || f.GaveUp(topic))
 	}
-	return p
 }
 
-// selects reports whether a registration with a pattern means a topic, or may mean it: not each expression can be read here.
-func (g *group) selects(r state.Registration, topic string) bool {
-	return slices.ContainsFunc(r.Topics, func(t state.Subscription) bool {
-		p := g.patternOf(t.Topic)
-		return p.matches(topic) == (r.Pattern != "black_list") || !p.read()
-	})
+// understands reports whether it is known which topics a registration with a pattern means. The answer depends on all topics, hidden or not.
+func understands(r state.Registration) bool {
+	f := filterOf(r)
+	return len(r.Topics) == 0 || f != nil && f.Err(topicfilter.All) == nil
 }
 
-// understands reports whether it is known which topics a registration with a pattern means.
-func (g *group) understands(r state.Registration) bool {
-	return !slices.ContainsFunc(r.Topics, func(t state.Subscription) bool { return !g.patternOf(t.Topic).read() })
+// readBy are the topics that members read, or may read, of those that a generation shows.
+func readBy(members []state.Registration, shown []state.ShownTopic) map[string]bool {
+	read := map[string]bool{}
+	for _, r := range members {
+		if r.Pattern == "static" {
+			for _, t := range r.Topics {
+				read[t.Topic] = read[t.Topic] || t.Threads > 0
+			}
+			continue
+		}
+		means := selects(r)
+		for _, t := range shown {
+			read[t.Name] = read[t.Name] || means(t.Name)
+		}
+	}
+	return read
 }

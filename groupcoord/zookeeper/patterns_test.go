@@ -16,15 +16,22 @@ func TestPatterns(t *testing.T) {
 		{"white_list", "a", "a"}, {"white_list", "a, b", "a b"}, {"white_list", `"a,b"`, "a b"}, {"white_list", "'a'", "a"}, {"white_list", "a.*", "a ab"},
 		{"black_list", "a", "b ab"}, {"black_list", `"a"`, "b ab"}, {"white_list", "(?=a)a", "a b ab"}, {"black_list", "(?=a)a", "a b ab"},
 	} {
-		g := &group{changes: changes{pattern: map[string]pattern{}}}
 		var got []string
 		for _, topic := range []string{"a", "b", "ab"} {
-			if g.selects(state.Registration{Pattern: c.colour, Topics: []state.Subscription{{Topic: c.pattern, Threads: 1}}}, topic) {
+			if selects(state.Registration{Pattern: c.colour, Topics: []state.Subscription{{Topic: c.pattern, Threads: 1}}})(topic) {
 				got = append(got, topic)
 			}
 		}
 		if have := strings.Join(got, " "); have != c.want {
 			t.Errorf("%s %s means %q, want %q", c.colour, c.pattern, have, c.want)
 		}
+	}
+}
+
+// A topic for which an expression is too costly may be meant. That changes nothing for the others: it may be a hidden one.
+func TestCostlyTopicIsMeantAlone(t *testing.T) {
+	means := selects(state.Registration{Pattern: "white_list", Topics: []state.Subscription{{Topic: "s" + strings.Repeat(".?", 12_000) + "x", Threads: 1}}})
+	if costly, other := means("secret-topic"), means("open"); !costly || other {
+		t.Errorf("the costly one is meant: %t, another: %t", costly, other)
 	}
 }
