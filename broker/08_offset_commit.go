@@ -31,7 +31,7 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	v := h.deps.Views.View()
 	cmd := &statepb.CommitOffsets{
-		Group: req.Group, Member: text(req.MemberID), Generation: req.Generation, By: text(c.clientID) + "@" + c.host,
+		Group: req.Group, Member: text(req.MemberID), Generation: req.Generation, By: c.committer(),
 		From: statepb.OffsetOrigin_ORIGIN_KAFKA, NoEpochs: req.Version < 9,
 	}
 	if req.InstanceID != nil {
@@ -72,6 +72,9 @@ func (h *groupHandlers) offsetCommit(ctx context.Context, c *call, req *kmsg.Off
 	}
 	return resp
 }
+
+// committer is how offsets name the client.
+func (c *call) committer() string { return state.ClientKey(text(c.clientID)) + "@" + c.host }
 
 // text is a string as Kafka's brokers read it: what is no UTF-8 becomes U+FFFD (String.decode of Java). The state takes nothing else.
 func text(s string) string {
@@ -155,15 +158,15 @@ func (h *groupHandlers) commit(ctx context.Context, cmd *statepb.CommitOffsets, 
 // refuseNew takes out what memory has no room for, and returns the codes of the rest: a group goes on committing the offsets that it has.
 func (h *groupHandlers) refuseNew(cmd *statepb.CommitOffsets, codes []*int16) (left []*int16) {
 	v := h.deps.Views.View()
-	full := func(items ...*statepb.OffsetItem) bool {
-		return v.Full(&statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: cmd.Group, Items: items}}}, h.cfg.MaxMetadataBytes) != ""
+	only := func(items ...*statepb.OffsetItem) *statepb.Command {
+		return &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: cmd.Group, Items: items}}}
 	}
-	if !full(cmd.Items...) {
+	if v.Full(only(cmd.Items...), h.cfg.MaxMetadataBytes) == "" {
 		return codes
 	}
 	var items []*statepb.OffsetItem
 	for i, it := range cmd.Items {
-		if full(it) {
+		if v.Grows(only(it)) {
 			*codes[i] = commitCode(nil, state.ErrTooLarge)
 		} else {
 			items, left = append(items, it), append(left, codes[i])

@@ -73,7 +73,7 @@ func (h *groupHandlers) awaitOffsets(ctx context.Context, c *call, req *kmsg.Off
 		return
 	}
 	v := h.deps.Views.View()
-	ask := &statepb.AwaitOffsets{Group: req.Group, By: text(c.clientID) + "@" + c.host}
+	ask := &statepb.AwaitOffsets{Group: req.Group, By: c.committer()}
 	for _, t := range req.Topics {
 		for _, n := range t.Partitions {
 			if _, waits := v.OffsetWaits(0, req.Group, t.Topic, n); waits {

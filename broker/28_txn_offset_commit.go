@@ -17,7 +17,7 @@ var txnOffsetCommitAPI = register(28, 6, (*handlers).txnOffsetCommit).frames(lis
 func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	v := h.deps.Views.View()
-	cmd := &statepb.CommitOffsets{Group: req.Group, Member: text(req.MemberID), Generation: req.Generation, By: text(c.clientID) + "@" + c.host,
+	cmd := &statepb.CommitOffsets{Group: req.Group, Member: text(req.MemberID), Generation: req.Generation, By: c.committer(),
 		From: statepb.OffsetOrigin_ORIGIN_KAFKA}
 	if req.InstanceID != nil {
 		cmd.Instance = text(*req.InstanceID)

@@ -97,3 +97,26 @@ func TestOffsetsOfShareGroupsHaveABound(t *testing.T) {
 		t.Errorf("an offset that is there: %d", code)
 	}
 }
+
+// An offset that is there can be committed when there is no room. So the client's id must not make it larger.
+func TestOffsetsDoNotKeepLongClientIDs(t *testing.T) {
+	f := start(t, nil)
+	f.upgrade(t)
+	f.meta.must(t, createT())
+	c := f.dial(t)
+	p := begin(c, "x")
+	const long = 10_000
+	asLong := func(req kmsg.Request) kmsg.Response {
+		c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(strings.Repeat("c", long))).AppendRequest(nil, req, 0))
+		return c.receive(req)
+	}
+	plain := &kmsg.OffsetCommitRequest{Version: 7, Group: "g", Generation: -1,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)}}}
+	staged := &kmsg.TxnOffsetCommitRequest{Version: 5, TransactionalID: "x", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: "g", Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}}}
+	a := asLong(plain).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+	b := asLong(staged).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+	if bytes := f.meta.View().ClientBytes(); a != 0 || b != 0 || bytes > long {
+		t.Errorf("the commits are answered %d and %d, and take %d bytes", a, b, bytes)
+	}
+}

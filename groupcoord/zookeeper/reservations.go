@@ -179,7 +179,7 @@ func (c *Groups) readerOf(g *group, r *state.Reservation, tp id.TopicPartition, 
 	}
 	client, byKafka := strings.CutSuffix(o.By, "@"+r.Host) // as the broker names who commits without a member
 	client = state.ClientKey(client)
-	if !byKafka && o.By != r.Member {
+	if !byKafka && o.By != r.Member && o.By != state.ClientKey(r.Member) {
 		return nil
 	}
 	since := c.sinceClaim(g, r, tp)

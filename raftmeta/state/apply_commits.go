@@ -23,12 +23,11 @@ func (s *State) commitOffsets(c *statepb.CommitOffsets) *statepb.Result {
 	}
 	zx := s.zxid()
 	res.Zxid = int64(zx)
-	rows := make([]Offset, len(c.Items)) // one allocation: they are replaced together by the next commit
 	var run []*Offset
 	for i, it := range c.Items {
 		if res.Parts == nil || res.Parts[i].Code == statepb.Code_OK {
-			rows[i] = s.offsetRow(c, it)
-			run = append(run, &rows[i])
+			row := s.offsetRow(c, it) // each by itself: one that stays would keep all others of its commit in memory
+			run = append(run, &row)
 		} else if s.meta.Level < offsetsLevel {
 			continue
 		}
@@ -264,7 +263,7 @@ func (s *State) lateParts(c *statepb.CommitOffsets) []*statepb.Result {
 		if !ok || ses.Host == "" || ses.Host == host || !has || o.By == c.By || o.Mzxid <= z.Stat.Czxid {
 			continue
 		}
-		if member, _ := s.memberOf(z.Stat.EphemeralOwner, c.Group); hostOf(o.By) != ses.Host && o.By != member {
+		if hostOf(o.By) != ses.Host && o.By != s.committer(z.Stat.EphemeralOwner, c.Group) {
 			continue
 		}
 		parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s, who has committed since", it.Topic, it.Partition, Clip(z.Data)))

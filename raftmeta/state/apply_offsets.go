@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -193,8 +194,17 @@ func (s *State) setOffsetZnode(session int64, p Path, c *statepb.SetZnode) *stat
 	return s.writeOffsetZnode(session, p, n, c.Path)
 }
 
+// committer is how offsets name the consumer that has a session; "" is a tool.
+func (s *State) committer(session int64, group string) string {
+	member, _ := s.memberOf(session, group)
+	if s.meta.Level < CommitterLevel {
+		return member
+	}
+	return strings.Clone(ClientKey(member)) // it is a part of a key, which may be long
+}
+
 func (s *State) writeOffsetZnode(session int64, p Path, n id.Offset, path string) *statepb.Result {
-	by, _ := s.memberOf(session, p.Group) // "" is a tool
+	by := s.committer(session, p.Group)
 	if old, late := s.lateWrite(session, by, p); late {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID), Path: path, Stat: offsetStat(old),
 			Text: fmt.Sprintf("%s: %s has lost the partition and others have committed since: not applied", path, by)}

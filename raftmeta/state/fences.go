@@ -73,8 +73,8 @@ func (v *View) AnyFence() bool { return v.fences.size() > 0 }
 // Fences calls fn for each fence until it returns false.
 func (v *View) Fences(fn func(*Fence) bool) { walk(v.fences.rows, "", fn) }
 
-// ClientKey is a client id as the registry of fetches has it, which all brokers report five times a second: a long one is cut, and told from
-// others by its digest.
+// ClientKey is a client id as each offset has it, and the registry of fetches, which all brokers report five times a second: a long one is cut, and told
+// from others by its digest.
 func ClientKey(clientID string) string {
 	const most = 128
 	if len(clientID) <= most {

@@ -250,7 +250,7 @@ func checkCounts(t *rapid.T, s *State) {
 	}
 	bytes = 0
 	s.offsets.rows.Scan(func(key string, c *offsets) bool { bytes += len(key) + c.size(); return true })
-	s.staged.rows.Scan(func(key string, c *staged) bool { bytes += len(key) + c.size(); return true })
+	s.staged.rows.Scan(func(key string, c *staged) bool { bytes += c.size(key); return true })
 	s.transactions.rows.Scan(func(_ string, r *Transaction) bool { bytes += r.size(); return true })
 	s.groups.rows.Scan(func(_ string, g *Group) bool {
 		for _, m := range g.Members {
@@ -261,6 +261,7 @@ func checkCounts(t *rapid.T, s *State) {
 		bytes += g.size()
 		return true
 	})
+	s.legacies.rows.Scan(func(_ string, g *Legacy) bool { bytes += g.size(); return true })
 	s.configs.rows.Scan(func(_ string, c *Config) bool { bytes += c.size(); return true })
 	s.shares.rows.Scan(func(key string, p *SharePartition) bool { bytes += len(key) + p.size(); return true })
 	if v.ClientBytes() != bytes {

@@ -2,6 +2,8 @@ package state
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -18,17 +20,43 @@ func (c *offsets) size() (n int) {
 	return n
 }
 
-func (s *staged) size() (n int) {
-	for _, o := range s.rows {
-		n += rowSize + len(o.topic) + len(o.offset.Metadata) + len(o.offset.By)
+// size has the group's name for each offset, as it may be when they are committed.
+func (s *staged) size(key string) int {
+	n, group := len(key), strings.IndexByte(key, 0)
+	for i := range s.rows {
+		n += group + s.rows[i].size()
 	}
 	return n
+}
+
+func (o *stagedOffset) size() int {
+	return rowSize + len(o.topic) + len(o.offset.Metadata) + len(o.offset.By)
 }
 
 func (t *Transaction) size() int {
 	n := rowSize + 2*len(t.ID)
 	for _, g := range t.Groups {
 		n += len(g)
+	}
+	for i := range t.Partitions {
+		n += len(t.Partitions[i].Partitions) * t.partitionSize()
+	}
+	return n
+}
+
+// partitionSize is mostly that of the marker which will be due: a transaction ends without asking for room.
+func (t *Transaction) partitionSize() int { return rowSize/2 + len(t.ID) }
+
+func (g *Legacy) size() int {
+	n := rowSize + 2*len(g.Group) + sizeOfTexts(g.All)
+	for _, m := range g.Members {
+		n += len(m.ID) + m.Node.Size()
+	}
+	for _, t := range g.Topics {
+		n += 40 + len(t.Name)
+	}
+	for _, r := range g.Reserved {
+		n += rowSize + len(r.Topic) + len(r.Name) + len(r.Member)
 	}
 	return n
 }
@@ -56,7 +84,7 @@ func (m *Member) Told() int {
 }
 
 func (m *Member) size() int {
-	n := rowSize + m.Told() + len(m.Assignment)
+	n := rowSize + m.Told() + len(m.Principal) + len(m.Assignment)
 	if c := m.Consumer; c != nil {
 		n += c.Assigned.size() + c.Revoking.size() + c.Target.size()
 	}
@@ -79,12 +107,12 @@ func (s PartitionSet) size() (n int) {
 }
 
 func (g *Group) size() int {
-	n := rowSize + 2*len(g.Name)
+	n := rowSize + 2*len(g.Name) + len(g.ProtocolType) + len(g.Protocol) + len(g.Leader)
 	for _, m := range g.Members {
 		n += m.bytes
 	}
 	for _, r := range g.Rebalances {
-		n += rowSize + len(r.Text) + sizeOfTexts(r.Joined) + sizeOfTexts(r.Left)
+		n += rowSize + len(r.Text) + len(r.WaitedFor) + sizeOfTexts(r.Joined) + sizeOfTexts(r.Left)
 	}
 	if s := g.Streams; s != nil {
 		n += len(s.Description) + s.Topology.size()
@@ -126,24 +154,108 @@ func sizeOfEntries(entries []KV) (n int) {
 func (s *State) weighTables() {
 	s.znodes.weigh = func(key string, z *Znode) int { return len(key) + z.Size() }
 	s.offsets.weigh = func(key string, c *offsets) int { return len(key) + c.size() }
-	s.staged.weigh = func(key string, c *staged) int { return len(key) + c.size() }
+	s.staged.weigh = func(key string, c *staged) int { return c.size(key) }
 	s.transactions.weigh = func(_ string, t *Transaction) int { return t.size() }
 	s.groups.weigh = func(_ string, g *Group) int { return g.size() }
+	s.legacies.weigh = func(_ string, g *Legacy) int { return g.size() }
 	s.configs.weigh = func(_ string, c *Config) int { return c.size() }
 	s.shares.weigh = func(key string, p *SharePartition) int { return len(key) + p.size() }
 }
 
 // ClientBytes is about what offsets, groups, transactional ids and settings take of memory.
 func (v *View) ClientBytes() int {
-	return v.offsets.weight + v.staged.weight + v.groups.weight + v.transactions.weight + v.configs.weight + v.shares.weight
+	return v.offsets.weight + v.staged.weight + v.groups.weight + v.legacies.weight + v.transactions.weight + v.configs.weight + v.shares.weight
 }
 
 // Full is why there is no room for a client's command when ClientBytes may be most (0: any number); "" if there is, or if it needs none.
 func (v *View) Full(c *statepb.Command, most int) string {
-	if c == nil || most == 0 || v.ClientBytes() <= most || v.grows(c) == 0 {
+	if c == nil || most == 0 {
+		return ""
+	}
+	beyond := v.ClientBytes() - most
+	full := beyond+repeated(c) > 0 && v.Grows(c)
+	switch b := c.Body.(type) {
+	case *statepb.Command_AddToTransaction:
+		t := v.transactionOrNew(b.AddToTransaction.Id)
+		full = v.fullForTransaction(t, growsByPartitions(t, b.AddToTransaction), most)
+	case *statepb.Command_StageOffsets:
+		t := v.transactionOrNew(b.StageOffsets.Id)
+		full = full || v.fullForTransaction(t, v.growsByStaged(t, b.StageOffsets.Offsets), most)
+	case *statepb.Command_CreateZnode:
+		if beyond > 0 && ParsePath(b.CreateZnode.Path).Kind == PathMember {
+			return v.FullForMembers(most)
+		}
+	case *statepb.Command_SetZnode:
+		if beyond > 0 && ParsePath(b.SetZnode.Path).Kind == PathMember {
+			return v.FullForMembers(most)
+		}
+	}
+	if !full {
 		return ""
 	}
 	return v.fullText(most)
+}
+
+// repeated is what a group's name may take in all rows of a command. That could be more than all metadata may have.
+func repeated(c *statepb.Command) int {
+	o, s := c.GetCommitOffsets(), c.GetSetShareOffsets()
+	return len(o.GetGroup())*len(o.GetItems()) + len(s.GetGroup())*len(s.GetOffsets())
+}
+
+// usualTransaction is the weight of one with some hundred partitions and offsets.
+const usualTransaction = 64 << 10
+
+// fullForTransaction reports whether a transaction cannot grow by n bytes. Producers that run must go on when others have filled the metadata, and what
+// a transaction takes is free again when it ends. So there may be a half more than max.metadata.bytes, and with usual transactions twice as much.
+func (v *View) fullForTransaction(t *Transaction, n, most int) bool {
+	beyond := v.ClientBytes() + n - most
+	if n <= 0 || beyond <= most/2 {
+		return false
+	}
+	n += t.size()
+	for _, g := range t.Groups {
+		key := keyName(g) + t.ID
+		if s, ok := v.staged.get(key); ok {
+			n += s.size(key)
+		}
+	}
+	return n > usualTransaction || beyond > most
+}
+
+// transactionOrNew is for an id that this view may not have yet.
+func (v *View) transactionOrNew(id string) *Transaction {
+	if t, ok := v.Transaction(id); ok {
+		return t
+	}
+	return &Transaction{ID: id}
+}
+
+func growsByPartitions(t *Transaction, c *statepb.AddToTransaction) (n int) {
+	for _, tp := range partsRow(c.Partitions) {
+		for _, p := range tp.Partitions {
+			if !t.Partitions.Has(TopicIDPartition{tp.TopicID, p}) {
+				n += t.partitionSize()
+			}
+		}
+	}
+	return n
+}
+
+func (v *View) growsByStaged(t *Transaction, c *statepb.CommitOffsets) (n int) {
+	key := keyName(c.GetGroup()) + t.ID
+	old, ok := v.staged.get(key)
+	if !ok {
+		old, n = &staged{}, len(key)+len(c.GetGroup())
+	}
+	for _, it := range c.GetItems() {
+		o := stagedOffset{topic: it.Topic, offset: Offset{Partition: it.Partition, Metadata: it.Metadata, By: c.By}}
+		if at, had := slices.BinarySearchFunc(old.rows, o, compareStaged); had {
+			n += max(o.size()-old.rows[at].size(), 0)
+		} else {
+			n += len(c.Group) + o.size()
+		}
+	}
+	return n
 }
 
 // FullForMembers is Full for a member of a group that tells more of itself. Members may take a quarter more than max.metadata.bytes: what others
@@ -163,7 +275,10 @@ func (v *View) fullText(most int) string {
 	return fmt.Sprintf("offsets, groups, transactional ids and settings take %d bytes of memory, and max.metadata.bytes is %d: delete some, or raise it on the brokers", v.ClientBytes(), most)
 }
 
-// grows is about how many bytes a command adds to ClientBytes; 0 if it only replaces what is there.
+// Grows reports whether a command adds to ClientBytes for good, and does not only replace what is there.
+func (v *View) Grows(c *statepb.Command) bool { return v.grows(c) > 0 }
+
+// grows is about how many bytes it adds.
 func (v *View) grows(c *statepb.Command) int {
 	switch b := c.Body.(type) {
 	case *statepb.Command_CommitOffsets:
@@ -176,6 +291,10 @@ func (v *View) grows(c *statepb.Command) int {
 		}
 	case *statepb.Command_SetShareOffsets:
 		return v.growsByShares(b.SetShareOffsets)
+	case *statepb.Command_WriteSharePartition:
+		if b.WriteSharePartition.Began == 0 {
+			return rowSize + len(b.WriteSharePartition.Group)
+		}
 	case *statepb.Command_InitTransactionalId:
 		if _, ok := v.Transaction(b.InitTransactionalId.Id); !ok {
 			return (&Transaction{ID: b.InitTransactionalId.Id}).size()
@@ -197,7 +316,7 @@ func (v *View) grows(c *statepb.Command) int {
 func (v *View) growsByOffsets(c *statepb.CommitOffsets) (n int) {
 	for _, it := range c.GetItems() {
 		if old, ok := v.Offset(c.Group, it.Topic, it.Partition); ok {
-			n += max(len(it.Metadata)-len(old.Metadata), 0) // who commits changes with each address
+			n += max(len(it.Metadata)-len(old.Metadata), 0) // who commits changes with each address, and is short
 		} else {
 			n += rowSize + len(it.Metadata) + len(c.By)
 		}

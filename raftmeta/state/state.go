@@ -84,7 +84,9 @@ const (
 	SessionAgeLevel = 4
 	// ProvedTokenLevel has join tokens that nodes prove without showing them: a voter of an older build could not check that.
 	ProvedTokenLevel = 4
-	newestLevel     = 4
+	// CommitterLevel has an offset name a consumer by ZooKeeper by the ClientKey of its id.
+	CommitterLevel = 4
+	newestLevel    = 4
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.

@@ -1,0 +1,165 @@
+package state
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"weak"
+
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// wideFold has a topic t of many partitions, and returns their numbers.
+func wideFold(t *testing.T, partitions int32) (*fold, []int32) {
+	f := newFold(t)
+	f.broker(1, "a")
+	var replicas [][]int32
+	for range partitions {
+		replicas = append(replicas, []int32{1})
+	}
+	f.ok(mkTopic("t", 1, replicas...))
+	return f, AllPartitions(partitions)
+}
+
+// Transactions of ids that are there go on when the metadata is full, but not without end. Those that take much leave room for usual ones.
+func TestTransactionsHaveABound(t *testing.T) {
+	const ids, partitions = 30, 400
+	f, all := wideFold(t, partitions)
+	f.ok(commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "c@h", 1, all...))
+	var producers []*producer
+	for i := range ids {
+		producers = append(producers, f.start(fmt.Sprint(strings.Repeat("x", 200), i)))
+	}
+	usual := f.start("usual")
+	f.ok(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: GroupConfigs, Name: "fills", Entries: []*pb.ConfigEntry{{Name: "n", Value: strings.Repeat("x", 400_000)}}}}})
+	most := f.s.View().ClientBytes() - 1
+	try := func(c *pb.Command) bool {
+		room := f.s.View().Full(c, most) == ""
+		if room {
+			f.ok(c)
+		}
+		return room
+	}
+	for name, grow := range map[string]func(*producer) *pb.Command{
+		"partitions": func(p *producer) *pb.Command { return p.add(all...) },
+		"offsets": func(p *producer) *pb.Command {
+			c := p.stage("g", 0, 2)
+			c.GetStageOffsets().Offsets = commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "c@h", 2, all...).GetCommitOffsets()
+			return c
+		},
+	} {
+		taken := 0
+		for taken < ids && try(grow(producers[taken])) {
+			taken++
+		}
+		if taken == 0 || taken*partitions*200 > most/2 {
+			t.Fatalf("%s: %d transactions are taken beyond %d bytes", name, taken, most)
+		}
+		if !try(grow(producers[0])) {
+			t.Errorf("%s: a repeat is refused", name)
+		}
+		if !try(usual.add(all[:100]...)) || !try(usual.stage("g", 0, 3)) {
+			t.Errorf("%s: a usual transaction is refused", name)
+		}
+		for _, p := range append(producers[:taken:taken], usual) {
+			if !try(p.end(true, false)) {
+				t.Fatalf("%s: a transaction cannot end", name)
+			}
+		}
+		f.writeMarkers()
+	}
+	for _, p := range producers {
+		try(p.add(all[:150]...))
+	}
+	if bytes := f.s.View().ClientBytes(); bytes < most+most/2 || bytes > 2*most {
+		t.Errorf("with usual transactions the metadata has %d bytes, and max.metadata.bytes is %d", bytes, most)
+	}
+}
+
+// A name that would be repeated for each partition is weighed before it is.
+func TestOneCommandDoesNotMultiplyAName(t *testing.T) {
+	const most = 100_000
+	f, all := wideFold(t, 100)
+	long := strings.Repeat("x", 10_000)
+	shares := &pb.SetShareOffsets{Group: long}
+	for _, n := range all {
+		shares.Offsets = append(shares.Offsets, &pb.ShareOffset{Topic: "t", Partition: n})
+	}
+	commits, stages := commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "c@h", 1, all...), f.start("x").stage(long, 0, 1)
+	commits.GetCommitOffsets().Group, stages.GetStageOffsets().Offsets = long, commits.GetCommitOffsets()
+	for name, c := range map[string]*pb.Command{
+		"of a transaction": f.start(long).add(all...), "of a share group": {Body: &pb.Command_SetShareOffsets{SetShareOffsets: shares}},
+		"of a group": commits, "of a group in a transaction": stages,
+	} {
+		if f.s.View().Full(c, most) == "" {
+			t.Errorf("the name %s is taken for each partition", name)
+		}
+	}
+}
+
+// An offset says who has committed it, which must not make it large.
+func TestOffsetsDoNotKeepLongConsumerIDs(t *testing.T) {
+	long := strings.Repeat("x", 10_000)
+	for _, level := range []uint32{CommitterLevel - 1, CommitterLevel} {
+		f := foundedAt(t, level)
+		who := f.consumers("g", long, "b")
+		write := func(member string, c *pb.Command) {
+			c.Origin = who[member]
+			f.ok(c)
+		}
+		f.ok(claimAs(who["b"], "0", "b-0"))
+		write(long, create("/consumers/g/offsets/t/0", "1"))
+		write(long, set("/consumers/g/offsets/t/0", "2", -1)) // it is known again: nobody else has committed
+		if o, _ := f.s.View().Offset("g", "t", 0); o.Offset != 2 || (o.By == long) != (level < CommitterLevel) {
+			t.Errorf("level %d: offset %d by an id of %d bytes", level, o.Offset, len(o.By))
+		}
+	}
+}
+
+// An offset that was replaced is not weighed, so it must be free, also while others of its commit stay.
+func TestReplacedOffsetsAreFree(t *testing.T) {
+	f := transactionalFold(t)
+	f.ok(commitOf("", -1, pb.OffsetOrigin_ORIGIN_KAFKA, "c@h", 1, 0, 1))
+	o, _ := f.s.View().Offset("g", "t", 0)
+	first := weak.Make(o)
+	f.ok(commit("g", "t", 0, 2))
+	if runtime.GC(); first.Value() != nil {
+		t.Error("it is still in memory")
+	}
+	runtime.KeepAlive(f)
+}
+
+// Nothing that a client can make long in a group is without weight.
+func TestAllOfAGroupIsWeighed(t *testing.T) {
+	long := strings.Repeat("x", 10_000)
+	for name, bytes := range map[string]int{
+		"the type of protocol": (&Group{ProtocolType: long}).size(),
+		"the protocol":         (&Group{Protocol: long}).size(),
+		"the leader":           (&Group{Leader: long}).size(),
+		"who was waited for":   (&Group{Rebalances: []*Rebalance{{WaitedFor: long}}}).size(),
+		"a principal":          (&Member{Principal: long}).size(),
+	} {
+		if bytes < len(long) {
+			t.Errorf("%s: %d bytes", name, bytes)
+		}
+	}
+}
+
+// What old consumers are shown has a copy of their registrations, and may list all topics. It counts, and new consumers need room as other members do.
+func TestGenerationsAreWeighed(t *testing.T) {
+	f := transactionalFold(t)
+	f.consumers("g", "a")
+	c := publish(1, "a")
+	for i := range 100 {
+		c.GetPublishGeneration().Topics = append(c.GetPublishGeneration().Topics, fmt.Sprintf("%0200d", i))
+	}
+	f.ok(c)
+	v, joins := f.s.View(), create("/consumers/g/ids/b", string(jvm("t")))
+	if v.ClientBytes() < 100*200 {
+		t.Errorf("the group weighs %d bytes", v.ClientBytes())
+	}
+	if v.Full(joins, v.ClientBytes()-1) != "" || v.Full(joins, v.ClientBytes()/2) == "" {
+		t.Error("a consumer does not have the room of a member")
+	}
+}
