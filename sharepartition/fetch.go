@@ -127,6 +127,8 @@ func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wai
 		switch {
 		case errors.Is(p.err, ErrUnknownGroup): // a new member comes sooner than the news of its group
 			wait = min(wait, lookForGroup)
+		case errors.Is(p.err, errFull): // it is told after the wait: clients ask again at once
+			f.out[p.item].Err = p.err
 		case p.err != nil:
 			f.out[p.item].Err, failed = p.err, true
 		default:

@@ -21,7 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// Deps are what a Manager asks; all are required.
+// Deps are what a Manager asks; all but MaxMetadata are required.
 type Deps struct {
 	Self     id.BrokerID
 	Views    interface{ View() *state.View }
@@ -34,6 +34,8 @@ type Deps struct {
 	}
 	// Settings are those of a group now.
 	Settings func(group string) Settings
+	// MaxMetadata is max.metadata.bytes; 0: no limit.
+	MaxMetadata int
 }
 
 // Settings are a group's.
@@ -103,6 +105,9 @@ func (p *sharePartition) wakeLocked() {
 
 // errBegins: the group has not begun with the partition.
 var errBegins = errors.New("the group has no row for the partition")
+
+// errFull: the metadata has no room for another row.
+var errFull = errors.New("the group cannot begin with the partition")
 
 // open returns a partition that this broker leads, locked, with its records as they are now. A group that comes first begins there.
 func (m *Manager) open(ctx context.Context, k Key) (*sharePartition, error) {
@@ -277,7 +282,11 @@ const proposeWithin = 15 * time.Second
 func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeWithin)
 	defer cancel()
-	res, err := m.deps.Proposer.Propose(ctx, &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_WriteSharePartition{WriteSharePartition: row}})
+	cmd := &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_WriteSharePartition{WriteSharePartition: row}}
+	if why := m.deps.Views.View().Full(cmd, m.deps.MaxMetadata); why != "" {
+		return fmt.Errorf("%w: %s", errFull, why)
+	}
+	res, err := m.deps.Proposer.Propose(ctx, cmd)
 	if err != nil {
 		return fmt.Errorf("%w: unknown whether the state of group %s was written: %w", partition.ErrNotLeader, row.Group, err)
 	}

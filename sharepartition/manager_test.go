@@ -437,3 +437,28 @@ func TestHiddenBatches(t *testing.T) {
 		}
 	}
 }
+
+// When the metadata is full, a group goes on in the partitions that it has begun, and begins no other.
+func TestNewPartitionsNeedRoom(t *testing.T) {
+	c := newCluster(t, 2)
+	c.write(0, 2)
+	m := c.leader(1)
+	fetched(t, m, "a", 1)
+	m.deps.MaxMetadata = 1
+	req := request("a", 1, 0)
+	req.Items = append(req.Items, FetchItem{Topic: topic, Partition: 1, MaxBytes: 1 << 20})
+	got := m.Fetch(t.Context(), req)
+	if _, begun := c.View().SharePartition("g", topic, 1); begun || !errors.Is(got[1].Err, errFull) {
+		t.Errorf("a new partition: begun %t, %v", begun, got[1].Err)
+	}
+	if got[0].Err != nil || len(got[0].Acquired) == 0 {
+		t.Errorf("one that was begun: %+v", got[0])
+	}
+	if err := m.Acknowledge(t.Context(), Key{"g", topic, 0}, "a", accept(0, 0)); err != nil {
+		t.Error(err)
+	}
+	req.Items = req.Items[1:]
+	if _, _, atOnce := (&fetch{FetchRequest: req, m: m}).planAll(t.Context(), nil); atOnce {
+		t.Error("the refusal ends the fetch's wait: its client would ask without a pause")
+	}
+}
