@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 )
 
@@ -18,10 +17,12 @@ import (
 
 // kept is the weight of what a session keeps.
 type kept struct {
-	of    acl.Client
+	of    owner
 	bytes int
 	order int
 }
+
+type owner struct{ principal, host string }
 
 // About what a session and the memory of its group take, and an offset of a task, without their names.
 const (
@@ -34,7 +35,7 @@ func (c *Groups) GiveID(g *Group, k *core.KafkaRequest, member string, timeout t
 	c.StartSession(g, member, timeout)
 	s := g.Sessions[member]
 	s.Pending = true
-	c.keep(s, k.Client, idSize+len(g.Name)+len(member))
+	c.keep(s, k, idSize+len(g.Name)+len(member))
 }
 
 // KeepOffsets keeps how far the state of a member's tasks goes, and how far it could go.
@@ -46,13 +47,13 @@ func (c *Groups) KeepOffsets(s *Session, k *core.KafkaRequest, offsets, ends []k
 			bytes += taskOffsetSize + len(list[i].SubtopologyID)
 		}
 	}
-	c.keep(s, k.Client, bytes)
+	c.keep(s, k, bytes)
 }
 
-func (c *Groups) keep(s *Session, who acl.Client, bytes int) {
+func (c *Groups) keep(s *Session, k *core.KafkaRequest, bytes int) {
 	c.keptBytes += bytes - s.kept.bytes
 	c.keptOrder++
-	s.kept = kept{who, bytes, c.keptOrder}
+	s.kept = kept{owner{k.Principal, k.Host}, bytes, c.keptOrder}
 	if most := max(c.Config.MaxMetadata/16, 1<<20); c.Config.MaxMetadata > 0 && c.keptBytes > most {
 		c.keepOnly(most / 2) // it looks at all sessions, and must be rare
 	}
@@ -70,8 +71,8 @@ func (c *Groups) keepOnly(most int) {
 		}
 	}
 	slices.SortFunc(all, func(a, b *Session) int { return cmp.Compare(b.kept.order, a.kept.order) })
-	inTurns(all, func(who acl.Client) acl.Client { return who })
-	inTurns(all, func(who acl.Client) acl.Client { return acl.Client{Principal: who.Principal} })
+	inTurns(all, func(who owner) owner { return who })
+	inTurns(all, func(who owner) owner { return owner{principal: who.principal} })
 	c.keptBytes = 0
 	for _, s := range all {
 		if c.keptBytes+s.kept.bytes <= most {
@@ -86,10 +87,10 @@ func (c *Groups) keepOnly(most int) {
 }
 
 // inTurns sorts sessions by how many bytes their owner has up to each.
-func inTurns(all []*Session, owner func(acl.Client) acl.Client) {
-	has, upTo := map[acl.Client]int{}, make(map[*Session]int, len(all))
+func inTurns(all []*Session, countsAs func(owner) owner) {
+	has, upTo := map[owner]int{}, make(map[*Session]int, len(all))
 	for _, s := range all {
-		who := owner(s.kept.of)
+		who := countsAs(s.kept.of)
 		has[who] += s.kept.bytes
 		upTo[s] = has[who]
 	}
