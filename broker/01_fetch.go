@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var fetchAPI = once(register(1, 18, (*handlers).fetch).frames(listFrames), func(req *kmsg.FetchRequest) {
+var fetchAPI = once(register(1, 18, (*handlers).fetch).frames(listFrames).named(), func(req *kmsg.FetchRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.FetchRequestTopic) (topicKey, *[]kmsg.FetchRequestTopicPartition) {
 		return topicKey{name: t.Topic, id: t.TopicID}, &t.Partitions
 	}, func(p *kmsg.FetchRequestTopicPartition) int32 { return p.Partition })
@@ -22,13 +22,19 @@ var fetchAPI = once(register(1, 18, (*handlers).fetch).frames(listFrames), func(
 // maxFetchWait bounds a long poll, so that whatever a client asks, a connection that is gone is noticed.
 const maxFetchWait = time.Minute
 
+// fetchWait is how long a fetch waits for records. Those that come after the end of the login are not for its client.
+func (c *call) fetchWait(millis int32) time.Duration {
+	wait := min(time.Duration(millis)*time.Millisecond, maxFetchWait)
+	if end, ok := c.login.end(); ok {
+		wait = min(wait, time.Until(end))
+	}
+	return max(wait, 0)
+}
+
 // fetch answers what a request names, or its session (fetchsession.go).
 func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
-	if c.lateForLogin() {
-		return nil
-	}
 	full := req.SessionEpoch <= beginSession
-	session, code := h.sessions.begin(req, h.deps.Views.View().Level(), time.Now())
+	session, code := h.sessions.begin(c.who(), req, h.deps.Views.View().Level(), time.Now())
 	if n := weightOf(req.Topics); session != nil && !full && n > lightRequest { // what it has named before was not counted with it
 		if h.unanswered.take(c.host, n) {
 			defer h.unanswered.give(c.host, n)
@@ -48,22 +54,13 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 	return resp
 }
 
-// lateForLogin says that a fetch was sent ahead, and would read on after the end of the login, for as long as those before it waited. The connection ends.
-func (c *call) lateForLogin() bool {
-	if !c.login.over() {
-		return false
-	}
-	c.hangUp = "the login has expired, and the client did not log in again: see connections.max.reauth.ms"
-	return true
-}
-
 // fetchNamed reads all that the request names; its version decides the format of the records (v0 and v1 magic 0, v2 and v3 magic 1, later
 // ones what is stored).
 func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}
 	fr := partition.FetchRequest{
 		Version: req.Version, Client: partition.Client{Conn: c.conn, ClientID: state.ClientKey(text(c.clientID)), Host: c.host},
-		MaxWait:  min(time.Duration(max(req.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait),
+		MaxWait:  c.fetchWait(req.MaxWaitMillis),
 		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
 	}
 	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener

@@ -18,6 +18,7 @@ func (h *securityHandlers) saslHandshake(_ context.Context, c *call, req *kmsg.S
 	if c.login == nil || !c.login.open() {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 	} else {
+		c.beginsLogin = c.login.logins.Load() + 1
 		resp.SupportedMechanisms = append(resp.SupportedMechanisms, c.login.sasl.Mechanisms...)
 		if !c.login.begin(req.Mechanism, req.Version) {
 			resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code

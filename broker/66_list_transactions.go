@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -22,14 +23,21 @@ var transactionStates = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAb
 
 // listTransactions lists all transactional ids at the coordinator, and none elsewhere, so that tools which ask every broker see each once. v1 filters
 // by how long a transaction has been open, v2 by an expression.
-func (h *transactionHandlers) listTransactions(_ context.Context, _ *call, req *kmsg.ListTransactionsRequest) kmsg.Response {
+func (h *transactionHandlers) listTransactions(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
-	v := h.deps.Views.View()
-	if at, _ := v.Controller(); at != h.cfg.ID {
+	if at, _ := h.deps.Views.View().Controller(); at != h.cfg.ID {
 		return resp
 	}
 	var wanted *topicfilter.Search
 	if p := req.TransactionalIDPattern; p != nil && *p != "" {
+		counted := waiting(ctx)
+		select {
+		case h.searching <- struct{}{}:
+			defer func() { <-h.searching }()
+		case <-ctx.Done():
+			return nil
+		}
+		counted()
 		var err error
 		if wanted, err = topicfilter.NewSearch(*p); err != nil {
 			resp.ErrorCode = kerr.InvalidRegularExpression.Code
@@ -45,19 +53,20 @@ func (h *transactionHandlers) listTransactions(_ context.Context, _ *call, req *
 	for _, p := range req.ProducerIDFilters {
 		producers[p] = true
 	}
-	now := time.Now().UnixMilli()
-	v.Transactions(func(t *state.Transaction) bool {
+	now, asker := time.Now().UnixMilli(), h.asker(c)
+	h.deps.Views.View().Transactions(func(t *state.Transaction) bool {
 		switch {
 		case len(req.StateFilters) > 0 && !states[t.String()]:
 		case len(req.ProducerIDFilters) > 0 && !producers[t.Producer.ID]:
 		case req.Version >= 1 && req.DurationFilterMillis >= 0 && (t.Phase != state.Ongoing || now-t.BeganWall <= req.DurationFilterMillis):
+		case !asker.can(need{acl.Describe, acl.TransactionalID, t.ID}): // before the expression, whose cost would tell of the id
 		case wanted != nil && !wanted.Match(t.ID):
 		default:
 			out := kmsg.NewListTransactionsResponseTransactionState()
 			out.TransactionalID, out.ProducerID, out.TransactionState = t.ID, t.Producer.ID, t.String()
 			resp.TransactionStates = append(resp.TransactionStates, out)
 		}
-		return wanted == nil || wanted.Err() == nil
+		return wanted == nil || wanted.Err() == nil && ctx.Err() == nil
 	})
 	if wanted != nil && wanted.Err() != nil {
 		resp.ErrorCode, resp.TransactionStates = kerr.InvalidRegularExpression.Code, nil

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-var shareFetchAPI = once(register(78, 2, (*handlers).shareFetch).from(1).frames(listFrames), func(req *kmsg.ShareFetchRequest) {
+var shareFetchAPI = once(register(78, 2, (*handlers).shareFetch).from(1).frames(listFrames).named(), func(req *kmsg.ShareFetchRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareFetchRequestTopic) (id.TopicID, *[]kmsg.ShareFetchRequestTopicPartition) {
 		return t.TopicID, &t.Partitions
 	},
@@ -24,9 +24,6 @@ var shareFetchAPI = once(register(78, 2, (*handlers).shareFetch).from(1).frames(
 // shareFetch takes what a member of a share group (KIP-932) says of records that it has, and gives it others. v2 has members that want no more records than
 // they ask for, and such that want to keep some for longer.
 func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.ShareFetchRequest) kmsg.Response {
-	if c.lateForLogin() {
-		return nil
-	}
 	resp := &shareFetchResponse{ShareFetchResponse: req.ResponseKind().(*kmsg.ShareFetchResponse)}
 	a := h.shareAsk(c, req.GroupID, req.MemberID)
 	a.renews = req.IsRenewAck && h.shareRenews(a.who.group)
@@ -55,7 +52,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 	var parts []sharedPartition
 	if a.fault == nil {
 		var e *kerr.Error
-		if parts, e = h.sessions.begin(a.who, c.conn, req.ShareSessionEpoch, adds, gives); e != nil {
+		if parts, e = h.sessions.begin(a.who, c.who(), c.conn, req.ShareSessionEpoch, adds, gives); e != nil {
 			a.fault = &fault{code: e.Code}
 		}
 	}
@@ -94,7 +91,7 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg
 		Group: a.who.group, Member: a.who.member, Memory: &c.lent,
 		Want:     inflight.Want{Records: int(req.MaxRecords), Exactly: req.ShareAcquireMode == 1, Batch: int(max(req.BatchSize, 1))},
 		MinBytes: int(max(req.MinBytes, 1)), MaxBytes: min(h.cfg.FetchMaxBytes, int(req.MaxBytes)),
-		MaxWait: min(time.Duration(max(req.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait),
+		MaxWait: c.fetchWait(req.MaxWaitMillis),
 	}
 	if c.limited {
 		fr.MaxBytes = h.throttle.mostConsumed(c, fr.MaxBytes)

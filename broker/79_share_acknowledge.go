@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var shareAcknowledgeAPI = once(register(79, 2, (*handlers).shareAcknowledge).from(1).frames(listFrames), func(req *kmsg.ShareAcknowledgeRequest) {
+var shareAcknowledgeAPI = once(register(79, 2, (*handlers).shareAcknowledge).from(1).frames(listFrames).named(), func(req *kmsg.ShareAcknowledgeRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareAcknowledgeRequestTopic) (id.TopicID, *[]kmsg.ShareAcknowledgeRequestTopicPartition) {
 		return t.TopicID, &t.Partitions
 	}, func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition })
@@ -33,7 +33,7 @@ func (h *shareHandlers) shareAcknowledge(ctx context.Context, c *call, req *kmsg
 		}
 	}
 	if a.fault == nil {
-		if e := h.sessions.goOn(a.who, req.ShareSessionEpoch); e != nil {
+		if e := h.sessions.goOn(a.who, c.who(), req.ShareSessionEpoch); e != nil {
 			a.fault = &fault{code: e.Code}
 		}
 	}

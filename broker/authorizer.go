@@ -29,7 +29,7 @@ func (b *broker) asker(c *call) *asker {
 	if b.cfg.Authorizer == nil {
 		return nil
 	}
-	return &asker{broker: b, c: c, who: acl.Client{Principal: c.principal, Host: c.host}, rules: b.rules()}
+	return &asker{broker: b, c: c, who: c.who(), rules: b.rules()}
 }
 
 // need is a right that a request asks for.

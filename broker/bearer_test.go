@@ -124,7 +124,7 @@ func FuzzLogin(f *testing.F) {
 		f.Add(uint8(i/2), []byte(said), []byte(said))
 	}
 	f.Fuzz(func(t *testing.T, which uint8, first, second []byte) {
-		l := &login{sasl: by}
+		l := &login{sasl: by, secret: func() []byte { return nil }}
 		if !l.begin(by.Mechanisms[int(which)%len(by.Mechanisms)], 1) {
 			t.Fatal("no such mechanism")
 		}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -43,6 +44,10 @@ type Config struct {
 	// Delegation is how clients get tokens to log in for others.
 	Delegation Delegation
 
+	// Secret returns what no client knows, and what is the same on as many nodes and for as long as can be. Salts for names that are no users are made of
+	// it. Default: one for this Server alone.
+	Secret func() []byte
+
 	// OffsetsTopic is how __consumer_offsets is made when a client asks for it.
 	OffsetsTopic OffsetsTopic
 
@@ -69,6 +74,8 @@ type Config struct {
 	StallTimeout time.Duration
 	// FrameTimeout is how long a frame that has begun may take, plus a second per MiB. Default 30 s.
 	FrameTimeout time.Duration
+	// LoginTimeout is how long a client may take to log in: from its connect on, or from when it has begun to do so again. Default 1 min.
+	LoginTimeout time.Duration
 	// RefusalDelay is connection.failed.authentication.delay.ms: a client hears so late that its login was refused. Default 0.
 	RefusalDelay time.Duration
 	// SlowRequest is barnabas.slow.request.ms: a request that takes so long is logged. 0: none is.
@@ -125,6 +132,11 @@ func (c Config) withDefaults() Config {
 	def(&c.IdleTimeout, 10*time.Minute)
 	def(&c.StallTimeout, 10*time.Second)
 	def(&c.FrameTimeout, 30*time.Second)
+	def(&c.LoginTimeout, time.Minute)
+	if c.Secret == nil {
+		secret := []byte(rand.Text())
+		c.Secret = func() []byte { return secret }
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -160,7 +172,7 @@ func (c Config) validate() error {
 	bad(c.Quotas.Window > 0 && c.Quotas.MutationWindow > 0, "a window of quotas is not positive")
 	bad(c.Delegation.MaxLifetime > 0 && c.Delegation.Expiry > 0, "a lifetime of delegation tokens is not positive")
 	bad(c.MaxInFlight > 0, "MaxInFlight %d is not positive", c.MaxInFlight)
-	bad(c.IdleTimeout > 0 && c.StallTimeout > 0 && c.FrameTimeout > 0 && c.RefusalDelay >= 0, "a timeout is not positive")
+	bad(c.IdleTimeout > 0 && c.StallTimeout > 0 && c.FrameTimeout > 0 && c.LoginTimeout > 0 && c.RefusalDelay >= 0, "a timeout is not positive")
 	return errors.Join(errs...)
 }
 

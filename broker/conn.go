@@ -85,7 +85,7 @@ func newConn(s *Server, nc net.Conn, as Listener) *conn {
 		slots: make(chan slot, s.cfg.MaxInFlight), freed: make(chan struct{}, 1), begun: time.Now(),
 	}
 	if as.SASL != nil {
-		c.login = &login{sasl: as.SASL, tokenKey: s.cfg.Delegation.Key, addr: c.addr}
+		c.login = &login{sasl: as.SASL, tokenKey: s.cfg.Delegation.Key, secret: s.cfg.Secret, addr: c.addr}
 	}
 	if as.TLS != nil {
 		c.net = tls.Server(patient{nc, c}, as.TLS)
@@ -401,17 +401,10 @@ func (c *conn) enqueue(ctx context.Context, sl slot) error {
 func (c *conn) write(ctx context.Context) {
 	out := outbox{c: c}
 	defer out.drop()
+	watch := loginWatch{c: c}
+	watch.await(1)
 	for {
-		var sl slot
-		var ok bool
-		select {
-		case sl, ok = <-c.slots:
-		default:
-			if !out.flush() {
-				return
-			}
-			sl, ok = <-c.slots
-		}
+		sl, ok := c.next(&out, &watch)
 		if !ok {
 			out.flush()
 			return
@@ -422,13 +415,14 @@ func (c *conn) write(ctx context.Context) {
 			}
 		}
 		var resp kmsg.Response
-		if sl.call.expect(ctx) {
+		if sl.call.expect(ctx) && !sl.call.lateForLogin() {
 			done := sl.call.working()
 			resp = sl.turn.run(countWaits(ctx, sl.call))
 			done()
 			c.charge(sl.call, resp)
 		}
 		c.done(sl)
+		watch.await(sl.call.beginsLogin)
 		if ctx.Err() != nil {
 			resp = nil
 		}
@@ -446,6 +440,23 @@ func (c *conn) write(ctx context.Context) {
 				c.logClosed("hung up", sl.call.hangUp, sl.call.clientID, sl.call.api.key, sl.call.version)
 			}
 			return
+		}
+	}
+}
+
+// next waits for a request to answer. False: the connection is over.
+func (c *conn) next(out *outbox, watch *loginWatch) (slot, bool) {
+	if len(c.slots) == 0 && !out.flush() {
+		return slot{}, false
+	}
+	for {
+		select {
+		case sl, ok := <-c.slots:
+			return sl, ok
+		case <-watch.due:
+			if watch.missed() {
+				return slot{}, false
+			}
 		}
 	}
 }

@@ -467,13 +467,10 @@ type fixture struct {
 	lines *lines
 }
 
-func start(t testing.TB, change func(*Config)) *fixture {
+// newFixture has no listener yet.
+func newFixture(t testing.TB, addr string, change func(*Config)) *fixture {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &fixture{meta: newMeta(t), addr: ln.Addr().String(), lines: &lines{}}
+	f := &fixture{meta: newMeta(t), addr: addr, lines: &lines{}}
 	f.parts = newPartitions(f.meta)
 	f.meta.register(t, 1, f.addr)
 	f.meta.must(t, &statepb.Command{Term: 1, Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: 1}}})
@@ -481,10 +478,21 @@ func start(t testing.TB, change func(*Config)) *fixture {
 	if change != nil {
 		change(&cfg)
 	}
+	var err error
 	f.Server, err = New(cfg, Deps{Views: f.meta, Proposer: fakeProposer{f.meta}, Partitions: f.parts, Groups: f.meta, Quorum: fakeQuorum, LogEnds: f.parts.ends})
 	if err != nil {
 		t.Fatal(err)
 	}
+	return f
+}
+
+func start(t testing.TB, change func(*Config)) *fixture {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := newFixture(t, ln.Addr().String(), change)
 	served := make(chan error, 1)
 	go func() { served <- f.Serve(ln, Listener{Name: "PLAINTEXT"}) }()
 	t.Cleanup(func() {

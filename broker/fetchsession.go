@@ -10,11 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Fetch sessions (KIP-227): this broker remembers what a client fetches, which then names only what has changed, and is told only that. A
-// client that gets no session goes on naming everything. A session belongs to no connection.
+// client that gets no session goes on naming everything. A session belongs to no connection, but to a principal at an address: for others it is not there.
 const (
 	maxFetchSessions = 1000            // max.incremental.fetch.session.cache.slots
 	maxSessionBytes  = 64 << 20        // of memory, for all of them
@@ -36,6 +37,7 @@ type fetchSessions struct {
 // fetchSession is guarded by the mutex of all: it is held shortly, before and after a Fetch.
 type fetchSession struct {
 	id    int32
+	owner acl.Client
 	byID  bool  // the client names topics by id, as from v13 on
 	epoch int32 // of the next request
 	used  time.Time
@@ -66,18 +68,22 @@ func weightOf(topics []kmsg.FetchRequestTopic) (n int64) {
 
 // begin finds or makes the session of a request, and has the request name all partitions of it. nil without an error: there is none, and
 // the request names everything by itself. The level is the cluster's feature level: below theirs there are no sessions (docs/design/replication.md).
-func (fs *fetchSessions) begin(req *kmsg.FetchRequest, level uint32, now time.Time) (*fetchSession, int16) {
+func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uint32, now time.Time) (*fetchSession, int16) {
 	if req.Version < 7 || req.SessionEpoch == noSession && req.SessionID == 0 {
 		return nil, 0
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+	s := fs.all[req.SessionID]
+	if s != nil && s.owner != who {
+		s = nil
+	}
 	if req.SessionEpoch == beginSession || req.SessionEpoch == noSession {
-		fs.dropLocked(fs.all[req.SessionID]) // the client has given it up
+		fs.dropLocked(s) // the client has given it up
 		if req.SessionEpoch == noSession || len(req.Topics) == 0 || level < state.FetchSessionsLevel {
 			return nil, 0
 		}
-		s := &fetchSession{epoch: 1, used: now, byID: req.Version >= 13}
+		s = &fetchSession{owner: who, epoch: 1, used: now, byID: req.Version >= 13}
 		s.update(req)
 		if !fs.roomLocked(s.held, now) {
 			return nil, 0
@@ -85,7 +91,6 @@ func (fs *fetchSessions) begin(req *kmsg.FetchRequest, level uint32, now time.Ti
 		fs.addLocked(s)
 		return s, 0
 	}
-	s := fs.all[req.SessionID]
 	switch {
 	case s == nil:
 		return nil, kerr.FetchSessionIDNotFound.Code

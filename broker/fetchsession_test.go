@@ -157,7 +157,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 	begin := func() *fetchSession {
 		req := fetchOne(12, "t", 0, 0, 0)
 		req.SessionEpoch = 0
-		s, code := fs.begin(req, state.FetchSessionsLevel, now)
+		s, code := fs.begin(annHere, req, state.FetchSessionsLevel, now)
 		if code != 0 {
 			t.Fatal(code)
 		}
@@ -192,7 +192,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 			ask.Partition = int32(first + p)
 			req.Topics[0].Partitions = append(req.Topics[0].Partitions, ask)
 		}
-		s, code := fs.begin(req, state.FetchSessionsLevel, now)
+		s, code := fs.begin(annHere, req, state.FetchSessionsLevel, now)
 		held := 0
 		for _, s := range fs.all {
 			for _, p := range s.parts {

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
 // groupWait bounds how long a member's request that nobody parks waits through a fail-over: then its client looks for the
@@ -14,7 +12,7 @@ import (
 const groupWait = 5 * time.Second
 
 // ask passes a group request to the coordinator and returns its answer, or ok false: then the client is to look for its
-// coordinator. wait 0 waits as long as the client does, for a JoinGroup or SyncGroup is parked there.
+// coordinator. wait 0 waits as long as the client does, for a JoinGroup or SyncGroup is parked there. Nothing waits longer than the login lasts.
 func (h *groupHandlers) ask(ctx context.Context, c *call, req kmsg.Request, wait time.Duration) (resp kmsg.Response, ok bool) {
 	if ctl, _ := h.deps.Views.View().Controller(); ctl != h.cfg.ID {
 		return nil, false
@@ -24,6 +22,11 @@ func (h *groupHandlers) ask(ctx context.Context, c *call, req kmsg.Request, wait
 		ctx, cancel = context.WithTimeout(ctx, wait)
 		defer cancel()
 	}
-	resp, err := h.deps.Groups.Ask(ctx, c.clientID, acl.Client{Principal: c.principal, Host: c.host}, req)
+	if end, ok := c.login.end(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, end)
+		defer cancel()
+	}
+	resp, err := h.deps.Groups.Ask(ctx, c.clientID, c.who(), req)
 	return resp, err == nil
 }

@@ -46,8 +46,9 @@ type partitionHandlers struct {
 // transactionHandlers give producers their ids, and begin and end transactions.
 type transactionHandlers struct {
 	*broker
-	pids  producerIDs
-	watch transactionWatch
+	pids      producerIDs
+	watch     transactionWatch
+	searching chan struct{} // has one place: an expression may take seconds, and much memory
 }
 
 // groupHandlers pass on what members of groups of every kind ask of the group coordinator, and keep committed offsets.
@@ -89,7 +90,7 @@ type clusterHandlers struct {
 }
 
 func newHandlers(b *broker, apis []api) *handlers {
-	transactions := &transactionHandlers{broker: b, pids: newProducerIDs()}
+	transactions := &transactionHandlers{broker: b, pids: newProducerIDs(), searching: make(chan struct{}, 1)}
 	return &handlers{
 		partitionHandlers:   &partitionHandlers{broker: b, transactions: transactions},
 		transactionHandlers: transactions,

@@ -43,21 +43,23 @@ var scrams = map[int8]struct {
 	hash func() hash.Hash
 }{1: {"SCRAM-SHA-256", sha256.New}, 2: {"SCRAM-SHA-512", sha512.New}}
 
-// login is what a connection to a listener with SASL has said of itself. Only its reader uses it, but for over.
+// login is what a connection to a listener with SASL has said of itself. Only its reader uses it, but for what is atomic.
 //
 // A client whose login does not last logs in again on the same connection (KIP-368), before the next request that it sends after that time.
 type login struct {
 	sasl      *SASL
-	tokenKey  string // see Delegation
-	addr      string // the client's
-	mechanism string // of the login that is under way; empty: none is
-	bare      bool   // what follows are tokens without a request around them, as clients before Kafka 1.0 send
+	tokenKey  string        // see Delegation
+	secret    func() []byte // see Config
+	addr      string        // the client's
+	mechanism string        // of the login that is under way; empty: none is
+	bare      bool          // what follows are tokens without a request around them, as clients before Kafka 1.0 send
 	scram     *scramLogin
 	ticket    *kerberos.Login
 	starts    int   // of SCRAM since the last login
 	denied    error // why the token of OAUTHBEARER is no good, which the client has been told
 	identity
 	ends    atomic.Pointer[time.Time] // until, for others than the reader
+	logins  atomic.Uint32             // how many have succeeded
 	by      string                    // the mechanism that user logged in by
 	tried   string                    // the user whose password the last login was for, if there is such a user
 	refusal string                    // why the login was refused: nothing more is read, and the connection ends when its answers are written
@@ -114,16 +116,55 @@ func (l *login) step(ctx context.Context, v *state.View, token []byte) (answer [
 	}
 	l.identity, l.by, l.mechanism, l.bare, l.scram, l.ticket, l.starts = who, l.mechanism, "", false, nil, nil, 0
 	l.ends.Store(&who.until)
+	l.logins.Add(1)
 	return answer, nil
 }
 
-// over says that the client has to log in again. All may call it, also for a connection without logins.
-func (l *login) over() bool {
-	if l == nil {
+// end is when the client has to have logged in again, if ever. All may call it, also for a connection without logins.
+func (l *login) end() (end time.Time, ok bool) {
+	if l != nil {
+		if at := l.ends.Load(); at != nil {
+			end = *at
+		}
+	}
+	return end, !end.IsZero()
+}
+
+// lateForLogin says that a request was sent ahead, and that its turn has come after the end of the login. The connection ends, as Kafka's does, which reads
+// the request only then.
+func (c *call) lateForLogin() bool {
+	if end, ok := c.login.end(); c.api.early || !ok || time.Now().Before(end) {
 		return false
 	}
-	end := l.ends.Load()
-	return end != nil && !end.IsZero() && time.Now().After(*end)
+	c.hangUp = "the login has expired, and the client did not log in again: see connections.max.reauth.ms"
+	return true
+}
+
+// loginWatch gives a client Config.LoginTimeout for each login. Only the writer uses it: the time begins when the client is answered, and an answer may
+// wait long behind others.
+type loginWatch struct {
+	c       *conn
+	awaited uint32           // the number of the login, from 1
+	due     <-chan time.Time // nil: none is awaited
+}
+
+// await has the time for a login begin, unless it has.
+func (w *loginWatch) await(login uint32) {
+	if w.c.login != nil && login > w.awaited {
+		w.awaited, w.due = login, time.After(w.c.srv.cfg.LoginTimeout)
+	}
+}
+
+// missed says, when the time is over, that the connection has to end. The log has why.
+func (w *loginWatch) missed() bool {
+	c := w.c
+	if c.login.logins.Load() >= w.awaited {
+		return false
+	}
+	client, _ := c.who()
+	c.srv.cfg.Metrics.Refused("login")
+	c.logClosed("login late", fmt.Sprintf("the client has not logged in within %s", c.srv.cfg.LoginTimeout), client.ID, saslAuthenticateKey, 0)
+	return true
 }
 
 // ask has the mechanism judge a token. It names the user when he has proved who he is.
@@ -144,17 +185,17 @@ func (l *login) ask(ctx context.Context, v *state.View, token []byte) (answer []
 		if l.starts++; l.starts > mostStarts {
 			return nil, who, errLogin
 		}
-		l.scram = &scramLogin{tokenKey: l.tokenKey}
+		l.scram = &scramLogin{tokenKey: l.tokenKey, secret: l.secret}
 		if answer, err = l.scram.begin(v, l.mechanism, string(token)); err == nil {
 			l.tried = l.scram.who.user
 		}
 		return answer, who, err
 	}
-	if !l.scram.counts(v) { // the client decides how long ago it began
+	answer, err = l.scram.end(string(token))
+	if err != nil || !l.scram.counts(v) { // the client decides how long ago it began
 		return nil, who, errLogin
 	}
-	answer, err = l.scram.end(string(token))
-	return answer, l.scram.who, err
+	return answer, l.scram.who, nil
 }
 
 // lasts is how long the client has until it has to log in again, for its answer; 0: it need not.
@@ -213,6 +254,13 @@ func verifier(v *state.View, user, mechanism string) (c credentials, err error) 
 	if !ok {
 		return c, errLogin
 	}
+	if c, ok = readVerifier(text); !ok {
+		return c, fmt.Errorf("the %s of user %s cannot be read", mechanism, user)
+	}
+	return c, nil
+}
+
+func readVerifier(text string) (c credentials, ok bool) {
 	for part := range strings.SplitSeq(text, ",") {
 		key, value, _ := strings.Cut(part, "=")
 		data, bad := base64.StdEncoding.DecodeString(value)
@@ -227,10 +275,10 @@ func verifier(v *state.View, user, mechanism string) (c credentials, err error) 
 			c.iterations, bad = strconv.Atoi(value)
 		}
 		if bad != nil {
-			return c, fmt.Errorf("the %s of user %s cannot be read", mechanism, user)
+			return c, false
 		}
 	}
-	return c, nil
+	return c, true
 }
 
 // logRefusal writes the line of a refused login at once, for its client may not wait for the answer. A name that is nobody's is left out: it may be a password.
@@ -238,6 +286,8 @@ func (c *conn) logRefusal(client string, version int16) {
 	msg := c.login.refusal
 	if c.login.tried != "" {
 		msg += ", for user " + clip(c.login.tried)
+	} else if s := c.login.scram; s != nil && s.madeUp {
+		msg += ": there is no such user with a password for " + c.login.mechanism
 	}
 	c.logClosed("login refused", msg, client, saslAuthenticateKey, version)
 }

@@ -1,17 +1,24 @@
 package broker
 
 import (
+	"bufio"
+	"crypto/sha256"
+	"encoding/base64"
 	"encoding/binary"
+	"encoding/hex"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -356,5 +363,161 @@ func TestRefusedLoginsAreLoggedAtOnce(t *testing.T) {
 				t.Errorf("handshake of version %d, user %s: %s", version, user, line)
 			}
 		}
+	}
+}
+
+// piped is a client of a listener with logins, for tests whose time is not real. Ann's login lasts an hour.
+func (f *fixture) piped(t *testing.T) *client {
+	mine, theirs := net.Pipe()
+	f.admit(theirs, Listener{Name: "SASL_PLAINTEXT", SASL: &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret"},
+		Lifetimes: map[string]time.Duration{"PLAIN": time.Hour}}})
+	return &client{t: t, c: mine, in: bufio.NewReader(mine)}
+}
+
+// withoutPort runs a test with a broker whose time is not real. It has the topic t.
+func withoutPort(t *testing.T, name string, test func(*testing.T, *fixture)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, "127.0.0.1:1", func(c *Config) { c.IdleTimeout = 24 * time.Hour })
+			defer f.Stop()
+			f.raiseLevel(t)
+			f.meta.must(t, createT())
+			test(t, f)
+		})
+	})
+}
+
+// Who does not end his login in time is cut off, whatever he says meanwhile.
+func TestLoginsHaveToEnd(t *testing.T) {
+	for name, c := range map[string]struct {
+		again bool
+		says  kmsg.Request // every 25 s
+	}{
+		"versions": {false, kmsg.NewPtrApiVersionsRequest()}, "handshakes": {false, handshake(1, "PLAIN")},
+		"again": {true, handshake(1, "PLAIN")}, "again, by no mechanism": {true, handshake(1, "NONE")},
+	} {
+		withoutPort(t, name, func(t *testing.T, f *fixture) {
+			cl := f.piped(t)
+			if c.again {
+				logIn(cl, "PLAIN", "\x00ann\x00secret")
+				time.Sleep(50 * time.Second) // the time for the first login ends during the second
+			}
+			for i := range 3 {
+				if i == 0 || name != "again" {
+					ask[kmsg.Response](cl, c.says)
+				}
+				synctest.Wait()
+				if f.Connections() != 1 {
+					t.Fatal("it is cut off too soon")
+				}
+				time.Sleep(25 * time.Second)
+			}
+			if got := strings.Join(f.lines.take(), "\n"); f.Connections() != 0 || !strings.Contains(got, "has not logged in within 1m0s") {
+				t.Errorf("%d connections; %s", f.Connections(), got)
+			}
+		})
+	}
+	withoutPort(t, "the time begins when the client is answered", func(t *testing.T, f *fixture) {
+		c, fetch := f.piped(t), fetchOne(7, "t", 0, 50_000, 1)
+		logIn(c, "PLAIN", "\x00ann\x00secret")
+		before := []kmsg.Request{fetch, fetch, handshake(1, "PLAIN")}
+		for _, req := range before {
+			c.send(req)
+		}
+		for _, req := range before {
+			c.receive(req)
+		}
+		time.Sleep(50 * time.Second)
+		ask[kmsg.Response](c, authenticate("\x00ann\x00secret"))
+		time.Sleep(30 * time.Minute)
+		ask[kmsg.Response](c, kmsg.NewPtrMetadataRequest())
+	})
+}
+
+// A request waits no longer than its client's login lasts, and what was sent behind it is not carried out then.
+func TestWaitsEndWithTheLogin(t *testing.T) {
+	group := "g"
+	for name, req := range map[string]kmsg.Request{
+		"fetch": fetchOne(7, "t", 0, 50_000, 1),
+		"join":  joinRequest(3, "", nil),
+		"share fetch": &kmsg.ShareFetchRequest{Version: 1, GroupID: new("s"), MemberID: &group, MaxWaitMillis: 50_000, MaxBytes: 1 << 20, MaxRecords: 1,
+			Topics: []kmsg.ShareFetchRequestTopic{{Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}}},
+	} {
+		withoutPort(t, name, func(t *testing.T, f *fixture) {
+			if share, ok := req.(*kmsg.ShareFetchRequest); ok {
+				topic, _ := f.meta.View().Topic("t")
+				share.Topics[0].TopicID = topic.ID
+			}
+			if _, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, joinRequest(3, "", nil)); err != nil { // for whom a new member waits
+				t.Fatal(err)
+			}
+			c, begun := f.piped(t), time.Now()
+			logIn(c, "PLAIN", "\x00ann\x00secret")
+			time.Sleep(time.Hour - time.Second)
+			c.send(req)
+			c.send(kmsg.NewPtrMetadataRequest())
+			c.receive(req)
+			if took := time.Since(begun); took != time.Hour {
+				t.Errorf("it is answered %s after the login", took)
+			}
+			c.closed()
+		})
+	}
+}
+
+// A stranger is told the same for a user as for a name that is nobody's.
+func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
+	begin := func(f *fixture, name string) (c *client, nonce, salt, iterations string) {
+		t.Helper()
+		c = f.dial(t)
+		got := logIn(c, "SCRAM-SHA-256", "n,,n="+name+",r=x")
+		parts := strings.Split(string(got.SASLAuthBytes), ",")
+		if got.ErrorCode != 0 || len(parts) != 3 {
+			t.Fatalf("%s: %+v", name, got)
+		}
+		raw, _ := base64.StdEncoding.DecodeString(parts[1][2:])
+		return c, parts[0], string(raw), parts[2]
+	}
+	node := func(secret, salt string) *fixture {
+		f := start(t, func(c *Config) { c.Secret = func() []byte { return []byte(secret) } })
+		f.closed(t)
+		f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "users", Name: "ann", ZnodeVersion: -1,
+			Entries: []*statepb.ConfigEntry{{Name: "SCRAM-SHA-256", Value: verifierText(credentialsOf(sha256.New, []byte("secret"), []byte(salt), 5000))}}}}})
+		return f
+	}
+	for salt, form := range map[string]string{ // ours, Java's, and that of others
+		"MFRGGZDFMZTWQ2LKNNWG23TPOA": `^[A-Z2-7]{26}$`, "1k3f0a9zq8w7e6r5t4y3u2i1o0": `^1?[0-9a-z]{24,25}$`, strings.Repeat("\xfe", 40): `^[0-9a-f]{80}$`,
+	} {
+		f := node("ours", salt)
+		_, _, bob, iterations := begin(f, "bob")
+		shown := bob
+		if salt[0] == 0xfe {
+			shown = hex.EncodeToString([]byte(bob))
+		}
+		if !regexp.MustCompile(form).MatchString(shown) || iterations != "i=5000" {
+			t.Errorf("a user has the salt %q, and who is none %q with %s", salt, bob, iterations)
+		}
+		_, _, elsewhere, _ := begin(node("ours", salt), "bob")
+		_, _, guessed, _ := begin(node("guessed", salt), "bob")
+		_, _, cat, _ := begin(f, "cat")
+		if elsewhere != bob || guessed == bob || cat == bob {
+			t.Errorf("salts: %q, on another node %q, with another secret %q, of another name %q", bob, elsewhere, guessed, cat)
+		}
+	}
+	told := map[string]bool{}
+	for name, why := range map[string]string{"ann": "for user ann", "s3cret": "there is no such user"} {
+		f := node("ours", "salt")
+		c, nonce, _, _ := begin(f, name)
+		got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("c=biws,"+nonce+",p="+base64.StdEncoding.EncodeToString(make([]byte, sha256.Size))))
+		if got.ErrorCode != kerr.SaslAuthenticationFailed.Code {
+			t.Fatalf("%s: %+v", name, got)
+		}
+		told[*got.ErrorMessage] = true
+		if line := strings.Join(f.lines.take(), "\n"); !strings.Contains(line, why) || strings.Contains(line, "s3cret") {
+			t.Errorf("%s: %s", name, line)
+		}
+	}
+	if len(told) != 1 {
+		t.Errorf("they are told %v", told)
 	}
 }

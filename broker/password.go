@@ -42,16 +42,19 @@ func RightPassword(v *state.View, listeners []*SASL, user, password string) bool
 	return false
 }
 
+// ownIterations is how often NewUser hashes a password.
+const ownIterations = 2 * leastIterations
+
 // NewUser is the command that makes a user who logs in by SCRAM.
 func NewUser(user, password string) (*statepb.Command, error) {
 	set := &statepb.SetConfig{Type: "users", Name: state.ConfigName(user), ZnodeVersion: -1}
 	for _, m := range scrams {
 		salt := []byte(rand.Text())
-		salted, err := pbkdf2.Key(m.hash, password, salt, 2*leastIterations, m.hash().Size())
+		salted, err := pbkdf2.Key(m.hash, password, salt, ownIterations, m.hash().Size())
 		if err != nil {
 			return nil, err
 		}
-		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: m.name, Value: verifierText(credentialsOf(m.hash, salted, salt, 2*leastIterations))})
+		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: m.name, Value: verifierText(credentialsOf(m.hash, salted, salt, ownIterations))})
 	}
 	return &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}}, nil
 }

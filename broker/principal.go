@@ -1,6 +1,12 @@
 package broker
 
-import "github.com/barnabas-mq/barnabas/authorizer"
+import (
+	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+)
+
+// who is all that the rights of a request depend on.
+func (c *call) who() acl.Client { return acl.Client{Principal: c.principal, Host: c.host} }
 
 // principal is who sends requests, as access control lists name him. Only the reader calls it.
 func (c *conn) principal() string {

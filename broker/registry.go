@@ -63,6 +63,8 @@ type call struct {
 	lent      loan   // of the memory of responses; only the turn uses it
 	spent     spent  // set by the turn
 
+	beginsLogin uint32 // which of its connection, from 1; 0: none
+
 	limited bool          // there are quotas
 	rest    atomic.Int64  // how long the client must rest
 	took    time.Duration // what was done so far; see worked

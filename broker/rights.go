@@ -380,11 +380,7 @@ var rights = map[int16]right{
 			})
 		}
 	})),
-	66: shown(func(a *asker, resp *kmsg.ListTransactionsResponse) {
-		resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-			return !a.can(need{acl.Describe, acl.TransactionalID, t.TransactionalID})
-		})
-	}),
+	66: free, // looks itself, at each id
 	68: whole(func(a *asker, r *kmsg.ConsumerGroupHeartbeatRequest) int16 {
 		needs := []need{{acl.Read, acl.Group, r.Group}}
 		for _, t := range r.SubscribedTopicNames {

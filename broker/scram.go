@@ -1,12 +1,16 @@
 package broker
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/pbkdf2"
 	"crypto/rand"
+	"crypto/sha3"
+	"encoding/base32"
 	"encoding/base64"
 	"fmt"
 	"hash"
+	"math/big"
 	"slices"
 	"strings"
 	"time"
@@ -24,7 +28,9 @@ type credentials struct {
 // scramLogin is the server's side of one SCRAM login. It is written here because librdkafka 2.0 sends its own nonce twice: Kafka lets it in, and
 // libraries do not.
 type scramLogin struct {
-	tokenKey string // see Delegation
+	tokenKey string        // see Delegation
+	secret   func() []byte // see Config
+	madeUp   bool          // the name is no user's
 	hash     func() hash.Hash
 	who      identity
 	bind     string // what the client's last message must repeat
@@ -52,13 +58,17 @@ func credentialsOf(h func() hash.Hash, salted, salt []byte, iterations int) cred
 // look finds who has a name, and what proves it. With tokenauth=true it is the id of a delegation token, whose owner the client becomes.
 func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (err error) {
 	if !byToken {
-		l.who = identity{user: name}
-		l.credentials, err = verifier(v, name, mechanism)
+		decoy := madeUp(v, l.secret(), mechanism, name) // for users too: else the time would tell
+		if l.credentials, err = verifier(v, name, mechanism); err == nil {
+			l.who = identity{user: name}
+		} else {
+			l.credentials, l.madeUp = decoy, true
+		}
 		l.counts = func(v *state.View) bool {
 			now, err := verifier(v, name, mechanism)
 			return err == nil && hmac.Equal(now.storedKey, l.storedKey)
 		}
-		return err
+		return nil
 	}
 	t, ok := delegation.Find(v, name)
 	user, named := strings.CutPrefix(t.Owner, userType+":")
@@ -76,6 +86,33 @@ func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (
 		return ok && !now.Expired(time.Now().UnixMilli())
 	}
 	return nil
+}
+
+// madeUp is for a name that is no user's, so that its client is refused only where a wrong password is. No proof fits it. It looks like what the first
+// user has, since the same tool has mostly made the others.
+func madeUp(v *state.View, secret []byte, mechanism, name string) credentials {
+	like := credentials{salt: []byte(rand.Text()), iterations: ownIterations}
+	v.Configs("users", func(row *state.Config) bool {
+		text, _ := row.Get(mechanism)
+		c, ok := readVerifier(text)
+		if ok = ok && len(c.salt) > 0; ok {
+			like = c
+		}
+		return !ok
+	})
+	const least = 17 // bytes, for the 130 bits of a salt that is a text
+	salt := sha3.SumSHAKE256(fmt.Appendf(nil, "%x %s %s", secret, mechanism, name), max(len(like.salt), least))
+	of := func(alphabet string) bool { return len(bytes.Trim(like.salt, alphabet)) == 0 }
+	switch {
+	case len(like.salt) == 26 && of("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"): // ours
+		salt = []byte(base32.StdEncoding.EncodeToString(salt)[:26])
+	case len(like.salt) <= 26 && of("0123456789abcdefghijklmnopqrstuvwxyz"): // Java's: a number
+		salt[0] &= 3
+		salt = new(big.Int).SetBytes(salt[:least]).Append(nil, 36)
+	default:
+		salt = salt[:len(like.salt)]
+	}
+	return credentials{salt: salt, iterations: like.iterations}
 }
 
 // saslName reads a name in which a comma and an equals sign are written otherwise.

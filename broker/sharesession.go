@@ -6,14 +6,19 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 // Share sessions (KIP-932): this broker remembers which partitions a member of a share group fetches from it. What a member has of them is given to others
 // when its session ends, which it does with the connection that began it.
+//
+// All sessions together have these bounds. A holder gets no more of each than stays free, so that he leaves some for others. Alone he gets 2000 sessions, which
+// is Kafka's group.share.max.share.sessions.
 const (
-	maxShareSessions    = 2000    // group.share.max.share.sessions
-	maxSharedPartitions = 1 << 20 // of all sessions
+	maxShareSessions = 4000
+	maxShareBytes    = 64 << 20
 )
 
 // lastShareEpoch ends a session.
@@ -26,42 +31,61 @@ type sharedPartition struct {
 	partition int32
 }
 
+const sharedPartitionBytes = 20
+
 type shareSessions struct {
-	mu         sync.Mutex
-	all        map[shareMember]*shareSession
-	partitions int
+	mu       sync.Mutex
+	all      map[shareMember]*shareSession
+	bytes    int
+	byHolder map[acl.Client]shareHolding
 }
 
+// shareHolding is what one holder has.
+type shareHolding struct{ sessions, bytes int }
+
 type shareSession struct {
+	owner acl.Client // for others it is not there
 	conn  uint64
 	epoch int32 // of the next request
 	parts []sharedPartition
 }
 
+// holder is whom a session counts for: a user at all of his addresses, or an address whose clients have no name.
+func (s *shareSession) holder() acl.Client {
+	if s.owner.Principal == authorizer.Anonymous {
+		return s.owner
+	}
+	return acl.Client{Principal: s.owner.Principal}
+}
+
+// size is about what the session of a member takes of memory.
+func (s *shareSession) size(of shareMember) int {
+	return len(of.group) + len(of.member) + len(s.parts)*sharedPartitionBytes
+}
+
 // begin finds or makes the session of a request: of a ShareFetch, which may make one and names what it adds and gives up. It returns the partitions of the
 // session, those first that were read last the time before.
-func (ss *shareSessions) begin(who shareMember, conn uint64, epoch int32, adds, gives []sharedPartition) ([]sharedPartition, *kerr.Error) {
+func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoch int32, adds, gives []sharedPartition) ([]sharedPartition, *kerr.Error) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	s := ss.all[who]
-	if epoch == beginSession {
+	s, begins := ss.all[who], epoch == beginSession
+	if begins {
 		ss.dropLocked(who)
-		if len(ss.all) >= maxShareSessions {
-			return nil, kerr.ShareSessionLimitReached
-		}
-		s = &shareSession{conn: conn, epoch: epoch}
+		s = &shareSession{owner: by, conn: conn, epoch: epoch}
 		if ss.all == nil {
-			ss.all = map[shareMember]*shareSession{}
+			ss.all, ss.byHolder = map[shareMember]*shareSession{}, map[acl.Client]shareHolding{}
 		}
 		ss.all[who] = s
+		ss.countLocked(s, 1, s.size(who))
 	}
-	if e := s.next(epoch); e != nil {
+	if e := s.next(by, epoch); e != nil {
 		return nil, e
 	}
-	ss.partitions -= len(s.parts)
+	before := s.size(who)
 	s.update(adds, gives)
-	ss.partitions += len(s.parts)
-	if ss.partitions > maxSharedPartitions {
+	grown := s.size(who) - before
+	has := ss.countLocked(s, 0, grown)
+	if begins && has.sessions > maxShareSessions-len(ss.all) || (begins || grown > 0) && has.bytes > maxShareBytes-ss.bytes {
 		ss.dropLocked(who)
 		return nil, kerr.ShareSessionLimitReached
 	}
@@ -71,20 +95,33 @@ func (ss *shareSessions) begin(who shareMember, conn uint64, epoch int32, adds, 
 	return slices.Clone(s.parts), nil
 }
 
+// countLocked adds to what the holder of a session has, and returns that.
+func (ss *shareSessions) countLocked(s *shareSession, sessions, bytes int) shareHolding {
+	holder := s.holder()
+	has := ss.byHolder[holder]
+	has.sessions += sessions
+	has.bytes += bytes
+	ss.bytes += bytes
+	if ss.byHolder[holder] = has; has.sessions == 0 {
+		delete(ss.byHolder, holder)
+	}
+	return has
+}
+
 // goOn finds the session of a ShareAcknowledge.
-func (ss *shareSessions) goOn(who shareMember, epoch int32) *kerr.Error {
+func (ss *shareSessions) goOn(who shareMember, by acl.Client, epoch int32) *kerr.Error {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	if epoch == beginSession {
 		return kerr.InvalidShareSessionEpoch
 	}
-	return ss.all[who].next(epoch)
+	return ss.all[who].next(by, epoch)
 }
 
-// next checks a request's epoch.
-func (s *shareSession) next(epoch int32) *kerr.Error {
+// next checks who sends a request, and its epoch.
+func (s *shareSession) next(by acl.Client, epoch int32) *kerr.Error {
 	switch {
-	case s == nil:
+	case s == nil || s.owner != by:
 		return kerr.ShareSessionNotFound
 	case epoch == lastShareEpoch:
 		return nil
@@ -133,7 +170,7 @@ func (ss *shareSessions) dropLocked(who shareMember) []sharedPartition {
 		return nil
 	}
 	delete(ss.all, who)
-	ss.partitions -= len(s.parts)
+	ss.countLocked(s, -1, -s.size(who))
 	return s.parts
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -227,4 +228,43 @@ func TestProduceOfAnUnknownTransactionalIDAsksTheLog(t *testing.T) {
 			t.Errorf("v%d is judged by what this broker happens to know", version)
 		}
 	}
+}
+
+// An expression meets no id that the client may not see: what it costs would tell of them.
+func TestHiddenTransactionsAreNotMatched(t *testing.T) {
+	f := guarded(t)
+	f.raiseLevel(t)
+	c, long := f.dial(t), strings.Repeat("a", 32_000)
+	for _, name := range []string{long + "1", long + "2", long + "3", "seen"} {
+		init := &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &name, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}
+		if got := askAs[*kmsg.InitProducerIDResponse](t, f, acl.Client{Principal: "User:root"}, init); got.ErrorCode != 0 {
+			t.Fatal(got.ErrorCode)
+		}
+	}
+	f.grant(t, need{acl.Describe, acl.TransactionalID, "seen"})
+	for _, pattern := range []string{"", "seen|" + strings.Repeat(".*a.{1000}", 25)} {
+		got := ask[*kmsg.ListTransactionsResponse](c, &kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
+		if got.ErrorCode != 0 || len(got.TransactionStates) != 1 || got.TransactionStates[0].TransactionalID != "seen" {
+			t.Errorf("%.20q: error %d, %d ids", pattern, got.ErrorCode, len(got.TransactionStates))
+		}
+	}
+}
+
+// An expression may take seconds of a processor, and much memory to be read. All clients together get one processor for that.
+func TestTransactionsAreSearchedInTurn(t *testing.T) {
+	withoutPort(t, "", func(t *testing.T, f *fixture) {
+		answered := func(pattern string) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			_, err := f.Ask(ctx, annHere, "cli", &kmsg.ListTransactionsRequest{Version: 2, TransactionalIDPattern: &pattern})
+			return err == nil
+		}
+		if !answered("(") || !answered("a") {
+			t.Fatal("a search has kept its turn")
+		}
+		f.handlers.searching <- struct{}{}
+		if search, list := answered("a"), answered(""); search || !list {
+			t.Errorf("beside a search another is answered: %t, and a plain list: %t", search, list)
+		}
+	})
 }

@@ -1,0 +1,129 @@
+package broker
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+)
+
+var (
+	annHere  = acl.Client{Principal: "User:ann", Host: "10.0.0.1"}
+	annThere = acl.Client{Principal: "User:ann", Host: "10.0.0.2"}
+	bobHere  = acl.Client{Principal: "User:bob", Host: "10.0.0.1"}
+)
+
+func askAs[R kmsg.Response](t *testing.T, f *fixture, who acl.Client, req kmsg.Request) R {
+	t.Helper()
+	resp, err := f.Ask(t.Context(), who, "cli", req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.(R)
+}
+
+// For others a session is not there: they learn nothing of it, and cannot end it.
+func TestFetchSessionsAreTheirOwners(t *testing.T) {
+	f := start(t, nil)
+	f.raiseLevel(t)
+	f.meta.must(t, createT())
+	f.closedBy(t, &SASL{Mechanisms: []string{"PLAIN"}, Passwords: map[string]string{"ann": "secret", "bob": "secret"}})
+	request := func(id, epoch int32) *kmsg.FetchRequest {
+		req := fetchOne(12, "t", 0, 0, 0)
+		req.SessionID, req.SessionEpoch = id, epoch
+		return req
+	}
+	fetch := func(user string, id, epoch int32) *kmsg.FetchResponse { // each on a new connection
+		c := f.dial(t)
+		logIn(c, "PLAIN", "\x00"+user+"\x00secret")
+		return ask[*kmsg.FetchResponse](c, request(id, epoch))
+	}
+	id := fetch("ann", 0, beginSession).SessionID
+	for _, epoch := range []int32{1, 2, noSession, beginSession} {
+		for _, got := range []*kmsg.FetchResponse{fetch("bob", id, epoch), askAs[*kmsg.FetchResponse](t, f, annThere, request(id, epoch))} {
+			if epoch > 0 && got.ErrorCode != kerr.FetchSessionIDNotFound.Code {
+				t.Errorf("epoch %d: %+v", epoch, got)
+			}
+		}
+	}
+	if got := fetch("ann", id, 1); got.ErrorCode != 0 || got.SessionID != id {
+		t.Errorf("its owner: %+v", got)
+	}
+}
+
+// shareFetchOf names so many partitions, and wants no records.
+func shareFetchOf(member string, epoch int32, first, partitions int) *kmsg.ShareFetchRequest {
+	req := &kmsg.ShareFetchRequest{Version: 1, GroupID: new("g"), MemberID: &member, ShareSessionEpoch: epoch, Topics: make([]kmsg.ShareFetchRequestTopic, 1)}
+	for p := range partitions {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: int32(first + p)})
+	}
+	return req
+}
+
+func TestShareSessionsAreTheirOwners(t *testing.T) {
+	f := start(t, nil)
+	f.raiseLevel(t)
+	askAs[kmsg.Response](t, f, annHere, shareFetchOf("m", beginSession, 0, 1))
+	for _, other := range []acl.Client{annThere, bobHere} {
+		for _, epoch := range []int32{1, lastShareEpoch} {
+			fetched := askAs[*shareFetchResponse](t, f, other, shareFetchOf("m", epoch, 0, 0))
+			said := askAs[*kmsg.ShareAcknowledgeResponse](t, f, other, &kmsg.ShareAcknowledgeRequest{Version: 1, GroupID: new("g"), MemberID: new("m"), ShareSessionEpoch: epoch})
+			if want := kerr.ShareSessionNotFound.Code; fetched.ErrorCode != want || said.ErrorCode != want {
+				t.Errorf("%v, epoch %d: errors %d and %d", other, epoch, fetched.ErrorCode, said.ErrorCode)
+			}
+		}
+	}
+	if got := askAs[*shareFetchResponse](t, f, annHere, shareFetchOf("m", 1, 0, 0)); got.ErrorCode != 0 {
+		t.Errorf("its owner: %+v", got)
+	}
+}
+
+// Who has all the share sessions that he can get has left some: a user from all of his addresses, and an address whose clients do not log in.
+func TestShareSessionsAreLeftForOthers(t *testing.T) {
+	for _, c := range []struct{ greedy, same, other acl.Client }{
+		{annHere, annThere, bobHere},
+		{acl.Client{Principal: anonymous, Host: "a"}, acl.Client{Principal: anonymous, Host: "a"}, acl.Client{Principal: anonymous, Host: "b"}},
+	} {
+		f := start(t, nil)
+		f.raiseLevel(t)
+		begins := func(who acl.Client, member string) bool {
+			return askAs[*shareFetchResponse](t, f, who, shareFetchOf(member, beginSession, 0, 1)).ErrorCode == 0
+		}
+		n := 0
+		for n < 10_000 && begins(c.greedy, fmt.Sprint(n)) {
+			n++
+		}
+		if same, other := begins(c.same, "same"), begins(c.other, "other"); n != 2000 || same || !other {
+			t.Errorf("%v has %d sessions. He gets one more: %t. Another gets one: %t", c.greedy, n, same, other)
+		}
+		askAs[kmsg.Response](t, f, c.greedy, shareFetchOf("0", lastShareEpoch, 0, 0))
+		askAs[kmsg.Response](t, f, c.other, shareFetchOf("other", lastShareEpoch, 0, 0))
+		if !begins(c.same, "same") {
+			t.Error("sessions that have ended have made no room")
+		}
+	}
+}
+
+// Nor can he take all their memory. A session that does not grow stays, whoever comes later.
+func TestMemoryOfShareSessionsIsLeftForOthers(t *testing.T) {
+	f := start(t, nil)
+	f.raiseLevel(t)
+	long := strings.Repeat("m", 32_000)
+	fetch := func(who acl.Client, n int, epoch int32) int16 {
+		return askAs[*shareFetchResponse](t, f, who, shareFetchOf(fmt.Sprint(long, n), epoch, 0, 1)).ErrorCode
+	}
+	n := 0
+	for n < 2000 && fetch(annHere, n, beginSession) == 0 {
+		n++
+	}
+	if n*len(long) > 32<<20 {
+		t.Errorf("%d sessions", n)
+	}
+	if other, first := fetch(bobHere, n, beginSession), fetch(annHere, 0, 1); other != 0 || first != 0 {
+		t.Errorf("another has error %d, and then the first session %d", other, first)
+	}
+}
