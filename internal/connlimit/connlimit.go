@@ -3,6 +3,8 @@
 //
 // When all places are taken, a connection gives its place to a new one if it has said nothing since it was opened, or nothing for long while
 // nothing was owed to it. Clients open such connections again when they need them.
+//
+// Where several listeners share the places, half of them are kept for one listener each, in equal parts. So the clients of one cannot keep out those of another.
 package connlimit
 
 import (
@@ -10,6 +12,7 @@ import (
 	"container/list"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"sync"
@@ -54,16 +57,17 @@ type Limit struct {
 	cfg   Config
 	lines loglimit.Limit[refusal]
 
-	mu     sync.Mutex
-	all    map[*conn]struct{}
-	setIPs map[netip.Addr]int // see Set
-	byIP   map[netip.Addr]int
-	mute   list.List // of *conn that have said nothing yet, the oldest first
-	looked time.Time // when all were last asked for an idle one
+	mu        sync.Mutex
+	all       map[*conn]struct{}
+	setIPs    map[netip.Addr]int // see Set
+	byIP      map[netip.Addr]int
+	mute      list.List // of *conn that have said nothing yet, the oldest first
+	listeners []*listener
 }
 
 // refusal is the kind of a line.
 type refusal struct {
+	at  *listener
 	ip  netip.Addr
 	why string
 }
@@ -75,15 +79,48 @@ func New(cfg Config) *Limit {
 }
 
 // Listener returns ln with the limit: its Accept returns only connections that have a place.
-func (l *Limit) Listener(ln net.Listener) net.Listener {
-	return &listener{Listener: ln, limit: l, closed: make(chan struct{})}
+func (l *Limit) Listener(ln net.Listener) net.Listener { return l.BoundedListener(ln, math.MaxInt) }
+
+// BoundedListener is a Listener that has no more than most of the places.
+func (l *Limit) BoundedListener(ln net.Listener, most int) net.Listener {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	bounded := &listener{Listener: ln, limit: l, most: most, closed: make(chan struct{})}
+	l.listeners = append(l.listeners, bounded)
+	return bounded
 }
 
 type listener struct {
 	net.Listener
 	limit  *Limit
+	most   int
 	once   sync.Once
 	closed chan struct{}
+
+	// guarded by limit.mu
+	has    int       // connections
+	looked time.Time // when all were last asked for an idle one
+}
+
+// keptLocked is how many places are for this listener alone.
+func (ln *listener) keptLocked() int {
+	return min(ln.most, ln.limit.cfg.Max/(2*len(ln.limit.listeners)))
+}
+
+// placesLocked is how many connections it may have now.
+func (ln *listener) placesLocked() int {
+	left := ln.limit.cfg.Max
+	for _, other := range ln.limit.listeners {
+		if other != ln {
+			left -= max(other.has, other.keptLocked())
+		}
+	}
+	return min(left, ln.most)
+}
+
+// gainsLocked says whether the place of a connection would be free for this listener.
+func (ln *listener) gainsLocked(c *conn) bool {
+	return c.from == ln || ln.has < ln.most && c.from.has > c.from.keptLocked()
 }
 
 func (ln *listener) Close() error {
@@ -97,7 +134,7 @@ func (ln *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if c := ln.limit.admit(nc, ln.closed); c != nil {
+		if c := ln.limit.admit(nc, ln); c != nil {
 			return c, nil
 		}
 		_ = nc.Close()
@@ -105,8 +142,8 @@ func (ln *listener) Accept() (net.Conn, error) {
 }
 
 // admit finds a place for a connection; nil: there is none.
-func (l *Limit) admit(nc net.Conn, closed <-chan struct{}) *conn {
-	c := &conn{Conn: nc, limit: l, ip: addressOf(nc)}
+func (l *Limit) admit(nc net.Conn, from *listener) *conn {
+	c := &conn{Conn: nc, limit: l, from: from, ip: addressOf(nc)}
 	for {
 		now := time.Now()
 		full, most := l.enter(c, now)
@@ -114,16 +151,16 @@ func (l *Limit) admit(nc net.Conn, closed <-chan struct{}) *conn {
 		case !full:
 			return c
 		case most >= 0:
-			l.say(c.ip, "address", now, "connection refused: its address has as many as it may have", "max", most)
+			l.say(from, c.ip, "address", now, "connection refused: its address has as many as it may have", "max", most)
 			return nil
 		case !l.cfg.Wait:
-			l.say(c.ip, "all", now, "connection refused: there are as many as there may be", "max", l.max())
+			l.say(from, c.ip, "all", now, "connection refused: there are as many as there may be", "max", from.places())
 			return nil
 		}
-		l.say(netip.Addr{}, "wait", now, "new connections wait: there are as many as there may be", "max", l.max())
+		l.say(from, netip.Addr{}, "wait", now, "new connections wait: there are as many as there may be", "max", from.places())
 		select {
 		case <-time.After(look):
-		case <-closed:
+		case <-from.closed:
 			return nil
 		}
 	}
@@ -136,14 +173,14 @@ func (l *Limit) Set(all, perIP int, ips map[netip.Addr]int) {
 	l.cfg.Max, l.cfg.PerIP, l.setIPs = all, perIP, ips
 }
 
-func (l *Limit) max() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.cfg.Max
+func (ln *listener) places() int {
+	ln.limit.mu.Lock()
+	defer ln.limit.mu.Unlock()
+	return max(ln.placesLocked(), 0)
 }
 
-func (l *Limit) say(ip netip.Addr, why string, now time.Time, what string, args ...any) {
-	l.lines.Log(l.cfg.Log, slog.LevelWarn, refusal{ip, why}, now, l.cfg.Clients+": "+what, append(args, "address", ip)...)
+func (l *Limit) say(at *listener, ip netip.Addr, why string, now time.Time, what string, args ...any) {
+	l.lines.Log(l.cfg.Log, slog.LevelWarn, refusal{at, ip, why}, now, l.cfg.Clients+": "+what, append(args, "address", ip, "at", at.Addr())...)
 }
 
 // enter takes a place, if need be that of another. full: there is none; most is the limit of the address, if that is why, or -1.
@@ -160,15 +197,16 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	if l.cfg.Few > 0 {
 		most = min(most, max(l.cfg.Few, l.cfg.Max-len(l.all)))
 	}
-	if l.byIP[c.ip] >= most && !l.endLocked(l.muteLocked(now, c.ip)) {
+	if l.byIP[c.ip] >= most && !l.endLocked(l.muteLocked(now, func(other *conn) bool { return other.ip == c.ip })) {
 		return true, most
 	}
-	if len(l.all) >= l.cfg.Max && !l.endLocked(l.muteLocked(now, netip.Addr{})) && !l.endLocked(l.idleLocked(now)) {
+	if ln := c.from; ln.has >= ln.placesLocked() && !l.endLocked(l.muteLocked(now, ln.gainsLocked)) && !l.endLocked(l.idleLocked(now, ln)) {
 		return true, -1
 	}
 	c.heard.Store(now.UnixNano())
 	l.all[c] = struct{}{}
 	l.byIP[c.ip]++
+	c.from.has++
 	c.mute = l.mute.PushBack(c)
 	return false, -1
 }
@@ -183,30 +221,30 @@ func (l *Limit) endLocked(c *conn) bool {
 	return true
 }
 
-// muteLocked returns the oldest connection from an address, or from any, that has been silent from its beginning on, and for long enough.
-func (l *Limit) muteLocked(now time.Time, ip netip.Addr) *conn {
+// muteLocked returns the oldest of some connections that has been silent from its beginning on, and for long enough.
+func (l *Limit) muteLocked(now time.Time, some func(*conn) bool) *conn {
 	for e := l.mute.Front(); e != nil; e = e.Next() {
 		c := e.Value.(*conn)
 		if now.Sub(time.Unix(0, c.heard.Load())) < l.cfg.Mute {
 			break
 		}
-		if !ip.IsValid() || c.ip == ip {
+		if some(c) {
 			return c
 		}
 	}
 	return nil
 }
 
-// idleLocked returns the connection to which nothing has been owed for longest, if that is long enough.
-func (l *Limit) idleLocked(now time.Time) *conn {
-	if now.Sub(l.looked) < look {
+// idleLocked returns the connection to which nothing has been owed for longest, if that is long enough, of those whose place a listener may have.
+func (l *Limit) idleLocked(now time.Time, ln *listener) *conn {
+	if now.Sub(ln.looked) < look {
 		return nil
 	}
-	l.looked = now
+	ln.looked = now
 	var idlest *conn
 	since := now.Add(-l.cfg.Idle).UnixNano()
 	for c := range l.all {
-		if told := c.told.Load(); told >= c.heard.Load() && told <= since {
+		if told := c.told.Load(); told >= c.heard.Load() && told <= since && ln.gainsLocked(c) {
 			idlest, since = c, told
 		}
 	}
@@ -224,6 +262,7 @@ func (l *Limit) leaveLocked(c *conn) {
 		return
 	}
 	delete(l.all, c)
+	c.from.has--
 	if l.byIP[c.ip]--; l.byIP[c.ip] == 0 {
 		delete(l.byIP, c.ip)
 	}
@@ -241,6 +280,7 @@ func (l *Limit) spokeLocked(c *conn) {
 type conn struct {
 	net.Conn
 	limit *Limit
+	from  *listener
 	ip    netip.Addr
 	spoke atomic.Bool
 	heard atomic.Int64  // when it was opened or last said something, ns

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"testing"
@@ -41,8 +42,13 @@ type bench struct {
 
 func newBench(t *testing.T, cfg Config) *bench {
 	cfg.Log, cfg.Clients = slog.New(slog.DiscardHandler), "test"
-	b := &bench{t: t, port: &port{make(chan net.Conn, 100)}, Limit: New(cfg)}
-	b.ln = b.Listener(b.port)
+	return benchOf(t, New(cfg), math.MaxInt)
+}
+
+// benchOf is one more listener of a limit.
+func benchOf(t *testing.T, l *Limit, most int) *bench {
+	b := &bench{t: t, port: &port{make(chan net.Conn, 100)}, Limit: l}
+	b.ln = b.BoundedListener(b.port, most)
 	go func() {
 		for {
 			c, err := b.ln.Accept()
@@ -242,10 +248,11 @@ func TestLimitsByAddress(t *testing.T) {
 func TestHalfRequestsGiveWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(Config{Max: 1, PerIP: 1, Asks: true, Log: slog.New(slog.DiscardHandler), Clients: "test"})
+		ln := l.Listener(&port{}).(*listener)
 		enter := func() *conn {
 			client, server := net.Pipe()
 			go func() { _, _ = client.Write([]byte("x")) }()
-			c := l.admit(from{server, "10.0.0.1"}, nil)
+			c := l.admit(from{server, "10.0.0.1"}, ln)
 			if c == nil {
 				_ = server.Close()
 				return nil
@@ -294,4 +301,72 @@ func TestSeveralAddressesLeavePlaces(t *testing.T) {
 			}
 		}
 	})
+}
+
+// crowd dials until a client is not served, and returns those that were.
+func (b *bench) crowd() (all []net.Conn) {
+	for {
+		c := b.dial("10.0.0.1")
+		if !b.served(c) {
+			_ = c.Close()
+			return all
+		}
+		all = append(all, c)
+	}
+}
+
+// The clients of one listener leave places for those of the others, and a listener may have a bound of its own.
+func TestListenersLeavePlacesForEachOther(t *testing.T) {
+	const none = math.MaxInt
+	for _, c := range []struct{ most, want []int }{
+		{[]int{none}, []int{24}}, {[]int{none, none}, []int{18, 6}}, {[]int{none, none, none}, []int{16, 4, 4}},
+		{[]int{3, none}, []int{3, 21}}, {[]int{none, 2}, []int{22, 2}}, {[]int{0, none}, []int{0, 24}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := New(Config{Max: 24, PerIP: 100, Log: slog.New(slog.DiscardHandler)})
+			var benches []*bench
+			for _, most := range c.most {
+				benches = append(benches, benchOf(t, l, most))
+			}
+			for range 2 { // what is closed is free again
+				var all []net.Conn
+				for i, b := range benches {
+					got := b.crowd()
+					if all = append(all, got...); len(got) != c.want[i] {
+						t.Errorf("bounds %v: listener %d has %d connections, want %d", c.most, i, len(got), c.want[i])
+					}
+				}
+				for _, c := range all {
+					_ = c.Close()
+				}
+				benches[0].count(0)
+			}
+			for _, b := range benches {
+				_ = b.ln.Close()
+			}
+		})
+	}
+}
+
+// A connection gives way only if the new one may have its place.
+func TestNobodyGivesWayInVain(t *testing.T) {
+	for _, most := range []int{math.MaxInt, 2} { // the other's place is kept for its listener; the crowd has all that its own may have
+		synctest.Test(t, func(t *testing.T) {
+			l := New(Config{Max: 8, PerIP: 100, Log: slog.New(slog.DiscardHandler)})
+			open, other := benchOf(t, l, most), benchOf(t, l, math.MaxInt)
+			silent, idle := other.dial("10.0.0.2"), other.dial("10.0.0.2")
+			other.served(idle)
+			time.Sleep(time.Second)
+			all := open.crowd()
+			time.Sleep(2 * idleFor)
+			late := open.dial("10.0.0.1")
+			if !open.served(late) || closed(silent) || closed(idle) {
+				t.Errorf("bound %d: no idle one of its own listener has given way", most)
+			}
+			for _, c := range append(all, silent, idle, late) {
+				_ = c.Close()
+			}
+			_, _ = open.ln.Close(), other.ln.Close()
+		})
+	}
 }
