@@ -42,6 +42,7 @@ type Manager struct {
 	telling  atomic.Bool   // where replicas lie is being told
 	leaving  atomic.Bool   // HandOver was called
 	counts   counts
+	small    *log.SmallSegments
 
 	current atomic.Pointer[state.View] // the newest view handed over
 	ready   chan struct{}
@@ -76,6 +77,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		cfg: cfg, deps: deps, log: deps.Logger, syncs: newSyncRounds(), work: newWorkQueue(), ready: make(chan struct{}), silent: make(chan struct{}), beat: make(chan struct{}, 1),
 		lag:      newLagClock(deps.Clock.Boot(), 2*cfg.checkEvery()),
 		markers:  newMarkers(),
+		small:    &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
 		moves:    newMoves(),
 		copyIn:   throttle{setting: "follower.replication.throttled.rate"},
 		copyOut:  throttle{setting: "leader.replication.throttled.rate"},

@@ -66,6 +66,29 @@ func TestStartReadsNoUnchangedLog(t *testing.T) {
 	})
 }
 
+// The bound of small segments holds for a topic, also after a restart.
+func TestTopicsHaveFewSmallSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := quick
+		cfg.SegmentBytes = 14
+		c := newCluster(t, 1, cfg)
+		b := c.brokers[1]
+		c.createTopic("t", 1, []int32{1})
+		for _, own := range []int{3, 5} {
+			c.leader("t", 0)
+			b.m.small.Own, b.m.small.All = own, 0
+			for range 10 {
+				mustProduce(t, b, "t", 0, "x")
+			}
+			if got, err := b.m.all()[0].s.log.Segments(); err != nil || len(got) != own+1 {
+				t.Errorf("%d segments, want %d: %v", len(got), own+1, err)
+			}
+			b.stop()
+			b.start()
+		}
+	})
+}
+
 // A broker has no more files open than it may, whatever the number of its logs: while they are made, written and read, and when it starts again.
 func TestOpenFilesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -45,7 +45,7 @@ func (m *Manager) topicConfig(v *state.View, topic string, tid id.TopicID) *topi
 		unclean:     v.UncleanElection(topic, m.cfg.UncleanElection),
 		log: log.Config{
 			SegmentBytes: m.cfg.SegmentBytes, SegmentMs: m.cfg.SegmentMs, JitterMs: m.cfg.SegmentJitterMs, IndexIntervalBytes: m.cfg.IndexIntervalBytes,
-			TopicID: tid, Logger: m.log,
+			Small: m.small, TopicID: tid, Logger: m.log,
 		},
 	}
 	self, _ := m.deps.Self()

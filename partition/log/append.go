@@ -268,7 +268,7 @@ func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now 
 	if last-a.base > math.MaxInt32 {
 		return v.end > a.base
 	}
-	if a.size == 0 {
+	if !l.maySeal(a) {
 		return false
 	}
 	age := now - a.created
@@ -303,12 +303,19 @@ func (l *Log) Roll(now int64) error {
 	return err
 }
 
-// RollOlder does it if the newest segment began with a batch of a timestamp before that.
+// RollOlder does it if the newest segment began with a batch of a timestamp before that, and Config.Small allows it.
 func (l *Log) RollOlder(before, now int64) error {
 	if a := l.view.Load().active; a.size == 0 || a.firstTS < 0 || a.firstTS >= before {
 		return nil
 	}
-	return l.Roll(now)
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	v, err := l.writable()
+	if err != nil || !l.maySeal(&v.active) {
+		return err
+	}
+	_, err = l.roll(v, now)
+	return err
 }
 
 // begin makes the next segment, or leaves nothing of it: the log may go on in the one before, and Open would cut that where a newer one begins.

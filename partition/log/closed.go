@@ -309,6 +309,7 @@ func (l *Log) resume(said []byte, now int64) bool {
 	}
 	v.active.proven = provenFrom(v.active.size) // of what was appended since, only the headers were read
 	l.view.Store(v)
+	l.countSmall(v.sealed)
 	return true
 }
 

@@ -38,6 +38,8 @@ type Config struct {
 	JitterMs int64
 	// IndexIntervalBytes is index.interval.bytes, the distance of index entries. Default 4096.
 	IndexIntervalBytes int64
+	// Small bounds the small segments of this log and of others. Default: no bound.
+	Small *SmallSegments
 	// KeepsDeleted: SetLogStart leaves the records of each segment in a .deleted file, until RemoveDeleted or Open.
 	KeepsDeleted bool
 	// TopicID, unless zero, is kept in partition.metadata; Open refuses a directory of another topic.
@@ -62,7 +64,7 @@ func (c Config) withDefaults() Config {
 		c.SegmentMs = 7 * 24 * 3600 * 1000
 	}
 	if c.IndexIntervalBytes == 0 {
-		c.IndexIntervalBytes = 4096
+		c.IndexIntervalBytes = defaultIndexInterval
 	}
 	if c.EpochsBelow == 0 {
 		c.EpochsBelow = math.MaxInt32
@@ -118,6 +120,7 @@ type Log struct {
 		sync.Mutex
 		cfg           Config
 		bytesSince    int64 // bytes appended since the last index entry
+		small         int   // of the sealed segments, as cfg.Small was told
 		producers     producers
 		recoveryPoint id.Offset
 		marks         []id.Offset // log starts that names in the directory tell (startmark.go)
@@ -168,7 +171,7 @@ func (l *Log) Failed() error {
 	return nil
 }
 
-// SetConfig changes the configuration; it counts from the next append on. TopicID and Logger stay.
+// SetConfig changes the configuration; it counts from the next append on. TopicID, Logger and Small stay.
 func (l *Log) SetConfig(cfg Config) error {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -176,7 +179,7 @@ func (l *Log) SetConfig(cfg Config) error {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	cfg.TopicID, cfg.Logger = l.writer.cfg.TopicID, l.writer.cfg.Logger
+	cfg.TopicID, cfg.Logger, cfg.Small = l.writer.cfg.TopicID, l.writer.cfg.Logger, l.writer.cfg.Small
 	l.writer.cfg = cfg
 	return nil
 }
@@ -327,6 +330,7 @@ func (l *Log) closeFiles(v *view) error {
 	next.closed = true
 	next.gen++
 	l.view.Store(&next)
+	l.countSmall(nil)
 	var err error
 	if v.active.log != nil { // else it failed while it began anew
 		err = v.active.log.Close()
@@ -379,7 +383,9 @@ func (l *Log) viewAfterRenames() *view {
 // publish lets readers see v; the writer lock is held.
 func (l *Log) publish(v *view) {
 	l.writer.settled = false
-	l.view.Store(v)
+	if old := l.view.Swap(v); old.gen != v.gen || len(old.sealed) != len(v.sealed) {
+		l.countSmall(v.sealed)
+	}
 }
 
 // find returns the position in v.sealed of the segment that holds offset, or len(v.sealed) for the active one.

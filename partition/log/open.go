@@ -48,11 +48,13 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	o := opener{l: &Log{fs: fsys, dir: dir}, now: now, lost: -1}
 	o.l.writer.cfg = cfg
 	if err := o.open(); err != nil {
+		o.l.countSmall(nil)
 		for _, f := range o.files {
 			err = errors.Join(err, f.Close())
 		}
 		return nil, Recovery{}, fmt.Errorf("open log %s: %w", dir, err)
 	}
+	o.l.countSmall(o.l.view.Load().sealed)
 	o.log()
 	return o.l, o.report, nil
 }

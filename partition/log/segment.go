@@ -103,6 +103,12 @@ func createSegment(fsys vfs.FS, dir string, base id.Offset, now int64) (active, 
 	return a, nil
 }
 
+// The index of the newest segment is in memory. So only its first denseEntries may be closer to each other than by default.
+const (
+	defaultIndexInterval = 4096
+	denseEntries         = 4096
+)
+
 // add takes note of a batch that lies at position a.size; bytesSince counts bytes since the last index entry. As in Kafka's
 // LogSegment: an index entry is a batch's last offset and its position.
 func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
@@ -113,6 +119,9 @@ func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 	}
 	if ts > a.maxTS {
 		a.maxTimestamp = maxTimestamp{ts, b.LastOffset()}
+	}
+	if len(a.index) >= denseEntries {
+		interval = max(interval, defaultIndexInterval)
 	}
 	if bytesSince > interval {
 		a.index = append(a.index, indexEntry{uint32(b.LastOffset() - a.base), uint32(a.size)})
