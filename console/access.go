@@ -67,7 +67,8 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 		}
 		begun := time.Now()
 		if !c.cfg.Access.Password(user, password) {
-			time.AfterFunc(wrongTakes-time.Since(begun), func() { <-c.turn })
+			time.Sleep(wrongTakes - time.Since(begun)) // its client too: the time of the check would tell him who is a user
+			<-c.turn
 			return who, errPassword
 		}
 		<-c.turn

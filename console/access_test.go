@@ -14,11 +14,13 @@ import (
 	"log/slog"
 	"math/big"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -372,5 +374,22 @@ func TestCertificates(t *testing.T) {
 			return fmt.Errorf("the log does not say why: %s", said)
 		}
 		return nil
+	})
+}
+
+// The password of a user takes longer to check than that of a name that is nobody's. The answer does not show it.
+func TestWrongPasswordsTakeTheSameTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, check := range []time.Duration{0, wrongTakes / 5} {
+			c := New(Config{Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), Access: &Access{Password: func(string, string) bool {
+				time.Sleep(check)
+				return false
+			}}})
+			r, begun := httptest.NewRequest("GET", "/v1/status", nil), time.Now()
+			r.SetBasicAuth("ann", "wrong")
+			if _, err := c.client(r); err == nil || time.Since(begun) != wrongTakes {
+				t.Errorf("a check of %s is answered after %s: %v", check, time.Since(begun), err)
+			}
+		}
 	})
 }
