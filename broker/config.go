@@ -45,7 +45,7 @@ type Config struct {
 	Delegation Delegation
 
 	// Secret returns what no client knows, and what is the same on as many nodes and for as long as can be. Salts for names that are no users are made of
-	// it. Default: one for this Server alone.
+	// it. Where there is none, the Server has one of its own.
 	Secret func() []byte
 
 	// OffsetsTopic is how __consumer_offsets is made when a client asks for it.
@@ -133,9 +133,14 @@ func (c Config) withDefaults() Config {
 	def(&c.StallTimeout, 10*time.Second)
 	def(&c.FrameTimeout, 30*time.Second)
 	def(&c.LoginTimeout, time.Minute)
-	if c.Secret == nil {
-		secret := []byte(rand.Text())
-		c.Secret = func() []byte { return secret }
+	given, own := c.Secret, []byte(rand.Text())
+	c.Secret = func() []byte {
+		if given != nil {
+			if secret := given(); secret != nil {
+				return secret
+			}
+		}
+		return own
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -1,0 +1,24 @@
+package trust
+
+import (
+	"crypto/sha256"
+	"crypto/x509"
+)
+
+// Secret is what no client knows, and what tells nothing of a key. It is the same on all nodes that have the authority's key. Each of the others has
+// its own. nil: there are no keys.
+func (k *Keys) Secret() []byte {
+	if k == nil {
+		return nil
+	}
+	private := k.Own.PrivateKey
+	if k.Signer != nil {
+		private = k.Signer.key
+	}
+	key, err := x509.MarshalPKCS8PrivateKey(private)
+	if err != nil {
+		return nil // it has none of its own yet
+	}
+	sum := sha256.Sum256(append([]byte("barnabas secret of a node "), key...))
+	return sum[:]
+}
