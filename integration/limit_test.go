@@ -191,3 +191,28 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 		return err
 	})
 }
+
+// TestConnectionLimitOfAListener: a listener that has all the connections that it may have keeps nobody out of another.
+func TestConnectionLimitOfAListener(t *testing.T) {
+	t.Parallel()
+	c := harness.Prepare(t, harness.Options{})
+	one, other := c.Nodes[0], fmt.Sprintf("127.0.0.1:%d", testtool.FreePort(t))
+	one.Configure(map[string]string{
+		"listeners": one.Property("listeners") + ",OTHER://" + other, "advertised.listeners": one.Property("advertised.listeners") + ",OTHER://" + other,
+		"listener.security.protocol.map": "OTHER:PLAINTEXT", "listener.name.other.max.connections": "0",
+	})
+	one.Start()
+	c.AwaitServing()
+	conn, err := net.Dial("tcp", other)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if one.Logged("new connections wait", other) == 0 {
+			return errors.New("the connection does not wait")
+		}
+		return nil
+	})
+	harness.CreateTopic(t, c.Brokers(), "t", 1, 1, nil)
+}

@@ -54,6 +54,14 @@ func (n *node) kafkaConnections(ctx context.Context) (*connlimit.Limit, error) {
 	return l, nil
 }
 
+// connectionsOf is how many of them one listener may have.
+func (n *node) connectionsOf(l config.Listener) int {
+	if most, ok := n.cfg.Network.ListenerConnections[l.Name]; ok {
+		return most
+	}
+	return math.MaxInt
+}
+
 // limitKafka takes over what was set while brokers run.
 func (n *node) limitKafka(v *state.View) {
 	if l := n.places.Load(); l != nil {

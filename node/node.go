@@ -528,7 +528,7 @@ func (n *node) serve(ctx context.Context) error {
 		if listeners[i], err = net.Listen("tcp", l.Address()); err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
-		listeners[i] = places.Listener(listeners[i])
+		listeners[i] = places.BoundedListener(listeners[i], n.connectionsOf(l))
 		defer listeners[i].Close()
 	}
 	var zk net.Listener
@@ -608,6 +608,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 			Replication: c.Groups.OffsetsTopicReplication, SegmentBytes: c.Groups.OffsetsTopicSegmentBytes},
 		MaxMetadataBytes: c.Topics.MaxMetadataBytes, TransactionMaxTimeout: c.Transactions.MaxTimeout, Authorizer: n.authorizer, Quotas: quotas(c.Quotas),
 		Delegation: broker.Delegation{Key: c.Delegation.Key, MaxLifetime: c.Delegation.MaxLifetime, Expiry: c.Delegation.Expiry},
+		Secret:     func() []byte { return n.cluster.Keys().Secret() },
 	}, broker.Deps{Views: n.raft, Proposer: clientProposer{n}, Partitions: broker.FromManager(n.parts), Groups: n.client, ProveLeading: func(ctx context.Context) error {
 		_, err := n.raft.Prove(ctx)
 		return err

@@ -230,6 +230,7 @@ type Network struct {
 	ReplicaFetchMaxBytes      int // replica.fetch.max.bytes per partition; the first batch is always returned
 
 	MaxConnections      int            // max.connections
+	ListenerConnections map[string]int // listener.name.<name>.max.connections, by the listener's name
 	MaxConnectionsPerIP int            // max.connections.per.ip
 	PerIPOverrides      map[string]int // max.connections.per.ip.overrides, by host name or address
 	MaxIdle             time.Duration  // connections.max.idle.ms

@@ -532,3 +532,14 @@ func TestConnectionsPerIP(t *testing.T) {
 		t.Errorf("nobody could connect: %v", err)
 	}
 }
+
+func TestConnectionsOfOneListener(t *testing.T) {
+	c := parse(t, "listeners=PLAINTEXT://:9092,OTHER://:9093", "listener.security.protocol.map=OTHER:PLAINTEXT", "listener.name.other.max.connections=7",
+		"listener.name.none.max.connections=8")
+	if got := c.Network.ListenerConnections; len(got) != 1 || got["OTHER"] != 7 {
+		t.Errorf("%v", got)
+	}
+	if len(c.Notes) != 1 || c.Notes[0].Key != "listener.name.none.max.connections" {
+		t.Errorf("%v", c.Notes)
+	}
+}

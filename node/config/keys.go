@@ -193,7 +193,7 @@ var specs = []spec{
 	{name: "socket.send.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, help: "SO_SNDBUF; -1: the system's"},
 	{name: "socket.receive.buffer.bytes", kind: kInt, def: "-1", min: -1, max: maxInt32, help: "SO_RCVBUF; -1: the system's"},
 	{name: "socket.request.max.bytes", kind: kInt, def: "104857600", min: 1024, max: maxInt32, help: "largest request frame"},
-	{name: "max.connections", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "connections of Kafka clients, if open files allow so many; more wait"},
+	{name: "max.connections", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "connections of Kafka clients, if open files allow so many; more wait. With listener.name.<name>. before it: of one listener"},
 	{name: "max.connections.per.ip", kind: kInt, def: "2147483647", min: 0, max: maxInt32, help: "connections from one address; more are closed"},
 	{name: "max.connections.per.ip.overrides", kind: kList, help: "host:number,... in its place for single hosts"},
 	{name: "connections.max.idle.ms", kind: kMillis, def: "600000", min: 1, max: maxInt64, help: "a connection without a request for so long is closed"},

@@ -388,3 +388,24 @@ func (p *parser) distinctPorts(c *Config) {
 	add("zookeeper.port", c.ZooKeeperListen)
 	add("admin.port", c.AdminListen)
 }
+
+// listenerConnections reads listener.name.<name>.max.connections.
+func (p *parser) listenerConnections(listeners []Listener) (byName map[string]int) {
+	const key = "max.connections"
+	for given := range p.given {
+		most, read := p.ints[given]
+		if !read || !strings.HasSuffix(given, "."+key) {
+			continue
+		}
+		i := slices.IndexFunc(listeners, func(l Listener) bool { return given == ofListener(l.Name)+key })
+		if i < 0 {
+			p.note(given, "names no listener for clients; write its name in lower case")
+			continue
+		}
+		if byName == nil {
+			byName = map[string]int{}
+		}
+		byName[listeners[i].Name] = int(most)
+	}
+	return byName
+}

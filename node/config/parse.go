@@ -112,7 +112,7 @@ func ofOneListener(key string, known map[string]spec) (spec, bool) {
 		}
 	}
 	s := known[rest]
-	return s, s.unmet == "" && (s.perMechanism || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
+	return s, s.unmet == "" && (s.perMechanism || s.name == "max.connections" || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
 }
 
 func familyOf(key string) string {
@@ -422,7 +422,7 @@ func (p *parser) defaults(c *Config) {
 	c.Network = Network{
 		SendBuffer: int(n("socket.send.buffer.bytes")), ReceiveBuffer: int(n("socket.receive.buffer.bytes")),
 		RequestMaxBytes: int(n("socket.request.max.bytes")), ReplicaFetchMaxBytes: int(n("replica.fetch.max.bytes")),
-		MaxConnections: int(n("max.connections")), MaxConnectionsPerIP: int(n("max.connections.per.ip")), PerIPOverrides: p.perIP(),
+		MaxConnections: int(n("max.connections")), MaxConnectionsPerIP: int(n("max.connections.per.ip")), PerIPOverrides: p.perIP(), ListenerConnections: p.listenerConnections(c.Listeners),
 		MaxIdle: time.Duration(n("connections.max.idle.ms")), RefusalDelay: time.Duration(n("connection.failed.authentication.delay.ms")), ZooKeeperPerIP: int(n("zookeeper.max.client.cnxns")),
 		SlowRequest: time.Duration(n("barnabas.slow.request.ms")),
 	}
