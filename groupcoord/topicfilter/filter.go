@@ -8,6 +8,7 @@ package topicfilter
 
 import (
 	"fmt"
+	"regexp"
 	"regexp/syntax"
 	"strings"
 	"sync"
@@ -24,6 +25,9 @@ const (
 	maxKnown   = 1 << 20
 	unit       = 64
 	maxProgram = 2 << 20
+	placeSize  = 56
+	// maxWide bounds the classes that reach far into Unicode. The parser goes through them, letter by letter if case is ignored: 10 ms for each.
+	maxWide = 8
 )
 
 // Filter is an expression that topics match as a whole. All may call it.
@@ -74,13 +78,22 @@ func Compile(text string) (*Filter, error) {
 	return c.filter, c.err
 }
 
+// wide finds a table of Unicode, or a range that ends beyond ASCII.
+var wide = regexp.MustCompile(`\\[pP]|-\\x\{|-[^\x00-\x7f]`)
+
 func compile(text string) (*Filter, error) {
+	if len(wide.FindAllStringIndex(text, maxWide+1)) > maxWide {
+		return nil, fmt.Errorf("it is too complex: it has more than %d classes or ranges of Unicode", maxWide)
+	}
 	if _, err := syntax.Parse(text, syntax.Perl); err != nil { // by itself: "a)(b" is none
 		return nil, err
 	}
 	re, err := syntax.Parse(`\A(?:`+text+`)\z`, syntax.Perl)
 	if err != nil {
 		return nil, err
+	}
+	if n := places(re); n > maxProgram/placeSize {
+		return nil, fmt.Errorf("it is too complex: with its repetitions written out it has %d parts", n)
 	}
 	prog, err := syntax.Compile(re.Simplify())
 	if err != nil {
@@ -93,13 +106,31 @@ func compile(text string) (*Filter, error) {
 	return f, nil
 }
 
+// places is about how many the program of an expression will have.
+func places(re *syntax.Regexp) (n int) {
+	for _, sub := range re.Sub {
+		n += places(sub)
+	}
+	switch re.Op {
+	case syntax.OpLiteral:
+		return len(re.Rune)
+	case syntax.OpConcat:
+		return n
+	case syntax.OpAlternate:
+		return n + len(re.Sub) - 1
+	case syntax.OpRepeat:
+		return n*max(re.Min, re.Max, 1) + max(re.Max-re.Min, 1)
+	}
+	return n + 1
+}
+
 // size is about how much memory the program takes, and the places in it.
 func (f *Filter) size() (n int) {
 	if f == nil {
 		return 0
 	}
 	for i := range f.prog.Inst {
-		n += 56 + 4*len(f.prog.Inst[i].Rune)
+		n += placeSize + 4*len(f.prog.Inst[i].Rune)
 	}
 	return n
 }

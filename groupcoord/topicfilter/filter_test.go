@@ -3,6 +3,7 @@ package topicfilter
 import (
 	"fmt"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -105,5 +106,21 @@ func TestErrorNamesNoTopic(t *testing.T) {
 	f.Match("hidden")
 	if err := f.Err(All); err == nil || strings.Contains(err.Error(), "hidden") {
 		t.Errorf("the error is: %v", err)
+	}
+}
+
+// An expression is refused before it is built: 8 KB of it took 600 MB, or four seconds.
+func TestReadingIsBounded(t *testing.T) {
+	for _, part := range []string{`a{1000}`, `(a|b){1000}`, `a{0,1000}`, `a{1000,}`, `(a{10}){100}`, `\pL`, `[\PL\pN]`, `(?i:[B-\x{1E942}])`, "(?i:[B-\U0001E942])"} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := compile(strings.Repeat(part, MaxSize/4/len(part)))
+		runtime.ReadMemStats(&after)
+		if took := after.TotalAlloc - before.TotalAlloc; err == nil || took > 10<<20 {
+			t.Errorf("%s, repeated: %d bytes, and %v", part, took, err)
+		}
+		if _, err := compile(part + part); err != nil {
+			t.Errorf("%s, twice: %v", part, err)
+		}
 	}
 }
