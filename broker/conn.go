@@ -134,6 +134,12 @@ func (c *conn) serve(ctx context.Context) {
 	var refused *refusal
 	if errors.As(err, &refused) {
 		c.srv.cfg.Metrics.Refused(refused.why)
+		if refused.why == loginExpired { // records that were appended would be sent again, if they got no answer
+			select {
+			case <-written:
+			case <-time.After(c.srv.cfg.LoginTimeout):
+			}
+		}
 	}
 	cancel(errPeerGone)
 	_ = c.wire.Close()
@@ -406,7 +412,9 @@ func (c *conn) write(ctx context.Context) {
 	for {
 		sl, ok := c.next(&out, &watch)
 		if !ok {
-			out.flush()
+			if out.flush() && c.login.over() { // some clients drop the answers that come together with the end
+				c.srv.afterRefusal(ctx)
+			}
 			return
 		}
 		if sl.turn.ready == nil || !sl.turn.ready() || out.size() >= flushAt {

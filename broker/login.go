@@ -130,10 +130,19 @@ func (l *login) end() (end time.Time, ok bool) {
 	return end, !end.IsZero()
 }
 
+// over says that this time has come.
+func (l *login) over() bool {
+	end, ok := l.end()
+	return ok && !time.Now().Before(end)
+}
+
+// loginExpired is why a request is refused then; see refusal.
+const loginExpired = "login expired"
+
 // lateForLogin says that a request was sent ahead, and that its turn has come after the end of the login. The connection ends, as Kafka's does, which reads
 // the request only then.
 func (c *call) lateForLogin() bool {
-	if end, ok := c.login.end(); c.api.early || !ok || time.Now().Before(end) {
+	if c.api.early || !c.login.over() {
 		return false
 	}
 	c.hangUp = "the login has expired, and the client did not log in again: see connections.max.reauth.ms"
@@ -220,7 +229,7 @@ func (l *login) refuses(a *api) error {
 			return refuse("login", "%s while the client logs in again", a.name)
 		}
 	case a.key != saslHandshakeKey && !l.until.IsZero() && time.Now().After(l.until):
-		return refuse("login expired", "the login of %s has expired, and the client did not log in again: see connections.max.reauth.ms", clip(l.user))
+		return refuse(loginExpired, "the login of %s has expired, and the client did not log in again: see connections.max.reauth.ms", clip(l.user))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"io"
+	"math"
 	"net"
 	"regexp"
 	"strings"
@@ -378,7 +379,7 @@ func (f *fixture) piped(t *testing.T) *client {
 func withoutPort(t *testing.T, name string, test func(*testing.T, *fixture)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFixture(t, "127.0.0.1:1", func(c *Config) { c.IdleTimeout = 24 * time.Hour })
+			f := newFixture(t, "127.0.0.1:1", func(c *Config) { c.IdleTimeout, c.RefusalDelay = 24*time.Hour, 100*time.Millisecond })
 			defer f.Stop()
 			f.raiseLevel(t)
 			f.meta.must(t, createT())
@@ -520,4 +521,52 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 	if len(told) != 1 {
 		t.Errorf("they are told %v", told)
 	}
+}
+
+// Records that were appended are acknowledged before an expired login ends their connection. Else a producer that is not idempotent sends them again.
+func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
+	produce := func(t *testing.T) kmsg.Request {
+		req := produceOne(7, -1, "t", 0, batch(t, "x"))
+		req.TimeoutMillis = math.MaxInt32
+		return req
+	}
+	// Two batches wait for their followers when the login ends. Then the client sends more.
+	begin := func(t *testing.T, f *fixture, late kmsg.Request) (c *client, followers chan struct{}) {
+		followers = make(chan struct{})
+		f.parts.hold = followers
+		c = f.piped(t)
+		logIn(c, "PLAIN", "\x00ann\x00secret")
+		time.Sleep(time.Hour - time.Second)
+		c.send(produce(t))
+		c.send(produce(t))
+		time.Sleep(2 * time.Second)
+		c.send(late)
+		synctest.Wait()
+		return c, followers
+	}
+	for name, late := range map[string]kmsg.Request{"produce": produce(t), "metadata": kmsg.NewPtrMetadataRequest()} {
+		withoutPort(t, name, func(t *testing.T, f *fixture) {
+			c, followers := begin(t, f, late)
+			close(followers)
+			for i := range int64(2) {
+				if got := c.receive(produce(t)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]; got.ErrorCode != 0 || got.BaseOffset != i {
+					t.Errorf("batch %d: %+v", i, got)
+				}
+			}
+			if synctest.Wait(); f.Connections() != 1 {
+				t.Error("the end comes with the answers, and kafka-python drops them then")
+			}
+			c.closed()
+			if l, _ := f.parts.log("t", 0); l.end != 2 {
+				t.Errorf("%d records are there", l.end)
+			}
+		})
+	}
+	withoutPort(t, "not for ever", func(t *testing.T, f *fixture) {
+		begin(t, f, produce(t))
+		time.Sleep(time.Minute)
+		if synctest.Wait(); f.Connections() != 0 {
+			t.Error("the connection stays")
+		}
+	})
 }
