@@ -161,7 +161,7 @@ func (h *groupHandlers) refuseNew(cmd *statepb.CommitOffsets, codes []*int16) (l
 	only := func(items ...*statepb.OffsetItem) *statepb.Command {
 		return &statepb.Command{Body: &statepb.Command_CommitOffsets{CommitOffsets: &statepb.CommitOffsets{Group: cmd.Group, Items: items}}}
 	}
-	if v.Full(only(cmd.Items...), h.cfg.MaxMetadataBytes) == "" {
+	if h.full(v, only(cmd.Items...)) == "" {
 		return codes
 	}
 	var items []*statepb.OffsetItem

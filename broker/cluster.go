@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -109,7 +110,7 @@ func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Comm
 	if ctx.Err() != nil { // its client is gone, and nobody would wait for this command before the next
 		return nil, fmt.Errorf("not proposed: %w", context.Cause(ctx))
 	}
-	if why := b.deps.Views.View().Full(cmd, b.cfg.MaxMetadataBytes); why != "" {
+	if why := b.full(b.deps.Views.View(), cmd); why != "" {
 		return &statepb.Result{Code: statepb.Code_INVALID, Text: why}, nil
 	}
 	wait := defaultCommandWait
@@ -119,6 +120,15 @@ func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Comm
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	return b.deps.Proposer.Propose(ctx, cmd)
+}
+
+// full is why the metadata has no room for a command; "" if it has. The log says it too: answers about offsets and transactions have no place for words.
+func (b *broker) full(v *state.View, cmd *statepb.Command) string {
+	why := v.Full(cmd, b.cfg.MaxMetadataBytes)
+	if why != "" {
+		b.lines.Log(b.log, slog.LevelWarn, lineKind{why: "metadata full"}, time.Now(), "broker: a client is refused: "+why)
+	}
+	return why
 }
 
 // fault is a Kafka error with words for people.

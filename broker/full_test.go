@@ -44,14 +44,22 @@ func TestMetadataHasABound(t *testing.T) {
 			t.Fatalf("%d groups are taken", groups)
 		}
 	}
+	logged := func(what string) {
+		t.Helper()
+		if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "max.metadata.bytes is 100000") {
+			t.Errorf("the log does not say why %s is refused: %s", what, got)
+		}
+	}
+	logged("an offset")
+	if p := begin(c, "new"); p.ErrorCode == 0 {
+		t.Error("a new transactional id is taken")
+	}
+	logged("a transactional id")
 	if code := commit("new", long); code != kerr.InvalidCommitOffsetSize.Code {
 		t.Errorf("a new group's offset: %d", code)
 	}
 	if code := commit("small", long); code != kerr.InvalidCommitOffsetSize.Code {
 		t.Errorf("more metadata: %d", code)
-	}
-	if p := begin(c, "new"); p.ErrorCode == 0 {
-		t.Error("a new transactional id is taken")
 	}
 	if code := configure("new"); code == 0 {
 		t.Error("a new group's settings are taken")
