@@ -280,7 +280,7 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 	if f.version < 0 || f.version > a.max { // only ApiVersions gets here
 		cl.version = 0
 		cl.clientID, _, _ = parseHeader(f.body, false)
-		sl.turn = apiVersionsUnsupported(cl)
+		sl.turn, sl.bytes = apiVersionsUnsupported(cl), 0
 		return sl, nil
 	}
 	req, err := c.admit(ctx, f, &sl)
@@ -379,10 +379,15 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 }
 
 // room waits until the requests read ahead leave room for n more bytes; one request always has room.
+//
+// Where a login ends, a Produce waits for all requests before it but other such. One of them may be too late for the login, and then none behind it is answered.
 func (c *conn) room(ctx context.Context, key int16, n int) error {
+	if _, ends := c.login.end(); key == produceKey && !ends {
+		return nil
+	}
 	for {
 		ahead := c.ahead.Load()
-		if key == produceKey || ahead == 0 || ahead+int64(n) <= aheadBytes {
+		if ahead == 0 || key != produceKey && ahead+int64(n) <= aheadBytes {
 			return nil
 		}
 		select {
@@ -429,7 +434,9 @@ func (c *conn) write(ctx context.Context) {
 			done()
 			c.charge(sl.call, resp)
 		}
-		c.done(sl)
+		if sl.call.hangUp == "" { // else a Produce that waits for room would be appended
+			c.done(sl)
+		}
 		watch.await(sl.call.beginsLogin)
 		if ctx.Err() != nil {
 			resp = nil

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -559,6 +560,34 @@ func TestAppendedRecordsAreAnsweredAfterTheLogin(t *testing.T) {
 			c.closed()
 			if l, _ := f.parts.log("t", 0); l.end != 2 {
 				t.Errorf("%d records are there", l.end)
+			}
+		})
+	}
+	for name, lasts := range map[string]time.Duration{"behind a request that comes in time": 0, "behind one that comes too late": 2 * time.Second} {
+		withoutPort(t, name, func(t *testing.T, f *fixture) {
+			f.parts.hold = make(chan struct{})
+			c, between := f.piped(t), kmsg.NewPtrMetadataRequest()
+			c.send(&kmsg.ApiVersionsRequest{Version: 99}) // as clients begin that are newer than the broker
+			c.receive(&kmsg.ApiVersionsRequest{})
+			logIn(c, "PLAIN", "\x00ann\x00secret")
+			time.Sleep(time.Hour - time.Second)
+			c.send(produce(t))
+			c.send(between)
+			c.send(produce(t))
+			time.Sleep(lasts)
+			close(f.parts.hold)
+			c.receive(produce(t))
+			answered := id.Offset(1)
+			if lasts == 0 {
+				c.receive(between)
+				c.receive(produce(t))
+				answered++
+			} else {
+				c.closed()
+			}
+			synctest.Wait()
+			if l, _ := f.parts.log("t", 0); l.end != answered {
+				t.Errorf("%d records are there, and %d were acknowledged", l.end, answered)
 			}
 		})
 	}
