@@ -439,6 +439,27 @@ func TestTokensTakeNobodysName(t *testing.T) {
 	c.AwaitServing()
 }
 
+// A token may stay in a node's configuration, also when the authority that it names is gone.
+func TestTokensOfFormerAuthoritiesDoNoHarm(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
+	one, two := c.Node(1), c.Node(2)
+	tokens := []string{two.Property("barnabas.token"), keysOf(t, one).Signer.Token(time.Now().Add(-time.Minute), id.DirectoryID(two.Property("barnabas.directory.id"))).Text()}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if out, err := verb(t, "", "cluster", "certify", "-a", one.Admin); err != nil || strings.Contains(out, "is away") {
+			return fmt.Errorf("%s (%w)", out, err)
+		}
+		return nil
+	})
+	for _, token := range tokens {
+		two.Stop()
+		two.Configure(map[string]string{"barnabas.token": token})
+		two.Start()
+		says(t, two, "the join token is not needed")
+		c.AwaitServing()
+	}
+}
+
 // tokenFor is a token with which a member comes back.
 func tokenFor(t *testing.T, at, member *harness.Node) string {
 	t.Helper()

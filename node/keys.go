@@ -218,8 +218,16 @@ func (n *node) certify(ctx context.Context) error {
 			}
 			n.outside.note(fmt.Sprintf("no certificate yet, through %s: %v", seed, err))
 		}
+		registered := n.registered
+		if token.Named() && !token.Expired(time.Now()) { // it may be the way out of a cluster that another one was recovered from
+			registered = nil
+		}
 		select {
 		case <-ctx.Done():
+			return nil
+		case <-registered:
+			n.outside.note("")
+			n.log.Info("the join token is not needed: the cluster takes the certificate that this node has")
 			return nil
 		case <-time.After(joinPause):
 		}

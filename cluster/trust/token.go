@@ -77,6 +77,11 @@ func mac(key []byte, parts ...[]byte) []byte {
 // Named says that the token is for one data directory.
 func (t Token) Named() bool { return len(t.head) > endSize && t.head[endSize] == forDirectory }
 
+// Expired says that the token's time is over.
+func (t Token) Expired(now time.Time) bool {
+	return now.Unix() >= int64(binary.BigEndian.Uint32(t.head))
+}
+
 // Text is what an operator is given.
 func (t Token) Text() string {
 	return letters.EncodeToString(slices.Concat(t.head, t.secret)) + "." + t.Fingerprint
@@ -129,7 +134,7 @@ func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.
 	if !hmac.Equal(said, t.proof(d, key)) {
 		return Token{}, ErrToken
 	}
-	if now.Unix() >= int64(binary.BigEndian.Uint32(head)) {
+	if t.Expired(now) {
 		return Token{}, ErrTokenExpired
 	}
 	return t, nil
