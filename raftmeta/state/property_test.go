@@ -49,6 +49,9 @@ func TestEqualLogsEqualStates(t *testing.T) {
 			if a.s.Hash() != b.s.Hash() {
 				rt.Fatalf("hashes differ at index %d", a.index)
 			}
+			if x, y := a.s.View(), b.s.View(); x.ClientBytes() != y.ClientBytes() || x.ZnodeBytes() != y.ZnodeBytes() {
+				rt.Fatalf("the weights are %d and %d, and through snapshots %d and %d", x.ClientBytes(), x.ZnodeBytes(), y.ClientBytes(), y.ZnodeBytes())
+			}
 		}
 		checkCounts(rt, a.s)
 	}
