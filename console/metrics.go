@@ -28,6 +28,7 @@ var (
 	descZnodes     = desc("barnabas_zk_znodes", "Nodes that ZooKeeper clients see.")
 	descEphemerals = desc("barnabas_zk_ephemerals", "Znodes that end with a session.")
 	descZnodeBytes = desc("barnabas_zk_data_bytes", "About what znodes take of each node's memory: zookeeper.max.bytes bounds it.")
+	descMetadata   = desc("barnabas_metadata_bytes", "About what offsets, groups, transactional ids and settings take of each node's memory: max.metadata.bytes bounds it.")
 	descIndex      = desc("barnabas_raft_applied_index", "Last Raft entry that this node has applied.")
 	descTerm       = desc("barnabas_raft_term", "Term of that entry.")
 )
@@ -59,7 +60,7 @@ var _ prometheus.Collector = StateMetrics{}
 // Describe lists the metrics.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descBrokers, descPartitions, descOffline, descLacking,
-		descMembers, descLagSum, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descIndex, descTerm, descTransactions, descOpenFor} {
+		descMembers, descLagSum, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
 }
@@ -94,6 +95,7 @@ func wholeCluster(v *state.View, gauge gaugeFunc) {
 	gauge(descZnodes, float64(v.Nodes()))
 	gauge(descEphemerals, float64(v.EphemeralCount()))
 	gauge(descZnodeBytes, float64(v.ZnodeBytes()))
+	gauge(descMetadata, float64(v.ClientBytes()))
 	var all tell.Partitions
 	v.Topics(func(t *state.Topic) bool {
 		gauge(descPartitions, float64(t.Partitions), t.Name)

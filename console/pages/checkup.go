@@ -82,6 +82,15 @@ func (a *advice) brokers(reports []Report) {
 		if r.Files > 0 && r.Files < enoughFiles {
 			a.say(care, where, "It may have %s files open, and each connection takes one. Raise the limit (ulimit -n, or LimitNOFILE= of its unit).", number(r.Files))
 		}
+		a.room(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), "max.metadata.bytes", r.MaxMetadata)
+		a.room(where, "Znodes", a.view.ZnodeBytes(), "zookeeper.max.bytes", r.MaxZnodes)
+	}
+}
+
+// room tells of a limit that is nearly reached.
+func (a *advice) room(where, what string, taken int, setting string, most int) {
+	if most > 0 && taken > most/10*9 {
+		a.say(care, where, "%s take %s, and it refuses new ones beyond %s. Delete some, or raise %s.", what, inBytes(int64(taken)), inBytes(int64(most)), setting)
 	}
 }
 

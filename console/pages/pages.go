@@ -69,6 +69,8 @@ type Report struct {
 	Clock   int64  // its wall clock when it said this, in milliseconds since 1970; 0: an older build, which does not say
 	Files   int    // that it may have open; 0: unknown
 	Removed string // why it is no member any more; "": it is one
+
+	MaxMetadata, MaxZnodes int // bytes that it lets clients make; 0: no limit, or unknown
 }
 
 // Disk is one of log.dirs.
