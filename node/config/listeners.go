@@ -333,7 +333,7 @@ func (p *parser) zooKeeperLogins(c *Config) {
 		if strings.Contains(p.given[key], "Krb5LoginModule") {
 			c.ZooKeeperKerberos = p.kerberos(key, "")
 		}
-		if c.ZooKeeperUsers = jaasUsers(p.given[key]); len(c.ZooKeeperUsers) == 0 && c.ZooKeeperKerberos == nil {
+		if c.ZooKeeperUsers = p.users(key); len(c.ZooKeeperUsers) == 0 && c.ZooKeeperKerberos == nil {
 			p.fault(key, `names no user: it needs them as user_alice="password"`)
 		}
 	}

@@ -20,13 +20,13 @@ const (
 var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", oauthBearer, gssapi}
 
 // jaasOption is an option of a login module: user_alice="secret". Or it is a comment, which names nothing.
-var jaasOption = regexp.MustCompile(`(?s:/\*.*?(?:\*/|$))|//.*|([^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
+var jaasOption = regexp.MustCompile(`(?s:/\*.*?(?:\*/|$))|//.*|("[^"=]+"|[^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
 
 // jaasOptions are the options of a JAAS configuration.
 func jaasOptions(config string) map[string]string {
 	out := map[string]string{}
 	for _, m := range jaasOption.FindAllStringSubmatch(config, -1) {
-		out[m[1]] = strings.ReplaceAll(strings.ReplaceAll(m[2], `\"`, `"`), `\\`, `\`) + m[3] + m[4]
+		out[strings.Trim(m[1], `"`)] = strings.ReplaceAll(strings.ReplaceAll(m[2], `\"`, `"`), `\\`, `\`) + m[3] + m[4]
 	}
 	return out
 }
@@ -40,6 +40,14 @@ func jaasUsers(config string) map[string]string {
 		}
 	}
 	return out
+}
+
+// users are those of a key. A quote that belongs to no option has cut a password short, or made one of the next name.
+func (p *parser) users(key string) map[string]string {
+	if strings.ContainsAny(jaasOption.ReplaceAllString(p.given[key], ""), `"'`) {
+		p.fault(key, `has a quote too many or too few: write each user as user_alice="password", and a backslash before a quote in the password`)
+	}
+	return jaasUsers(p.given[key])
 }
 
 // sasl reads who may log in to a listener, and how.
@@ -65,7 +73,7 @@ func (p *parser) sasl(listener string) *SASL {
 	if named == "" {
 		p.fault(key, "is missing: %s needs one or more of %s", listener, strings.Join(mechanisms, ", "))
 	}
-	s.Passwords = jaasUsers(p.given[ofMechanism(listener, "PLAIN")+jaas])
+	s.Passwords = p.users(ofMechanism(listener, "PLAIN") + jaas)
 	for _, m := range mechanisms {
 		of := ofMechanism(listener, m)
 		switch {

@@ -2,6 +2,7 @@ package config
 
 import (
 	"maps"
+	"strings"
 	"testing"
 )
 
@@ -12,5 +13,24 @@ func TestUsersThatAreNone(t *testing.T) {
 		user_e=z; /* user_f="old"`)
 	if want := map[string]string{"a": "x/*y", "b": "//", "e": "z"}; !maps.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// A slip in a line of users is refused: else it would make a password that can be guessed.
+func TestSlipsMakeNoPasswords(t *testing.T) {
+	for _, key := range []string{"listener.name.sasl_plaintext.plain.sasl.jaas.config", "zookeeper.sasl.jaas.config"} {
+		with := func(users string) []string {
+			return []string{"listeners=SASL_PLAINTEXT://:9092", "sasl.enabled.mechanisms=PLAIN", `listener.name.sasl_plaintext.plain.sasl.jaas.config=M required user_a="x";`,
+				key + "=M required " + users + ";"}
+		}
+		for _, users := range []string{`user_a="${file:/etc/secrets:a}"`, `user_a= user_b="secret"`, `user_a="s"ecret"`, `user_a=s'ecret`, `user_a="x user_b="secret"`} {
+			if _, err := Parse(values(with(users)...), "box"); err == nil || !strings.Contains(err.Error(), key) || strings.Contains(err.Error(), "ecret") {
+				t.Errorf("%s with %s: %v", key, users, err)
+			}
+		}
+		c := parse(t, with(`/* it's "hers" */ "user_a@b.org"="it's \"mine\"" user_c='"'`)...)
+		if want := map[string]string{"a@b.org": `it's "mine"`, "c": `"`}; !maps.Equal(c.ZooKeeperUsers, want) && !maps.Equal(c.Listeners[0].SASL.Passwords, want) {
+			t.Errorf("%s: %q and %q", key, c.ZooKeeperUsers, c.Listeners[0].SASL.Passwords)
+		}
 	}
 }

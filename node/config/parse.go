@@ -75,10 +75,6 @@ func (p *parser) readAll() {
 			}
 			continue
 		}
-		if strings.Contains(v, "${") {
-			p.fault(s.name, "%s", noExpansion)
-			continue
-		}
 		p.readOne(s, v)
 		if s.unmet != "" {
 			p.note(s.name, s.unmet)
@@ -125,6 +121,10 @@ func familyOf(key string) string {
 }
 
 func (p *parser) readOne(s spec, v string) {
+	if strings.Contains(v, "${") {
+		p.fault(s.name, "%s", noExpansion)
+		return
+	}
 	switch s.kind {
 	case kText:
 	case kBool:
