@@ -34,7 +34,7 @@ var Rooms = []Room{
 	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/kerberos", "internal/tlsfiles"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
-	{Dir: "broker", Imports: []string{"authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit"}},
+	{Dir: "broker", Imports: []string{"authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
 	{Dir: "broker/delegation", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker/oauthbearer", Imports: []string{"internal/tlsfiles"}},
 	{Dir: "broker/quota", Imports: []string{"raftmeta/state"}},

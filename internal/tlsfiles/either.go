@@ -46,7 +46,7 @@ func (c *eitherConn) look() {
 	if _, c.err = c.Conn.Read(begun.first[:]); c.err != nil || begun.first[0] != handshakeRecord {
 		return
 	}
-	secure := tls.Server(begun, c.of.secure)
+	secure := Accept(begun, c.of.secure)
 	c.said, c.err = secure, secure.Handshake()
 	if c.err != nil && c.of.failed != nil {
 		c.of.failed(c.RemoteAddr(), c.err)
@@ -78,7 +78,7 @@ func (c *eitherConn) Asked() {
 
 // ConnectionState is empty until something was read, and for a client without TLS.
 func (c *eitherConn) ConnectionState() tls.ConnectionState {
-	if secure, ok := c.said.(*tls.Conn); ok {
+	if secure, ok := c.said.(Conn); ok {
 		return secure.ConnectionState()
 	}
 	return tls.ConnectionState{}

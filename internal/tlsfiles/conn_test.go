@@ -1,0 +1,42 @@
+package tlsfiles
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"testing"
+)
+
+// Strangers' certificates took half a megabyte for each connection. What is said through TLS has no such bound.
+func TestHandshakesAreBounded(t *testing.T) {
+	root := newAuthority(t)
+	server, err := Server(root.wanting(), slog.New(slog.DiscardHandler))
+	must(t, err)
+	cert, key := root.sign("client", false)
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer ln.Close()
+	const said = 10 * mostUnsaid
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		for size, want := range map[int]error{mostUnsaid / 2: nil, 3 * mostUnsaid: errUnsaid} {
+			own := showing(key, cert)
+			for len(own.Certificate)*len(cert.Raw) < size {
+				own.Certificate = append(own.Certificate, cert.Raw)
+			}
+			client, err := net.Dial("tcp", ln.Addr().String())
+			must(t, err)
+			nc, err := Either(ln, server, nil).Accept()
+			must(t, err)
+			go func() {
+				_, _ = tls.Client(client, &tls.Config{InsecureSkipVerify: true, MaxVersion: version, Certificates: []tls.Certificate{own}}).Write(make([]byte, said))
+			}()
+			if _, err := io.CopyN(io.Discard, nc, said); !errors.Is(err, want) {
+				t.Errorf("%s, %d bytes of certificates: %v, want %v", tls.VersionName(version), size, err, want)
+			}
+			nc.Close()
+			client.Close()
+		}
+	}
+}
