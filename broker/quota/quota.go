@@ -159,13 +159,13 @@ func (q *Quotas) Of(kind Kind, user, client string) (rate float64, s Share, ok b
 		if e.User != "" {
 			e.User = user
 		}
-		if e.Client != "" {
-			e.Client = client
+		if e.Client == Default {
+			e.Client = state.ClientKey(client) // a client makes up as many ids as he likes, and as long ones
 		}
 		return rate, Share{kind, e}, true
 	}
 	rate, ok = q.others[kind]
-	return rate, Share{kind, Entity{Client: client}}, ok
+	return rate, Share{kind, Entity{Client: state.ClientKey(client)}}, ok
 }
 
 // OfAddress returns the quota of an address.

@@ -3,6 +3,7 @@ package quota
 import (
 	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -90,6 +91,18 @@ func TestNobodyGetsMore(t *testing.T) {
 		most := rate * (now.Sub(begun) + window).Seconds()
 		if used > most*1.0001 || busy && used < most*0.9999-last {
 			t.Fatalf("used %v of %v with %v a second, busy %t", used, most, rate, busy)
+		}
+	}
+}
+
+// What is kept for each client id that a default is for is small, however long the id.
+func TestSharesHaveShortNames(t *testing.T) {
+	long := strings.Repeat("c", 30_000)
+	for _, q := range []*Quotas{quotas(t, nil, Entity{Client: Default}), quotas(t, nil, Entity{User: Default, Client: Default}), quotas(t, map[Kind]float64{Produced: 1})} {
+		_, one, _ := q.Of(Produced, "u", long+"1")
+		_, two, _ := q.Of(Produced, "u", long+"2")
+		if _, again, ok := q.Of(Produced, one.Entity.User, one.Entity.Client); len(one.Entity.Client) > 255 || one == two || !ok || again != one {
+			t.Errorf("a name of %d bytes; that of another id: %t; found again: %t", len(one.Entity.Client), one == two, ok && again == one)
 		}
 	}
 }
