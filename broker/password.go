@@ -42,6 +42,12 @@ func RightPassword(v *state.View, listeners []*SASL, user, password string) bool
 	return false
 }
 
+// IsUser says whether the metadata or one of the listeners has a user of that name.
+func IsUser(v *state.View, listeners []*SASL, user string) bool {
+	_, known := v.Config("users", state.ConfigName(user))
+	return known || slices.ContainsFunc(listeners, func(l *SASL) bool { return l.Passwords[user] != "" })
+}
+
 // ownIterations is how often NewUser hashes a password.
 const ownIterations = 2 * leastIterations
 

@@ -23,6 +23,8 @@ import (
 type Access struct {
 	// Password says whether it is the user's. It may take some milliseconds of a processor.
 	Password func(user, password string) bool
+	// IsUser says whether somebody has the name. Only such names come into the log: another one may be a password. nil: nobody has.
+	IsUser func(user string) bool
 	// Names of clients with a certificate.
 	Names authorizer.NameRule
 	// Authorizer is that of the other ports; nil: there is none.
@@ -150,8 +152,11 @@ func (c *Console) forThose(need func(*http.Request) acl.Need, serve http.Handler
 func (c *Console) identify(w http.ResponseWriter, r *http.Request) (acl.Client, bool) {
 	who, err := c.client(r)
 	if err != nil {
-		user, _, _ := r.BasicAuth()
-		c.refuse(w, r, http.StatusUnauthorized, err.Error(), "user", clip(user))
+		var named []any
+		if user, _, _ := r.BasicAuth(); c.cfg.Access.IsUser != nil && c.cfg.Access.IsUser(user) {
+			named = []any{"user", clip(user)}
+		}
+		c.refuse(w, r, http.StatusUnauthorized, err.Error(), named...)
 	}
 	return who, err == nil
 }

@@ -106,12 +106,14 @@ func TestRights(t *testing.T) {
 	lines := &testtool.Log{}
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), View: s.View, Log: slog.New(slog.NewTextHandler(lines, nil)),
 		ZooKeeper: zooKeeper{}, Routes: map[string]http.HandlerFunc{"POST /v1/more": func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, nil) }},
-		Access: &Access{Password: known, Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:admin"}}, slog.New(slog.DiscardHandler))}})
+		Access: &Access{Password: known, IsUser: func(user string) bool { return user == "false admin" },
+			Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:admin"}}, slog.New(slog.DiscardHandler))}})
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer c.Stop(context.Background())
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	ask(t, client, "GET", "http://"+c.Addr().String()+"/v1/status", "false secret") // a password where the name belongs
 	const all = "admin looker reader "
 	for path, may := range map[string]string{
 		"GET /livez": all + "nobody", "GET /readyz": all + "nobody", "GET /healthz": all + "nobody", "GET /metrics": all + "nobody", "POST /v1/cluster/init": all + "nobody",

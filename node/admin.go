@@ -142,7 +142,7 @@ func (n *node) access() *console.Access {
 	}
 	return &console.Access{Authorizer: n.authorizer, Names: names(n.cfg.AdminTLS), Password: func(user, password string) bool {
 		return broker.RightPassword(n.raft.View(), logins, user, password)
-	}}
+	}, IsUser: func(user string) bool { return broker.IsUser(n.raft.View(), logins, user) }}
 }
 
 // changesByConsole says whether the web console may change things. Where nobody can show who he is, everybody who reaches the port could.

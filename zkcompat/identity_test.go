@@ -18,6 +18,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/zkcompat"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
@@ -69,6 +70,20 @@ func TestLogin(t *testing.T) {
 		if ended, more := c.closed(time.Minute); !ended || len(more) > 0 {
 			t.Errorf("the connection goes on: %v", more)
 		}
+	}
+}
+
+// The log names the user of a wrong password. A name that is nobody's may be a password.
+func TestOnlyUsersAreNamedInTheLog(t *testing.T) {
+	var log testtool.Log
+	_, addr := serve(t, newMemBackend(), func(c *zkcompat.Config) {
+		withUsers(c)
+		c.Log = slog.New(slog.NewTextHandler(&log, nil))
+	})
+	session(t, addr).logIn("secret", "alice")
+	session(t, addr).logIn("alice", "wrong")
+	if text := log.String(); strings.Count(text, "a login was refused") != 2 || !strings.Contains(text, "user=alice") || strings.Contains(text, "secret") {
+		t.Error(text)
 	}
 }
 
