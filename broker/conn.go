@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"log/slog"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/broker/quota"
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -53,7 +53,8 @@ type conn struct {
 	answered  atomic.Bool            // anything but ApiVersions
 	ahead     atomic.Int64           // bytes of requests in slots
 	held      atomic.Int64           // of broker.unanswered
-	freed     chan struct{}          // signalled when ahead falls
+	light     atomic.Int64           // memory of the requests in slots that hold nothing of it
+	freed     chan struct{}          // signalled when ahead or light falls
 	client    atomic.Pointer[string] // id of its newest request
 	software  atomic.Pointer[software]
 	oldMu     sync.Mutex
@@ -77,6 +78,7 @@ type slot struct {
 	turn  turn
 	bytes int64
 	held  int64 // of broker.unanswered
+	light int64 // its memory, if it holds nothing of that
 }
 
 func newConn(s *Server, nc net.Conn, as Listener) *conn {
@@ -88,7 +90,7 @@ func newConn(s *Server, nc net.Conn, as Listener) *conn {
 		c.login = &login{sasl: as.SASL, tokenKey: s.cfg.Delegation.Key, secret: s.cfg.Secret, addr: c.addr}
 	}
 	if as.TLS != nil {
-		c.net = tls.Server(patient{nc, c}, as.TLS)
+		c.net = tlsfiles.Accept(patient{nc, c}, as.TLS)
 	} else if s, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn() // an error: closed already
 	}
@@ -346,6 +348,9 @@ func (c *conn) admit(ctx context.Context, f *frame, sl *slot) (kmsg.Request, err
 		}
 		sl.held = cl.weight
 		c.held.Add(sl.held)
+	} else {
+		sl.light = cl.weight
+		c.light.Add(sl.light)
 	}
 	return req, nil
 }
@@ -369,7 +374,7 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 		return nil, errors.New("it ends in the middle of a field, or a length in it is wrong")
 	}
 	has := a.shape.shed(reflect.ValueOf(req))
-	if cl.weight += has.bytes; has.repeated > mostRepeated {
+	if cl.weight += has.bytes + int64(len(client)); has.repeated > mostRepeated {
 		return nil, errors.New("it has a very long name, and many partitions or other items below it")
 	}
 	if a.once != nil {
@@ -398,13 +403,21 @@ func (c *conn) room(ctx context.Context, key int16, n int) error {
 	}
 }
 
+// enqueue hands a request to the writer, and waits until another one may be read.
 func (c *conn) enqueue(ctx context.Context, sl slot) error {
 	select {
 	case c.slots <- sl:
-		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	for c.light.Load() > lightAhead {
+		select {
+		case <-c.freed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
 
 // write answers requests in order until there are no more or the connection breaks. Responses that are ready together are
@@ -479,9 +492,7 @@ func (c *conn) next(out *outbox, watch *loginWatch) (slot, bool) {
 func (c *conn) done(sl slot) {
 	c.held.Add(-sl.held)
 	c.srv.unanswered.give(c.host, sl.held)
-	if sl.bytes == 0 {
-		return
-	}
+	c.light.Add(-sl.light)
 	c.ahead.Add(-sl.bytes)
 	select {
 	case c.freed <- struct{}{}:

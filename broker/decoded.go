@@ -100,6 +100,8 @@ func (s *shape) shed(v reflect.Value) (t tally) {
 const (
 	// lightRequest is the memory up to which a request has room whatever others hold.
 	lightRequest = 16 << 10
+	// lightAhead is how much of such requests a connection may have unanswered, and still be read.
+	lightAhead = 4 * lightRequest
 	// decoders is how many large frames are decoded at a time. What they take is known only afterwards.
 	decoders = 2
 )

@@ -224,3 +224,47 @@ func TestPartitionsOfSessionsCountWhileTheyWait(t *testing.T) {
 		t.Errorf("without room: error %d", got.ErrorCode)
 	}
 }
+
+// The client ids of requests that waited took 650 KB for each connection, and did not count.
+func TestClientIDsCountWhileTheyWait(t *testing.T) {
+	f := start(t, nil)
+	f.meta.must(t, createT())
+	id := strings.Repeat("c", 2*lightRequest-1)
+	f.dial(t).write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(id)).AppendRequest(nil, fetchOne(12, "t", 0, 3_600_000, 1), 1))
+	waitFor(t, func() bool { return f.unanswered.taken() >= int64(len(id)) })
+}
+
+// A connection reads only so many light requests ahead. The others are read when those are answered.
+func TestLightRequestsAreBounded(t *testing.T) {
+	f := start(t, nil)
+	f.meta.must(t, createT())
+	light := fetchOne(12, "t", 0, 3_600_000, 1)
+	light.Rack = strings.Repeat("r", lightRequest*7/8)
+	const sent = 12
+	c, other := f.dial(t), f.dial(t)
+	var frames []byte
+	for i := range sent {
+		frames = append(frames, frameOf(light, int32(i+1))...)
+	}
+	go func() { _, _ = c.c.Write(frames) }() // what is not read may not fit into the socket
+	ahead := func() (n int) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for c := range f.conns {
+			n = max(n, len(c.slots))
+		}
+		return n
+	}
+	waitFor(t, func() bool { return ahead() > 1 })
+	for range 50 { // more would be read meanwhile
+		ask[*kmsg.ApiVersionsResponse](other, kmsg.NewPtrApiVersionsRequest())
+	}
+	if n := ahead(); n > lightAhead/len(light.Rack)+1 {
+		t.Errorf("%d requests of %d bytes wait on one connection", n, len(light.Rack))
+	}
+	produced1(other, produceOne(7, 1, "t", 0, batch(t, "x")))
+	for range sent {
+		c.corr++
+		c.receive(light)
+	}
+}

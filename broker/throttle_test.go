@@ -165,5 +165,8 @@ func TestConnectionsOverTheQuota(t *testing.T) {
 	if answered == 0 || closed == 0 {
 		t.Errorf("of 8 connections %d were answered and %d closed", answered, closed)
 	}
+	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, guest+" makes more new connections than its quota") {
+		t.Errorf("the log does not say why: %s", log)
+	}
 	ask[*kmsg.ApiVersionsResponse](f.dial(t), kmsg.NewPtrApiVersionsRequest())
 }

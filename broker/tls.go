@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
 
 // patient is what TLS writes to. A TLS connection is at its end when one write of it was cut off, so it sees no write deadline.
@@ -32,7 +33,7 @@ func (patient) SetWriteDeadline(time.Time) error { return nil }
 
 // handshake agrees on keys, if the connection has any. Who fails is told by TLS itself, and the log says why.
 func (c *conn) handshake(ctx context.Context) error {
-	secure, ok := c.net.(*tls.Conn)
+	secure, ok := c.net.(tlsfiles.Conn)
 	if !ok {
 		return nil
 	}
