@@ -262,7 +262,7 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 func (c *Cluster) judgeCard(nc net.Conn, kind byte, card *trust.Card, peer Identity) (status byte, why string) {
 	if card == nil {
 		if _, ok := nc.(secured); ok {
-			return statusNotServedHere, "this node has no certificate"
+			return statusNotServedHere, "this node has no certificate: if it has lost its cluster.pem, start it once with a join token (`barnabas cluster token --for` and its broker id)"
 		}
 		return statusOK, ""
 	}
@@ -325,6 +325,9 @@ func (c *Cluster) answerJoin(nc net.Conn) error {
 	return writeWelcome(nc, statusOK, append([]byte{0, 0}, answer...))
 }
 
+// errTokenRefused is what it means when a node of the right cluster does not answer.
+var errTokenRefused = errors.New("closed without an answer, as when the join token is mistyped, or was made with --for for another node: the log there says why")
+
 // AskToJoin asks the node at an address for a certificate. The authority of its cluster has the fingerprint, or the question is not asked.
 func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, question []byte) (answer []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*c.cfg.DialTimeout)
@@ -360,6 +363,9 @@ func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, quest
 		return nil, unreachable(addr, err)
 	}
 	answer, err = readAnswer(s)
+	if errors.Is(err, errClosed) {
+		err = errTokenRefused
+	}
 	if err != nil {
 		return nil, unreachable(addr, err)
 	}

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -67,7 +68,7 @@ func TestJoinTokens(t *testing.T) {
 		{"", "a node joins with a token"},
 		{late, "the join token has expired"},
 		{theirs, "its authority has another fingerprint"},
-		{forged + "." + fingerprint, "closed without an answer"},
+		{forged + "." + fingerprint, "the join token is mistyped"},
 		{proof, "a join token has"},
 	} {
 		two.Configure(map[string]string{"barnabas.token": m.token})
@@ -472,4 +473,42 @@ func tokenFor(t *testing.T, at, member *harness.Node) string {
 		return json.Unmarshal([]byte(out), &answer)
 	})
 	return answer.Token
+}
+
+// A token stays in the configuration, where the guide has put it. It does no harm when its authority is gone.
+func TestSpentTokensDoNoHarm(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
+	certifyAll(t, c.Node(1))
+	two := c.Node(2)
+	two.Stop()
+	two.Start()
+	says(t, two, "the join token is passed over")
+	c.AwaitServing()
+}
+
+// A user's salt is the same on all nodes and for good. So is what the salts of other names are made of, or a stranger could tell them apart.
+func TestNodesShareOneSecret(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true}) // the second has no vote
+	secret := keysOf(t, c.Node(1)).Secret()
+	for _, when := range []string{"before", "after"} {
+		if when == "after" {
+			certifyAll(t, c.Node(1))
+		}
+		for _, n := range c.Nodes {
+			if !bytes.Equal(keysOf(t, n).Secret(), secret) {
+				t.Errorf("%s a new authority, node %d has another secret", when, n.ID)
+			}
+		}
+	}
+}
+
+// certifyAll changes the authority of a cluster in which nobody is away.
+func certifyAll(t *testing.T, at *harness.Node) {
+	t.Helper()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		_, err := verb(t, "", "cluster", "certify", "-a", at.Admin)
+		return err
+	})
 }

@@ -59,6 +59,7 @@ type grant struct {
 	Own         []byte      `json:"own,omitempty"` // empty: the node keeps the one that it has
 	Authorities [][]byte    `json:"authorities"`
 	Plain       trust.Plain `json:"plain,omitempty"`
+	Secret      []byte      `json:"secret,omitempty"` // see trust.Keys.Secret; older builds pass over it
 }
 
 func (d *dataDir) keysFile() string { return filepath.Join(d.path, "cluster.pem") }
@@ -322,6 +323,9 @@ func (n *node) takeLocked(g grant, key crypto.Signer) error {
 		*next = *old
 	}
 	next.Authorities, next.Plain = nil, g.Plain
+	if g.Secret != nil {
+		next.Shared = g.Secret
+	}
 	for _, raw := range g.Authorities {
 		a, err := x509.ParseCertificate(raw)
 		if err != nil {
@@ -391,7 +395,7 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(grant{ClusterID: n.cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain})
+		return json.Marshal(grant{ClusterID: n.cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain, Secret: k.Secret()})
 	}
 	if w.Proof == "" {
 		if _, err := n.raft.Prove(ctx); err != nil { // one that has been cut off does not know who was removed
@@ -657,7 +661,7 @@ func (n *node) directoryOf(name string) (id.DirectoryID, error) {
 	if _, known := v.BrokerByDirectory(d); name == "" || known || n.taken(d) {
 		return d, nil
 	}
-	return "", fmt.Errorf("this node knows no broker or data directory %q: name the directory.id that is in meta.properties of the node that is to come back", name)
+	return "", fmt.Errorf("this node knows no broker or data directory %q: name the directory.id that is in meta.properties of the node that is to come back. A node that is no member needs no --for", name)
 }
 
 // handleToken answers methodToken.

@@ -189,7 +189,7 @@ func (n *node) certifyMember(ctx context.Context, m member, by *trust.Authority,
 }
 
 func (n *node) grant(ctx context.Context, m member, g grant) error {
-	g.ClusterID = n.cluster.Self().ClusterID
+	g.ClusterID, g.Secret = n.cluster.Self().ClusterID, n.cluster.Keys().Secret()
 	b, err := json.Marshal(g)
 	if err != nil {
 		return err

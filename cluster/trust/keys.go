@@ -34,6 +34,7 @@ type Keys struct {
 	Own         tls.Certificate     // with its key; after it others that lead to an authority
 	Authorities []*x509.Certificate // whose nodes are members; the first signs new certificates. Two while one takes the place of the other.
 	Signer      *Authority          // nil on nodes that do not vote, and while a voter has not asked for it
+	Shared      []byte              // the Secret of who has signed this node's certificate; nil if that was an older build, or this node
 	Plain       Plain
 	Foreign     bool // made by the operator's own authority: certificates do not name data directories
 }
@@ -67,6 +68,7 @@ func Found(a *Authority, self id.DirectoryID, now time.Time) (*Keys, error) {
 // Blocks of the PEM file, besides PRIVATE KEY and CERTIFICATE. Programs that do not know them pass over them.
 const (
 	signerBlock = "BARNABAS AUTHORITY KEY"
+	secretBlock = "BARNABAS SHARED SECRET"
 	plainBlock  = "BARNABAS PLAIN CONNECTIONS "
 )
 
@@ -87,6 +89,9 @@ func (k *Keys) Marshal() ([]byte, error) {
 	}
 	if k.Signer != nil {
 		put(signerBlock, k.Signer.Marshal())
+	}
+	if k.Shared != nil {
+		put(secretBlock, k.Shared)
 	}
 	if k.Plain != PlainRefused {
 		put(plainBlock+strconv.Itoa(int(k.Plain)), nil)
@@ -131,6 +136,8 @@ func Parse(text []byte) (*Keys, error) {
 			certs = append(certs, c)
 		case block.Type == signerBlock:
 			k.Signer, err = ParseAuthority(block.Bytes)
+		case block.Type == secretBlock:
+			k.Shared = block.Bytes
 		case block.Type == "EC PRIVATE KEY":
 			k.Own.PrivateKey, err = x509.ParseECPrivateKey(block.Bytes)
 		case block.Type == "RSA PRIVATE KEY":

@@ -5,11 +5,14 @@ import (
 	"crypto/x509"
 )
 
-// Secret is what no client knows, and what tells nothing of a key. It is the same on all nodes that have the authority's key. Each of the others has
-// its own. nil: there are no keys.
+// Secret is what no client knows, and what tells nothing of a key. It comes with each certificate of the cluster's authority, and outlasts that one.
+// A node with an operator's certificate has its own. nil: there are no keys.
 func (k *Keys) Secret() []byte {
 	if k == nil {
 		return nil
+	}
+	if k.Shared != nil {
+		return k.Shared
 	}
 	private := k.Own.PrivateKey
 	if k.Signer != nil {
