@@ -62,6 +62,7 @@ type conn struct {
 	queue     []request
 	queued    int // bytes
 	borrowed  int // of Server.borrowed
+	pending   int // of Server.pending: queued, and the request that waits for room there
 	out       []byte
 	spare     []byte
 	unsent    int           // bytes of out, of held, and of what is being written
@@ -262,9 +263,14 @@ func (c *conn) pauseLocked(full func() bool) {
 // enqueue adds a request, waiting while the queue is full.
 func (c *conn) enqueue(r request) {
 	c.mu.Lock()
+	c.pendLocked(r.size())
+	c.mu.Unlock()
+	c.s.shedRequests()
+	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pauseLocked(func() bool { return len(c.queue) > 0 && !c.borrowLocked(c.queued+r.size()) })
 	if c.closed || c.last {
+		c.pendLocked(-r.size())
 		return
 	}
 	c.queue = append(c.queue, r)
@@ -272,6 +278,14 @@ func (c *conn) enqueue(r request) {
 	if !c.draining {
 		c.draining = true
 		c.wg.Go(c.drain)
+	}
+}
+
+// pendLocked counts requests that are not answered. A connection that has ended has none.
+func (c *conn) pendLocked(more int) {
+	if !c.closed {
+		c.pending += more
+		c.s.pending.Add(int64(more))
 	}
 }
 
@@ -324,6 +338,7 @@ func (c *conn) drain() {
 		c.queue[0] = request{}
 		c.queue = c.queue[1:]
 		c.queued -= r.size()
+		c.pendLocked(-r.size())
 		if c.borrowed > 0 {
 			c.borrowLocked(c.queued)
 		}
@@ -574,6 +589,8 @@ func (c *conn) end(why *ending) {
 		c.mu.Unlock()
 		return
 	}
+	c.pendLocked(-c.pending)
+	clear(c.queue[min(1, len(c.queue)):]) // drain may be busy with the first for long
 	c.closed = true
 	c.countLocked(-c.unsent)
 	c.out = nil

@@ -34,6 +34,7 @@ type Config struct {
 	ConnectTimeout   time.Duration // 2.5 s: from then until the session is attached; then it must try another node
 	MaxQueuedBytes   int           // 4 MiB of requests of one connection that wait, some 30,000 small ones; then it borrows
 	MaxBorrowed      int           // 64 MiB of requests beyond that, of all connections, and half for one; then the sockets of those that want more are not read
+	MaxPending       int           // 128 MiB of whole requests that are not answered, of all connections; then those are closed that have most for longest
 	MaxOutput        int           // 1 MiB of unsent replies of one connection; then its next request waits
 	MaxUnsent        int           // 64 MiB of unsent replies and events of all connections; then those are closed that do not take them
 	MaxUnfinished    int           // 128 MiB of requests that have begun to arrive, of all connections; then those are closed that began first
@@ -91,6 +92,7 @@ func (c Config) withDefaults() Config {
 	def(&c.ConnectTimeout, 2500*time.Millisecond)
 	num(&c.MaxQueuedBytes, 4<<20)
 	num(&c.MaxBorrowed, 64<<20)
+	num(&c.MaxPending, 128<<20)
 	num(&c.MaxOutput, 1<<20)
 	num(&c.MaxUnsent, 64<<20)
 	num(&c.MaxUnfinished, 128<<20)
@@ -116,7 +118,7 @@ func (c Config) validate() error {
 		return errors.New("zkcompat: Config.Backend is missing")
 	case c.MinTimeout <= 0 || c.MaxTimeout < c.MinTimeout:
 		return fmt.Errorf("zkcompat: session timeouts from %v to %v are no range", c.MinTimeout, c.MaxTimeout)
-	case c.MaxQueuedBytes < 1 || c.MaxBorrowed < 1 || c.MaxOutput < 1 || c.MaxUnsent < 1 || c.MaxUnfinished < 1 || c.MaxWatches < 1 || c.MaxWatchBytes < 1 || c.ReadRate < 1 || c.ReadBurst < 1:
+	case c.MaxQueuedBytes < 1 || c.MaxBorrowed < 1 || c.MaxPending < 1 || c.MaxOutput < 1 || c.MaxUnsent < 1 || c.MaxUnfinished < 1 || c.MaxWatches < 1 || c.MaxWatchBytes < 1 || c.ReadRate < 1 || c.ReadBurst < 1:
 		return errors.New("zkcompat: every bound must be at least 1")
 	}
 	for _, root := range c.Chroots {
@@ -146,6 +148,7 @@ type Server struct {
 
 	unfinished unfinished
 	borrowed   atomic.Int64  // bytes of requests: see MaxBorrowed
+	pending    atomic.Int64  // bytes of requests: see MaxPending
 	unsent     atomic.Int64  // bytes of replies and events, of all connections
 	crowded    chan struct{} // they are more than MaxUnsent
 
@@ -540,6 +543,30 @@ func (s *Server) closeSlowest(somebody bool) (closed bool) {
 		slowest.kill(fmt.Sprintf("it does not take %d bytes of answers and events", most))
 	}
 	return slowest != nil
+}
+
+// shedRequests closes connections until all together have no more than MaxPending. Bytes count by how long they have waited: so neither one large request
+// ends a connection first, nor a small one that the group coordinator holds.
+func (s *Server) shedRequests() {
+	for s.pending.Load() > int64(s.cfg.MaxPending) {
+		var heaviest *conn
+		most, now := 0.0, s.cfg.Clock.Boot()
+		s.eachConn(func(c *conn) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			waited := time.Millisecond
+			if len(c.queue) > 0 {
+				waited = max(waited, now-c.queue[0].came)
+			}
+			if weight := float64(c.pending) * waited.Seconds(); weight > most {
+				heaviest, most = c, weight
+			}
+		})
+		if heaviest == nil {
+			return
+		}
+		heaviest.kill("many of its requests wait, and others need the memory")
+	}
 }
 
 // Stats is what the monitoring words and metrics show.

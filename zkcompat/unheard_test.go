@@ -104,6 +104,43 @@ func TestOneClientDoesNotBorrowAll(t *testing.T) {
 	other.must(jute.OpPing, nil)
 }
 
+// Each connection had megabytes of requests waiting, however many there were. Those give way that have much for long, and not who has one or the other.
+func TestRequestsOfAllAreBounded(t *testing.T) {
+	const size, most, strangers = 10_000, 100_000, 12
+	clk := &bootClock{at: time.Hour}
+	s, addr := serve(t, holdingBackend(), func(c *zkcompat.Config) { c.Clock, c.MaxPending = clk, most })
+	hold := func(c *rawClient, bytes int) {
+		c.send(jute.OpSetData, &jute.SetDataRequest{Path: "/held", Data: make([]byte, bytes)})
+		c.must(jute.OpPing, nil) // it is read when the request waits
+		clk.add(10 * time.Millisecond)
+	}
+	patient, large := session(t, addr), session(t, addr)
+	hold(patient, 1)
+	all := []*rawClient{patient, large}
+	for range strangers {
+		all = append(all, session(t, addr))
+		hold(all[len(all)-1], size)
+	}
+	hold(large, 5*size)
+	if got := s.Pending(); got > most || got < most-2*size {
+		t.Errorf("%d bytes of requests wait, and %d may", got, most)
+	}
+	patient.must(jute.OpPing, nil)
+	if closed, _ := all[2].closed(time.Minute); !closed {
+		t.Error("the first stranger is still there")
+	}
+	for _, c := range all {
+		_ = c.nc.Close()
+	}
+	session(t, addr).call(jute.OpExists, &jute.PathWatch{Path: "/"})
+	testtool.Eventually(t, time.Minute, func() error {
+		if got := s.Pending(); got != 0 {
+			return fmt.Errorf("%d bytes count for requests that are answered or gone", got)
+		}
+		return nil
+	})
+}
+
 // A client whose queue is full may live or not. Its session is not renewed, and it is sent away in time to renew it by another connection.
 func TestFullQueueRenewsNoSession(t *testing.T) {
 	const timeout = 300 * time.Millisecond
