@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -64,12 +65,13 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
 	}
 	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
-	rests := false
 	if c.limited {
 		fr.MaxBytes = h.throttle.mostConsumed(c, fr.MaxBytes)
-		rest := h.throttle.owed(c)
-		rests = rest > time.Millisecond
-		c.owes(rest)
+	}
+	rests := h.throttle.rests(c)
+	most := int32(math.MaxInt32) // of a partition
+	if rests {                   // it hears where the partitions end: else it would think that it has read all
+		fr.MaxWait, most = 0, 0
 	}
 	withheld, refused := 0, 0
 	names := topicNames(h.deps.Views.View(), req)
@@ -84,13 +86,13 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		}
 		for j := range req.Topics[i].Partitions {
 			p := &req.Topics[i].Partitions[j]
-			if rests || h.withheld(asker, c, names[i], p.Partition) {
+			if h.withheld(asker, c, names[i], p.Partition) {
 				withheld++
 				continue
 			}
 			fr.Items = append(fr.Items, partition.FetchItem{
 				Topic: names[i], TopicID: req.Topics[i].TopicID, Partition: p.Partition, Offset: id.Offset(p.FetchOffset),
-				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(max(p.PartitionMaxBytes, 0)),
+				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(min(max(p.PartitionMaxBytes, 0), most)),
 			})
 		}
 	}
@@ -116,7 +118,8 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	}
 	asked := fr.Items
 	leaders := newLeaders{view: h.deps.Views.View(), self: h.cfg.ID, listener: c.listener}
-	asker = h.asker(c) // rights may have been taken away meanwhile
+	asker = h.asker(c)                   // rights may have been taken away meanwhile
+	rests = rests || h.throttle.rests(c) // and other connections may have used up the quota
 	for i := range req.Topics {
 		forbidden := asker.refusesFetch(names[i])
 		t := kmsg.NewFetchResponseTopic()
@@ -129,6 +132,9 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 					r = results[0]
 				}
 				asked, results = asked[1:], results[1:]
+			}
+			if rests {
+				r.Records, r.File, r.Aborted = nil, nil, nil
 			}
 			if forbidden != 0 {
 				r = partition.FetchResult{HighWatermark: -1, LastStable: -1, LogStart: -1}

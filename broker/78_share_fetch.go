@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -95,8 +94,7 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg
 	}
 	if c.limited {
 		fr.MaxBytes = h.throttle.mostConsumed(c, fr.MaxBytes)
-		if rest := h.throttle.owed(c); rest > time.Millisecond {
-			c.owes(rest)
+		if h.throttle.rests(c) {
 			return
 		}
 	}

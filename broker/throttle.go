@@ -89,12 +89,17 @@ func (t *throttle) forget(now time.Time) {
 	t.forgetAt = max(fewUses, 2*len(t.uses))
 }
 
-// owed is how long a client must rest before it gets records again. Others who share its quota may have used it.
-func (t *throttle) owed(c *call) (rest time.Duration) {
+// rests says that a client gets no records now, and has it rest. Others who share its quota may have used it.
+func (t *throttle) rests(c *call) bool {
+	if !c.limited {
+		return false
+	}
+	var rest time.Duration
 	if rate, share, ok := t.quotas().Of(quota.Consumed, c.user(), c.clientID); ok {
 		t.with(share, rate, func(u *quota.Use, now time.Time, window time.Duration) { rest = u.Take(now, rate, window, 0) })
 	}
-	return rest
+	c.owes(rest)
+	return rest > time.Millisecond
 }
 
 // take counts what a client used, and returns how long it must rest.

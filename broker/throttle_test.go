@@ -107,12 +107,36 @@ func TestOneQuotaForManyConnections(t *testing.T) {
 		c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, req, c.corr))
 		resp := c.receive(req).(*kmsg.FetchResponse)
 		told = max(told, resp.ThrottleMillis)
+		if end := resp.Topics[0].Partitions[0].HighWatermark; end != 1 {
+			t.Errorf("the partition ends at %d: its client thinks that it has read all", end)
+		}
 		if len(resp.Topics[0].Partitions[0].RecordBatches) > 0 {
 			got++
 		}
 	}
 	if most := 2 + int(time.Since(begun)/time.Second); got > most || got == 0 || told < 50 {
 		t.Errorf("%d of %d connections got a second's worth within %v; they rest %d ms", got, connections, time.Since(begun), told)
+	}
+}
+
+// Fetches that wait together were all answered, whatever the first of them had used.
+func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
+	f := start(t, nil)
+	f.meta.must(t, createT())
+	admin, c, req := f.dial(t), f.dial(t), fetchOne(4, "t", 0, 3_600_000, 1)
+	setQuota(admin, quotaClient, "greedy", quota.Consumed, 1000)
+	c.corr++
+	c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, req, c.corr))
+	waitFor(t, func() bool {
+		f.parts.mu.Lock()
+		defer f.parts.mu.Unlock()
+		return f.parts.last.MaxWait > 0
+	})
+	f.throttle.take(quota.Consumed, &call{clientID: "greedy"}, 1e6) // as by another connection
+	produced1(admin, produceOne(8, -1, "t", 0, batch(t, "x")))
+	resp := c.receive(req).(*kmsg.FetchResponse)
+	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.RecordBatches) > 0 || resp.ThrottleMillis == 0 {
+		t.Errorf("%+v, and a rest of %d ms", p, resp.ThrottleMillis)
 	}
 }
 
