@@ -354,7 +354,7 @@ func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, quest
 		_, err = keys.Read(shown, time.Now())
 	}
 	if !ok || err != nil {
-		return nil, unreachable(addr, fmt.Errorf("%w than the join token is for: its authority has another fingerprint", ErrOtherCluster))
+		return nil, unreachable(addr, fmt.Errorf("%w than the join token is for: its authority has another fingerprint. After `barnabas cluster certify` older tokens count no more", ErrOtherCluster))
 	}
 	if len(question) > maxHello {
 		return nil, fmt.Errorf("%w: question of %d bytes", ErrTooLarge, len(question))

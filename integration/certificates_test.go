@@ -512,3 +512,25 @@ func certifyAll(t *testing.T, at *harness.Node) {
 		return err
 	})
 }
+
+// The others tell a node nothing whose certificate they refuse. So it looks at its file itself.
+func TestOwnCertificateHasExpired(t *testing.T) {
+	t.Parallel()
+	n := harness.Prepare(t, harness.Options{Nodes: 1}).Node(1)
+	a, err := trust.NewAuthority("ours")
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := trust.Found(a, "kafka", time.Now().Add(-trust.Lifetime))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := k.Marshal()
+	file := filepath.Join(filepath.Dir(n.Config), "own.pem")
+	if err = errors.Join(err, os.WriteFile(file, text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	n.Configure(map[string]string{"cluster.certificate": file})
+	n.Start()
+	says(t, n, "the other nodes will refuse this one", "expired")
+}

@@ -506,6 +506,11 @@ func (n *node) tendKeys(ctx context.Context) error {
 			n.log.Info("new certificates are in use between nodes", "file", n.cfg.Certificate)
 			n.cluster.SetKeys(next)
 		}
+		if err == nil {
+			if err = next.Check(time.Now()); err != nil {
+				err = fmt.Errorf("cluster.certificate: %s: the other nodes will refuse this one: %w", n.cfg.Certificate, err)
+			}
+		}
 		return err
 	}
 	if next, err := n.again(k); err != nil || next != k {

@@ -231,6 +231,15 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	return c, nil
 }
 
+// Check says why a node with the same authorities would refuse this one.
+func (k *Keys) Check(now time.Time) error {
+	shown, err := x509.ParseCertificates(bytes.Join(k.Own.Certificate, nil))
+	if err == nil {
+		_, err = k.Read(shown, now)
+	}
+	return err
+}
+
 // First says that the certificate was signed before the node was a member.
 func (k *Keys) First() bool { return k.Own.Leaf.Subject.SerialNumber == "" }
 
