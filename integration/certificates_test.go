@@ -446,12 +446,7 @@ func TestTokensOfFormerAuthoritiesDoNoHarm(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
 	one, two := c.Node(1), c.Node(2)
 	tokens := []string{two.Property("barnabas.token"), keysOf(t, one).Signer.Token(time.Now().Add(-time.Minute), id.DirectoryID(two.Property("barnabas.directory.id"))).Text()}
-	testtool.Eventually(t, harness.StartLimit, func() error {
-		if out, err := verb(t, "", "cluster", "certify", "-a", one.Admin); err != nil || strings.Contains(out, "is away") {
-			return fmt.Errorf("%s (%w)", out, err)
-		}
-		return nil
-	})
+	certifyAll(t, one)
 	for _, token := range tokens {
 		two.Stop()
 		two.Configure(map[string]string{"barnabas.token": token})
@@ -475,18 +470,6 @@ func tokenFor(t *testing.T, at, member *harness.Node) string {
 	return answer.Token
 }
 
-// A token stays in the configuration, where the guide has put it. It does no harm when its authority is gone.
-func TestSpentTokensDoNoHarm(t *testing.T) {
-	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
-	certifyAll(t, c.Node(1))
-	two := c.Node(2)
-	two.Stop()
-	two.Start()
-	says(t, two, "the join token is passed over")
-	c.AwaitServing()
-}
-
 // A user's salt is the same on all nodes and for good. So is what the salts of other names are made of, or a stranger could tell them apart.
 func TestNodesShareOneSecret(t *testing.T) {
 	t.Parallel()
@@ -508,8 +491,10 @@ func TestNodesShareOneSecret(t *testing.T) {
 func certifyAll(t *testing.T, at *harness.Node) {
 	t.Helper()
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		_, err := verb(t, "", "cluster", "certify", "-a", at.Admin)
-		return err
+		if out, err := verb(t, "", "cluster", "certify", "-a", at.Admin); err != nil || strings.Contains(out, "is away") {
+			return fmt.Errorf("%s (%w)", out, err)
+		}
+		return nil
 	})
 }
 
