@@ -12,7 +12,8 @@ import (
 const groupWait = 5 * time.Second
 
 // ask passes a group request to the coordinator and returns its answer, or ok false: then the client is to look for its
-// coordinator. wait 0 waits as long as the client does, for a JoinGroup or SyncGroup is parked there. Nothing waits longer than the login lasts.
+// coordinator. wait 0 waits as long as the client does, for a JoinGroup or SyncGroup is parked there.
+// The login may end meanwhile, as in Kafka: a member that waits cannot log in again.
 func (h *groupHandlers) ask(ctx context.Context, c *call, req kmsg.Request, wait time.Duration) (resp kmsg.Response, ok bool) {
 	if ctl, _ := h.deps.Views.View().Controller(); ctl != h.cfg.ID {
 		return nil, false
@@ -20,11 +21,6 @@ func (h *groupHandlers) ask(ctx context.Context, c *call, req kmsg.Request, wait
 	if wait > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, wait)
-		defer cancel()
-	}
-	if end, ok := c.login.end(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, end)
 		defer cancel()
 	}
 	resp, err := h.deps.Groups.Ask(ctx, c.clientID, c.who(), req)

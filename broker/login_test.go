@@ -436,12 +436,11 @@ func TestLoginsHaveToEnd(t *testing.T) {
 	})
 }
 
-// A request waits no longer than its client's login lasts, and what was sent behind it is not carried out then.
+// A fetch waits no longer than its client's login lasts, and what was sent behind it is not carried out then.
 func TestWaitsEndWithTheLogin(t *testing.T) {
 	group := "g"
 	for name, req := range map[string]kmsg.Request{
 		"fetch": fetchOne(7, "t", 0, 50_000, 1),
-		"join":  joinRequest(3, "", nil),
 		"share fetch": &kmsg.ShareFetchRequest{Version: 1, GroupID: new("s"), MemberID: &group, MaxWaitMillis: 50_000, MaxBytes: 1 << 20, MaxRecords: 1,
 			Topics: []kmsg.ShareFetchRequestTopic{{Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}}},
 	} {
@@ -449,9 +448,6 @@ func TestWaitsEndWithTheLogin(t *testing.T) {
 			if share, ok := req.(*kmsg.ShareFetchRequest); ok {
 				topic, _ := f.meta.View().Topic("t")
 				share.Topics[0].TopicID = topic.ID
-			}
-			if _, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, joinRequest(3, "", nil)); err != nil { // for whom a new member waits
-				t.Fatal(err)
 			}
 			c, begun := f.piped(t), time.Now()
 			logIn(c, "PLAIN", "\x00ann\x00secret")
@@ -465,6 +461,32 @@ func TestWaitsEndWithTheLogin(t *testing.T) {
 			c.closed()
 		})
 	}
+}
+
+// A member that waits for others cannot log in again meanwhile. An error would fail its rebalance.
+func TestRebalancesOutlastTheLogin(t *testing.T) {
+	withoutPort(t, "join", func(t *testing.T, f *fixture) {
+		other, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, joinRequest(3, "", nil)) // for whom a new member waits
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, join := f.piped(t), joinRequest(3, "", nil)
+		logIn(c, "PLAIN", "\x00ann\x00secret")
+		time.Sleep(time.Hour - time.Second)
+		c.send(join)
+		time.Sleep(2 * time.Second)
+		if _, err := f.meta.Ask(t.Context(), "other", acl.Client{Host: "h"}, &kmsg.LeaveGroupRequest{Group: "g", MemberID: other.(*kmsg.JoinGroupResponse).MemberID}); err != nil {
+			t.Fatal(err)
+		}
+		joined := c.receive(join).(*kmsg.JoinGroupResponse)
+		if joined.ErrorCode != 0 {
+			t.Fatalf("the join is answered with error %d", joined.ErrorCode)
+		}
+		logIn(c, "PLAIN", "\x00ann\x00secret")
+		if synced := ask[*kmsg.SyncGroupResponse](c, &kmsg.SyncGroupRequest{Group: "g", MemberID: joined.MemberID, Generation: joined.Generation}); synced.ErrorCode != 0 {
+			t.Errorf("after the next login: error %d", synced.ErrorCode)
+		}
+	})
 }
 
 // A stranger is told the same for a user as for a name that is nobody's.
