@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
@@ -12,8 +14,9 @@ const rightsPause = 5 * time.Second
 
 // rights is when the coordinator looks what members with expressions may see.
 type rights struct {
-	lists id.Index // that were looked at, or will be
-	at    time.Duration
+	lists    id.Index // that were looked at, or will be
+	followed id.Index // that were
+	at       time.Duration
 }
 
 // noteRights sees whether the lists have changed.
@@ -32,7 +35,10 @@ func (c *Coordinator) lookAtRights() {
 	if c.Now < c.rights.at {
 		return
 	}
-	c.rights.at = core.Never
+	c.rights.at, c.rights.followed = core.Never, c.rights.lists
+	for _, name := range slices.Sorted(maps.Keys(c.sharing.groups)) {
+		c.sharing.turn(name)
+	}
 	for _, name := range c.Names() {
 		g := c.Get(name)
 		if c.Busy(g) {

@@ -12,7 +12,9 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -122,5 +124,90 @@ func TestCostOfOldConsumersTellsNothingOfHiddenTopics(t *testing.T) {
 		if refused := w.refusals(); (len(refused) == 0) != hides {
 			t.Errorf("with hidden topics %t: %.200q", hides, refused)
 		}
+	}
+}
+
+// hide has an authorizer keep topics from the consumers by ZooKeeper, who have logged in or not.
+func (w *mixedGroup) hide(loggedIn bool, topics ...string) {
+	w.hidden = map[string]bool{}
+	for _, t := range topics {
+		w.hidden[t] = true
+	}
+	w.cfg.Sees = func(*state.View, acl.Client) func(string) bool { return topicfilter.All }
+	w.cfg.SeesWithoutLogin = func(*state.View, string, string) func(string) bool {
+		if loggedIn {
+			return nil
+		}
+		return func(topic string) bool { return !w.hidden[topic] }
+	}
+	w.failover()
+}
+
+// An old consumer fails at a placeholder with a topic that it may not see, and would learn its name. Round-robin deals otherwise with such a topic, too.
+func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
+	for _, deals := range predict.AnyAssignor.List() {
+		for _, loggedIn := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, logged in %t", deals, loggedIn), func(t *testing.T) {
+				w := newMixedGroup(t)
+				w.hide(loggedIn, "a-secret", "z-secret")
+				for _, name := range []string{"a-secret", "open", "z-secret"} {
+					w.topic(name, 7)
+				}
+				old := w.add("g_x", state.DialectJVM, "~.*")
+				old.deals = deals
+				old.start()
+				w.pass(3 * time.Second)
+				m := w.consumer("M1", "open")
+				if !loggedIn { // else all members need the same rights
+					m.topics = append(m.topics, "z-secret")
+				}
+				m.start()
+				w.pass(20 * time.Second)
+				if got := w.read(); strings.Contains(got, "nobody") || !w.steady() || w.failures > 0 || len(old.owned) == 0 || len(old.owned) == 7 {
+					t.Errorf("%s, %d attempts failed\n%s", got, w.failures, w.out.String())
+				}
+			})
+		}
+	}
+}
+
+// A topic that the old consumers may see no more goes to the members that do.
+func TestMixedGroupsFollowTheRights(t *testing.T) {
+	w := newMixedGroup(t)
+	w.hide(false)
+	w.topic("open", 2)
+	w.topic("small", 1) // the old consumer has it all
+	old := w.add("g_x", state.DialectJVM, "~.*")
+	old.start()
+	w.pass(3 * time.Second)
+	w.consumer("M1", "open", "small").start()
+	w.pass(20 * time.Second)
+	w.hidden["small"] = true
+	old.release([]id.TopicPartition{{Topic: "small"}})
+	for _, path := range []string{"/kafka-acl", "/kafka-acl/Topic"} {
+		w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
+	}
+	w.pass(20 * time.Second)
+	w.want(t, "the right is gone", "M1 open[1] small[0]; g_x open[0]")
+}
+
+// Who may describe the group reads its history.
+func TestHistoryNamesNoHiddenTopic(t *testing.T) {
+	w := newMixedGroup(t)
+	w.check = func() {}
+	w.hide(false, "a-secret")
+	w.topic("a-secret", 1)
+	w.topic("open", 30)
+	old := w.add("g_x", state.DialectJVM, "~.*")
+	old.start()
+	old.paused = true
+	w.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/owners/open"}}})
+	for n := range int32(30) { // while it claims, the generation is not given up
+		w.apply(&pb.Command{Origin: old.origin(), Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "open", Name: fmt.Sprint(n), Partition: n, Ephemeral: true}}})
+		w.pass(500 * time.Millisecond)
+	}
+	row, _ := w.s.View().Group("g")
+	if why := row.Rebalances[0].WaitedFor; !strings.Contains(why, "nobody claimed") || strings.Contains(why, "secret") {
+		t.Errorf("it has waited for: %s", why)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
+	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -54,6 +55,8 @@ type planKey struct {
 	told    int    // that were granted and tell how members compute
 	readers string // how many members by Kafka's protocols read each topic, those that are just joining included
 	off     bool
+	lists   id.Index // of rights, as last looked at
+	dirs    int32    // of owners
 }
 
 // sharing is where members of several kinds share a group, in this term.
@@ -124,6 +127,10 @@ func (c *sharing) keyOf(group string, modern map[string]int) planKey {
 		return true
 	})
 	k.topics = h.Sum64()
+	if z, ok := c.View.Znode(state.GroupDir(group) + "/owners"); ok && c.Config.Sees != nil {
+		k.dirs = z.Stat.Children
+	}
+	k.lists = c.rights.followed
 	k.told, k.claims = c.zookeeper.CountClaims(group)
 	return k
 }
@@ -132,10 +139,12 @@ func (m *plan) compute(c *sharing, group string) {
 	row := m.key.legacy
 	shown := row != nil && row.Number > 0 && !row.Withdrawn && len(row.Members) > 0
 	var names []string
-	counts := map[string][]int32{}
+	counts, seen := map[string][]int32{}, c.seenByConsumers(group, m.readers)
 	c.View.Topics(func(t *state.Topic) bool {
 		if !state.InternalTopic(t.Name) {
-			names = append(names, t.Name)
+			if seen(t.Name) {
+				names = append(names, t.Name)
+			}
 			counts[t.Name] = state.AllPartitions(t.Partitions)
 		}
 		return true
@@ -150,7 +159,7 @@ func (m *plan) compute(c *sharing, group string) {
 	var err error
 	m.assignors = predict.AssignorsOf(row)
 	if shown {
-		err = m.computeNow(c, group, names)
+		err = m.computeNow(c, group, names, seen)
 	}
 	if !shown || !slices.ContainsFunc(raw, func(r predict.Consumer) bool { return row.Shows(r.ID) != nil }) {
 		m.assignors = predict.AnyAssignor // of the next ones nobody has seen a claim
@@ -164,8 +173,38 @@ func (m *plan) compute(c *sharing, group string) {
 	}
 }
 
+// seenByConsumers tells which topics the filters of a group's consumers by ZooKeeper can mean. Placeholders must have no others: a consumer fails at a
+// topic that it may not see. Who a consumer is, only its node knows. If it can be in the group without a login, it is taken to have none. Else it is taken
+// to see what the group reads.
+func (c *sharing) seenByConsumers(group string, readers map[string]int) func(topic string) bool {
+	if c.Config.SeesWithoutLogin == nil {
+		return topicfilter.All
+	}
+	byHost := map[string]func(string) bool{}
+	c.View.Members(group, func(memberID string, z *state.Znode) bool {
+		if reg, ok := c.zookeeper.Registration(group, memberID, z); !ok || reg.Pattern == "static" {
+			return true
+		}
+		if s, ok := c.View.Session(z.Stat.Session()); ok && byHost[s.Host] == nil {
+			if sees := c.Config.SeesWithoutLogin(c.View, group, s.Host); sees != nil {
+				byHost[s.Host] = sees
+			}
+		}
+		return true
+	})
+	if sights := slices.Collect(maps.Values(byHost)); len(sights) > 0 {
+		return func(topic string) bool {
+			return slices.ContainsFunc(sights, func(sees func(string) bool) bool { return sees(topic) })
+		}
+	}
+	return func(topic string) bool {
+		_, claimed := c.View.Znode(state.GroupDir(group) + "/owners/" + topic)
+		return claimed || readers[topic] > 0
+	}
+}
+
 // computeNow is for the list of members that is published. It also learns which assignor the consumers use.
-func (m *plan) computeNow(c *sharing, group string, names []string) error {
+func (m *plan) computeNow(c *sharing, group string, names []string, seen func(topic string) bool) error {
 	row := m.key.legacy
 	var all []predict.Consumer
 	for _, s := range row.Members {
@@ -174,7 +213,7 @@ func (m *plan) computeNow(c *sharing, group string, names []string) error {
 		}
 	}
 	if row.AllTopics {
-		names = row.All
+		names = slices.DeleteFunc(slices.Clone(row.All), func(topic string) bool { return !seen(topic) })
 	}
 	counts := map[string][]int32{}
 	for _, t := range row.Topics {

@@ -418,7 +418,7 @@ func (w *mixedGroup) oneOwner() {
 // isReader reports whether a live member reads a topic.
 func (w *mixedGroup) isReader(topic string) bool {
 	return slices.ContainsFunc(w.members, func(m *zkMember) bool {
-		return m.act != actGone && (strings.Contains(m.topics, topic+":") || strings.HasPrefix(m.topics, "~"))
+		return m.act != actGone && (strings.Contains(m.topics, topic+":") || strings.HasPrefix(m.topics, "~") && !w.hidden[topic])
 	}) || slices.ContainsFunc(w.moderns, func(m *kafkaMember) bool { return m.up && slices.Contains(m.topics, topic) })
 }
 
@@ -472,7 +472,7 @@ func (w *mixedGroup) read() string {
 // dealtOut is the assignment by roundrobin. (That it is what the real assignors compute is tested beside them.)
 func (m *zkMember) dealtOut(ids []string) ([]id.TopicPartition, bool) {
 	v, o := m.view(), m.observer()
-	all, _, _ := v.Children("/brokers/topics", o, nil)
+	all := m.matching(".*")
 	var members []predict.Consumer
 	for _, memberID := range ids {
 		n, ok := v.Node("/consumers/g/ids/"+memberID, o)

@@ -32,6 +32,7 @@ type zkGroup struct {
 	gaveUp   []string
 	check    func()
 	gone     []core.RequestID
+	hidden   map[string]bool // topics that members may not see
 }
 
 type act int
@@ -319,6 +320,9 @@ func (m *zkMember) matching(re string) []string {
 	all, _, _ := m.view().Children("/brokers/topics", m.observer(), nil)
 	slices.Sort(all)
 	return slices.DeleteFunc(all, func(t string) bool {
+		if m.p.hidden[t] {
+			return true
+		}
 		if not, ok := strings.CutPrefix(re, "(?!"); ok { // which Go cannot
 			not, re, _ := strings.Cut(not, ")")
 			return strings.HasPrefix(t, not) || !means(re, t)
@@ -452,6 +456,12 @@ func (m *zkMember) assignment() ([]id.TopicPartition, bool) {
 	ids, _, ok := v.Children("/consumers/g/ids", o, nil)
 	if !ok {
 		return nil, false
+	}
+	for _, memberID := range ids { // it reads the partitions of everybody's topics
+		n, _ := v.Node("/consumers/g/ids/"+memberID, o)
+		if reg, _ := state.ParseRegistration(n.Data); slices.ContainsFunc(reg.Topics, func(t state.Subscription) bool { return m.p.hidden[t.Topic] }) {
+			return nil, false
+		}
 	}
 	if m.deals != predict.Range {
 		return m.dealtOut(ids)

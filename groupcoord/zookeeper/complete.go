@@ -157,7 +157,7 @@ func (c *Groups) turnCompletion(g *group) {
 	case g.gone && c.Now >= g.claimedAt+completeDeaths:
 		why = "a member that died, left or registered anew, or whose pattern is not understood here"
 	case waited >= CompleteWithin:
-		why = g.firstMissing()
+		why = c.firstMissing(g)
 	default:
 		g.wake(g.began + CompleteWithin)
 		if tells := g.claimedAt + waitedClaim; tells > c.Now && g.row.Placeholders() {
@@ -175,7 +175,10 @@ func (c *Groups) turnCompletion(g *group) {
 }
 
 // firstMissing names what was still not claimed when the cap passed.
-func (g *group) firstMissing() string {
+func (c *Groups) firstMissing(g *group) string {
+	if c.cfg.Sees != nil && g.row.AllTopics { // whoever may describe the group reads it
+		return "nobody claimed some partitions, perhaps of topics that the members may not see"
+	}
 	first := id.TopicPartition{}
 	for tp := range g.missing {
 		if first.Topic == "" || tp.Topic < first.Topic || tp.Topic == first.Topic && tp.Partition < first.Partition {
