@@ -2,11 +2,14 @@ package coordinator
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/groupcoord/zookeeper"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // What consumers by ZooKeeper leave to others is computed over all topics and members: not with each claim of a group that has no others.
@@ -62,4 +65,46 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 	if large.Looked > 6*small.Looked {
 		t.Errorf("four times the members: %d looks at what waits, %d before", large.Looked, small.Looked)
 	}
+}
+
+// A registration weighs the same however many partitions its topics have, and needs no right to them. What is remembered of them must be next to nothing.
+func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
+	const groups, partitions = 20, 5000
+	keepsLittle := func(what string, add func(group string)) {
+		heap := func() int {
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			return int(m.HeapAlloc)
+		}
+		before := heap()
+		for i := range groups {
+			add(fmt.Sprint("g", i))
+		}
+		if each := (heap() - before) / (groups * partitions); each > 8 {
+			t.Errorf("%s: %d bytes for each partition of each group", what, each)
+		}
+	}
+	p := newZKGroup(t)
+	p.topic("t", partitions)
+	keepsLittle("what is not claimed", func(group string) {
+		dir := state.GroupDir(group)
+		for _, path := range []string{dir, dir + "/ids"} {
+			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
+		}
+		p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static"}`)}}})
+		p.pass(time.Second)
+		if row, _ := p.s.View().Legacy(group); row.Generation() == 0 {
+			t.Fatal("nothing is published")
+		}
+	})
+	var layouts []predict.Layout
+	counts := map[string][]int32{"t": state.AllPartitions(partitions)}
+	keepsLittle("what is left to others", func(group string) {
+		members := []predict.Member{{ID: "m", Streams: map[string]int{"t": 1}}}
+		standing, _ := predict.Range.Only().Placeholders(group, members, counts, map[string]int{"t": 9})
+		layouts = append(layouts, predict.LayoutOf(predict.Range.Only(), group, append(members, standing...), counts))
+	})
+	runtime.KeepAlive(layouts)
+	runtime.KeepAlive(p)
 }

@@ -8,6 +8,7 @@
 //	consumers.go     members as the others count them; which assignor they use is learnt from their claims
 //	placeholders.go  how many placeholders a group needs
 //	layout.go        what is theirs, and what they leave
+//	set.go           many partitions in little memory
 package predict
 
 import (

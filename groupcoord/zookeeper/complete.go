@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -33,7 +34,7 @@ func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 	g.gone = slices.ContainsFunc(shown, func(reg state.Registration) bool {
 		return reg.Pattern != "static" && (c.cfg.Sees != nil || !understands(reg))
 	})
-	g.missing = map[id.TopicPartition]struct{}{}
+	g.missing = predict.Set{}
 	c.countMissing(g)
 }
 
@@ -48,8 +49,8 @@ func (c *Groups) countMissing(g *group) {
 			continue
 		}
 		for p := range t.Partitions {
-			if tp := (id.TopicPartition{Topic: t.Name, Partition: p}); !c.isClaimed(g, tp) {
-				g.missing[tp] = struct{}{}
+			if !c.isClaimed(g, id.TopicPartition{Topic: t.Name, Partition: p}) {
+				g.missing.Add(t.Name, p)
 			}
 		}
 	}
@@ -136,10 +137,10 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 	switch {
 	case !c.isClaimed(g, tp):
 		if g.read[tp.Topic] {
-			g.missing[tp] = struct{}{}
+			g.missing.Add(tp.Topic, n)
 		}
 	default:
-		delete(g.missing, tp)
+		g.missing.Remove(tp.Topic, n)
 		if z, ok := c.View.Owner(g.name, p.Topic, p.Name); ok && kind == state.ZnodeCreated {
 			g.claimedBy, g.claimedAt = state.Clip(z.Data), c.Now
 			g.granted++
@@ -179,13 +180,8 @@ func (c *Groups) firstMissing(g *group) string {
 	if c.cfg.Sees != nil && g.row.AllTopics { // whoever may describe the group reads it
 		return "nobody claimed some partitions, perhaps of topics that the members may not see"
 	}
-	first := id.TopicPartition{}
-	for tp := range g.missing {
-		if first.Topic == "" || tp.Topic < first.Topic || tp.Topic == first.Topic && tp.Partition < first.Partition {
-			first = tp
-		}
-	}
-	return fmt.Sprintf("nobody claimed %s-%d, nor %d more", first.Topic, first.Partition, len(g.missing)-1)
+	topic, partition, of := g.missing.First()
+	return fmt.Sprintf("nobody claimed %s-%d, nor %d more", topic, partition, of-1)
 }
 
 // holds sums up the gates that a generation used.

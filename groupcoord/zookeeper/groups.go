@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -121,15 +122,15 @@ type changes struct {
 // generation is how far the published one has been claimed.
 type generation struct {
 	number    int32
-	began     time.Duration                  // when it was published, or seen first in this term
-	published map[string]parsed              // registrations that it shows, by id
-	digest    string                         // of what it shows, as wanted.digest
-	read      map[string]bool                // topics that its members read, but the placeholders
-	missing   map[id.TopicPartition]struct{} // not claimed in it
-	claimedBy string                         // who claimed last
-	claimedAt time.Duration                  // when; began before the first
-	granted   int                            // claims, seen in this term
-	gone      bool                           // a member died in it, left or registered anew, or has a pattern that is not understood: some of it nobody may claim
+	began     time.Duration     // when it was published, or seen first in this term
+	published map[string]parsed // registrations that it shows, by id
+	digest    string            // of what it shows, as wanted.digest
+	read      map[string]bool   // topics that its members read, but the placeholders
+	missing   predict.Set       // not claimed in it
+	claimedBy string            // who claimed last
+	claimedAt time.Duration     // when; began before the first
+	granted   int               // claims, seen in this term
+	gone      bool              // a member died in it, left or registered anew, or has a pattern that is not understood: some of it nobody may claim
 }
 
 // requests are those that are parked, each list in the order of their arrival.

@@ -1,0 +1,43 @@
+package predict
+
+import (
+	"math/big"
+	"math/bits"
+)
+
+// Set has partitions, by topic, and takes one bit for each. Any number of groups may name the largest topics, and nobody weighs what is remembered of them.
+// A topic without partitions has no entry.
+type Set map[string]*big.Int
+
+// Add puts a partition in.
+func (s Set) Add(topic string, partition int32) {
+	if s[topic] == nil {
+		s[topic] = new(big.Int)
+	}
+	s[topic].SetBit(s[topic], int(partition), 1)
+}
+
+// Remove takes one out.
+func (s Set) Remove(topic string, partition int32) {
+	if s.Has(topic, partition) && s[topic].SetBit(s[topic], int(partition), 0).Sign() == 0 {
+		delete(s, topic)
+	}
+}
+
+// Has reports whether a partition is in it.
+func (s Set) Has(topic string, partition int32) bool {
+	return partition >= 0 && s[topic] != nil && s[topic].Bit(int(partition)) == 1
+}
+
+// First is the lowest partition of the first topic by name, and how many there are in all.
+func (s Set) First() (topic string, partition int32, of int) {
+	for name, set := range s {
+		if topic == "" || name < topic {
+			topic, partition = name, int32(set.TrailingZeroBits())
+		}
+		for _, word := range set.Bits() {
+			of += bits.OnesCount(uint(word))
+		}
+	}
+	return topic, partition, of
+}
