@@ -183,7 +183,7 @@ func TestWritesAtTheLevelOfAnEarlierBuild(t *testing.T) {
 	}
 }
 
-// A right that goes while the coordinator holds a claim is missed before the claim is granted, also for a node that would not end with its session.
+// A right that goes while the coordinator holds a claim is missed before the claim is granted.
 func TestHeldClaimsNeedTheirRight(t *testing.T) {
 	f := newFold(t, 1)
 	n := f.node(t, 0)
@@ -197,7 +197,7 @@ func TestHeldClaimsNeedTheirRight(t *testing.T) {
 	g.make("/consumers/g/owners/t", "")
 	g.grant(group(acl.Read), topic(acl.Read))
 	client := session(t, g.closed)
-	client.send(jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("m-0"), 0))
+	client.send(jute.OpCreate, createReq("/consumers/g/owners/t/0", []byte("m-0"), jute.FlagEphemeral))
 	<-h.arrived
 	g.grant(group(acl.Read))
 	if ended, got := client.closed(time.Minute); !ended || len(got) > 0 {
@@ -247,5 +247,49 @@ func TestClaimsAreNotKeptByConnectingAgain(t *testing.T) {
 	}
 	if after, _ := b.Sync(t.Context()); after != before+1 {
 		t.Error("its session was renewed")
+	}
+}
+
+// What does not end with its session could not be taken back: it would keep a partition from its group for ever.
+func TestRegistrationsAndClaimsEndWithTheirSession(t *testing.T) {
+	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
+	g := guard(t, b, b, nil)
+	g.make("/consumers/g/ids", "")
+	g.make("/consumers/g/owners/t", "")
+	g.grant(group(acl.Read), topic(acl.Read))
+	c, paths := session(t, g.closed), []string{"/consumers/g/ids/m", "/consumers/g/owners/t/0"}
+	for _, path := range paths {
+		for _, flags := range []int32{0, jute.FlagSequential} {
+			if m, _ := c.call(jute.OpCreate, createReq(path, nil, flags)); m.Err != jute.NoAuth {
+				t.Errorf("%s with flags %d: %v", path, flags, m.Err)
+			}
+			c.wantMulti([]jute.Code{jute.NoAuth}, jute.Part{Op: jute.OpCreate, Record: createReq(path, nil, flags)})
+		}
+	}
+	g.grant(group(acl.Read), topic(acl.Read), onCluster(acl.Alter))
+	for _, path := range paths {
+		c.create(path, "", 0)
+	}
+}
+
+// An old consumer with a topic filter looks at the list of topics when it is told to. A topic is mostly made before the right to it is given.
+func TestWatchersHearOfTopicsThatRightsShow(t *testing.T) {
+	b := newFold(t, 1).backend(t)
+	g := guard(t, b, b, withUsers)
+	g.make("/brokers/topics/t", `{"version":1,"partitions":{"0":[1]}}`)
+	c, root := session(t, g.closed), session(t, g.closed)
+	root.logIn("root", "r")
+	watch := &jute.PathWatch{Path: "/brokers/topics", Watch: true}
+	root.must(jute.OpGetChildren, watch)
+	for _, rights := range [][]acl.Need{{topic(acl.Read)}, nil} {
+		c.must(jute.OpGetChildren, watch)
+		g.grant(rights...)
+		m, err := c.tryNext(time.Minute)
+		if e, _ := m.event(); err != nil || e != (jute.Event{Type: jute.NodeChildrenChanged, Path: watch.Path}) {
+			t.Fatalf("with the rights %v: %+v, %v", rights, e, err)
+		}
+	}
+	if got := root.heard(); len(got) > 0 {
+		t.Errorf("who sees the same as before is told %v", got)
 	}
 }

@@ -170,7 +170,7 @@ var operations = map[jute.Op]struct {
 	jute.OpGetChildren2: {reads, pathWatch},
 	jute.OpGetACL:       {reads, func(p string) appender { return &jute.Path{Path: p} }},
 	jute.OpCreate:       {func(_, c, _, _ all) []all { return []all{c} }, func(p string) appender { return &jute.CreateRequest{Path: p, ACL: jute.OpenACL} }},
-	jute.OpCreate2:      {func(_, c, _, _ all) []all { return []all{c} }, func(p string) appender { return &jute.CreateRequest{Path: p, ACL: jute.OpenACL} }},
+	jute.OpCreate2:      {func(_, c, _, _ all) []all { return []all{c} }, func(p string) appender { return createReq(p, nil, jute.FlagEphemeral) }},
 	jute.OpContainer:    {func(_, c, _, _ all) []all { return []all{c} }, func(p string) appender { return &jute.CreateRequest{Path: p, ACL: jute.OpenACL} }},
 	jute.OpCreateTTL:    {func(_, c, _, _ all) []all { return []all{c} }, func(p string) appender { return ttlReq(p, jute.FlagTTL, 1) }},
 	jute.OpDropUnowned:  {func(_, _, _, d all) []all { return []all{d} }, func(p string) appender { return &jute.Path{Path: p} }},
@@ -234,6 +234,9 @@ func TestRights(t *testing.T) {
 		} else if o.body != nil {
 			for _, row := range kafkasPaths {
 				if row.path != "/" || !creating(op) && op != jute.OpDelete && op != jute.OpDropUnowned { // which nobody can
+					if kind := state.ParsePath(row.path).Kind; creating(op) && op != jute.OpCreate2 && (kind == state.PathMember || kind == state.PathOwner) {
+						row.create = slices.Concat(row.create, clusters(acl.Alter)) // it outlasts its session
+					}
 					try.add(op, row.path, o.column(row.read, row.create, row.set, row.remove))
 				}
 			}

@@ -214,6 +214,8 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	helpers.Go(func() { s.sweep(ctx) })
 	helpers.Go(func() { s.makeRoom(ctx) })
 	helpers.Go(func() { s.takeBack(ctx) })
+	first := s.published()
+	helpers.Go(func() { s.followRights(ctx, first) })
 
 	err := s.accept(ctx, l)
 	cancel()

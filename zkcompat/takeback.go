@@ -57,7 +57,7 @@ func (c *conn) introduced() bool {
 
 // holdsWithoutRight is an ephemeral node of Kafka's that the client might not make now, or one that it still waits to write.
 func (c *conn) holdsWithoutRight(t Tree) string {
-	if w := c.writes.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, accesses[w.Op], w.named()) {
+	if w := c.writes.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, w.access(), w.named()) {
 		return w.Path
 	}
 	for _, path := range t.State().Ephemerals(c.caller.Session) {

@@ -130,7 +130,7 @@ func (c *conn) write(r request) {
 func (c *conn) syncIfDenied(r request, ws ...Write) bool {
 	t := c.s.published()
 	e := c.examiner(t)
-	if !slices.ContainsFunc(ws, func(w Write) bool { return !e.may(t, accesses[w.Op], w.named()) }) {
+	if !slices.ContainsFunc(ws, func(w Write) bool { return !e.may(t, w.access(), w.named()) }) {
 		return true
 	}
 	index, err := c.s.cfg.Backend.Sync(c.ctx)
@@ -253,9 +253,9 @@ func (e *examiner) checkNewPath(now Tree, w *Write) jute.Code {
 // judge is the answer to a write that the client may not make.
 func (e *examiner) judge(now Tree, w *Write) jute.Code {
 	path := w.named()
-	if e.may(now, accesses[w.Op], path) {
+	if e.may(now, w.access(), path) {
 		if !e.by.Exempt {
-			w.Judged = ztree.New(now.State()).Judged(accesses[w.Op], path)
+			w.Judged = ztree.New(now.State()).Judged(w.access(), path)
 		}
 		return jute.OK
 	}
@@ -265,7 +265,7 @@ func (e *examiner) judge(now Tree, w *Write) jute.Code {
 			return jute.NodeExists
 		}
 	}
-	e.c.deny(w.Op, path)
+	e.c.denyAccess(w.Op, w.access(), path)
 	return jute.NoAuth
 }
 
@@ -275,4 +275,14 @@ func (w *Write) named() string {
 		return w.Path + "0000000000"
 	}
 	return w.Path
+}
+
+// access is what a write wants of that path.
+func (w *Write) access() ztree.Access {
+	if w.Op == jute.OpCreate && !w.Ephemeral {
+		if kind := state.ParsePath(w.named()).Kind; kind == state.PathMember || kind == state.PathOwner {
+			return ztree.CreateLasting
+		}
+	}
+	return accesses[w.Op]
 }

@@ -26,6 +26,7 @@ const (
 	SetData
 	ReadACL
 	SetACL
+	CreateLasting // to create a registration or a claim that outlasts its session, and so cannot be taken back
 )
 
 // Asker is who asks.
@@ -120,6 +121,9 @@ func Kafkas(path string) bool {
 func (v View) needs(want Access, path string) [][]acl.Need {
 	if want == SetACL { // it can lock out those who have Kafka's right
 		return one(acl.OnCluster(acl.Alter))
+	}
+	if want == CreateLasting {
+		return append(v.needs(Create, path), one(acl.OnCluster(acl.Alter))...)
 	}
 	read := want == Read || want == List || want == ReadACL
 	names := strings.Split(path[1:], "/")
@@ -286,7 +290,7 @@ func (v View) Judged(want Access, path string) *statepb.Judged {
 // ruling is the node whose list is asked, which may be the parent, and for what, as in ZooKeeper.
 func ruling(want Access, path string) (at string, perm int32) {
 	switch want {
-	case Create:
+	case Create, CreateLasting:
 		return Parent(path), permCreate
 	case Delete:
 		return Parent(path), permDelete
@@ -321,7 +325,7 @@ func (a Access) String() string {
 		return "list"
 	case Read:
 		return "read"
-	case Create:
+	case Create, CreateLasting:
 		return "create"
 	case Delete:
 		return "delete"

@@ -1,0 +1,54 @@
+package zkcompat
+
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// followRights has clients told of the topics that changes of rights show and hide, from a tree on.
+func (s *Server) followRights(ctx context.Context, from Tree) {
+	if s.cfg.Authorizer == nil {
+		return
+	}
+	told, beat := s.cfg.Authorizer.Rules(from.State()), clock.NewBeat(s.cfg.Clock, takeBackEvery)
+	defer beat.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-beat.C:
+			beat.Next()
+		}
+		if rules := s.cfg.Authorizer.Rules(s.published().State()); rules != told {
+			s.tellOfTopics(told, rules)
+			told = rules
+		}
+	}
+}
+
+// tellOfTopics fires the watches on the list of topics of those who are shown another one by new rules. Consumers with a topic filter wait for that.
+func (s *Server) tellOfTopics(before, now *acl.Rules) {
+	const path = "/brokers/topics"
+	moved := map[acl.Client]bool{}
+	s.watches.take(childTable, path, func(w *watch) bool {
+		moved[w.c.who.Load().Client] = false
+		return true
+	})
+	v, policy := s.published().State(), &s.cfg.Authorizer.Policy
+	for who := range moved { // without the gate: there may be many topics
+		v.Topics(func(t *state.Topic) bool {
+			sees := acl.Need{Operation: acl.Describe, Type: acl.Topic, Name: t.Name}
+			moved[who] = !state.InternalTopic(t.Name) && policy.Has(before, who, sees) != policy.Has(now, who, sees)
+			return !moved[who]
+		})
+	}
+	s.gate.Lock()
+	defer s.gate.Unlock()
+	for _, w := range s.watches.take(childTable, path, func(w *watch) bool { return !moved[w.c.who.Load().Client] }) {
+		w.c.event(jute.Event{Type: jute.NodeChildrenChanged, Path: underChroot(w.as, path)}.AppendFrame(nil))
+	}
+}
