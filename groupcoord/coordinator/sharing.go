@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -178,7 +177,7 @@ func (m *plan) compute(c *sharing, group string) {
 // to see what the group reads.
 func (c *sharing) seenByConsumers(group string, readers map[string]int) func(topic string) bool {
 	if c.Config.SeesWithoutLogin == nil {
-		return topicfilter.All
+		return func(string) bool { return true }
 	}
 	byHost := map[string]func(string) bool{}
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
