@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -291,5 +292,24 @@ func TestWatchersHearOfTopicsThatRightsShow(t *testing.T) {
 	}
 	if got := root.heard(); len(got) > 0 {
 		t.Errorf("who sees the same as before is told %v", got)
+	}
+}
+
+// The group coordinator asks for the room that a topic filter takes. It is not asked about such nodes, and of a transaction about one part at a time.
+func TestFiltersPassTheCoordinator(t *testing.T) {
+	b := newFold(t, 1).raise(t, state.MultiLevel).backend(t)
+	g := guard(t, b, b, nil)
+	g.make("/consumers/g/ids", "")
+	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
+	for _, flags := range []int32{0, jute.FlagSequential, jute.FlagSequential | jute.FlagEphemeral} {
+		if m, _ := g.root.call(jute.OpCreate, createReq("/consumers/g/ids/m", filter, flags)); m.Err != jute.BadArguments {
+			t.Errorf("with flags %d: %v", flags, m.Err)
+		}
+	}
+	part := func(path string) jute.Part {
+		return jute.Part{Op: jute.OpCreate, Record: createReq(path, filter, jute.FlagEphemeral)}
+	}
+	if got := g.root.multi(part("/consumers/g/ids/a"), part("/consumers/g/ids/b")); !slices.Contains(got, jute.BadArguments) {
+		t.Errorf("two in a transaction: %v", got)
 	}
 }

@@ -107,6 +107,9 @@ func (m multi) carryOut(ws []Write) (results []Result, ok bool) {
 		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition has at most %d bytes: use several", bulkBytes)}}, true
 	}
 	refused, why := disagreeing(c.s.published().State(), registrations)
+	if why == jute.OK && len(held) > 1 && slices.ContainsFunc(registrations, hasFilter) { // the room that it is promised would go while others wait
+		return []Result{{Code: jute.BadArguments, Reason: "a transaction that registers a consumer with a topic filter has no other registration, and no claim: use several"}}, true
+	}
 	if why == jute.OK {
 		if refused, why, ok = m.await(held); !ok {
 			return nil, false
@@ -143,6 +146,11 @@ func heldParts(t Tree, ws []Write) (registrations, claims []Write) {
 		}
 	}
 	return registrations, claims
+}
+
+func hasFilter(registration Write) bool {
+	reg, ok := state.ParseRegistration(registration.Data)
+	return ok && reg.Pattern != "static"
 }
 
 // disagreeing refuses a registration of another library than an earlier one of its group. The coordinator is asked about one at a time, and would take the

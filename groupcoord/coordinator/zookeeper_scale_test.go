@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/groupcoord/zookeeper"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -107,4 +110,29 @@ func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
 	})
 	runtime.KeepAlive(layouts)
 	runtime.KeepAlive(p)
+}
+
+// A generation with a topic filter has the names of all topics, and is weighed only when it is published. Many may be asked for before that.
+func TestFiltersAskForRoomAhead(t *testing.T) {
+	const most, groups = 1 << 20, 100
+	p := newZKGroup(t)
+	p.cfg.MaxMetadata = most
+	p.onReply = func(string, core.Request, kmsg.Response, *pb.Result) {}
+	p.failover()
+	for i := range 100 {
+		p.topic(fmt.Sprintf("%0200d", i), 1)
+	}
+	for i := range groups {
+		group := fmt.Sprint("g", i)
+		dir := state.GroupDir(group)
+		for _, path := range []string{dir, dir + "/ids"} {
+			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
+		}
+		m := zkMember{p: p, topics: "~.*", session: p.openSession(6000)}
+		p.ask(group, core.Request{Command: &pb.Command{Origin: m.origin(), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(m.registration()), Ephemeral: true}}}})
+	}
+	p.pass(20 * time.Second)
+	if has := p.s.View().ClientBytes(); has < most || has > most+most/2 {
+		t.Errorf("the metadata takes %d bytes, and may take %d", has, most)
+	}
 }

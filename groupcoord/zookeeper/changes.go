@@ -1,6 +1,7 @@
 package zookeeper
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
@@ -133,7 +134,16 @@ func (c *Groups) wantedDigest(g *group) string {
 		}
 		b.WriteString(topicLine(st))
 	}
-	return b.String()
+	return digestOf(b.String())
+}
+
+// digestOf is short, however many topics the lines name. That of none is empty.
+func digestOf(lines string) string {
+	if lines == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(lines))
+	return string(sum[:])
 }
 
 // reason is one change as people are told of it.

@@ -79,13 +79,14 @@ type Groups struct {
 	waiting map[id.SessionID]*parked   // what a session waits for: it has one request in flight
 	puts    map[core.RequestID]*group  // proposals of our own
 	order   int
+	filters filters
 	Cost    Work
 }
 
 // New is for a term that begins.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 	return &Groups{Turn: t, cfg: cfg, others: others, groups: map[string]*group{}, asked: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{},
-		puts: map[core.RequestID]*group{}}
+		puts: map[core.RequestID]*group{}, filters: filters{promised: map[string]bool{}}}
 }
 
 // group is the memory of one group.
@@ -138,8 +139,9 @@ type requests struct {
 	joins       []*parked
 	claims      []*parked
 	reads       []*parked
-	disagreeing []*parked // registrations that do not agree with the members that are there
-	coming      []comer   // those of transactions that were let in: their nodes write them
+	disagreeing []*parked     // registrations that do not agree with the members that are there
+	coming      []comer       // those of transactions that were let in: their nodes write them
+	filterComes time.Duration // until then a registration with a topic filter may be on its way into the log
 	used        map[state.Gate]gateUse
 	budget      map[spender]time.Duration // when a session began to wait
 }
@@ -371,6 +373,7 @@ func (c *Groups) turn(g *group) {
 	c.turnComing(g)
 	c.turnDisagreeing(g)
 	c.turnFailed(g)
+	c.turnRoom(g)
 	g.all = false
 	if g.next <= c.Now { // what is due waits for a proposal that is under way, or for others
 		g.next = c.Now + core.RetryAfter
@@ -379,7 +382,7 @@ func (c *Groups) turn(g *group) {
 		c.At(g.next)
 	}
 	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.disagreeing)+len(g.coming)+len(g.failed)+len(g.fetchers) == 0 && !g.fenced && g.putting == 0 && len(g.releases) == 0 && g.since == core.Never
-	if idle && len(g.want.members) == 0 && (g.row == nil || len(g.row.Members)+len(g.row.Reserved) == 0) && !c.isAsked(g.name) {
+	if idle && len(g.want.members) == 0 && (g.row == nil || len(g.row.Members)+len(g.row.Reserved) == 0) && !c.isAsked(g.name) && !c.filters.promised[g.name] {
 		delete(c.groups, g.name)
 	}
 }

@@ -2,6 +2,7 @@ package zookeeper
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -19,7 +20,7 @@ func (c *Groups) join(g *group, h *parked) {
 		c.turn(g)
 		return
 	}
-	c.carryOut(h)
+	c.letIn(g, h)
 }
 
 func (c *Groups) joinSettled(g *group, h *parked, res *statepb.Result) {
@@ -96,12 +97,12 @@ func (c *Groups) turnJoins(g *group) {
 	})
 }
 
-// disagrees tells why a registration cannot be beside the members that the group has: they assign partitions otherwise. "": it can.
+// disagrees tells why a registration cannot be beside the members that the group has: they assign partitions otherwise, or there is no room. "": it can.
 func (c *Groups) disagrees(g *group, h *parked) string {
 	if !h.reg.ok {
 		return ""
 	}
-	if why := c.others.Refuse(g.name, h.memberID, h.reg.reg); why != "" {
+	if why := cmp.Or(c.noRoom(g, h), c.others.Refuse(g.name, h.memberID, h.reg.reg)); why != "" {
 		return why
 	}
 	if !c.View.GateOn(g.name, state.GateDialect) {
@@ -140,7 +141,7 @@ func (c *Groups) turnDisagreeing(g *group) {
 		if why == "" {
 			c.stopWaiting(h)
 			h.gate, h.until = "", c.Now+JoinBound
-			c.carryOut(h)
+			c.letIn(g, h)
 			continue
 		}
 		c.ExplainRefusal(g.name, h.memberID, why)

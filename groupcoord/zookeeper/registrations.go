@@ -131,5 +131,5 @@ func (c *Groups) shownDigest(g *group) string {
 	for _, t := range g.row.Topics {
 		b.WriteString(topicLine(t))
 	}
-	return b.String()
+	return digestOf(b.String())
 }

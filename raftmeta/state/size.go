@@ -47,13 +47,24 @@ func (t *Transaction) size() int {
 // partitionSize is mostly that of the marker which will be due: a transaction ends without asking for room.
 func (t *Transaction) partitionSize() int { return rowSize/2 + len(t.ID) }
 
+const shownTopicSize = 40
+
+// FilterSize is what a generation may weigh more because a member has a topic filter: it has all names, and the topics that are meant.
+func (v *View) FilterSize() (n int) {
+	v.Topics(func(t *Topic) bool {
+		n += sizeOfTexts([]string{t.Name}) + shownTopicSize + len(t.Name)
+		return true
+	})
+	return n
+}
+
 func (g *Legacy) size() int {
 	n := rowSize + 2*len(g.Group) + sizeOfTexts(g.All)
 	for _, m := range g.Members {
 		n += len(m.ID) + m.Node.Size()
 	}
 	for _, t := range g.Topics {
-		n += 40 + len(t.Name)
+		n += shownTopicSize + len(t.Name)
 	}
 	for _, r := range g.Reserved {
 		n += rowSize + len(r.Topic) + len(r.Name) + len(r.Member)
@@ -260,8 +271,11 @@ func (v *View) growsByStaged(t *Transaction, c *statepb.CommitOffsets) (n int) {
 
 // FullForMembers is Full for a member of a group that tells more of itself. Members may take a quarter more than max.metadata.bytes: what others
 // have filled must not keep a consumer that was restarted from its group.
-func (v *View) FullForMembers(most int) string {
-	if most == 0 || v.ClientBytes() <= most+most/4 {
+func (v *View) FullForMembers(most int) string { return v.FullForMembersBeside(0, most) }
+
+// FullForMembersBeside is FullForMembers when some bytes are promised, and not weighed yet.
+func (v *View) FullForMembersBeside(promised, most int) string {
+	if most == 0 || v.ClientBytes()+promised <= most+most/4 {
 		return ""
 	}
 	return v.fullText(most)

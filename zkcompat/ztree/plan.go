@@ -137,6 +137,11 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 		plan := planFree(w)
 		// With data it is a join. kafka-node creates without and sets the data only after the reply.
 		plan.Coordinator = !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
+		if !plan.Coordinator && w.Op == OpCreate {
+			if reg, ok := state.ParseRegistration(w.Data); ok && reg.Pattern != "static" { // the coordinator asks for its room
+				return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
+			}
+		}
 		return plan
 	case state.PathOwner:
 		if w.Op == OpCreate && !w.Sequential {
