@@ -17,9 +17,9 @@ import (
 )
 
 const kazooLogin = `
-import sys
+import queue, sys
 from kazoo.client import KazooClient
-from kazoo.exceptions import NoAuthError, AuthFailedError
+from kazoo.exceptions import NoAuthError
 def client(**more):
     c = KazooClient(hosts=sys.argv[1], **more)
     c.start(timeout=30)
@@ -38,10 +38,11 @@ refused(nobody.create, '/admin/delete_topics/orders')
 admin = client(**sasl('secret'))
 assert b'stored_key' in admin.get('/config/users/alice')[0]
 assert admin.get_children('/brokers/topics') == ['orders']
-try:
-    client(**sasl('wrong')).get('/')
-    assert False
-except AuthFailedError: pass
+wrong, states = KazooClient(hosts=sys.argv[1], **sasl('wrong')), queue.Queue()
+wrong._session_callback = states.put # kazoo is CLOSED a moment later, and a request then fails in other words
+wrong.start_async()
+while (state := states.get(timeout=60)) != 'AUTH_FAILED':
+    assert state != 'CLOSED'
 nobody.stop(); admin.stop()
 print('fine')
 `
