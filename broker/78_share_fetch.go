@@ -3,6 +3,8 @@ package broker
 import (
 	"cmp"
 	"context"
+	"log/slog"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -54,6 +56,10 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 		if parts, e = h.sessions.begin(a.who, c.who(), c.conn, req.ShareSessionEpoch, adds, gives); e != nil {
 			a.fault = &fault{code: e.Code}
 		}
+		if e == kerr.ShareSessionLimitReached {
+			h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "share sessions"}, time.Now(),
+				"broker: a client is refused: there is no room for a share session, and others have to end first", "principal", shortened(c.principal), "address", c.addr, "group", shortened(a.who.group))
+		}
 	}
 	if a.fault != nil {
 		resp.ErrorCode, resp.ErrorMessage = a.fault.answer()
@@ -94,7 +100,8 @@ func (h *shareHandlers) shareRecords(ctx context.Context, a *shareAsk, req *kmsg
 	}
 	if c.limited {
 		fr.MaxBytes = h.throttle.mostConsumed(c, fr.MaxBytes)
-		if h.throttle.rests(c) {
+		fr.Rests = func() bool { return h.throttle.rests(c) } // other connections may use up the quota while this one waits
+		if fr.Rests() {
 			return
 		}
 	}

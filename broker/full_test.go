@@ -128,3 +128,17 @@ func TestOffsetsDoNotKeepLongClientIDs(t *testing.T) {
 		t.Errorf("the commits are answered %d and %d, and take %d bytes", a, b, bytes)
 	}
 }
+
+// Java's share consumer shows none of the words of a refusal, so the log has to.
+func TestRefusedShareGroupsAreInTheLog(t *testing.T) {
+	f := start(t, func(c *Config) { c.MaxMetadataBytes = 1 })
+	f.raiseLevel(t)
+	req := f.shareGroup(t)
+	got := ask[*kmsg.ShareFetchResponse](f.dial(t), req)
+	if p := got.Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownServerError.Code { // any other ends that consumer, or is not shown
+		t.Errorf("%+v", p)
+	}
+	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "max.metadata.bytes is 1") {
+		t.Errorf("the log does not say why: %s", log)
+	}
+}

@@ -113,6 +113,6 @@ func (hs *handlers) connectionClosed(conn uint64) {
 func newShareHandlers(b *broker) *shareHandlers {
 	h := &shareHandlers{broker: b}
 	h.manager = sharepartition.New(sharepartition.Deps{Self: b.cfg.ID, Views: b.deps.Views, Proposer: b.deps.Proposer, Log: b.deps.Partitions, Settings: h.shareSettings,
-		MaxMetadata: b.cfg.MaxMetadataBytes})
+		Full: b.full})
 	return h
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 var (
@@ -100,6 +102,9 @@ func TestShareSessionsAreLeftForOthers(t *testing.T) {
 		if same, other := begins(c.same, "same"), begins(c.other, "other"); n != 2000 || same || !other {
 			t.Errorf("%v has %d sessions. He gets one more: %t. Another gets one: %t", c.greedy, n, same, other)
 		}
+		if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "no room for a share session") || !strings.Contains(log, c.greedy.Principal) {
+			t.Errorf("the log does not say who is refused, and why: %s", log)
+		}
 		askAs[kmsg.Response](t, f, c.greedy, shareFetchOf("0", lastShareEpoch, 0, 0))
 		askAs[kmsg.Response](t, f, c.other, shareFetchOf("other", lastShareEpoch, 0, 0))
 		if !begins(c.same, "same") {
@@ -126,4 +131,15 @@ func TestMemoryOfShareSessionsIsLeftForOthers(t *testing.T) {
 	if other, first := fetch(bobHere, n, beginSession), fetch(annHere, 0, 1); other != 0 || first != 0 {
 		t.Errorf("another has error %d, and then the first session %d", other, first)
 	}
+}
+
+// shareGroup makes the topic t and the share group g, and returns a member's first request for records.
+func (f *fixture) shareGroup(t *testing.T) *kmsg.ShareFetchRequest {
+	t.Helper()
+	f.meta.must(t, createT())
+	f.meta.must(t, &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_PutGroup{PutGroup: &statepb.PutGroup{Group: "g", Generation: 1, ProtocolType: "share", Share: true}}})
+	topic, _ := f.meta.View().Topic("t")
+	req := shareFetchOf("m", beginSession, 0, 1)
+	req.Topics[0].TopicID, req.MaxBytes, req.MaxRecords = topic.ID, 1<<20, 1
+	return req
 }

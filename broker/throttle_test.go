@@ -140,6 +140,32 @@ func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
 	}
 }
 
+// So were share fetches. The records stay for the next who asks, and have not been delivered.
+func TestQuotaIsUsedUpWhileAShareFetchWaits(t *testing.T) {
+	f := start(t, nil)
+	f.raiseLevel(t)
+	admin, c, req := f.dial(t), f.dial(t), f.shareGroup(t)
+	setQuota(admin, quotaClient, "greedy", quota.Consumed, 1000)
+	req.MaxWaitMillis = 3_600_000
+	c.corr++
+	c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, req, c.corr))
+	waitFor(t, func() bool {
+		f.parts.mu.Lock()
+		defer f.parts.mu.Unlock()
+		return f.parts.last.MaxWait > 0
+	})
+	f.throttle.take(quota.Consumed, &call{clientID: "greedy"}, 1e6) // as by another connection
+	produced1(admin, produceOne(8, -1, "t", 0, batch(t, "x")))
+	resp := c.receive(req).(*kmsg.ShareFetchResponse)
+	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.Records) > 0 || len(p.AcquiredRecords) > 0 || resp.ThrottleMillis == 0 {
+		t.Fatalf("%+v, and a rest of %d ms", p, resp.ThrottleMillis)
+	}
+	req.MemberID = new("other")
+	if got := ask[*kmsg.ShareFetchResponse](admin, req).Topics[0].Partitions[0].AcquiredRecords; len(got) != 1 || got[0].DeliveryCount != 1 {
+		t.Errorf("another member gets %+v", got)
+	}
+}
+
 // A client that knows THROTTLING_QUOTA_EXCEEDED is refused topics that are too many, and makes them later.
 func TestTopicsOverTheQuota(t *testing.T) {
 	f := start(t, func(c *Config) { c.Quotas = Quotas{Window: time.Second, MutationWindow: time.Second} })

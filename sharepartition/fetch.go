@@ -22,6 +22,8 @@ type FetchRequest struct {
 	MaxBytes      int
 	MaxWait       time.Duration
 	Memory        partition.Memory // what the records are read into
+	// Rests is asked after each wait. If it says so, the fetch ends, and the member acquires nothing. nil: it never rests.
+	Rests func() bool
 }
 
 // FetchItem is one partition of a ShareFetch.
@@ -103,6 +105,9 @@ func (f *fetch) look(ctx context.Context, last bool) (answer bool) {
 	}
 	if f.again = waits.Err() != nil; f.again { // the results are none
 		return failed
+	}
+	if f.Rests != nil && f.Rests() {
+		return true
 	}
 	left := f.Want
 	for _, r := range readings {

@@ -21,7 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// Deps are what a Manager asks; all but MaxMetadata are required.
+// Deps are what a Manager asks; all are required.
 type Deps struct {
 	Self     id.BrokerID
 	Views    interface{ View() *state.View }
@@ -34,8 +34,8 @@ type Deps struct {
 	}
 	// Settings are those of a group now.
 	Settings func(group string) Settings
-	// MaxMetadata is max.metadata.bytes; 0: no limit.
-	MaxMetadata int
+	// Full is why the metadata has no room for a command; "" if it has.
+	Full func(v *state.View, cmd *statepb.Command) string
 }
 
 // Settings are a group's.
@@ -283,7 +283,7 @@ func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition)
 	ctx, cancel := context.WithTimeout(ctx, proposeWithin)
 	defer cancel()
 	cmd := &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_WriteSharePartition{WriteSharePartition: row}}
-	if why := m.deps.Views.View().Full(cmd, m.deps.MaxMetadata); why != "" {
+	if why := m.deps.Full(m.deps.Views.View(), cmd); why != "" {
 		return fmt.Errorf("%w: %s", errFull, why)
 	}
 	res, err := m.deps.Proposer.Propose(ctx, cmd)

@@ -93,7 +93,8 @@ func (c *cluster) must(cmd *statepb.Command) {
 
 // leader is a broker's Manager as it is when the broker starts.
 func (c *cluster) leader(self id.BrokerID) *Manager {
-	return New(Deps{Self: self, Views: c, Proposer: c, Log: c, Settings: func(string) Settings { return c.set }})
+	return New(Deps{Self: self, Views: c, Proposer: c, Log: c, Settings: func(string) Settings { return c.set },
+		Full: func(*state.View, *statepb.Command) string { return "" }})
 }
 
 // fence has the other broker lead all that one leads.
@@ -444,7 +445,7 @@ func TestNewPartitionsNeedRoom(t *testing.T) {
 	c.write(0, 2)
 	m := c.leader(1)
 	fetched(t, m, "a", 1)
-	m.deps.MaxMetadata = 1
+	m.deps.Full = func(v *state.View, cmd *statepb.Command) string { return v.Full(cmd, 1) }
 	req := request("a", 1, 0)
 	req.Items = append(req.Items, FetchItem{Topic: topic, Partition: 1, MaxBytes: 1 << 20})
 	got := m.Fetch(t.Context(), req)
