@@ -4,6 +4,9 @@
 // When all places are taken, a connection gives its place to a new one if it has said nothing since it was opened, or nothing for long while
 // nothing was owed to it. Clients open such connections again when they need them.
 //
+// Those that wait for a place stand in one line. An address whose silent connections have held it up for two rounds is hurried for a while:
+// where places are few, its next ones give way sooner.
+//
 // Where several listeners share the places, half of them are kept for one listener each, in equal parts. So the clients of one cannot keep out those of another.
 package connlimit
 
@@ -29,6 +32,9 @@ const (
 	idleFor = time.Minute
 	// look is how often it is looked for a place while there is none.
 	look = 100 * time.Millisecond
+	// hurryFor is how long an address is hurried. Meanwhile its connections may be silent for hurryStep times the places of their listener.
+	hurryFor  = 10 * time.Second
+	hurryStep = 10 * time.Millisecond
 )
 
 // Config says how many connections there may be.
@@ -100,6 +106,36 @@ type listener struct {
 	// guarded by limit.mu
 	has    int       // connections
 	looked time.Time // when all were last asked for an idle one
+	silent silence
+}
+
+// silence is the address whose connections were the last to give way without a word.
+type silence struct {
+	ip      netip.Addr
+	inRow   int       // how many did, after all the time that they may take
+	last    time.Time // when
+	hurried time.Time // until when
+}
+
+// silentLocked returns a connection that has said nothing yet, and has to give its place to one of this listener; nil if none has.
+func (ln *listener) silentLocked(now time.Time) *conn {
+	l, s, places := ln.limit, &ln.silent, ln.placesLocked()
+	if short := time.Duration(places) * hurryStep; now.Before(s.hurried) && short < l.cfg.Mute {
+		if c := l.muteLocked(now, short, func(c *conn) bool { return c.from == ln && c.ip == s.ip }); c != nil {
+			return c
+		}
+	}
+	c := l.muteLocked(now, l.cfg.Mute, ln.gainsLocked)
+	if c == nil || !l.cfg.Wait || now.Before(s.hurried) {
+		return c
+	}
+	if c.ip != s.ip || now.Sub(s.last) > 2*l.cfg.Mute {
+		*s = silence{ip: c.ip}
+	}
+	if s.inRow, s.last = s.inRow+1, now; s.inRow >= 2*places { // those of the first round may have lain there for long
+		*s = silence{ip: c.ip, hurried: now.Add(hurryFor)}
+	}
+	return c
 }
 
 // keptLocked is how many places are for this listener alone.
@@ -197,10 +233,10 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	if l.cfg.Few > 0 {
 		most = min(most, max(l.cfg.Few, l.cfg.Max-len(l.all)))
 	}
-	if l.byIP[c.ip] >= most && !l.endLocked(l.muteLocked(now, func(other *conn) bool { return other.ip == c.ip })) {
+	if l.byIP[c.ip] >= most && !l.endLocked(l.muteLocked(now, l.cfg.Mute, func(other *conn) bool { return other.ip == c.ip })) {
 		return true, most
 	}
-	if ln := c.from; ln.has >= ln.placesLocked() && !l.endLocked(l.muteLocked(now, ln.gainsLocked)) && !l.endLocked(l.idleLocked(now, ln)) {
+	if ln := c.from; ln.has >= ln.placesLocked() && !l.endLocked(ln.silentLocked(now)) && !l.endLocked(l.idleLocked(now, ln)) {
 		return true, -1
 	}
 	c.heard.Store(now.UnixNano())
@@ -222,10 +258,10 @@ func (l *Limit) endLocked(c *conn) bool {
 }
 
 // muteLocked returns the oldest of some connections that has been silent from its beginning on, and for long enough.
-func (l *Limit) muteLocked(now time.Time, some func(*conn) bool) *conn {
+func (l *Limit) muteLocked(now time.Time, enough time.Duration, some func(*conn) bool) *conn {
 	for e := l.mute.Front(); e != nil; e = e.Next() {
 		c := e.Value.(*conn)
-		if now.Sub(time.Unix(0, c.heard.Load())) < l.cfg.Mute {
+		if now.Sub(time.Unix(0, c.heard.Load())) < enough {
 			break
 		}
 		if some(c) {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -369,4 +370,68 @@ func TestNobodyGivesWayInVain(t *testing.T) {
 			_, _ = open.ln.Close(), other.ln.Close()
 		})
 	}
+}
+
+// Silent connections of one address stood in line for a few places, each round for two seconds, and all others behind them.
+func TestOneAddressDoesNotHoldUpTheLine(t *testing.T) {
+	for _, ip := range []string{"10.0.0.1", "10.0.0.2"} { // the second is a neighbour behind the same NAT
+		synctest.Test(t, func(t *testing.T) {
+			b := newBench(t, Config{Max: 10, PerIP: 1000, Wait: true})
+			defer b.ln.Close()
+			begun := time.Now()
+			for range 200 {
+				client, server := net.Pipe()
+				defer client.Close()
+				b.port.in <- from{server, "10.0.0.2"}
+			}
+			late := b.dial(ip)
+			defer late.Close()
+			if _, err := late.Write([]byte("x")); err != nil {
+				t.Fatal(err)
+			}
+			if waited := time.Since(begun); waited > 4*muteFor {
+				t.Errorf("%s is served after %v", ip, waited)
+			}
+		})
+	}
+}
+
+// Slow clients of one address keep their places while others wait: beside a few silent ones, and some time after many.
+func TestSlowClientsOfOneAddressKeepTheirPlaces(t *testing.T) {
+	for silent, pause := range map[int]time.Duration{5: 0, 50: time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBench(t, Config{Max: 10, PerIP: 1000, Wait: true})
+			defer b.ln.Close()
+			for range silent {
+				defer b.dial("10.0.0.2").Close()
+			}
+			time.Sleep(pause)
+			var wg sync.WaitGroup
+			for i := range 60 {
+				c, server := net.Pipe()
+				placed := make(chan struct{})
+				b.port.in <- from{firstRead{server, sync.OnceFunc(func() { close(placed) })}, "10.0.0.2"}
+				wg.Go(func() {
+					defer c.Close()
+					<-placed
+					time.Sleep(muteFor / 2)
+					if !b.served(c) {
+						t.Errorf("after %d silent ones, client %d has lost its place", silent, i)
+					}
+				})
+			}
+			wg.Wait()
+		})
+	}
+}
+
+// firstRead tells when a connection has got a place.
+type firstRead struct {
+	net.Conn
+	tell func()
+}
+
+func (c firstRead) Read(b []byte) (int, error) {
+	c.tell()
+	return c.Conn.Read(b)
 }
