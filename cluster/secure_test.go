@@ -273,6 +273,18 @@ func TestChangeToCertificates(t *testing.T) {
 	}
 }
 
+// A member that has lost its cluster.pem speaks plain text. Why it is refused says what brings it back.
+func TestPlainTextIsRefusedWithAdvice(t *testing.T) {
+	a := start(t, "a", func(c *Config) { c.Keys = keysOf(t, "a") })
+	dialer, here := net.Pipe()
+	defer dialer.Close()
+	defer here.Close()
+	go func() { _, _ = dialer.Write([]byte{kindRPC}) }()
+	if _, _, _, err := a.handshake(here); err == nil || !strings.Contains(err.Error(), "barnabas cluster token --for") {
+		t.Error(err)
+	}
+}
+
 // What was taken once is closed when it would not be taken any more: a thief does not stay because he is connected.
 func TestRecheck(t *testing.T) {
 	var gone atomic.Bool

@@ -429,7 +429,18 @@ func TestTokensTakeNobodysName(t *testing.T) {
 	if err := os.Remove(filepath.Join(two.Property("log.dirs"), "cluster.pem")); err != nil {
 		t.Fatal(err)
 	}
-	two.Start() // with the token by which it has joined
+	joined := two.Property("barnabas.token")
+	two.Configure(map[string]string{"barnabas.token": ""})
+	two.Start()
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if err := ready(two); err == nil || !strings.Contains(err.Error(), "barnabas cluster token --for "+directory) {
+			return fmt.Errorf("/readyz of a member without its certificate: %w", err)
+		}
+		return nil
+	})
+	two.Kill()
+	two.Configure(map[string]string{"barnabas.token": joined})
+	two.Start()
 	says(t, two, "barnabas cluster token --for "+directory)
 	two.Kill()
 	if _, err := verb(t, "", "cluster", "token", "--for", "7", "-a", one.Admin); err == nil {

@@ -189,7 +189,12 @@ func (n *node) cutOff(ctx context.Context) string {
 		}
 	}
 	if gone != nil {
-		return fmt.Sprintf("; of %d voters these do not answer: %s (if they have moved, start this node with --join and the address of one of them)", voters, strings.Join(gone, ", "))
+		advice := "if they have moved, start this node with --join and the address of one of them"
+		if n.member && n.cluster.Keys() == nil { // it cannot tell whether they have certificates: they close its connections without a word
+			advice = fmt.Sprintf("this node has no cluster.pem: if they have one, start it once with --token and what `barnabas cluster token --for %s` prints there; if they have none, and %s",
+				n.dir.Directory, advice)
+		}
+		return fmt.Sprintf("; of %d voters these do not answer: %s (%s)", voters, strings.Join(gone, ", "), advice)
 	}
 	if found, why := n.reached(ctx); !found && why != "" {
 		return "; " + why
