@@ -3,7 +3,6 @@ package node
 import (
 	"time"
 
-	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/groupcoord/coordinator"
@@ -18,7 +17,7 @@ func (n *node) newCoordinator() core.Coordinator {
 	cfg := groupsConfig(n.cfg.Groups, n.cfg.Topics.MaxMetadataBytes)
 	cfg.Fetching, cfg.Silence = n.fetching, n.controller.Silence
 	if n.authorizer != nil {
-		cfg.Sees, cfg.SeesWithoutLogin = n.sees, n.seesWithoutLogin
+		cfg.Sees = n.sees
 	}
 	return coordinator.New(cfg)
 }
@@ -31,15 +30,6 @@ func (n *node) sees(v *state.View, who acl.Client) func(topic string) bool {
 	}
 	rules := a.Rules(v)
 	return func(topic string) bool { return a.Allowed(rules, who, acl.Describe, acl.Topic, topic) }
-}
-
-// seesWithoutLogin is core.Config's.
-func (n *node) seesWithoutLogin(v *state.View, group, host string) func(topic string) bool {
-	who := acl.Client{Principal: authorizer.Anonymous, Host: host}
-	if !n.authorizer.Allowed(n.authorizer.Rules(v), who, acl.Read, acl.Group, group) {
-		return nil
-	}
-	return n.sees(v, who)
 }
 
 // fetching is who fetches a partition, or did, as the brokers have reported it to this node, which leads.

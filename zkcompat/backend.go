@@ -77,6 +77,7 @@ type Write struct {
 	TTL                   int64           // milliseconds
 	NoEphemeral           bool            // of a delete: one that ends with a session is not deleted
 	Judged                *statepb.Judged // the list of a znode that allows it; nil: it does not depend on one
+	Principal             string          // who was allowed to make it
 }
 
 // Result is what became of a write. With a Code the other fields but Index mean nothing.

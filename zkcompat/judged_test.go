@@ -313,3 +313,37 @@ func TestFiltersPassTheCoordinator(t *testing.T) {
 		t.Errorf("two in a transaction: %v", got)
 	}
 }
+
+// The coordinator goes by the rights of who wrote a topic filter. Else a member could borrow those of another by writing into its registration.
+func TestFiltersSayWhoWroteThem(t *testing.T) {
+	filter := []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)
+	for _, level := range []uint32{state.WriterLevel - 1, state.WriterLevel} {
+		f := newFold(t, 1).raise(t, level)
+		b := f.backend(t)
+		g := guard(t, b, b, withUsers)
+		g.make("/consumers/g/ids", "")
+		g.grant(group(acl.Read))
+		want := func(path, principal string) {
+			t.Helper()
+			z, _ := f.view().Znode(path)
+			if level < state.WriterLevel || principal == "" {
+				if z.Writer != nil {
+					t.Errorf("level %d: %s was written by %v", level, path, z.Writer)
+				}
+			} else if z.Writer == nil || *z.Writer != (state.Writer{Principal: principal, Host: "127.0.0.1"}) {
+				t.Errorf("%s was written by %v, want %s", path, z.Writer, principal)
+			}
+		}
+		const alone, inMulti = "/consumers/g/ids/a", "/consumers/g/ids/b"
+		c, root := session(t, g.closed), session(t, g.closed)
+		root.logIn("root", "r")
+		root.must(jute.OpCreate, createReq(alone, filter, jute.FlagEphemeral))
+		want(alone, "User:root")
+		root.wantMulti(nil, jute.Part{Op: jute.OpCreate, Record: createReq(inMulti, filter, jute.FlagEphemeral)})
+		want(inMulti, "User:root")
+		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: filter, Version: -1})
+		want(alone, "User:ANONYMOUS")
+		c.must(jute.OpSetData, &jute.SetDataRequest{Path: alone, Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static"}`), Version: -1})
+		want(alone, "")
+	}
+}

@@ -255,7 +255,7 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 		r := &statepb.Result{Code: plan.Code, Text: plan.Text, Index: uint64(v.Index())}
 		if plan.Command != nil {
 			if w.Judged != nil && v.State().Level() >= state.JudgedLevel {
-				plan.Command.Judged, plan.Command.Level = w.Judged, state.JudgedLevel
+				plan.Command.Judged, plan.Command.Level = w.Judged, max(plan.Command.Level, state.JudgedLevel)
 			}
 			var err error
 			if r, err = b.carryOut(ctx, c, plan); err != nil {
@@ -336,9 +336,9 @@ func (b *StateBackend) limit(v *state.View, c *statepb.Command) {
 	}
 	switch body := c.GetBody().(type) {
 	case *statepb.Command_CreateZnode:
-		body.CreateZnode.Quota, c.Level = true, state.ZnodeQuotasLevel
+		body.CreateZnode.Quota, c.Level = true, max(c.Level, state.ZnodeQuotasLevel)
 	case *statepb.Command_SetZnode:
-		body.SetZnode.Quota, c.Level = true, state.ZnodeQuotasLevel
+		body.SetZnode.Quota, c.Level = true, max(c.Level, state.ZnodeQuotasLevel)
 	}
 }
 
@@ -411,7 +411,7 @@ func (b *StateBackend) carryOut(ctx context.Context, c Caller, plan ztree.Plan) 
 
 func planned(w Write) ztree.Write {
 	out := ztree.Write{Path: w.Path, Data: w.Data, Version: w.Version, Ephemeral: w.Ephemeral, Sequential: w.Sequential,
-		Container: w.Container, TTL: w.TTL, NoEphemeral: w.NoEphemeral}
+		Container: w.Container, TTL: w.TTL, NoEphemeral: w.NoEphemeral, Principal: w.Principal}
 	switch w.Op {
 	case jute.OpCreate:
 		out.Op = ztree.OpCreate

@@ -254,6 +254,7 @@ func (e *examiner) checkNewPath(now Tree, w *Write) jute.Code {
 func (e *examiner) judge(now Tree, w *Write) jute.Code {
 	path := w.named()
 	if e.may(now, w.access(), path) {
+		w.Principal = e.by.Principal
 		if !e.by.Exempt {
 			w.Judged = ztree.New(now.State()).Judged(w.access(), path)
 		}

@@ -127,16 +127,18 @@ func TestCostOfOldConsumersTellsNothingOfHiddenTopics(t *testing.T) {
 	}
 }
 
-// hide has an authorizer keep topics from the consumers by ZooKeeper, who have logged in or not.
-func (w *mixedGroup) hide(loggedIn bool, topics ...string) {
+// hide has an authorizer keep topics from the consumers by ZooKeeper. Their registrations say who they are, or not, as below state.WriterLevel.
+func (w *mixedGroup) hide(known bool, topics ...string) {
 	w.hidden = map[string]bool{}
 	for _, t := range topics {
 		w.hidden[t] = true
 	}
-	w.cfg.Sees = func(*state.View, acl.Client) func(string) bool { return topicfilter.All }
-	w.cfg.SeesWithoutLogin = func(*state.View, string, string) func(string) bool {
-		if loggedIn {
-			return nil
+	if known {
+		w.principal = "User:old"
+	}
+	w.cfg.Sees = func(_ *state.View, who acl.Client) func(string) bool {
+		if who != (acl.Client{Principal: "User:old", Host: "10.0.0.1"}) {
+			return topicfilter.All
 		}
 		return func(topic string) bool { return !w.hidden[topic] }
 	}
@@ -146,10 +148,10 @@ func (w *mixedGroup) hide(loggedIn bool, topics ...string) {
 // An old consumer fails at a placeholder with a topic that it may not see, and would learn its name. Round-robin deals otherwise with such a topic, too.
 func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 	for _, deals := range predict.AnyAssignor.List() {
-		for _, loggedIn := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s, logged in %t", deals, loggedIn), func(t *testing.T) {
+		for _, known := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, known %t", deals, known), func(t *testing.T) {
 				w := newMixedGroup(t)
-				w.hide(loggedIn, "a-secret", "z-secret")
+				w.hide(known, "a-secret", "z-secret")
 				for _, name := range []string{"a-secret", "open", "z-secret"} {
 					w.topic(name, 7)
 				}
@@ -158,7 +160,7 @@ func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 				old.start()
 				w.pass(3 * time.Second)
 				m := w.consumer("M1", "open")
-				if !loggedIn { // else all members need the same rights
+				if known { // else all members need the same rights
 					m.topics = append(m.topics, "z-secret")
 				}
 				m.start()
@@ -171,10 +173,10 @@ func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 	}
 }
 
-// A topic that the old consumers may see no more goes to the members that do.
+// A topic that the old consumers may see no more goes to the members that do, though its directory of owners stays. A new coordinator knows who they are.
 func TestMixedGroupsFollowTheRights(t *testing.T) {
 	w := newMixedGroup(t)
-	w.hide(false)
+	w.hide(true)
 	w.topic("open", 2)
 	w.topic("small", 1) // the old consumer has it all
 	old := w.add("g_x", state.DialectJVM, "~.*")
@@ -182,6 +184,7 @@ func TestMixedGroupsFollowTheRights(t *testing.T) {
 	w.pass(3 * time.Second)
 	w.consumer("M1", "open", "small").start()
 	w.pass(20 * time.Second)
+	w.failover()
 	w.hidden["small"] = true
 	old.release([]id.TopicPartition{{Topic: "small"}})
 	for _, path := range []string{"/kafka-acl", "/kafka-acl/Topic"} {
@@ -195,7 +198,7 @@ func TestMixedGroupsFollowTheRights(t *testing.T) {
 func TestHistoryNamesNoHiddenTopic(t *testing.T) {
 	w := newMixedGroup(t)
 	w.check = func() {}
-	w.hide(false, "a-secret")
+	w.hide(true, "a-secret")
 	w.topic("a-secret", 1)
 	w.topic("open", 30)
 	old := w.add("g_x", state.DialectJVM, "~.*")

@@ -137,8 +137,16 @@ func (c *sharing) keyOf(group string, modern map[string]int) planKey {
 func (m *plan) compute(c *sharing, group string) {
 	row := m.key.legacy
 	shown := row != nil && row.Number > 0 && !row.Withdrawn && len(row.Members) > 0
+	var raw []predict.Consumer
+	var nodes []*state.Znode
+	c.View.Members(group, func(memberID string, z *state.Znode) bool {
+		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // others are never shown
+			raw, nodes = append(raw, predict.Consumer{ID: memberID, Registration: reg}), append(nodes, z)
+		}
+		return true
+	})
 	var names []string
-	counts, seen := map[string][]int32{}, c.seenByConsumers(group, m.readers)
+	counts, seen := map[string][]int32{}, c.seenBy(nodes, group, m.readers)
 	c.View.Topics(func(t *state.Topic) bool {
 		if !state.InternalTopic(t.Name) {
 			if seen(t.Name) {
@@ -148,17 +156,10 @@ func (m *plan) compute(c *sharing, group string) {
 		}
 		return true
 	})
-	var raw []predict.Consumer
-	c.View.Members(group, func(memberID string, z *state.Znode) bool {
-		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // others are never shown
-			raw = append(raw, predict.Consumer{ID: memberID, Registration: reg})
-		}
-		return true
-	})
 	var err error
 	m.assignors = predict.AssignorsOf(row)
 	if shown {
-		err = m.computeNow(c, group, names, seen)
+		err = m.computeNow(c, group, names)
 	}
 	if !shown || !slices.ContainsFunc(raw, func(r predict.Consumer) bool { return row.Shows(r.ID) != nil }) {
 		m.assignors = predict.AnyAssignor // of the next ones nobody has seen a claim
@@ -172,26 +173,19 @@ func (m *plan) compute(c *sharing, group string) {
 	}
 }
 
-// seenByConsumers tells which topics the filters of a group's consumers by ZooKeeper can mean. Placeholders must have no others: a consumer fails at a
-// topic that it may not see. Who a consumer is, only its node knows. If it can be in the group without a login, it is taken to have none. Else it is taken
-// to see what the group reads.
-func (c *sharing) seenByConsumers(group string, readers map[string]int) func(topic string) bool {
-	if c.Config.SeesWithoutLogin == nil {
+// seenBy tells which topics the filters of some registrations can mean: those that their writers may see. Placeholders must have no others, since a
+// consumer fails at a topic that it may not see. If no writer is known, they are taken to see what the group reads.
+func (c *sharing) seenBy(registrations []*state.Znode, group string, readers map[string]int) func(topic string) bool {
+	if c.Config.Sees == nil {
 		return func(string) bool { return true }
 	}
-	byHost := map[string]func(string) bool{}
-	c.View.Members(group, func(memberID string, z *state.Znode) bool {
-		if reg, ok := c.zookeeper.Registration(group, memberID, z); !ok || reg.Pattern == "static" {
-			return true
+	byWriter := map[state.Writer]func(string) bool{}
+	for _, z := range registrations {
+		if w := z.Writer; w != nil && byWriter[*w] == nil {
+			byWriter[*w] = c.Config.Sees.OfWriter(c.View, *w)
 		}
-		if s, ok := c.View.Session(z.Stat.Session()); ok && byHost[s.Host] == nil {
-			if sees := c.Config.SeesWithoutLogin(c.View, group, s.Host); sees != nil {
-				byHost[s.Host] = sees
-			}
-		}
-		return true
-	})
-	if sights := slices.Collect(maps.Values(byHost)); len(sights) > 0 {
+	}
+	if sights := slices.Collect(maps.Values(byWriter)); len(sights) > 0 {
 		return func(topic string) bool {
 			return slices.ContainsFunc(sights, func(sees func(string) bool) bool { return sees(topic) })
 		}
@@ -203,15 +197,17 @@ func (c *sharing) seenByConsumers(group string, readers map[string]int) func(top
 }
 
 // computeNow is for the list of members that is published. It also learns which assignor the consumers use.
-func (m *plan) computeNow(c *sharing, group string, names []string, seen func(topic string) bool) error {
+func (m *plan) computeNow(c *sharing, group string, names []string) error {
 	row := m.key.legacy
 	var all []predict.Consumer
+	var nodes []*state.Znode
 	for _, s := range row.Members {
 		if reg, ok := c.zookeeper.Shown(group, s); ok {
-			all = append(all, predict.Consumer{ID: s.ID, Registration: reg})
+			all, nodes = append(all, predict.Consumer{ID: s.ID, Registration: reg}), append(nodes, &s.Node)
 		}
 	}
 	if row.AllTopics {
+		seen := c.seenBy(nodes, group, m.readers)
 		names = slices.DeleteFunc(slices.Clone(row.All), func(topic string) bool { return !seen(topic) })
 	}
 	counts := map[string][]int32{}

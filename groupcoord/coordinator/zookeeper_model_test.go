@@ -25,14 +25,15 @@ import (
 // what ztree shows them, and are told of changes by watches as zkcompat fires them.
 type zkGroup struct {
 	*stage
-	members  []*zkMember
-	fetching []core.Fetcher
-	events   int // sent to members
-	failures int // attempts that failed
-	gaveUp   []string
-	check    func()
-	gone     []core.RequestID
-	hidden   map[string]bool // topics that members may not see
+	members   []*zkMember
+	fetching  []core.Fetcher
+	events    int // sent to members
+	failures  int // attempts that failed
+	gaveUp    []string
+	check     func()
+	gone      []core.RequestID
+	hidden    map[string]bool // topics that members may not see
+	principal string          // that their registrations name
 }
 
 type act int
@@ -173,7 +174,7 @@ func (m *zkMember) start() {
 		m.ask(&pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: path, Data: []byte(m.registration()), Version: -1}}})
 		return
 	}
-	m.ask(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte(m.registration()), Ephemeral: true}}})
+	m.ask(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path, Data: []byte(m.registration()), Ephemeral: true, Principal: p.principal}}})
 }
 
 func (m *zkMember) ask(c *pb.Command) {

@@ -97,9 +97,6 @@ type Config struct {
 	MaxSession   time.Duration // group.max.session.timeout.ms; default 30 min
 	MaxSize      int           // group.max.size; default no limit
 	Sees         Sight
-	// SeesWithoutLogin tells which topics a consumer by ZooKeeper at an address may see if it has not logged in; it returns nil if it cannot be in the
-	// group then. It is set where Sees is.
-	SeesWithoutLogin func(v *state.View, group, host string) func(topic string) bool
 
 	// Of groups that the coordinator assigns (KIP-848).
 	ConsumerHeartbeat time.Duration // group.consumer.heartbeat.interval.ms; default 1 s (Kafka: 5 s), so that a change reaches all in about that
@@ -135,9 +132,13 @@ type Config struct {
 	OffsetsCheck     time.Duration // offsets.retention.check.interval.ms; default 10 min
 }
 
-// Sight tells which topics a client may see, by the lists of a view, which it looks up once; nil: everybody sees all. Nobody here knows who a
-// consumer by ZooKeeper is.
+// Sight tells which topics a client may see, by the lists of a view, which it looks up once; nil: everybody sees all.
 type Sight func(v *state.View, who acl.Client) func(topic string) bool
+
+// OfWriter is what a consumer by ZooKeeper sees, by its registration.
+func (s Sight) OfWriter(v *state.View, w state.Writer) func(topic string) bool {
+	return s.Of(v, acl.Client{Principal: w.Principal, Host: w.Host})
+}
 
 // Of is what a client sees. A member that joined before members had a principal sees all.
 func (s Sight) Of(v *state.View, who acl.Client) func(topic string) bool {

@@ -209,6 +209,9 @@ func (z *Znode) Size() int {
 	for _, a := range z.ACL {
 		size += 40 + len(a.Scheme) + len(a.ID)
 	}
+	if w := z.Writer; w != nil {
+		size += 32 + len(w.Principal) + len(w.Host)
+	}
 	return size
 }
 
@@ -295,7 +298,7 @@ func (s *State) createZnode(session int64, c *statepb.CreateZnode) *statepb.Resu
 			return r
 		}
 	}
-	z := &Znode{Data: c.Data, Null: c.Null, ACL: fromACL(c.Acl)}
+	z := &Znode{Data: c.Data, Null: c.Null, ACL: fromACL(c.Acl), Writer: s.writer(session, c.Principal)}
 	s.describe(p, z, session)
 	owner := int64(0)
 	switch {
@@ -315,6 +318,18 @@ func (s *State) createZnode(session int64, c *statepb.CreateZnode) *statepb.Resu
 	s.addNode(path, z, zx, owner)
 	s.beginUsage(path)
 	return &statepb.Result{Zxid: int64(zx), Path: path, Stat: z.stat()}
+}
+
+// writer is nil for a command that names nobody.
+func (s *State) writer(session int64, principal string) *Writer {
+	if principal == "" {
+		return nil
+	}
+	w := &Writer{Principal: principal}
+	if ses, ok := s.sessions.get(keyU64(uint64(session))); ok {
+		w.Host = ses.Host
+	}
+	return w
 }
 
 func (s *State) exists(path string) bool {
@@ -381,6 +396,7 @@ func (s *State) setZnode(session int64, c *statepb.SetZnode) *statepb.Result {
 	}
 	z := *old
 	z.Data, z.Null = c.Data, c.Null
+	z.Writer = s.writer(session, c.Principal)
 	s.describe(p, &z, z.Stat.EphemeralOwner)
 	zx := s.zxid()
 	s.touch(&z, c.Path, zx)

@@ -81,6 +81,29 @@ type Znode struct {
 	Partition int32
 	// WrittenMs is when the data of a node with a time to live were written, by the cluster clock.
 	WrittenMs int64
+	// Writer is known of a registration with a topic filter, from WriterLevel on.
+	Writer *Writer
+}
+
+// Writer is the client that gave a node its data, as Kafka's access control lists know him.
+type Writer struct{ Principal, Host string }
+
+func (w *Writer) encode(e *enc) {
+	e.str(1, w.Principal)
+	e.str(2, w.Host)
+}
+
+func (w *Writer) decode(d *dec) {
+	for d.next() {
+		switch d.num {
+		case 1:
+			w.Principal = d.str()
+		case 2:
+			w.Host = d.str()
+		default:
+			d.unknown()
+		}
+	}
 }
 
 func (z *Znode) encode(e *enc) {
@@ -93,6 +116,9 @@ func (z *Znode) encode(e *enc) {
 	e.u64(5, uint64(z.Dialect))
 	e.i64(6, int64(z.Partition))
 	e.i64(7, z.WrittenMs)
+	if z.Writer != nil {
+		e.sub(8, z.Writer.encode)
+	}
 }
 
 func (z *Znode) decode(d *dec) {
@@ -129,6 +155,9 @@ func (z *Znode) decode(d *dec) {
 			z.Partition = d.i32()
 		case 7:
 			z.WrittenMs = d.i64()
+		case 8:
+			z.Writer = new(Writer)
+			d.sub(z.Writer.decode)
 		default:
 			d.unknown()
 		}

@@ -86,7 +86,9 @@ const (
 	ProvedTokenLevel = 4
 	// CommitterLevel has an offset name a consumer by ZooKeeper by the ClientKey of its id.
 	CommitterLevel = 4
-	newestLevel    = 4
+	// WriterLevel has a registration with a topic filter say who wrote it.
+	WriterLevel = 4
+	newestLevel = 4
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.

@@ -37,8 +37,9 @@ type Write struct {
 	Version               int32 // -1: any
 	Ephemeral, Sequential bool
 	Container             bool
-	TTL                   int64 // milliseconds; 0: it stays
-	NoEphemeral           bool  // of a delete: one that ends with a session is refused
+	TTL                   int64  // milliseconds; 0: it stays
+	NoEphemeral           bool   // of a delete: one that ends with a session is refused
+	Principal             string // of the client
 }
 
 // odd tells whether a new node is none that Kafka makes of what it keeps in ZooKeeper.
@@ -134,21 +135,33 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 			return v.planProjected(w)
 		}
 	case state.PathMember:
-		plan := planFree(w)
-		// With data it is a join. kafka-node creates without and sets the data only after the reply.
-		plan.Coordinator = !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
-		if !plan.Coordinator && w.Op == OpCreate {
-			if reg, ok := state.ParseRegistration(w.Data); ok && reg.Pattern != "static" { // the coordinator asks for its room
-				return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
-			}
-		}
-		return plan
+		return v.planMember(w)
 	case state.PathOwner:
 		if w.Op == OpCreate && !w.Sequential {
 			return planClaim(w, p)
 		}
 	}
 	return planFree(w)
+}
+
+// planMember is a write of a consumer's registration.
+func (v View) planMember(w Write) Plan {
+	plan := planFree(w)
+	// With data it is a join. kafka-node creates without and sets the data only after the reply.
+	plan.Coordinator = !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
+	if reg, ok := state.ParseRegistration(w.Data); !ok || reg.Pattern == "static" {
+		return plan
+	}
+	switch c := plan.Command; {
+	case w.Op == OpCreate && !plan.Coordinator: // the coordinator asks for its room
+		return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
+	case v.s.Level() < state.WriterLevel:
+	case w.Op == OpCreate:
+		c.GetCreateZnode().Principal, c.Level = w.Principal, state.WriterLevel
+	case w.Op == OpSetData:
+		c.GetSetZnode().Principal, c.Level = w.Principal, state.WriterLevel
+	}
+	return plan
 }
 
 // planCheck is a check of any node.

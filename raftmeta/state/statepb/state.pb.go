@@ -3822,6 +3822,7 @@ type CreateZnode struct {
 	Container     bool                   `protobuf:"varint,8,opt,name=container,proto3" json:"container,omitempty"`      // 8 and 9: level 2
 	TtlMs         int64                  `protobuf:"varint,9,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // 0: it stays
 	Quota         bool                   `protobuf:"varint,10,opt,name=quota,proto3" json:"quota,omitempty"`             // refused where it would exceed a hard limit of ZooKeeper's quotas: level 2
+	Principal     string                 `protobuf:"bytes,11,opt,name=principal,proto3" json:"principal,omitempty"`      // who writes a registration with a topic filter: level 4
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3917,6 +3918,13 @@ func (x *CreateZnode) GetQuota() bool {
 		return x.Quota
 	}
 	return false
+}
+
+func (x *CreateZnode) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
 }
 
 type DeleteZnode struct {
@@ -4030,7 +4038,8 @@ type SetZnode struct {
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	Null          bool                   `protobuf:"varint,4,opt,name=null,proto3" json:"null,omitempty"`
 	Version       int32                  `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // -1: any
-	Quota         bool                   `protobuf:"varint,6,opt,name=quota,proto3" json:"quota,omitempty"`     // as CreateZnode's
+	Quota         bool                   `protobuf:"varint,6,opt,name=quota,proto3" json:"quota,omitempty"`     // 6 and 7: as CreateZnode's
+	Principal     string                 `protobuf:"bytes,7,opt,name=principal,proto3" json:"principal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4098,6 +4107,13 @@ func (x *SetZnode) GetQuota() bool {
 		return x.Quota
 	}
 	return false
+}
+
+func (x *SetZnode) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
 }
 
 type SetAcl struct {
@@ -7828,7 +7844,7 @@ const file_state_proto_rawDesc = "" +
 	"\x03Acl\x12\x14\n" +
 	"\x05perms\x18\x01 \x01(\x05R\x05perms\x12\x16\n" +
 	"\x06scheme\x18\x02 \x01(\tR\x06scheme\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\tR\x02id\"\xfc\x01\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"\x9a\x02\n" +
 	"\vCreateZnode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x12\n" +
@@ -7841,19 +7857,21 @@ const file_state_proto_rawDesc = "" +
 	"\tcontainer\x18\b \x01(\bR\tcontainer\x12\x15\n" +
 	"\x06ttl_ms\x18\t \x01(\x03R\x05ttlMs\x12\x14\n" +
 	"\x05quota\x18\n" +
-	" \x01(\bR\x05quota\"^\n" +
+	" \x01(\bR\x05quota\x12\x1c\n" +
+	"\tprincipal\x18\v \x01(\tR\tprincipal\"^\n" +
 	"\vDeleteZnode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x05R\aversion\x12!\n" +
 	"\fno_ephemeral\x18\x04 \x01(\bR\vnoEphemeral\"$\n" +
 	"\fRemoveUnused\x12\x14\n" +
-	"\x05paths\x18\x01 \x03(\tR\x05paths\"v\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\"\x94\x01\n" +
 	"\bSetZnode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x12\n" +
 	"\x04null\x18\x04 \x01(\bR\x04null\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x05R\aversion\x12\x14\n" +
-	"\x05quota\x18\x06 \x01(\bR\x05quota\"`\n" +
+	"\x05quota\x18\x06 \x01(\bR\x05quota\x12\x1c\n" +
+	"\tprincipal\x18\a \x01(\tR\tprincipal\"`\n" +
 	"\x06SetAcl\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12(\n" +
 	"\x03acl\x18\x03 \x03(\v2\x16.barnabas.state.v1.AclR\x03acl\x12\x18\n" +
