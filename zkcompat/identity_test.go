@@ -308,3 +308,26 @@ func TestMembersThatLoseTheirRight(t *testing.T) {
 	}
 	other.must(jute.OpSync, &jute.Path{Path: "/"})
 }
+
+// Consumers of 0.9 to 1.1 that log in close what they make to all others. A member that is gone must not keep out those who have Kafka's right.
+func TestMembersCannotCloseTheirGroup(t *testing.T) {
+	b := newFold(t, 1).backend(t)
+	g := guard(t, b, b, nil)
+	g.grant(group(acl.Read), topic(acl.Read))
+	first, second := session(t, g.closed), session(t, g.closed)
+	first.must(jute.OpAuth, &jute.AuthRequest{Scheme: "digest", Auth: []byte("x:y")})
+	closed := []jute.ACL{{Perms: jute.PermAll, Scheme: "auth"}}
+	for _, dir := range []string{"", "/ids", "/owners", "/owners/t", "/offsets", "/offsets/t"} {
+		first.must(jute.OpCreate, &jute.CreateRequest{Path: "/consumers/g" + dir, ACL: closed})
+		second.must(jute.OpGetChildren, &jute.PathWatch{Path: "/consumers/g" + dir})
+	}
+	for _, path := range []string{"/consumers/g/ids/m", "/consumers/g/owners/t/0"} {
+		second.must(jute.OpCreate, &jute.CreateRequest{Path: path, ACL: []jute.ACL{{Perms: jute.PermAll, Scheme: "ip", ID: "10.0.0.1"}}, Flags: jute.FlagEphemeral})
+		first.must(jute.OpGetData, &jute.PathWatch{Path: path})
+		second.must(jute.OpDelete, &jute.PathVersion{Path: path, Version: -1})
+	}
+	_, open := serve(t, b, nil)
+	if m, _ := session(t, open).call(jute.OpCreate, createReq("/consumers/g/ids/m", nil, jute.FlagEphemeral)); m.Err != jute.NoAuth {
+		t.Errorf("without an authorizer the list is all that guards the group: %v", m.Err)
+	}
+}

@@ -11,7 +11,7 @@ import (
 )
 
 // Kafka's access control lists rule the nodes that are Kafka's: an act needs the same right here as on the Kafka port. A node that is stored has a list of
-// its own as well, as in ZooKeeper. For all other nodes that one counts alone.
+// its own as well, as in ZooKeeper. For all other nodes that one counts alone. With an authorizer, the lists that members give to their group's nodes do not count.
 
 // Access is what somebody wants of a node.
 type Access uint8
@@ -54,7 +54,7 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		return false
 	case !Kafkas(path):
 		return v.permits(a, want, path)
-	case path != "/" && !v.permits(a, want, path):
+	case path != "/" && !listByMember(want, path) && !v.permits(a, want, path):
 		return false
 	case want == See: // who may make a node learns from the attempt whether there is one
 		return v.May(a, Read, path) || v.May(a, Create, path)
@@ -65,6 +65,14 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		}
 	}
 	return true
+}
+
+// listByMember says whether the list that rules an access is of a node that a group's consumers make and share. It would keep the others out, also after
+// its maker has lost his right.
+func listByMember(want Access, path string) bool {
+	at, _ := ruling(want, path)
+	kind := state.ParsePath(at).Kind
+	return kind == state.PathGroupDir || kind == state.PathMember || kind == state.PathOwner
 }
 
 // setsRootList says whether an access changes the list of the root, which rules the topmost znodes.
@@ -91,7 +99,7 @@ func (v View) Needs(want Access, path string) string {
 		all = append(all, strings.Join(some, " or "))
 	}
 	at, _ := ruling(want, path)
-	if n, ok := v.s.Znode(at); ok && len(n.ACL) > 0 {
+	if n, ok := v.s.Znode(at); ok && len(n.ACL) > 0 && !listByMember(want, path) {
 		all = append(all, byList)
 	}
 	return strings.Join(all, ", and ")
