@@ -74,12 +74,6 @@ func TestWorkGrowsWithTheGroup(t *testing.T) {
 func TestGroupsKeepLittleOfEachPartition(t *testing.T) {
 	const groups, partitions = 20, 5000
 	keepsLittle := func(what string, add func(group string)) {
-		heap := func() int {
-			var m runtime.MemStats
-			runtime.GC()
-			runtime.ReadMemStats(&m)
-			return int(m.HeapAlloc)
-		}
 		before := heap()
 		for i := range groups {
 			add(fmt.Sprint("g", i))
@@ -135,4 +129,33 @@ func TestFiltersAskForRoomAhead(t *testing.T) {
 	if has := p.s.View().ClientBytes(); has < most || has > most+most/2 {
 		t.Errorf("the metadata takes %d bytes, and may take %d", has, most)
 	}
+}
+
+// The coordinator remembers of each topic of a generation that it is read, and what is not claimed. That is weighed with the generation.
+func TestFiltersWeighWhatTheyTake(t *testing.T) {
+	const groups, topics = 40, 500
+	p := newZKGroup(t)
+	for i := range topics {
+		p.topic(fmt.Sprint("t", i), 1)
+	}
+	before, weighed := heap(), p.s.View().ClientBytes()
+	for i := range groups {
+		dir := state.GroupDir(fmt.Sprint("g", i))
+		for _, path := range []string{dir, dir + "/ids"} {
+			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: path}}})
+		}
+		p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir + "/ids/m", Data: []byte(`{"version":1,"subscription":{".*":1},"pattern":"white_list"}`)}}})
+	}
+	p.pass(time.Second)
+	takes, weighs := (heap()-before)/(groups*topics), (p.s.View().ClientBytes()-weighed)/(groups*topics)
+	if weighs == 0 || takes > 2*weighs {
+		t.Errorf("each topic of each group takes %d bytes, and weighs %d", takes, weighs)
+	}
+}
+
+func heap() int {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
 }

@@ -47,7 +47,8 @@ func (t *Transaction) size() int {
 // partitionSize is mostly that of the marker which will be due: a transaction ends without asking for room.
 func (t *Transaction) partitionSize() int { return rowSize/2 + len(t.ID) }
 
-const shownTopicSize = 40
+// shownTopicSize is mostly what the group coordinator remembers of the topic: that it is read, and what is not claimed.
+const shownTopicSize = 280
 
 // FilterSize is what a generation may weigh more because a member has a topic filter: it has all names, and the topics that are meant.
 func (v *View) FilterSize() (n int) {
