@@ -504,7 +504,7 @@ func (s *Server) makeRoom(ctx context.Context) {
 		case <-s.crowded:
 		}
 		for s.unsent.Load() > int64(s.cfg.MaxUnsent) {
-			if s.shed(); s.unsent.Load() > int64(s.cfg.MaxUnsent) && s.closeSlowest(false) {
+			if s.shed(); s.closeSlowest(s.cfg.MaxUnsent, false) {
 				continue
 			}
 			select {
@@ -518,15 +518,19 @@ func (s *Server) makeRoom(ctx context.Context) {
 
 // shed does not wait until clients have stalled: beyond four times MaxUnsent somebody has to go.
 func (s *Server) shed() {
-	for s.unsent.Load() > 4*int64(s.cfg.MaxUnsent) && s.closeSlowest(true) {
+	for s.closeSlowest(4*s.cfg.MaxUnsent, true) {
 	}
 }
 
 // stalled clients have taken nothing for so long, and give way to others.
 const stalled = time.Second
 
-// closeSlowest closes the stalled client that has the most to take. If none is stalled and it has to be somebody, it is the one of all that has the most.
-func (s *Server) closeSlowest(somebody bool) (closed bool) {
+// closeSlowest closes the stalled client that has the most to take, if all together have more than some bytes. If none is stalled and it has to be
+// somebody, it is the one of all that has the most.
+func (s *Server) closeSlowest(beyond int, somebody bool) (closed bool) {
+	if s.unsent.Load() <= int64(beyond) {
+		return false
+	}
 	var slowest *conn
 	most, now := 0, s.cfg.Clock.Boot()
 	look := func(all bool) {
@@ -541,10 +545,11 @@ func (s *Server) closeSlowest(somebody bool) (closed bool) {
 	if look(false); slowest == nil && somebody {
 		look(true)
 	}
-	if slowest != nil {
-		slowest.kill(fmt.Sprintf("it does not take %d bytes of answers and events", most))
+	if slowest == nil || s.unsent.Load() <= int64(beyond) { // the slowest may have been closed meanwhile: then this is an innocent one
+		return false
 	}
-	return slowest != nil
+	slowest.kill(fmt.Sprintf("it does not take %d bytes of answers and events", most))
+	return true
 }
 
 // shedRequests closes connections until all together have no more than MaxPending. Bytes count by how long they have waited: so neither one large request
@@ -564,7 +569,7 @@ func (s *Server) shedRequests() {
 				heaviest, most = c, weight
 			}
 		})
-		if heaviest == nil {
+		if heaviest == nil || s.pending.Load() <= int64(s.cfg.MaxPending) { // as in closeSlowest
 			return
 		}
 		heaviest.kill("many of its requests wait, and others need the memory")
