@@ -76,13 +76,17 @@ func (b *browser) forgive(text string) {
 // inBrowser runs an action; what says what for.
 func inBrowser[T any](b *browser, what string, a chromedp.Action[T]) T {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, browserLimit)
-	defer cancel()
-	got, err := chromedp.Run(ctx, a)
+	got, err := tryInBrowser(b, a)
 	if err != nil {
 		b.t.Fatalf("%s: %v", what, err)
 	}
 	return got
+}
+
+func tryInBrowser[T any](b *browser, a chromedp.Action[T]) (T, error) {
+	ctx, cancel := context.WithTimeout(b.ctx, browserLimit)
+	defer cancel()
+	return chromedp.Run(ctx, a)
 }
 
 // seen sets the window.
@@ -128,7 +132,10 @@ func (b *browser) shows(selector string, texts ...string) {
 // has says whether one element of a kind has all texts now.
 func (b *browser) has(selector string, texts ...string) error {
 	b.t.Helper()
-	all := inBrowser(b, "read "+selector, chromedp.Evaluate[[]string](fmt.Sprintf(`[...document.querySelectorAll(%q)].map(e => e.innerText.replace(/\s+/g, " "))`, selector)))
+	all, err := tryInBrowser(b, chromedp.Evaluate[[]string](fmt.Sprintf(`[...document.querySelectorAll(%q)].map(e => e.innerText.replace(/\s+/g, " "))`, selector)))
+	if err != nil { // as when the next page comes just now
+		return fmt.Errorf("read %s: %w", selector, err)
+	}
 	for _, text := range all {
 		if !slices.ContainsFunc(texts, func(want string) bool { return !strings.Contains(text, want) }) {
 			return nil
