@@ -467,13 +467,9 @@ func (s *Server) leaderHears(c *conn, within time.Duration) bool {
 	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= within
 }
 
-// sweep closes connections whose sessions the leader may be about to expire without this node knowing, so that their
-// clients move to a node that the leader hears.
-func (s *Server) sweep(ctx context.Context) {
-	if s.cfg.UngatedPings {
-		return
-	}
-	beat := clock.NewBeat(s.cfg.Clock, s.cfg.MinTimeout/20)
+// every calls f at each beat, until ctx ends.
+func (s *Server) every(ctx context.Context, period time.Duration, f func()) {
+	beat := clock.NewBeat(s.cfg.Clock, period)
 	defer beat.Stop()
 	for {
 		select {
@@ -482,8 +478,19 @@ func (s *Server) sweep(ctx context.Context) {
 		case <-beat.C:
 			beat.Next()
 		}
+		f()
+	}
+}
+
+// sweep closes connections whose sessions the leader may be about to expire without this node knowing, so that their
+// clients move to a node that the leader hears.
+func (s *Server) sweep(ctx context.Context) {
+	if s.cfg.UngatedPings {
+		return
+	}
+	s.every(ctx, s.cfg.MinTimeout/20, func() {
 		if s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) <= s.cfg.MinTimeout/3 {
-			continue
+			return
 		}
 		s.gate.RLock()
 		for _, c := range s.bySession {
@@ -492,7 +499,7 @@ func (s *Server) sweep(ctx context.Context) {
 			}
 		}
 		s.gate.RUnlock()
-	}
+	})
 }
 
 // makeRoom closes connections whose clients do not take what they are told, until all together have no more than MaxUnsent.

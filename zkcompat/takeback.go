@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
@@ -21,15 +20,7 @@ func (s *Server) takeBack(ctx context.Context) {
 	if s.cfg.Authorizer == nil {
 		return
 	}
-	beat := clock.NewBeat(s.cfg.Clock, takeBackEvery)
-	defer beat.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-beat.C:
-			beat.Next()
-		}
+	s.every(ctx, takeBackEvery, func() {
 		s.gate.RLock()
 		t, due := s.tree, []*conn(nil)
 		lists := uint64(t.State().ACLs()) + 1
@@ -47,7 +38,7 @@ func (s *Server) takeBack(ctx context.Context) {
 				c.judged.Store(0)
 			}
 		}
-	}
+	})
 }
 
 // introduced says whether the client has said who it is, if it ever will: it logs in before it asks for anything else.

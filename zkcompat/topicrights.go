@@ -4,33 +4,25 @@ import (
 	"context"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
-	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// followRights has clients told of the topics that changes of rights show and hide, from a tree on.
+// followRights tells clients when a change of rights shows or hides a topic. It begins with the rights of from.
 func (s *Server) followRights(ctx context.Context, from Tree) {
 	if s.cfg.Authorizer == nil {
 		return
 	}
-	told, beat := s.cfg.Authorizer.Rules(from.State()), clock.NewBeat(s.cfg.Clock, takeBackEvery)
-	defer beat.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-beat.C:
-			beat.Next()
-		}
+	told := s.cfg.Authorizer.Rules(from.State())
+	s.every(ctx, takeBackEvery, func() {
 		if rules := s.cfg.Authorizer.Rules(s.published().State()); rules != told {
 			s.tellOfTopics(told, rules)
 			told = rules
 		}
-	}
+	})
 }
 
-// tellOfTopics fires the watches on the list of topics of those who are shown another one by new rules. Consumers with a topic filter wait for that.
+// tellOfTopics fires a watch on the list of topics if the new rules change what its client sees. Consumers with a topic filter wait for that.
 func (s *Server) tellOfTopics(before, now *acl.Rules) {
 	const path = "/brokers/topics"
 	moved := map[acl.Client]bool{}
