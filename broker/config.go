@@ -44,8 +44,8 @@ type Config struct {
 	// Delegation is how clients get tokens to log in for others.
 	Delegation Delegation
 
-	// Secret returns what no client knows, and what is the same on as many nodes and for as long as can be. Salts for names that are no users are made of
-	// it. Where there is none, the Server has one of its own.
+	// Secret is the key for the salts of unknown users. No client may know it. It should be the same on all nodes, and not change.
+	// Without one, the Server makes its own.
 	Secret func() []byte
 
 	// OffsetsTopic is how __consumer_offsets is made when a client asks for it.

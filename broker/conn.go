@@ -385,7 +385,7 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 
 // room waits until the requests read ahead leave room for n more bytes; one request always has room.
 //
-// Where a login ends, a Produce waits for all requests before it but other such. One of them may be too late for the login, and then none behind it is answered.
+// If the login can expire, a Produce waits until earlier requests of other kinds are answered. One of them may come too late, and end the connection.
 func (c *conn) room(ctx context.Context, key int16, n int) error {
 	if _, ends := c.login.end(); key == produceKey && !ends {
 		return nil

@@ -119,11 +119,9 @@ func TestOneQuotaForManyConnections(t *testing.T) {
 	}
 }
 
-// Fetches that wait together were all answered, whatever the first of them had used.
-func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
-	f := start(t, nil)
-	f.meta.must(t, createT())
-	admin, c, req := f.dial(t), f.dial(t), fetchOne(4, "t", 0, 3_600_000, 1)
+// useUpQuotaDuring sends a fetch. While it waits its quota is used up, and then a record comes.
+func (f *fixture) useUpQuotaDuring(t *testing.T, admin, c *client, req kmsg.Request) {
+	t.Helper()
 	setQuota(admin, quotaClient, "greedy", quota.Consumed, 1000)
 	c.corr++
 	c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, req, c.corr))
@@ -134,6 +132,14 @@ func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
 	})
 	f.throttle.take(quota.Consumed, &call{clientID: "greedy"}, 1e6) // as by another connection
 	produced1(admin, produceOne(8, -1, "t", 0, batch(t, "x")))
+}
+
+// Fetches that wait together were all answered, whatever the first of them had used.
+func TestQuotaIsUsedUpWhileAFetchWaits(t *testing.T) {
+	f := start(t, nil)
+	f.meta.must(t, createT())
+	admin, c, req := f.dial(t), f.dial(t), fetchOne(4, "t", 0, 3_600_000, 1)
+	f.useUpQuotaDuring(t, admin, c, req)
 	resp := c.receive(req).(*kmsg.FetchResponse)
 	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.RecordBatches) > 0 || resp.ThrottleMillis == 0 {
 		t.Errorf("%+v, and a rest of %d ms", p, resp.ThrottleMillis)
@@ -145,17 +151,8 @@ func TestQuotaIsUsedUpWhileAShareFetchWaits(t *testing.T) {
 	f := start(t, nil)
 	f.raiseLevel(t)
 	admin, c, req := f.dial(t), f.dial(t), f.shareGroup(t)
-	setQuota(admin, quotaClient, "greedy", quota.Consumed, 1000)
 	req.MaxWaitMillis = 3_600_000
-	c.corr++
-	c.write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("greedy")).AppendRequest(nil, req, c.corr))
-	waitFor(t, func() bool {
-		f.parts.mu.Lock()
-		defer f.parts.mu.Unlock()
-		return f.parts.last.MaxWait > 0
-	})
-	f.throttle.take(quota.Consumed, &call{clientID: "greedy"}, 1e6) // as by another connection
-	produced1(admin, produceOne(8, -1, "t", 0, batch(t, "x")))
+	f.useUpQuotaDuring(t, admin, c, req)
 	resp := c.receive(req).(*kmsg.ShareFetchResponse)
 	if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.Records) > 0 || len(p.AcquiredRecords) > 0 || resp.ThrottleMillis == 0 {
 		t.Fatalf("%+v, and a rest of %d ms", p, resp.ThrottleMillis)
