@@ -16,9 +16,11 @@ const verifyHelp = `Put clients of every kind on a cluster for some time, and ju
 
 Idempotent and transactional producers write; groups by each protocol read; offsets are committed and fetched; a topic is
 compacted, and others are made and deleted. With --zookeeper an old consumer group reads too, and znodes are written
-and watched. Meanwhile brokers may be killed, frozen, cut off or upgraded, by
-you or by chance. At the end the cluster must be well again: then everything that was acknowledged must be there, once and in order, and
-every group must have received it. The cluster may be barnabas or Apache Kafka.
+and watched. Meanwhile brokers may be killed, frozen, cut off or upgraded, by you or by chance.
+
+At the end the cluster must be well again. Then each kind of client must go on. Everything that was acknowledged must be
+there, once and in order, and every group must have received it. One more producer has acks=1: what it loses is only counted.
+The cluster may be barnabas or Apache Kafka.
 
 Topics and groups are named verify-SEED-..., and removed when all is well. Exit code 1: a promise was broken.`
 

@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	commitClients = 2
-	commitTurns   = 500 // for one group; then the next one begins, so that each history is judged quickly
-	noOffset      = int64(-1)
+	commitTurns = 500 // for one group; then the next one begins, so that each history is judged quickly
+	noOffset    = int64(-1)
 )
 
 // commits are the histories of OffsetCommit and OffsetFetch for one partition, by group.
@@ -58,38 +57,53 @@ func (c *commits) note(group string, op porcupine.Operation) {
 	c.history[group] = append(c.history[group], op)
 }
 
-// startCommits starts clients that are members of no group, as simple consumers are.
+// startCommits starts two clients that are members of no group, as simple consumers are. When the coordinator is silent, one looks for the next.
+// The other keeps asking: it is the first whom a frozen coordinator answers when it wakes up.
 func (r *Run) startCommits() error {
 	r.commits.history = map[string][]porcupine.Operation{}
-	for range commitClients {
+	succeeded := r.progress.expect("commits of offsets")
+	open := func() (*kgo.Client, error) {
 		// No retries: a repeated commit may happen twice. No newer versions: they need topic ids.
-		client, err := r.newClient(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_6_0()))
+		return r.newClient(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_6_0()))
+	}
+	for _, looksAgain := range []bool{true, false} {
+		client, err := open()
 		if err != nil {
 			return err
 		}
 		r.writers.wg.Go(func() {
-			defer client.Close()
-			for admin := kadm.NewClient(client); pause(r.writers.ctx, r.paced(20)); {
-				offset := r.commits.next()
-				group := fmt.Sprint(r.name, "-offsets-", offset/commitTurns)
-				ctx, cancel := context.WithTimeout(r.writers.ctx, 5*time.Second)
-				r.fetchOffset(ctx, admin, group)
-				r.commitOffset(ctx, admin, group, offset)
-				cancel()
+			for pause(r.writers.ctx, r.paced(20)) {
+				if r.fetchAndCommit(kadm.NewClient(client)) {
+					succeeded()
+				} else if looksAgain {
+					client.Close()
+					client, _ = open() // the options were taken before
+				}
 			}
+			client.Close()
 		})
 	}
 	return nil
 }
 
-func (r *Run) commitOffset(ctx context.Context, admin *kadm.Client, group string, offset int64) {
+func (r *Run) fetchAndCommit(admin *kadm.Client) (done bool) {
+	offset := r.commits.next()
+	group := fmt.Sprint(r.name, "-offsets-", offset/commitTurns)
+	ctx, cancel := context.WithTimeout(r.writers.ctx, 5*time.Second)
+	defer cancel()
+	r.fetchOffset(ctx, admin, group)
+	return r.commitOffset(ctx, admin, group, offset)
+}
+
+func (r *Run) commitOffset(ctx context.Context, admin *kadm.Client, group string, offset int64) (done bool) {
 	op := porcupine.Operation{Input: offset, Call: r.sinceStart(), Return: math.MaxInt64}
 	var one kadm.Offsets
 	one.AddOffset(r.records, 0, offset, -1)
-	if admin.CommitAllOffsets(ctx, group, one) == nil {
+	if done = admin.CommitAllOffsets(ctx, group, one) == nil; done {
 		op.Return = r.sinceStart()
 	}
 	r.commits.note(group, op)
+	return done
 }
 
 func (r *Run) fetchOffset(ctx context.Context, admin *kadm.Client, group string) {

@@ -17,8 +17,9 @@ const members = 2
 
 // group is a group of consumers. Together they receive every record at least once.
 type group struct {
-	name     string
-	received *check.Received
+	name      string
+	received  *check.Received
+	succeeded func()
 
 	mu    sync.Mutex
 	reads []check.Written // of transactions
@@ -32,6 +33,7 @@ func (g *group) committed() []check.Written {
 
 func (r *Run) newGroup(kind string) *group {
 	g := &group{name: r.name + "-" + kind, received: check.NewReceived(r.name + "-" + kind)}
+	g.succeeded = r.progress.expect("the consumers of group " + g.name)
 	r.groups = append(r.groups, g)
 	return g
 }
@@ -122,6 +124,7 @@ func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
 
 func (r *Run) receive(g *group, name string, order *check.ReadOrder, rec *kgo.Record) {
 	r.ledger.got(1)
+	g.succeeded()
 	if rec.Topic != r.records {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -141,6 +144,7 @@ func (r *Run) startOldMember(g *group, id string) error {
 		return zkconsumer.New(zkconsumer.Config{ZooKeeper: r.o.ZooKeeper, Group: g.name, Topics: map[string]int{r.records: 1}, ID: id, FromStart: true,
 			AutoCommitInterval: time.Second, Log: r.o.Log, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
 				r.ledger.got(1)
+				g.succeeded()
 				g.received.Add(recordOf(g.name+"-"+id, rec))
 				return nil
 			}})

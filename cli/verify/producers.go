@@ -90,11 +90,13 @@ func (r *Run) startTransactions() error {
 		client.Close()
 		return nil
 	}
-	random := r.random(name)
+	random, succeeded := r.random(name), r.progress.expect("transactions")
 	r.writers.wg.Go(func() {
 		for i := 0; r.writers.ctx.Err() == nil; i++ {
 			transaction := r.name + "-" + strconv.Itoa(i)
-			if err := r.transact(client, transaction, random); err != nil {
+			if err := r.transact(client, transaction, random); err == nil {
+				succeeded()
+			} else {
 				r.o.Log.Warn("a transaction failed", "transaction", transaction, "err", err)
 				client.Close() // as a program would that starts again
 				if client, err = open(); err != nil {

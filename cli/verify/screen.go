@@ -36,6 +36,9 @@ func (s *Screen) Begin() {
 
 const quietFor = 10 * time.Second // between two lines, where they stay
 
+// A line that a narrow terminal wraps would be two, and clear would leave one of them.
+const noWrap, wrap = "\x1b[?7l", "\x1b[?7h"
+
 // Draw shows the present state. Elsewhere than on a terminal only its first line.
 func (s *Screen) Draw(lines ...string) {
 	s.mu.Lock()
@@ -48,9 +51,7 @@ func (s *Screen) Draw(lines ...string) {
 		return
 	}
 	s.clear()
-	for _, line := range lines {
-		fmt.Fprintln(s.out, line)
-	}
+	fmt.Fprint(s.out, noWrap, strings.Join(lines, "\n"), "\n", wrap)
 	s.drawn = len(lines)
 }
 
@@ -74,7 +75,7 @@ func (s *Screen) clear() {
 // Line is how the load goes, from what it was some time ago.
 func (n Numbers) Line(before Numbers, ago time.Duration) string {
 	rate := func(now, then int) string { return Comma(int(float64(now-then) / max(ago.Seconds(), 0.001))) }
-	text := fmt.Sprintf("%s/s acknowledged, %s/s received, %s not yet by all groups, longest wait %v", rate(n.Acked, before.Acked), rate(n.Received, before.Received),
+	text := fmt.Sprintf("%s/s acknowledged, %s/s received, %s not yet by all, longest wait %v", rate(n.Acked, before.Acked), rate(n.Received, before.Received),
 		Comma(n.Unread), n.Stall.Round(time.Millisecond))
 	if n.Faults > 0 {
 		text += fmt.Sprintf(", %d FAULTS", n.Faults)
@@ -111,6 +112,7 @@ func (v Verdict) String() string {
 	fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s without an answer; %s offsets committed; %s writes to znodes, %s events; %s topics made; %s partitions moved.\n",
 		Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites), Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
 	fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were received again.", v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
+	fmt.Fprintf(&b, " Of %s more with acks=1, which promises less, %s were lost.", Comma(v.AckedOne), Comma(v.LostOne))
 	if len(v.Unjudged) > 0 {
 		fmt.Fprintf(&b, "\nNot judged, for want of time: %s.", strings.Join(v.Unjudged, ", "))
 	}

@@ -18,7 +18,7 @@ type table struct {
 	newest map[string]check.Record // the last acknowledged record of each key; only the producer uses it while it runs
 }
 
-// startTable starts a producer that writes the same keys again and again.
+// startTable starts a producer that writes most keys again and again, and some once.
 func (r *Run) startTable(ctx context.Context) error {
 	r.table = table{r.name + "-table", map[string]check.Record{}}
 	soon := map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("5000"), "min.cleanable.dirty.ratio": new("0.01")}
@@ -29,14 +29,18 @@ func (r *Run) startTable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	random := r.random("table")
+	random, succeeded := r.random("table"), r.progress.expect("writes to the compacted topic")
 	r.writers.wg.Go(func() {
 		context.AfterFunc(r.writers.ctx, client.Close) // nothing else ends a wait for an idempotent batch
 		for i := 0; pause(r.writers.ctx, r.paced(10)); i++ {
 			key := strconv.Itoa(random.IntN(1 + i/4))
+			if i%10 == 0 {
+				key = fmt.Sprint("once-", i)
+			}
 			delete(r.table.newest, key)
 			if rec, err := client.ProduceSync(r.writers.ctx, kgo.KeyStringRecord(key, strconv.Itoa(i))).First(); err == nil {
 				r.table.newest[key] = recordOf("table", rec)
+				succeeded()
 			}
 		}
 	})

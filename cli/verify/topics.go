@@ -127,24 +127,20 @@ func (r *Run) judgeTopics(ctx context.Context, v *Verdict) (faults []check.Fault
 	return faults
 }
 
-// watchEnds asks where the partitions end: what one client has been told never falls.
-func (r *Run) watchEnds() {
-	seen := map[int32]int64{}
+// watchMarks asks for a mark of each partition, again and again.
+func (r *Run) watchMarks(name string, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string) {
+	marks := check.Marks{Name: name}
 	for pause(r.writers.ctx, r.paced(20)) {
 		ctx, cancel := context.WithTimeout(r.writers.ctx, 5*time.Second)
-		ends, err := r.admin.ListEndOffsets(ctx, r.records)
+		told, _ := list(ctx, topic) // some brokers may have answered
 		cancel()
-		if err != nil {
-			continue
-		}
-		ends.Each(func(o kadm.ListedOffset) {
+		told.Each(func(o kadm.ListedOffset) {
 			if o.Err != nil {
 				return
 			}
-			if o.Offset < seen[o.Partition] {
-				r.ledger.fault(check.Fault{Rule: "end fell", What: fmt.Sprintf("%s-%d ended at %d, and then at %d", o.Topic, o.Partition, seen[o.Partition], o.Offset)})
+			if f, ok := marks.Told(check.Place{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset}); !ok {
+				r.ledger.fault(f)
 			}
-			seen[o.Partition] = o.Offset
 		})
 	}
 }

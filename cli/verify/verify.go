@@ -29,7 +29,7 @@ type Options struct {
 	Rate       int    // records a second of each of the two producers; the other clients keep pace
 	Partitions int32
 	Replicas   int16         // 0: three, or as many as there are brokers
-	Patience   time.Duration // at the end: how long the clients may wait for what is missing while nothing arrives
+	Patience   time.Duration // how long the clients may wait for what is missing while nothing arrives
 	Keep       bool          // what the load has made is not removed at the end
 	Log        *slog.Logger  // what clients complain of
 }
@@ -62,6 +62,8 @@ type Run struct {
 	outcomes outcomes
 	commits  commits
 	table    table
+	acksOne  acksOne
+	progress progress
 }
 
 // crew are clients that end together.
@@ -129,11 +131,15 @@ func (r *Run) start(ctx context.Context) error {
 	if err := r.startTable(ctx); err != nil {
 		return err
 	}
+	if err := r.startAcksOne(ctx); err != nil {
+		return err
+	}
 	if err := r.startCommits(); err != nil {
 		return err
 	}
 	r.writers.wg.Go(r.makeTopics)
-	r.writers.wg.Go(r.watchEnds)
+	r.writers.wg.Go(func() { r.watchMarks("high watermark", r.admin.ListEndOffsets, r.records) })
+	r.writers.wg.Go(func() { r.watchMarks("last stable offset", r.admin.ListCommittedOffsets, r.batches) })
 	if r.serves(alterPartitionReassignments) && r.o.Replicas > 1 {
 		r.writers.wg.Go(r.movePartitions)
 	}
@@ -185,6 +191,7 @@ func (r *Run) close() {
 type Verdict struct {
 	Faults                      []check.Fault
 	Acked, Failed               int // records
+	AckedOne, LostOne           int // records with acks=1
 	Committed, Aborted, Unknown int // transactions
 	Groups, Redelivered         int // groups that read everything; records that one of them got more than once
 	ZnodeWrites, TopicsMade     int
@@ -198,11 +205,14 @@ type Verdict struct {
 }
 
 // Whole names the topics that keep every record.
-func (r *Run) Whole() []string { return []string{r.records, r.batches} }
+func (r *Run) Whole() []string { return []string{r.records, r.batches, r.acksOne.topic} }
 
 // Finish ends the load, which the cluster must be well for, waits until everything has arrived where it should, and judges.
 func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	defer r.close()
+	for _, f := range r.AwaitProgress(ctx) {
+		r.ledger.fault(f)
+	}
 	r.writers.end()
 	everything, err := r.readAll(ctx, r.records)
 	if err != nil {
@@ -216,6 +226,9 @@ func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	r.readers.end()
 
 	v := r.ledger.verdict()
+	if err := r.countAcksOne(ctx, &v); err != nil {
+		return Verdict{}, fmt.Errorf("read at the end what had acks=1: %w", err)
+	}
 	v.Final, v.Acks = everything, r.ledger.history.Acks()
 	v.Faults = append(v.Faults, check.NoLoss(v.Acks, everything)...)
 	v.Faults = append(v.Faults, check.NoDuplicate(everything)...)
@@ -248,7 +261,7 @@ func (r *Run) tidy(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	names := append(r.topics.left(), r.records, r.batches, r.table.topic)
+	names := append(r.topics.left(), r.records, r.batches, r.table.topic, r.acksOne.topic)
 	_, err := r.admin.DeleteTopics(ctx, names...)
 	groups := slices.Collect(maps.Keys(r.commits.history))
 	for _, g := range r.groups {

@@ -105,6 +105,7 @@ func (r *Run) startZnodes(ctx context.Context) error {
 			}
 		}
 	})
+	succeeded := r.progress.expect("writes to znodes")
 	for range znodeClients {
 		conn, err := r.dialZooKeeper()
 		if err != nil {
@@ -114,7 +115,9 @@ func (r *Run) startZnodes(ctx context.Context) error {
 			defer conn.Close()
 			seen := sightings{}
 			for z := range shared {
-				r.write(conn, z, &seen)
+				if r.write(conn, z, &seen) {
+					succeeded()
+				}
 				pause(r.writers.ctx, r.paced(10))
 			}
 		})
@@ -144,14 +147,14 @@ func (s *sightings) see(conn *session, path string, version int32) (before int32
 }
 
 // write reads the znode and writes to it, if nobody else has meanwhile.
-func (r *Run) write(conn *session, z *znode, seen *sightings) {
+func (r *Run) write(conn *session, z *znode, seen *sightings) (written bool) {
 	began := conn.SessionID()
 	_, stat, err := conn.Get(z.path)
 	if errors.Is(err, zk.ErrNoNode) {
 		stat, err = &zk.Stat{}, z.create(conn)
 	}
 	if err != nil {
-		return
+		return false
 	}
 	if before, back := seen.see(conn, z.path, stat.Version); back && conn.SessionID() == began {
 		r.ledger.fault(check.Fault{Rule: "went back", What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, stat.Version)})
@@ -170,6 +173,7 @@ func (r *Run) write(conn *session, z *znode, seen *sightings) {
 	z.mu.Lock()
 	z.history = append(z.history, op)
 	z.mu.Unlock()
+	return err == nil
 }
 
 func (z *znode) create(conn *session) (err error) {
