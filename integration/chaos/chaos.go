@@ -30,7 +30,7 @@ type chaos struct {
 
 	mu      sync.Mutex
 	leads   int    // the node that leads the Raft quorum, as somebody said last; 0: nobody said so yet
-	present string // the fault under way
+	present string // a line about the fault under way
 	events  []event
 	samples []sample
 
@@ -94,7 +94,7 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	defer watching.Wait()
 	defer quiet()
 	for _, s := range plan {
-		if !wait(ctx, s.after) {
+		if c.stage.Failed() || !wait(ctx, s.after) {
 			break
 		}
 		c.strike(ctx, s)
@@ -167,16 +167,35 @@ func (c *chaos) strike(ctx context.Context, s step) {
 	for _, n := range c.struck(s) {
 		e.Nodes = append(e.Nodes, n.ID)
 	}
-	c.present = e.What
+	c.present = "now: " + e.What
 	c.mu.Unlock()
 	c.screen.Say("%s", e.What)
 	kinds[s.kind].begin(c, s)
-	wait(ctx, s.lasts)
+	if s.stays() {
+		c.outlast(ctx, s)
+	} else {
+		wait(ctx, s.lasts)
+	}
 	kinds[s.kind].end(c, s)
 	e.Until = time.Since(c.begun)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.present, c.events = "", append(c.events, e)
+}
+
+// outlast (C13) lets a fault stay until the clients have gone on in spite of it. The others do not elect again and again meanwhile.
+func (c *chaos) outlast(ctx context.Context, s step) {
+	other := c.cluster.Node(s.node%len(c.cluster.Nodes) + 1)
+	begun, before := time.Now(), c.metrics(other)
+	if !wait(ctx, s.lasts) {
+		return
+	}
+	if still := c.load.AwaitProgress(ctx); len(still) > 0 && ctx.Err() == nil {
+		c.stage.Errorf("with %s, the others did not serve: %v", s, still)
+	}
+	if err := noStorm(before, c.metrics(other), time.Since(begun)); err != nil {
+		c.stage.Errorf("with %s: %v", s, err)
+	}
 }
 
 // nobodyEnded ends the run when a node has ended by itself. The next fault might start it again, and hide that.
@@ -205,7 +224,7 @@ func (c *chaos) watch(ctx context.Context) {
 		now := c.load.Numbers()
 		c.mu.Lock()
 		c.samples = append(c.samples, sample{time.Since(c.begun), c.leads, now})
-		lines := []string{now.Line(before, time.Second), c.picture()}
+		lines := []string{now.Line(before, time.Second), c.picture(), c.present}
 		c.mu.Unlock()
 		before = now
 		c.screen.Draw(lines...)
@@ -221,9 +240,6 @@ func (c *chaos) picture() string {
 			part += " (Raft leader)"
 		}
 		parts = append(parts, part)
-	}
-	if c.present != "" {
-		parts = append(parts, "now: "+c.present)
 	}
 	return strings.Join(parts, "  ")
 }

@@ -10,9 +10,10 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// One fault of each kind, the same ones each time.
+// One fault of each kind, the same ones each time, and one that stays.
 func TestChaos(t *testing.T) {
 	const seed = 1
 	c := &chaos{random: rand.New(rand.NewPCG(seed, 1)), screen: verify.NewScreen(io.Discard)}
@@ -22,8 +23,9 @@ func TestChaos(t *testing.T) {
 		k := kinds[name]
 		plan = append(plan, step{kind: name, node: i % 4, after: time.Second, lasts: k.least})
 	}
+	plan = append(plan, step{kind: "kill", node: leader, after: time.Second, lasts: staying})
 	r := report{Again: "go test -run TestChaos ./integration/chaos"}
-	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: seed, Replicas: 3})
+	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: seed, Replicas: 3, Patience: harness.StartLimit})
 	r.Events, r.Samples = c.events, c.samples
 	if r.Failed() {
 		t.Error(r.text("-"))
@@ -45,7 +47,7 @@ func TestMachinesComeAndGo(t *testing.T) {
 	c := &chaos{screen: verify.NewScreen(io.Discard)}
 	plan := []step{{kind: "join", node: mostNodes, after: time.Second}, {kind: "remove", node: leader, after: time.Second}}
 	r := report{Again: "go test -run TestMachinesComeAndGo ./integration/chaos"}
-	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Rate: 50, Replicas: 3})
+	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Rate: 50, Replicas: 3, Patience: harness.StartLimit})
 	if r.Events = c.events; r.Failed() || len(r.Events) != len(plan) {
 		t.Error(r.text("-"))
 	}

@@ -38,6 +38,7 @@ func (c *chaos) compareNodes() {
 	}
 	if c.upgraded == nil {
 		testtool.Eventually(&c.stage, harness.StartLimit, func() error { return c.nothingLeftOver(topics) })
+		c.awaitRest(topics)
 	}
 	ends.Each(func(end kadm.ListedOffset) { // the files have only what was synced
 		var replicas []string

@@ -1,17 +1,11 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/barnabas-mq/barnabas/integration/harness"
-	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
 // slow is how late bytes are between a node and the others.
@@ -19,8 +13,11 @@ const slow = 200 * time.Millisecond
 
 // struck are the nodes that a step is about.
 func (c *chaos) struck(s step) []*harness.Node {
-	if kinds[s.kind].all {
+	switch kinds[s.kind].whom {
+	case allNodes:
 		return c.cluster.Nodes
+	case theOthers:
+		return slices.Delete(slices.Clone(c.cluster.Nodes), s.node-1, s.node)
 	}
 	return []*harness.Node{c.cluster.Node(s.node)}
 }
@@ -58,44 +55,6 @@ func (c *chaos) replaceOne(s step) {
 	n.Start()
 }
 
-// wipe has a node lose its disk. The others have a copy of everything then.
-func (c *chaos) wipe(s step) {
-	c.awaitCopies()
-	c.cluster.Node(s.node).Kill()
-}
-
-// replace starts the node with an empty disk. The next one may be lost when it votes.
-func (c *chaos) replace(s step) {
-	n := c.cluster.Node(s.node)
-	n.Replace()
-	n.Start()
-	c.awaitCopies()
-}
-
-// awaitCopies returns when any one disk may be lost.
-func (c *chaos) awaitCopies() {
-	for _, n := range c.running() {
-		n.AwaitVoters(3)
-	}
-	admin := kadm.NewClient(c.client)
-	testtool.Eventually(&c.stage, harness.StartLimit, func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		all, err := admin.ListTopicsWithInternal(ctx)
-		if err != nil {
-			return err
-		}
-		for _, t := range all {
-			for _, p := range t.Partitions {
-				if len(p.ISR) < 2 {
-					return fmt.Errorf("%s-%d is on one disk: in sync are %v of %v", t.Topic, p.Partition, p.ISR, p.Replicas)
-				}
-			}
-		}
-		return nil
-	})
-}
-
 // exchange starts a node with the other build.
 func (c *chaos) exchange(s step) {
 	n := c.cluster.Node(s.node)
@@ -115,7 +74,11 @@ func (c *chaos) heal(step)     { c.cluster.Net.Heal() }
 
 // order returns a fault that happens inside the broker.
 func order(text string) func(*chaos, step) {
-	return func(c *chaos, s step) { c.cluster.Node(s.node).Strike(text) }
+	return func(c *chaos, s step) {
+		for _, n := range c.struck(s) {
+			n.Strike(text)
+		}
+	}
 }
 
 // mend gives the node a sound disk. It may have ended meanwhile, and is started again in any case, as an operator would.
@@ -158,38 +121,4 @@ func (c *chaos) delay(s step) {
 		c.cluster.Net.Delay(fmt.Sprint(s.node), other, slow)
 		c.cluster.Net.Delay(other, fmt.Sprint(s.node), slow)
 	}
-}
-
-// rot changes one bit of one record that the killed node holds. Its next scrub is due: else changed bits would gather until no copy is whole.
-func (c *chaos) rot(s step) {
-	n := c.cluster.Node(s.node)
-	n.Kill()
-	files, err := filepath.Glob(filepath.Join(c.replicaDir(n.ID, "verify", "*"), "*.log"))
-	if err != nil || len(files) == 0 {
-		c.stage.Fatalf("node %d has no log of the load: %v", s.node, err)
-	}
-	if err := os.RemoveAll(filepath.Join(n.Property("log.dirs"), "raft", "scrubbed")); err != nil {
-		c.stage.Fatal(err)
-	}
-	name := files[c.random.IntN(len(files))]
-	c.rotten = append(c.rotten, filepath.Dir(name))
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
-	if err != nil {
-		c.stage.Fatalf("change a bit: %v", err)
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil || info.Size() == 0 {
-		c.note("no bit changed: %s is empty", strings.TrimPrefix(name, c.cluster.Dir))
-		return
-	}
-	at, b := c.random.Int64N(info.Size()), make([]byte, 1)
-	if _, err := f.ReadAt(b, at); err != nil {
-		c.stage.Fatalf("change a bit: %v", err)
-	}
-	b[0] ^= 1 << c.random.IntN(8)
-	if _, err := f.WriteAt(b, at); err != nil {
-		c.stage.Fatalf("change a bit: %v", err)
-	}
-	c.note("a bit of byte %d of %s is changed", at, strings.TrimPrefix(name, c.cluster.Dir))
 }

@@ -18,11 +18,12 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
 var (
 	seed     = flag.Uint64("seed", rand.Uint64()>>32, "of the faults and of what the clients choose: the same one strikes the same")
-	total    = flag.Duration("time", 5*time.Minute, "how long faults strike")
+	total    = flag.Duration("time", 3*time.Minute, "how long faults strike")
 	faults   = flag.String("faults", "", "which may strike, with commas (default: all)")
 	scenario = flag.String("scenario", "", "instead of chance: all, or some of "+strings.Join(scenarioNames(), ","))
 	rate     = flag.Int("rate", 200, "records a second of each of the two producers")
@@ -103,13 +104,18 @@ func playScenarios(ctx context.Context) (passed bool) {
 }
 
 func playScenario(ctx context.Context, name, file string) (passed bool) {
-	if plan, ok := scenarios[name]; ok {
-		return playPlan(ctx, plan(), "SCENARIO="+name, file)
-	}
-	if *kafka {
+	plan, test := scenarios[name], staged[name]
+	if *kafka && plan == nil {
 		refuse("%s is a test of barnabas, and cannot strike Apache Kafka", name)
 	}
-	folder, test := filepath.Split(staged[name])
+	if plan != nil && !playPlan(ctx, plan(), "SCENARIO="+name, file) {
+		return false
+	}
+	return *kafka || test == "" || playTest(ctx, test)
+}
+
+func playTest(ctx context.Context, path string) (passed bool) {
+	folder, test := filepath.Split(path)
 	cmd := exec.CommandContext(ctx, "go", "run", "./tools/gotest", "-count=1", "-timeout=30m", "-run=^"+test+"$", "./"+folder)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "CI=true") // a test that is skipped fails, and says what it lacks
@@ -119,6 +125,9 @@ func playScenario(ctx context.Context, name, file string) (passed bool) {
 // playPlan strikes one cluster, and tells the verdict. how are the words for make that choose this plan.
 func playPlan(ctx context.Context, plan []step, how, file string) (passed bool) {
 	r := report{Again: fmt.Sprintf("make chaos SEED=%d %s RATE=%d", *seed, how, *rate), Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
+	if plant := os.Getenv("PLANT"); plant != "" {
+		r.Again += " PLANT=" + plant
+	}
 	if *kafka {
 		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
 		for _, s := range plan {
@@ -128,7 +137,7 @@ func playPlan(ctx context.Context, plan []step, how, file string) (passed bool) 
 		}
 	}
 	c := &chaos{kafka: *kafka, random: rand.New(rand.NewPCG(*seed, 1)), screen: verify.NewScreen(os.Stdout)}
-	r.Verdict, r.Broken = c.run(ctx, plan, verify.Options{Seed: *seed, Rate: *rate, Replicas: 3})
+	r.Verdict, r.Broken = c.run(ctx, plan, verify.Options{Seed: *seed, Rate: *rate, Replicas: 3, Patience: harness.StartLimit})
 	r.Events, r.Samples = c.events, c.samples
 	if err := r.write(file); err != nil {
 		r.Broken = append(r.Broken, err.Error())

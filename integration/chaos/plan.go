@@ -13,14 +13,23 @@ import (
 
 // kind is a kind of fault.
 type kind struct {
-	what        string         // for people, in the present tense
-	least, most time.Duration  // how long it lasts
-	all         bool           // it strikes all nodes
+	what        string        // for people, in the present tense
+	least, most time.Duration // how long it lasts
+	whom        whom
 	earlier     bool           // the earlier build has to found the cluster for it, so it strikes only when it is named
 	machines    bool           // it needs a cluster of more than three, so only scenarios have it
 	load        verify.Options // the partitions and replicas that it needs
 	begin, end  func(c *chaos, s step)
 }
+
+// whom a fault strikes.
+type whom int
+
+const (
+	theNode whom = iota // of the step
+	theOthers
+	allNodes
+)
 
 // kinds are the faults by the names that -faults takes.
 var kinds map[string]kind
@@ -28,7 +37,7 @@ var kinds map[string]kind
 func init() { // not in the declaration: what strikes looks here too
 	kinds = map[string]kind{
 		"kill":     {what: "without power (SIGKILL; what was not synced is gone)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*chaos).kill, end: (*chaos).start},
-		"kill-all": {what: "without power at once", least: 200 * time.Millisecond, most: 2 * time.Second, all: true, begin: (*chaos).kill, end: (*chaos).start},
+		"kill-all": {what: "without power at once", least: 200 * time.Millisecond, most: 2 * time.Second, whom: allNodes, begin: (*chaos).kill, end: (*chaos).start},
 		"late":     {what: "is back later than the others, after all lost power at once", least: time.Second, most: 10 * time.Second, begin: (*chaos).allButOne, end: (*chaos).start},
 		"alone":    {what: "left alone by the others, which then go on without it", least: 2 * time.Second, most: 10 * time.Second, begin: (*chaos).cut, end: (*chaos).replaceOne},
 		"restart":  {what: "stopped in good order (SIGTERM)", least: 500 * time.Millisecond, most: 5 * time.Second, begin: (*chaos).stop, end: (*chaos).start},
@@ -39,18 +48,21 @@ func init() { // not in the declaration: what strikes looks here too
 		"bridge":   {what: "cut off from the next node; the third reaches both", least: 2 * time.Second, most: 15 * time.Second, begin: (*chaos).bridge, end: (*chaos).heal},
 		"delay":    {what: "late by 200 ms in both directions", least: 3 * time.Second, most: 15 * time.Second, begin: (*chaos).delay, end: (*chaos).heal},
 		"full":     {what: "without room on its disk", least: 2 * time.Second, most: 15 * time.Second, begin: order("disk=full"), end: order("")},
+		"full-two": {what: "without room on their disks", least: 2 * time.Second, most: 15 * time.Second, whom: theOthers, begin: order("disk=full"), end: order("")},
 		"slow":     {what: "on a slow disk (300 ms a sync)", least: 5 * time.Second, most: 15 * time.Second, begin: order("disk=slow"), end: order("")},
 		"broken":   {what: "on a disk that fails each write", least: time.Second, most: 8 * time.Second, begin: order("disk=broken"), end: (*chaos).mend},
 		"ahead":    {what: "an hour ahead by its clock", least: 3 * time.Second, most: 15 * time.Second, begin: order("clock=1h"), end: order("")},
 		"behind":   {what: "an hour behind by its clock", least: 3 * time.Second, most: 15 * time.Second, begin: order("clock=-1h"), end: order("")},
 		"rot":      {what: "killed, and one bit of its log changed", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*chaos).rot, end: (*chaos).start},
+		"torn":     {what: "killed, and the end of a log cut off", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*chaos).tear, end: (*chaos).startAndMend},
+		"forget":   {what: "killed, and one bit of its metadata changed", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*chaos).rotMetadata, end: (*chaos).startAndMend},
 		"wipe":     {what: "without its disk, and back with an empty one", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*chaos).wipe, end: (*chaos).replace},
 		"upgrade":  {what: "stopped, and back with the other build", least: 500 * time.Millisecond, most: 3 * time.Second, earlier: true, begin: (*chaos).stop, end: (*chaos).exchange},
 
 		"join":    {what: "new in the cluster, and without its share of the replicas", machines: true, begin: (*chaos).join, end: (*chaos).balance},
 		"remove":  {what: "emptied and stopped, and not forgotten", machines: true, begin: (*chaos).drain, end: (*chaos).forget},
 		"lose":    {what: "lost for good, and not replaced", machines: true, begin: (*chaos).wipe, end: (*chaos).bury},
-		"move":    {what: "giving all their replicas to the next one", all: true, machines: true, load: verify.Options{Partitions: 100}, begin: (*chaos).moveAll, end: (*chaos).awaitMoves},
+		"move":    {what: "giving all their replicas to the next one", whom: allNodes, machines: true, load: verify.Options{Partitions: 100}, begin: (*chaos).moveAll, end: (*chaos).awaitMoves},
 		"recover": {what: "the only voter that has not lost its disk", machines: true, load: verify.Options{Replicas: mostNodes}, begin: (*chaos).loseVoters, end: (*chaos).recover},
 	}
 }
@@ -72,13 +84,22 @@ type step struct {
 func (s step) String() string {
 	who := fmt.Sprint("node ", s.node)
 	switch {
-	case kinds[s.kind].all:
+	case kinds[s.kind].whom == allNodes:
 		who = "all nodes"
 	case s.node == leader:
 		who = "the Raft leader"
 	}
+	if kinds[s.kind].whom == theOthers {
+		who = "all but " + who
+	}
 	return fmt.Sprintf("%s %s for %v", who, kinds[s.kind].what, s.lasts)
 }
+
+// staying is the length from which on a fault of one node ends only when the others have served without it. Shorter ones end at any moment,
+// also in the middle of a fail-over.
+const staying = 10 * time.Second
+
+func (s step) stays() bool { return kinds[s.kind].whom == theNode && s.lasts >= staying }
 
 // calm is the mean time between two faults.
 const calm = 5 * time.Second
@@ -178,10 +199,14 @@ var scenarios = map[string]func() []step{
 		return plan
 	},
 	"S30": func() []step {
-		return repeat(step{kind: "full", node: leader, after: 5 * time.Second, lasts: 20 * time.Second}, 3)
+		return append(repeat(step{kind: "full", node: leader, after: 5 * time.Second, lasts: 15 * time.Second}, 2),
+			step{kind: "full-two", node: 1, after: 5 * time.Second, lasts: 10 * time.Second}, step{kind: "full-two", node: leader, after: 5 * time.Second, lasts: 10 * time.Second})
 	},
-	"S31": func() []step {
-		return repeat(step{kind: "rot", node: leader, after: 8 * time.Second, lasts: time.Second}, 6)
+	"S31": func() (plan []step) {
+		for i := range 12 {
+			plan = append(plan, step{kind: []string{"rot", "forget", "torn"}[i%3], node: leader, after: 5 * time.Second, lasts: time.Second})
+		}
+		return plan
 	},
 	"upgrade": func() (plan []step) { // node by node to this build, and back
 		for i := range 6 {
@@ -200,18 +225,20 @@ var scenarios = map[string]func() []step{
 	"recover": func() []step { return repeat(step{"recover", leader, calm, calm}, 1) },
 }
 
-// staged are the other scenarios. They need clients that do something wrong, or a fault at one moment, so tests have them.
+// staged are the scenarios, and the parts of scenarios, that tests have. They need clients that do something wrong, or a fault at one moment.
 var staged = map[string]string{
+	"S07": "partition/TestRestartedFollowerKeepsWhatWasAcked", "S11": "integration/TestEmptiedVoter",
 	"S15": "integration/TestLostAnswers", "S16": "integration/TestLostAnswers", "S17": "partition/log/TestUnknownProducerBeginsAnywhere",
 	"S18": "integration/TestCopiersUnderFaults", "S19": "integration/TestZombieCopier", "S20": "integration/TestLateProduce", "S21": "integration/TestOutcomesOverKilledLeaders",
 	"S22": "integration/TestCoordinatorLost", "S23": "integration/TestZombieCommit", "S24": "integration/TestCommitsOverLostReplies",
-	"S25": "integration/TestOldMemberKilledAndBack", "S26": "integration/TestOldMembersCutOff", "S29": "raftmeta/TestKillAtEveryStepOfInstall",
+	"S25": "integration/TestOldMemberKilledAndBack", "S26": "integration/TestOldMembersCutOff", "S27": "integration/TestSessionsOverKilledLeaders",
+	"S28": "zkcompat/TestPromisesWithUnknownOutcomes", "S29": "raftmeta/TestKillAtEveryStepOfInstall", "S32": "partition/TestJumpsOfTheClock",
 }
 
 func scenarioNames() []string {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(scenarios)), maps.Keys(staged))
 	slices.Sort(names)
-	return names
+	return slices.Compact(names)
 }
 
 // signals are the faults that need no help of the broker, and no proxy that knows its peers. Only they can strike Apache Kafka.

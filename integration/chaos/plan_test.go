@@ -64,8 +64,8 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 // `go test -run` passes when it finds nothing.
 func TestEachScenarioIsThere(t *testing.T) {
 	for i := 1; i <= 32; i++ {
-		if name := fmt.Sprintf("S%02d", i); (scenarios[name] == nil) == (staged[name] == "") {
-			t.Errorf("%s has neither a plan nor a test, or both", name)
+		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && staged[name] == "" {
+			t.Errorf("%s has neither a plan nor a test", name)
 		}
 	}
 	for name, path := range staged {

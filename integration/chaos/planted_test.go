@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -66,6 +67,31 @@ func TestReplicasThatDifferAreFound(t *testing.T) {
 			t.Errorf("%s is taken", what)
 		}
 	}
+	if err := errors.Join(repaired(sound), repaired(filepath.Join(sound, "gone"))); err != nil {
+		t.Error(err)
+	}
+	if err := os.Truncate(filepath.Join(sound, "00000000000000000000.log"), 100); err != nil || repaired(sound) == nil {
+		t.Errorf("a damaged replica counts as repaired: %v", err)
+	}
+}
+
+func TestStormsAndLeaksAreFound(t *testing.T) {
+	node := func(term, goroutines, files, cpu float64) metrics {
+		return metrics{"barnabas_raft_term": term, "go_goroutines": goroutines, "process_open_fds": files, "process_cpu_seconds_total": cpu}
+	}
+	before := node(5, 100, 150, 10)
+	for after, want := range map[*metrics]string{
+		new(node(9, 110, 170, 10.5)): "<nil>",
+		new(node(15, 110, 170, 10)):  "Raft had 10 terms in 10s",
+		new(node(5, 300, 170, 10)):   "300 goroutines for 25 partitions",
+		new(node(5, 110, 900, 10)):   "900 open files for 25 partitions",
+		new(node(5, 110, 170, 20)):   "takes 100 % of a processor",
+		new(metrics):                 "tells no metrics",
+	} {
+		if got := fmt.Sprint(errors.Join(noStorm(before, *after, 10*time.Second), rests(before, *after, 10*time.Second, 25))); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
 }
 
 func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
@@ -75,6 +101,11 @@ func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
 	}
 	c.nobodyEnded()
 	n := c.cluster.Node(1)
+	for _, name := range []string{"barnabas_raft_term", "go_goroutines", "process_open_fds", "process_cpu_seconds_total"} {
+		if _, told := c.metrics(n)[name]; !told {
+			t.Errorf("%s is judged, and no node tells it", name)
+		}
+	}
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		if n.Alive() {
 			return fmt.Errorf("it runs: %v", syscall.Kill(n.Pid(), syscall.SIGKILL))
@@ -157,8 +188,19 @@ func TestFaultsOfSessionsAndTablesAreFound(t *testing.T) {
 		done, err := admin.DeleteRecords(t.Context(), ends.Offsets())
 		return errors.Join(err, done.Error())
 	})
+	testtool.Eventually(t, harness.StartLimit, func() error { // the first two are kept, and the third is deleted
+		if there, err := admin.ListTopics(t.Context()); err != nil || !there.Has("verify-1-topic-4") {
+			return fmt.Errorf("too few topics were made: %v", err)
+		}
+		return nil
+	})
+	_, err = admin.DeleteTopic(t.Context(), "verify-1-topic-0")
+	_, err2 = admin.CreateTopic(t.Context(), 1, 1, nil, "verify-1-topic-2")
+	if err := errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
 	v, err := load.Finish(t.Context())
-	for _, rule := range []string{"change before its event", "ephemeral lost", "ephemeral stays", "lost"} {
+	for _, rule := range []string{"change before its event", "ephemeral lost", "ephemeral stays", "lost", "topic lost", "topic came back"} {
 		if !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == rule }) {
 			t.Errorf("%q is not found: %v\n%v", rule, err, v)
 		}

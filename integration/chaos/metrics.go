@@ -1,0 +1,84 @@
+package main
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// asker asks admin ports.
+var asker = http.Client{Timeout: 10 * time.Second}
+
+// metrics are those of a node that have no labels. A node that does not answer has none.
+type metrics map[string]float64
+
+func (c *chaos) metrics(n *harness.Node) metrics {
+	if c.kafka {
+		return nil
+	}
+	resp, err := asker.Get("http://" + n.Admin + "/metrics")
+	if err != nil {
+		return nil
+	}
+	defer resp.Body.Close()
+	m := metrics{}
+	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+		name, text, _ := strings.Cut(lines.Text(), " ")
+		if value, err := strconv.ParseFloat(text, 64); err == nil {
+			m[name] = value
+		}
+	}
+	return m
+}
+
+// noStorm: there was less than one election a second.
+func noStorm(before, after metrics, between time.Duration) error {
+	const term = "barnabas_raft_term"
+	if terms := after[term] - before[term]; before[term] > 0 && terms >= between.Seconds() {
+		return fmt.Errorf("Raft had %.0f terms in %v", terms, between.Round(time.Second))
+	}
+	return nil
+}
+
+// awaitRest (C15) returns when the nodes have come to rest. The clients have gone.
+func (c *chaos) awaitRest(topics kadm.TopicDetails) {
+	partitions := 0
+	topics.EachPartition(func(kadm.PartitionDetail) { partitions++ })
+	for _, n := range c.running() {
+		testtool.Eventually(&c.stage, harness.StartLimit, func() error {
+			const between = 500 * time.Millisecond
+			before := c.metrics(n)
+			time.Sleep(between)
+			if err := rests(before, c.metrics(n), between, partitions); err != nil {
+				return fmt.Errorf("node %d has no clients, and %w", n.ID, err)
+			}
+			return nil
+		})
+	}
+}
+
+// rests: a node has no more goroutines and files than its partitions explain, and leaves the processor alone.
+func rests(before, after metrics, between time.Duration, partitions int) error {
+	const cpu = "process_cpu_seconds_total"
+	goroutines, files, used := after["go_goroutines"], after["process_open_fds"], (after[cpu]-before[cpu])/between.Seconds()
+	switch {
+	case len(before) == 0 || len(after) == 0:
+		return errors.New("tells no metrics")
+	case goroutines > float64(200+partitions):
+		return fmt.Errorf("%.0f goroutines for %d partitions", goroutines, partitions)
+	case files > float64(200+20*partitions):
+		return fmt.Errorf("%.0f open files for %d partitions", files, partitions)
+	case used > 0.25:
+		return fmt.Errorf("takes %.0f %% of a processor", 100*used)
+	}
+	return nil
+}
