@@ -7,7 +7,7 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 FUZZ    ?= 20s
 export BARNABAS_TOOLS := $(TOOLS)
 
-# CI runs every Go test with the race detector.
+# CI runs every Go test with the race detector, but the simulator's.
 RACE := $(if $(filter true,$(CI)),-race)
 # And with the same seeds each time: property tests by this, others by testtool.Seed.
 ifeq ($(CI),true)
@@ -15,6 +15,9 @@ export RAPID_SEED ?= 1
 endif
 # Everything but the tests of whole clusters, which follow it.
 UNIT = $(shell $(GO) list ./... | grep -v /integration)
+# A history has one thread, and the race detector would make it ten times slower.
+SIMULATOR := ./integration/simulate
+CLUSTERS = $(shell $(GO) list ./integration/... | grep -v /simulate)
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
@@ -47,10 +50,11 @@ unit: ## the pure Go tests, under two minutes
 	$(GO) test -short $(UNIT)
 
 # -count=1: tests of whole clusters start the broker as a process, so that Go's cache does not see when it changed.
-test: tools ## all tests: pure Go first, then, whatever that found, whole clusters with real clients
+test: tools ## all tests: pure Go first, then, whatever that found, two minutes of simulation, and whole clusters with real clients
 	@status=0; \
 	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 30m $(UNIT) || status=1; \
-	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 80m -p 1 -parallel 3 ./integration/... || status=1; \
+	$(GO) run ./tools/gotest -count=1 -timeout 30m $(SIMULATOR) || status=1; \
+	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 80m -p 1 -parallel 3 $(CLUSTERS) || status=1; \
 	exit $$status
 
 race: ## the pure Go tests with the race detector
@@ -70,7 +74,7 @@ lint: ## gofmt, vet, staticcheck, known vulnerabilities, import arrows, purity, 
 	@if [ "$(CI)" = true ]; then $(GO) generate ./... && git diff --exit-code; fi
 	@$(GO) run ./tools/largest
 
-chaos: ## three brokers under faults, judged by clients of every kind (SEED=1 TIME=5m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1)
+chaos: ## three brokers under faults, judged by clients of every kind (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1)
 	$(if $(KAFKA),@tools/fetch.sh kafka-4.4)
 	$(GO) run ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka)
 

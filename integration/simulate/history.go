@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -71,5 +72,9 @@ func (h history) again() string {
 	for _, f := range h.faults {
 		numbers = append(numbers, fmt.Sprint(f.number))
 	}
-	return fmt.Sprintf("make simulate SEED=%d FAULTS=%s", h.seed, strings.Join(numbers, ","))
+	again := fmt.Sprintf("make simulate SEED=%d FAULTS=%s", h.seed, strings.Join(numbers, ","))
+	if plant := os.Getenv("PLANT"); plant != "" {
+		again += " PLANT=" + plant
+	}
+	return again
 }

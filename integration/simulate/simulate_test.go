@@ -6,19 +6,22 @@ import (
 	"testing"
 )
 
-var underRace bool // there is one thread, and the detector makes it ten times slower
-
 // TestHistories plays the same histories each time: a change that has nothing to do with a fault is not refused for it. `make simulate` plays others.
 func TestHistories(t *testing.T) {
-	histories := uint64(25)
-	if testing.Short() || underRace {
+	const sideBySide = 2
+	histories := uint64(190) // two minutes of one processor
+	if testing.Short() {
 		histories = 4
 	}
-	for seed := range histories {
-		h := draw(seed)
-		if w := h.play(); w.broken != "" {
-			t.Fatalf("%s\n%s\nto see it, and for a shorter history: make simulate SEED=%d", strings.Join(w.lines[max(0, len(w.lines)-40):], "\n"), w.broken, seed)
-		}
+	for first := range uint64(sideBySide) {
+		t.Run("", func(t *testing.T) {
+			t.Parallel()
+			for seed := first; seed < histories; seed += sideBySide {
+				if w := draw(seed).play(); w.broken != "" {
+					t.Fatalf("%s\n%s\nto see it, and for a shorter history: make simulate SEED=%d", strings.Join(w.lines[max(0, len(w.lines)-40):], "\n"), w.broken, seed)
+				}
+			}
+		})
 	}
 }
 
