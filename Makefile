@@ -82,7 +82,7 @@ simulate: ## histories of whole clusters in one thread, until a rule breaks (SEE
 	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))
 
 scenarios: tools ## the fault scenarios of groups, transactions, retention and upgrades at full length
-	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestUpgradeNodeByNodeAndBack' ./integration
+	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestUpgradeNodeByNodeAndBack' ./integration
 
 compat: tools ## other projects' programs, and the test suites of their clients, unmodified, against three nodes (over an hour; RUN=TestFranzGo: one of them)
 	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1
