@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
 const verifyHelp = `Put clients of every kind on a cluster for some time, and judge it by what they saw.
@@ -22,7 +25,8 @@ At the end the cluster must be well again. Then each kind of client must go on. 
 there, once and in order, and every group must have received it. One more producer has acks=1: what it loses is only counted.
 The cluster may be barnabas or Apache Kafka.
 
-Topics and groups are named verify-SEED-..., and removed when all is well. Exit code 1: a promise was broken.`
+The names of topics, groups and transactional ids begin with verify-. They are removed when all is well.
+Exit code 1: a promise was broken, or the load could not begin.`
 
 func (a *app) verifyCommand() *cobra.Command {
 	var b brokers
@@ -55,33 +59,38 @@ func (a *app) verifyCommand() *cobra.Command {
 
 func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) error {
 	whole := context.WithoutCancel(ctx) // what Ctrl-C ends is judged all the same
+	allowed, refuse := context.WithCancelCause(whole)
+	defer refuse(nil)
+	complaints := &verify.Complaints{Refused: refuse}
+	o.Log = slog.New(complaints)
+	screen := verify.NewScreen(a.Err)
+	screen.Say("seed %d: clients write and read %s-... for %v", o.Seed, verify.Name(o.Seed), last)
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	run, err := verify.Start(starting, whole, o)
 	cancel()
 	if err != nil {
-		return err
+		return adviseVerify(err, o.Seed)
 	}
-	screen := verify.NewScreen(a.Err)
-	screen.Say("seed %d: clients write and read for %v", o.Seed, last)
-	ctx, cancel = context.WithTimeout(ctx, last)
-	defer cancel()
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	var before verify.Numbers
-	for done := false; !done; {
-		select {
-		case <-ctx.Done():
-			done = true
-		case <-tick.C:
-			now := run.Numbers()
-			screen.Draw(now.Line(before, time.Second))
-			before = now
-		}
+	screen.Begin()
+	undraw := draw(screen, run)
+	select {
+	case <-ctx.Done():
+	case <-time.After(last):
+	case <-allowed.Done():
+		undraw()
+		run.Abandon(whole)
+		return adviseVerify(context.Cause(allowed), o.Seed)
 	}
-	screen.Say("the producers end; everything is read")
+	screen.Say("the load ends; a cluster that is not well is given some minutes")
 	v, err := run.Finish(whole)
+	undraw()
 	if err != nil {
-		return err
+		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: err.Error()})
+	}
+	if len(v.Faults) > 0 {
+		for _, line := range complaints.Last() {
+			screen.Say("the last time that %s", line)
+		}
 	}
 	if a.output == "json" {
 		v.Final, v.Acks = nil, nil
@@ -90,7 +99,42 @@ func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) 
 		_, err = fmt.Fprintln(a.Out, v)
 	}
 	if err == nil && len(v.Faults) > 0 {
-		err = errors.New("the cluster broke promises")
+		err = fmt.Errorf("the cluster broke promises; the seed was %d", o.Seed)
+	}
+	return err
+}
+
+// draw shows each second how the load goes.
+func draw(screen *verify.Screen, run *verify.Run) (undraw func()) {
+	done := make(chan struct{})
+	go func() {
+		var before verify.Numbers
+		for tick := time.Tick(time.Second); ; {
+			select {
+			case <-done:
+				return
+			case <-tick:
+				now := run.Numbers()
+				screen.Draw(now.Line(before, time.Second))
+				before = now
+			}
+		}
+	}()
+	return func() {
+		done <- struct{}{}
+		screen.Clear()
+	}
+}
+
+// adviseVerify says what to do when the load cannot begin.
+func adviseVerify(err error, seed uint64) error {
+	switch name := verify.Name(seed); {
+	case errors.Is(err, kerr.TopicAlreadyExists):
+		return fmt.Errorf("%w A run with this seed is under way, or has failed. Take another seed, or delete the topics, groups and znodes that begin with %s", err, name)
+	case errors.Is(err, kerr.InvalidReplicationFactor):
+		return fmt.Errorf("%w Leave out --replication-factor, or start more brokers", err)
+	case verify.IsRefusal(err):
+		return fmt.Errorf("%w\nverify needs all rights on the topics, groups and transactional ids that begin with verify-", err)
 	}
 	return err
 }

@@ -5,11 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"os/exec"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	verifier "github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
@@ -100,5 +104,64 @@ func TestVerifyFindsLostRecords(t *testing.T) {
 	}, "-b", c.Bootstrap(), "--time", "5s", "--seed", "42")
 	if passed || !v.has("lost") || v.Left == "" {
 		t.Errorf("%+v", v)
+	}
+}
+
+// A cluster that refuses the load has broken no promise. verify says what to do, and leaves no topic.
+func TestVerifySaysWhyItCannotBegin(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Properties: map[string]string{
+		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true"}})
+	admin := kadm.NewClient(harness.Client(t, c.Brokers()))
+	for _, only := range []*kadm.ACLBuilder{kadm.NewACLs().TransactionalIDs("verify-1"), kadm.NewACLs().Groups("verify-2-classic")} {
+		made, err := admin.CreateACLs(t.Context(), only.ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:another").Operations(kadm.OpAll))
+		if err != nil || made[0].Err != nil {
+			t.Fatal(made, err)
+		}
+	}
+	harness.CreateTopic(t, c.Brokers(), "verify-3-records", 1, 1, nil)
+	for _, run := range []struct{ args, want string }{
+		{"--seed 1", "needs all rights"}, {"--seed 2", "needs all rights"}, {"--seed 3", "Take another seed"}, {"--replication-factor 3", "start more brokers"},
+	} {
+		cmd := exec.Command(harness.Binary(t, false), append([]string{"verify", "-b", c.Bootstrap(), "--time", "1h"}, strings.Fields(run.args)...)...)
+		p := testtool.Start(t, "verify", cmd)
+		if err := p.WaitFor(harness.StartLimit); err == nil || !strings.Contains(p.Tail(5), run.want) {
+			t.Errorf("%s: %v, and no %q", run.args, err, run.want)
+		}
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		left, err := admin.ListTopics(t.Context())
+		if err == nil && !slices.Equal(left.Names(), []string{"verify-3-records"}) {
+			err = errors.New("these are left: " + strings.Join(left.Names(), " "))
+		}
+		return err
+	})
+}
+
+// The load ends although nobody answers its producers, and tells what it has found.
+func TestVerifyEndsWhenTheClusterIsGone(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	run, err := verifier.Start(t.Context(), t.Context(), verifier.Options{Brokers: c.Brokers(), Patience: 100 * time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		if run.Numbers().Acked == 0 {
+			return errors.New("nothing is acknowledged")
+		}
+		return nil
+	})
+	c.Node(1).Kill()
+	var v verifier.Verdict
+	ended := make(chan struct{})
+	go func() { defer close(ended); v, err = run.Finish(t.Context()) }()
+	select {
+	case <-ended:
+	case <-time.After(harness.StartLimit):
+		t.Fatal("it does not end")
+	}
+	if err == nil || !strings.Contains(v.String(), "is not known") || !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == "stands still" }) {
+		t.Errorf("%v: %v", err, v)
 	}
 }

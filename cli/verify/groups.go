@@ -106,6 +106,11 @@ func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
 		for r.readers.ctx.Err() == nil {
 			polled, cancel := context.WithTimeout(r.readers.ctx, 200*time.Millisecond)
 			fetches := client.PollFetches(polled)
+			fetches.EachError(func(_ string, _ int32, err error) {
+				if polled.Err() == nil {
+					r.o.Log.Info("a consumer failed", "member", name, "err", err)
+				}
+			})
 			cancel()
 			fetches.EachRecord(func(rec *kgo.Record) { r.receive(g, name, order, rec) })
 			if fetches.NumRecords() > 0 {

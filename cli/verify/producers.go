@@ -28,14 +28,12 @@ func (r *Run) startProducer(name string) error {
 	}
 	r.writers.wg.Go(func() {
 		defer client.Close()
-		tick := time.NewTicker(time.Second / time.Duration(r.o.Rate))
+		tick := time.NewTicker(max(1, time.Second/time.Duration(r.o.Rate)))
 		defer tick.Stop()
 		for i := 0; ; i++ {
 			select {
 			case <-r.writers.ctx.Done():
-				ctx, cancel := context.WithTimeout(context.Background(), deliveryLimit)
-				defer cancel()
-				if err := client.Flush(ctx); err != nil {
+				if err := client.Flush(r.answers.ctx); err != nil {
 					r.o.Log.Warn("records were left unanswered", "producer", name, "err", err)
 				}
 				return
@@ -112,8 +110,9 @@ func (r *Run) startTransactions() error {
 }
 
 func (r *Run) transact(client *kgo.Client, transaction string, random *rand.Rand) error {
-	ctx, cancel := context.WithTimeout(context.Background(), deliveryLimit)
+	ctx, cancel := context.WithTimeout(r.answers.ctx, deliveryLimit)
 	defer cancel()
+	defer context.AfterFunc(r.answers.ctx, client.Close)() // nothing else ends a wait for an idempotent batch
 	if err := client.BeginTransaction(); err != nil {
 		return err
 	}

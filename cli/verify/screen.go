@@ -63,11 +63,18 @@ func (s *Screen) Say(format string, args ...any) {
 	fmt.Fprintf(s.out, "%s  %s\n", s.clock(), fmt.Sprintf(format, args...))
 }
 
+// Clear takes the picture away.
+func (s *Screen) Clear() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.clear()
+}
+
 func (s *Screen) clock() string { return fmt.Sprintf("%6.1f s", time.Since(s.begun).Seconds()) }
 
 func (s *Screen) clear() {
 	if s.drawn > 0 {
-		fmt.Fprintf(s.out, "\x1b[%dA\x1b[J", s.drawn)
+		fmt.Fprintf(s.out, "\r\x1b[%dA\x1b[J", s.drawn) // the terminal may have echoed ^C
 		s.drawn = 0
 	}
 }
@@ -78,7 +85,7 @@ func (n Numbers) Line(before Numbers, ago time.Duration) string {
 	text := fmt.Sprintf("%s/s acknowledged, %s/s received, %s not yet by all, longest wait %v", rate(n.Acked, before.Acked), rate(n.Received, before.Received),
 		Comma(n.Unread), n.Stall.Round(time.Millisecond))
 	if n.Faults > 0 {
-		text += fmt.Sprintf(", %d FAULTS", n.Faults)
+		text = fmt.Sprintf("FAILED (%d): %s", n.Faults, text) // a narrow terminal cuts off the end
 	}
 	return text
 }
@@ -101,7 +108,7 @@ func (v Verdict) String() string {
 	if len(v.Faults) == 0 {
 		fmt.Fprintf(&b, "PASSED: all %s acknowledged records are there, once and in order, and %d groups have received each of them.\n", Comma(v.Acked), v.Groups)
 	} else {
-		fmt.Fprintf(&b, "FAILED: %d promises were broken, over %s acknowledged records.\n", len(v.Faults), Comma(v.Acked))
+		fmt.Fprintf(&b, "FAILED, with %s acknowledged records. Broken promises: %s\n", Comma(v.Acked), Comma(len(v.Faults)))
 		for _, f := range v.Faults[:min(len(v.Faults), shownFaults)] {
 			fmt.Fprintf(&b, "  %s\n", f)
 		}
@@ -109,10 +116,14 @@ func (v Verdict) String() string {
 			fmt.Fprintf(&b, "  ... and %d more\n", more)
 		}
 	}
-	fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s without an answer; %s offsets committed; %s writes to znodes, %s events; %s topics made; %s partitions moved.\n",
-		Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites), Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
-	fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were received again.", v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
-	fmt.Fprintf(&b, " Of %s more with acks=1, which promises less, %s were lost.", Comma(v.AckedOne), Comma(v.LostOne))
+	if v.Unfinished {
+		b.WriteString("Whether records were lost is not known: they could not be read at the end.")
+	} else {
+		fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s without an answer; %s offsets committed; %s writes to znodes, %s events; %s topics made; %s partitions moved.\n",
+			Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites), Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
+		fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were received again.", v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
+		fmt.Fprintf(&b, " Of %s more with acks=1, which promises less, %s were lost.", Comma(v.AckedOne), Comma(v.LostOne))
+	}
 	if len(v.Unjudged) > 0 {
 		fmt.Fprintf(&b, "\nNot judged, for want of time: %s.", strings.Join(v.Unjudged, ", "))
 	}

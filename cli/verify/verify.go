@@ -55,6 +55,8 @@ type Run struct {
 	admin    *kadm.Client
 	writers  crew // end before the readers
 	readers  crew
+	answers  crew // writers that have ended wait for their last answers until it ends
+	founded  bool // the names are this run's
 	groups   []*group
 	ledger   ledger
 	topics   topics
@@ -83,10 +85,13 @@ func (c *crew) end() {
 	c.wg.Wait()
 }
 
+// Name is what the topics, groups and znodes of a run begin with.
+func Name(seed uint64) string { return fmt.Sprintf("verify-%x", seed) }
+
 // Start makes the topics, in the time that ctx has, and starts the clients. They go on, whatever happens to the cluster, until Finish, or until life ends.
 func Start(ctx, life context.Context, o Options) (*Run, error) {
 	o.fill()
-	r := &Run{o: o, name: fmt.Sprintf("verify-%x", o.Seed), writers: newCrew(life), readers: newCrew(life)}
+	r := &Run{o: o, name: Name(o.Seed), writers: newCrew(life), readers: newCrew(life), answers: newCrew(life)}
 	r.records, r.batches = r.name+"-records", r.name+"-transactions"
 	r.ledger.begin()
 	var err error
@@ -95,10 +100,19 @@ func Start(ctx, life context.Context, o Options) (*Run, error) {
 	}
 	r.admin = kadm.NewClient(r.client)
 	if err := r.start(ctx); err != nil {
-		r.close()
+		r.Abandon(ctx)
 		return nil, err
 	}
 	return r, nil
+}
+
+// Abandon ends the load without a verdict, and tries to remove what it has made.
+func (r *Run) Abandon(ctx context.Context) {
+	defer r.admin.Close()
+	r.endClients()
+	if r.founded {
+		_ = r.tidy(context.WithoutCancel(ctx)) // some of it was never made
+	}
 }
 
 func (r *Run) start(ctx context.Context) error {
@@ -113,6 +127,7 @@ func (r *Run) start(ctx context.Context) error {
 		if _, err := r.admin.CreateTopic(ctx, r.o.Partitions, r.o.Replicas, nil, topic); err != nil {
 			return fmt.Errorf("create topic %s: %w", topic, err)
 		}
+		r.founded = true
 	}
 	if err := r.startGroups(); err != nil {
 		return err
@@ -179,12 +194,10 @@ func (r *Run) paced(records int) time.Duration {
 	return time.Duration(records) * time.Second / time.Duration(min(r.o.Rate, usualRate))
 }
 
-func (r *Run) close() {
+func (r *Run) endClients() {
+	r.answers.end()
 	r.writers.end()
 	r.readers.end()
-	if r.admin != nil {
-		r.admin.Close()
-	}
 }
 
 // Verdict is what the clients found.
@@ -200,6 +213,7 @@ type Verdict struct {
 	Stall                       time.Duration // longest wait for an acknowledgement
 	Left                        string        // topics and groups that could not be removed, and why
 	Unjudged                    []string      // histories that were too hard to judge in time
+	Unfinished                  bool          // the end could not be read, so most was neither judged nor counted
 	Final                       []check.Record
 	Acks                        []check.Record
 }
@@ -208,11 +222,28 @@ type Verdict struct {
 func (r *Run) Whole() []string { return []string{r.records, r.batches, r.acksOne.topic} }
 
 // Finish ends the load, which the cluster must be well for, waits until everything has arrived where it should, and judges.
+// With an error comes what the clients had found before it.
 func (r *Run) Finish(ctx context.Context) (Verdict, error) {
-	defer r.close()
+	defer r.admin.Close()
+	defer r.endClients()
+	v, err := r.judge(ctx)
+	if err != nil {
+		v = r.ledger.verdict()
+		v.Unfinished = true
+	}
+	if err != nil || len(v.Faults) > 0 {
+		v.Left = "what is named " + r.name + "-... is kept, to be looked at"
+	} else if err := r.tidy(ctx); err != nil {
+		v.Left = fmt.Sprintf("what is named %s-... could not be removed: %v", r.name, err)
+	}
+	return v, err
+}
+
+func (r *Run) judge(ctx context.Context) (Verdict, error) {
 	for _, f := range r.AwaitProgress(ctx) {
 		r.ledger.fault(f)
 	}
+	defer time.AfterFunc(r.o.Patience, r.answers.cancel).Stop()
 	r.writers.end()
 	everything, err := r.readAll(ctx, r.records)
 	if err != nil {
@@ -246,11 +277,6 @@ func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 	v.Faults = append(v.Faults, r.judgeEphemerals(ctx)...)
 	v.Faults = append(v.Faults, r.judgeTable(ctx)...)
 	v.Faults = append(v.Faults, r.judgeTopics(ctx, &v)...)
-	if len(v.Faults) > 0 {
-		v.Left = "what is named " + r.name + "-... is kept, to be looked at"
-	} else if err := r.tidy(ctx); err != nil {
-		v.Left = fmt.Sprintf("what is named %s-... could not be removed: %v", r.name, err)
-	}
 	return v, nil
 }
 
@@ -262,7 +288,7 @@ func (r *Run) tidy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	names := append(r.topics.left(), r.records, r.batches, r.table.topic, r.acksOne.topic)
-	_, err := r.admin.DeleteTopics(ctx, names...)
+	_, err := r.admin.DeleteTopics(ctx, slices.DeleteFunc(names, func(name string) bool { return name == "" })...)
 	groups := slices.Collect(maps.Keys(r.commits.history))
 	for _, g := range r.groups {
 		groups = append(groups, g.name)
