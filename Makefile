@@ -76,7 +76,7 @@ lint: ## gofmt, vet, staticcheck, known vulnerabilities, import arrows, purity, 
 
 chaos: ## three brokers under faults, judged by clients of every kind (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1)
 	$(if $(KAFKA),@tools/fetch.sh kafka-4.4)
-	$(GO) run ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka)
+	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka)
 
 simulate: ## histories of whole clusters in one thread, until a rule breaks (SEED=1 TIME=10m; FAULTS=3,8 of one seed)
 	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))

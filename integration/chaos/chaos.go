@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -26,11 +28,14 @@ type chaos struct {
 	random  *rand.Rand
 	screen  *verify.Screen
 	begun   time.Time
-	kafka   bool // Apache Kafka is struck, in place of barnabas
+	kafka   bool        // Apache Kafka is struck, in place of barnabas
+	apart   bool        // this program hears a Ctrl-C, and the nodes do not
+	loaded  atomic.Bool // the clients have begun
 
 	mu      sync.Mutex
-	leads   int    // the node that leads the Raft quorum, as somebody said last; 0: nobody said so yet
-	present string // a line about the fault under way
+	leads   int     // the node that leads the Raft quorum, as somebody said last; 0: nobody said so yet
+	named   []int32 // whom each node has just named as that leader
+	present string  // a line about the fault under way
 	events  []event
 	samples []sample
 
@@ -69,7 +74,7 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 		c.stage.end()
 		broken = c.stage.faults
 	}()
-	fmt.Println("the brokers are built and started")
+	fmt.Println("building and starting the brokers; the first build takes minutes")
 	c.found(plan)
 	if o.Brokers, o.Keep = c.cluster.Brokers(), true; !c.kafka {
 		o.ZooKeeper = c.cluster.ZooKeeper()
@@ -86,6 +91,8 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	}
 	c.load, c.begun = load, time.Now()
 	c.screen.Begin()
+	c.loaded.Store(true)
+	defer c.screen.Clear()
 	c.screen.Say("%d brokers run; %d faults will strike them. Their logs: %s", len(c.running()), len(plan), c.cluster.Dir)
 	watched, quiet := context.WithCancel(life)
 	var watching sync.WaitGroup
@@ -102,15 +109,16 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 			c.cluster.AwaitServing()
 		}
 	}
-	if !wait(ctx, calm/2) {
-		c.screen.Say("ended early")
-	}
+	wait(ctx, calm/2)
 	c.nobodyEnded()
 	c.cluster.AwaitServing()
 	c.screen.Say("the faults are over; everything is read")
-	if v, err = load.Finish(life); err != nil {
+	v, err = load.Finish(life)
+	v.Left = "" // the cluster is gone when the verdict is read
+	if err != nil {
 		c.stage.Fatal(err)
 	}
+	c.screen.Say("the nodes are compared")
 	c.compareNodes()
 	return v, nil
 }
@@ -125,6 +133,7 @@ func (c *chaos) found(plan []step) {
 		o.Properties["barnabas.voter.replace.after"] = "10s"
 	}
 	c.cluster = harness.Prepare(&c.stage, o)
+	c.cluster.Apart = c.apart
 	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].earlier }) {
 		c.upgraded = map[int]bool{}
 		earlier, _ := harness.Earlier(&c.stage)
@@ -170,6 +179,12 @@ func (c *chaos) strike(ctx context.Context, s step) {
 	c.present = "now: " + e.What
 	c.mu.Unlock()
 	c.screen.Say("%s", e.What)
+	defer func() { // also when the run ends in it
+		e.Until = time.Since(c.begun)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.present, c.events = "", append(c.events, e)
+	}()
 	kinds[s.kind].begin(c, s)
 	if s.stays() {
 		c.outlast(ctx, s)
@@ -177,10 +192,6 @@ func (c *chaos) strike(ctx context.Context, s step) {
 		wait(ctx, s.lasts)
 	}
 	kinds[s.kind].end(c, s)
-	e.Until = time.Since(c.begun)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.present, c.events = "", append(c.events, e)
 }
 
 // outlast (C13) lets a fault stay until the clients have gone on in spite of it. The others do not elect again and again meanwhile.
@@ -223,50 +234,67 @@ func (c *chaos) watch(ctx context.Context) {
 		}
 		now := c.load.Numbers()
 		c.mu.Lock()
-		c.samples = append(c.samples, sample{time.Since(c.begun), c.leads, now})
-		lines := []string{now.Line(before, time.Second), c.picture(), c.present}
+		c.samples = append(c.samples, sample{time.Since(c.begun), agreed(c.named), now})
+		lines := []string{now.Line(before, time.Second), picture(c.named), c.present}
 		c.mu.Unlock()
 		before = now
 		c.screen.Draw(lines...)
 	}
 }
 
-// picture is a line about the nodes. The lock is held.
-func (c *chaos) picture() string {
+// picture is a line about the nodes, from the Raft leader that each has named.
+func picture(named []int32) string {
 	var parts []string
-	for _, n := range c.cluster.Nodes {
-		part := fmt.Sprint("node ", n.ID)
-		if n.ID == c.leads {
-			part += " (Raft leader)"
+	for i, whom := range named {
+		how := "up"
+		switch {
+		case whom == silent:
+			how = "SILENT"
+		case agreed(named) == i+1:
+			how = "Raft leader"
 		}
-		parts = append(parts, part)
+		parts = append(parts, fmt.Sprintf("%d %s", i+1, how))
 	}
-	return strings.Join(parts, "  ")
+	return "nodes: " + strings.Join(parts, ", ")
 }
 
-// askWhoLeads keeps up with the Raft leader. Two nodes must say the same: one that is cut off does not know that it was replaced.
+// agreed is the Raft leader; 0: none. Two nodes must say the same: one that is cut off does not know that it was replaced.
+func agreed(named []int32) int {
+	for i, whom := range named {
+		if whom > 0 && slices.Contains(named[:i], whom) {
+			return int(whom)
+		}
+	}
+	return 0
+}
+
+// askWhoLeads keeps up with what each node says. One that is silent does not hold up the others.
 func (c *chaos) askWhoLeads(ctx context.Context) {
-	for wait(ctx, 250*time.Millisecond) {
-		asked, cancel := context.WithTimeout(ctx, time.Second)
-		answers := make(chan int32, len(c.cluster.Nodes))
-		for _, seed := range c.client.SeedBrokers() {
-			go func() { answers <- c.leaderAt(asked, seed) }()
-		}
-		votes := map[int32]int{}
-		for range c.client.SeedBrokers() {
-			if n := <-answers; n > 0 {
-				if votes[n]++; votes[n] == 2 {
-					c.mu.Lock()
-					c.leads = int(n)
-					c.mu.Unlock()
-				}
+	nodes := c.client.SeedBrokers()
+	c.mu.Lock()
+	c.named = make([]int32, len(nodes))
+	c.mu.Unlock()
+	var asking sync.WaitGroup
+	for i, node := range nodes {
+		asking.Go(func() {
+			for more := true; more; more = wait(ctx, 250*time.Millisecond) {
+				asked, cancel := context.WithTimeout(ctx, time.Second)
+				whom := c.leaderAt(asked, node)
+				cancel()
+				c.mu.Lock()
+				c.named[i] = whom
+				c.leads = cmp.Or(agreed(c.named), c.leads)
+				c.mu.Unlock()
 			}
-		}
-		cancel()
+		})
 	}
+	asking.Wait()
 }
 
-// leaderAt is the Raft leader that a node names; 0 or less: none.
+// silent stands for the answer of a node that gives none.
+const silent = 0
+
+// leaderAt is the Raft leader that a node names; less than 0: none.
 func (c *chaos) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
 	if c.kafka {
 		leader, _ := harness.QuorumLeader(ctx, node)
@@ -276,7 +304,7 @@ func (c *chaos) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
 	req.Topics = []kmsg.MetadataRequestTopic{}
 	resp, err := req.RequestWith(ctx, node)
 	if err != nil {
-		return 0
+		return silent
 	}
 	return resp.ControllerID
 }

@@ -26,9 +26,8 @@ func TestChaos(t *testing.T) {
 	plan = append(plan, step{kind: "kill", node: leader, after: time.Second, lasts: staying})
 	r := report{Again: "go test -run TestChaos ./integration/chaos"}
 	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: seed, Replicas: 3, Patience: harness.StartLimit})
-	r.Events, r.Samples = c.events, c.samples
-	if r.Failed() {
-		t.Error(r.text("-"))
+	if r.tell(c); r.Failed() {
+		t.Error(r.Logs, r.text("-"))
 	}
 	if len(r.Events) != len(plan) || r.Verdict.Acked < 1000 || r.Verdict.Groups != 3 {
 		t.Errorf("%d of %d faults struck; %s", len(r.Events), len(plan), r.text("-"))
@@ -48,7 +47,7 @@ func TestMachinesComeAndGo(t *testing.T) {
 	plan := []step{{kind: "join", node: mostNodes, after: time.Second}, {kind: "remove", node: leader, after: time.Second}}
 	r := report{Again: "go test -run TestMachinesComeAndGo ./integration/chaos"}
 	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Rate: 50, Replicas: 3, Patience: harness.StartLimit})
-	if r.Events = c.events; r.Failed() || len(r.Events) != len(plan) {
-		t.Error(r.text("-"))
+	if r.tell(c); r.Failed() || len(r.Events) != len(plan) {
+		t.Error(r.Logs, r.text("-"))
 	}
 }

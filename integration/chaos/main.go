@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -23,7 +25,7 @@ import (
 
 var (
 	seed     = flag.Uint64("seed", rand.Uint64()>>32, "of the faults and of what the clients choose: the same one strikes the same")
-	total    = flag.Duration("time", 3*time.Minute, "how long faults strike")
+	total    = flag.Duration("time", 3*time.Minute, "how long faults strike, such as 90s or 10m")
 	faults   = flag.String("faults", "", "which may strike, with commas (default: all)")
 	scenario = flag.String("scenario", "", "instead of chance: all, or some of "+strings.Join(scenarioNames(), ","))
 	rate     = flag.Int("rate", 200, "records a second of each of the two producers")
@@ -33,18 +35,58 @@ var (
 
 func main() {
 	flag.Parse()
-	if *rate < 1 {
+	switch {
+	case flag.NArg() > 0:
+		refuse("%q belongs to nothing: lists have commas, and no spaces", flag.Arg(0))
+	case *rate < 1:
 		refuse("the rate is at least 1")
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	ctx := heedSignals()
 	play := playChance
 	if *scenario != "" {
 		play = playScenarios
 	}
-	if !play(ctx) {
+	switch passed := play(ctx); {
+	case ctx.Err() != nil:
+		os.Exit(interrupted)
+	case !passed:
 		os.Exit(1)
 	}
+}
+
+// interrupted is the exit code after a signal.
+const interrupted = 130
+
+// underWay is the run that a signal concerns; nil: a test runs.
+var underWay atomic.Pointer[chaos]
+
+// heedSignals returns a context that the first signal ends. What the clients have seen so far is judged then. With a second signal, without a
+// terminal, or before the clients have begun, the program cleans up and exits.
+func heedSignals() context.Context {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // Ctrl-C ends a `| tee` too
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		first, at := <-signals, time.Now()
+		cancel()
+		if c := underWay.Load(); c == nil || c.loaded.Load() && first != syscall.SIGHUP {
+			if c != nil {
+				c.screen.Say("no more faults; a verdict follows, unless you press Ctrl-C again")
+			}
+			for <-signals != syscall.SIGHUP && time.Since(at) < time.Second { // timeout(1) sends each twice
+			}
+		}
+		if c := underWay.Load(); c != nil {
+			c.stage.drop()
+			c.screen.Say("ended without a verdict")
+		}
+		os.Exit(interrupted)
+	}()
+	return ctx
 }
 
 func refuse(format string, args ...any) {
@@ -60,6 +102,11 @@ func playChance(ctx context.Context) (passed bool) {
 	if err != nil {
 		refuse("%v", err)
 	}
+	for _, name := range names {
+		if *kafka && !isSignal(name) {
+			refuse("%s cannot strike Apache Kafka. These can: %s", name, signals)
+		}
+	}
 	how := fmt.Sprint("TIME=", *total)
 	if *faults != "" {
 		how += " FAULTS=" + *faults
@@ -72,6 +119,11 @@ func playChance(ctx context.Context) (passed bool) {
 }
 
 func playScenarios(ctx context.Context) (passed bool) {
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "time" || f.Name == "faults" {
+			refuse("a scenario has its own time and faults: leave out %s", strings.ToUpper(f.Name))
+		}
+	})
 	names := strings.Split(*scenario, ",")
 	if *scenario == "all" {
 		names = scenarioNames()
@@ -80,18 +132,22 @@ func playScenarios(ctx context.Context) (passed bool) {
 		if !slices.Contains(scenarioNames(), name) {
 			refuse("there is no scenario %q: all, %s", name, strings.Join(scenarioNames(), ", "))
 		}
+		if *kafka && !strikesKafka(name) {
+			refuse("%s cannot strike Apache Kafka. These can: %s", name, strings.Join(slices.DeleteFunc(scenarioNames(), func(n string) bool { return !strikesKafka(n) }), ","))
+		}
 	}
 	if len(names) == 1 {
 		return playScenario(ctx, names[0], *pageFile)
 	}
 	var failed []string
 	for _, name := range names {
+		fmt.Printf("\n== %s\n", name)
+		passed := playScenario(ctx, name, strings.TrimSuffix(*pageFile, ".html")+"-"+name+".html")
 		if ctx.Err() != nil {
-			fmt.Printf("\nEnded before %s. Failed so far: %v\n", name, failed)
+			fmt.Printf("\nEnded in %s. Failed before it: %v\n", name, failed)
 			return false
 		}
-		fmt.Printf("\n== %s\n", name)
-		if !playScenario(ctx, name, strings.TrimSuffix(*pageFile, ".html")+"-"+name+".html") {
+		if !passed {
 			failed = append(failed, name)
 		}
 	}
@@ -103,11 +159,15 @@ func playScenarios(ctx context.Context) (passed bool) {
 	return true
 }
 
+func isSignal(kind string) bool { return slices.Contains(strings.Split(signals, ","), kind) }
+
+func strikesKafka(name string) bool {
+	plan := scenarios[name]
+	return plan != nil && !slices.ContainsFunc(plan(), func(s step) bool { return !isSignal(s.kind) })
+}
+
 func playScenario(ctx context.Context, name, file string) (passed bool) {
 	plan, test := scenarios[name], staged[name]
-	if *kafka && plan == nil {
-		refuse("%s is a test of barnabas, and cannot strike Apache Kafka", name)
-	}
 	if plan != nil && !playPlan(ctx, plan(), "SCENARIO="+name, file) {
 		return false
 	}
@@ -130,16 +190,18 @@ func playPlan(ctx context.Context, plan []step, how, file string) (passed bool) 
 	}
 	if *kafka {
 		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
-		for _, s := range plan {
-			if !slices.Contains(strings.Split(signals, ","), s.kind) {
-				refuse("%s cannot strike Apache Kafka: %s", s.kind, signals)
-			}
-		}
 	}
-	c := &chaos{kafka: *kafka, random: rand.New(rand.NewPCG(*seed, 1)), screen: verify.NewScreen(os.Stdout)}
+	fmt.Println(r.Again) // also a run that comes to no verdict can be repeated
+	c := &chaos{kafka: *kafka, apart: true, random: rand.New(rand.NewPCG(*seed, 1)), screen: verify.NewScreen(os.Stdout)}
+	underWay.Store(c)
+	defer underWay.Store(nil)
 	r.Verdict, r.Broken = c.run(ctx, plan, verify.Options{Seed: *seed, Rate: *rate, Replicas: 3, Patience: harness.StartLimit})
-	r.Events, r.Samples = c.events, c.samples
-	if err := r.write(file); err != nil {
+	r.tell(c)
+	err := r.write(file)
+	if r.Kept != "" { // the next run overwrites the other one
+		err = errors.Join(err, r.write(filepath.Join(r.Kept, filepath.Base(file))))
+	}
+	if err != nil {
 		r.Broken = append(r.Broken, err.Error())
 	}
 	fmt.Println(r.text(file))

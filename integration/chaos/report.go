@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify"
 )
 
-// version is set by make.
+// version is the commit. make sets it.
 var version = "a build of this tree"
 
 //go:embed report.html
@@ -28,6 +28,28 @@ type report struct {
 	Samples []sample
 	Again   string // the command that strikes the same
 	Build   string
+	Logs    string // the ends of the nodes' logs, after a failure
+	Kept    string // the folder with all logs and data, after a failure
+}
+
+// tell adds what a run has seen.
+func (r *report) tell(c *chaos) {
+	r.Events, r.Samples, r.Logs = c.events, c.samples, c.stage.epilogue
+	if r.Failed() && c.cluster != nil {
+		r.Kept = c.cluster.Dir
+	}
+}
+
+// Clients is the verdict of the clients, if they came to one. It does not pass a run that has failed otherwise.
+func (r report) Clients() string {
+	switch v := r.Verdict; {
+	case v.Groups == 0 && len(v.Faults) == 0:
+		return ""
+	case len(r.Broken) > 0:
+		return strings.Replace(v.String(), "PASSED:", "The clients saw nothing wrong:", 1)
+	default:
+		return v.String()
+	}
 }
 
 // text is the verdict for the terminal.
@@ -36,10 +58,13 @@ func (r report) text(file string) string {
 	for _, why := range r.Broken {
 		fmt.Fprintf(&b, "FAILED: %s\n", strings.TrimSpace(why))
 	}
-	if r.Verdict.Acked > 0 {
-		fmt.Fprintln(&b, r.Verdict)
+	if said := r.Clients(); said != "" {
+		fmt.Fprintln(&b, said)
 	}
-	fmt.Fprintf(&b, "%d faults struck. The course of the run: %s. The same faults again: %s", len(r.Events), file, r.Again)
+	if r.Kept != "" {
+		fmt.Fprintf(&b, "The logs and data of the nodes are kept in %s\n", r.Kept)
+	}
+	fmt.Fprintf(&b, "Faults that struck: %d. The course of the run: %s\nThe same faults again: %s", len(r.Events), file, r.Again)
 	return b.String()
 }
 
@@ -93,6 +118,20 @@ func (r report) Lanes() map[int]int {
 		lanes[n] = r.Lane(n)
 	}
 	return lanes
+}
+
+// Ticks are the marks on the axis of time.
+func (r report) Ticks() (all []bar) {
+	step := time.Second
+	for _, factor := range []time.Duration{5, 2, 3, 2, 5, 2, 3, 2, 6, 4} { // up to a day
+		if r.Length() > 10*step {
+			step *= factor
+		}
+	}
+	for at := time.Duration(0); at < r.Length(); at += step {
+		all = append(all, bar{X: r.x(at), What: fmt.Sprintf("%.0f s", at.Seconds())})
+	}
+	return all
 }
 
 // Failed says whether anything was wrong.

@@ -11,10 +11,15 @@ import (
 type stage struct {
 	testing.TB // nil: what has no method below is not called
 
+	exit sync.Mutex // of whoever ends it
+
 	mu       sync.Mutex
 	cleanups []func()
 	faults   []string
 	failed   bool
+	ending   bool
+	dropped  bool   // what goes wrong from now on is no failure
+	epilogue string // what was logged while it ended: after a failure, the ends of the nodes' logs
 }
 
 // over is what Fatal panics with.
@@ -38,10 +43,26 @@ func (s *stage) TempDir() string {
 	return dir
 }
 
-// end runs what was to be done at the end, the last first.
+// drop ends the stage in the middle of a play. An end after it never returns, so the program must exit.
+func (s *stage) drop() {
+	s.exit.Lock()
+	s.mu.Lock()
+	s.dropped = true
+	s.mu.Unlock()
+	s.cleanUp()
+}
+
 func (s *stage) end() {
+	s.exit.Lock()
+	defer s.exit.Unlock()
+	s.cleanUp()
+}
+
+// cleanUp runs what was to be done at the end, the last first.
+func (s *stage) cleanUp() {
 	for {
 		s.mu.Lock()
+		s.ending = true
 		n := len(s.cleanups)
 		if n == 0 {
 			s.mu.Unlock()
@@ -58,6 +79,9 @@ func (s *stage) end() {
 func (s *stage) fail(why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.dropped {
+		return
+	}
 	if s.failed = true; why != "" {
 		s.faults = append(s.faults, why)
 	}
@@ -69,8 +93,18 @@ func (s *stage) Failed() bool {
 	return s.failed
 }
 
-func (s *stage) Log(args ...any)                { fmt.Println(args...) }
-func (s *stage) Logf(format string, a ...any)   { fmt.Printf(format+"\n", a...) }
+func (s *stage) log(line string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ending {
+		s.epilogue += line
+	} else {
+		fmt.Print(line)
+	}
+}
+
+func (s *stage) Log(args ...any)                { s.log(fmt.Sprintln(args...)) }
+func (s *stage) Logf(format string, a ...any)   { s.log(fmt.Sprintf(format+"\n", a...)) }
 func (s *stage) Error(args ...any)              { s.fail(fmt.Sprintln(args...)) }
 func (s *stage) Errorf(format string, a ...any) { s.fail(fmt.Sprintf(format, a...)) }
 func (s *stage) Skipf(format string, a ...any)  { s.Fatalf(format, a...) }

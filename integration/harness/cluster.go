@@ -26,6 +26,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/integration/proxy"
+	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
@@ -49,6 +50,7 @@ type Cluster struct {
 	Nodes []*Node        // in the order of their ids, from 1
 	Net   *proxy.Network // nil unless Proxied; ends are named "1", "2", "3", and "client" for all clients of Kafka ports
 	Dir   string
+	Apart bool // a Ctrl-C in the terminal does not reach nodes that start from now on
 }
 
 // Node is one broker process, over all its runs.
@@ -199,6 +201,9 @@ func (n *Node) Start() {
 	n.run++
 	cmd := n.command()
 	cmd.Env = append(os.Environ(), "GORACE=halt_on_error=1", "GOTRACEBACK=all", "BARNABAS_STRIKE="+n.orders())
+	if n.cluster.Apart {
+		platform.OwnGroup(cmd)
+	}
 	proc, err := testtool.StartIn(n.dir, fmt.Sprintf("run-%d", n.run), cmd)
 	if err != nil {
 		n.t.Fatal(err)

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	ossignal "os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+const asProgram = "CHAOS_AS_PROGRAM"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(asProgram) != "" {
+		main()
+		return
+	}
+	m.Run()
+}
+
+// program starts this one as a terminal would: in a group of processes of its own.
+func program(t *testing.T, args string, env ...string) *testtool.Process {
+	cmd := exec.Command(os.Args[0], append([]string{"-report", filepath.Join(t.TempDir(), "chaos.html")}, strings.Fields(args)...)...)
+	cmd.Env = append(append(os.Environ(), asProgram+"=1"), env...)
+	platform.OwnGroup(cmd)
+	return testtool.Start(t, "chaos", cmd)
+}
+
+func endsWith(t *testing.T, p *testtool.Process, code int, said string) {
+	t.Helper()
+	var exit *exec.ExitError
+	if err := p.WaitFor(5 * harness.StartLimit); !errors.As(err, &exit) || exit.ExitCode() != code || !strings.Contains(p.Tail(10), said) {
+		t.Errorf("it ended with %v, want %d and %q", err, code, said)
+	}
+}
+
+func TestWrongChoicesAreRefused(t *testing.T) {
+	for args, said := range map[string]string{
+		"-faults kill freeze":          `"freeze" belongs to nothing`,
+		"-scenario S09 -time 1h":       "leave out TIME",
+		"-scenario S01,S13 -kafka":     "S13 cannot strike",
+		"-faults kill,kill,cut -kafka": "cut cannot strike",
+	} {
+		endsWith(t, program(t, args), 2, said)
+	}
+}
+
+// A terminal sends its signals to all processes of the group. The nodes must outlive a Ctrl-C, and no signal leaves their folder behind.
+func TestSignalsOfATerminal(t *testing.T) {
+	for signal, said := range map[syscall.Signal]string{syscall.SIGINT: "PASSED", syscall.SIGHUP: "ended without a verdict"} {
+		t.Run(signal.String(), func(t *testing.T) {
+			t.Parallel()
+			heard := make(chan os.Signal, 1)
+			ossignal.Notify(heard, signal) // what this process ignores, as under nohup, the program would ignore too
+			defer ossignal.Stop(heard)
+			folders := testtool.Folder(t)
+			p := program(t, "-seed 1 -time 1h -faults delay -rate 100", "BARNABAS_BIN="+harness.StruckBinary(t), "BARNABAS_LOGS="+folders, "BARNABAS_KEEP=")
+			testtool.Eventually(t, 2*harness.StartLimit, func() error {
+				if !strings.Contains(p.Tail(100), "brokers run") {
+					return errors.New("no broker runs")
+				}
+				return nil
+			})
+			if err := syscall.Kill(-p.Pid(), signal); err != nil {
+				t.Fatal(err)
+			}
+			endsWith(t, p, interrupted, said)
+			if left, err := os.ReadDir(folders); err != nil || len(left) > 0 {
+				t.Errorf("left behind: %v, %v", left, err)
+			}
+		})
+	}
+}
+
+func TestPicture(t *testing.T) {
+	for want, named := range map[string][]int32{
+		"nodes: 1 up, 2 Raft leader, 3 up":     {1, 2, 2},
+		"nodes: 1 SILENT, 2 up, 3 Raft leader": {silent, 3, 3},
+		"nodes: 1 SILENT, 2 up, 3 up":          {silent, 1, 1},
+		"nodes: 1 SILENT, 2 SILENT, 3 up":      {silent, silent, 3},
+	} {
+		if got := picture(named); got != want {
+			t.Errorf("%v: %s, want %s", named, got, want)
+		}
+	}
+}
+
+// The terminal and the page say why a run has failed, and where its logs are. Neither says that it has passed.
+func TestFailureIsTold(t *testing.T) {
+	for why, r := range map[string]report{
+		"node 3 has panicked": {Broken: []string{"node 3 has panicked"}, Verdict: verify.Verdict{Acked: 5, Groups: 3}},
+		"stands still: all":   {Verdict: verify.Verdict{Faults: []check.Fault{{Rule: "stands still", What: "all"}}}},
+	} {
+		c := &chaos{cluster: &harness.Cluster{Dir: "the-folder"}}
+		c.stage.Cleanup(func() { c.stage.Log("the end of a log") })
+		c.stage.end()
+		r.tell(c)
+		var html strings.Builder
+		if err := page.Execute(&html, r); err != nil || !strings.Contains(html.String(), "the end of a log") {
+			t.Errorf("the page has no logs: %v", err)
+		}
+		for _, said := range []string{r.text("-"), html.String()} {
+			if !strings.Contains(said, why) || !strings.Contains(said, "the-folder") || strings.Contains(said, "PASSED") {
+				t.Errorf("%s:\n%s", why, said)
+			}
+		}
+	}
+}
