@@ -28,38 +28,50 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
 func main() {
 	seed := flag.Uint64("seed", rand.Uint64()>>32, "of the first history; each next one has the next")
-	total := flag.Duration("time", time.Minute, "how long histories are played")
+	total := flag.Duration("time", time.Minute, "how long histories are played, such as 90s or 10m")
 	faults := flag.String("faults", "", "only these of the seed's history, by their numbers, such as 3,8; only that history is played")
 	most := flag.Int("histories", 0, "play so many, however long it takes")
 	whole := flag.Bool("whole", false, "tell a history that breaks a rule as it is, and look for no shorter one")
 	flag.Parse()
-	if *faults != "" {
-		var numbers []int
-		for s := range strings.SplitSeq(*faults, ",") {
-			n, err := strconv.Atoi(s)
-			if err != nil {
-				fmt.Fprintln(os.Stderr, "simulate: -faults:", err)
-				os.Exit(2)
-			}
-			numbers = append(numbers, n)
+	seeded := false
+	flag.Visit(func(f *flag.Flag) { seeded = seeded || f.Name == "seed" })
+	switch {
+	case flag.NArg() > 0:
+		refuse("%q belongs to nothing: lists have commas, and no spaces", flag.Arg(0))
+	case *total <= 0 || *most < 0:
+		refuse("that leaves no time for a history")
+	case *faults != "" && !seeded:
+		refuse("FAULTS are the numbers of faults in the history of a SEED: name that too")
+	case *faults != "":
+		h, err := draw(*seed).chosen(*faults)
+		if err != nil {
+			refuse("%v", err)
 		}
-		tell(draw(*seed).only(numbers))
+		tell(h)
 	}
+	fmt.Fprintf(os.Stderr, "playing from seed %d on; Ctrl-C ends it earlier\n", *seed)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends a history that hangs
 	begun, played := time.Now(), 0
-	for ; played < *most || *most == 0 && time.Since(begun) < *total; played++ {
+	for ; ctx.Err() == nil && (played < *most || *most == 0 && time.Since(begun) < *total); played++ {
 		h := draw(*seed + uint64(played))
 		if h.play().broken != "" {
+			stop()
 			fmt.Printf("seed %d breaks a rule\n", h.seed)
 			if !*whole {
 				fmt.Println("looking for a shorter history that does")
@@ -70,6 +82,27 @@ func main() {
 	}
 	simulated := time.Duration(played) * (struck + longest + healed)
 	fmt.Printf("%d histories from seed %d on, %.1f hours of a cluster's life in %v: no rule was broken\n", played, *seed, simulated.Hours(), time.Since(begun).Round(time.Second))
+	if ctx.Err() != nil {
+		os.Exit(130)
+	}
+}
+
+func refuse(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "simulate: "+format+"\n", args...)
+	os.Exit(2)
+}
+
+// chosen leaves the faults that a list with commas names.
+func (h history) chosen(list string) (history, error) {
+	var numbers []int
+	for s := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(s)
+		if err != nil || !slices.ContainsFunc(h.faults, func(f fault) bool { return f.number == n }) {
+			return h, fmt.Errorf("seed %d has no fault %q: its faults have the numbers 0 to %d", h.seed, s, len(h.faults)-1)
+		}
+		numbers = append(numbers, n)
+	}
+	return h.only(numbers), nil
 }
 
 // tell plays a history, and ends the program with what came of it.

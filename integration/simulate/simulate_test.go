@@ -34,3 +34,15 @@ func TestSeedReplays(t *testing.T) {
 		}
 	}
 }
+
+// A fault that the seed does not have is refused: the history without it would pass.
+func TestOnlyFaultsOfTheSeedAreChosen(t *testing.T) {
+	if h, err := draw(1).chosen("0,2"); err != nil || len(h.faults) != 2 {
+		t.Errorf("%v, %v", h.faults, err)
+	}
+	for _, list := range []string{"999", "0,-1", "kill", "0,"} {
+		if _, err := draw(1).chosen(list); err == nil {
+			t.Errorf("%s is taken", list)
+		}
+	}
+}
