@@ -25,11 +25,16 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	t.Parallel()
 	earlier, earlierReplay := harness.Earlier(t)
 	upgradeAndBack(t, earlier, earlierReplay)
-	if os.Getenv("BARNABAS_LONG") != "" {
-		t.Run("from before retention", func(t *testing.T) {
-			earlier, earlierReplay := harness.OfCommit(t, "cffe22103d718ab4e6f96c3267093058bf0bab45")
-			upgradeAndBack(t, earlier, earlierReplay)
-		})
+	if long() {
+		for name, commit := range map[string]string{
+			"from before retention": "cffe22103d718ab4e6f96c3267093058bf0bab45",
+			"from feature level 4":  "e26526b6d6262083d9c1df288c68d6e3747fdb2e",
+		} {
+			t.Run(name, func(t *testing.T) {
+				earlier, earlierReplay := harness.OfCommit(t, commit)
+				upgradeAndBack(t, earlier, earlierReplay)
+			})
+		}
 	}
 }
 
