@@ -129,6 +129,13 @@ func (b *ballot) update(fn func(*ballotPaper)) error {
 	return nil
 }
 
+// settle makes the paper durable in both copies. An election does not wait for that.
+func (b *ballot) settle() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_ = b.file.settle() // one copy has it, and the next call tries again
+}
+
 func (b *ballot) paper() ballotPaper {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -101,6 +101,40 @@ func TestTwinPowerCut(t *testing.T) {
 	}
 }
 
+// A vote does not stay in one copy. After a power cut and one changed byte, the older copy would count.
+func TestVoteIsSoonDurableTwice(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = vfs.WithHeldWrites(vfs.OS()) })
+	n := c.leader()
+	f, err := vfs.OS().Open(filepath.Join(c.dirs[n.id], ballotFile)) // it has only what was synced
+	must(t, err)
+	defer func() { must(t, f.Close()) }()
+	eventually(t, "both copies have the vote", func() bool {
+		_, one, _ := (&twin{f: f}).read(0)
+		_, other, _ := (&twin{f: f}).read(twinRoom)
+		return bytes.Equal(one, mustJSON(n.stores.ballot.paper())) && bytes.Equal(one, other)
+	})
+}
+
+// The list of the log's segments is durable twice as soon as it counts.
+func TestSegmentsOutliveAPowerCutAndAByte(t *testing.T) {
+	for _, at := range []int64{0, twinRoom} {
+		disk := vfs.NewMem(nil)
+		m := &walMeta{fs: vfs.WithHeldWrites(disk)}
+		st, err := m.Load(".")
+		must(t, err)
+		st.NextSegmentID = 7
+		must(t, m.CommitState(st))
+		f, err := disk.OpenRW(walSegmentsFile)
+		must(t, err)
+		_, err = f.WriteAt([]byte{0xff}, at+twinHead)
+		must(t, err)
+		if st, err = (&walMeta{fs: disk}).Load("."); err != nil || st.NextSegmentID != 7 {
+			t.Errorf("the copy at %d is damaged: %+v, %v", at, st, err)
+		}
+	}
+}
+
 // stored is what a node has on its disk, as raft reads it.
 type stored struct {
 	log  map[uint64]string

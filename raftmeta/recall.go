@@ -206,6 +206,7 @@ func (n *Node) runRecall() {
 			n.fail(err)
 			return
 		}
+		n.stores.ballot.settle()
 		n.askOthers()
 		pause := recallPause
 		if n.recall.is(whole) {

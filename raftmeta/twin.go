@@ -94,11 +94,10 @@ func (t *twin) write(value []byte, sync bool) error {
 	if len(value) > twinRoom-twinHead {
 		return fmt.Errorf("raftmeta: %s: a value of %d bytes has no room", t.f.Name(), len(value))
 	}
-	if t.half && !sync { // this write may tear the durable copy, and would leave the older value
-		if err := t.f.Sync(); err != nil {
-			return fmt.Errorf("raftmeta: sync: %w", err)
+	if !sync { // this write may tear the durable copy, and would leave the older value
+		if err := t.settle(); err != nil {
+			return err
 		}
-		t.half = false
 	}
 	b := twinRecord(t.seq+1, value)
 	first := int64(t.seq+1) % 2
@@ -115,6 +114,18 @@ func (t *twin) write(value []byte, sync bool) error {
 	if _, err := t.f.WriteAt(b, (1-first)*twinRoom); err != nil {
 		return fmt.Errorf("raftmeta: write: %w", err)
 	}
+	return nil
+}
+
+// settle makes the second copy durable too. Until then a power cut and a changed byte in the first one bring the older value back.
+func (t *twin) settle() error {
+	if !t.half {
+		return nil
+	}
+	if err := t.f.Sync(); err != nil {
+		return fmt.Errorf("raftmeta: sync: %w", err)
+	}
+	t.half = false
 	return nil
 }
 

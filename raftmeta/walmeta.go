@@ -65,7 +65,11 @@ func segmentFiles(names []string) (segments []string) {
 
 // CommitState implements types.MetaStore.
 func (m *walMeta) CommitState(st types.PersistentState) error {
-	return m.file.write(mustJSON(st), true)
+	if err := m.file.write(mustJSON(st), true); err != nil {
+		return err
+	}
+	_ = m.file.settle() // the list counts already
+	return nil
 }
 
 // GetStable implements types.MetaStore; term and vote are in the ballot.
