@@ -207,6 +207,11 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 		}
 		return out, err
 	}
+	if out.Duplicate {
+		if err := r.checkRepeated(l, out.Base); err != nil {
+			return log.Appended{}, err
+		}
+	}
 	r.mu.Lock()
 	if !out.Duplicate && len(batches) > 0 {
 		r.s.endWatch.wake()
@@ -223,6 +228,16 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 		r.m.syncs.mark(r)
 	}
 	return out, nil
+}
+
+// checkRepeated reads the batch that another one seems to repeat. A start takes sequences from headers that it does not check. After a changed bit, a new batch
+// would be acknowledged and not written.
+func (r *replica) checkRepeated(l *log.Log, at id.Offset) error {
+	_, err := l.Read(log.Fetch{Offset: at, UpTo: log.All, MinOneBatch: true})
+	if corrupt := (*log.CorruptError)(nil); !errors.As(err, &corrupt) {
+		return nil // it may be deleted
+	}
+	return r.checkDisk("check a batch that is repeated", l, err)
 }
 
 // checkDiskOfAppend is checkDisk for errors that may be the client's. What the disk refused, after which the log is as it was, is answered;

@@ -509,7 +509,10 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 		before := l.LogEnd()
 		_, err = l.AppendAsFollower(part.RecordBatches, r.m.logNow())
 		wrote = l.LogEnd() > before
-		if l.Failed() == nil && (errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous) || errors.Is(err, log.ErrStaleEpoch)) {
+		if last := l.LogEnd() - 1; l.Failed() == nil && errors.Is(err, log.ErrStaleEpoch) && !wrote && last >= l.LogStart() {
+			// The leader's epochs never fall. So the disk has changed that of the last batch here, which no checksum covers.
+			r.noteDamage("append what was fetched", l, &log.CorruptError{Dir: r.dir, Segment: l.BaseOf(last), Offset: last, Cause: err})
+		} else if l.Failed() == nil && (errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous) || errors.Is(err, log.ErrStaleEpoch)) {
 			r.logger.Error("batch from the leader refused", slog.Any("error", err))
 		} else if err != nil {
 			if err = r.checkDisk("append what was fetched", l, err); l.Failed() == nil && Code(err) == ErrStorage.Code {

@@ -38,6 +38,7 @@ type Manager struct {
 	disks    []*disk
 	moves    moves
 	filled   chan struct{} // a disk is full
+	damaged  chan struct{} // a log has damage, which the scrub is to note
 	placing  sync.Mutex    // held while a replica gets its disk
 	telling  atomic.Bool   // where replicas lie is being told
 	leaving  atomic.Bool   // HandOver was called
@@ -84,6 +85,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		sessions: replicaSessions{of: map[id.BrokerID]*replicaSession{}},
 		hanging:  newHanging(),
 		filled:   make(chan struct{}, 1),
+		damaged:  make(chan struct{}, 1),
 		replicas: map[id.TopicPartition]*replica{}, fetchers: map[id.BrokerID]*fetcher{},
 	}
 	m.wall.begin(deps.Clock)

@@ -444,6 +444,10 @@ func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError)
 			r.m.work.partition(r.tp)
 			r.m.work.wake()
 		}
+		select {
+		case r.m.damaged <- struct{}{}:
+		default:
+		}
 		r.logger.Error("damaged bytes in the log, they are not served", slog.String("doing", what), slog.Any("error", corrupt))
 	}
 }

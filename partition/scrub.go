@@ -71,6 +71,8 @@ func (m *Manager) scrub(ctx context.Context) {
 			if wait := m.cfg.ScrubEvery - time.Duration(now-s.began)*time.Millisecond; wait > 0 && wait <= m.cfg.ScrubEvery {
 				select {
 				case <-ctx.Done():
+				case <-m.damaged:
+					s.note()
 				case <-time.After(min(wait, time.Hour)): // a machine may sleep
 				}
 				continue
@@ -105,9 +107,19 @@ type scrubber struct {
 	buf   []byte
 }
 
+// note writes down where the next start goes on. That is not behind damage that is still there: nothing else remembers it.
 func (s *scrubber) note() {
 	s.noted = s.m.deps.Clock.Boot()
-	if err := vfs.WriteFileAtomic(s.m.deps.FS, s.name, []byte(s.String())); err != nil {
+	next := s.scrubbed
+	for _, r := range s.m.all() {
+		r.mu.Lock()
+		at := r.s.damagedAt
+		r.mu.Unlock()
+		if at >= 0 && (next.at == partitionKey{} || cmp.Or(r.key().compare(next.at), cmp.Compare(at, next.offset)) < 0) {
+			next.at, next.offset = r.key(), at
+		}
+	}
+	if err := vfs.WriteFileAtomic(s.m.deps.FS, s.name, []byte(next.String())); err != nil {
 		s.m.log.Debug("how far the logs were checked is not written down", slog.Any("error", err))
 	}
 }

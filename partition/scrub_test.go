@@ -2,6 +2,7 @@ package partition
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -120,6 +121,48 @@ func TestScrubOfTheOnlyReplica(t *testing.T) {
 			t.Error("the only copy was changed")
 		}
 	})
+}
+
+// Damage that could not be repaired yet is known again soon after a restart, and not only when the next pass is due.
+func TestKnownDamageOutlivesARestart(t *testing.T) {
+	for _, finder := range []string{"the scrub", "a reader"} {
+		t.Run(finder, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const every = 20 * time.Minute
+				c := newCluster(t, 1, Config{SegmentBytes: 500, ScrubBytesPerSecond: 1 << 20, ScrubEvery: every})
+				c.createTopic("t", 1, []int32{1})
+				for range 20 {
+					mustProduce(t, c.leader("t", 0), "t", 0, "v")
+				}
+				b := c.brokers[1]
+				damaged := func() bool { return b.m.DescribeLogs()[0].Failure != nil }
+				time.Sleep(time.Minute) // the first pass is over
+				b.stop()
+				f, err := b.disk.OpenRW("data/t-0/00000000000000000000.log")
+				must(t, err)
+				_, err = f.WriteAt([]byte{0xff}, 65)
+				must(t, errors.Join(err, f.Sync()))
+				b.start()
+				if c.leader("t", 0); damaged() {
+					t.Fatal("the start has read all of the log")
+				}
+				if finder == "a reader" {
+					b.fetch("t", 0, 0)
+				} else {
+					time.Sleep(every)
+				}
+				if synctest.Wait(); !damaged() {
+					t.Fatal("the damage is not found")
+				}
+				for range 2 {
+					b.crash(rand.New(rand.NewPCG(1, 1)), 0)
+					b.start()
+					eventually(t, "the damage to be known again", damaged)
+					synctest.Wait()
+				}
+			})
+		})
+	}
 }
 
 // A list of aborted transactions that is older than its segment is made anew, and nobody is shown as committed what was aborted.

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sys/unix"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -420,6 +421,67 @@ func TestChangedEpochsCutNobody(t *testing.T) {
 		}
 		if l := c.row("t", 0).Leader; l != 1 {
 			t.Errorf("broker %d leads", l)
+		}
+	})
+}
+
+// A bit changes in the leader epoch of a follower's last batch, which the start after a kill believes. What the leader has behind it seems older.
+func TestChangedLastEpochIsRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, quick)
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		mustProduce(t, c.leader("t", 0), "t", 0, "a")
+		b := c.brokers[3]
+		last := int64(len(segmentBytes(t, b)))
+		mustProduce(t, c.leader("t", 0), "t", 0, "b")
+		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		c.fence(b.id, true)
+		mustProduce(t, c.leader("t", 0), "t", 0, "c")
+		c.elect("t", 0, 2)
+		mustProduce(t, c.leader("t", 0), "t", 0, "d")
+		f, err := b.disk.OpenRW(segmentOf(t, b.disk))
+		must(t, err)
+		_, err = f.WriteAt([]byte{byte(c.row("t", 0).LeaderEpoch)}, last+15)
+		must(t, err)
+		b.start()
+		c.waitISR("t", 0, 3)
+		if !slices.Equal(segmentBytes(t, b), segmentBytes(t, c.brokers[2])) {
+			t.Error("the replicas differ")
+		}
+	})
+}
+
+// A bit changes in the sequence of a producer's last batch, of which the start after a kill reads only the header. The next batch is no repeat of that one.
+func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, quick)
+		c.createTopic("t", 1, []int32{1, 2, 3})
+		send := func(sequence int32, value string) (res AppendResult) {
+			eventually(t, "an acknowledgement", func() bool {
+				res = c.leader("t", 0).produce("t", 0, -1, time.Second, batchWith(t, idempotent(7, 0, sequence), value))
+				if res.Err != nil && !kerr.IsRetriable(kerr.ErrorForCode(Code(res.Err))) {
+					t.Fatal(res.Err)
+				}
+				return res.Err == nil
+			})
+			return res
+		}
+		send(0, "first")
+		time.Sleep(2 * time.Second) // until it is noted how far the log reaches
+		b := c.brokers[1]
+		b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+		c.fence(b.id, true)
+		f, err := b.disk.OpenRW(segmentOf(t, b.disk))
+		must(t, err)
+		_, err = f.WriteAt([]byte{1}, 56)
+		must(t, err)
+		b.start()
+		c.waitISR("t", 0, 3)
+		if !c.elect("t", 0, b.id) {
+			t.Fatal("no election")
+		}
+		if at := send(1, "second").BaseOffset; at != 1 {
+			t.Errorf("the second record is acknowledged at offset %d", at)
 		}
 	})
 }
