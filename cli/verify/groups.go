@@ -3,7 +3,6 @@ package verify
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -19,16 +18,8 @@ const members = 2
 type group struct {
 	name      string
 	received  *check.Received
+	committed *check.Received // of the transactions; nil: it does not read them
 	succeeded func()
-
-	mu    sync.Mutex
-	reads []check.Written // of transactions
-}
-
-func (g *group) committed() []check.Written {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.reads
 }
 
 func (r *Run) newGroup(kind string) *group {
@@ -52,6 +43,7 @@ func (r *Run) startGroups() error {
 	}
 	for _, kind := range kinds {
 		g := r.newGroup(kind.name)
+		g.committed = check.NewReceived(g.name)
 		for i := range members {
 			if err := r.startMember(g, fmt.Sprint(g.name, "-", i+1), kind.opts...); err != nil {
 				return err
@@ -131,9 +123,11 @@ func (r *Run) receive(g *group, name string, order *check.ReadOrder, rec *kgo.Re
 	r.ledger.got(1)
 	g.succeeded()
 	if rec.Topic != r.records {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.reads = append(g.reads, written(name, rec))
+		w := written(name, rec)
+		g.committed.Add(w.Record)
+		for _, f := range r.outcomes.judge(w) {
+			r.ledger.fault(f)
+		}
 		return
 	}
 	seen := recordOf(name, rec)

@@ -26,6 +26,7 @@ func (r *Run) startProducer(name string) error {
 	if err != nil {
 		return err
 	}
+	succeeded := r.progress.expect("the records of " + name)
 	r.writers.wg.Go(func() {
 		defer client.Close()
 		tick := time.NewTicker(max(1, time.Second/time.Duration(r.o.Rate)))
@@ -33,9 +34,7 @@ func (r *Run) startProducer(name string) error {
 		for i := 0; ; i++ {
 			select {
 			case <-r.writers.ctx.Done():
-				if err := client.Flush(r.answers.ctx); err != nil {
-					r.o.Log.Warn("records were left unanswered", "producer", name, "err", err)
-				}
+				r.flush(name, client)
 				return
 			case <-tick.C:
 			}
@@ -47,10 +46,25 @@ func (r *Run) startProducer(name string) error {
 					return
 				}
 				r.ledger.history.Acked(recordOf(name, rec))
+				succeeded()
 			})
 		}
 	})
 	return nil
+}
+
+// flush (C13) waits for a producer's last answers, as long as some come. Its other partitions hide one that takes no records.
+func (r *Run) flush(name string, client *kgo.Client) {
+	for left := client.BufferedProduceRecords(); left > 0; {
+		ctx, cancel := context.WithTimeout(context.Background(), r.o.Patience)
+		_ = client.Flush(ctx) // what is left tells
+		cancel()
+		before := left
+		if left = client.BufferedProduceRecords(); left == before {
+			r.ledger.fault(check.Fault{Rule: "unanswered", What: fmt.Sprintf("%d records of %s to %s have waited for %v at the end", left, name, r.records, r.o.Patience)})
+			return
+		}
+	}
 }
 
 // Headers of each record of a transaction: which one it belongs to, and how many records that has.
@@ -63,6 +77,8 @@ const (
 type outcomes struct {
 	mu sync.Mutex
 	of map[string]check.Outcome
+
+	acks check.History // of those that were committed
 }
 
 func (o *outcomes) set(transaction string, to check.Outcome) {
@@ -74,7 +90,24 @@ func (o *outcomes) set(transaction string, to check.Outcome) {
 	o.of[transaction] = to
 }
 
-// startTransactions starts a producer whose every transaction has up to 20 records. One in five it aborts by itself.
+func (o *outcomes) committed(transaction string, records []*kgo.Record) {
+	o.set(transaction, check.Committed)
+	for _, rec := range records {
+		o.acks.Acked(recordOf(transaction, rec))
+	}
+}
+
+// judge is for a record that a reader of committed records has just received.
+func (o *outcomes) judge(w check.Written) []check.Fault {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return check.NoAborted([]check.Written{w}, o.of)
+}
+
+// mostRecords are in one transaction.
+const mostRecords = 20
+
+// startTransactions starts a producer of transactions. One in five it aborts by itself.
 func (r *Run) startTransactions() error {
 	const name = "transactions"
 	open := func() (*kgo.Client, error) {
@@ -92,7 +125,7 @@ func (r *Run) startTransactions() error {
 	r.writers.wg.Go(func() {
 		for i := 0; r.writers.ctx.Err() == nil; i++ {
 			transaction := r.name + "-" + strconv.Itoa(i)
-			if err := r.transact(client, transaction, random); err == nil {
+			if err := r.transact(client, transaction, i*mostRecords, random); err == nil {
 				succeeded()
 			} else {
 				r.o.Log.Warn("a transaction failed", "transaction", transaction, "err", err)
@@ -109,7 +142,14 @@ func (r *Run) startTransactions() error {
 	return nil
 }
 
-func (r *Run) transact(client *kgo.Client, transaction string, random *rand.Rand) error {
+// transactionRecord has a number that rises from record to record, over all transactions.
+func transactionRecord(transaction string, size, number int) *kgo.Record {
+	key := []byte(fmt.Sprint("transactions-", number))
+	return &kgo.Record{Key: key, Value: key, Headers: []kgo.RecordHeader{
+		{Key: transactionHeader, Value: []byte(transaction)}, {Key: sizeHeader, Value: []byte(strconv.Itoa(size))}}}
+}
+
+func (r *Run) transact(client *kgo.Client, transaction string, first int, random *rand.Rand) error {
 	ctx, cancel := context.WithTimeout(r.answers.ctx, deliveryLimit)
 	defer cancel()
 	defer context.AfterFunc(r.answers.ctx, client.Close)() // nothing else ends a wait for an idempotent batch
@@ -118,11 +158,9 @@ func (r *Run) transact(client *kgo.Client, transaction string, random *rand.Rand
 	}
 	r.outcomes.set(transaction, check.NeverEnded)
 	var records []*kgo.Record
-	n, aborts := 1+random.IntN(20), random.IntN(5) == 0
+	n, aborts := 1+random.IntN(mostRecords), random.IntN(5) == 0
 	for i := range n {
-		key := []byte(fmt.Sprint(transaction, "-", i))
-		records = append(records, &kgo.Record{Key: key, Value: key, Headers: []kgo.RecordHeader{
-			{Key: transactionHeader, Value: []byte(transaction)}, {Key: sizeHeader, Value: []byte(strconv.Itoa(n))}}})
+		records = append(records, transactionRecord(transaction, n, first+i))
 	}
 	if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		return err
@@ -138,7 +176,7 @@ func (r *Run) transact(client *kgo.Client, transaction string, random *rand.Rand
 	if err := client.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		return err
 	}
-	r.outcomes.set(transaction, check.Committed)
+	r.outcomes.committed(transaction, records)
 	return nil
 }
 
@@ -157,9 +195,12 @@ func written(client string, rec *kgo.Record) check.Written {
 
 func (r *Run) judgeTransactions(v *Verdict, committed []*kgo.Record) {
 	var reads []check.Written
+	var final []check.Record
 	for _, rec := range committed {
-		reads = append(reads, written("final", rec))
+		w := written("final", rec)
+		reads, final = append(reads, w), append(final, w.Record)
 	}
+	v.Faults = append(v.Faults, onceInOrder(r.outcomes.acks.Acks(), final)...)
 	r.outcomes.mu.Lock()
 	defer r.outcomes.mu.Unlock()
 	for _, o := range r.outcomes.of {
@@ -175,6 +216,8 @@ func (r *Run) judgeTransactions(v *Verdict, committed []*kgo.Record) {
 	v.Faults = append(v.Faults, check.NoAborted(reads, r.outcomes.of)...)
 	v.Faults = append(v.Faults, check.Whole(reads, r.outcomes.of)...)
 	for _, g := range r.groups {
-		v.Faults = append(v.Faults, check.NoAborted(g.committed(), r.outcomes.of)...)
+		if g.committed != nil {
+			v.Faults = append(v.Faults, g.committed.Missing(final)...)
+		}
 	}
 }

@@ -253,7 +253,7 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 	if err != nil {
 		return Verdict{}, fmt.Errorf("read all transactions at the end: %w", err)
 	}
-	r.awaitGroups(ctx, everything)
+	r.awaitGroups(ctx, len(everything), len(committed))
 	r.readers.end()
 
 	v := r.ledger.verdict()
@@ -261,9 +261,7 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 		return Verdict{}, fmt.Errorf("read at the end what had acks=1: %w", err)
 	}
 	v.Final, v.Acks = everything, r.ledger.history.Acks()
-	v.Faults = append(v.Faults, check.NoLoss(v.Acks, everything)...)
-	v.Faults = append(v.Faults, check.NoDuplicate(everything)...)
-	v.Faults = append(v.Faults, check.InOrder(everything)...)
+	v.Faults = append(v.Faults, onceInOrder(v.Acks, everything)...)
 	for _, g := range r.groups {
 		missing := g.received.Missing(everything)
 		if v.Redelivered += g.received.Again; len(missing) == 0 {
@@ -278,6 +276,11 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 	v.Faults = append(v.Faults, r.judgeTable(ctx)...)
 	v.Faults = append(v.Faults, r.judgeTopics(ctx, &v)...)
 	return v, nil
+}
+
+// onceInOrder (C1, C2) judges a topic that keeps every record.
+func onceInOrder(acks, final []check.Record) []check.Fault {
+	return slices.Concat(check.NoLoss(acks, final), check.NoDuplicate(final), check.InOrder(final))
 }
 
 // tidy removes what the load has left, when there is nothing to look at.
@@ -298,14 +301,19 @@ func (r *Run) tidy(ctx context.Context) error {
 }
 
 // awaitGroups returns when every group has received everything, or nothing more arrives.
-func (r *Run) awaitGroups(ctx context.Context, everything []check.Record) {
+func (r *Run) awaitGroups(ctx context.Context, records, committed int) {
 	last, since := -1, time.Now()
 	for time.Since(since) < r.o.Patience {
 		got, whole := 0, true
 		for _, g := range r.groups {
 			n := g.received.Count()
 			got += n
-			whole = whole && n >= len(everything)
+			whole = whole && n >= records
+			if g.committed != nil {
+				n = g.committed.Count()
+				got += n
+				whole = whole && n >= committed
+			}
 		}
 		if whole {
 			return

@@ -63,13 +63,13 @@ func (g *Received) Count() int {
 func (g *Received) Missing(final []Record) []Fault {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	missing, other, gone, ends := map[Place][]int64{}, map[Place][]int64{}, map[Place][]int64{}, map[Place]int64{}
+	missing, other, gone, there := map[Place][]int64{}, map[Place][]int64{}, map[Place][]int64{}, make(map[Place]bool, len(final))
 	for p := range g.other {
 		other[Place{Topic: p.Topic, Partition: p.Partition}] = append(other[Place{Topic: p.Topic, Partition: p.Partition}], p.Offset)
 	}
 	for _, r := range final {
 		p := Place{Topic: r.Topic, Partition: r.Partition}
-		ends[p] = max(ends[p], r.Offset+1)
+		there[r.Place()] = true
 		switch got := g.parts[p]; {
 		case r.Offset >= int64(len(got)) || got[r.Offset] == 0:
 			missing[p] = append(missing[p], r.Offset)
@@ -78,8 +78,8 @@ func (g *Received) Missing(final []Record) []Fault {
 		}
 	}
 	for p, got := range g.parts {
-		for at := ends[p]; at < int64(len(got)); at++ {
-			if got[at] != 0 {
+		for at := range int64(len(got)) {
+			if got[at] != 0 && !there[Place{p.Topic, p.Partition, at}] {
 				gone[p] = append(gone[p], at)
 			}
 		}
