@@ -43,15 +43,13 @@ func (c *chaos) compareNodes() {
 	ends.Each(func(end kadm.ListedOffset) { // the files have only what was synced
 		var replicas []string
 		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
-			dir := c.replicaDir(int(broker), end.Topic, end.Partition)
-			if slices.Contains(c.rotten, dir) {
-				// The scrub may not have reached it yet. It is not compared with the others: no checksum finds a changed leader epoch.
-				testtool.Eventually(&c.stage, harness.StartLimit, func() error { return sameBytes([]string{dir}, id.Offset(end.Offset)) })
-			} else {
-				replicas = append(replicas, dir)
-			}
+			replicas = append(replicas, c.replicaDir(int(broker), end.Topic, end.Partition))
 		}
-		if err := sameBytes(replicas, id.Offset(end.Offset)); err != nil {
+		rotten := slices.ContainsFunc(c.rotten, func(dir string) bool { return filepath.Base(dir) == filepath.Base(replicas[0]) })
+		compare := func() error { return sameBytes(replicas, id.Offset(end.Offset), rotten) }
+		if rotten { // the scrub may not have reached it yet
+			testtool.Eventually(&c.stage, harness.StartLimit, compare)
+		} else if err := compare(); err != nil {
 			c.stage.Error(err)
 		}
 	})
@@ -83,13 +81,17 @@ func (c *chaos) replicaDir(node int, topic string, partition any) string {
 	return filepath.Join(c.cluster.Node(node).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%v", topic, partition))
 }
 
-// sameBytes: the replicas of a partition hold the same batches below its high watermark.
-func sameBytes(dirs []string, end id.Offset) error {
+// sameBytes: the replicas of a partition hold the same batches below its high watermark. Where a bit was changed, leader epochs do not count: no
+// checksum finds a changed one.
+func sameBytes(dirs []string, end id.Offset, rotten bool) error {
 	var first []byte
 	for _, dir := range dirs {
 		sum, next := sha256.New(), id.Offset(0)
 		_, err := log.Inspect(vfs.OS(), dir, func(_ id.Offset, _ int64, b record.Batch) error {
 			if next < end && b.BaseOffset() == next {
+				if rotten {
+					b.Assign(next, 0)
+				}
 				sum.Write(b)
 				next = b.LastOffset() + 1
 			}

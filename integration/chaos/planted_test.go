@@ -59,12 +59,15 @@ func TestReplicasThatDifferAreFound(t *testing.T) {
 		return dir
 	}
 	sound := replica(0, "abc")
-	if err := sameBytes([]string{sound, replica(0, "abcd")}, 3); err != nil {
+	if err := sameBytes([]string{sound, replica(0, "abcd")}, 3, false); err != nil {
 		t.Errorf("above the high watermark: %v", err)
 	}
 	for what, dir := range map[string]string{"another value": replica(0, "axc"), "another epoch": replica(1, "abc"), "a short log": replica(0, "ab")} {
-		if sameBytes([]string{sound, dir}, 3) == nil {
+		if sameBytes([]string{sound, dir}, 3, false) == nil {
 			t.Errorf("%s is taken", what)
+		}
+		if err := sameBytes([]string{sound, dir}, 3, true); (err == nil) != (what == "another epoch") {
+			t.Errorf("%s, after a bit was changed: %v", what, err)
 		}
 	}
 	if err := errors.Join(repaired(sound), repaired(filepath.Join(sound, "gone"))); err != nil {
