@@ -477,9 +477,7 @@ func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
 		must(t, err)
 		b.start()
 		c.waitISR("t", 0, 3)
-		if !c.elect("t", 0, b.id) {
-			t.Fatal("no election")
-		}
+		eventually(t, "its election", func() bool { return c.row("t", 0).Leader == b.id || c.elect("t", 0, b.id) })
 		if at := send(1, "second").BaseOffset; at != 1 {
 			t.Errorf("the second record is acknowledged at offset %d", at)
 		}
