@@ -352,6 +352,9 @@ func (f *fetcher) ask(p *followed) (a asked, ok bool) {
 	if l := a.log; l != nil {
 		a.offset = r.syncedEnd(l)
 		a.last, a.start = l.EpochAt(a.offset-1), l.LogStart()
+		if r.s.tail.End == a.offset {
+			a.tail = r.s.tail
+		}
 		if !full {
 			a.maxBytes = int32(f.m.cfg.ReplicaFetchBytes)
 			if r.copyThrottled() {
@@ -372,6 +375,9 @@ func (a *replicaAsk) name(req *kmsg.FetchRequest, topics map[id.TopicID]int, key
 	part.LastFetchedEpoch, part.LogStartOffset, part.PartitionMaxBytes = int32(a.last), int64(a.start), a.maxBytes
 	if a.leave {
 		part.UnknownTags.Set(tagLeave, nil)
+	}
+	if a.tail.End > 0 {
+		setNumber(&part.UnknownTags, tagTail, int64(a.tail.Sum))
 	}
 	t, ok := topics[key.topic]
 	if !ok {
@@ -566,6 +572,7 @@ func (r *replica) startAnew(l *log.Log, at id.Offset) error {
 func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition, matches bool) error {
 	hw, start := id.Offset(part.HighWatermark), id.Offset(part.LogStartOffset)
 	r.mu.Lock()
+	r.s.tail = log.Tail{}
 	if !hasTag(&part.UnknownTags, tagStartNamed) {
 		r.s.startAgreed = start
 	}

@@ -242,7 +242,7 @@ func (r *replica) open(conf *topicConfig) {
 			r.s.damagedAt = d.Offset
 		}
 	}
-	r.s.whole, r.s.lostBelow = false, lost
+	r.s.whole, r.s.lostBelow, r.s.tail = false, lost, l.ScannedTail()
 	if missing {
 		r.logger.Warn("the recovered metadata names this broker as a replica, and it has no such log; it fetches one from the others")
 	} else if lost > 0 {

@@ -59,6 +59,9 @@ const tagEpochBefore = 10005
 // tagReplacedBy is a tag of a partition in the reply, beside records that may be compacted: 8 bytes of the log's ReplacedBy.
 const tagReplacedBy = 10006
 
+// tagTail is a tag of a partition in the request, in the first fetches after a kill: 8 bytes of the checksum of the follower's last batch (log.Tail).
+const tagTail = 10007
+
 func setNumber(tags *kmsg.Tags, tag uint32, n int64) {
 	tags.Set(tag, binary.BigEndian.AppendUint64(nil, uint64(n)))
 }
@@ -287,7 +290,7 @@ func (f *replicaFetch) arrive(it *replicaItem, now time.Duration) {
 		r.startsChangedLocked()
 	}
 	follower.Leaving = ask.leave
-	if _, diverged := divergence(r.s.log, ask.last, ask.offset); !diverged && ask.offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, ask) {
+	if _, diverged := divergence(r.s.log, ask); !diverged && ask.offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, ask) {
 		r.noteFetchLocked(from, ask.offset, f.stamp, f.stamped, now)
 	} else {
 		r.s.lead.right.Fetched(from, f.stamp, f.stamped, now)
@@ -330,10 +333,13 @@ func (it *replicaItem) leave(f *replicaFetch, now time.Duration) {
 	}
 }
 
-// divergence says where a follower's log, which ends at offset with epoch last, leaves the leader's (KIP-595).
-func divergence(l *log.Log, last id.LeaderEpoch, offset id.Offset) (log.EpochEnd, bool) {
-	end := l.EndOffsetForEpoch(last)
-	return end, replication.Parts(last, offset, replication.EpochEnd(end))
+// divergence says where a follower's log leaves the leader's (KIP-595). If only the last batch shows it, the follower cuts that off. The epoch before it
+// tells the rest.
+func divergence(l *log.Log, ask *replicaAsk) (log.EpochEnd, bool) {
+	if end := l.EndOffsetForEpoch(ask.last); replication.Parts(ask.last, ask.offset, replication.EpochEnd(end)) {
+		return end, true
+	}
+	return log.EpochEnd{Epoch: max(ask.last, 0), End: ask.offset - 1}, l.Contradicts(ask.tail)
 }
 
 // itemReply is what a reply says of one partition.
@@ -403,7 +409,7 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 	}
 	skips := r.leadsLocked(ask.epoch) == nil && r.skipsLocked(f.s.from.Broker, ask)
 	r.mu.Unlock()
-	if end, diverged := divergence(l, ask.last, ask.offset); diverged {
+	if end, diverged := divergence(l, ask); diverged {
 		if end.Epoch < 0 { // an epoch newer than ours, and we lead: the follower cuts it all off
 			end = log.EpochEnd{Epoch: l.LatestEpoch(), End: l.LogEnd()}
 		}

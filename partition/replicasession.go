@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
 // A replica fetch session is KIP-227's, between brokers: the leader remembers what a follower asks of each partition. The follower then
@@ -77,6 +78,7 @@ type replicaAsk struct {
 	offset   id.Offset      // it has all below on disk; -1: it has no log
 	last     id.LeaderEpoch // of the record before
 	start    id.Offset
+	tail     log.Tail // tagTail
 	maxBytes int32
 	leave    bool // tagLeave
 }
@@ -268,5 +270,8 @@ func (it *replicaItem) hear(part *kmsg.FetchRequestTopicPartition) {
 	it.ask = replicaAsk{
 		epoch: id.LeaderEpoch(part.CurrentLeaderEpoch), offset: id.Offset(part.FetchOffset), last: id.LeaderEpoch(part.LastFetchedEpoch),
 		start: id.Offset(part.LogStartOffset), maxBytes: part.PartitionMaxBytes, leave: hasTag(&part.UnknownTags, tagLeave),
+	}
+	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {
+		it.ask.tail = log.Tail{End: it.ask.offset, Sum: uint32(sum)}
 	}
 }

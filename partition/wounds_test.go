@@ -451,6 +451,64 @@ func TestChangedLastEpochIsRepaired(t *testing.T) {
 	})
 }
 
+// A leader dies with a batch that nobody else has, and the next one has another at its offset. Then the disk changes the leader epoch of the first
+// into that of the second, upwards or downwards. The two logs do not match for that.
+func TestChangedEpochHidesNoDivergence(t *testing.T) {
+	for name, c := range map[string]struct{ ownEpoch, described bool }{"upwards": {}, "downwards": {ownEpoch: true}, "after a clean start": {described: true}} {
+		ownEpoch, described := c.ownEpoch, c.described
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3, Config{MinISR: 2})
+				c.createTopic("t", 1, []int32{1, 2, 3})
+				b := c.leader("t", 0)
+				mustProduce(t, b, "t", 0, "a")
+				lead := func(x *broker) {
+					eventually(t, "an election", func() bool { return c.row("t", 0).Leader == x.id || c.elect("t", 0, x.id) })
+					c.leader("t", 0)
+				}
+				alone := func(x *broker, value string) { // it leads, and writes what nobody fetches
+					lead(x)
+					for _, other := range c.brokers {
+						other.cut.Store(x.id, true)
+					}
+					time.Sleep(2 * time.Second)
+					x.produce("t", 0, -1, 100*time.Millisecond, batchOf(t, value))
+				}
+				if described {
+					b.stop()
+					b.start()
+					c.waitISR("t", 0, 3)
+				}
+				last := int64(len(segmentBytes(t, b)))
+				if ownEpoch {
+					alone(c.brokers[2], "the other")
+					b.cut.Store(id.BrokerID(3), true)
+				}
+				alone(b, "never acknowledged")
+				b.crash(rand.New(rand.NewPCG(1, 1)), 1)
+				if len(segmentBytes(t, b)) == int(last) {
+					t.Fatal("it has no batch of its own")
+				}
+				c.fence(b.id, true)
+				lead(c.brokers[2])
+				for _, x := range c.brokers {
+					x.cut.Clear()
+				}
+				mustProduce(t, c.leader("t", 0), "t", 0, "acknowledged")
+				f, err := b.disk.OpenRW(segmentOf(t, b.disk))
+				must(t, err)
+				_, err = f.WriteAt(segmentBytes(t, c.brokers[2])[last+12:last+16], last+12)
+				must(t, err)
+				b.start()
+				c.waitISR("t", 0, 3)
+				if !slices.Equal(segmentBytes(t, b), segmentBytes(t, c.brokers[2])) {
+					t.Error("the replicas differ")
+				}
+			})
+		})
+	}
+}
+
 // A bit changes in the sequence of a producer's last batch, of which the start after a kill reads only the header. The next batch is no repeat of that one.
 func TestChangedSequenceSwallowsNoRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

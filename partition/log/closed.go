@@ -338,7 +338,7 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 		}
 		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
 		l.note(a, b, now)
-		v.end = b.LastOffset() + 1
+		v.end, l.scannedTail = b.LastOffset()+1, tailOf(b)
 	}
 	from, next, bad := l.durable(a.log, a.size, size, v.end, add)
 	if bad != nil {
