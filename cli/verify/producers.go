@@ -56,7 +56,7 @@ func (r *Run) startProducer(name string) error {
 // flush (C13) waits for a producer's last answers, as long as some come. Its other partitions hide one that takes no records.
 func (r *Run) flush(name string, client *kgo.Client) {
 	for left := client.BufferedProduceRecords(); left > 0; {
-		ctx, cancel := context.WithTimeout(context.Background(), r.o.Patience)
+		ctx, cancel := context.WithTimeout(r.answers.ctx, r.o.Patience)
 		_ = client.Flush(ctx) // what is left tells
 		cancel()
 		before := left

@@ -84,7 +84,7 @@ func TestUnansweredRecordsAreAFault(t *testing.T) {
 		}
 	}()
 	r := &Run{o: Options{Brokers: []string{hangsUp.Addr().String()}, Rate: 100, Patience: time.Millisecond, Log: slog.New(slog.DiscardHandler)},
-		records: "r", writers: newCrew(t.Context())}
+		records: "r", writers: newCrew(t.Context()), answers: newCrew(t.Context())}
 	r.ledger.begin()
 	if err := r.startProducer("p"); err != nil {
 		t.Fatal(err)
