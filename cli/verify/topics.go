@@ -42,13 +42,18 @@ func (t *topics) left() (names []string) {
 	return names
 }
 
+const topicPartitions = 2
+
 // makeTopics makes topics, and deletes them. It keeps ever fewer, so that a run of days does not fill the cluster.
 func (r *Run) makeTopics() {
-	ctx := r.writers.ctx
-	for i, kept := 0, 0; pause(ctx, r.paced(200)); i++ {
+	ctx, between := r.writers.ctx, r.paced(200)
+	if r.o.Topics > 0 {
+		between = time.Second / time.Duration(r.o.Topics)
+	}
+	for i, kept := 0, 0; pause(ctx, between); i++ {
 		name := fmt.Sprint(r.name, "-topic-", i)
 		asked, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		_, err := r.admin.CreateTopic(asked, 2, r.o.Replicas, nil, name)
+		_, err := r.admin.CreateTopic(asked, topicPartitions, r.o.Replicas, nil, name)
 		r.topics.note(&r.topics.made, name, err == nil)
 		if i >= kept*kept {
 			kept++
@@ -93,7 +98,7 @@ func (r *Run) move(partition int32, replicas int16, random *rand.Rand) (begun bo
 	return begun
 }
 
-// judgeTopics: what was made is there, what was deleted is not.
+// judgeTopics: what was made is there as a whole, what was deleted is not.
 func (r *Run) judgeTopics(ctx context.Context, v *Verdict) (faults []check.Fault) {
 	var there kadm.TopicDetails
 	for begun := time.Now(); ; {
@@ -122,6 +127,8 @@ func (r *Run) judgeTopics(ctx context.Context, v *Verdict) (faults []check.Fault
 			faults = append(faults, check.Fault{Rule: "topic lost", What: name + " was made and is not there"})
 		case deleted && is:
 			faults = append(faults, check.Fault{Rule: "topic came back", What: name + " was deleted and is there"})
+		case is && t.Err == nil && len(t.Partitions) != topicPartitions:
+			faults = append(faults, check.Fault{Rule: "wrong partitions", What: fmt.Sprintf("%s has %d partitions, and was made with %d", name, len(t.Partitions), topicPartitions)})
 		}
 	}
 	return faults

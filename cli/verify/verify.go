@@ -27,6 +27,7 @@ type Options struct {
 	Client     []kgo.Opt
 	Seed       uint64 // of what the clients choose; it names their topics and groups
 	Rate       int    // records a second of each of the two producers; the other clients keep pace
+	Topics     int    // that are made in a second at most; 0: one at the usual rate
 	Partitions int32
 	Replicas   int16         // 0: three, or as many as there are brokers
 	Patience   time.Duration // how long the clients may wait for what is missing while nothing arrives

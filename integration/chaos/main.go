@@ -115,7 +115,7 @@ func playChance(ctx context.Context) (passed bool) {
 	if len(plan) == 0 {
 		refuse("no fault of this seed fits into %v: give it more time", *total)
 	}
-	return playPlan(ctx, plan, how, *pageFile)
+	return playPlan(ctx, plan, verify.Options{}, how, *pageFile)
 }
 
 func playScenarios(ctx context.Context) (passed bool) {
@@ -168,7 +168,7 @@ func strikesKafka(name string) bool {
 
 func playScenario(ctx context.Context, name, file string) (passed bool) {
 	plan, test := scenarios[name], staged[name]
-	if plan != nil && !playPlan(ctx, plan(), "SCENARIO="+name, file) {
+	if plan != nil && !playPlan(ctx, plan(), loads[name], "SCENARIO="+name, file) {
 		return false
 	}
 	return *kafka || test == "" || playTest(ctx, test)
@@ -183,7 +183,7 @@ func playTest(ctx context.Context, path string) (passed bool) {
 }
 
 // playPlan strikes one cluster, and tells the verdict. how are the words for make that choose this plan.
-func playPlan(ctx context.Context, plan []step, how, file string) (passed bool) {
+func playPlan(ctx context.Context, plan []step, load verify.Options, how, file string) (passed bool) {
 	r := report{Again: fmt.Sprintf("make chaos SEED=%d %s RATE=%d", *seed, how, *rate), Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
 	if plant := os.Getenv("PLANT"); plant != "" {
 		r.Again += " PLANT=" + plant
@@ -195,7 +195,8 @@ func playPlan(ctx context.Context, plan []step, how, file string) (passed bool) 
 	c := &chaos{kafka: *kafka, apart: true, random: rand.New(rand.NewPCG(*seed, 1)), screen: verify.NewScreen(os.Stdout)}
 	underWay.Store(c)
 	defer underWay.Store(nil)
-	r.Verdict, r.Broken = c.run(ctx, plan, verify.Options{Seed: *seed, Rate: *rate, Replicas: 3, Patience: harness.StartLimit})
+	load.Seed, load.Rate, load.Replicas, load.Patience = *seed, *rate, 3, harness.StartLimit
+	r.Verdict, r.Broken = c.run(ctx, plan, load)
 	r.tell(c)
 	err := r.write(file)
 	if r.Kept != "" { // the next run overwrites the other one

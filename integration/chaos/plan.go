@@ -133,7 +133,7 @@ var scenarios = map[string]func() []step{
 	"S02": func() []step { // the leader is killed, and the next one, ...
 		return repeat(step{kind: "kill", node: leader, after: 3 * time.Second, lasts: 3 * time.Second}, 10)
 	},
-	"S03": func() []step { // while topics are made and deleted, as always here
+	"S03": func() []step { // while topics are made and deleted
 		return repeat(step{kind: "kill", node: leader, after: time.Second, lasts: 500 * time.Millisecond}, 20)
 	},
 	"S04": func() (plan []step) {
@@ -225,9 +225,12 @@ var scenarios = map[string]func() []step{
 	"recover": func() []step { return repeat(step{"recover", leader, calm, calm}, 1) },
 }
 
+// loads are those of the scenarios that need more than the usual one.
+var loads = map[string]verify.Options{"S03": {Topics: 20}}
+
 // staged are the scenarios, and the parts of scenarios, that tests have. They need clients that do something wrong, or a fault at one moment.
 var staged = map[string]string{
-	"S07": "partition/TestRestartedFollowerKeepsWhatWasAcked", "S11": "integration/TestEmptiedVoter",
+	"S07": "partition/TestRestartedFollowerKeepsWhatWasAcked", "S08": "partition/replication/TestCut", "S11": "integration/TestEmptiedVoter",
 	"S15": "integration/TestLostAnswers", "S16": "integration/TestLostAnswers", "S17": "partition/log/TestUnknownProducerBeginsAnywhere",
 	"S18": "integration/TestCopiersUnderFaults", "S19": "integration/TestZombieCopier", "S20": "integration/TestLateProduce", "S21": "integration/TestOutcomesOverKilledLeaders",
 	"S22": "integration/TestCoordinatorLost", "S23": "integration/TestZombieCommit", "S24": "integration/TestCommitsOverLostReplies",

@@ -199,11 +199,12 @@ func TestFaultsOfSessionsAndTablesAreFound(t *testing.T) {
 	})
 	_, err = admin.DeleteTopic(t.Context(), "verify-1-topic-0")
 	_, err2 = admin.CreateTopic(t.Context(), 1, 1, nil, "verify-1-topic-2")
-	if err := errors.Join(err, err2); err != nil {
+	_, err3 := admin.CreatePartitions(t.Context(), 1, "verify-1-topic-1")
+	if err := errors.Join(err, err2, err3); err != nil {
 		t.Fatal(err)
 	}
 	v, err := load.Finish(t.Context())
-	for _, rule := range []string{"change before its event", "ephemeral lost", "ephemeral stays", "lost", "topic lost", "topic came back"} {
+	for _, rule := range []string{"change before its event", "ephemeral lost", "ephemeral stays", "lost", "topic lost", "topic came back", "wrong partitions"} {
 		if !slices.ContainsFunc(v.Faults, func(f check.Fault) bool { return f.Rule == rule }) {
 			t.Errorf("%q is not found: %v\n%v", rule, err, v)
 		}

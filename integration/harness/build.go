@@ -58,6 +58,9 @@ func variant(t testing.TB, name string, flags ...string) string {
 	if bin := os.Getenv("BARNABAS_BIN"); bin != "" {
 		return bin
 	}
+	if os.Getenv("PLANT") != "" { // a run without planted faults may go on beside this one
+		name += "-planted"
+	}
 	return buildOnce(t, name, func(root, to string) { compile(t, root, "./cmd/barnabas", to, flags...) })
 }
 
