@@ -55,6 +55,9 @@ func (h *transactionHandlers) initTransactionalID(ctx context.Context, c *call, 
 	case req.TransactionTimeoutMillis <= 0 || int64(req.TransactionTimeoutMillis) > h.cfg.TransactionMaxTimeout.Milliseconds():
 		resp.ErrorCode = kerr.InvalidTransactionTimeout.Code
 		return
+	case (req.Version < 3 || req.ProducerID < 0) && !h.coordinates():
+		resp.ErrorCode = kerr.NotCoordinator.Code
+		return
 	}
 	cmd := &statepb.InitTransactionalId{Id: name, Producer: -1, Epoch: -1, TimeoutMs: req.TransactionTimeoutMillis}
 	if req.Version >= 3 {

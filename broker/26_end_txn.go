@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -14,6 +15,10 @@ var endTxnAPI = register(26, 5, (*handlers).endTxn)
 func (h *transactionHandlers) endTxn(ctx context.Context, _ *call, req *kmsg.EndTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
+	if req.Version < 5 && !h.coordinates() {
+		resp.ErrorCode = kerr.NotCoordinator.Code
+		return resp
+	}
 	name := text(req.TransactionalID)
 	r, err := h.transact(ctx, name, &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Commit: req.Commit, NextEpoch: req.Version >= 5}}})

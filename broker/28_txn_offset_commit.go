@@ -25,6 +25,8 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	whole := int16(0)
 	if state.ValidGroupID(req.Group) != "" {
 		whole = kerr.InvalidGroupID.Code
+	} else if req.Version < 5 && !h.coordinates() {
+		whole = kerr.NotCoordinator.Code
 	}
 	var taken []*int16 // codes of the items of cmd
 	for i := range req.Topics {

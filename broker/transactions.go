@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// There is no transaction coordinator that remembers anything: transactions are in the metadata, and any broker answers for them
+// There is no transaction coordinator that remembers anything: transactions are in the metadata, and any broker can answer for them
 // (docs/design/transactions.md).
 
 // transactionWait is how long a request waits for the markers of the last transaction. Error 51 would cost its client 20 ms and more.
@@ -111,6 +111,13 @@ func (h *transactionHandlers) newest() *state.View {
 		return applied
 	}
 	return v // a snapshot was installed, or nothing was applied yet
+}
+
+// coordinates says whether FindCoordinator names this broker. Only it takes requests whose epoch does not tell that they are late. Their client may have
+// given up here, and gone on at the next coordinator.
+func (h *transactionHandlers) coordinates() bool {
+	c, _ := h.deps.Views.View().Controller()
+	return c == h.cfg.ID
 }
 
 // transact puts a command about a transactional id into the log. It waits for the markers of the last transaction.

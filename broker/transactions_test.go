@@ -78,6 +78,34 @@ func TestInitProducerIDWithHalfAName(t *testing.T) {
 	}
 }
 
+// A producer gives up on its coordinator, and goes on at the next. Its request arrives at the first one later. No epoch tells that it is late.
+func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
+	f := start(t, nil)
+	f.upgrade(t)
+	f.meta.must(t, createT())
+	c := f.dial(t)
+	p := begin(c, "x")
+	if got := ask[*kmsg.AddOffsetsToTxnResponse](c, &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: "x", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: "g"}); got.ErrorCode != 0 {
+		t.Fatal(got.ErrorCode)
+	}
+	f.meta.must(t, command(2))
+	offsets := &kmsg.TxnOffsetCommitRequest{Version: 4, TransactionalID: "x", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: "g", Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}}}
+	end := &kmsg.EndTxnRequest{Version: 4, TransactionalID: "x", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: true}
+	for _, late := range []struct {
+		harm string
+		code int16
+	}{
+		{"old offsets are in the next transaction", ask[*kmsg.TxnOffsetCommitResponse](c, offsets).Topics[0].Partitions[0].ErrorCode},
+		{"half of the next transaction is committed", ask[*kmsg.EndTxnResponse](c, end).ErrorCode},
+		{"the producer is fenced by itself", begin(c, "x").ErrorCode},
+	} {
+		if late.code != kerr.NotCoordinator.Code {
+			t.Errorf("%s: code %d", late.harm, late.code)
+		}
+	}
+}
+
 // A transactional id is any text, and what is none is read as Kafka's brokers read it: a client with such a name would ask for ever.
 func TestOddTransactionalIDs(t *testing.T) {
 	f := start(t, nil)

@@ -137,7 +137,8 @@ func TestOutcomesOverKilledLeaders(t *testing.T) {
 
 // writer is a transactional producer of which a test sends each request by itself.
 type writer struct {
-	conn         *rawConn
+	conn         *rawConn   // to the leader of the partition
+	all          []*rawConn // one of them is to the coordinator
 	id, topic    string
 	produce, end int16 // versions
 	pid          int64
@@ -156,11 +157,15 @@ func (w *writer) begin() {
 // must asks until the cluster is ready to answer, and fails the test on an error that a client does not ask again after.
 func (w *writer) must(req kmsg.Request, resp kmsg.Response, code func() int16) {
 	w.conn.t.Helper()
-	testtool.Eventually(w.conn.t, harness.StartLimit, func() error {
-		if err := w.conn.ask(req, resp); err != nil {
-			w.conn.t.Fatal(err)
+	testtool.Eventually(w.conn.t, harness.StartLimit, func() (err error) {
+		for _, conn := range append([]*rawConn{w.conn}, w.all...) {
+			if err := conn.ask(req, resp); err != nil {
+				w.conn.t.Fatal(err)
+			}
+			if err = kerr.ErrorForCode(code()); code() != kerr.NotCoordinator.Code {
+				break
+			}
 		}
-		err := kerr.ErrorForCode(code())
 		if err != nil && !kerr.IsRetriable(err) {
 			w.conn.t.Fatalf("%T: %v", req, err)
 		}
@@ -228,6 +233,9 @@ func TestLateProduce(t *testing.T) {
 			leader := c.Node(int(harness.Leaders(t, c.Brokers(), topic)[0]))
 			reader := harness.ReadCommitted(t, c.Brokers(), topic, "reader")
 			w := &writer{conn: rawDial(t, directly(leader)), id: topic, topic: topic, produce: test.produce, end: test.end}
+			for _, n := range c.Nodes {
+				w.all = append(w.all, rawDial(t, directly(n)))
+			}
 			w.begin()
 			w.add()
 			w.write("first")
