@@ -48,7 +48,7 @@ func (a *app) verifyCommand() *cobra.Command {
 		}}
 	b.flag(cmd)
 	f := cmd.Flags()
-	f.StringVarP(&o.ZooKeeper, "zookeeper", "z", "", "ZooKeeper servers, host:port,...: clients of ZooKeeper take part")
+	f.StringVarP(&o.ZooKeeper, "zookeeper", "z", "", "ZooKeeper servers, host:port,...[/chroot]: clients of ZooKeeper take part")
 	f.DurationVar(&last, "time", time.Minute, "how long the load lasts; Ctrl-C ends it earlier")
 	f.IntVar(&o.Rate, "rate", 200, "records a second of each of the two producers")
 	f.Int32VarP(&o.Partitions, "partitions", "p", 6, "partitions of the topics")

@@ -76,10 +76,17 @@ func TestVerifyPassesSoundClusters(t *testing.T) {
 		t.Errorf("Kafka 4.4: %+v", v)
 	}
 	zk := reference.ZooKeeper(t)
-	old := reference.Kafka(t, testtool.Kafka111, zk.Addr, "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
-	if v, passed := verify(t, func() {}, "-b", old.Addr, "-z", zk.Addr, "--time", "5s"); !passed || v.Groups != 2 || v.Acked < 100 || v.Committed < 1 || v.ZnodeWrites < 10 {
+	old := reference.Kafka(t, testtool.Kafka111, zk.Addr+"/kafka", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1")
+	if v, passed := verify(t, func() {}, "-b", old.Addr, "-z", zk.Addr+"/kafka", "--time", "5s"); !passed || v.Groups != 2 || v.Acked < 100 || v.Committed < 1 || v.ZnodeWrites < 10 {
 		t.Errorf("Kafka 1.1.1: %+v", v)
 	}
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		groups, _, err := dialZK(t, zk.Addr).Children("/kafka/consumers")
+		if len(groups) > 0 {
+			t.Errorf("%v are left in ZooKeeper", groups)
+		}
+		return err
+	})
 }
 
 // Somebody deletes records behind the producers' backs.

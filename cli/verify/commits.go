@@ -61,7 +61,7 @@ func (c *commits) note(group string, op porcupine.Operation) {
 // The other keeps asking: it is the first whom a frozen coordinator answers when it wakes up.
 func (r *Run) startCommits() error {
 	r.commits.history = map[string][]porcupine.Operation{}
-	succeeded := r.progress.expect("commits of offsets")
+	succeeded := r.progress.expect("fetches and commits of offsets")
 	open := func() (*kgo.Client, error) {
 		// No retries: a repeated commit may happen twice. No newer versions: they need topic ids.
 		return r.newClient(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_6_0()))
@@ -91,8 +91,8 @@ func (r *Run) fetchAndCommit(admin *kadm.Client) (done bool) {
 	group := fmt.Sprint(r.name, "-offsets-", offset/commitTurns)
 	ctx, cancel := context.WithTimeout(r.writers.ctx, 5*time.Second)
 	defer cancel()
-	r.fetchOffset(ctx, admin, group)
-	return r.commitOffset(ctx, admin, group, offset)
+	fetched := r.fetchOffset(ctx, admin, group)
+	return r.commitOffset(ctx, admin, group, offset) && fetched
 }
 
 func (r *Run) commitOffset(ctx context.Context, admin *kadm.Client, group string, offset int64) (done bool) {
@@ -106,17 +106,18 @@ func (r *Run) commitOffset(ctx context.Context, admin *kadm.Client, group string
 	return done
 }
 
-func (r *Run) fetchOffset(ctx context.Context, admin *kadm.Client, group string) {
+func (r *Run) fetchOffset(ctx context.Context, admin *kadm.Client, group string) (done bool) {
 	op := porcupine.Operation{Output: noOffset, Call: r.sinceStart()}
 	all, err := admin.FetchOffsets(ctx, group)
 	if err != nil || !all.Ok() {
-		return
+		return false
 	}
 	if o, ok := all.Lookup(r.records, 0); ok {
 		op.Output = o.At
 	}
 	op.Return = r.sinceStart()
 	r.commits.note(group, op)
+	return true
 }
 
 // judgeCommits (C7): OffsetFetch tells the last commit, in one order that fits with all answers and their times.

@@ -3,6 +3,7 @@ package verify
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -14,16 +15,36 @@ import (
 // members are how many consumers a group has.
 const members = 2
 
+// oldGroup ends the name of the group by ZooKeeper.
+const oldGroup = "zookeeper"
+
 // group is a group of consumers. Together they receive every record at least once.
 type group struct {
 	name      string
 	received  *check.Received
 	committed *check.Received // of the transactions; nil: it does not read them
 	succeeded func()
+	owners    *owners
+
+	mu   sync.Mutex
+	next map[int32]int64 // by partition of the records: the offset behind all that it has received
+}
+
+func (g *group) receive(rec check.Record) {
+	g.received.Add(rec)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.next[rec.Partition] = max(g.next[rec.Partition], rec.Offset+1)
+}
+
+func (g *group) reached(partition int32) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.next[partition]
 }
 
 func (r *Run) newGroup(kind string) *group {
-	g := &group{name: r.name + "-" + kind, received: check.NewReceived(r.name + "-" + kind)}
+	g := &group{name: r.name + "-" + kind, received: check.NewReceived(r.name + "-" + kind), owners: newOwners(), next: map[int32]int64{}}
 	g.succeeded = r.progress.expect("the consumers of group " + g.name)
 	r.groups = append(r.groups, g)
 	return g
@@ -53,7 +74,7 @@ func (r *Run) startGroups() error {
 	if r.o.ZooKeeper == "" {
 		return nil
 	}
-	g := r.newGroup("zookeeper")
+	g := r.newGroup(oldGroup)
 	for i := range members {
 		if err := r.startOldMember(g, fmt.Sprint(i+1)); err != nil {
 			return err
@@ -87,9 +108,11 @@ func (r *Run) serves(key int16) bool {
 func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
 	order := check.NewReadOrder(name)
 	forget := func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { order.Forget(lost) }
+	own := func(_ context.Context, c *kgo.Client, given map[string][]int32) { g.owners.assigned(name, c, given) }
 	client, err := r.newClient(append(opts, kgo.ClientID(name), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(r.records, r.batches), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.SessionTimeout(10*time.Second), kgo.HeartbeatInterval(time.Second),
-		kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsRevoked(forget), kgo.OnPartitionsLost(forget))...)
+		kgo.MetadataMaxAge(5*time.Second), // franz-go keeps a frozen coordinator until the metadata is without it
+		kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsAssigned(own), kgo.OnPartitionsRevoked(forget), kgo.OnPartitionsLost(forget))...)
 	if err != nil {
 		return err
 	}
@@ -107,7 +130,9 @@ func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
 			fetches.EachRecord(func(rec *kgo.Record) { r.receive(g, name, order, rec) })
 			if fetches.NumRecords() > 0 {
 				ctx, cancel := context.WithTimeout(r.readers.ctx, 5*time.Second)
-				if err := client.CommitUncommittedOffsets(ctx); err != nil && r.readers.ctx.Err() == nil {
+				if err := g.owners.commit(ctx, name, client); err == nil {
+					g.succeeded() // not when it reads: a member reads on without a coordinator
+				} else if r.readers.ctx.Err() == nil {
 					r.o.Log.Info("a commit failed", "member", name, "err", err)
 				}
 				cancel()
@@ -121,7 +146,6 @@ func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
 
 func (r *Run) receive(g *group, name string, order *check.ReadOrder, rec *kgo.Record) {
 	r.ledger.got(1)
-	g.succeeded()
 	if rec.Topic != r.records {
 		w := written(name, rec)
 		g.committed.Add(w.Record)
@@ -131,7 +155,7 @@ func (r *Run) receive(g *group, name string, order *check.ReadOrder, rec *kgo.Re
 		return
 	}
 	seen := recordOf(name, rec)
-	g.received.Add(seen)
+	g.receive(seen)
 	if f, ok := order.Read(seen); !ok {
 		r.ledger.fault(f)
 	}
@@ -144,7 +168,7 @@ func (r *Run) startOldMember(g *group, id string) error {
 			AutoCommitInterval: time.Second, Log: r.o.Log, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
 				r.ledger.got(1)
 				g.succeeded()
-				g.received.Add(recordOf(g.name+"-"+id, rec))
+				g.receive(recordOf(g.name+"-"+id, rec))
 				return nil
 			}})
 	}

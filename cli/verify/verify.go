@@ -23,7 +23,7 @@ import (
 // Options say which cluster is judged, and by how much load.
 type Options struct {
 	Brokers    []string
-	ZooKeeper  string // host:port,...; "": without the clients of ZooKeeper
+	ZooKeeper  string // host:port,...[/chroot]; "": without the clients of ZooKeeper
 	Client     []kgo.Opt
 	Seed       uint64 // of what the clients choose; it names their topics and groups
 	Rate       int    // records a second of each of the two producers; the other clients keep pace
@@ -271,9 +271,9 @@ func (r *Run) judge(ctx context.Context) (Verdict, error) {
 		v.Faults = append(v.Faults, missing...)
 	}
 	r.judgeTransactions(&v, committed)
-	r.judgeZnodes(&v)
+	r.judgeOwners(&v)
+	r.judgeZooKeeper(ctx, &v)
 	r.judgeCommits(&v)
-	v.Faults = append(v.Faults, r.judgeEphemerals(ctx)...)
 	v.Faults = append(v.Faults, r.judgeTable(ctx)...)
 	v.Faults = append(v.Faults, r.judgeTopics(ctx, &v)...)
 	return v, nil

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -38,13 +40,22 @@ const (
 	unknown answer = iota // nothing: it may have happened, at any time since
 	done
 	refused // the znode had another version
+	found   // no write, but the read at the end; its input is the version that it found
 )
+
+// noZnode is the version of a znode that is not there.
+const noZnode = int32(-1)
 
 // versions is a znode as a state machine: its state is its version, a write's input the version that it expects.
 var versions = porcupine.NondeterministicModel{
 	DescribeOperation: func(input, output any) string {
-		if output == refused {
+		switch {
+		case output == refused:
 			return fmt.Sprint("a refused write to version ", input)
+		case output == found && input == noZnode:
+			return "a read that does not find it"
+		case output == found:
+			return fmt.Sprint("a read of version ", input)
 		}
 		return fmt.Sprint("a write to version ", input)
 	},
@@ -54,7 +65,7 @@ var versions = porcupine.NondeterministicModel{
 		switch {
 		case output == done && now == expects:
 			return []any{now + 1}
-		case output == refused && now != expects, output == unknown && now != expects:
+		case output == refused && now != expects, output == unknown && now != expects, output == found && now == expects:
 			return []any{now}
 		case output == unknown:
 			return []any{now, now + 1}
@@ -64,7 +75,12 @@ var versions = porcupine.NondeterministicModel{
 	Equal: func(a, b any) bool { return a == b },
 }
 
-func (r *Run) znodeRoot() string { return "/" + r.name }
+func (r *Run) znodeRoot() string { return r.inChroot(r.name) }
+
+func (r *Run) inChroot(name string) string {
+	_, chroot, _ := strings.Cut(r.o.ZooKeeper, "/")
+	return path.Join("/", chroot, name)
+}
 
 // startZnodes starts clients that write to the same znodes.
 func (r *Run) startZnodes(ctx context.Context) error {
@@ -122,9 +138,9 @@ func (r *Run) startZnodes(ctx context.Context) error {
 			}
 		})
 	}
-	for _, use := range []func(*session, int){r.holdEphemeral, r.touchRoot, r.watchRoot} {
-		r.writers.wg.Go(func() { r.sessions(use) })
-	}
+	r.writers.wg.Go(r.holdEphemerals)
+	r.writers.wg.Go(func() { r.sessions(r.touchRoot) })
+	r.writers.wg.Go(func() { r.sessions(r.watchRoot) })
 	return nil
 }
 
@@ -139,7 +155,8 @@ func (s *sightings) see(conn *session, path string, version int32) (before int32
 	if id := conn.SessionID(); id != s.session || s.version == nil {
 		s.session, s.version = id, map[string]int32{}
 	}
-	if before = s.version[path]; version < before {
+	before, seen := s.version[path]
+	if seen && version < before {
 		return before, true
 	}
 	s.version[path] = version
@@ -149,18 +166,20 @@ func (s *sightings) see(conn *session, path string, version int32) (before int32
 // write reads the znode and writes to it, if nobody else has meanwhile.
 func (r *Run) write(conn *session, z *znode, seen *sightings) (written bool) {
 	began := conn.SessionID()
-	_, stat, err := conn.Get(z.path)
-	if errors.Is(err, zk.ErrNoNode) {
-		stat, err = &zk.Stat{}, z.create(conn)
-	}
+	expects, err := z.version(conn)
 	if err != nil {
 		return false
 	}
-	if before, back := seen.see(conn, z.path, stat.Version); back && conn.SessionID() == began {
-		r.ledger.fault(check.Fault{Rule: "went back", What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, stat.Version)})
+	if before, back := seen.see(conn, z.path, expects); back && conn.SessionID() == began {
+		r.ledger.fault(check.Fault{Rule: "went back", What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, expects)})
 	}
-	expects, asked := stat.Version, r.sinceStart()
-	stat, err = r.set(conn, z, expects)
+	if expects == noZnode {
+		if expects = 0; z.create(conn) != nil {
+			return false
+		}
+	}
+	asked := r.sinceStart()
+	stat, err := r.set(conn, z, expects)
 	op := porcupine.Operation{Input: expects, Call: asked, Output: unknown, Return: math.MaxInt64}
 	switch {
 	case err == nil:
@@ -174,6 +193,17 @@ func (r *Run) write(conn *session, z *znode, seen *sightings) (written bool) {
 	z.history = append(z.history, op)
 	z.mu.Unlock()
 	return err == nil
+}
+
+func (z *znode) version(conn *session) (int32, error) {
+	_, stat, err := conn.Get(z.path)
+	if errors.Is(err, zk.ErrNoNode) {
+		return noZnode, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	return stat.Version, nil
 }
 
 func (z *znode) create(conn *session) (err error) {
@@ -203,6 +233,41 @@ func (r *Run) set(conn *session, z *znode, expects int32) (*zk.Stat, error) {
 }
 
 func (r *Run) sinceStart() int64 { return int64(time.Since(r.ledger.begun)) }
+
+// judgeZooKeeper looks at what the writers have left. A new session sees all that was written before it.
+func (r *Run) judgeZooKeeper(ctx context.Context, v *Verdict) {
+	if r.o.ZooKeeper == "" {
+		return
+	}
+	s, err := r.dialZooKeeper()
+	if err == nil {
+		defer s.Close()
+		v.Faults = append(v.Faults, r.judgeEphemerals(ctx, s)...)
+		err = r.readZnodes(ctx, s)
+	}
+	if err != nil {
+		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: err.Error()})
+	}
+	r.judgeZnodes(v)
+}
+
+// readZnodes ends each history with a read. Else a znode could lose its writes once the clients have gone on to the next.
+func (r *Run) readZnodes(ctx context.Context, s *session) error {
+	for _, z := range r.znodes {
+		if len(z.history) == 0 { // it may never have been made
+			continue
+		}
+		asked := r.sinceStart()
+		version, err := z.version(s)
+		for begun := time.Now(); err != nil; version, err = z.version(s) {
+			if time.Since(begun) > r.o.Patience || !pause(ctx, 100*time.Millisecond) {
+				return fmt.Errorf("the version of %s: %w", z.path, err)
+			}
+		}
+		z.history = append(z.history, porcupine.Operation{Input: version, Output: found, Call: asked, Return: r.sinceStart()})
+	}
+	return nil
+}
 
 // judgeZnodes (C9): the writes to each znode have one order that fits with all answers and their times.
 func (r *Run) judgeZnodes(v *Verdict) {
@@ -257,14 +322,20 @@ func (r *Run) removeZnodes() error {
 	if _, err := conn.Sync(r.znodeRoot()); err != nil {
 		return err
 	}
-	names, _, err := conn.Children(r.znodeRoot())
-	if err != nil {
-		return err
+	// Apache Kafka deletes no group of ZooKeeper's. The next run of this seed would begin at its offsets.
+	return errors.Join(conn.removeAll(r.znodeRoot()), conn.removeAll(r.inChroot("consumers/"+r.name+"-"+oldGroup)))
+}
+
+func (s *session) removeAll(root string) error {
+	names, _, err := s.Children(root)
+	for i := 0; err == nil && i < len(names); i++ {
+		err = s.removeAll(root + "/" + names[i])
 	}
-	for _, name := range names {
-		if err := conn.Delete(r.znodeRoot()+"/"+name, -1); err != nil && !errors.Is(err, zk.ErrNoNode) {
-			return err
-		}
+	if err == nil {
+		err = s.Delete(root, -1)
 	}
-	return conn.Delete(r.znodeRoot(), -1)
+	if errors.Is(err, zk.ErrNoNode) {
+		return nil
+	}
+	return err
 }

@@ -1,0 +1,175 @@
+package verify
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+)
+
+// Requests of ZooKeeper's protocol.
+const (
+	opCreate, opExists, opGetData, opSetData, opMulti, opSetWatches = 1, 3, 4, 5, 14, 101
+)
+
+// said is what a scripted server does about one request.
+type said struct {
+	event  bool // before the reply
+	code   int32
+	body   []byte
+	hangUp bool // in place of the reply
+}
+
+// script has the answers to each kind of request, in their order. The last one is repeated. Others get an empty reply.
+type script map[int32][]said
+
+func encode(fields ...any) (b []byte) {
+	for _, f := range fields {
+		if text, ok := f.(string); ok {
+			b, f = binary.BigEndian.AppendUint32(b, uint32(len(text))), []byte(text)
+		}
+		b, _ = binary.Append(b, binary.BigEndian, f)
+	}
+	return b
+}
+
+func (s script) serve(t *testing.T, root string) (address string) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	var mu sync.Mutex
+	next := func(op int32) (say said) {
+		mu.Lock()
+		defer mu.Unlock()
+		if left := s[op]; len(left) > 0 {
+			say, s[op] = left[0], left[min(1, len(left)-1):]
+		}
+		return say
+	}
+	talk := func(conn net.Conn) {
+		defer conn.Close()
+		send := func(fields ...any) { conn.Write(encode(string(encode(fields...)))) }
+		for size, first := uint32(0), true; binary.Read(conn, binary.BigEndian, &size) == nil; first = false {
+			frame := make([]byte, size)
+			if _, err := io.ReadFull(conn, frame); err != nil {
+				return
+			}
+			if first {
+				send(int32(0), int32(time.Hour.Milliseconds()), int64(7), "password")
+				continue
+			}
+			say := next(int32(binary.BigEndian.Uint32(frame[4:])))
+			if say.event {
+				send(int32(-1), int64(-1), int32(0), zk.EventNodeDataChanged, int32(3), root)
+			}
+			if say.hangUp {
+				return
+			}
+			send(frame[:4], int64(1), say.code, say.body)
+		}
+	}
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go talk(conn)
+		}
+	}()
+	return l.Addr().String()
+}
+
+// Each rule of ZooKeeper's word finds the server that breaks it, and passes what only looks alike.
+func TestLiesOfZooKeeperAreFound(t *testing.T) {
+	stat := func(version int32) said { return said{body: encode(zk.Stat{Version: version})} }
+	data := func(version int32) said { return said{body: encode("", zk.Stat{Version: version})} }
+	multi := func(twin, own int32) said {
+		return said{body: encode(int32(opSetData), false, int32(0), zk.Stat{Version: twin}, int32(opSetData), false, int32(0), zk.Stat{Version: own}, int32(-1), true, int32(-1))}
+	}
+	withEvent := func(s said) said { s.event = true; return s }
+	noNode, badVersion, exists, hangUp := said{code: -101}, said{code: -103}, said{code: -110}, said{hangUp: true}
+
+	watch := func(r *Run, s *session) { r.watchOnce(s) }
+	write := func(twin string) func(*Run, *session) {
+		return func(r *Run, s *session) {
+			z, seen := &znode{path: "/z", twin: twin}, &sightings{}
+			r.write(s, z, seen)
+			r.write(s, z, seen)
+		}
+	}
+	writeAndJudge := func(r *Run, s *session) {
+		r.znodes = []*znode{{path: "/z"}}
+		r.write(s, r.znodes[0], &sightings{})
+		if err := r.readZnodes(r.writers.ctx, s); err != nil {
+			t.Error(err)
+		}
+		var v Verdict
+		r.judgeZnodes(&v)
+		r.ledger.faults = v.Faults
+	}
+	die := func(ago time.Duration) func(*Run, *session) {
+		return func(r *Run, s *session) {
+			s.Exists("/e") // it has a session then
+			r.holdEphemeral(s, "/e", time.Now().Add(-ago), true)
+		}
+	}
+	untilFault := func(r *Run, _ *session) {
+		r.writers.wg.Go(r.holdEphemerals)
+		for r.Numbers().Faults == 0 && pause(r.writers.ctx, time.Millisecond) {
+		}
+		r.writers.end()
+	}
+	for _, c := range []struct {
+		name, rule string
+		client     func(*Run, *session)
+		script
+	}{
+		{"an event in time", "", watch, script{opGetData: {data(1), data(1), withEvent(data(2))}}},
+		{"an event on the next connection", "", watch, script{opGetData: {data(1), hangUp, data(2)}, opSetWatches: {withEvent(said{})}}},
+		{"an event, and then a server that is behind", "", watch, script{opGetData: {data(1), withEvent(hangUp), data(1)}}},
+		{"no event", "change before its event", watch, script{opGetData: {data(1), data(2)}}},
+		{"an event for nothing", "event without a change", watch, script{opGetData: {data(1), withEvent(data(1))}}},
+		{"watches that are not set again", "event lost", watch, script{opGetData: {data(1), hangUp, data(2)}}},
+		{"an older version", "went back", write(""), script{opGetData: {data(2), data(1)}, opSetData: {badVersion}}},
+		{"not its own write", "went back", write(""), script{opGetData: {data(1)}, opSetData: {stat(2)}}},
+		{"before the znode was made", "went back", write(""), script{opGetData: {data(0), noNode}, opSetData: {badVersion}, opCreate: {exists}}},
+		{"a whole multi", "", write("/twin"), script{opGetData: {data(0), data(1)}, opMulti: {multi(1, 1), multi(2, 2)}}},
+		{"a part of a refused multi stays", "torn multi", write("/twin"), script{opGetData: {data(0), data(1)}, opMulti: {multi(1, 1), multi(3, 2)}}},
+		{"the last write stays", "", writeAndJudge, script{opGetData: {data(0), data(1)}, opSetData: {stat(1)}}},
+		{"the last write is lost", "no order of writes", writeAndJudge, script{opGetData: {data(0)}, opSetData: {stat(1)}}},
+		{"the znode is lost", "no order of writes", writeAndJudge, script{opGetData: {data(0), noNode}, opSetData: {stat(1)}}},
+		{"a living session without its node", "ephemeral lost", die(0), script{opSetData: {noNode}}},
+		{"a session ends after its time", "", die(time.Hour), script{opSetData: {badVersion}, opExists: {noNode}}},
+		{"a session ends with its connection", "session ended early", die(time.Hour), script{opSetData: {stat(1)}, opExists: {stat(1), stat(1), noNode}}},
+		{"a number is given twice", "sequence went back", untilFault, script{opCreate: {{body: encode("/e-0000000001")}}, opSetData: {stat(1)}, opExists: {stat(1)}}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			r := &Run{name: "verify", o: Options{Rate: usualRate}, writers: newCrew(ctx)}
+			r.ledger.begin()
+			address := c.serve(t, r.znodeRoot())
+			r.o.ZooKeeper = address + "," + address // the library rests when it has tried all
+			s, err := r.dialZooKeeper()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			c.client(r, s)
+			var rules []string
+			for _, f := range r.ledger.verdict().Faults {
+				rules = append(rules, f.Rule)
+			}
+			if got := fmt.Sprint(slices.Compact(rules)); got != "["+c.rule+"]" || ctx.Err() != nil {
+				t.Errorf("%v, want %q; %v", r.ledger.verdict().Faults, c.rule, ctx.Err())
+			}
+		})
+	}
+}
