@@ -55,15 +55,16 @@ func (h *transactionHandlers) initTransactionalID(ctx context.Context, c *call, 
 	case req.TransactionTimeoutMillis <= 0 || int64(req.TransactionTimeoutMillis) > h.cfg.TransactionMaxTimeout.Milliseconds():
 		resp.ErrorCode = kerr.InvalidTransactionTimeout.Code
 		return
-	case (req.Version < 3 || req.ProducerID < 0) && !h.coordinates():
-		resp.ErrorCode = kerr.NotCoordinator.Code
-		return
 	}
 	cmd := &statepb.InitTransactionalId{Id: name, Producer: -1, Epoch: -1, TimeoutMs: req.TransactionTimeoutMillis}
 	if req.Version >= 3 {
 		cmd.Producer, cmd.Epoch = req.ProducerID, int32(req.ProducerEpoch)
 	}
-	r, err := h.transact(ctx, name, &statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: cmd}})
+	transact := h.transact
+	if cmd.Producer < 0 {
+		transact = h.transactAsCoordinator
+	}
+	r, err := transact(ctx, name, &statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: cmd}})
 	if f := transactionFault(r, err, req.Version >= 4); f != nil {
 		resp.ErrorCode = f.code
 		if r != nil && r.Code == statepb.Code_LEVEL {

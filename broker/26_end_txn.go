@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -15,12 +14,11 @@ var endTxnAPI = register(26, 5, (*handlers).endTxn)
 func (h *transactionHandlers) endTxn(ctx context.Context, _ *call, req *kmsg.EndTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	if req.Version < 5 && !h.coordinates() {
-		resp.ErrorCode = kerr.NotCoordinator.Code
-		return resp
+	name, transact := text(req.TransactionalID), h.transact
+	if req.Version < 5 {
+		transact = h.transactAsCoordinator
 	}
-	name := text(req.TransactionalID)
-	r, err := h.transact(ctx, name, &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
+	r, err := transact(ctx, name, &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Commit: req.Commit, NextEpoch: req.Version >= 5}}})
 	if f := transactionFault(r, err, req.Version >= 2); f != nil {
 		resp.ErrorCode = f.code

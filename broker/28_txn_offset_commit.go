@@ -25,8 +25,6 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	whole := int16(0)
 	if state.ValidGroupID(req.Group) != "" {
 		whole = kerr.InvalidGroupID.Code
-	} else if req.Version < 5 && !h.coordinates() {
-		whole = kerr.NotCoordinator.Code
 	}
 	var taken []*int16 // codes of the items of cmd
 	for i := range req.Topics {
@@ -67,8 +65,11 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	if len(cmd.Items) == 0 {
 		return resp
 	}
-	name := text(req.TransactionalID)
-	r, err := h.transact(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
+	name, transact := text(req.TransactionalID), h.transact
+	if req.Version < 5 {
+		transact = h.transactAsCoordinator
+	}
+	r, err := transact(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd, MustBeOpen: req.Version < 5}}})
 	for i, code := range taken {
 		*code = stagedCode(r, err)

@@ -113,11 +113,15 @@ func (h *transactionHandlers) newest() *state.View {
 	return v // a snapshot was installed, or nothing was applied yet
 }
 
-// coordinates says whether FindCoordinator names this broker. Only it takes requests whose epoch does not tell that they are late. Their client may have
-// given up here, and gone on at the next coordinator.
-func (h *transactionHandlers) coordinates() bool {
-	c, _ := h.deps.Views.View().Controller()
-	return c == h.cfg.ID
+// transactAsCoordinator is transact for requests whose epoch does not tell that they are late. Their client may have given up here, and gone on at the next
+// coordinator. So only the broker that FindCoordinator names takes them, and only for its term: one that was frozen does not know that it was replaced.
+func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name string, cmd *statepb.Command) (*statepb.Result, error) {
+	v := h.deps.Views.View()
+	if coordinator, _ := v.Controller(); coordinator != h.cfg.ID {
+		return &statepb.Result{Code: statepb.Code_STALE_TERM}, nil
+	}
+	cmd.Term = uint64(v.ControllerTerm())
+	return h.transact(ctx, name, cmd)
 }
 
 // transact puts a command about a transactional id into the log. It waits for the markers of the last transaction.

@@ -273,3 +273,35 @@ func TestLateProduce(t *testing.T) {
 		})
 	}
 }
+
+// An old producer asks a frozen coordinator to commit, gives up, and commits at the next one. The first wakes up within the producer's next transaction, and
+// still takes itself for the coordinator. It does not commit that one.
+func TestLateEndAtAThawedCoordinator(t *testing.T) {
+	t.Parallel()
+	const topic = "late-end"
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	harness.CreateTopic(t, c.Brokers(), topic, 1, 3, nil)
+	first := c.Node(harness.Controller(t, c.Brokers()))
+	w := &writer{conn: rawDial(t, first.Kafka), id: topic, topic: topic, produce: 11, end: 4}
+	for _, n := range c.Nodes {
+		if n != first {
+			w.all = append(w.all, rawDial(t, n.Kafka))
+		}
+	}
+	w.begin()
+	w.add()
+	first.Pause()
+	frozen, late := w.conn, &kmsg.EndTxnRequest{Version: w.end, TransactionalID: w.id, ProducerID: w.pid, ProducerEpoch: w.epoch, Commit: true}
+	frozen.post(late)
+	w.conn = w.all[0]
+	w.finish(true)
+	w.add()
+	first.Resume()
+	var answer kmsg.EndTxnResponse
+	if err := frozen.answer(late, &answer); err != nil && !closed(err) {
+		t.Fatal(err)
+	}
+	c.AwaitServing()
+	w.all = append(w.all, rawDial(t, first.Kafka))
+	w.finish(false) // which a committed transaction refuses
+}
