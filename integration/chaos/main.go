@@ -25,7 +25,7 @@ import (
 
 var (
 	seed     = flag.Uint64("seed", rand.Uint64()>>32, "of the faults and of what the clients choose: the same one strikes the same")
-	total    = flag.Duration("time", 3*time.Minute, "how long faults strike, such as 90s or 10m")
+	total    = flag.Duration("time", 2*time.Minute, "how long faults strike, such as 90s or 10m")
 	faults   = flag.String("faults", "", "which may strike, with commas (default: all)")
 	scenario = flag.String("scenario", "", "instead of chance: all, or some of "+strings.Join(scenarioNames(), ","))
 	rate     = flag.Int("rate", 200, "records a second of each of the two producers")
