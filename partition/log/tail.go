@@ -22,7 +22,7 @@ func (l *Log) ScannedTail() Tail {
 	return l.scannedTail
 }
 
-// Contradicts says that this log surely has another batch where the tail of a replica ends. What is gone, compacted or damaged here contradicts nothing.
+// Contradicts says that this log has a different batch in the place of another replica's tail. It is false if the batch here is gone, compacted or damaged.
 func (l *Log) Contradicts(t Tail) bool {
 	if t.End == 0 {
 		return false
