@@ -352,8 +352,10 @@ func (f *fetcher) ask(p *followed) (a asked, ok bool) {
 	if l := a.log; l != nil {
 		a.offset = r.syncedEnd(l)
 		a.last, a.start = l.EpochAt(a.offset-1), l.LogStart()
-		if r.s.tail.End == a.offset {
-			a.tail = r.s.tail
+		if !r.s.compared {
+			if tail := l.Tail(); tail.End == a.offset {
+				a.tail = tail
+			}
 		}
 		if !full {
 			a.maxBytes = int32(f.m.cfg.ReplicaFetchBytes)
@@ -572,7 +574,7 @@ func (r *replica) startAnew(l *log.Log, at id.Offset) error {
 func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition, matches bool) error {
 	hw, start := id.Offset(part.HighWatermark), id.Offset(part.LogStartOffset)
 	r.mu.Lock()
-	r.s.tail = log.Tail{}
+	r.s.compared = true
 	if !hasTag(&part.UnknownTags, tagStartNamed) {
 		r.s.startAgreed = start
 	}

@@ -242,7 +242,7 @@ func (r *replica) open(conf *topicConfig) {
 			r.s.damagedAt = d.Offset
 		}
 	}
-	r.s.whole, r.s.lostBelow, r.s.tail = false, lost, l.ScannedTail()
+	r.s.whole, r.s.lostBelow = false, lost
 	if missing {
 		r.logger.Warn("the recovered metadata names this broker as a replica, and it has no such log; it fetches one from the others")
 	} else if lost > 0 {
@@ -746,7 +746,7 @@ func (r *replica) becomeFollower(row *state.Partition) {
 	r.m.detach(r)
 	r.mu.Lock()
 	r.leaveRoleLocked(fmt.Errorf("%w: %s is led by broker %d", ErrNotLeader, r, row.Leader))
-	r.s.role, r.s.epoch, r.s.rowEpoch = following, row.LeaderEpoch, row.Epoch
+	r.s.role, r.s.epoch, r.s.rowEpoch, r.s.compared = following, row.LeaderEpoch, row.Epoch, false
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = row.Leader, row.ISR, row.Eligible, row.Replicas
 	r.mu.Unlock()
 	r.beginRepair()

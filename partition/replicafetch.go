@@ -59,7 +59,7 @@ const tagEpochBefore = 10005
 // tagReplacedBy is a tag of a partition in the reply, beside records that may be compacted: 8 bytes of the log's ReplacedBy.
 const tagReplacedBy = 10006
 
-// tagTail is a tag of a partition in the request, in the first fetches after a kill: 8 bytes of the checksum of the follower's last batch (log.Tail).
+// tagTail is a tag of a partition in the request, in the first fetches of a leader epoch: 8 bytes of the checksum of the follower's last batch (log.Tail).
 const tagTail = 10007
 
 func setNumber(tags *kmsg.Tags, tag uint32, n int64) {

@@ -451,16 +451,18 @@ func TestChangedLastEpochIsRepaired(t *testing.T) {
 	})
 }
 
-// A leader dies with a batch that nobody else has, and the next one has another at its offset. Then the disk changes the leader epoch of the first
-// into that of the second, upwards or downwards. The two logs do not match for that.
+// A leader dies with a batch that nobody else has, and another replica has a different one at its offset. Then the disk changes the leader epoch of the first
+// into that of the second, upwards or downwards. The two logs do not match for that, whichever of them leads.
 func TestChangedEpochHidesNoDivergence(t *testing.T) {
-	for name, c := range map[string]struct{ ownEpoch, described bool }{"upwards": {}, "downwards": {ownEpoch: true}, "after a clean start": {described: true}} {
-		ownEpoch, described := c.ownEpoch, c.described
+	for name, how := range map[string]struct{ ownEpoch, stoppedBefore, stoppedAfter, leads bool }{
+		"upwards": {}, "downwards": {ownEpoch: true}, "after a clean start": {stoppedBefore: true},
+		"it is stopped in good order before it follows": {stoppedAfter: true}, "it leads next": {ownEpoch: true, leads: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3, Config{MinISR: 2})
 				c.createTopic("t", 1, []int32{1, 2, 3})
-				b := c.leader("t", 0)
+				b, other := c.leader("t", 0), c.brokers[2]
 				mustProduce(t, b, "t", 0, "a")
 				lead := func(x *broker) {
 					eventually(t, "an election", func() bool { return c.row("t", 0).Leader == x.id || c.elect("t", 0, x.id) })
@@ -468,40 +470,62 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 				}
 				alone := func(x *broker, value string) { // it leads, and writes what nobody fetches
 					lead(x)
-					for _, other := range c.brokers {
-						other.cut.Store(x.id, true)
+					for _, follower := range c.brokers {
+						follower.cut.Store(x.id, true)
 					}
 					time.Sleep(2 * time.Second)
 					x.produce("t", 0, -1, 100*time.Millisecond, batchOf(t, value))
 				}
-				if described {
+				heal := func() {
+					for _, x := range c.brokers {
+						x.cut.Clear()
+					}
+				}
+				if how.stoppedBefore {
 					b.stop()
 					b.start()
 					c.waitISR("t", 0, 3)
 				}
 				last := int64(len(segmentBytes(t, b)))
-				if ownEpoch {
-					alone(c.brokers[2], "the other")
-					b.cut.Store(id.BrokerID(3), true)
+				if how.ownEpoch {
+					alone(other, "the other")
+					other.cut.Store(b.id, true)
 				}
 				alone(b, "never acknowledged")
 				b.crash(rand.New(rand.NewPCG(1, 1)), 1)
 				if len(segmentBytes(t, b)) == int(last) {
 					t.Fatal("it has no batch of its own")
 				}
-				c.fence(b.id, true)
-				lead(c.brokers[2])
-				for _, x := range c.brokers {
-					x.cut.Clear()
+				if how.leads {
+					c.away(2, 3)
+				} else {
+					c.fence(b.id, true)
+					lead(other)
+					heal()
+					mustProduce(t, c.leader("t", 0), "t", 0, "acknowledged")
 				}
-				mustProduce(t, c.leader("t", 0), "t", 0, "acknowledged")
 				f, err := b.disk.OpenRW(segmentOf(t, b.disk))
 				must(t, err)
-				_, err = f.WriteAt(segmentBytes(t, c.brokers[2])[last+12:last+16], last+12)
+				_, err = f.WriteAt(segmentBytes(t, other)[last+12:last+16], last+12)
 				must(t, err)
+				b.cut.Store(other.id, true) // it does not follow yet
 				b.start()
+				switch {
+				case how.stoppedAfter:
+					b.stop()
+					b.start()
+				case how.leads:
+					c.brokers[3].cut.Clear()
+					c.brokers[3].start()
+					c.leader("t", 0)
+					other.start()
+				}
+				heal()
 				c.waitISR("t", 0, 3)
-				if !slices.Equal(segmentBytes(t, b), segmentBytes(t, c.brokers[2])) {
+				if leads := c.leader("t", 0) == b; leads != how.leads {
+					t.Fatalf("it leads: %v", leads)
+				}
+				if !slices.Equal(segmentBytes(t, b), segmentBytes(t, other)) {
 					t.Error("the replicas differ")
 				}
 			})

@@ -358,6 +358,7 @@ func (l *Log) roll(v *view, now int64) (*view, error) {
 	next := *v
 	next.sealed = append(v.sealed[:len(v.sealed):len(v.sealed)], v.active.seal(v.end))
 	next.active = a
+	next.active.tail = v.active.tail
 	l.writer.bytesSince = 0
 	l.writer.recoveryPoint = v.end
 	l.publish(&next)

@@ -338,7 +338,7 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 		}
 		l.writer.bytesSince = a.add(b, l.writer.bytesSince, l.writer.cfg.IndexIntervalBytes)
 		l.note(a, b, now)
-		v.end, l.scannedTail = b.LastOffset()+1, tailOf(b)
+		v.end = b.LastOffset() + 1
 	}
 	from, next, bad := l.durable(a.log, a.size, size, v.end, add)
 	if bad != nil {
@@ -427,10 +427,16 @@ func (c *coder) description(d *description) {
 	number(c, &d.cleaned)
 	c.bool(&d.txnIndexed)
 	c.string(&d.producers)
-	for _, later := range []*id.Offset{&d.deletesFrom, &d.replacedBy} {
-		if !c.reads || len(c.b) > 0 { // else an earlier build wrote it
-			number(c, later)
-		}
+	later(c, &d.deletesFrom)
+	later(c, &d.replacedBy)
+	later(c, &a.tail.End)
+	later(c, &a.tail.Sum)
+}
+
+// later is a number that earlier builds do not write.
+func later[T ~int64 | ~uint32](c *coder, n *T) {
+	if !c.reads || len(c.b) > 0 {
+		number(c, n)
 	}
 }
 

@@ -105,9 +105,8 @@ type Log struct {
 	// deletesFrom is DeletesFrom.
 	deletesFrom atomic.Int64
 	// replacedBy is ReplacedBy, as far as it is not cleanedTo.
-	replacedBy  atomic.Int64
-	forgetAt    atomic.Int64 // the log end when Forget was called last
-	scannedTail Tail         // set by Open
+	replacedBy atomic.Int64
+	forgetAt   atomic.Int64 // the log end when Forget was called last
 	// replacing is held by readers, and by who gives files other content.
 	replacing sync.RWMutex
 

@@ -316,8 +316,21 @@ func (x *machine) compare() {
 	if !slices.EqualFunc(got, want, func(a, b record.Batch) bool { return bytes.Equal(a, b) }) {
 		x.t.Fatalf("%d batches, want %d, or their bytes differ", len(got), len(want))
 	}
+	x.compareTail(want)
 	x.compareTimes(want)
 	x.compareTransactions()
+}
+
+func (x *machine) compareTail(batches []record.Batch) {
+	var want Tail
+	for _, b := range batches {
+		if want = tailOf(b); x.l.Contradicts(want) || !x.l.Contradicts(Tail{want.End, want.Sum + 1}) {
+			x.t.Fatalf("the log is wrong about %+v", want)
+		}
+	}
+	if got := x.l.Tail(); got != want && x.m.start < x.m.end() {
+		x.t.Fatalf("the tail is %+v, want %+v", got, want)
+	}
 }
 
 func (x *machine) compareTimes(batches []record.Batch) {

@@ -391,7 +391,6 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 		since = a.add(b, since, l.writer.cfg.IndexIntervalBytes)
 		if epochs {
 			o.scanned.add(b)
-			l.scannedTail = tailOf(b)
 		}
 	}
 	before := o.scanned.clone()

@@ -68,6 +68,8 @@ type active struct {
 	aborted []aborted
 	// recent is what was appended last, the older chunk first; only a leader's.
 	recent [2]recent
+	// tail is the last batch that was added. It is the log's if it ends where the log does.
+	tail Tail
 	maxTimestamp
 	firstTS int64 // largest timestamp of the first batch, for the roll by age; NoTimestamp before the first
 	created int64 // milliseconds, for the roll by age without timestamps
@@ -128,7 +130,7 @@ func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 		a.times = appendTime(a.times, a.base, a.maxTimestamp)
 		bytesSince = 0
 	}
-	a.size += size
+	a.size, a.tail = a.size+size, tailOf(b)
 	return bytesSince + size
 }
 

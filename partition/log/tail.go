@@ -14,22 +14,32 @@ type Tail struct {
 
 func tailOf(b record.Batch) Tail { return Tail{b.LastOffset() + 1, b.CRC()} }
 
-// ScannedTail is the last batch whose header Open has taken a leader epoch from. It is zero if compaction may have rewritten that batch.
-func (l *Log) ScannedTail() Tail {
-	if l.scannedTail.End <= l.ReplacedBy() {
-		return Tail{}
+// Tail is zero if the last batch is gone, may be compacted, or cannot be read. Mostly it needs no disk.
+func (l *Log) Tail() Tail {
+	v := l.view.Load()
+	if v.active.tail.End == v.end && v.end > max(v.start, l.ReplacedBy()) {
+		return v.active.tail
 	}
-	return l.scannedTail
+	return l.readTail(v.end)
 }
 
 // Contradicts says that this log has a different batch in the place of another replica's tail. It is false if the batch here is gone, compacted or damaged.
 func (l *Log) Contradicts(t Tail) bool {
-	if t.End == 0 {
+	if t.End == 0 || t == l.view.Load().active.tail {
 		return false
 	}
-	data, err := l.Read(Fetch{Offset: t.End - 1, UpTo: All, MinOneBatch: true})
-	if err != nil || len(data) == 0 || t.End <= l.ReplacedBy() { // asked after the read: a compaction may run
-		return false
+	own := l.readTail(t.End) // what is remembered may be from a header that was not checked
+	return own.End > 0 && own != t
+}
+
+// readTail reads and checks the batch that has the record before end.
+func (l *Log) readTail(end id.Offset) Tail {
+	if end <= l.ReplacedBy() {
+		return Tail{}
 	}
-	return tailOf(data) != t
+	data, err := l.Read(Fetch{Offset: end - 1, UpTo: All, MinOneBatch: true})
+	if err != nil || len(data) == 0 || end <= l.ReplacedBy() { // asked again: a compaction may run
+		return Tail{}
+	}
+	return tailOf(data)
 }

@@ -126,7 +126,7 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 		at = a.index[n-1]
 		m = sort.Search(len(a.times), func(i int) bool { return a.times[i].offset > at.offset })
 	}
-	a.index, a.times = a.index[:n:n], a.times[:m:m]
+	a.index, a.times, a.tail = a.index[:n:n], a.times[:m:m], Tail{}
 	a.maxTimestamp = maxTimestamp{record.NoTimestamp, a.base}
 	if m > 0 {
 		a.maxTimestamp = maxTimestamp{a.times[m-1].timestamp, a.base + id.Offset(a.times[m-1].offset)}
