@@ -3,6 +3,7 @@ package verify
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -19,11 +20,13 @@ const (
 	noOffset    = int64(-1)
 )
 
-// commits are the histories of OffsetCommit and OffsetFetch for one partition, by group.
+// commits are clients that commit and fetch the offset of one partition.
 type commits struct {
+	*load
+
 	mu      sync.Mutex
 	turn    int64
-	history map[string][]porcupine.Operation
+	history map[string][]porcupine.Operation // by group
 }
 
 // offsets is a committed offset as a state machine. A commit has the offset as its input, a fetch as its output.
@@ -57,23 +60,23 @@ func (c *commits) note(group string, op porcupine.Operation) {
 	c.history[group] = append(c.history[group], op)
 }
 
-// startCommits starts two clients that are members of no group, as simple consumers are. When the coordinator is silent, one looks for the next.
+// start starts two clients that are members of no group, as simple consumers are. When the coordinator is silent, one looks for the next.
 // The other keeps asking: it is the first whom a frozen coordinator answers when it wakes up.
-func (r *Run) startCommits() error {
-	r.commits.history = map[string][]porcupine.Operation{}
-	succeeded := r.progress.expect("fetches and commits of offsets")
+func (c *commits) start(context.Context) error {
+	c.history = map[string][]porcupine.Operation{}
+	succeeded := c.progress.expect("fetches and commits of offsets")
 	open := func() (*kgo.Client, error) {
 		// No retries: a repeated commit may happen twice. No newer versions: they need topic ids.
-		return r.newClient(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_6_0()))
+		return c.newClient(kgo.RequestRetries(0), kgo.MaxVersions(kversion.V3_6_0()))
 	}
 	for _, looksAgain := range []bool{true, false} {
 		client, err := open()
 		if err != nil {
 			return err
 		}
-		r.writers.wg.Go(func() {
-			for pause(r.writers.ctx, r.paced(20)) {
-				if r.fetchAndCommit(kadm.NewClient(client)) {
+		c.writers.wg.Go(func() {
+			for pause(c.writers.ctx, c.paced(20)) {
+				if c.fetchAndCommit(kadm.NewClient(client)) {
 					succeeded()
 				} else if looksAgain {
 					client.Close()
@@ -86,43 +89,43 @@ func (r *Run) startCommits() error {
 	return nil
 }
 
-func (r *Run) fetchAndCommit(admin *kadm.Client) (done bool) {
-	offset := r.commits.next()
-	group := fmt.Sprint(r.name, "-offsets-", offset/commitTurns)
-	ctx, cancel := context.WithTimeout(r.writers.ctx, 5*time.Second)
+func (c *commits) fetchAndCommit(admin *kadm.Client) (done bool) {
+	offset := c.next()
+	group := fmt.Sprint(c.name, "-offsets-", offset/commitTurns)
+	ctx, cancel := context.WithTimeout(c.writers.ctx, 5*time.Second)
 	defer cancel()
-	fetched := r.fetchOffset(ctx, admin, group)
-	return r.commitOffset(ctx, admin, group, offset) && fetched
+	fetched := c.fetchOffset(ctx, admin, group)
+	return c.commitOffset(ctx, admin, group, offset) && fetched
 }
 
-func (r *Run) commitOffset(ctx context.Context, admin *kadm.Client, group string, offset int64) (done bool) {
-	op := porcupine.Operation{Input: offset, Call: r.sinceStart(), Return: math.MaxInt64}
+func (c *commits) commitOffset(ctx context.Context, admin *kadm.Client, group string, offset int64) (done bool) {
+	op := porcupine.Operation{Input: offset, Call: c.sinceStart(), Return: math.MaxInt64}
 	var one kadm.Offsets
-	one.AddOffset(r.records, 0, offset, -1)
+	one.AddOffset(c.recordsTopic, 0, offset, -1)
 	if done = admin.CommitAllOffsets(ctx, group, one) == nil; done {
-		op.Return = r.sinceStart()
+		op.Return = c.sinceStart()
 	}
-	r.commits.note(group, op)
+	c.note(group, op)
 	return done
 }
 
-func (r *Run) fetchOffset(ctx context.Context, admin *kadm.Client, group string) (done bool) {
-	op := porcupine.Operation{Output: noOffset, Call: r.sinceStart()}
+func (c *commits) fetchOffset(ctx context.Context, admin *kadm.Client, group string) (done bool) {
+	op := porcupine.Operation{Output: noOffset, Call: c.sinceStart()}
 	all, err := admin.FetchOffsets(ctx, group)
 	if err != nil || !all.Ok() {
 		return false
 	}
-	if o, ok := all.Lookup(r.records, 0); ok {
+	if o, ok := all.Lookup(c.recordsTopic, 0); ok {
 		op.Output = o.At
 	}
-	op.Return = r.sinceStart()
-	r.commits.note(group, op)
+	op.Return = c.sinceStart()
+	c.note(group, op)
 	return true
 }
 
-// judgeCommits (C7): OffsetFetch tells the last commit, in one order that fits with all answers and their times.
-func (r *Run) judgeCommits(v *Verdict) {
-	for group, history := range r.commits.history {
+// judge (C7): OffsetFetch tells the last commit, in one order that fits with all answers and their times.
+func (c *commits) judge(_ context.Context, v *Verdict) error {
+	for group, history := range c.history {
 		fetched := map[any]bool{}
 		for _, op := range history {
 			if fetched[op.Output] = true; op.Input != nil && op.Return != math.MaxInt64 {
@@ -131,6 +134,9 @@ func (r *Run) judgeCommits(v *Verdict) {
 		}
 		// An unanswered commit is left out unless its offset was fetched. It fits any order, and would double the search.
 		history = slices.DeleteFunc(history, func(op porcupine.Operation) bool { return op.Return == math.MaxInt64 && !fetched[op.Input] })
-		r.judgeOrder(v, offsets, history, "the offset of group "+group)
+		judgeOrder(v, offsets, history, "the offset of group "+group)
 	}
+	return nil
 }
+
+func (c *commits) left() leftovers { return leftovers{groups: slices.Collect(maps.Keys(c.history))} }

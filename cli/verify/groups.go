@@ -3,6 +3,9 @@ package verify
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +14,14 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
 )
+
+// groups are groups of consumers, by each protocol that the cluster has. They read what two other kinds write.
+type groups struct {
+	*load
+	records      *records
+	transactions *transactions
+	all          []*group
+}
 
 // members are how many consumers a group has.
 const members = 2
@@ -43,130 +54,106 @@ func (g *group) reached(partition int32) int64 {
 	return g.next[partition]
 }
 
-func (r *Run) newGroup(kind string) *group {
-	g := &group{name: r.name + "-" + kind, received: check.NewReceived(r.name + "-" + kind), owners: newOwners(), next: map[int32]int64{}}
-	g.succeeded = r.progress.expect("the consumers of group " + g.name)
-	r.groups = append(r.groups, g)
+func (gs *groups) add(protocol string) *group {
+	g := &group{name: gs.name + "-" + protocol, received: check.NewReceived(gs.name + "-" + protocol), owners: newOwners(), next: map[int32]int64{}}
+	g.succeeded = gs.progress.expect("the consumers of group " + g.name)
+	gs.all = append(gs.all, g)
 	return g
 }
 
-// startGroups starts groups by each protocol that the cluster has.
-func (r *Run) startGroups() error {
-	kinds := []struct {
-		name string
-		opts []kgo.Opt
-	}{{"classic", []kgo.Opt{kgo.Balancers(kgo.CooperativeStickyBalancer())}}}
-	if r.serves(consumerGroupHeartbeat) {
-		kinds = append(kinds, struct {
-			name string
-			opts []kgo.Opt
-		}{"consumer", []kgo.Opt{kgo.ServerSideBalancer()}})
+func (gs *groups) start(context.Context) error {
+	if err := gs.startGroup("classic", kgo.Balancers(kgo.CooperativeStickyBalancer())); err != nil {
+		return err
 	}
-	for _, kind := range kinds {
-		g := r.newGroup(kind.name)
-		g.committed = check.NewReceived(g.name)
-		for i := range members {
-			if err := r.startMember(g, fmt.Sprint(g.name, "-", i+1), kind.opts...); err != nil {
-				return err
-			}
+	if gs.serves(consumerGroupHeartbeat) {
+		if err := gs.startGroup("consumer", kgo.ServerSideBalancer()); err != nil {
+			return err
 		}
 	}
-	if r.o.ZooKeeper == "" {
+	if gs.o.ZooKeeper == "" {
 		return nil
 	}
-	g := r.newGroup(oldGroup)
+	g := gs.add(oldGroup)
 	for i := range members {
-		if err := r.startOldMember(g, fmt.Sprint(i+1)); err != nil {
+		if err := gs.startOldMember(g, fmt.Sprint(i+1)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Keys of requests that not every cluster serves.
-const (
-	alterPartitionReassignments = 45
-	consumerGroupHeartbeat      = 68
-)
-
-func (r *Run) serves(key int16) bool {
-	ctx, cancel := context.WithTimeout(r.readers.ctx, 10*time.Second)
-	defer cancel()
-	versions, err := r.admin.ApiVersions(ctx)
-	if err != nil {
-		return false
-	}
-	for _, v := range versions {
-		if _, ok := v.KeyMaxVersion(key); v.Err != nil || !ok {
-			return false
+func (gs *groups) startGroup(protocol string, balancer kgo.Opt) error {
+	g := gs.add(protocol)
+	g.committed = check.NewReceived(g.name)
+	for i := range members {
+		if err := gs.startMember(g, fmt.Sprint(g.name, "-", i+1), balancer); err != nil {
+			return err
 		}
 	}
-	return true
+	return nil
 }
 
 // startMember starts a consumer that commits what it has noted. It reads committed records only.
-func (r *Run) startMember(g *group, name string, opts ...kgo.Opt) error {
+func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 	order := check.NewReadOrder(name)
 	forget := func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { order.Forget(lost) }
 	own := func(_ context.Context, c *kgo.Client, given map[string][]int32) { g.owners.assigned(name, c, given) }
-	client, err := r.newClient(append(opts, kgo.ClientID(name), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(r.records, r.batches), kgo.DisableAutoCommit(),
+	client, err := gs.newClient(append(opts, kgo.ClientID(name), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(gs.recordsTopic, gs.transactionsTopic), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.SessionTimeout(10*time.Second), kgo.HeartbeatInterval(time.Second),
 		kgo.MetadataMaxAge(5*time.Second), // franz-go keeps a frozen coordinator until the metadata is without it
 		kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsAssigned(own), kgo.OnPartitionsRevoked(forget), kgo.OnPartitionsLost(forget))...)
 	if err != nil {
 		return err
 	}
-	r.readers.wg.Go(func() {
+	gs.readers.wg.Go(func() {
 		defer client.CloseAllowingRebalance()
-		for r.readers.ctx.Err() == nil {
-			polled, cancel := context.WithTimeout(r.readers.ctx, 200*time.Millisecond)
+		for gs.readers.ctx.Err() == nil {
+			polled, cancel := context.WithTimeout(gs.readers.ctx, 200*time.Millisecond)
 			fetches := client.PollFetches(polled)
 			fetches.EachError(func(_ string, _ int32, err error) {
 				if polled.Err() == nil {
-					r.o.Log.Info("a consumer failed", "member", name, "err", err)
+					gs.o.Log.Info("a consumer failed", "member", name, "err", err)
 				}
 			})
 			cancel()
-			fetches.EachRecord(func(rec *kgo.Record) { r.receive(g, name, order, rec) })
+			fetches.EachRecord(func(rec *kgo.Record) { gs.receive(g, name, order, rec) })
 			if fetches.NumRecords() > 0 {
-				ctx, cancel := context.WithTimeout(r.readers.ctx, 5*time.Second)
+				ctx, cancel := context.WithTimeout(gs.readers.ctx, 5*time.Second)
 				if err := g.owners.commit(ctx, name, client); err == nil {
 					g.succeeded() // not when it reads: a member reads on without a coordinator
-				} else if r.readers.ctx.Err() == nil {
-					r.o.Log.Info("a commit failed", "member", name, "err", err)
+				} else if gs.readers.ctx.Err() == nil {
+					gs.o.Log.Info("a commit failed", "member", name, "err", err)
 				}
 				cancel()
 			}
 			client.AllowRebalance()
-			pause(r.readers.ctx, r.paced(4))
+			pause(gs.readers.ctx, gs.paced(4))
 		}
 	})
 	return nil
 }
 
-func (r *Run) receive(g *group, name string, order *check.ReadOrder, rec *kgo.Record) {
-	r.ledger.got(1)
-	if rec.Topic != r.records {
+func (gs *groups) receive(g *group, name string, order *check.ReadOrder, rec *kgo.Record) {
+	gs.ledger.got(1)
+	if rec.Topic != gs.recordsTopic {
 		w := written(name, rec)
 		g.committed.Add(w.Record)
-		for _, f := range r.outcomes.judge(w) {
-			r.ledger.fault(f)
-		}
+		gs.transactions.judgeRead(w)
 		return
 	}
 	seen := recordOf(name, rec)
 	g.receive(seen)
 	if f, ok := order.Read(seen); !ok {
-		r.ledger.fault(f)
+		gs.ledger.fault(f)
 	}
 }
 
 // startOldMember starts a consumer by ZooKeeper's paths, as those of Kafka 0.8 to 1.1 are.
-func (r *Run) startOldMember(g *group, id string) error {
+func (gs *groups) startOldMember(g *group, id string) error {
 	member := func() (*zkconsumer.Consumer, error) {
-		return zkconsumer.New(zkconsumer.Config{ZooKeeper: r.o.ZooKeeper, Group: g.name, Topics: map[string]int{r.records: 1}, ID: id, FromStart: true,
-			AutoCommitInterval: time.Second, Log: r.o.Log, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
-				r.ledger.got(1)
+		return zkconsumer.New(zkconsumer.Config{ZooKeeper: gs.o.ZooKeeper, Group: g.name, Topics: map[string]int{gs.recordsTopic: 1}, ID: id, FromStart: true,
+			AutoCommitInterval: time.Second, Log: gs.o.Log, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
+				gs.ledger.got(1)
 				g.succeeded()
 				g.receive(recordOf(g.name+"-"+id, rec))
 				return nil
@@ -175,17 +162,118 @@ func (r *Run) startOldMember(g *group, id string) error {
 	if _, err := member(); err != nil {
 		return err
 	}
-	r.readers.wg.Go(func() {
-		for r.readers.ctx.Err() == nil {
+	gs.readers.wg.Go(func() {
+		for gs.readers.ctx.Err() == nil {
 			m, err := member()
 			if err == nil {
-				err = m.Run(r.readers.ctx)
+				err = m.Run(gs.readers.ctx)
 			}
-			if err != nil && r.readers.ctx.Err() == nil {
-				r.o.Log.Info("a consumer by ZooKeeper ended, and starts again", "member", id, "err", err)
-				pause(r.readers.ctx, time.Second)
+			if err != nil && gs.readers.ctx.Err() == nil {
+				gs.o.Log.Info("a consumer by ZooKeeper ended, and starts again", "member", id, "err", err)
+				pause(gs.readers.ctx, time.Second)
 			}
 		}
 	})
 	return nil
+}
+
+// slowest is how many records the group with the fewest has received.
+func (gs *groups) slowest() int {
+	n := math.MaxInt
+	for _, g := range gs.all {
+		n = min(n, g.received.Count())
+	}
+	return n
+}
+
+// awaitProgress returns when each group has read on wherever records wait for it. A partition that tells no end is left out: it may have lost a replica
+// by a move, and another by the fault.
+func (gs *groups) awaitProgress(ctx context.Context) (faults []check.Fault) {
+	asked, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ends, _ := gs.admin.ListEndOffsets(asked, gs.recordsTopic) // some brokers may have answered
+	cancel()
+	type reader struct {
+		*group
+		partition int32
+		at, end   int64
+	}
+	var behind []reader
+	for _, g := range gs.all {
+		for _, p := range slices.Sorted(maps.Keys(ends[gs.recordsTopic])) {
+			if end, at := ends[gs.recordsTopic][p], g.reached(p); end.Err == nil && at < end.Offset {
+				behind = append(behind, reader{g, p, at, end.Offset})
+			}
+		}
+	}
+	ctx, cancel = context.WithTimeout(ctx, gs.o.Patience)
+	defer cancel()
+	for len(behind) > 0 && pause(ctx, 20*time.Millisecond) {
+		behind = slices.DeleteFunc(behind, func(b reader) bool { return b.reached(b.partition) > b.at })
+	}
+	for _, b := range behind {
+		faults = append(faults, check.Fault{Rule: "no reader", What: fmt.Sprintf("group %s stood at offset %d of %s-%d for %v, and the end was %d",
+			b.name, b.at, gs.recordsTopic, b.partition, gs.o.Patience, b.end)})
+	}
+	return faults
+}
+
+// awaitFinal returns when every group has received all that is there at the end, or nothing more arrives.
+func (gs *groups) awaitFinal(ctx context.Context) {
+	last, since := -1, time.Now()
+	for time.Since(since) < gs.o.Patience {
+		got, whole := 0, true
+		for _, g := range gs.all {
+			n := g.received.Count()
+			got += n
+			whole = whole && n >= len(gs.records.final)
+			if g.committed != nil {
+				n = g.committed.Count()
+				got += n
+				whole = whole && n >= len(gs.transactions.final)
+			}
+		}
+		if whole {
+			return
+		}
+		if got != last {
+			last, since = got, time.Now()
+		}
+		if !pause(ctx, 50*time.Millisecond) {
+			return
+		}
+	}
+}
+
+// judge (C3): each group has received what is there at the end, and nothing else.
+func (gs *groups) judge(_ context.Context, v *Verdict) error {
+	committed := gs.transactions.finalRecords()
+	for _, g := range gs.all {
+		missing := g.received.Missing(gs.records.final)
+		if v.Redelivered += g.received.Again; len(missing) == 0 {
+			v.Groups++
+		}
+		v.Faults = append(v.Faults, missing...)
+		if g.committed != nil {
+			v.Faults = append(v.Faults, g.committed.Missing(committed)...)
+		}
+	}
+	gs.judgeOwners(v)
+	return nil
+}
+
+// judgeOwners (C8): no two members of a group have had a partition at once.
+func (gs *groups) judgeOwners(v *Verdict) {
+	for _, g := range gs.all {
+		v.Faults = append(v.Faults, g.owners.judge()...)
+	}
+}
+
+func (gs *groups) left() (left leftovers) {
+	for _, g := range gs.all {
+		left.groups = append(left.groups, g.name)
+	}
+	if gs.o.ZooKeeper != "" { // Apache Kafka deletes no group of ZooKeeper's. The next run of this seed would begin at its offsets.
+		left.znodes = []string{gs.inChroot("consumers/" + gs.name + "-" + oldGroup)}
+	}
+	return left
 }

@@ -15,26 +15,25 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// withTwoPartitions is a run without clients.
-func withTwoPartitions(t *testing.T) (r *Run, c *kfake.Cluster, produce func(partition int32)) {
-	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "records", "batches"))
+// withTwoPartitions has no groups yet.
+func withTwoPartitions(t *testing.T) (gs *groups, c *kfake.Cluster, produce func(partition int32)) {
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "verify-0-records", "verify-0-transactions"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	r = &Run{o: Options{Brokers: c.ListenAddrs()}, name: "verify", records: "records", batches: "batches", writers: newCrew(ctx), readers: newCrew(ctx), answers: newCrew(ctx)}
-	r.o.fill()
-	r.ledger.begin()
-	if r.client, err = r.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner())); err != nil {
+	l := newLoad(ctx, Options{Brokers: c.ListenAddrs()})
+	client, err := l.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
 		t.Fatal(err)
 	}
-	r.admin = kadm.NewClient(r.client)
-	t.Cleanup(r.admin.Close)
-	t.Cleanup(r.endClients)
-	return r, c, func(partition int32) {
-		if err := r.client.ProduceSync(ctx, &kgo.Record{Topic: r.records, Partition: partition}).FirstErr(); err != nil {
+	l.admin = kadm.NewClient(client)
+	t.Cleanup(l.admin.Close)
+	t.Cleanup(l.endClients)
+	return newRun(l).groups, c, func(partition int32) {
+		if err := client.ProduceSync(ctx, &kgo.Record{Topic: l.recordsTopic, Partition: partition}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -43,18 +42,18 @@ func withTwoPartitions(t *testing.T) (r *Run, c *kfake.Cluster, produce func(par
 // Two groups stand for one whose coordinator is split: each gives the partitions to its member, and takes its commits.
 func TestTwoOwnersAreFound(t *testing.T) {
 	t.Parallel()
-	r, _, produce := withTwoPartitions(t)
-	one, other := r.newGroup("one"), r.newGroup("other")
+	gs, _, produce := withTwoPartitions(t)
+	one, other := gs.add("one"), gs.add("other")
 	other.owners = one.owners
-	for _, g := range r.groups {
-		if err := r.startMember(g, g.name); err != nil {
+	for _, g := range gs.all {
+		if err := gs.startMember(g, g.name); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var v Verdict
-	for len(v.Faults) == 0 && pause(r.readers.ctx, 10*time.Millisecond) {
+	for len(v.Faults) == 0 && pause(gs.readers.ctx, 10*time.Millisecond) {
 		produce(0)
-		r.judgeOwners(&v)
+		gs.judgeOwners(&v)
 	}
 	if len(v.Faults) == 0 || v.Faults[0].Rule != "two owners" {
 		t.Error(v.Faults)
@@ -63,38 +62,38 @@ func TestTwoOwnersAreFound(t *testing.T) {
 
 func TestPartitionWithoutReaderIsFound(t *testing.T) {
 	t.Parallel()
-	r, _, produce := withTwoPartitions(t)
-	r.o.Patience = 50 * time.Millisecond
-	whole, half := r.newGroup("whole"), r.newGroup("half")
+	gs, _, produce := withTwoPartitions(t)
+	gs.o.Patience = 50 * time.Millisecond
+	whole, half := gs.add("whole"), gs.add("half")
 	produce(0)
 	produce(1)
 	whole.receive(check.Record{Partition: 0})
 	whole.receive(check.Record{Partition: 1})
 	half.receive(check.Record{Partition: 0})
 	var faults []check.Fault
-	for len(faults) == 0 && r.readers.ctx.Err() == nil { // the ends may be told too late
-		faults = r.awaitReaders(r.readers.ctx)
+	for len(faults) == 0 && gs.readers.ctx.Err() == nil { // the ends may be told too late
+		faults = gs.awaitProgress(gs.readers.ctx)
 	}
-	if got := fmt.Sprint(faults); got != "[no reader: group verify-half stood at offset 0 of records-1 for 50ms, and the end was 1]" {
+	if got := fmt.Sprint(faults); got != "[no reader: group verify-0-half stood at offset 0 of verify-0-records-1 for 50ms, and the end was 1]" {
 		t.Error(got)
 	}
 }
 
 func TestGroupThatCannotCommitStandsStill(t *testing.T) {
 	t.Parallel()
-	r, c, produce := withTwoPartitions(t)
+	gs, c, produce := withTwoPartitions(t)
 	c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
 		return nil, errors.New("no answer"), true
 	})
-	g := r.newGroup("reading")
-	if err := r.startMember(g, g.name, kgo.RequestRetries(0)); err != nil {
+	g := gs.add("reading")
+	if err := gs.startMember(g, g.name, kgo.RequestRetries(0)); err != nil {
 		t.Fatal(err)
 	}
-	for g.received.Count() < enough && pause(r.readers.ctx, 10*time.Millisecond) {
+	for g.received.Count() < enough && pause(gs.readers.ctx, 10*time.Millisecond) {
 		produce(0)
 	}
-	if got := fmt.Sprint(r.progress.now()); got != "map[the consumers of group verify-reading:0]" || g.received.Count() < enough {
+	if got := fmt.Sprint(gs.progress.now()); got != "map[the consumers of group verify-0-reading:0]" || g.received.Count() < enough {
 		t.Errorf("%s, with %d records received", got, g.received.Count())
 	}
 }

@@ -7,10 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// ledger is what the clients note while they run.
+// ledger is what can be told at any moment: counts, waits, and the faults found so far.
 type ledger struct {
-	history check.History // what was acknowledged to the idempotent producers
-
 	mu       sync.Mutex
 	begun    time.Time
 	waiting  map[*wait]struct{}
@@ -81,18 +79,11 @@ type Numbers struct {
 	Faults   int
 }
 
-// Numbers tells how the load goes.
-func (r *Run) Numbers() Numbers {
-	slowest := -1
-	for _, g := range r.groups {
-		if n := g.received.Count(); slowest < 0 || n < slowest {
-			slowest = n
-		}
-	}
-	l := &r.ledger
+// numbers is given how many records the slowest group has received.
+func (l *ledger) numbers(slowest int) Numbers {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := Numbers{Acked: l.acked, Failed: l.failed, Received: l.received, Unread: max(0, l.acked-max(slowest, 0)), Znodes: l.writes, Stall: l.last, Faults: len(l.faults)}
+	n := Numbers{Acked: l.acked, Failed: l.failed, Received: l.received, Unread: max(0, l.acked-slowest), Znodes: l.writes, Stall: l.last, Faults: len(l.faults)}
 	for w := range l.waiting {
 		n.Stall = max(n.Stall, time.Since(w.since))
 	}

@@ -29,10 +29,9 @@ func TestOrderOfCommits(t *testing.T) {
 		"from a node behind":        {history{commit(1, 0, 1), commit(2, 2, 3), fetch(1, 4)}, 1},
 		"applied twice":             {history{commit(1, 0, never), fetch(1, 1), commit(2, 3, 4), fetch(1, 5)}, 1},
 	} {
-		var r Run
 		var v Verdict
-		r.commits.history = map[string]history{"g": c.history}
-		if r.judgeCommits(&v); len(v.Faults) != c.faults {
+		cs := commits{history: map[string]history{"g": c.history}}
+		if err := cs.judge(t.Context(), &v); err != nil || len(v.Faults) != c.faults {
 			t.Errorf("%s: %v", name, v.Faults)
 		}
 	}
@@ -55,8 +54,8 @@ func TestOrderOfZnodeWrites(t *testing.T) {
 		"refused, and stayed": {history{set(0, refused, 0, 1), set(1, done, 2, 3)}, 1},
 	} {
 		var v Verdict
-		r := Run{znodes: []*znode{{history: c.history}}}
-		if r.judgeZnodes(&v); len(v.Faults) != c.faults {
+		zs := znodes{all: []*znode{{history: c.history}}}
+		if zs.judgeWrites(&v); len(v.Faults) != c.faults {
 			t.Errorf("%s: %v", name, v.Faults)
 		}
 	}

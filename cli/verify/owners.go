@@ -74,10 +74,3 @@ func (o *owners) judge() []check.Fault {
 	}
 	return check.OneOwner(owned, 0)
 }
-
-// judgeOwners (C8): no two members of a group have had a partition at once.
-func (r *Run) judgeOwners(v *Verdict) {
-	for _, g := range r.groups {
-		v.Faults = append(v.Faults, g.owners.judge()...)
-	}
-}

@@ -9,7 +9,7 @@ import (
 
 func TestWhoStandsStillIsFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := Run{o: Options{Rate: 20, Patience: time.Minute}}
+		r := newRun(newLoad(t.Context(), Options{Rate: 20, Patience: time.Minute}))
 		busy, stuck := r.progress.expect("the busy"), r.progress.expect("the stuck")
 		for range 100 {
 			stuck()
@@ -22,7 +22,7 @@ func TestWhoStandsStillIsFound(t *testing.T) {
 			}
 		}()
 		const want = "[stands still: the silent succeeded 0 times in 1m4s stands still: the stuck succeeded 1 times in 1m4s]"
-		if got := fmt.Sprint(r.awaitClients(t.Context())); got != want {
+		if got := fmt.Sprint(r.AwaitProgress(t.Context())); got != want {
 			t.Error(got)
 		}
 	})

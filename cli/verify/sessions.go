@@ -2,13 +2,10 @@ package verify
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -16,69 +13,19 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// session is a client of ZooKeeper that counts its connections, and can die.
-type session struct {
-	*zk.Conn
-	dialed    atomic.Int32
-	rewatched atomic.Int32 // the last connection on which the library has set its watches again
-	timeoutMs atomic.Int32 // as the server has granted it
-	dead      atomic.Bool
+// sessions are the clients of ZooKeeper that hold ephemeral nodes and watches. They are a part of the kind znodes, below whose root they work.
+type sessions struct{ *load }
+
+func (ss sessions) start() {
+	ss.writers.wg.Go(ss.holdEphemerals)
+	ss.writers.wg.Go(func() { ss.each(ss.touchRoot) })
+	ss.writers.wg.Go(func() { ss.each(ss.watchRoot) })
 }
 
-func (r *Run) dialZooKeeper() (s *session, err error) {
-	s = new(session)
-	servers, _, _ := strings.Cut(r.o.ZooKeeper, "/")
-	s.Conn, _, err = zk.Connect(strings.Split(servers, ","), znodeSession, zk.WithDialer(s.dial), zk.WithLogInfo(false), zk.WithLogger(quiet{}))
-	return s, err
-}
-
-// quiet drops what the library says of brokers that die.
-type quiet struct{}
-
-func (quiet) Printf(string, ...any) {}
-
-func (s *session) dial(network, address string, limit time.Duration) (net.Conn, error) {
-	conn, err := net.DialTimeout(network, address, limit)
-	if err != nil {
-		return nil, err
-	}
-	return &wire{Conn: conn, of: s, number: s.dialed.Add(1)}, nil
-}
-
-// wire is a connection of a session. It notes what the library does not tell.
-type wire struct {
-	net.Conn
-	of     *session
-	number int32
-	first  []byte // bytes that the server has sent
-}
-
-func (w *wire) Write(frame []byte) (int, error) {
-	if w.of.dead.Load() {
-		return 0, net.ErrClosed
-	}
-	const setWatches = 101
-	if len(frame) >= 12 && binary.BigEndian.Uint32(frame[4:]) != 0 && binary.BigEndian.Uint32(frame[8:]) == setWatches { // a connect request has no xid
-		w.of.rewatched.Store(w.number)
-	}
-	return w.Conn.Write(frame)
-}
-
-func (w *wire) Read(p []byte) (int, error) {
-	const head = 12 // length, version, timeout
-	n, err := w.Conn.Read(p)
-	if len(w.first) < head {
-		if w.first = append(w.first, p[:n]...); len(w.first) >= head {
-			w.of.timeoutMs.Store(int32(binary.BigEndian.Uint32(w.first[8:])))
-		}
-	}
-	return n, err
-}
-
-// sessions gives one session after the other to use, until the writers end.
-func (r *Run) sessions(use func(s *session, number int)) {
-	for i := 0; pause(r.writers.ctx, r.paced(20)); i++ {
-		if s, err := r.dialZooKeeper(); err == nil {
+// each gives one session after the other to use, until the writers end.
+func (ss sessions) each(use func(s *session, number int)) {
+	for i := 0; pause(ss.writers.ctx, ss.paced(20)); i++ {
+		if s, err := ss.dialZooKeeper(); err == nil {
 			use(s, i)
 			s.Close()
 		}
@@ -91,33 +38,33 @@ const (
 )
 
 // holdEphemerals (C11) has each session make an ephemeral node. Their names are sequential, so they rise (C9).
-func (r *Run) holdEphemerals() {
+func (ss sessions) holdEphemerals() {
 	last := ""
-	r.sessions(func(s *session, number int) {
+	ss.each(func(s *session, number int) {
 		asked := time.Now()
-		path, err := s.Create(r.znodeRoot()+"/"+ephemeralName, nil, zk.FlagEphemeral|zk.FlagSequence, zk.WorldACL(zk.PermAll))
+		path, err := s.Create(ss.znodeRoot()+"/"+ephemeralName, nil, zk.FlagEphemeral|zk.FlagSequence, zk.WorldACL(zk.PermAll))
 		if err != nil {
 			return
 		}
 		if path <= last {
-			r.ledger.fault(check.Fault{Rule: "sequence went back", What: fmt.Sprintf("%s was made after %s", path, last)})
+			ss.ledger.fault(check.Fault{Rule: "sequence went back", What: fmt.Sprintf("%s was made after %s", path, last)})
 		}
 		last = path
-		r.holdEphemeral(s, path, asked, number%2 == 1)
+		ss.holdEphemeral(s, path, asked, number%2 == 1)
 	})
 }
 
 // holdEphemeral writes to a node, which is there as long as its session can write. The client may die in the end, without a word.
-func (r *Run) holdEphemeral(s *session, path string, heard time.Time, dies bool) {
+func (ss sessions) holdEphemeral(s *session, path string, heard time.Time, dies bool) {
 	owner, timeout := s.SessionID(), time.Duration(s.timeoutMs.Load())*time.Millisecond
-	for i := 0; i < ephemeralWrites && s.SessionID() == owner && pause(r.writers.ctx, r.paced(40)); i++ {
+	for i := 0; i < ephemeralWrites && s.SessionID() == owner && pause(ss.writers.ctx, ss.paced(40)); i++ {
 		asked := time.Now()
 		switch _, err := s.Set(path, nil, -1); {
 		case s.SessionID() != owner:
 		case err == nil:
 			heard = asked
 		case errors.Is(err, zk.ErrNoNode):
-			r.ledger.fault(check.Fault{Rule: "ephemeral lost", What: fmt.Sprintf("%s is gone, and its session %#x lives", path, owner)})
+			ss.ledger.fault(check.Fault{Rule: "ephemeral lost", What: fmt.Sprintf("%s is gone, and its session %#x lives", path, owner)})
 			return
 		}
 	}
@@ -127,15 +74,15 @@ func (r *Run) holdEphemeral(s *session, path string, heard time.Time, dies bool)
 	s.dead.Store(true)
 	s.Close()
 	// Clients rely on two thirds of the timeout. A ZooKeeper's leader hears late of what its followers have heard.
-	if r.goesBefore(path, heard.Add(timeout*2/3)) {
-		r.ledger.fault(check.Fault{Rule: "session ended early", What: fmt.Sprintf("session %#x has a timeout of %v, and %s was gone %v after it had written",
+	if ss.goesBefore(path, heard.Add(timeout*2/3)) {
+		ss.ledger.fault(check.Fault{Rule: "session ended early", What: fmt.Sprintf("session %#x has a timeout of %v, and %s was gone %v after it had written",
 			owner, timeout, path, time.Since(heard).Round(time.Millisecond))})
 	}
 }
 
 // goesBefore says whether a new session sees that a znode is gone, before a time.
-func (r *Run) goesBefore(path string, limit time.Time) bool {
-	s, err := r.dialZooKeeper()
+func (ss sessions) goesBefore(path string, limit time.Time) bool {
+	s, err := ss.dialZooKeeper()
 	if err != nil {
 		return false
 	}
@@ -148,51 +95,51 @@ func (r *Run) goesBefore(path string, limit time.Time) bool {
 		if err == nil && !there {
 			return true
 		}
-		if !pause(r.writers.ctx, 200*time.Millisecond) {
+		if !pause(ss.writers.ctx, 200*time.Millisecond) {
 			return false
 		}
 	}
 }
 
 // judgeEphemerals (C11): their sessions are over, so all of them go.
-func (r *Run) judgeEphemerals(ctx context.Context, s *session) []check.Fault {
+func (ss sessions) judgeEphemerals(ctx context.Context, s *session) []check.Fault {
 	for begun := time.Now(); ; {
-		names, _, err := s.Children(r.znodeRoot())
+		names, _, err := s.Children(ss.znodeRoot())
 		names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, ephemeralName) })
 		switch {
 		case err == nil && len(names) == 0:
 			return nil
-		case time.Since(begun) < r.o.Patience && pause(ctx, 100*time.Millisecond):
+		case time.Since(begun) < ss.o.Patience && pause(ctx, 100*time.Millisecond):
 		case err != nil:
-			return []check.Fault{{Rule: "unanswered", What: fmt.Sprintf("the children of %s: %v", r.znodeRoot(), err)}}
+			return []check.Fault{{Rule: "unanswered", What: fmt.Sprintf("the children of %s: %v", ss.znodeRoot(), err)}}
 		default:
-			return []check.Fault{{Rule: "ephemeral stays", What: fmt.Sprintf("%v in %s have outlived their sessions", names, r.znodeRoot())}}
+			return []check.Fault{{Rule: "ephemeral stays", What: fmt.Sprintf("%v in %s have outlived their sessions", names, ss.znodeRoot())}}
 		}
 	}
 }
 
 // touchRoot changes the znode that is watched.
-func (r *Run) touchRoot(s *session, _ int) {
-	for pause(r.writers.ctx, r.paced(40)) {
-		_, _ = s.Set(r.znodeRoot(), nil, -1) // the watcher sees whether it happened
+func (ss sessions) touchRoot(s *session, _ int) {
+	for pause(ss.writers.ctx, ss.paced(40)) {
+		_, _ = s.Set(ss.znodeRoot(), nil, -1) // the watcher sees whether it happened
 	}
 }
 
 // watchRoot (C10) sets one watch after the other. Each has an event when the znode has changed, and only then.
-func (r *Run) watchRoot(s *session, _ int) {
-	for r.watchOnce(s) {
-		r.ledger.heard()
+func (ss sessions) watchRoot(s *session, _ int) {
+	for ss.watchOnce(s) {
+		ss.ledger.heard()
 	}
 }
 
 // watchOnce reads the znode until its watch has had an event. On a connection that has the watch, the event comes before any reply that shows the change.
-func (r *Run) watchOnce(s *session) (heard bool) {
+func (ss sessions) watchOnce(s *session) (heard bool) {
 	first := max(1, s.dialed.Load()) // the first connection may be on its way
-	_, armed, events, err := s.GetW(r.znodeRoot())
+	_, armed, events, err := s.GetW(ss.znodeRoot())
 	if err != nil || s.dialed.Load() != first {
 		return false
 	}
-	for pause(r.writers.ctx, r.paced(10)) {
+	for pause(ss.writers.ctx, ss.paced(10)) {
 		on, told := max(first, s.rewatched.Load()), len(events) > 0
 		if s.State() != zk.StateHasSession || s.dialed.Load() != on { // a read would overtake the watches, which the library sets again
 			if told {
@@ -200,7 +147,7 @@ func (r *Run) watchOnce(s *session) (heard bool) {
 			}
 			continue
 		}
-		_, now, err := s.Get(r.znodeRoot())
+		_, now, err := s.Get(ss.znodeRoot())
 		if err != nil {
 			continue
 		}
@@ -219,7 +166,7 @@ func (r *Run) watchOnce(s *session) (heard bool) {
 		default:
 			rule = "event lost"
 		}
-		r.ledger.fault(check.Fault{Rule: rule, What: fmt.Sprintf("the watch of session %#x on version %d of %s", s.SessionID(), armed.Version, r.znodeRoot())})
+		ss.ledger.fault(check.Fault{Rule: rule, What: fmt.Sprintf("the watch of session %#x on version %d of %s", s.SessionID(), armed.Version, ss.znodeRoot())})
 		return false
 	}
 	return false

@@ -95,39 +95,39 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 	withEvent := func(s said) said { s.event = true; return s }
 	noNode, badVersion, exists, hangUp := said{code: -101}, said{code: -103}, said{code: -110}, said{hangUp: true}
 
-	watch := func(r *Run, s *session) { r.watchOnce(s) }
-	write := func(twin string) func(*Run, *session) {
-		return func(r *Run, s *session) {
-			z, seen := &znode{path: "/z", twin: twin}, &sightings{}
-			r.write(s, z, seen)
-			r.write(s, z, seen)
+	watch := func(l *load, s *session) { sessions{l}.watchOnce(s) }
+	write := func(twin string) func(*load, *session) {
+		return func(l *load, s *session) {
+			zs, z, seen := &znodes{load: l}, &znode{path: "/z", twin: twin}, &sightings{}
+			zs.write(s, z, seen)
+			zs.write(s, z, seen)
 		}
 	}
-	writeAndJudge := func(r *Run, s *session) {
-		r.znodes = []*znode{{path: "/z"}}
-		r.write(s, r.znodes[0], &sightings{})
-		if err := r.readZnodes(r.writers.ctx, s); err != nil {
+	writeAndJudge := func(l *load, s *session) {
+		zs := &znodes{load: l, all: []*znode{{path: "/z"}}}
+		zs.write(s, zs.all[0], &sightings{})
+		if err := zs.readFinal(l.writers.ctx, s); err != nil {
 			t.Error(err)
 		}
 		var v Verdict
-		r.judgeZnodes(&v)
-		r.ledger.faults = v.Faults
+		zs.judgeWrites(&v)
+		l.ledger.faults = v.Faults
 	}
-	die := func(ago time.Duration) func(*Run, *session) {
-		return func(r *Run, s *session) {
+	die := func(ago time.Duration) func(*load, *session) {
+		return func(l *load, s *session) {
 			s.Exists("/e") // it has a session then
-			r.holdEphemeral(s, "/e", time.Now().Add(-ago), true)
+			sessions{l}.holdEphemeral(s, "/e", time.Now().Add(-ago), true)
 		}
 	}
-	untilFault := func(r *Run, _ *session) {
-		r.writers.wg.Go(r.holdEphemerals)
-		for r.Numbers().Faults == 0 && pause(r.writers.ctx, time.Millisecond) {
+	untilFault := func(l *load, _ *session) {
+		l.writers.wg.Go(sessions{l}.holdEphemerals)
+		for len(l.ledger.verdict().Faults) == 0 && pause(l.writers.ctx, time.Millisecond) {
 		}
-		r.writers.end()
+		l.writers.end()
 	}
 	for _, c := range []struct {
 		name, rule string
-		client     func(*Run, *session)
+		client     func(*load, *session)
 		script
 	}{
 		{"an event in time", "", watch, script{opGetData: {data(1), data(1), withEvent(data(2))}}},
@@ -153,22 +153,21 @@ func TestLiesOfZooKeeperAreFound(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			r := &Run{name: "verify", o: Options{Rate: usualRate}, writers: newCrew(ctx)}
-			r.ledger.begin()
-			address := c.serve(t, r.znodeRoot())
-			r.o.ZooKeeper = address + "," + address // the library rests when it has tried all
-			s, err := r.dialZooKeeper()
+			l := newLoad(ctx, Options{})
+			address := c.serve(t, l.znodeRoot())
+			l.o.ZooKeeper = address + "," + address // the library rests when it has tried all
+			s, err := l.dialZooKeeper()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer s.Close()
-			c.client(r, s)
+			c.client(l, s)
 			var rules []string
-			for _, f := range r.ledger.verdict().Faults {
+			for _, f := range l.ledger.verdict().Faults {
 				rules = append(rules, f.Rule)
 			}
 			if got := fmt.Sprint(slices.Compact(rules)); got != "["+c.rule+"]" || ctx.Err() != nil {
-				t.Errorf("%v, want %q; %v", r.ledger.verdict().Faults, c.rule, ctx.Err())
+				t.Errorf("%v, want %q; %v", l.ledger.verdict().Faults, c.rule, ctx.Err())
 			}
 		})
 	}

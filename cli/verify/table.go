@@ -12,34 +12,35 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// table is a compacted topic.
+// table is a producer to a compacted topic. It writes most keys again and again, and some once.
 type table struct {
-	topic  string
+	*load
 	newest map[string]check.Record // the last acknowledged record of each key; only the producer uses it while it runs
 }
 
-// startTable starts a producer that writes most keys again and again, and some once.
-func (r *Run) startTable(ctx context.Context) error {
-	r.table = table{r.name + "-table", map[string]check.Record{}}
+func (t *table) topic() string { return t.name + "-table" }
+
+func (t *table) start(ctx context.Context) error {
+	t.newest = map[string]check.Record{}
 	soon := map[string]*string{"cleanup.policy": new("compact"), "segment.ms": new("5000"), "min.cleanable.dirty.ratio": new("0.01")}
-	if _, err := r.admin.CreateTopic(ctx, 2, r.o.Replicas, soon, r.table.topic); err != nil {
-		return fmt.Errorf("create topic %s: %w", r.table.topic, err)
+	if err := t.createTopic(ctx, t.topic(), 2, soon); err != nil {
+		return err
 	}
-	client, err := r.newClient(kgo.DefaultProduceTopic(r.table.topic), kgo.RecordDeliveryTimeout(deliveryLimit), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
+	client, err := t.newClient(kgo.DefaultProduceTopic(t.topic()), kgo.RecordDeliveryTimeout(deliveryLimit), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
 	if err != nil {
 		return err
 	}
-	random, succeeded := r.random("table"), r.progress.expect("writes to the compacted topic")
-	r.writers.wg.Go(func() {
-		context.AfterFunc(r.writers.ctx, client.Close) // nothing else ends a wait for an idempotent batch
-		for i := 0; pause(r.writers.ctx, r.paced(10)); i++ {
+	random, succeeded := t.random("table"), t.progress.expect("writes to the compacted topic")
+	t.writers.wg.Go(func() {
+		context.AfterFunc(t.writers.ctx, client.Close) // nothing else ends a wait for an idempotent batch
+		for i := 0; pause(t.writers.ctx, t.paced(10)); i++ {
 			key := strconv.Itoa(random.IntN(1 + i/4))
 			if i%10 == 0 {
 				key = fmt.Sprint("once-", i)
 			}
-			delete(r.table.newest, key)
-			if rec, err := client.ProduceSync(r.writers.ctx, kgo.KeyStringRecord(key, strconv.Itoa(i))).First(); err == nil {
-				r.table.newest[key] = recordOf("table", rec)
+			delete(t.newest, key)
+			if rec, err := client.ProduceSync(t.writers.ctx, kgo.KeyStringRecord(key, strconv.Itoa(i))).First(); err == nil {
+				t.newest[key] = recordOf("table", rec)
 				succeeded()
 			}
 		}
@@ -47,11 +48,14 @@ func (r *Run) startTable(ctx context.Context) error {
 	return nil
 }
 
-// judgeTable: compaction has left the newest record of each key, at its offset.
-func (r *Run) judgeTable(ctx context.Context) []check.Fault {
-	final, err := r.readAll(ctx, r.table.topic)
-	if err != nil {
-		return []check.Fault{{Rule: "unanswered", What: err.Error()}}
+// judge: compaction has left the newest record of each key, at its offset.
+func (t *table) judge(ctx context.Context, v *Verdict) error {
+	if final, err := t.readAll(ctx, t.topic()); err != nil {
+		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: err.Error()})
+	} else {
+		v.Faults = append(v.Faults, check.NoLoss(slices.Collect(maps.Values(t.newest)), final)...)
 	}
-	return check.NoLoss(slices.Collect(maps.Values(r.table.newest)), final)
+	return nil
 }
+
+func (t *table) left() leftovers { return leftovers{topics: []string{t.topic()}} }

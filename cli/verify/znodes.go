@@ -5,11 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path"
-	"slices"
-	"strings"
 	"sync"
-	"time"
 
 	"github.com/anishathalye/porcupine"
 	"github.com/go-zookeeper/zk"
@@ -17,11 +13,15 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
+// znodes are the clients of ZooKeeper. Some write to the same znodes, and the others are its sessions.
+type znodes struct {
+	*load
+	all []*znode // of the goroutine that makes them, until the writers have ended
+}
+
 const (
 	znodeClients = 3
 	znodeOps     = 200 // writes of one znode: judging takes time that grows quickly
-	znodeSession = 6 * time.Second
-	judgeLimit   = 30 * time.Second // for the history of one znode
 )
 
 // znode is one that several clients write to, each time only if it has the version that they expect, with what they were told.
@@ -75,72 +75,62 @@ var versions = porcupine.NondeterministicModel{
 	Equal: func(a, b any) bool { return a == b },
 }
 
-func (r *Run) znodeRoot() string { return r.inChroot(r.name) }
-
-func (r *Run) inChroot(name string) string {
-	_, chroot, _ := strings.Cut(r.o.ZooKeeper, "/")
-	return path.Join("/", chroot, name)
-}
-
-// startZnodes starts clients that write to the same znodes.
-func (r *Run) startZnodes(ctx context.Context) error {
-	if r.o.ZooKeeper == "" {
+func (zs *znodes) start(ctx context.Context) error {
+	if zs.o.ZooKeeper == "" {
 		return nil
 	}
-	first, err := r.dialZooKeeper()
+	first, err := zs.dialZooKeeper()
 	if err != nil {
 		return err
 	}
 	defer first.Close()
-	for begun := time.Now(); ; {
-		_, err := first.Create(r.znodeRoot(), nil, 0, zk.WorldACL(zk.PermAll))
-		if err == nil || errors.Is(err, zk.ErrNodeExists) {
-			break
+	err = zs.patiently(ctx, func() error {
+		if _, err := first.Create(zs.znodeRoot(), nil, 0, zk.WorldACL(zk.PermAll)); !errors.Is(err, zk.ErrNodeExists) {
+			return err
 		}
-		if time.Since(begun) > r.o.Patience || !pause(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("create %s at %s: %w", r.znodeRoot(), r.o.ZooKeeper, err)
-		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("create %s at %s: %w", zs.znodeRoot(), zs.o.ZooKeeper, err)
 	}
-	_, err = first.Multi(&zk.CheckVersionRequest{Path: r.znodeRoot(), Version: -1})
+	_, err = first.Multi(&zk.CheckVersionRequest{Path: zs.znodeRoot(), Version: -1})
 	hasMulti := err == nil // not below feature level 2
 	shared := make(chan *znode)
-	r.writers.wg.Go(func() { // hands each znode out until it has been written to often enough
+	zs.writers.wg.Go(func() { // hands each znode out until it has been written to often enough
 		defer close(shared)
 		for i := 0; ; i++ {
-			z := &znode{path: fmt.Sprint(r.znodeRoot(), "/", i)}
+			z := &znode{path: fmt.Sprint(zs.znodeRoot(), "/", i)}
 			if hasMulti && i%2 == 0 {
 				z.twin = z.path + "-twin"
 			}
-			r.znodes = append(r.znodes, z)
+			zs.all = append(zs.all, z)
 			for range znodeOps {
 				select {
 				case shared <- z:
-				case <-r.writers.ctx.Done():
+				case <-zs.writers.ctx.Done():
 					return
 				}
 			}
 		}
 	})
-	succeeded := r.progress.expect("writes to znodes")
+	succeeded := zs.progress.expect("writes to znodes")
 	for range znodeClients {
-		conn, err := r.dialZooKeeper()
+		conn, err := zs.dialZooKeeper()
 		if err != nil {
 			return err
 		}
-		r.writers.wg.Go(func() {
+		zs.writers.wg.Go(func() {
 			defer conn.Close()
 			seen := sightings{}
 			for z := range shared {
-				if r.write(conn, z, &seen) {
+				if zs.write(conn, z, &seen) {
 					succeeded()
 				}
-				pause(r.writers.ctx, r.paced(10))
+				pause(zs.writers.ctx, zs.paced(10))
 			}
 		})
 	}
-	r.writers.wg.Go(r.holdEphemerals)
-	r.writers.wg.Go(func() { r.sessions(r.touchRoot) })
-	r.writers.wg.Go(func() { r.sessions(r.watchRoot) })
+	sessions{zs.load}.start()
 	return nil
 }
 
@@ -164,30 +154,30 @@ func (s *sightings) see(conn *session, path string, version int32) (before int32
 }
 
 // write reads the znode and writes to it, if nobody else has meanwhile.
-func (r *Run) write(conn *session, z *znode, seen *sightings) (written bool) {
+func (zs *znodes) write(conn *session, z *znode, seen *sightings) (written bool) {
 	began := conn.SessionID()
 	expects, err := z.version(conn)
 	if err != nil {
 		return false
 	}
 	if before, back := seen.see(conn, z.path, expects); back && conn.SessionID() == began {
-		r.ledger.fault(check.Fault{Rule: "went back", What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, expects)})
+		zs.ledger.fault(check.Fault{Rule: "went back", What: fmt.Sprintf("a session saw version %d of %s, and then %d", before, z.path, expects)})
 	}
 	if expects == noZnode {
 		if expects = 0; z.create(conn) != nil {
 			return false
 		}
 	}
-	asked := r.sinceStart()
-	stat, err := r.set(conn, z, expects)
+	asked := zs.sinceStart()
+	stat, err := zs.set(conn, z, expects)
 	op := porcupine.Operation{Input: expects, Call: asked, Output: unknown, Return: math.MaxInt64}
 	switch {
 	case err == nil:
-		op.Output, op.Return = done, r.sinceStart()
+		op.Output, op.Return = done, zs.sinceStart()
 		seen.see(conn, z.path, stat.Version)
-		r.ledger.wroteNode()
+		zs.ledger.wroteNode()
 	case errors.Is(err, zk.ErrBadVersion):
-		op.Output, op.Return = refused, r.sinceStart()
+		op.Output, op.Return = refused, zs.sinceStart()
 	}
 	z.mu.Lock()
 	z.history = append(z.history, op)
@@ -217,7 +207,7 @@ func (z *znode) create(conn *session) (err error) {
 }
 
 // set writes the twin first, and at any version. So it gets ahead of the znode if a part of a refused multi stays.
-func (r *Run) set(conn *session, z *znode, expects int32) (*zk.Stat, error) {
+func (zs *znodes) set(conn *session, z *znode, expects int32) (*zk.Stat, error) {
 	if z.twin == "" {
 		return conn.Set(z.path, nil, expects)
 	}
@@ -227,115 +217,55 @@ func (r *Run) set(conn *session, z *znode, expects int32) (*zk.Stat, error) {
 	}
 	twin, own := parts[0].Stat, parts[1].Stat
 	if twin.Version != own.Version {
-		r.ledger.fault(check.Fault{Rule: "torn multi", What: fmt.Sprintf("%s has version %d, and its twin %d", z.path, own.Version, twin.Version)})
+		zs.ledger.fault(check.Fault{Rule: "torn multi", What: fmt.Sprintf("%s has version %d, and its twin %d", z.path, own.Version, twin.Version)})
 	}
 	return own, nil
 }
 
-func (r *Run) sinceStart() int64 { return int64(time.Since(r.ledger.begun)) }
-
-// judgeZooKeeper looks at what the writers have left. A new session sees all that was written before it.
-func (r *Run) judgeZooKeeper(ctx context.Context, v *Verdict) {
-	if r.o.ZooKeeper == "" {
-		return
+// judge looks at what the writers have left. A new session sees all that was written before it.
+func (zs *znodes) judge(ctx context.Context, v *Verdict) error {
+	if zs.o.ZooKeeper == "" {
+		return nil
 	}
-	s, err := r.dialZooKeeper()
+	s, err := zs.dialZooKeeper()
 	if err == nil {
 		defer s.Close()
-		v.Faults = append(v.Faults, r.judgeEphemerals(ctx, s)...)
-		err = r.readZnodes(ctx, s)
+		v.Faults = append(v.Faults, sessions{zs.load}.judgeEphemerals(ctx, s)...)
+		err = zs.readFinal(ctx, s)
 	}
 	if err != nil {
 		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: err.Error()})
 	}
-	r.judgeZnodes(v)
+	zs.judgeWrites(v)
+	return nil
 }
 
-// readZnodes ends each history with a read. Else a znode could lose its writes once the clients have gone on to the next.
-func (r *Run) readZnodes(ctx context.Context, s *session) error {
-	for _, z := range r.znodes {
+// readFinal ends each history with a read. Else a znode could lose its writes once the clients have gone on to the next.
+func (zs *znodes) readFinal(ctx context.Context, s *session) error {
+	for _, z := range zs.all {
 		if len(z.history) == 0 { // it may never have been made
 			continue
 		}
-		asked := r.sinceStart()
-		version, err := z.version(s)
-		for begun := time.Now(); err != nil; version, err = z.version(s) {
-			if time.Since(begun) > r.o.Patience || !pause(ctx, 100*time.Millisecond) {
-				return fmt.Errorf("the version of %s: %w", z.path, err)
-			}
+		asked := zs.sinceStart()
+		var version int32
+		if err := zs.patiently(ctx, func() (err error) { version, err = z.version(s); return err }); err != nil {
+			return fmt.Errorf("the version of %s: %w", z.path, err)
 		}
-		z.history = append(z.history, porcupine.Operation{Input: version, Output: found, Call: asked, Return: r.sinceStart()})
+		z.history = append(z.history, porcupine.Operation{Input: version, Output: found, Call: asked, Return: zs.sinceStart()})
 	}
 	return nil
 }
 
-// judgeZnodes (C9): the writes to each znode have one order that fits with all answers and their times.
-func (r *Run) judgeZnodes(v *Verdict) {
-	for _, z := range r.znodes {
-		r.judgeOrder(v, versions.ToModel(), z.history, z.path)
+// judgeWrites (C9): the writes to each znode have one order that fits with all answers and their times.
+func (zs *znodes) judgeWrites(v *Verdict) {
+	for _, z := range zs.all {
+		judgeOrder(v, versions.ToModel(), z.history, z.path)
 	}
 }
 
-// judgeOrder has porcupine look for one order of what was done with a thing.
-func (r *Run) judgeOrder(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
-	switch porcupine.CheckOperationsTimeout(model, history, judgeLimit) {
-	case porcupine.Illegal:
-		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d answers about %s contradict each other: %s", len(history), thing, misfit(model, history))})
-	case porcupine.Unknown:
-		v.Unjudged = append(v.Unjudged, thing)
+func (zs *znodes) left() (left leftovers) {
+	if zs.o.ZooKeeper != "" {
+		left.znodes = []string{zs.znodeRoot()}
 	}
-}
-
-// misfit tells where the longest order of a history ends, and the first answer that it leaves out.
-func misfit(model porcupine.Model, history []porcupine.Operation) string {
-	_, info := porcupine.CheckOperationsVerbose(model, history, judgeLimit)
-	var longest []int
-	for _, order := range slices.Concat(info.PartialLinearizations()...) {
-		if len(order) > len(longest) {
-			longest = order
-		}
-	}
-	first := porcupine.Operation{Return: math.MaxInt64}
-	for i, op := range history {
-		if op.Return <= first.Return && !slices.Contains(longest, i) {
-			first = op
-		}
-	}
-	tell := func(op porcupine.Operation) string {
-		return fmt.Sprintf("%s at %.1f s", model.DescribeOperation(op.Input, op.Output), time.Duration(op.Call).Seconds())
-	}
-	if len(longest) == 0 {
-		return tell(first) + " cannot be the first"
-	}
-	return tell(first) + " cannot follow " + tell(history[longest[len(longest)-1]])
-}
-
-func (r *Run) removeZnodes() error {
-	if r.o.ZooKeeper == "" {
-		return nil
-	}
-	conn, err := r.dialZooKeeper()
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	if _, err := conn.Sync(r.znodeRoot()); err != nil {
-		return err
-	}
-	// Apache Kafka deletes no group of ZooKeeper's. The next run of this seed would begin at its offsets.
-	return errors.Join(conn.removeAll(r.znodeRoot()), conn.removeAll(r.inChroot("consumers/"+r.name+"-"+oldGroup)))
-}
-
-func (s *session) removeAll(root string) error {
-	names, _, err := s.Children(root)
-	for i := 0; err == nil && i < len(names); i++ {
-		err = s.removeAll(root + "/" + names[i])
-	}
-	if err == nil {
-		err = s.Delete(root, -1)
-	}
-	if errors.Is(err, zk.ErrNoNode) {
-		return nil
-	}
-	return err
+	return left
 }

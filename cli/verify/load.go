@@ -1,0 +1,138 @@
+package verify
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// load is what all kinds of clients share.
+type load struct {
+	o                 Options
+	name              string // with which its topics and groups begin
+	recordsTopic      string
+	transactionsTopic string
+	admin             *kadm.Client
+	writers           crew // end before the readers
+	readers           crew
+	answers           crew // writers that have ended wait for their last answers until it ends
+	ledger            ledger
+	progress          progress
+}
+
+func newLoad(life context.Context, o Options) *load {
+	o.fill()
+	name := Name(o.Seed)
+	l := &load{o: o, name: name, recordsTopic: name + "-records", transactionsTopic: name + "-transactions",
+		writers: newCrew(life), readers: newCrew(life), answers: newCrew(life)}
+	l.ledger.begin()
+	return l
+}
+
+func (l *load) connect() error {
+	client, err := l.newClient()
+	if err == nil {
+		l.admin = kadm.NewClient(client)
+	}
+	return err
+}
+
+// newClient is a client like any other, but that it soon asks again who leads.
+func (l *load) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
+	base := []kgo.Opt{kgo.SeedBrokers(l.o.Brokers...), kgo.ClientID("barnabas-verify"), kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.AlwaysRetryEOF(), // brokers die under it
+		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond })}
+	return kgo.NewClient(append(append(base, l.o.Client...), opts...)...)
+}
+
+func (l *load) createTopic(ctx context.Context, name string, partitions int32, configs map[string]*string) error {
+	if _, err := l.admin.CreateTopic(ctx, partitions, l.o.Replicas, configs, name); err != nil {
+		return fmt.Errorf("create topic %s: %w", name, err)
+	}
+	return nil
+}
+
+// Keys of requests that not every cluster serves.
+const (
+	alterPartitionReassignments = 45
+	consumerGroupHeartbeat      = 68
+)
+
+func (l *load) serves(key int16) bool {
+	ctx, cancel := context.WithTimeout(l.readers.ctx, 10*time.Second)
+	defer cancel()
+	versions, err := l.admin.ApiVersions(ctx)
+	if err != nil {
+		return false
+	}
+	for _, v := range versions {
+		if _, ok := v.KeyMaxVersion(key); v.Err != nil || !ok {
+			return false
+		}
+	}
+	return true
+}
+
+func (l *load) random(name string) *rand.Rand {
+	sum := uint64(14695981039346656037) // FNV-1a
+	for _, b := range []byte(name) {
+		sum = (sum ^ uint64(b)) * 1099511628211
+	}
+	return rand.New(rand.NewPCG(l.o.Seed, sum))
+}
+
+// paced is the time in which a producer sends so many records. Rates above the usual one make only the producers faster.
+func (l *load) paced(records int) time.Duration {
+	return time.Duration(records) * time.Second / time.Duration(min(l.o.Rate, usualRate))
+}
+
+// pause waits, and says whether the clients still run.
+func pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
+
+// patiently tries until there is no error, or no patience.
+func (l *load) patiently(ctx context.Context, try func() error) error {
+	for begun := time.Now(); ; {
+		if err := try(); err == nil || time.Since(begun) > l.o.Patience || !pause(ctx, 100*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+func (l *load) sinceStart() int64 { return int64(time.Since(l.ledger.begun)) }
+
+// crew are clients that end together.
+type crew struct {
+	cancel context.CancelFunc
+	ctx    context.Context
+	wg     sync.WaitGroup
+}
+
+func newCrew(ctx context.Context) crew {
+	ctx, cancel := context.WithCancel(ctx)
+	return crew{ctx: ctx, cancel: cancel}
+}
+
+func (c *crew) end() {
+	c.cancel()
+	c.wg.Wait()
+}
+
+func (l *load) endClients() {
+	l.answers.end()
+	l.writers.end()
+	l.readers.end()
+}

@@ -1,0 +1,40 @@
+package verify
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+)
+
+// marks (C14) are clients that ask where partitions end. They judge each answer as it comes.
+type marks struct{ *load }
+
+func (m marks) start(context.Context) error {
+	m.writers.wg.Go(func() { m.watch("high watermark", m.admin.ListEndOffsets, m.recordsTopic) })
+	m.writers.wg.Go(func() { m.watch("last stable offset", m.admin.ListCommittedOffsets, m.transactionsTopic) })
+	return nil
+}
+
+// watch asks for a mark of each partition, again and again.
+func (m marks) watch(name string, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string) {
+	seen := check.Marks{Name: name}
+	for pause(m.writers.ctx, m.paced(20)) {
+		ctx, cancel := context.WithTimeout(m.writers.ctx, 5*time.Second)
+		told, _ := list(ctx, topic) // some brokers may have answered
+		cancel()
+		told.Each(func(o kadm.ListedOffset) {
+			if o.Err != nil {
+				return
+			}
+			if f, ok := seen.Told(check.Place{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset}); !ok {
+				m.ledger.fault(f)
+			}
+		})
+	}
+}
+
+func (marks) judge(context.Context, *Verdict) error { return nil }
+func (marks) left() leftovers                       { return leftovers{} }

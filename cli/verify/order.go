@@ -1,0 +1,48 @@
+package verify
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+)
+
+const judgeLimit = 30 * time.Second // for one history
+
+// judgeOrder has porcupine look for one order of what was done with a thing.
+func judgeOrder(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
+	switch porcupine.CheckOperationsTimeout(model, history, judgeLimit) {
+	case porcupine.Illegal:
+		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d answers about %s contradict each other: %s", len(history), thing, misfit(model, history))})
+	case porcupine.Unknown:
+		v.Unjudged = append(v.Unjudged, thing)
+	}
+}
+
+// misfit tells where the longest order of a history ends, and the first answer that it leaves out.
+func misfit(model porcupine.Model, history []porcupine.Operation) string {
+	_, info := porcupine.CheckOperationsVerbose(model, history, judgeLimit)
+	var longest []int
+	for _, order := range slices.Concat(info.PartialLinearizations()...) {
+		if len(order) > len(longest) {
+			longest = order
+		}
+	}
+	first := porcupine.Operation{Return: math.MaxInt64}
+	for i, op := range history {
+		if op.Return <= first.Return && !slices.Contains(longest, i) {
+			first = op
+		}
+	}
+	tell := func(op porcupine.Operation) string {
+		return fmt.Sprintf("%s at %.1f s", model.DescribeOperation(op.Input, op.Output), time.Duration(op.Call).Seconds())
+	}
+	if len(longest) == 0 {
+		return tell(first) + " cannot be the first"
+	}
+	return tell(first) + " cannot follow " + tell(history[longest[len(longest)-1]])
+}

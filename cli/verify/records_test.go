@@ -1,0 +1,41 @@
+package verify
+
+import (
+	"errors"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// Nothing is lost of what was never acknowledged. But a cluster that takes no records has not passed.
+func TestUnansweredRecordsAreAFault(t *testing.T) {
+	hangsUp, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hangsUp.Close()
+	go func() {
+		for conn, err := hangsUp.Accept(); err == nil; conn, err = hangsUp.Accept() {
+			conn.Close()
+		}
+	}()
+	r := newRun(newLoad(t.Context(), Options{Brokers: []string{hangsUp.Addr().String()}, Rate: 100, Patience: time.Millisecond}))
+	if err := r.records.startProducer("p"); err != nil {
+		t.Fatal(err)
+	}
+	testtool.Eventually(t, time.Minute, func() error {
+		if r.Numbers().Stall == 0 {
+			return errors.New("no record waits")
+		}
+		return nil
+	})
+	r.writers.end()
+	if faults := r.ledger.verdict().Faults; len(faults) != 1 || faults[0].Rule != "unanswered" {
+		t.Error(faults)
+	}
+	if _, expected := r.progress.now()["the records of p"]; !expected {
+		t.Error("nobody waits for the producer to go on")
+	}
+}

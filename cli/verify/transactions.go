@@ -1,0 +1,184 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/cli/verify/check"
+)
+
+// transactions are those of one producer. Each is there as a whole or not at all, and none that was aborted.
+type transactions struct {
+	*load
+	acks  check.History   // of those that were committed
+	final []check.Written // what a reader of committed records gets at the end
+
+	mu       sync.Mutex
+	outcomes map[string]check.Outcome // what the producer was told
+}
+
+// Headers of each record of a transaction: which one it belongs to, and how many records that has.
+const (
+	transactionHeader = "transaction"
+	sizeHeader        = "size"
+)
+
+// mostRecords are in one transaction.
+const mostRecords = 20
+
+// start starts the producer. One transaction in five it aborts by itself.
+func (t *transactions) start(context.Context) error {
+	const name = "transactions"
+	open := func() (*kgo.Client, error) {
+		return t.newClient(kgo.DefaultProduceTopic(t.transactionsTopic), kgo.TransactionalID(t.name), kgo.TransactionTimeout(20*time.Second), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))
+	}
+	client, err := open()
+	if err != nil {
+		return err
+	}
+	if _, _, err := client.ProducerID(t.writers.ctx); errors.Is(err, kerr.UnsupportedVersion) { // a cluster that is being upgraded
+		client.Close()
+		return nil
+	}
+	random, succeeded := t.random(name), t.progress.expect("transactions")
+	t.writers.wg.Go(func() {
+		for i := 0; t.writers.ctx.Err() == nil; i++ {
+			transaction := t.name + "-" + strconv.Itoa(i)
+			if err := t.transact(client, transaction, i*mostRecords, random); err == nil {
+				succeeded()
+			} else {
+				t.o.Log.Warn("a transaction failed", "transaction", transaction, "err", err)
+				client.Close() // as a program would that starts again
+				if client, err = open(); err != nil {
+					t.o.Log.Error("no more transactions", "err", err)
+					return
+				}
+			}
+			pause(t.writers.ctx, t.paced(4))
+		}
+		client.Close()
+	})
+	return nil
+}
+
+func (t *transactions) transact(client *kgo.Client, transaction string, first int, random *rand.Rand) error {
+	ctx, cancel := context.WithTimeout(t.answers.ctx, deliveryLimit)
+	defer cancel()
+	defer context.AfterFunc(t.answers.ctx, client.Close)() // nothing else ends a wait for an idempotent batch
+	if err := client.BeginTransaction(); err != nil {
+		return err
+	}
+	t.set(transaction, check.NeverEnded)
+	var records []*kgo.Record
+	n, aborts := 1+random.IntN(mostRecords), random.IntN(5) == 0
+	for i := range n {
+		records = append(records, transactionRecord(transaction, n, first+i))
+	}
+	if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+		return err
+	}
+	if aborts {
+		err := client.EndTransaction(ctx, kgo.TryAbort)
+		if err == nil {
+			t.set(transaction, check.Aborted)
+		}
+		return err
+	}
+	t.set(transaction, check.Asked)
+	if err := client.EndTransaction(ctx, kgo.TryCommit); err != nil {
+		return err
+	}
+	t.committed(transaction, records)
+	return nil
+}
+
+func (t *transactions) set(transaction string, to check.Outcome) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.outcomes == nil {
+		t.outcomes = map[string]check.Outcome{}
+	}
+	t.outcomes[transaction] = to
+}
+
+func (t *transactions) committed(transaction string, records []*kgo.Record) {
+	t.set(transaction, check.Committed)
+	for _, rec := range records {
+		t.acks.Acked(recordOf(transaction, rec))
+	}
+}
+
+// transactionRecord has a number that rises from record to record, over all transactions.
+func transactionRecord(transaction string, size, number int) *kgo.Record {
+	key := []byte(fmt.Sprint("transactions-", number))
+	return &kgo.Record{Key: key, Value: key, Headers: []kgo.RecordHeader{
+		{Key: transactionHeader, Value: []byte(transaction)}, {Key: sizeHeader, Value: []byte(strconv.Itoa(size))}}}
+}
+
+func written(client string, rec *kgo.Record) check.Written {
+	w := check.Written{Record: recordOf(client, rec)}
+	for _, h := range rec.Headers {
+		switch h.Key {
+		case transactionHeader:
+			w.Transaction = string(h.Value)
+		case sizeHeader:
+			w.Size, _ = strconv.Atoi(string(h.Value)) // 0 does not match: a fault
+		}
+	}
+	return w
+}
+
+// judgeRead is for a record that a reader of committed records has just received.
+func (t *transactions) judgeRead(w check.Written) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, f := range check.NoAborted([]check.Written{w}, t.outcomes) {
+		t.ledger.fault(f)
+	}
+}
+
+func (t *transactions) readFinal(ctx context.Context) error {
+	committed, err := t.read(ctx, t.transactionsTopic, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if err != nil {
+		return fmt.Errorf("read all transactions at the end: %w", err)
+	}
+	for _, rec := range committed {
+		t.final = append(t.final, written("final", rec))
+	}
+	return nil
+}
+
+func (t *transactions) finalRecords() (final []check.Record) {
+	for _, w := range t.final {
+		final = append(final, w.Record)
+	}
+	return final
+}
+
+func (t *transactions) judge(_ context.Context, v *Verdict) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, o := range t.outcomes {
+		switch o {
+		case check.Committed:
+			v.Committed++
+		case check.Aborted:
+			v.Aborted++
+		default:
+			v.Unknown++
+		}
+	}
+	v.Faults = slices.Concat(v.Faults, onceInOrder(t.acks.Acks(), t.finalRecords()), check.NoAborted(t.final, t.outcomes), check.Whole(t.final, t.outcomes))
+	return nil
+}
+
+func (t *transactions) left() leftovers { return leftovers{topics: []string{t.transactionsTopic}} }
