@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os/exec"
 	"slices"
 	"strings"
@@ -11,9 +12,11 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	verifier "github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
+	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
@@ -142,6 +145,35 @@ func TestVerifySaysWhyItCannotBegin(t *testing.T) {
 			err = errors.New("these are left: " + strings.Join(left.Names(), " "))
 		}
 		return err
+	})
+}
+
+// A stranger comes to the group by ZooKeeper and goes, until it has had more rebalances than the other groups need to form.
+func TestVerifyCountsRebalancesByZooKeeper(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{})
+	run, err := verifier.Start(t.Context(), t.Context(), verifier.Options{Brokers: c.Brokers(), ZooKeeper: c.ZooKeeper(), Rate: 10, Keep: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer run.Abandon(t.Context())
+	testtool.Eventually(t, harness.StartLimit, func() error {
+		visit, leave := context.WithTimeout(t.Context(), harness.StartLimit)
+		defer leave()
+		stranger, err := zkconsumer.New(zkconsumer.Config{ZooKeeper: c.ZooKeeper(), Group: "verify-0-zookeeper", Topics: map[string]int{"verify-0-records": 1},
+			Handle: func(context.Context, int, *kgo.Record) error { return nil },
+			Assigned: func(claims []zkconsumer.Claim) {
+				if claims != nil {
+					leave()
+				}
+			}})
+		if err == nil {
+			err = stranger.Run(visit)
+		}
+		if n := run.Numbers().Rebalances; n < 5 {
+			return fmt.Errorf("%d rebalances; the stranger: %v", n, err)
+		}
+		return nil
 	})
 }
 

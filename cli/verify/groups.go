@@ -31,11 +31,12 @@ const oldGroup = "zookeeper"
 
 // group is a group of consumers. Together they receive every record at least once.
 type group struct {
-	name      string
-	received  *check.Received
-	committed *check.Received // of the transactions; nil: it does not read them
-	succeeded func()
-	owners    *owners
+	name       string
+	received   *check.Received
+	committed  *check.Received // of the transactions; nil: it does not read them
+	succeeded  func()
+	owners     *owners
+	rebalances *rebalances
 
 	mu   sync.Mutex
 	next map[int32]int64 // by partition of the records: the offset behind all that it has received
@@ -55,7 +56,8 @@ func (g *group) reached(partition int32) int64 {
 }
 
 func (gs *groups) add(protocol string) *group {
-	g := &group{name: gs.name + "-" + protocol, received: check.NewReceived(gs.name + "-" + protocol), owners: newOwners(), next: map[int32]int64{}}
+	name := gs.name + "-" + protocol
+	g := &group{name: name, received: check.NewReceived(name), owners: newOwners(), rebalances: newRebalances(), next: map[int32]int64{}}
 	g.succeeded = gs.progress.expect("the consumers of group " + g.name)
 	gs.all = append(gs.all, g)
 	return g
@@ -97,7 +99,11 @@ func (gs *groups) startGroup(protocol string, balancer kgo.Opt) error {
 func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 	order := check.NewReadOrder(name)
 	forget := func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { order.Forget(lost) }
-	own := func(_ context.Context, c *kgo.Client, given map[string][]int32) { g.owners.assigned(name, c, given) }
+	own := func(_ context.Context, c *kgo.Client, given map[string][]int32) {
+		_, generation := c.GroupMetadata()
+		g.rebalances.reached(generation)
+		g.owners.assigned(name, c, given)
+	}
 	client, err := gs.newClient(append(opts, kgo.ClientID(name), kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(gs.recordsTopic, gs.transactionsTopic), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.SessionTimeout(10*time.Second), kgo.HeartbeatInterval(time.Second),
 		kgo.MetadataMaxAge(5*time.Second), // franz-go keeps a frozen coordinator until the metadata is without it
@@ -150,9 +156,14 @@ func (gs *groups) receive(g *group, name string, order *check.ReadOrder, rec *kg
 
 // startOldMember starts a consumer by ZooKeeper's paths, as those of Kafka 0.8 to 1.1 are.
 func (gs *groups) startOldMember(g *group, id string) error {
+	assigned := func(claims []zkconsumer.Claim) {
+		if claims != nil { // not when it lets go
+			g.rebalances.reachedNext(id)
+		}
+	}
 	member := func() (*zkconsumer.Consumer, error) {
 		return zkconsumer.New(zkconsumer.Config{ZooKeeper: gs.o.ZooKeeper, Group: g.name, Topics: map[string]int{gs.recordsTopic: 1}, ID: id, FromStart: true,
-			AutoCommitInterval: time.Second, Log: gs.o.Log, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
+			AutoCommitInterval: time.Second, Log: gs.o.Log, Assigned: assigned, Handle: func(_ context.Context, _ int, rec *kgo.Record) error {
 				gs.ledger.got(1)
 				g.succeeded()
 				g.receive(recordOf(g.name+"-"+id, rec))
@@ -182,6 +193,13 @@ func (gs *groups) slowest() int {
 	n := math.MaxInt
 	for _, g := range gs.all {
 		n = min(n, g.received.Count())
+	}
+	return n
+}
+
+func (gs *groups) mostRebalances() (n int) {
+	for _, g := range gs.all {
+		n = max(n, g.rebalances.count())
 	}
 	return n
 }

@@ -17,7 +17,8 @@ import (
 
 // withTwoPartitions has no groups yet.
 func withTwoPartitions(t *testing.T) (gs *groups, c *kfake.Cluster, produce func(partition int32)) {
-	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "verify-0-records", "verify-0-transactions"))
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "verify-0-records", "verify-0-transactions"),
+		kfake.BrokerConfigs(map[string]string{"group.consumer.heartbeat.interval.ms": "100"}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -70,13 +70,14 @@ func (l *ledger) fault(f check.Fault) {
 
 // Numbers are how a load goes.
 type Numbers struct {
-	Acked    int           // records, since the start
-	Failed   int           // records whose producer gave up
-	Received int           // records, by all groups together
-	Unread   int           // acknowledged records that the slowest group has not received
-	Znodes   int           // writes
-	Stall    time.Duration // the longest wait for an acknowledgement since the last call, also of a record that still waits
-	Faults   int
+	Acked      int           // records, since the start
+	Failed     int           // records whose producer gave up
+	Received   int           // records, by all groups together
+	Unread     int           // acknowledged records that the slowest group has not received
+	Znodes     int           // writes
+	Stall      time.Duration // the longest wait for an acknowledgement since the last call, also of a record that still waits
+	Faults     int
+	Rebalances int // of the group that has had the most, with those by which it was formed
 }
 
 // numbers is given how many records the slowest group has received.

@@ -118,7 +118,11 @@ func (r *Run) start(ctx context.Context) error {
 }
 
 // Numbers tells how the load goes.
-func (r *Run) Numbers() Numbers { return r.ledger.numbers(r.groups.slowest()) }
+func (r *Run) Numbers() Numbers {
+	n := r.ledger.numbers(r.groups.slowest())
+	n.Rebalances = r.groups.mostRebalances()
+	return n
+}
 
 // AwaitProgress (C13) returns when each kind of client has gone on, and each group in each partition. It has a fault for each one that stands still.
 func (r *Run) AwaitProgress(ctx context.Context) []check.Fault {
