@@ -108,7 +108,7 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 		return s.refuse(statepb.Code_ADDRESS_TAKEN, "%s", why)
 	}
 	b := &Broker{
-		ID: bid, Directory: id.DirectoryID(c.DirectoryId), Nonce: c.Nonce, Epoch: id.BrokerEpoch(s.index), Liveness: Live,
+		ID: bid, Directory: id.DirectoryID(c.DirectoryId), Nonce: c.Nonce, Epoch: s.newBrokerEpoch(all), Liveness: Live,
 		MinLevel: c.MinLevel, MaxLevel: c.MaxLevel, ZooKeeper: endpoint(c.Zookeeper), Cluster: endpoint(c.Cluster),
 		Admin: endpoint(c.Admin), Rack: c.Rack, Build: c.Build,
 	}
@@ -117,9 +117,6 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	}
 	for _, p := range c.Endpoints {
 		b.Endpoints = append(b.Endpoints, endpoint(p))
-	}
-	for s.sequences[uint64(b.Epoch)] != nil { // two registrations in one entry
-		b.Epoch++
 	}
 	zx := s.zxid()
 	if old != nil {
@@ -142,6 +139,21 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	s.showRegistered(old, b, zx)
 	s.takeBack(bid, zx, c.Alone)
 	return &statepb.Result{Zxid: int64(zx), Value: int64(bid), Epoch: uint64(b.Epoch)}
+}
+
+// newBrokerEpoch is the index of this entry. But an entry may have several registrations, and so their epochs may be ahead of the log.
+func (s *State) newBrokerEpoch(all []*Broker) id.BrokerEpoch {
+	epoch := id.BrokerEpoch(s.index)
+	if s.meta.Level < RisingEpochsLevel {
+		for s.sequences[uint64(epoch)] != nil {
+			epoch++
+		}
+		return epoch
+	}
+	for _, b := range all {
+		epoch = max(epoch, b.Epoch+1)
+	}
+	return epoch
 }
 
 // showRegistered puts a new incarnation into /brokers/ids. One that is back before its znode went keeps it as it was: old

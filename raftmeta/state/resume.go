@@ -54,7 +54,7 @@ func Leapt(from, to id.LeaderEpoch) bool { return to-from >= leap/2 }
 // Awaited reports whether a broker has not registered since metadata was lost. Its disk may have what no other has, until an operator unregisters it.
 func (v *View) Awaited(b id.BrokerID) bool {
 	row, ok := v.Broker(b)
-	return ok && row.Liveness != Unregistered && v.index-id.Index(row.Epoch) >= IndexLeap
+	return ok && row.Liveness != Unregistered && v.index >= id.Index(row.Epoch)+IndexLeap
 }
 
 // Away reports whether a broker does not run, and is expected back with its disk.

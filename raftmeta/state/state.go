@@ -88,7 +88,9 @@ const (
 	CommitterLevel = 4
 	// WriterLevel has a registration with a topic filter say who wrote it.
 	WriterLevel = 4
-	newestLevel = 4
+	// RisingEpochsLevel gives each registration a broker epoch above all earlier ones.
+	RisingEpochsLevel = 5
+	newestLevel       = 5
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -868,6 +869,37 @@ func TestOvertakenRegistrationIsRefused(t *testing.T) {
 	}
 	f.s.meta.Level = SuccessionLevel - 1 // builds that do not look take it
 	f.ok(late)
+}
+
+// Brokers register in one entry, and again in the next ones, whether they were fenced or not. No epoch comes twice, and each keeps its own sequence.
+func TestBrokerEpochsRise(t *testing.T) {
+	rapid.Check(t, func(r *rapid.T) {
+		f, newest, nonce := newFold(t), uint64(0), 0
+		for range 6 {
+			var entry []*pb.Command
+			for _, b := range f.s.View().LiveBrokers() {
+				if rapid.Bool().Draw(r, "fenced") {
+					entry = append(entry, &pb.Command{Body: &pb.Command_FenceBroker{FenceBroker: &pb.FenceBroker{Broker: int32(b.ID), Epoch: uint64(b.Epoch)}}})
+				}
+			}
+			fenced := len(entry)
+			for _, b := range rapid.SliceOfN(rapid.Int32Range(1, 5), 1, 5).Draw(r, "brokers") {
+				nonce++
+				entry = append(entry, register(b, fmt.Sprint("dir-", b), fmt.Sprint(nonce)))
+			}
+			for _, res := range f.do(entry...)[fenced:] {
+				if res.Epoch <= newest {
+					r.Fatalf("epoch %d after %d: %v", res.Epoch, newest, res)
+				}
+				newest = res.Epoch
+			}
+			for _, b := range f.s.View().LiveBrokers() {
+				if _, has := f.s.SequenceLast(uint64(b.Epoch)); !has || f.s.View().Awaited(b.ID) {
+					r.Fatalf("broker %d has a sequence: %v; it is awaited: %v", b.ID, has, f.s.View().Awaited(b.ID))
+				}
+			}
+		}
+	})
 }
 
 // The write of a topic or configuration is told its Stat at every level. Kept results are state, so they have it only where no build lacks it.
