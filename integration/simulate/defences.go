@@ -52,6 +52,15 @@ func (w *world) fenced(b id.BrokerID, v *state.View) {
 	}
 }
 
+// registered: a broker epoch names one incarnation.
+func (r *rules) registered(w *world, b id.BrokerID, v *state.View) {
+	row, _ := v.Broker(b)
+	if other, given := r.epochs[row.Epoch]; given && other != row.Nonce {
+		w.breaks("one order: %s gets broker epoch %d, which another incarnation had", w.cluster[b].name, row.Epoch)
+	}
+	r.epochs[row.Epoch] = row.Nonce
+}
+
 // reigns: a term of Raft has one leader.
 func (r *rules) reigns(n *node) {
 	if other := r.terms[n.disk.term]; other != nil {

@@ -20,9 +20,10 @@ type rules struct {
 	marks    []id.Offset // by partition: the highest end that a consumer could see
 	leaders  []*replica  // of the partition that is looked at
 
-	rows  [partitions]*state.Partition // of newest
-	last  [partitions]lastRecord
-	terms map[int]*node // who leads the cluster in each
+	rows   [partitions]*state.Partition // of newest
+	last   [partitions]lastRecord
+	terms  map[int]*node             // who leads the cluster in each
+	epochs map[id.BrokerEpoch]string // the nonce that has each
 
 	stable       [partitions]stable
 	transactions map[uint64]*transaction // by their numbers, and by their records
@@ -61,6 +62,8 @@ func (r *rules) applied(n *node, a state.Applied) {
 			n.w.offsetsDecided(c.Name, a.View)
 		case state.BrokerFenced:
 			n.w.fenced(c.Broker, a.View)
+		case state.BrokerRegistered:
+			r.registered(n.w, c.Broker, a.View)
 		}
 	}
 	for p := range int32(partitions) {

@@ -69,7 +69,7 @@ func found(seed uint64, nodes int) *world {
 		w.links[i] = make([]quality, len(w.actors))
 	}
 	w.rules = rules{promised: make([][]uint64, partitions), marks: make([]id.Offset, partitions), transactions: map[uint64]*transaction{}, offsets: map[string]decided{},
-		terms: map[int]*node{}}
+		terms: map[int]*node{}, epochs: map[id.BrokerEpoch]string{}}
 	for _, a := range w.actors {
 		a.boot()
 	}
