@@ -3,4 +3,6 @@
 //
 // The file has one `key=value` a line. disk=full has every write fail that needs room, disk=broken every write and sync; disk=slow lets
 // each sync take 300 ms. clock=1h is how far the wall clock is wrong. An empty file ends all.
+//
+// Beside the file lies the journal of vfs.WithNameJournal. Who has killed the process calls vfs.LoseNames with it.
 package strike

@@ -17,18 +17,20 @@ type Orders struct {
 
 const lookEvery = 20 * time.Millisecond
 
+// File has the orders; "": nobody gives any.
+var File = os.Getenv("BARNABAS_STRIKE")
+
 var present atomic.Pointer[Orders]
 
 func init() {
 	present.Store(&Orders{})
-	file := os.Getenv("BARNABAS_STRIKE")
-	if file == "" {
+	if File == "" {
 		return
 	}
-	present.Store(read(file)) // before anything else runs
+	present.Store(read(File)) // before anything else runs
 	go func() {
 		for range time.Tick(lookEvery) {
-			present.Store(read(file))
+			present.Store(read(File))
 		}
 	}()
 }

@@ -3,7 +3,9 @@ package vfs
 import (
 	"errors"
 	"io"
+	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -11,21 +13,33 @@ import (
 // heldMost is how much of one file is held back: the system, too, writes by itself in the end.
 const heldMost = 8 << 20
 
-// WithHeldWrites keeps what is written to files in memory until they are synced. Killing the process is then what cutting the power is: what
-// was not synced is gone. Names and sizes that were set are not held back.
-func WithHeldWrites(fsys FS) FS { return &heldFS{FS: fsys, files: map[string]*heldBack{}} }
+// tearEvery is one of how many writes tears its file without waiting for a sync.
+const tearEvery = 4
+
+// WithHeldWrites keeps what is written to files in memory until a sync of them ends. Killing the process is then what cutting the power is.
+// Once between two syncs a file is torn: it gets what CrashClone might leave of it at that moment. Sizes that were set are not held back.
+// For names there is WithNameJournal.
+//
+// Who gives up a lock is ending in good order, so all is written then. fsys is synced only for the time that it takes: the last bytes come after it.
+func WithHeldWrites(fsys FS, rng *rand.Rand) FS {
+	return &heldFS{FS: fsys, rng: rng, files: map[string]*heldBack{}}
+}
 
 type heldFS struct {
 	FS
-	mu    sync.Mutex
+	mu    sync.Mutex // taken before that of a file
+	rng   *rand.Rand
 	files map[string]*heldBack // by path; those that were opened
 }
 
 // heldBack is what one file's writers have written since the last sync, for all who have it open.
 type heldBack struct {
 	mu     sync.RWMutex
+	rng    *rand.Rand
 	writes []heldWrite // in their order
+	due    int         // so many of them came before a sync that is under way
 	bytes  int
+	torn   bool
 }
 
 type heldWrite struct {
@@ -41,21 +55,21 @@ func (h *heldFS) of(name string) *heldBack {
 	defer h.mu.Unlock()
 	b := h.files[name]
 	if b == nil {
-		b = &heldBack{}
+		b = &heldBack{rng: rand.New(rand.NewPCG(h.rng.Uint64(), 0))}
 		h.files[name] = b
 	}
 	return b
 }
 
 func (h *heldFS) Create(name string) (File, error) {
+	b := h.of(name)
+	b.mu.Lock() // else a sync of the volume might write the old bytes to the new file
+	defer b.mu.Unlock()
 	f, err := h.FS.Create(name)
 	if err != nil {
 		return nil, err
 	}
-	b := h.of(name)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.writes, b.bytes = nil, 0
+	b.drop(len(b.writes))
 	return &heldFile{f, b, true}, nil
 }
 
@@ -117,6 +131,44 @@ func (h *heldFS) Stat(name string) (Info, error) {
 	return info, err
 }
 
+func (h *heldFS) Lock(name string) (io.Closer, error) {
+	lock, err := h.FS.Lock(name)
+	if err != nil {
+		return nil, err
+	}
+	return heldLock{lock, h}, nil
+}
+
+type heldLock struct {
+	io.Closer
+	fs *heldFS
+}
+
+func (l heldLock) Close() error {
+	_ = l.fs.each((*heldBack).writeOut) // the system tells nobody either
+	return l.Closer.Close()
+}
+
+// each does something to every file of which writes are held back. No file changes its name meanwhile.
+func (h *heldFS) each(do func(*heldBack, File) error) (failed error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for name, b := range h.files {
+		b.mu.Lock()
+		if len(b.writes) > 0 {
+			f, err := h.FS.OpenRW(name)
+			if err == nil {
+				err = errors.Join(do(b, f), f.Close())
+			}
+			if !errors.Is(err, ErrNotExist) {
+				failed = errors.Join(failed, err)
+			}
+		}
+		b.mu.Unlock()
+	}
+	return failed
+}
+
 func (h *heldFS) Volume(dir string) (Volume, error) {
 	v, err := OpenVolume(h.FS, dir)
 	if err != nil {
@@ -130,32 +182,18 @@ type heldVolume struct {
 	fs *heldFS
 }
 
-// Sync writes out what is held back of every file.
 func (v heldVolume) Sync() error {
-	v.fs.mu.Lock()
-	all := make(map[string]*heldBack, len(v.fs.files))
-	for name, b := range v.fs.files {
-		all[name] = b
-	}
-	v.fs.mu.Unlock()
-	var failed error
-	for name, b := range all {
-		b.mu.Lock()
-		if len(b.writes) > 0 {
-			f, err := v.fs.FS.OpenRW(name)
-			if err == nil {
-				err = errors.Join(b.writeOut(f), f.Close())
-			}
-			if !errors.Is(err, ErrNotExist) {
-				failed = errors.Join(failed, err)
-			}
-		}
-		b.mu.Unlock()
-	}
-	return errors.Join(failed, v.Volume.Sync())
+	return errors.Join(v.fs.each((*heldBack).beginSync), v.Volume.Sync(), v.fs.each((*heldBack).endSync))
 }
 
-// size is that of the file with what is held back. The lock is held.
+// with does something to the file with the lock held, as the methods below need it.
+func (b *heldBack) with(f File, do func(*heldBack, File) error) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return do(b, f)
+}
+
+// size is that of the file with what is held back.
 func (b *heldBack) size(below int64) int64 {
 	for _, w := range b.writes {
 		below = max(below, w.end())
@@ -163,16 +201,65 @@ func (b *heldBack) size(below int64) int64 {
 	return below
 }
 
-// writeOut gives what is held back to the system. The lock is held.
-func (b *heldBack) writeOut(to File) error {
-	for i, w := range b.writes {
-		if _, err := to.WriteAt(w.data, w.at); err != nil {
-			b.writes = b.writes[i:]
+func (b *heldBack) beginSync(f File) error {
+	b.due = len(b.writes)
+	return b.tear(f)
+}
+
+func (b *heldBack) endSync(f File) error {
+	for i, w := range b.writes[:b.due] {
+		if _, err := f.WriteAt(w.data, w.at); err != nil {
+			b.drop(i)
 			return err
 		}
 	}
-	b.writes, b.bytes = nil, 0
+	b.drop(b.due)
 	return nil
+}
+
+// writeOut gives all that is held back to the system.
+func (b *heldBack) writeOut(f File) error {
+	b.due = len(b.writes)
+	return b.endSync(f)
+}
+
+// drop forgets the first n writes.
+func (b *heldBack) drop(n int) {
+	for _, w := range b.writes[:n] {
+		b.bytes -= len(w.data)
+	}
+	b.writes, b.due, b.torn = slices.Delete(b.writes, 0, n), max(0, b.due-n), b.torn && n == 0
+}
+
+// tear gives the system what a power cut might leave of the writes. They stay held, and hide it from this process.
+func (b *heldBack) tear(f File) error {
+	if b.torn || len(b.writes) == 0 {
+		return nil
+	}
+	b.torn = true
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	from, to := size, b.size(0)+pageSize-1
+	for _, w := range b.writes {
+		from = min(from, w.at)
+	}
+	if from, to = from-from%pageSize, to-to%pageSize; to-from > heldMost {
+		return nil // too far apart to be read for this
+	}
+	pages := &node{data: make([]byte, min(to, size)-from), before: map[int64][]byte{}}
+	if _, err := f.ReadAt(pages.data, from); err != nil {
+		return err
+	}
+	pages.syncData()
+	for _, w := range b.writes {
+		pages.write(w.data, w.at-from)
+	}
+	var left node
+	(&crasher{rng: b.rng, c: Crash{Keep: 0.5, Torn: true}}).file(pages, &left)
+	_, err = f.WriteAt(left.data, from)
+	return err
 }
 
 type heldFile struct {
@@ -214,24 +301,25 @@ func (f *heldFile) WriteAt(p []byte, off int64) (int, error) {
 	b := f.back
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if n := len(b.writes); n > 0 && b.writes[n-1].end() == off {
+	if n := len(b.writes); n > b.due && b.writes[n-1].end() == off {
 		b.writes[n-1].data = append(b.writes[n-1].data, p...)
 	} else {
 		b.writes = append(b.writes, heldWrite{off, append([]byte(nil), p...)})
 	}
+	var err error
 	if b.bytes += len(p); b.bytes > heldMost {
-		if err := b.writeOut(f.File); err != nil {
-			return 0, err
-		}
+		err = b.writeOut(f.File)
+	} else if b.rng.IntN(tearEvery) == 0 {
+		err = b.tear(f.File)
+	}
+	if err != nil {
+		return 0, err
 	}
 	return len(p), nil
 }
 
 func (f *heldFile) Sync() error {
-	f.back.mu.Lock()
-	err := f.back.writeOut(f.File)
-	f.back.mu.Unlock()
-	return errors.Join(err, f.File.Sync())
+	return errors.Join(f.back.with(f.File, (*heldBack).beginSync), f.File.Sync(), f.back.with(f.File, (*heldBack).endSync))
 }
 
 func (f *heldFile) Truncate(size int64) error {

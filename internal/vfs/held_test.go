@@ -1,39 +1,125 @@
 package vfs
 
-import "testing"
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+)
 
-func TestHeldWritesAreLostWithTheProcess(t *testing.T) {
-	disk := NewMem(nil)
-	fsys := WithHeldWrites(disk)
-	f, err := fsys.Create("x")
+func put(t *testing.T, f File, text string, at int) {
+	t.Helper()
+	_, err := f.WriteAt([]byte(text), int64(at))
 	must(t, err)
-	put := func(text string, at int64) {
-		t.Helper()
-		_, err := f.WriteAt([]byte(text), at)
+}
+
+func content(t *testing.T, fsys FS, name string) string {
+	t.Helper()
+	got, err := ReadFile(fsys, name)
+	must(t, err)
+	return string(got)
+}
+
+func TestHeldWritesAreReadAndArriveInTheEnd(t *testing.T) {
+	for how, end := range map[string]func(FS){
+		"the volume is synced": func(fsys FS) {
+			v, err := OpenVolume(fsys, ".")
+			must(t, err)
+			must(t, v.Sync())
+		},
+		"a lock is given up": func(fsys FS) {
+			lock, err := fsys.Lock("lock")
+			must(t, err)
+			must(t, lock.Close())
+		},
+	} {
+		const want = "syncNOT yet"
+		lost := 0
+		for seed := range uint64(20) {
+			disk := NewMem(nil)
+			fsys := WithHeldWrites(disk, rand.New(rand.NewPCG(seed, 0)))
+			f, err := fsys.Create("x")
+			must(t, err)
+			put(t, f, "synced", 0)
+			must(t, f.Sync())
+			put(t, f, "NOT", 4)
+			put(t, f, " yet", 7)
+			must(t, f.Close())
+			must(t, fsys.Rename("x", "y"))
+			if info, err := fsys.Stat("y"); err != nil || info.Size != int64(len(want)) || content(t, fsys, "y") != want {
+				t.Errorf("the process reads %q, with a size of %d, %v", content(t, fsys, "y"), info.Size, err)
+			}
+			if content(t, disk, "y") == "synced" {
+				lost++
+			}
+			if end(fsys); content(t, disk, "y") != want {
+				t.Errorf("when %s, the disk has %q", how, content(t, disk, "y"))
+			}
+		}
+		if lost == 0 {
+			t.Error("no kill would have lost the writes")
+		}
+	}
+}
+
+// What the disk has in the middle of a sync is what a kill leaves then.
+func TestKillInASyncTearsWrites(t *testing.T) {
+	const synced, at, end = 3*pageSize + 100, 2*pageSize + 700, 5*pageSize + 9
+	old, want := strings.Repeat("o", synced), strings.Repeat("o", at)+strings.Repeat("n", end-at)
+	var short, holes, torn int
+	for seed := range uint64(50) {
+		disk, inSync := NewMem(nil), func() {}
+		write(t, disk, "x", old, true)
+		fsys := WithHeldWrites(WithFaults(disk, func(op Op) error {
+			if op.Kind == OpSync {
+				inSync()
+			}
+			return nil
+		}), rand.New(rand.NewPCG(seed, 0)))
+		f, err := fsys.OpenRW("x")
 		must(t, err)
-	}
-	put("synced", 0)
-	must(t, f.Sync())
-	put("NOT", 4)
-	put(" yet", 7)
-	must(t, f.Close())
-	must(t, fsys.Rename("x", "y"))
-	for name, c := range map[string]struct {
-		fsys FS
-		want string
-	}{"the process": {fsys, "syncNOT yet"}, "who comes after it": {disk, "synced"}} {
-		got, err := ReadFile(c.fsys, "y")
-		if err != nil || string(got) != c.want {
-			t.Errorf("%s reads %q, %v", name, got, err)
+		put(t, f, want[at:], at)
+		var left string
+		inSync = func() {
+			if left = content(t, disk, "x"); content(t, fsys, "x") != want {
+				t.Errorf("seed %d: the process sees the tear", seed)
+			}
+			put(t, f, "later", end)
 		}
-		if info, err := c.fsys.Stat("y"); err != nil || info.Size != int64(len(c.want)) {
-			t.Errorf("%s sees a size of %d, %v", name, info.Size, err)
+		if seed%2 == 0 {
+			must(t, f.Sync())
+		} else {
+			v, err := OpenVolume(fsys, ".")
+			must(t, err)
+			must(t, v.Sync())
+		}
+		if content(t, disk, "x") != want {
+			t.Errorf("seed %d: the sync has not written just what came before it", seed)
+		}
+		if len(left) < synced || len(left) > end {
+			t.Fatalf("seed %d: %d bytes are left", seed, len(left))
+		}
+		before, tears := old+strings.Repeat("\x00", end-synced), 0
+		for i := range len(left) {
+			switch {
+			case left[i] != want[i] && left[i] != before[i]:
+				t.Fatalf("seed %d: byte %d is neither old nor new", seed, i)
+			case i <= at || left[i] == left[i-1] || i == synced && left[i-1] == 'o':
+			case left[i] == 'n' && i%512 != 0:
+				t.Fatalf("seed %d: new bytes begin at %d, within a unit", seed, i)
+			case left[i] == 'n':
+				holes++
+			case i%512 != 0:
+				tears++
+			}
+		}
+		if torn += tears; tears > 1 {
+			t.Errorf("seed %d: %d units are torn", seed, tears)
+		}
+		if len(left) < end {
+			short++
 		}
 	}
-	v, err := OpenVolume(fsys, ".")
-	must(t, err)
-	must(t, v.Sync())
-	if got, err := ReadFile(disk, "y"); err != nil || string(got) != "syncNOT yet" {
-		t.Errorf("after the volume was synced, the disk has %q, %v", got, err)
+	if min(short, holes, torn) < 16 {
+		t.Errorf("%d files are short, with %d holes and %d torn units", short, holes, torn)
 	}
 }

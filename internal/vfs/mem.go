@@ -355,6 +355,13 @@ func (n *node) remember(from, to int64) {
 	}
 }
 
+func (n *node) write(p []byte, off int64) {
+	end := off + int64(len(p))
+	n.remember(off, end)
+	n.grow(end)
+	copy(n.data[off:], p)
+}
+
 func (n *node) truncate(size int64) {
 	old := int64(len(n.data))
 	if size < old {
@@ -426,10 +433,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	if off < 0 {
 		return 0, pathErr("write", f.name, fs.ErrInvalid)
 	}
-	end := off + int64(len(p))
-	f.n.remember(off, end)
-	f.n.grow(end)
-	copy(f.n.data[off:], p)
+	f.n.write(p, off)
 	f.n.mtime = f.m.stamp()
 	return len(p), nil
 }

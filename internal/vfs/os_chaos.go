@@ -3,6 +3,7 @@
 package vfs
 
 import (
+	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -13,7 +14,21 @@ import (
 const slowSync = 300 * time.Millisecond
 
 // held is one for all: what one part of the program has written, the others read.
-var held = WithHeldWrites(osFS{})
+var held = WithHeldWrites(below(), rand.New(rand.NewPCG(rand.Uint64(), 0)))
+
+// below is what outlives the process. A broken disk takes nothing of what was held back.
+func below() FS {
+	var disk FS = osFS{}
+	if strike.File != "" {
+		disk = WithNameJournal(strike.File + JournalSuffix)
+	}
+	return WithFaults(disk, func(op Op) error {
+		if op.Kind == OpWriteAt && strike.Now().Disk == "broken" {
+			return syscall.EIO
+		}
+		return nil
+	})
+}
 
 // struck is a disk that obeys the orders, and that forgets what was not synced when the process is killed.
 func struck(FS) FS {

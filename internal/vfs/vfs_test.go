@@ -35,10 +35,11 @@ func write(t testing.TB, fsys FS, name, data string, sync bool) {
 }
 
 func TestBothFileSystemsKeepTheContract(t *testing.T) {
-	for name, fsys := range map[string]FS{"os": OS(), "mem": NewMem(nil), "bounded": Bounded(NewMem(nil), 5), "held": WithHeldWrites(NewMem(nil)), "faults": WithFaults(NewMem(nil), func(Op) error { return nil })} {
+	for name, fsys := range map[string]FS{"os": OS(), "mem": NewMem(nil), "bounded": Bounded(NewMem(nil), 5), "held": WithHeldWrites(NewMem(nil), rand.New(rand.NewPCG(1, 0))),
+		"journal": WithNameJournal(t.TempDir()), "faults": WithFaults(NewMem(nil), func(Op) error { return nil })} {
 		t.Run(name, func(t *testing.T) {
 			root := "root"
-			if name == "os" {
+			if name == "os" || name == "journal" {
 				root = filepath.Join(t.TempDir(), "root")
 			}
 			sub := filepath.Join(root, "a", "b")
