@@ -39,7 +39,7 @@ type Options struct {
 	Proxied    bool              // nodes reach each other, and clients reach nodes' Kafka ports, through Cluster.Net
 	Properties map[string]string // more configuration of every node
 	Race       bool              // a binary with the race detector: slower, and a race ends the node
-	Struck     bool              // a binary that Node.Strike reaches, and for which SIGKILL is a power cut: what was not synced is gone
+	Struck     bool              // a binary that Node.Strike reaches, and for which SIGKILL is a power cut: of writes and names that were not synced, chance leaves a part
 	Kafka44    bool              // Apache Kafka 4.4 in place of barnabas, to see what it does: without ZooKeeper and admin ports
 	Files      int               // that each node may open; 0: as many as the test
 	Joined     bool              // made by `cluster init` on node 1 and --join on the others, as on machines of their own; not Proxied
@@ -197,6 +197,9 @@ func (n *Node) Start() {
 	n.t.Helper()
 	if n.cluster.Net != nil {
 		testtool.Eventually(n.t, time.Minute, func() error { return n.cluster.Net.Up(n.Name) }) // a connection may have its port
+	}
+	if err := os.RemoveAll(n.journal()); err != nil { // a run that was not killed has lost no names
+		n.t.Fatal(err)
 	}
 	n.run++
 	cmd := n.command()
@@ -372,10 +375,14 @@ func (n *Node) Property(key string) string { return n.keys[key] }
 
 // Kill ends the node with SIGKILL and returns when it is gone.
 func (n *Node) Kill() {
+	meant := n.meant
 	n.meant = false
 	n.proc.Kill()
 	if n.cluster.Net != nil {
 		n.cluster.Net.Down(n.Name)
+	}
+	if meant { // else others may have worked on its directory since it ended
+		n.loseNames()
 	}
 }
 

@@ -1,0 +1,37 @@
+package harness
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+func TestOnlyAKillLosesNames(t *testing.T) {
+	const names = 64 // that all stay by chance does not happen
+	n := &Node{t: t, cluster: &Cluster{}, dir: t.TempDir(), command: func() *exec.Cmd { return exec.Command("sleep", "1000") }}
+	stop := func() { n.meant = false; n.proc.Kill() } // as Stop, which would mind how sleep ends
+	for how, c := range map[string]struct {
+		end   func()
+		loses bool
+	}{
+		"killed":               {n.Kill, true},
+		"stopped, and killed":  {func() { stop(); n.Kill() }, false},
+		"killed in a next run": {func() { stop(); n.Start(); n.Kill() }, false},
+	} {
+		n.Start()
+		data, fsys := t.TempDir(), vfs.WithNameJournal(n.journal())
+		for i := range names {
+			if err := fsys.MkdirAll(filepath.Join(data, fmt.Sprint(i))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.end()
+		if left, err := os.ReadDir(data); err != nil || (len(left) < names) != c.loses {
+			t.Errorf("%s: %d of %d names are left, %v", how, len(left), names, err)
+		}
+	}
+}
