@@ -13,6 +13,9 @@ import (
 // slowSync is how long a sync of a slow disk takes.
 const slowSync = 300 * time.Millisecond
 
+// longestSync is how much longer than the machine's any sync may take. On a fast disk hardly a kill would come while a file is torn.
+const longestSync = 10 * time.Millisecond
+
 // held is one for all: what one part of the program has written, the others read.
 var held = WithHeldWrites(below(), rand.New(rand.NewPCG(rand.Uint64(), 0)))
 
@@ -23,8 +26,11 @@ func below() FS {
 		disk = WithNameJournal(strike.File + JournalSuffix)
 	}
 	return WithFaults(disk, func(op Op) error {
-		if op.Kind == OpWriteAt && strike.Now().Disk == "broken" {
+		switch {
+		case op.Kind == OpWriteAt && strike.Now().Disk == "broken":
 			return syscall.EIO
+		case op.Kind == OpSync:
+			time.Sleep(rand.N(longestSync))
 		}
 		return nil
 	})
