@@ -70,6 +70,7 @@ func TestLostNamesAreThoseThatTheModelMayLose(t *testing.T) {
 		"create a, create b, syncfs, create c, rename c a, remove b, create b":              "a=0;b=1;",
 		"create a, syncfs, create b, rename b a, create b, rename b a, rename a c":          "a=0;",
 		"create a, syncfs, rename a b, create a, remove b":                                  "a=0;",
+		"create a, create c, syncfs, rename a b, rename c b":                                "a=0;c=1;",
 		"mkdir d/e, create d/e/a, sync d/e, sync d":                                         "",
 		"mkdir d, create d/a, sync ., create b":                                             "d()",
 		"mkdir d, syncfs, create d/a, create b, sync d, remove d/a":                         "d(a=2;)",
