@@ -22,8 +22,8 @@ func asksForAll(req *kmsg.MetadataRequest) bool {
 	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 }
 
-// outOfTouch is how long Metadata waits for a broker that has lost touch with the cluster. One that only stood still is back by then;
-// later it answers with what it knows, since what it leads can still be read.
+// outOfTouch is how long requests wait for a broker that has lost touch with the cluster. One that only stood still is back by then;
+// later Metadata answers with what it knows, since what the broker leads can still be read.
 const outOfTouch = 3 * time.Second
 
 // awaitTouch keeps a broker that stood still from showing topics as they were: clients keep the first topic id that they see, and

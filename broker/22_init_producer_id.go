@@ -60,11 +60,7 @@ func (h *transactionHandlers) initTransactionalID(ctx context.Context, c *call, 
 	if req.Version >= 3 {
 		cmd.Producer, cmd.Epoch = req.ProducerID, int32(req.ProducerEpoch)
 	}
-	transact := h.transact
-	if cmd.Producer < 0 {
-		transact = h.transactAsCoordinator
-	}
-	r, err := transact(ctx, name, &statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: cmd}})
+	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: cmd}})
 	if f := transactionFault(r, err, req.Version >= 4); f != nil {
 		resp.ErrorCode = f.code
 		if r != nil && r.Code == statepb.Code_LEVEL {

@@ -43,7 +43,7 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 	if unknown {
 		code = kerr.OperationNotAttempted.Code
 	} else if len(add.Partitions) > 0 {
-		r, err := h.transact(ctx, add.Id, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: add}})
+		r, err := h.transactAsCoordinator(ctx, add.Id, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: add}})
 		if f := transactionFault(r, err, req.Version >= 2); f != nil {
 			code = f.code
 		}

@@ -14,11 +14,8 @@ var endTxnAPI = register(26, 5, (*handlers).endTxn)
 func (h *transactionHandlers) endTxn(ctx context.Context, _ *call, req *kmsg.EndTxnRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	name, transact := text(req.TransactionalID), h.transact
-	if req.Version < 5 {
-		transact = h.transactAsCoordinator
-	}
-	r, err := transact(ctx, name, &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
+	name := text(req.TransactionalID)
+	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Commit: req.Commit, NextEpoch: req.Version >= 5}}})
 	if f := transactionFault(r, err, req.Version >= 2); f != nil {
 		resp.ErrorCode = f.code

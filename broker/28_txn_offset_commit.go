@@ -65,11 +65,8 @@ func (h *transactionHandlers) txnOffsetCommit(ctx context.Context, c *call, req 
 	if len(cmd.Items) == 0 {
 		return resp
 	}
-	name, transact := text(req.TransactionalID), h.transact
-	if req.Version < 5 {
-		transact = h.transactAsCoordinator
-	}
-	r, err := transact(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
+	name := text(req.TransactionalID)
+	r, err := h.transactAsCoordinator(ctx, name, &statepb.Command{Body: &statepb.Command_StageOffsets{StageOffsets: &statepb.StageOffsets{
 		Id: name, Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch), Offsets: cmd, MustBeOpen: req.Version < 5}}})
 	for i, code := range taken {
 		*code = stagedCode(r, err)

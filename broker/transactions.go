@@ -14,8 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// There is no transaction coordinator that remembers anything: transactions are in the metadata, and any broker can answer for them
-// (docs/design/transactions.md).
+// There is no transaction coordinator that remembers anything: transactions are in the metadata (docs/design/transactions.md).
 
 // transactionWait is how long a request waits for the markers of the last transaction. Error 51 would cost its client 20 ms and more.
 const transactionWait = 5 * time.Second
@@ -113,7 +112,7 @@ func (h *transactionHandlers) newest() *state.View {
 	return v // a snapshot was installed, or nothing was applied yet
 }
 
-// transactAsCoordinator is transact for requests whose epoch does not tell that they are late. Their client may have given up here, and gone on at the next
+// transactAsCoordinator is transact for what producers ask of their coordinator. The client may have given up here, and gone on at the next
 // coordinator. So only the broker that FindCoordinator names takes them, and only for its term: one that was frozen does not know that it was replaced.
 func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name string, cmd *statepb.Command) (*statepb.Result, error) {
 	v := h.deps.Views.View()
@@ -121,7 +120,24 @@ func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name st
 		return &statepb.Result{Code: statepb.Code_STALE_TERM}, nil
 	}
 	cmd.Term = uint64(v.ControllerTerm())
+	ctx, done := h.unlessCutOff(ctx)
+	defer done()
 	return h.transact(ctx, name, cmd)
+}
+
+// unlessCutOff returns a context that ends after outOfTouch, if this broker has no lease then. Another one is the coordinator by that time, if any can be.
+func (h *transactionHandlers) unlessCutOff(ctx context.Context) (_ context.Context, done func()) {
+	ctx, giveUp := context.WithCancelCause(ctx)
+	patience, cancel := context.WithTimeout(ctx, outOfTouch)
+	stop := context.AfterFunc(patience, func() {
+		if h.deps.InTouch == nil {
+			return
+		}
+		if err := h.deps.InTouch(patience); err != nil {
+			giveUp(err)
+		}
+	})
+	return ctx, func() { stop(); cancel(); giveUp(nil) }
 }
 
 // transact puts a command about a transactional id into the log. It waits for the markers of the last transaction.

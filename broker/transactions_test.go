@@ -84,25 +84,73 @@ func TestFormerCoordinatorTakesNoLateRequests(t *testing.T) {
 	f.upgrade(t)
 	f.meta.must(t, createT())
 	c := f.dial(t)
-	p := begin(c, "x")
-	if got := ask[*kmsg.AddOffsetsToTxnResponse](c, &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: "x", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: "g"}); got.ErrorCode != 0 {
+	name := "x"
+	first := begin(c, name)
+	again := &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &name, TransactionTimeoutMillis: 60_000, ProducerID: first.ProducerID, ProducerEpoch: first.ProducerEpoch}
+	p := ask[*kmsg.InitProducerIDResponse](c, again)
+	group := &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: "g"}
+	if got := ask[*kmsg.AddOffsetsToTxnResponse](c, group); got.ErrorCode != 0 {
 		t.Fatal(got.ErrorCode)
 	}
 	f.meta.must(t, command(2))
-	offsets := &kmsg.TxnOffsetCommitRequest{Version: 4, TransactionalID: "x", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: "g", Generation: -1,
-		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}}}
-	end := &kmsg.EndTxnRequest{Version: 4, TransactionalID: "x", ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: true}
+	partitions := &kmsg.AddPartitionsToTxnRequest{Version: 3, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}}}
+	offsets := func(version int16) int16 {
+		return ask[*kmsg.TxnOffsetCommitResponse](c, &kmsg.TxnOffsetCommitRequest{Version: version, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
+			Group: "g", Generation: -1, Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}},
+		}).Topics[0].Partitions[0].ErrorCode
+	}
+	end := &kmsg.EndTxnRequest{Version: 4, TransactionalID: name, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: true}
 	for _, late := range []struct {
 		harm string
 		code int16
 	}{
-		{"old offsets are in the next transaction", ask[*kmsg.TxnOffsetCommitResponse](c, offsets).Topics[0].Partitions[0].ErrorCode},
+		{"old offsets are in the next transaction", offsets(4)},
+		{"old offsets replace newer ones of their transaction", offsets(5)},
 		{"half of the next transaction is committed", ask[*kmsg.EndTxnResponse](c, end).ErrorCode},
-		{"the producer is fenced by itself", begin(c, "x").ErrorCode},
+		{"a group opens a transaction that nobody ends", ask[*kmsg.AddOffsetsToTxnResponse](c, group).ErrorCode},
+		{"a partition opens a transaction that nobody ends", ask[*kmsg.AddPartitionsToTxnResponse](c, partitions).Topics[0].Partitions[0].ErrorCode},
+		{"the first transaction of the new epoch is aborted", ask[*kmsg.InitProducerIDResponse](c, again).ErrorCode},
+		{"the producer is fenced by itself", begin(c, name).ErrorCode},
 	} {
 		if late.code != kerr.NotCoordinator.Code {
 			t.Errorf("%s: code %d", late.harm, late.code)
 		}
+	}
+	if now, _ := f.meta.View().Transaction(name); now.Phase != state.Ongoing || now.Producer.Epoch != p.ProducerEpoch {
+		t.Errorf("the transaction of epoch %d is %s, in epoch %d", p.ProducerEpoch, now, now.Producer.Epoch)
+	}
+}
+
+// A coordinator that is cut off sends its producers to the next one. One that is only slow keeps them: they would come back, and wait anew.
+func TestCoordinatorWithoutTouch(t *testing.T) {
+	t.Parallel()
+	for name, touch := range map[string]error{"cut off": errors.New("no lease"), "slow": nil} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := start(t, nil)
+			f.upgrade(t)
+			looked, ended := make(chan struct{}), make(chan error, 1)
+			f.deps.InTouch = func(context.Context) error {
+				close(looked)
+				return touch
+			}
+			f.meta.during = func(ctx context.Context) {
+				wait := looked
+				if touch != nil {
+					wait = nil
+				}
+				select {
+				case <-wait:
+				case <-ctx.Done():
+				}
+				ended <- context.Cause(ctx)
+			}
+			begin(f.dial(t), "x")
+			if why := <-ended; why != touch {
+				t.Errorf("the request's wait ended with %v, want %v", why, touch)
+			}
+		})
 	}
 }
 
