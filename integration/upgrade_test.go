@@ -63,7 +63,7 @@ func upgradeAndBack(t *testing.T, earlier, earlierReplay string) {
 	for _, n := range c.Nodes {
 		n.Stop()
 	}
-	sameStates(t, filepath.Join(c.Node(1).Property("log.dirs"), "raft"), harness.Replay(t), earlierReplay)
+	sameStates(t, raftDir(c.Node(1)), harness.Replay(t), earlierReplay)
 }
 
 // Clients of every kind read and write on when the nodes they came to are exchanged one by one: for a newer build, for an earlier one, or for the
