@@ -12,7 +12,7 @@ import (
 type moves struct{ *load }
 
 func (m moves) start(context.Context) error {
-	if m.serves(alterPartitionReassignments) && m.o.Replicas > 1 {
+	if !m.o.NoMoves && m.serves(alterPartitionReassignments) && m.o.Replicas > 1 {
 		m.writers.wg.Go(m.movePartitions)
 	}
 	return nil

@@ -28,6 +28,7 @@ type Options struct {
 	Partitions int32
 	Replicas   int16         // 0: three, or as many as there are brokers
 	Patience   time.Duration // how long the clients may wait for what is missing while nothing arrives
+	NoMoves    bool          // partitions stay with their replicas
 	Keep       bool          // what the load has made is not removed at the end
 	Log        *slog.Logger  // what clients complain of
 }
