@@ -169,7 +169,7 @@ func voters(directories, peers []string) string {
 	return strings.Join(all, ",")
 }
 
-// Configure changes keys of the node's properties file, for its next start; an empty value takes the key away.
+// Configure changes keys of the node's properties file, for its next start.
 func (n *Node) Configure(properties map[string]string) {
 	n.t.Helper()
 	if n.keys == nil {
