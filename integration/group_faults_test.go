@@ -21,7 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// long tells whether the full length of a scenario is wanted (`make chaos`), not the short one of every test run.
+// long tells whether the full length of a scenario is wanted (`make chaos`, `make scenarios`), not the short one of every test run.
 func long() bool { return os.Getenv("BARNABAS_LONG") != "" }
 
 // TestZombieCommit: a member is frozen for twice its session timeout, another takes over; when it thaws it commits by the

@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,7 +15,7 @@ import (
 // One fault of each kind, the same ones each time, and one that stays.
 func TestChaos(t *testing.T) {
 	const seed = 1
-	c := &chaos{random: rand.New(rand.NewPCG(seed, 1)), screen: verify.NewScreen(io.Discard)}
+	c := &chaos{screen: verify.NewScreen(io.Discard)}
 	var plan []step
 	names, _ := choose("")
 	for i, name := range names {

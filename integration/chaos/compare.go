@@ -17,68 +17,70 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// inspection looks at the nodes when the clients have gone.
+type inspection struct {
+	*cluster
+	topics    []string // that keep every record
+	rotten    []string // folders of replicas in which a bit was changed
+	recovered bool     // the cluster has gone on without most of its voters
+}
+
 // compareNodes (C12, C13) waits until every replica is in sync again. Then it compares the nodes' disks.
-func (c *chaos) compareNodes() {
+func (in *inspection) compareNodes() {
 	var ends kadm.ListedOffsets
-	testtool.Eventually(&c.stage, harness.StartLimit, func() (err error) {
-		admin := kadm.NewClient(c.client)
-		if ends, err = admin.ListEndOffsets(context.Background(), c.load.Whole()...); err != nil {
+	testtool.Eventually(in.t, harness.StartLimit, func() (err error) {
+		admin := kadm.NewClient(in.client)
+		if ends, err = admin.ListEndOffsets(context.Background(), in.topics...); err != nil {
 			return err
 		}
 		return ends.Error()
 	})
-	if c.upgraded == nil { // the earlier build moves nothing
-		c.moving = ends.Offsets().TopicsSet()
-		c.awaitMoves(step{})
+	if !in.earlier { // the earlier build moves nothing
+		in.awaitMoves(ends.Offsets().TopicsSet())
 	}
-	topics := harness.AwaitInSync(&c.stage, c.cluster.Brokers())
-	c.nobodyEnded()
-	if c.kafka {
+	topics := harness.AwaitInSync(in.t, in.Brokers())
+	in.nobodyEnded()
+	if in.kafka {
 		return
 	}
-	if c.upgraded == nil {
-		testtool.Eventually(&c.stage, harness.StartLimit, func() error { return c.nothingLeftOver(topics) })
-		c.awaitRest(topics)
+	if !in.earlier {
+		testtool.Eventually(in.t, harness.StartLimit, func() error { return in.nothingLeftOver(topics) })
+		in.awaitRest(topics)
 	}
 	ends.Each(func(end kadm.ListedOffset) { // the files have only what was synced
 		var replicas []string
 		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
-			replicas = append(replicas, c.replicaDir(int(broker), end.Topic, end.Partition))
+			replicas = append(replicas, in.replicaDir(int(broker), end.Topic, end.Partition))
 		}
-		rotten := slices.ContainsFunc(c.rotten, func(dir string) bool { return filepath.Base(dir) == filepath.Base(replicas[0]) })
+		rotten := slices.ContainsFunc(in.rotten, func(dir string) bool { return filepath.Base(dir) == filepath.Base(replicas[0]) })
 		compare := func() error { return sameBytes(replicas, id.Offset(end.Offset), rotten) }
 		if rotten { // the scrub may not have reached it yet
-			testtool.Eventually(&c.stage, harness.StartLimit, compare)
+			testtool.Eventually(in.t, harness.StartLimit, compare)
 		} else if err := compare(); err != nil {
-			c.stage.Error(err)
+			in.t.Error(err)
 		}
 	})
-	c.compareLogs()
+	in.compareLogs()
 }
 
 // nothingLeftOver (C15): what was deleted or moved away has left the disks. But after a recovery a node keeps what it finds, and says so.
-func (c *chaos) nothingLeftOver(topics kadm.TopicDetails) error {
+func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 	wanted := map[string]bool{}
 	topics.EachPartition(func(p kadm.PartitionDetail) {
 		for _, broker := range p.Replicas {
-			wanted[c.replicaDir(int(broker), p.Topic, p.Partition)] = true
+			wanted[in.replicaDir(int(broker), p.Topic, p.Partition)] = true
 		}
 	})
-	recovered := slices.ContainsFunc(c.events, func(e event) bool { return e.Kind == "recover" })
-	for _, n := range c.running() {
-		dirs, _ := filepath.Glob(c.replicaDir(n.ID, "verify", "*")) // the pattern is sound
+	for _, n := range in.running() {
+		dirs, _ := filepath.Glob(in.replicaDir(n.ID, "verify", "*")) // the pattern is sound
 		kept := func(dir string) bool {
-			return wanted[dir] || recovered && n.Logged(dir+" ", "this broker is no replica") > 0
+			return wanted[dir] || in.recovered && n.Logged(dir+" ", "this broker is no replica") > 0
 		}
 		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
 			return fmt.Errorf("these are no replicas, and stay on the disk: %v", dirs)
 		}
 	}
 	return nil
-}
-
-func (c *chaos) replicaDir(node int, topic string, partition any) string {
-	return filepath.Join(c.cluster.Node(node).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%v", topic, partition))
 }
 
 // sameBytes: the replicas of a partition hold the same batches below its high watermark. Where a bit was changed, leader epochs do not count: no

@@ -2,44 +2,46 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
+// striker has the beginning and the end of each kind of fault.
+type striker struct {
+	*cluster
+	damage damage
+	topics []string // that keep every record
+
+	upgraded  map[int]bool   // nodes that run this build, in a cluster that the earlier one has founded
+	rotten    []string       // folders of replicas in which a bit was changed
+	moving    kadm.TopicsSet // partitions that were told to move
+	recovered bool           // the cluster has gone on without most of its voters
+}
+
 // slow is how late bytes are between a node and the others.
 const slow = 200 * time.Millisecond
 
-// struck are the nodes that a step is about.
-func (c *chaos) struck(s step) []*harness.Node {
-	switch kinds[s.kind].whom {
-	case allNodes:
-		return c.cluster.Nodes
-	case theOthers:
-		return slices.Delete(slices.Clone(c.cluster.Nodes), s.node-1, s.node)
-	}
-	return []*harness.Node{c.cluster.Node(s.node)}
-}
-
-func (c *chaos) kill(s step) {
-	for _, n := range c.struck(s) {
+func (x *striker) kill(s step) {
+	for _, n := range x.struck(s) {
 		n.Kill()
 	}
 }
 
-func (c *chaos) start(s step) {
-	for _, n := range c.struck(s) {
+func (x *striker) start(s step) {
+	for _, n := range x.struck(s) {
 		n.Start()
 	}
 }
 
 // allButOne has all lose power, and starts the others again.
-func (c *chaos) allButOne(s step) {
-	for _, n := range c.cluster.Nodes {
+func (x *striker) allButOne(s step) {
+	for _, n := range x.Nodes {
 		n.Kill()
 	}
-	for _, n := range c.cluster.Nodes {
+	for _, n := range x.Nodes {
 		if n.ID != s.node {
 			n.Start()
 		}
@@ -47,78 +49,75 @@ func (c *chaos) allButOne(s step) {
 }
 
 // replaceOne has a node that was cut off lose power. It is back when the others have gone on without it.
-func (c *chaos) replaceOne(s step) {
-	n := c.cluster.Node(s.node)
-	n.Kill()
-	c.heal(s)
+func (x *striker) replaceOne(s step) {
+	x.kill(s)
+	x.startLate(s)
+}
+
+func (x *striker) startLate(s step) {
+	x.heal(s)
 	time.Sleep(3 * time.Second)
-	n.Start()
+	x.start(s)
 }
 
 // exchange starts a node with the other build.
-func (c *chaos) exchange(s step) {
-	n := c.cluster.Node(s.node)
-	to := harness.StruckBinary(&c.stage)
-	if c.upgraded[s.node] {
-		to, _ = harness.Earlier(&c.stage)
+func (x *striker) exchange(s step) {
+	n := x.Node(s.node)
+	to := harness.StruckBinary(x.t)
+	if x.upgraded[s.node] {
+		to, _ = harness.Earlier(x.t)
 	}
-	c.upgraded[s.node] = !c.upgraded[s.node]
+	x.upgraded[s.node] = !x.upgraded[s.node]
 	n.Use(to)
 	n.Start()
 }
 
-func (c *chaos) stop(s step)   { c.cluster.Node(s.node).Stop() }
-func (c *chaos) freeze(s step) { c.cluster.Node(s.node).Pause() }
-func (c *chaos) thaw(s step)   { c.cluster.Node(s.node).Resume() }
-func (c *chaos) heal(step)     { c.cluster.Net.Heal() }
+func (x *striker) stop(s step)   { x.Node(s.node).Stop() }
+func (x *striker) freeze(s step) { x.Node(s.node).Pause() }
+func (x *striker) thaw(s step)   { x.Node(s.node).Resume() }
+func (x *striker) heal(step)     { x.Net.Heal() }
 
 // order returns a fault that happens inside the broker.
-func order(text string) func(*chaos, step) {
-	return func(c *chaos, s step) {
-		for _, n := range c.struck(s) {
+func order(text string) func(*striker, step) {
+	return func(x *striker, s step) {
+		for _, n := range x.struck(s) {
 			n.Strike(text)
 		}
 	}
 }
 
 // mend gives the node a sound disk. It may have ended meanwhile, and is started again in any case, as an operator would.
-func (c *chaos) mend(s step) {
-	n := c.cluster.Node(s.node)
+func (x *striker) mend(s step) {
+	n := x.Node(s.node)
 	n.Strike("")
 	n.Kill()
 	n.Start()
 }
 
-func (c *chaos) others(s step) (names []string) {
-	for _, n := range c.cluster.Nodes {
-		if n.ID != s.node {
-			names = append(names, n.Name)
-		}
-	}
-	return names
+func (x *striker) cut(s step) {
+	x.deafen(s)
+	x.mute(s)
 }
 
-func (c *chaos) cut(s step) { c.cluster.Net.Isolate(fmt.Sprint(s.node), c.others(s)...) }
-
-func (c *chaos) deafen(s step) {
-	for _, other := range c.others(s) {
-		c.cluster.Net.Cut(other, fmt.Sprint(s.node))
+func (x *striker) deafen(s step) {
+	for _, other := range x.others(s.node) {
+		x.Net.Cut(other.Name, fmt.Sprint(s.node))
 	}
 }
 
-func (c *chaos) mute(s step) {
-	for _, other := range c.others(s) {
-		c.cluster.Net.Cut(fmt.Sprint(s.node), other)
+func (x *striker) mute(s step) {
+	for _, other := range x.others(s.node) {
+		x.Net.Cut(fmt.Sprint(s.node), other.Name)
 	}
 }
 
-func (c *chaos) bridge(s step) {
-	c.cluster.Net.Isolate(fmt.Sprint(s.node), fmt.Sprint(s.node%len(c.cluster.Nodes)+1))
+func (x *striker) bridge(s step) {
+	x.Net.Isolate(fmt.Sprint(s.node), x.next(s.node).Name)
 }
 
-func (c *chaos) delay(s step) {
-	for _, other := range c.others(s) {
-		c.cluster.Net.Delay(fmt.Sprint(s.node), other, slow)
-		c.cluster.Net.Delay(other, fmt.Sprint(s.node), slow)
+func (x *striker) delay(s step) {
+	for _, other := range x.others(s.node) {
+		x.Net.Delay(fmt.Sprint(s.node), other.Name, slow)
+		x.Net.Delay(other.Name, fmt.Sprint(s.node), slow)
 	}
 }

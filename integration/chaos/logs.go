@@ -14,24 +14,24 @@ import (
 )
 
 // compareLogs stops all nodes. They hold the same metadata log, as far as all had applied it, and the same state.
-func (c *chaos) compareLogs() {
+func (in *inspection) compareLogs() {
 	all := uint64(math.MaxUint64)
-	for _, n := range c.running() {
+	for _, n := range in.running() {
 		resp, err := http.Get("http://" + n.Admin + "/v1/status")
 		if err != nil {
-			c.stage.Fatal(err)
+			in.t.Fatal(err)
 		}
 		var s struct{ AppliedIndex uint64 }
 		err = json.NewDecoder(resp.Body).Decode(&s)
 		resp.Body.Close()
 		if err != nil {
-			c.stage.Fatal(err)
+			in.t.Fatal(err)
 		}
 		all = min(all, s.AppliedIndex)
 	}
 	log, same := map[uint64]string{}, 0
 	var dirs []string
-	for _, n := range c.running() {
+	for _, n := range in.running() {
 		n.Stop()
 		dir := filepath.Join(n.Property("log.dirs"), "raft")
 		dirs = append(dirs, dir)
@@ -48,14 +48,14 @@ func (c *chaos) compareLogs() {
 			}
 			return nil
 		}); err != nil {
-			c.stage.Errorf("node %d: %v", n.ID, err)
+			in.t.Errorf("node %d: %v", n.ID, err)
 		}
 	}
 	if same == 0 {
-		c.stage.Errorf("no two nodes have an entry of the metadata log that could be compared")
+		in.t.Errorf("no two nodes have an entry of the metadata log that could be compared")
 	}
 	if err := sameStates(dirs, raftmeta.Hashes); err != nil {
-		c.stage.Error(err)
+		in.t.Error(err)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -115,7 +116,7 @@ func playChance(ctx context.Context) (passed bool) {
 	if len(plan) == 0 {
 		refuse("no fault of this seed fits into %v: give it more time", *total)
 	}
-	return playPlan(ctx, plan, verify.Options{}, how, *pageFile)
+	return playPlan(ctx, plan, verify.Options{}, limits{}, how, *pageFile)
 }
 
 func playScenarios(ctx context.Context) (passed bool) {
@@ -137,10 +138,14 @@ func playScenarios(ctx context.Context) (passed bool) {
 		}
 	}
 	if len(names) == 1 {
-		return playScenario(ctx, names[0], *pageFile)
+		return playScenario(ctx, names[0], *pageFile) && playTests(ctx, names)
 	}
+	begun := time.Now()
 	var failed []string
 	for _, name := range names {
+		if scenarios[name] == nil {
+			continue
+		}
 		fmt.Printf("\n== %s\n", name)
 		passed := playScenario(ctx, name, strings.TrimSuffix(*pageFile, ".html")+"-"+name+".html")
 		if ctx.Err() != nil {
@@ -151,11 +156,14 @@ func playScenarios(ctx context.Context) (passed bool) {
 			failed = append(failed, name)
 		}
 	}
+	if !playTests(ctx, names) {
+		failed = append(failed, "the tests above")
+	}
 	if len(failed) > 0 {
 		fmt.Printf("\nFAILED: %s, of %d scenarios.\n", strings.Join(failed, ", "), len(names))
 		return false
 	}
-	fmt.Printf("\nPASSED: all %d scenarios.\n", len(names))
+	fmt.Printf("\nPASSED: all %d scenarios, in %v.\n", len(names), time.Since(begun).Round(time.Second))
 	return true
 }
 
@@ -166,24 +174,35 @@ func strikesKafka(name string) bool {
 	return plan != nil && !slices.ContainsFunc(plan(), func(s step) bool { return !isSignal(s.kind) })
 }
 
+// playScenario plays the plan of a scenario, if it has one.
 func playScenario(ctx context.Context, name, file string) (passed bool) {
-	plan, test := scenarios[name], staged[name]
-	if plan != nil && !playPlan(ctx, plan(), loads[name], "SCENARIO="+name, file) {
-		return false
-	}
-	return *kafka || test == "" || playTest(ctx, test)
+	plan := scenarios[name]
+	return plan == nil || playPlan(ctx, plan(), loads[name], limited[name], "SCENARIO="+name, file)
 }
 
-func playTest(ctx context.Context, path string) (passed bool) {
-	folder, test := filepath.Split(path)
-	cmd := exec.CommandContext(ctx, "go", "run", "./tools/gotest", "-count=1", "-timeout=30m", "-run=^"+test+"$", "./"+folder)
+// playTests runs the tests of some scenarios at full length, side by side.
+func playTests(ctx context.Context, names []string) (passed bool) {
+	folders, tests := map[string]bool{}, map[string]bool{}
+	for _, name := range names {
+		for _, path := range staged[name] {
+			folder, test := filepath.Split(path)
+			folders["./"+folder], tests[test] = true, true
+		}
+	}
+	if *kafka || len(tests) == 0 {
+		return true
+	}
+	chosen := slices.Sorted(maps.Keys(tests))
+	fmt.Printf("\n== %s\n", strings.Join(chosen, ", "))
+	args := []string{"run", "./tools/gotest", "-count=1", "-timeout=30m", "-parallel=3", "-run=^(" + strings.Join(chosen, "|") + ")$"}
+	cmd := exec.CommandContext(ctx, "go", append(args, slices.Sorted(maps.Keys(folders))...)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.Env = append(os.Environ(), "CI=true") // a test that is skipped fails, and says what it lacks
+	cmd.Env = append(os.Environ(), "BARNABAS_LONG=1", "CI=true") // a test that is skipped fails, and says what it lacks
 	return cmd.Run() == nil
 }
 
 // playPlan strikes one cluster, and tells the verdict. how are the words for make that choose this plan.
-func playPlan(ctx context.Context, plan []step, load verify.Options, how, file string) (passed bool) {
+func playPlan(ctx context.Context, plan []step, load verify.Options, within limits, how, file string) (passed bool) {
 	r := report{Again: fmt.Sprintf("make chaos SEED=%d %s RATE=%d", *seed, how, *rate), Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
 	if plant := os.Getenv("PLANT"); plant != "" {
 		r.Again += " PLANT=" + plant
@@ -192,7 +211,7 @@ func playPlan(ctx context.Context, plan []step, load verify.Options, how, file s
 		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
 	}
 	fmt.Println(r.Again) // also a run that comes to no verdict can be repeated
-	c := &chaos{kafka: *kafka, apart: true, random: rand.New(rand.NewPCG(*seed, 1)), screen: verify.NewScreen(os.Stdout)}
+	c := &chaos{cluster: cluster{kafka: *kafka}, limits: within, apart: true, screen: verify.NewScreen(os.Stdout)}
 	underWay.Store(c)
 	defer underWay.Store(nil)
 	load.Seed, load.Rate, load.Replicas, load.Patience = *seed, *rate, 3, harness.StartLimit

@@ -100,7 +100,7 @@ func TestFailureIsTold(t *testing.T) {
 		"node 3 has panicked": {Broken: []string{"node 3 has panicked"}, Verdict: verify.Verdict{Acked: 5, Groups: 3}},
 		"stands still: all":   {Verdict: verify.Verdict{Faults: []check.Fault{{Rule: "stands still", What: "all"}}}},
 	} {
-		c := &chaos{cluster: &harness.Cluster{Dir: "the-folder"}}
+		c := &chaos{cluster: cluster{Cluster: &harness.Cluster{Dir: "the-folder"}}}
 		c.stage.Cleanup(func() { c.stage.Log("the end of a log") })
 		c.stage.end()
 		r.tell(c)

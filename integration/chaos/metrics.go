@@ -21,7 +21,7 @@ var asker = http.Client{Timeout: 10 * time.Second}
 // metrics are those of a node that have no labels. A node that does not answer has none.
 type metrics map[string]float64
 
-func (c *chaos) metrics(n *harness.Node) metrics {
+func (c *cluster) metrics(n *harness.Node) metrics {
 	if c.kafka {
 		return nil
 	}
@@ -50,15 +50,15 @@ func noStorm(before, after metrics, between time.Duration) error {
 }
 
 // awaitRest (C15) returns when the nodes have come to rest. The clients have gone.
-func (c *chaos) awaitRest(topics kadm.TopicDetails) {
+func (in *inspection) awaitRest(topics kadm.TopicDetails) {
 	partitions := 0
 	topics.EachPartition(func(kadm.PartitionDetail) { partitions++ })
-	for _, n := range c.running() {
-		testtool.Eventually(&c.stage, harness.StartLimit, func() error {
+	for _, n := range in.running() {
+		testtool.Eventually(in.t, harness.StartLimit, func() error {
 			const between = 500 * time.Millisecond
-			before := c.metrics(n)
+			before := in.metrics(n)
 			time.Sleep(between)
-			if err := rests(before, c.metrics(n), between, partitions); err != nil {
+			if err := rests(before, in.metrics(n), between, partitions); err != nil {
 				return fmt.Errorf("node %d has no clients, and %w", n.ID, err)
 			}
 			return nil

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -64,18 +65,18 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 // `go test -run` passes when it finds nothing.
 func TestEachScenarioIsThere(t *testing.T) {
 	for i := 1; i <= 32; i++ {
-		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && staged[name] == "" {
+		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && staged[name] == nil {
 			t.Errorf("%s has neither a plan nor a test", name)
 		}
 	}
-	for name, path := range staged {
+	for _, path := range slices.Concat(slices.Collect(maps.Values(staged))...) {
 		folder, test := filepath.Split(path)
 		files, _ := filepath.Glob(filepath.Join(testtool.Root(t), folder, "*_test.go"))
 		if !slices.ContainsFunc(files, func(file string) bool {
 			text, _ := os.ReadFile(file)
 			return strings.Contains(string(text), "func "+test+"(")
 		}) {
-			t.Errorf("%s: there is no %s", name, path)
+			t.Errorf("there is no %s", path)
 		}
 	}
 }

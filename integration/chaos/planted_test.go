@@ -16,6 +16,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
@@ -97,13 +98,34 @@ func TestStormsAndLeaksAreFound(t *testing.T) {
 	}
 }
 
+func TestWhoIsNotReplacedIsFound(t *testing.T) {
+	const struck = 1
+	for _, c := range []struct {
+		controller, leader int32
+		isr                []int32
+		want               string
+	}{
+		{2, 3, []int32{2, 3}, "<nil>"},
+		{2, -1, []int32{struck}, "<nil>"},
+		{struck, 3, []int32{2, 3}, "no other node leads the quorum"},
+		{-1, 3, []int32{2, 3}, "no other node leads the quorum"},
+		{2, struck, []int32{struck, 2}, "no other node leads t-0"},
+		{2, -1, []int32{2}, "no other node leads t-0"},
+	} {
+		topic := kmsg.MetadataResponseTopic{Topic: new("t"), Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: c.leader, ISR: c.isr}}}
+		if got := replaced(struck, &kmsg.MetadataResponse{ControllerID: c.controller, Topics: []kmsg.MetadataResponseTopic{topic}}); fmt.Sprint(got) != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
+
 func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
-	c := &chaos{cluster: harness.Start(t, harness.Options{})}
+	c := inspection{cluster: &cluster{Cluster: harness.Start(t, harness.Options{}), t: &stage{}}}
 	if err := os.MkdirAll(c.replicaDir(1, "verify-1-gone", 0), 0o755); err != nil || c.nothingLeftOver(nil) == nil {
 		t.Errorf("the folder of a deleted topic is taken: %v", err)
 	}
 	c.nobodyEnded()
-	n := c.cluster.Node(1)
+	n := c.Node(1)
 	for _, name := range []string{"barnabas_raft_term", "go_goroutines", "process_open_fds", "process_cpu_seconds_total"} {
 		if _, told := c.metrics(n)[name]; !told {
 			t.Errorf("%s is judged, and no node tells it", name)

@@ -34,8 +34,10 @@ type report struct {
 
 // tell adds what a run has seen.
 func (r *report) tell(c *chaos) {
-	r.Events, r.Samples, r.Logs = c.events, c.samples, c.stage.epilogue
-	if r.Failed() && c.cluster != nil {
+	if r.Logs = c.stage.epilogue; c.watcher != nil {
+		r.Events, r.Samples = c.watcher.events, c.watcher.samples
+	}
+	if r.Failed() && c.cluster.Cluster != nil {
 		r.Kept = c.cluster.Dir
 	}
 }

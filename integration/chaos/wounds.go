@@ -3,15 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/barnabas-mq/barnabas/cli/verify"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -21,29 +20,29 @@ import (
 // What happens to the disk of a node that does not run. It is promised that one disk may be damaged, not two.
 
 // wipe has a node lose its disk. The others have a copy of everything then.
-func (c *chaos) wipe(s step) {
-	c.awaitCopies()
-	c.cluster.Node(s.node).Kill()
+func (x *striker) wipe(s step) {
+	x.awaitCopies()
+	x.Node(s.node).Kill()
 }
 
 // replace starts the node with an empty disk. The next one may be lost when it votes.
-func (c *chaos) replace(s step) {
-	n := c.cluster.Node(s.node)
+func (x *striker) replace(s step) {
+	n := x.Node(s.node)
 	n.Replace()
 	n.Start()
-	c.awaitCopies()
+	x.awaitCopies()
 }
 
 // awaitCopies returns when any one disk may be lost.
-func (c *chaos) awaitCopies() {
-	for _, n := range c.running() {
+func (x *striker) awaitCopies() {
+	for _, n := range x.running() {
 		n.AwaitVoters(3)
 	}
-	for _, dir := range c.rotten {
-		testtool.Eventually(&c.stage, harness.StartLimit, func() error { return repaired(dir) })
+	for _, dir := range x.rotten {
+		testtool.Eventually(x.t, harness.StartLimit, func() error { return repaired(dir) })
 	}
-	admin := kadm.NewClient(c.client)
-	testtool.Eventually(&c.stage, harness.StartLimit, func() error {
+	admin := kadm.NewClient(x.client)
+	testtool.Eventually(x.t, harness.StartLimit, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		all, err := admin.ListTopicsWithInternal(ctx)
@@ -74,116 +73,100 @@ func repaired(dir string) error {
 }
 
 // rot changes one bit of one record. The node's next scrub is due: else changed bits would gather until no copy is whole.
-func (c *chaos) rot(s step) {
-	n := c.cluster.Node(s.node)
+func (x *striker) rot(s step) {
+	n := x.Node(s.node)
 	n.Kill()
 	if err := os.RemoveAll(filepath.Join(n.Property("log.dirs"), "raft", "scrubbed")); err != nil {
-		c.stage.Fatal(err)
+		x.t.Fatal(err)
 	}
-	segment := c.pick(c.segments(n))
-	c.rotten = append(c.rotten, filepath.Dir(segment))
-	c.flip(segment)
+	segment := x.damage.pick(x.segments(n))
+	x.rotten = append(x.rotten, filepath.Dir(segment))
+	x.damage.flip(segment)
 }
 
 // rotMetadata changes one bit of the metadata log, of a snapshot, or of the vote.
-func (c *chaos) rotMetadata(s step) {
-	c.wipe(s)
-	dir := filepath.Join(c.cluster.Node(s.node).Property("log.dirs"), "raft")
+func (x *striker) rotMetadata(s step) {
+	x.wipe(s)
+	dir := filepath.Join(x.Node(s.node).Property("log.dirs"), "raft")
 	var files []string
 	for _, pattern := range []string{"wal/*.wal", "snapshots/*.snap", "vote"} {
 		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is sound
 		files = append(files, found...)
 	}
-	c.flip(c.pick(files))
+	x.damage.flip(x.damage.pick(files))
 }
 
-// tear cuts up to 4,095 bytes off the newest segment of a log.
-func (c *chaos) tear(s step) {
-	c.wipe(s)
-	all := c.segments(c.cluster.Node(s.node))
-	dir, newest := filepath.Dir(c.pick(all)), ""
+func (x *striker) tear(s step) {
+	x.wipe(s)
+	x.tearLog(x.Node(s.node))
+}
+
+// tearLog cuts the end off the newest segment of a log.
+func (x *striker) tearLog(n *harness.Node) {
+	all := x.segments(n)
+	dir, newest := filepath.Dir(x.damage.pick(all)), ""
 	for _, segment := range all {
 		if filepath.Dir(segment) == dir {
 			newest = segment
 		}
 	}
-	size := len(c.read(newest))
-	left := max(0, size-1-c.random.IntN(4095))
-	if err := os.Truncate(newest, int64(left)); err != nil {
-		c.stage.Fatal(err)
-	}
-	c.note("%d bytes are cut off %s", size-left, c.short(newest))
+	x.damage.tear(newest)
 }
 
 // startAndMend starts a damaged node. It needs both others to learn what it has lost, so no fault comes before it is ready.
-func (c *chaos) startAndMend(s step) {
-	n := c.cluster.Node(s.node)
-	n.Start()
-	testtool.Eventually(&c.stage, harness.StartLimit, func() error {
-		c.nobodyEnded()
-		resp, err := asker.Get("http://" + n.Admin + "/readyz?insync")
-		if err != nil {
-			return err
+func (x *striker) startAndMend(s step) {
+	x.start(s)
+	x.awaitReady(x.Node(s.node))
+}
+
+// strand cuts a node off when the others have a copy of everything.
+func (x *striker) strand(s step) {
+	x.awaitCopies()
+	x.cut(s)
+}
+
+// replaceTorn is replaceOne for a node whose power cut tears a log.
+func (x *striker) replaceTorn(s step) {
+	x.kill(s)
+	x.tearLog(x.Node(s.node))
+	x.startLate(s)
+	x.awaitReady(x.Node(s.node))
+}
+
+// crown leaves the others no choice but to let a node lead the quorum and its partitions. The one that stops first misses entries of the metadata
+// log, and is back first.
+func (x *striker) crown(s step) {
+	for _, n := range x.Nodes {
+		x.awaitReady(n)
+	}
+	others := x.others(s.node)
+	if others[0].ID == harness.Controller(x.t, x.Brokers()) {
+		slices.Reverse(others)
+	}
+	others[0].Stop()
+	others[1].Stop()
+	others[0].Start()
+	testtool.Eventually(x.t, harness.StartLimit, func() error {
+		m, err := x.metadataAt(others[0], x.topics...)
+		if err == nil && int(m.ControllerID) != s.node {
+			err = fmt.Errorf("node %d leads the quorum, not node %d", m.ControllerID, s.node)
 		}
-		defer resp.Body.Close()
-		if why, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("node %d is not ready: %s", n.ID, why)
-		}
-		return nil
+		return err
 	})
+	others[1].Start()
+}
+
+// readAll reads the topics that keep every record. A client does not get past a damaged batch.
+func (x *striker) readAll(step) {
+	for _, topic := range x.topics {
+		if _, err := verify.Read(context.Background(), topic, harness.StartLimit, harness.ClientOptions(x.Brokers())...); err != nil {
+			x.t.Fatal(err)
+		}
+	}
 }
 
 // segments are those of the load's topics, in order.
-func (c *chaos) segments(n *harness.Node) []string {
-	files, _ := filepath.Glob(filepath.Join(c.replicaDir(n.ID, "verify", "*"), "*.log")) // the pattern is sound
+func (x *striker) segments(n *harness.Node) []string {
+	files, _ := filepath.Glob(filepath.Join(x.replicaDir(n.ID, "verify", "*"), "*.log")) // the pattern is sound
 	return files
 }
-
-// pick chooses a file that is not empty, if there is one.
-func (c *chaos) pick(files []string) string {
-	if len(files) == 0 {
-		c.stage.Fatal("the node has no file to damage")
-	}
-	order := c.random.Perm(len(files))
-	for _, i := range order {
-		if info, err := os.Stat(files[i]); err == nil && info.Size() > 0 {
-			return files[i]
-		}
-	}
-	return files[order[0]]
-}
-
-// flip changes a bit of a file, but not of the zeros that it is filled with ahead.
-func (c *chaos) flip(name string) {
-	content := c.read(name)
-	var used []int
-	zeros := 0
-	for at, b := range content {
-		if zeros++; b != 0 {
-			zeros = 0
-		}
-		if zeros <= 8 { // as in a number
-			used = append(used, at)
-		}
-	}
-	if len(used) == 0 {
-		c.note("no bit changed: %s is empty", c.short(name))
-		return
-	}
-	at := used[c.random.IntN(len(used))]
-	content[at] ^= 1 << c.random.IntN(8)
-	if err := os.WriteFile(name, content, 0o644); err != nil {
-		c.stage.Fatal(err)
-	}
-	c.note("a bit of byte %d of %s is changed", at, c.short(name))
-}
-
-func (c *chaos) read(name string) []byte {
-	content, err := os.ReadFile(name)
-	if err != nil {
-		c.stage.Fatal(err)
-	}
-	return content
-}
-
-func (c *chaos) short(name string) string { return strings.TrimPrefix(name, c.cluster.Dir) }

@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// cluster is the one that is struck, with what can be asked of it.
+type cluster struct {
+	*harness.Cluster
+	t       testing.TB
+	client  *kgo.Client
+	kafka   bool // it is Apache Kafka, in place of barnabas
+	earlier bool // the earlier build has founded it
+}
+
+// found starts the cluster that a plan needs. apart: this program hears a Ctrl-C, and the nodes do not.
+func (c *cluster) found(plan []step, apart bool) {
+	o := harness.Options{Nodes: 3, Proxied: true, Struck: true, Kafka44: c.kafka, Properties: map[string]string{"min.insync.replicas": "2",
+		// What takes days elsewhere happens between two faults: new segments, compactions, snapshots.
+		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}}
+	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].machines }) {
+		o.Nodes, o.Joined, o.Proxied = mostNodes, true, false
+		o.Properties["barnabas.voter.replace.after"] = "10s"
+	}
+	c.Cluster = harness.Prepare(c.t, o)
+	c.Apart = apart
+	if c.earlier = slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].earlier }); c.earlier {
+		earlier, _ := harness.Earlier(c.t)
+		for _, n := range c.Nodes {
+			n.Use(earlier)
+		}
+	}
+	for _, n := range c.Nodes {
+		if !slices.ContainsFunc(plan, func(s step) bool { return s.kind == "join" && s.node == n.ID }) {
+			n.Start()
+		}
+		if o.Joined && n.ID == 1 {
+			n.Init()
+		}
+	}
+	c.AwaitServing()
+	if !c.kafka {
+		c.Node(1).AwaitVoters(3)
+	}
+	c.client = harness.Client(c.t, c.Brokers(), kgo.AlwaysRetryEOF())
+}
+
+// next is the node after one, in a circle.
+func (c *cluster) next(node int) *harness.Node { return c.Node(node%len(c.Nodes) + 1) }
+
+func (c *cluster) others(node int) []*harness.Node {
+	return slices.Delete(slices.Clone(c.Nodes), node-1, node)
+}
+
+// struck are the nodes that a step is about.
+func (c *cluster) struck(s step) []*harness.Node {
+	switch kinds[s.kind].whom {
+	case allNodes:
+		return c.Nodes
+	case theOthers:
+		return c.others(s.node)
+	}
+	return []*harness.Node{c.Node(s.node)}
+}
+
+func (c *cluster) running() []*harness.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return !n.Alive() })
+}
+
+func (c *cluster) replicaDir(node int, topic string, partition any) string {
+	return filepath.Join(c.Node(node).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%v", topic, partition))
+}
+
+// nobodyEnded ends the run when a node has ended by itself. The next fault might start it again, and hide that.
+func (c *cluster) nobodyEnded() {
+	for _, n := range c.Nodes {
+		if n.Ended() {
+			c.t.Fatalf("node %d has ended by itself:\n%s", n.ID, n.Log(5))
+		}
+	}
+}
+
+// silent stands for the answer of a node that gives none.
+const silent = 0
+
+// leaderAt is the Raft leader that a node names; less than 0: none.
+func (c *cluster) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
+	if c.kafka {
+		leader, _ := harness.QuorumLeader(ctx, node)
+		return int32(leader)
+	}
+	req := kmsg.NewPtrMetadataRequest() // the earlier build does not describe its quorum
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	resp, err := req.RequestWith(ctx, node)
+	if err != nil {
+		return silent
+	}
+	return resp.ControllerID
+}
+
+// metadataAt is what one node says of some topics.
+func (c *cluster) metadataAt(n *harness.Node, topics ...string) (*kmsg.MetadataResponse, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	return req.RequestWith(ctx, c.client.SeedBrokers()[n.ID-1])
+}
+
+// awaitReady returns when a node takes part in everything, and all its replicas are in sync.
+func (c *cluster) awaitReady(n *harness.Node) {
+	testtool.Eventually(c.t, harness.StartLimit, func() error {
+		c.nobodyEnded()
+		resp, err := asker.Get("http://" + n.Admin + "/readyz?insync")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if why, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("node %d is not ready: %s", n.ID, why)
+		}
+		return nil
+	})
+}
+
+// awaitMoves returns when each partition has been seen at rest. A busy machine may take its time, as long as partitions arrive.
+func (c *cluster) awaitMoves(moving kadm.TopicsSet) {
+	for len(moving) > 0 {
+		testtool.Eventually(c.t, harness.StartLimit, func() error {
+			left, err := kadm.NewClient(c.client).ListPartitionReassignments(context.Background(), moving)
+			if err != nil {
+				return err
+			}
+			before := moving
+			moving = nil
+			left.Each(func(r kadm.ListPartitionReassignmentsResponse) { moving.Add(r.Topic, r.Partition) })
+			if reflect.DeepEqual(moving, before) {
+				return fmt.Errorf("these still move: %v", moving)
+			}
+			return nil
+		})
+	}
+}

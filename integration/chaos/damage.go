@@ -1,0 +1,77 @@
+package main
+
+import (
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+)
+
+// damage changes files by chance, and tells how.
+type damage struct {
+	t      testing.TB
+	random *rand.Rand
+	screen *verify.Screen
+	root   string // is left out of names
+}
+
+// pick chooses a file that is not empty, if there is one.
+func (d *damage) pick(files []string) string {
+	if len(files) == 0 {
+		d.t.Fatal("the node has no file to damage")
+	}
+	order := d.random.Perm(len(files))
+	for _, i := range order {
+		if info, err := os.Stat(files[i]); err == nil && info.Size() > 0 {
+			return files[i]
+		}
+	}
+	return files[order[0]]
+}
+
+// flip changes a bit of a file, but not of the zeros that it is filled with ahead.
+func (d *damage) flip(name string) {
+	content := d.read(name)
+	var used []int
+	zeros := 0
+	for at, b := range content {
+		if zeros++; b != 0 {
+			zeros = 0
+		}
+		if zeros <= 8 { // as in a number
+			used = append(used, at)
+		}
+	}
+	if len(used) == 0 {
+		d.screen.Say("no bit changed: %s is empty", d.short(name))
+		return
+	}
+	at := used[d.random.IntN(len(used))]
+	content[at] ^= 1 << d.random.IntN(8)
+	if err := os.WriteFile(name, content, 0o644); err != nil {
+		d.t.Fatal(err)
+	}
+	d.screen.Say("a bit of byte %d of %s is changed", at, d.short(name))
+}
+
+// tear cuts up to 4,095 bytes off a file.
+func (d *damage) tear(name string) {
+	size := len(d.read(name))
+	left := max(0, size-1-d.random.IntN(4095))
+	if err := os.Truncate(name, int64(left)); err != nil {
+		d.t.Fatal(err)
+	}
+	d.screen.Say("%d bytes are cut off %s", size-left, d.short(name))
+}
+
+func (d *damage) read(name string) []byte {
+	content, err := os.ReadFile(name)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	return content
+}
+
+func (d *damage) short(name string) string { return strings.TrimPrefix(name, d.root) }

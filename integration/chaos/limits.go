@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+)
+
+// limits are judged in some scenarios. 0: not in this one.
+type limits struct {
+	rebalances int           // of any one group, from the first fault to the last
+	failOver   time.Duration // until others lead in the place of the struck node
+}
+
+// countRebalances waits until the groups have formed. judge counts what they have had since.
+func (c *chaos) countRebalances(ctx context.Context) (judge func()) {
+	c.load.AwaitProgress(ctx) // who stands still is found at the end
+	before := c.load.Numbers().Rebalances
+	return func() {
+		n := c.load.Numbers().Rebalances - before
+		c.screen.Say("no group had more than %d rebalances", n)
+		if n > c.limits.rebalances && !c.cluster.kafka {
+			c.stage.Errorf("a group had %d rebalances, and %d are allowed", n, c.limits.rebalances)
+		}
+	}
+}
+
+// timeFailOver returns when a struck node is replaced. Apache Kafka's time is only told: it waits for 9 s before it begins.
+func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
+	for {
+		m, err := c.cluster.metadataAt(c.cluster.next(s.node), c.load.Whole()...)
+		if err == nil {
+			err = replaced(int32(s.node), m)
+		}
+		took := time.Since(begun).Round(10 * time.Millisecond)
+		switch {
+		case err == nil:
+			c.screen.Say("others lead after %v", took)
+			return
+		case took > c.limits.failOver && !c.cluster.kafka || took > harness.StartLimit:
+			c.stage.Errorf("with %s, after %v: %v", s, took, err)
+			return
+		case !wait(ctx, 20*time.Millisecond):
+			return
+		}
+	}
+}
+
+// replaced: others lead the quorum and the partitions. A partition of which the node alone was in sync waits for it.
+func replaced(node int32, m *kmsg.MetadataResponse) error {
+	if m.ControllerID < 0 || m.ControllerID == node {
+		return errors.New("no other node leads the quorum")
+	}
+	for _, t := range m.Topics {
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+			return fmt.Errorf("%s: %w", *t.Topic, err)
+		}
+		for _, p := range t.Partitions {
+			if (p.Leader < 0 || p.Leader == node) && !slices.Equal(p.ISR, []int32{node}) {
+				return fmt.Errorf("no other node leads %s-%d", *t.Topic, p.Partition)
+			}
+		}
+	}
+	return nil
+}

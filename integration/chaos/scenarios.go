@@ -1,0 +1,160 @@
+package main
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cli/verify"
+)
+
+// scenarios are plans that test one thing each; the names are those of docs/RELIABILITY.md.
+var scenarios = map[string]func() []step{
+	"S01": func() (plan []step) { // each broker is restarted in turn
+		for i := range 15 {
+			plan = append(plan, step{kind: "restart", node: i%3 + 1, after: 3 * time.Second, lasts: time.Second})
+		}
+		return plan
+	},
+	"S02": func() []step { // the leader is killed, and the next one, ...
+		return append(repeat(step{kind: "kill", node: partitionLeader, after: 3 * time.Second, lasts: 3 * time.Second}, 5),
+			repeat(step{kind: "kill", node: leader, after: 3 * time.Second, lasts: 3 * time.Second}, 5)...)
+	},
+	"S03": func() []step { // while topics are made and deleted
+		return repeat(step{kind: "kill", node: leader, after: time.Second, lasts: 500 * time.Millisecond}, 20)
+	},
+	"S04": func() (plan []step) {
+		for i := range 6 {
+			plan = append(plan, step{kind: "late", node: i%3 + 1, after: 5 * time.Second, lasts: 10 * time.Second})
+		}
+		return plan
+	},
+	"S05": func() (plan []step) {
+		for i := range 9 {
+			plan = append(plan, step{kind: "kill", node: i%3 + 1, after: 3 * time.Second, lasts: time.Second})
+		}
+		return plan
+	},
+	"S06": func() []step {
+		return repeat(step{kind: "kill-all", after: 5 * time.Second, lasts: 100 * time.Millisecond}, 5)
+	},
+	"S07": func() (plan []step) { // one is restarted, and each of the others loses power as soon as it is back
+		for i := range 12 {
+			plan = append(plan, step{kind: "restart", node: i%3 + 1, after: 3 * time.Second, lasts: 100 * time.Millisecond},
+				step{kind: "kill", node: (i+1+i/3%2)%3 + 1, lasts: time.Second})
+		}
+		return plan
+	},
+	"S08": func() (plan []step) { // one dies, another as soon as it is back, and the first one again
+		for range 5 {
+			plan = append(plan, step{kind: "kill", node: 1, after: 3 * time.Second, lasts: time.Second}, step{kind: "kill", node: 2, lasts: time.Second},
+				step{kind: "kill", node: 1, lasts: time.Second})
+		}
+		return plan
+	},
+	"S09": func() []step {
+		return repeat(step{kind: "freeze", node: leader, after: 5 * time.Second, lasts: 20 * time.Second}, 3)
+	},
+	"S10": func() []step { // leaderships move while clients ask where partitions end, as always here
+		return repeat(step{kind: "restart", node: leader, after: 2 * time.Second, lasts: 100 * time.Millisecond}, 15)
+	},
+	"S11": func() (plan []step) {
+		for i := range 6 {
+			plan = append(plan, step{kind: "wipe", node: i%3 + 1, after: 5 * time.Second, lasts: time.Second})
+		}
+		return plan
+	},
+	"S12": func() (plan []step) {
+		for i := range 6 {
+			plan = append(plan, step{kind: "last", node: i%3 + 1, after: 5 * time.Second, lasts: 10 * time.Second})
+		}
+		return plan
+	},
+	"S13": func() []step {
+		return repeat(step{kind: "deaf", node: leader, after: 5 * time.Second, lasts: 15 * time.Second}, 4)
+	},
+	"S14": func() []step {
+		return repeat(step{kind: "bridge", node: leader, after: 5 * time.Second, lasts: 30 * time.Second}, 3)
+	},
+	"S27": func() []step { // for a minute
+		return repeat(step{kind: "kill", node: leader, after: 4500 * time.Millisecond, lasts: 500 * time.Millisecond}, 12)
+	},
+	"S28": func() (plan []step) { // while clients write the same znodes, also by multi, as always here
+		for i := range 12 {
+			plan = append(plan, step{kind: []string{"kill", "freeze", "cut"}[i%3], node: i % 4, after: 3 * time.Second, lasts: 4 * time.Second})
+		}
+		return plan
+	},
+	"S30": func() []step {
+		return append(repeat(step{kind: "full", node: leader, after: 5 * time.Second, lasts: 15 * time.Second}, 2),
+			step{kind: "full-two", node: 1, after: 5 * time.Second, lasts: 10 * time.Second}, step{kind: "full-two", node: leader, after: 5 * time.Second, lasts: 10 * time.Second})
+	},
+	"S31": func() (plan []step) {
+		for i := range 12 {
+			plan = append(plan, step{kind: []string{"rot", "forget", "torn"}[i%3], node: leader, after: 3 * time.Second, lasts: time.Second},
+				step{kind: "lead", node: sameNode, lasts: time.Second})
+		}
+		return plan
+	},
+	"upgrade": func() (plan []step) { // node by node to this build, and back
+		for i := range 6 {
+			plan = append(plan, step{kind: "upgrade", node: i%3 + 1, after: 8 * time.Second, lasts: 500 * time.Millisecond})
+		}
+		return plan
+	},
+	"S32": func() []step {
+		return append(repeat(step{kind: "ahead", node: leader, after: 5 * time.Second, lasts: 20 * time.Second}, 2),
+			repeat(step{kind: "behind", node: leader, after: 5 * time.Second, lasts: 20 * time.Second}, 2)...)
+	},
+	"add":     func() []step { return []step{{"join", 4, calm, time.Second}, {"join", 5, calm, time.Second}} },
+	"remove":  func() []step { return repeat(step{"remove", leader, calm, time.Second}, 2) },
+	"replace": func() []step { return repeat(step{"lose", leader, calm, time.Second}, 2) },
+	"move":    func() []step { return repeat(step{"move", leader, calm, time.Second}, 3) },
+	"recover": func() []step { return repeat(step{"recover", leader, calm, calm}, 1) },
+}
+
+// loads are those of the scenarios that need another than the usual one.
+var loads = map[string]verify.Options{
+	"S01": {NoMoves: true}, // consumers by ZooKeeper rebalance at each
+	"S03": {Topics: 20},
+}
+
+// limited are the scenarios that have limits.
+var limited = map[string]limits{"S01": {rebalances: 5}, "S02": {failOver: 10 * time.Second}, "S13": {failOver: 10 * time.Second}}
+
+// staged are the scenarios, and the parts of scenarios, that tests have. They need clients that do something wrong, or a fault at one moment.
+var staged = map[string][]string{
+	"S07": {"partition/TestRestartedFollowerKeepsWhatWasAcked"},
+	"S08": {"partition/replication/TestCut"},
+	"S11": {"integration/TestEmptiedVoter"},
+	"S12": {"integration/TestEligibleReplicaLeads"},
+	"S15": {"integration/TestLostAnswers"},
+	"S16": {"integration/TestLostAnswers"},
+	"S17": {"partition/log/TestUnknownProducerBeginsAnywhere"},
+	"S18": {"integration/TestCopiersUnderFaults"},
+	"S19": {"integration/TestZombieCopier"},
+	"S20": {"integration/TestLateProduce", "integration/TestLateEndAtAThawedCoordinator"},
+	"S21": {"integration/TestOutcomesOverKilledLeaders"},
+	"S22": {"integration/TestCoordinatorLost", "integration/TestClassicGroupLosesItsCoordinator"},
+	"S23": {"integration/TestZombieCommit"},
+	"S24": {"integration/TestCommitsOverLostReplies"},
+	"S25": {"integration/TestOldMemberKilledAndBack"},
+	"S26": {"integration/TestOldMembersCutOff"},
+	"S27": {"integration/TestSessionsOverKilledLeaders"},
+	"S28": {"zkcompat/TestPromisesWithUnknownOutcomes"},
+	"S29": {"integration/TestSessionsOverAKilledInstall", "raftmeta/TestKillAtEveryStepOfInstall"},
+	"S32": {"partition/TestJumpsOfTheClock"},
+}
+
+func scenarioNames() []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(scenarios)), maps.Keys(staged))
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func repeat(s step, n int) (plan []step) {
+	for range n {
+		plan = append(plan, s)
+	}
+	return plan
+}
