@@ -91,7 +91,7 @@ var scenarios = map[string]func() []step{
 	},
 	"S31": func() (plan []step) {
 		for i := range 12 {
-			plan = append(plan, step{kind: []string{"rot", "forget", "torn"}[i%3], node: leader, after: 3 * time.Second, lasts: time.Second},
+			plan = append(plan, step{kind: []string{"rot", "forget", "torn"}[i%3], node: i/4 + 1, after: 3 * time.Second, lasts: time.Second},
 				step{kind: "lead", node: sameNode, lasts: time.Second})
 		}
 		return plan
@@ -115,7 +115,7 @@ var scenarios = map[string]func() []step{
 
 // loads are those of the scenarios that need another than the usual one.
 var loads = map[string]verify.Options{
-	"S01": {NoMoves: true}, // consumers by ZooKeeper rebalance at each
+	"S01": {NoMoves: true}, // a consumer by ZooKeeper hears of one when it connects again, and rebalances
 	"S03": {Topics: 20},
 }
 
