@@ -308,6 +308,7 @@ func (l *Log) resume(said []byte, now int64) bool {
 		return false
 	}
 	v.active.proven = provenFrom(v.active.size) // of what was appended since, only the headers were read
+	l.learnTail(v)
 	l.view.Store(v)
 	l.countSmall(v.sealed)
 	return true

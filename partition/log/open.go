@@ -122,6 +122,7 @@ func (o *opener) open() (err error) {
 		s.proven = provenFrom(s.size)
 	}
 	o.v.active.proven = provenFrom(o.v.active.size)
+	l.learnTail(&o.v)
 	l.view.Store(&o.v)
 	l.synced.Store(int64(o.v.end))
 	l.writer.recoveryPoint = o.v.end

@@ -68,7 +68,7 @@ type active struct {
 	aborted []aborted
 	// recent is what was appended last, the older chunk first; only a leader's.
 	recent [2]recent
-	// tail is the last batch that was added. It is the log's if it ends where the log does.
+	// tail is the last batch that was added, or that learnTail has read. It is the log's if it ends where the log does.
 	tail Tail
 	maxTimestamp
 	firstTS int64 // largest timestamp of the first batch, for the roll by age; NoTimestamp before the first

@@ -12,15 +12,27 @@ type Tail struct {
 	Sum uint32
 }
 
-func tailOf(b record.Batch) Tail { return Tail{b.LastOffset() + 1, b.CRC()} }
+// tailOf is zero for a batch that compaction has rewritten: other replicas may have it with other bytes.
+func tailOf(b record.Batch) Tail {
+	if _, set := b.DeleteHorizon(); set || b.Count() <= int(b.LastOffsetDelta()) {
+		return Tail{}
+	}
+	return Tail{b.LastOffset() + 1, b.CRC()}
+}
 
-// Tail is zero if the last batch is gone, may be compacted, or cannot be read. Mostly it needs no disk.
+// Tail is zero if the last batch is gone, may be compacted, or could not be read. It needs no disk.
 func (l *Log) Tail() Tail {
-	v := l.view.Load()
-	if v.active.tail.End == v.end && v.end > max(v.start, l.ReplacedBy()) {
+	if v := l.view.Load(); v.active.tail.End == v.end && v.end > max(v.start, l.ReplacedBy()) {
 		return v.active.tail
 	}
-	return l.readTail(v.end)
+	return Tail{}
+}
+
+// learnTail reads the last batch of a view that is not published yet, unless it is known.
+func (l *Log) learnTail(v *view) {
+	if v.active.tail.End != v.end {
+		v.active.tail = l.readTail(v.end, func(f Fetch) ([]byte, error) { return l.readView(v, f) })
+	}
 }
 
 // Contradicts says that this log has a different batch in the place of another replica's tail. It is false if the batch here is gone, compacted or damaged.
@@ -28,17 +40,17 @@ func (l *Log) Contradicts(t Tail) bool {
 	if t.End == 0 || t == l.view.Load().active.tail {
 		return false
 	}
-	own := l.readTail(t.End) // what is remembered may be from a header that was not checked
+	own := l.readTail(t.End, l.Read) // what is remembered may be from a header that was not checked
 	return own.End > 0 && own != t
 }
 
-// readTail reads and checks the batch that has the record before end.
-func (l *Log) readTail(end id.Offset) Tail {
+// readTail reads and checks the batch that has the record before end. It is zero if a hole is there.
+func (l *Log) readTail(end id.Offset, read func(Fetch) ([]byte, error)) Tail {
 	if end <= l.ReplacedBy() {
 		return Tail{}
 	}
-	data, err := l.Read(Fetch{Offset: end - 1, UpTo: All, MinOneBatch: true})
-	if err != nil || len(data) == 0 || end <= l.ReplacedBy() { // asked again: a compaction may run
+	data, err := read(Fetch{Offset: end - 1, UpTo: All, MinOneBatch: true})
+	if err != nil || len(data) == 0 || record.Batch(data).BaseOffset() >= end || end <= l.ReplacedBy() { // asked again: a compaction may run
 		return Tail{}
 	}
 	return tailOf(data)

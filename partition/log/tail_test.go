@@ -7,29 +7,96 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// After a restart thousands of logs are compared at once. Those that are equal open no segment for it.
+// At a change of leaders thousands of logs are compared at once. Those that are equal open no segment for it, whatever happened to them last.
 func TestTailNeedsNoDisk(t *testing.T) {
-	for _, rolled := range []bool{false, true} {
-		disk := vfs.NewMem(nil)
-		l, _, err := openAgain(disk, "data/t-0", Config{})
-		must(t, err)
-		appendN(t, l, 3, 0)
-		want := tailOf(readAll(t, l)[0])
-		if rolled {
-			must(t, l.Roll(now))
-		}
-		closing := CloseAll(disk, "data")
+	stop := func(l *Log) {
+		closing := CloseAll(l.fs, "data")
 		must(t, closing.Close(l))
 		must(t, closing.End())
-		l, _, err = openAgain(vfs.WithFaults(disk, func(op vfs.Op) error {
-			if op.Kind == vfs.OpReadAt && filepath.Ext(op.Name) == logSuffix {
-				t.Errorf("%s is read", op.Name)
+	}
+	for name, how := range map[string]struct {
+		end     func(*Log) // nil: it stays open
+		unread  bool       // the start reads no segment either
+		cutBack bool
+	}{
+		"stopped":                     {end: stop, unread: true},
+		"stopped by an earlier build": {end: func(l *Log) { l.view.Load().active.tail = Tail{}; stop(l) }},
+		"closed alone":                {end: func(l *Log) { must(t, l.Close()) }},
+		"killed":                      {end: func(*Log) {}},
+		"cut":                         {cutBack: true},
+	} {
+		for _, rolled := range []bool{false, true} {
+			read := false
+			disk := vfs.WithFaults(vfs.NewMem(nil), func(op vfs.Op) error {
+				read = read || op.Kind == vfs.OpReadAt && filepath.Ext(op.Name) == logSuffix
+				return nil
+			})
+			l, _ := open(t, disk, Config{})
+			appendN(t, l, 3, 0)
+			want := tailOf(readAll(t, l)[0])
+			if rolled {
+				must(t, l.Roll(now))
 			}
-			return nil
-		}), "data/t-0", Config{})
-		must(t, err)
-		if got := l.Tail(); got != want || l.Contradicts(want) {
-			t.Errorf("the tail is %+v, want %+v", got, want)
+			var err error
+			if how.cutBack {
+				appendN(t, l, 1, 0)
+				_, err = l.TruncateTo(want.End)
+			} else {
+				how.end(l)
+				read = false
+				l, _, err = openAgain(disk, "data/t-0", Config{})
+			}
+			must(t, err)
+			read = read && how.unread
+			if got := l.Tail(); got != want || l.Contradicts(want) || read {
+				t.Errorf("%s, rolled %v: the tail is %+v, want %+v; a segment is read: %v", name, rolled, got, want, read)
+			}
+		}
+	}
+}
+
+// Compaction drops and rewrites batches above ReplacedBy too, when its memory ends within a segment. And a log may not know its ReplacedBy.
+// Still no replica contradicts another, wherever that one ends.
+func TestCompactionContradictsNobody(t *testing.T) {
+	for _, forgets := range []bool{false, true} {
+		for seed := range uint64(4) {
+			k := newKeyed(t, seed)
+			k.keys = 300
+			k.write(60)
+			k.endAll()
+			must(t, k.l.Roll(now))
+			written := readAll(t, k.l)
+			plain, _ := open(t, vfs.NewMem(nil), Config{})
+			for _, b := range written {
+				_, err := plain.AppendAsFollower(b, now)
+				must(t, err)
+			}
+			for range 6 {
+				r := k.rules()
+				if !forgets {
+					r.MemoryBytes = 1
+				}
+				_, err := k.l.Compact(t.Context(), r)
+				must(t, err)
+				if forgets {
+					must(t, k.l.Close())
+					must(t, vfs.WriteFileAtomic(k.fs, "data/t-0/"+compactedFile, []byte("damaged")))
+					k.l, _ = open(t, k.fs, k.cfg)
+				}
+				for _, b := range written {
+					if k.l.Contradicts(tailOf(b)) {
+						t.Fatalf("forgets %v, seed %d: the compacted log contradicts %+v; it is replaced by %d", forgets, seed, tailOf(b), k.l.ReplacedBy())
+					}
+				}
+				filled, _ := open(t, vfs.NewMem(nil), Config{})
+				for _, b := range readAll(t, k.l) {
+					_, err := filled.AppendAsFollower(b, now)
+					must(t, err)
+					if plain.Contradicts(filled.Tail()) {
+						t.Fatalf("forgets %v, seed %d: %+v of a log that is filled from the compacted one is contradicted", forgets, seed, filled.Tail())
+					}
+				}
+			}
 		}
 	}
 }

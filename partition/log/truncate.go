@@ -65,6 +65,7 @@ func (l *Log) cut(v *view, offset id.Offset) (id.Offset, error) {
 	next.active.recent = [2]recent{}
 	next.epochs = cutEpochs(v.epochs, next.end)
 	next.start = min(v.start, next.end) // lower only if the log start lay within a batch that goes
+	l.learnTail(&next)
 	recovery := min(l.writer.recoveryPoint, next.active.base)
 	if err := l.writeCheckpoint(checkpoint{start: next.start, recovery: recovery}); err != nil {
 		return 0, err
