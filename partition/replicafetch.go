@@ -271,6 +271,7 @@ func (f *replicaFetch) arrive(it *replicaItem, now time.Duration) {
 	if r == nil {
 		return
 	}
+	it.compareTail()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	it.err = r.electedLocked(ask.epoch)
@@ -296,6 +297,19 @@ func (f *replicaFetch) arrive(it *replicaItem, now time.Duration) {
 		r.s.lead.right.Fetched(from, f.stamp, f.stamped, now)
 	}
 	r.hearLocked(from.Broker, reach{ask.last, ask.offset})
+}
+
+// compareTail forgets a tail that the log does not contradict. So the disk is read for it once, and not under the replica's lock.
+func (it *replicaItem) compareTail() {
+	if it.ask.tail.End == 0 {
+		return
+	}
+	it.r.mu.Lock()
+	l, err := it.r.s.log, it.r.electedLocked(it.ask.epoch)
+	it.r.mu.Unlock()
+	if err == nil && !l.Contradicts(it.ask.tail) {
+		it.ask.tail = log.Tail{}
+	}
 }
 
 // skipsLocked says that a follower's log is empty, and begins above this one. It has no record that could tell where the two part. After an unclean

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -531,6 +532,39 @@ func TestChangedEpochHidesNoDivergence(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A follower comes back, and is behind. The leader reads that one's last batch once, and serves the partition meanwhile.
+func TestTailIsReadOnceAndHoldsNobodyUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{MinISR: 1})
+		c.createTopic("t", 1, []int32{1, 2})
+		b := c.leader("t", 0)
+		mustProduce(t, b, "t", 0, "a")
+		c.away(2)
+		r := b.m.find(id.TopicPartition{Topic: "t"})
+		l, err := r.leaderAt(-1)
+		must(t, err)
+		must(t, l.Roll(0))
+		mustProduce(t, b, "t", 0, "b")
+		synctest.Wait()
+		var reads atomic.Int32
+		count := func(op vfs.Op) error {
+			if op.Kind == vfs.OpReadAt && op.Name == "data/t-0/00000000000000000000.log" {
+				reads.Add(1)
+				_, _ = r.leaderAt(-1) // it would hang under the replica's lock
+			}
+			return nil
+		}
+		b.fault.Store(&count)
+		l.Contradicts(log.Tail{End: 1})
+		once := reads.Swap(0)
+		c.brokers[2].start()
+		c.waitISR("t", 0, 2)
+		if got := reads.Load(); got != once || once == 0 {
+			t.Errorf("%d reads, and one comparison takes %d", got, once)
+		}
+	})
 }
 
 // A bit changes in the sequence of a producer's last batch, of which the start after a kill reads only the header. The next batch is no repeat of that one.
