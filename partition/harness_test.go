@@ -121,12 +121,14 @@ func newClusterAt(t testing.TB, level uint32, n int, cfg Config) *cluster {
 // do applies one command everywhere and returns its result.
 func (c *cluster) do(cmd *statepb.Command) *statepb.Result { return c.doAfter(0, cmd) }
 
-// doAfter moves the cluster's clock too, by a minute at most.
-func (c *cluster) doAfter(step time.Duration, cmd *statepb.Command) *statepb.Result {
+// doAfter moves the cluster's clock too, by a minute at most. The commands are one entry, and the result is that of the first.
+func (c *cluster) doAfter(step time.Duration, cmds ...*statepb.Command) *statepb.Result {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cmd.Version, cmd.Level = state.CommandVersion, max(cmd.Level, state.MinLevel)
-	data, err := proto.Marshal(&statepb.Entry{WallMs: time.Now().UnixMilli(), ClockStepMs: uint64(step.Milliseconds()), Commands: []*statepb.Command{cmd}})
+	for _, cmd := range cmds {
+		cmd.Version, cmd.Level = state.CommandVersion, max(cmd.Level, state.MinLevel)
+	}
+	data, err := proto.Marshal(&statepb.Entry{WallMs: time.Now().UnixMilli(), ClockStepMs: uint64(step.Milliseconds()), Commands: cmds})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -134,7 +136,7 @@ func (c *cluster) doAfter(step time.Duration, cmd *statepb.Command) *statepb.Res
 	before := c.st.View()
 	a := c.st.Apply(c.index, 1, data)
 	if c.tells {
-		c.tell(cmd, before, a.View)
+		c.tell(cmds[0], before, a.View)
 	}
 	for _, b := range c.brokers {
 		if !b.up.Load() {
@@ -147,6 +149,19 @@ func (c *cluster) doAfter(step time.Duration, cmd *statepb.Command) *statepb.Res
 		b.apply(a)
 	}
 	return a.Settled[0].Result
+}
+
+// startAhead restarts a broker just after many others have registered in one entry. So its epoch is ahead of the log.
+func (b *broker) startAhead() {
+	b.c.t.Helper()
+	var many []*statepb.Command
+	for n := range int32(30) {
+		many = append(many, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+			DirectoryId: fmt.Sprint("other-", n), Nonce: "n", WantedId: 100 + n, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel}}})
+	}
+	b.stop()
+	b.c.doAfter(0, many...)
+	b.start()
 }
 
 // tell logs what a command did to partitions.

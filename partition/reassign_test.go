@@ -41,6 +41,19 @@ func (c *cluster) settle(topic string) {
 	})
 }
 
+// A broker whose epoch is ahead of the log deletes what has moved away, like any other.
+func TestEpochAheadOfTheLogKeepsNoLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{})
+		c.brokers[1].startAhead()
+		c.createTopic("t", 1, []int32{1})
+		mustProduce(t, c.leader("t", 0), "t", 0, "a")
+		c.reassign("t", 2)
+		c.settle("t")
+		eventually(t, "the log to be deleted", func() bool { return len(c.brokers[1].dirs()) == 0 })
+	})
+}
+
 // A partition moves to brokers that had nothing of it, while records are written. Those that it left delete their logs, and take it back later
 // like any other.
 func TestPartitionMoves(t *testing.T) {

@@ -356,10 +356,13 @@ func (m *Manager) deleteLeft() {
 	m.mu.Unlock()
 	self, epoch := m.deps.Self()
 	v := m.view()
+	if b, ok := v.Broker(self); !ok || epoch == 0 || b.Epoch < epoch {
+		return
+	}
 	used := map[*disk]bool{}
 	for _, r := range left {
 		row, ok := v.Partition(r.tp.Topic, r.tp.Partition)
-		if !ok || slices.Contains(row.Replicas, self) || epoch == 0 || v.Index() < id.Index(epoch) || r.disk.lost.Load() != nil {
+		if !ok || slices.Contains(row.Replicas, self) || r.disk.lost.Load() != nil {
 			continue
 		}
 		dir := filepath.Join(r.disk.path, dirName(r.tp))
@@ -595,7 +598,7 @@ func (m *Manager) brokersChanged(v *state.View) {
 		r.mu.Lock()
 		if r.s.role == leading {
 			for _, b := range r.s.lead.right.Waits() {
-				if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > id.BrokerEpoch(r.s.lead.since)) {
+				if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > r.s.lead.newest) {
 					r.s.lead.right.Gone(b)
 					r.s.hwWatch.wake()
 				}
@@ -696,14 +699,17 @@ func (r *replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 		return
 	}
 	now := r.m.deps.Clock.Boot()
-	from := lease.TakeoverFrom{Grace: row.GraceNeeded}
+	from, newest := lease.TakeoverFrom{Grace: row.GraceNeeded}, id.BrokerEpoch(0)
 	for _, b := range row.Replicas {
 		if b == self {
 			continue
 		}
 		from.Others = append(from.Others, b)
-		if other, ok := v.Broker(b); ok && other.Liveness == state.Live {
-			from.Live = append(from.Live, b)
+		if other, ok := v.Broker(b); ok {
+			newest = max(newest, other.Epoch)
+			if other.Liveness == state.Live {
+				from.Live = append(from.Live, b)
+			}
 		}
 	}
 	r.mu.Lock()
@@ -711,7 +717,7 @@ func (r *replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.s.role, r.s.epoch, r.s.rowEpoch = leading, row.LeaderEpoch, row.Epoch
 	r.m.counts.isrChanged(r.s.isr, row.ISR)
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = self, row.ISR, row.Eligible, row.Replicas
-	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), tookStart: r.s.log.LogStart(), right: lease.NewLeading(&r.s.followed, from, now), since: v.Index()}
+	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), tookStart: r.s.log.LogStart(), right: lease.NewLeading(&r.s.followed, from, now), newest: newest}
 	if r.s.startAgreed < r.s.lead.tookStart {
 		r.s.lead.start = r.s.lead.tookStart // the last leader's deletion may not have reached all: this one ends it
 	}

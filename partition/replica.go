@@ -96,11 +96,11 @@ type replicaState struct {
 
 // leadState is what only a leader has.
 type leadState struct {
-	since      id.Index  // of the view that made this replica leader
-	epochStart id.Offset // log end at the takeover: the high watermark is not shown below it
-	tookStart  id.Offset // log start at the takeover: nothing is shown before it is agreed
-	start      id.Offset // where the log is to begin, once the whole ISR does (retention.go)
-	why        string    // what is below is to go
+	newest     id.BrokerEpoch // of the other replicas' brokers at the takeover: one above it has registered since
+	epochStart id.Offset      // log end at the takeover: the high watermark is not shown below it
+	tookStart  id.Offset      // log start at the takeover: nothing is shown before it is agreed
+	start      id.Offset      // where the log is to begin, once the whole ISR does (retention.go)
+	why        string         // what is below is to go
 	followers  map[id.BrokerID]*replication.Follower
 	pending    *isrChange
 	right      *lease.Leading

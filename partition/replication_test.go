@@ -402,6 +402,32 @@ func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
 	mustProduce(t, c.leader("t", 0), "t", 0, "b")
 }
 
+// Only a registration after the takeover proves that the old leader is gone. An epoch that is ahead of the log does not.
+func TestEpochAheadOfTheLogEndsNoWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, Config{MinISR: 1})
+		old, next := c.brokers[1], c.brokers[2]
+		old.startAhead()
+		c.createTopic("t", 1, []int32{1, 2})
+		mustProduce(t, c.leader("t", 0), "t", 0, "a")
+		old.lag(true) // it goes on leading, by its lease
+		c.elect("t", 0, 2)
+		synctest.Wait()
+		c.fence(3, true)
+		synctest.Wait()
+		if waits := next.m.WaitsFor(); !slices.Equal(waits, []id.BrokerID{1}) {
+			t.Errorf("it waits for %v", waits)
+		}
+		old.cut.Store(next.id, true)
+		old.stop()
+		old.start()
+		synctest.Wait()
+		if waits := next.m.WaitsFor(); len(waits) != 0 {
+			t.Errorf("it still waits for %v", waits)
+		}
+	})
+}
+
 func TestIdempotentRetryAfterFailover(t *testing.T) {
 	synctest.Test(t, testIdempotentRetryAfterFailover)
 }

@@ -9,7 +9,7 @@ type BrokerID int32
 // NoBroker is the absence of a broker, for example of a partition leader.
 const NoBroker BrokerID = -1
 
-// BrokerEpoch names one incarnation of a broker: the Raft index of its registration, or a little more (KIP-380, KIP-903).
+// BrokerEpoch names one incarnation of a broker: the Raft index of its registration, or a little more (KIP-380, KIP-903). So it is never compared with an index.
 type BrokerEpoch uint64
 
 // LeaderEpoch counts the leaders of one partition, from 0 (KIP-101).
