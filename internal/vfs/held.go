@@ -13,14 +13,15 @@ import (
 // heldMost is how much of one file is held back: the system, too, writes by itself in the end.
 const heldMost = 8 << 20
 
-// tearEvery is one of how many writes tears its file without waiting for a sync.
+// tearEvery: one in so many writes tears its file without waiting for a sync.
 const tearEvery = 4
 
 // WithHeldWrites keeps what is written to files in memory until a sync of them ends. Killing the process is then what cutting the power is.
 // Once between two syncs a file is torn: it gets what CrashClone might leave of it at that moment. Sizes that were set are not held back.
 // For names there is WithNameJournal.
 //
-// Who gives up a lock is ending in good order, so all is written then. fsys is synced only for the time that it takes: the last bytes come after it.
+// Who gives up a lock is ending in good order, so all is written then.
+// fsys gets the bytes after its own sync, so that a kill during that sync finds the file torn. They outlive the process, not the machine.
 func WithHeldWrites(fsys FS, rng *rand.Rand) FS {
 	return &heldFS{FS: fsys, rng: rng, files: map[string]*heldBack{}}
 }
@@ -85,11 +86,21 @@ func (h *heldFS) open(name string, open func(string) (File, error), writes bool)
 }
 
 func (h *heldFS) Remove(name string) error {
-	err := h.FS.Remove(name)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.unnameLocked(name, func() error { return h.FS.Remove(name) })
+}
+
+// unnameLocked has do take a file's name away. Who has the file open keeps it.
+// A sync of the volume would not find it any more, and a power cut may bring it back. So it first gets what is due.
+func (h *heldFS) unnameLocked(name string, do func() error) error {
+	name = filepath.Clean(name)
+	err := h.withLocked(name, (*heldBack).endSync)
 	if err == nil {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		delete(h.files, filepath.Clean(name)) // who has it open keeps it
+		err = do()
+	}
+	if err == nil {
+		delete(h.files, name)
 	}
 	return err
 }
@@ -97,11 +108,10 @@ func (h *heldFS) Remove(name string) error {
 func (h *heldFS) Rename(oldname, newname string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.FS.Rename(oldname, newname); err != nil {
+	if err := h.unnameLocked(newname, func() error { return h.FS.Rename(oldname, newname) }); err != nil {
 		return err
 	}
 	from, to := filepath.Clean(oldname), filepath.Clean(newname)
-	delete(h.files, to)
 	if b, isFile := h.files[from]; isFile { // no need to look at all others, while everybody waits
 		delete(h.files, from)
 		h.files[to] = b
@@ -153,20 +163,31 @@ func (l heldLock) Close() error {
 func (h *heldFS) each(do func(*heldBack, File) error) (failed error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for name, b := range h.files {
-		b.mu.Lock()
-		if len(b.writes) > 0 {
-			f, err := h.FS.OpenRW(name)
-			if err == nil {
-				err = errors.Join(do(b, f), f.Close())
-			}
-			if !errors.Is(err, ErrNotExist) {
-				failed = errors.Join(failed, err)
-			}
-		}
-		b.mu.Unlock()
+	for name := range h.files {
+		failed = errors.Join(failed, h.withLocked(name, do))
 	}
 	return failed
+}
+
+// withLocked does something to a file, if writes of it are held back.
+func (h *heldFS) withLocked(name string, do func(*heldBack, File) error) error {
+	b := h.files[name]
+	if b == nil {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.writes) == 0 {
+		return nil
+	}
+	f, err := h.FS.OpenRW(name)
+	if errors.Is(err, ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(b, f), f.Close())
 }
 
 func (h *heldFS) Volume(dir string) (Volume, error) {

@@ -123,3 +123,31 @@ func TestKillInASyncTearsWrites(t *testing.T) {
 		t.Errorf("%d files are short, with %d holes and %d torn units", short, holes, torn)
 	}
 }
+
+// A power cut may bring such a file back. It has what was synced then.
+func TestSyncOfTheVolumeCoversAFileThatLosesItsName(t *testing.T) {
+	for how, lose := range map[string]func(FS) error{
+		"removed":  func(fsys FS) error { return fsys.Remove("x") },
+		"replaced": func(fsys FS) error { return fsys.Rename("y", "x") },
+	} {
+		want, disk := strings.Repeat("synced", pageSize), NewMem(nil)
+		write(t, disk, "y", "", true)
+		var fsys FS
+		fsys = WithHeldWrites(WithFaults(disk, func(op Op) error {
+			if op.Kind == OpSync {
+				return lose(fsys)
+			}
+			return nil
+		}), rand.New(rand.NewPCG(1, 0)))
+		write(t, fsys, "x", want, false)
+		f, err := disk.Open("x")
+		must(t, err)
+		v, err := OpenVolume(fsys, ".")
+		must(t, err)
+		must(t, v.Sync())
+		got := make([]byte, len(want))
+		if _, err := f.ReadAt(got, 0); err != nil || string(got) != want {
+			t.Errorf("a file that was %s during the sync lacks bytes: %v", how, err)
+		}
+	}
+}

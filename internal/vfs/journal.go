@@ -19,8 +19,10 @@ const JournalSuffix = ".journal"
 // WithNameJournal is the machine's file system, with a note in dir of each change of a name until it is synced. When the process is dead,
 // LoseNames undoes them. dir must be empty or missing, and on the same file system as the names.
 //
-// A note is written before its change, so a kill may come at any moment. Some changes count as synced though they are not: a move to another
-// directory with all before it, and those in a directory that is renamed or removed. So the paths in the notes stay true.
+// A note is written before its change, so a kill may come at any moment.
+//
+// The paths in the notes must stay true, so some changes count as synced though they are not. A move to another directory is synced at once,
+// with all changes before it. When a directory is renamed or removed, the changes in it are synced.
 func WithNameJournal(dir string) FS { return &journalFS{dir: dir} }
 
 type journalFS struct {

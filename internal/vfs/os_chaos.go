@@ -36,7 +36,7 @@ func below() FS {
 	})
 }
 
-// struck is a disk that obeys the orders, and that forgets what was not synced when the process is killed.
+// struck is a disk that obeys the orders, and that may lose what was not synced when the process is killed.
 func struck(FS) FS {
 	return WithFaults(held, func(op Op) error {
 		writes := op.Kind == OpCreate || op.Kind == OpWriteAt || op.Kind == OpTruncate || op.Kind == OpMkdirAll
