@@ -61,8 +61,9 @@ func TestSessionsOverAKilledInstall(t *testing.T) {
 		_, lived := z.stats("/held")["/held/during"]
 		during.vanish()
 		z.awaitGone("/held/during")
-		follower.Kill()
-		if within := newestSnapshot(t, follower, begunSnapshots) > begun && newestSnapshot(t, follower, wholeSnapshots) == had; !within || !lived {
+		within := newestSnapshot(t, follower, begunSnapshots) > begun && newestSnapshot(t, follower, wholeSnapshots) == had
+		follower.Kill() // which may take the begun file away
+		if !within || !lived {
 			return fmt.Errorf("killed within the install: %t; the session lived until then: %t", within, lived)
 		}
 		return nil
