@@ -47,7 +47,7 @@ func (in *inspection) compareNodes() {
 		testtool.Eventually(in.t, harness.StartLimit, func() error { return in.nothingLeftOver(topics) })
 		in.awaitRest(topics)
 	}
-	ends.Each(func(end kadm.ListedOffset) { // the files have only what was synced
+	ends.Each(func(end kadm.ListedOffset) { // the files have what was synced, and maybe a torn end
 		var replicas []string
 		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
 			replicas = append(replicas, in.replicaDir(int(broker), end.Topic, end.Partition))

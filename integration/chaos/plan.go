@@ -37,7 +37,7 @@ var kinds map[string]kind
 
 func init() { // not in the declaration: what strikes looks here too
 	kinds = map[string]kind{
-		"kill":     {what: "without power (SIGKILL; what was not synced is gone)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*striker).kill, end: (*striker).start},
+		"kill":     {what: "without power (SIGKILL; what was not synced may be gone)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*striker).kill, end: (*striker).start},
 		"kill-all": {what: "without power at once", least: 200 * time.Millisecond, most: 2 * time.Second, whom: allNodes, begin: (*striker).kill, end: (*striker).start},
 		"late":     {what: "is back later than the others, after all lost power at once", least: time.Second, most: 10 * time.Second, begin: (*striker).allButOne, end: (*striker).start},
 		"alone":    {what: "left alone by the others, which then go on without it", least: 2 * time.Second, most: 10 * time.Second, begin: (*striker).cut, end: (*striker).replaceOne},

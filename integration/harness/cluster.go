@@ -373,7 +373,7 @@ func (n *Node) Replace() {
 // Property returns a key of the node's properties file.
 func (n *Node) Property(key string) string { return n.keys[key] }
 
-// Kill ends the node with SIGKILL and returns when it is gone.
+// Kill ends the node with SIGKILL and returns when it is gone. With Options.Struck, names that were not synced may be gone too.
 func (n *Node) Kill() {
 	meant := n.meant
 	n.meant = false
@@ -381,7 +381,7 @@ func (n *Node) Kill() {
 	if n.cluster.Net != nil {
 		n.cluster.Net.Down(n.Name)
 	}
-	if meant { // else others may have worked on its directory since it ended
+	if meant { // after a Stop the test may have changed its files, and they stay so
 		n.loseNames()
 	}
 }
