@@ -104,7 +104,7 @@ func TestTwinPowerCut(t *testing.T) {
 // A vote does not stay in one copy. After a power cut and one changed byte, the older copy would count.
 func TestVoteIsSoonDurableTwice(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = vfs.WithHeldWrites(vfs.OS()) })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = vfs.WithHeldWrites(vfs.OS(), nil) })
 	n := c.leader()
 	f, err := vfs.OS().Open(filepath.Join(c.dirs[n.id], ballotFile)) // it has only what was synced
 	must(t, err)
@@ -120,7 +120,7 @@ func TestVoteIsSoonDurableTwice(t *testing.T) {
 func TestSegmentsOutliveAPowerCutAndAByte(t *testing.T) {
 	for _, at := range []int64{0, twinRoom} {
 		disk := vfs.NewMem(nil)
-		m := &walMeta{fs: vfs.WithHeldWrites(disk)}
+		m := &walMeta{fs: vfs.WithHeldWrites(disk, nil)}
 		st, err := m.Load(".")
 		must(t, err)
 		st.NextSegmentID = 7

@@ -17,7 +17,7 @@ const heldMost = 8 << 20
 const tearEvery = 4
 
 // WithHeldWrites keeps what is written to files in memory until a sync of them ends. Killing the process is then what cutting the power is.
-// Once between two syncs a file is torn: it gets what CrashClone might leave of it at that moment. Sizes that were set are not held back.
+// Once between two syncs a file is torn: it gets what CrashClone might leave of it at that moment. Without rng none is. Sizes that were set are not held back.
 // For names there is WithNameJournal.
 //
 // Who gives up a lock is ending in good order, so all is written then.
@@ -56,7 +56,9 @@ func (h *heldFS) of(name string) *heldBack {
 	defer h.mu.Unlock()
 	b := h.files[name]
 	if b == nil {
-		b = &heldBack{rng: rand.New(rand.NewPCG(h.rng.Uint64(), 0))}
+		if b = (&heldBack{}); h.rng != nil {
+			b.rng = rand.New(rand.NewPCG(h.rng.Uint64(), 0))
+		}
 		h.files[name] = b
 	}
 	return b
@@ -254,7 +256,7 @@ func (b *heldBack) drop(n int) {
 
 // tear gives the system what a power cut might leave of the writes. They stay held, and hide it from this process.
 func (b *heldBack) tear(f File) error {
-	if b.torn || len(b.writes) == 0 {
+	if b.rng == nil || b.torn || len(b.writes) == 0 {
 		return nil
 	}
 	b.torn = true
@@ -330,7 +332,7 @@ func (f *heldFile) WriteAt(p []byte, off int64) (int, error) {
 	var err error
 	if b.bytes += len(p); b.bytes > heldMost {
 		err = b.writeOut(f.File)
-	} else if b.rng.IntN(tearEvery) == 0 {
+	} else if b.rng != nil && b.rng.IntN(tearEvery) == 0 {
 		err = b.tear(f.File)
 	}
 	if err != nil {
