@@ -211,6 +211,20 @@ func (w *writer) finish(commit bool) {
 	}
 }
 
+// awaitMarker returns when the partition's leader has ended the first transaction. The coordinator answers before that.
+func (w *writer) awaitMarker() {
+	req := &kmsg.ListOffsetsRequest{Version: 2, ReplicaID: -1, IsolationLevel: 1,
+		Topics: []kmsg.ListOffsetsRequestTopic{{Topic: w.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}}}}
+	testtool.Eventually(w.conn.t, harness.StartLimit, func() error {
+		resp := kmsg.NewPtrListOffsetsResponse()
+		w.must(req, resp, func() int16 { return resp.Topics[0].Partitions[0].ErrorCode })
+		if stable := resp.Topics[0].Partitions[0].Offset; stable <= 0 {
+			return fmt.Errorf("the last stable offset is %d", stable)
+		}
+		return nil
+	})
+}
+
 // TestLateProduce holds a producer's record back in the network until its transaction was aborted, and lets it go then, or when the next one is open. The
 // record is refused, and readers go on.
 func TestLateProduce(t *testing.T) {
@@ -244,6 +258,7 @@ func TestLateProduce(t *testing.T) {
 			late := w.record("late")
 			network.post(late)
 			w.finish(false)
+			w.awaitMarker() // a record that comes before it is taken, and aborted
 			if test.within {
 				w.write("next")
 			}
