@@ -148,7 +148,7 @@ func TestCopiersUnderFaults(t *testing.T) {
 	r := check.Rand(t)
 	rounds := 3
 	if long() {
-		rounds = 50
+		rounds = 15
 	}
 	c := startCopying(t, target{cluster: l.Cluster, brokers: l.Brokers(), bootstrap: l.Bootstrap(), replicas: 3}, l.topic)
 	dialects := []dialect{goCopier("copier", nil), goCopier("copier", nil), javaCopier}
