@@ -125,7 +125,7 @@ func (h *transactionHandlers) transactAsCoordinator(ctx context.Context, name st
 	return h.transact(ctx, name, cmd)
 }
 
-// unlessCutOff returns a context that ends after outOfTouch, if this broker has no lease then. Another one is the coordinator by that time, if any can be.
+// unlessCutOff returns a context that ends after outOfTouch, if this broker has no lease then. By then the others have elected a new coordinator.
 func (h *transactionHandlers) unlessCutOff(ctx context.Context) (_ context.Context, done func()) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	patience, cancel := context.WithTimeout(ctx, outOfTouch)

@@ -65,7 +65,7 @@ type Run struct {
 	*load
 	kinds []kind // in the order of the verdict, which shows only its first faults
 
-	// Those of the kinds that are asked for more.
+	// These kinds are also needed by name.
 	records      *records
 	transactions *transactions
 	groups       *groups

@@ -19,7 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// cluster is the one that is struck, with what can be asked of it.
+// cluster is the nodes that are struck, and a client that asks how they are.
 type cluster struct {
 	*harness.Cluster
 	t       testing.TB

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// limits are judged in some scenarios. 0: not in this one.
+// limits are what a scenario allows. A limit of 0 is not judged.
 type limits struct {
 	rebalances int           // of any one group, from the first fault to the last
 	failOver   time.Duration // until others lead in the place of the struck node
@@ -32,7 +32,7 @@ func (c *chaos) countRebalances(ctx context.Context) (judge func()) {
 	}
 }
 
-// timeFailOver returns when a struck node is replaced. Apache Kafka's time is only told: it waits for 9 s before it begins.
+// timeFailOver returns when a struck node is replaced. Apache Kafka is not held to the limit: its brokers' sessions alone last 9 s.
 func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 	for {
 		m, err := c.cluster.metadataAt(c.cluster.next(s.node), c.load.Whole()...)
@@ -53,7 +53,7 @@ func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 	}
 }
 
-// replaced: others lead the quorum and the partitions. A partition of which the node alone was in sync waits for it.
+// replaced: others lead the quorum and the partitions. A partition is left out if that node is its whole ISR.
 func replaced(node int32, m *kmsg.MetadataResponse) error {
 	if m.ControllerID < 0 || m.ControllerID == node {
 		return errors.New("no other node leads the quorum")

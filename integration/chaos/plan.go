@@ -74,11 +74,11 @@ func init() { // not in the declaration: what strikes looks here too
 // mostNodes is the size of a cluster in which machines come and go.
 const mostNodes = 5
 
-// A step's node may be one that is known only when its time has come.
+// These stand for a node that is chosen when the step begins.
 const (
 	leader          = -iota // of the Raft quorum
 	partitionLeader         // of the first partition of the records
-	sameNode                // as of the step before
+	sameNode                // the one that the step before has struck
 )
 
 // step is one fault of a plan.

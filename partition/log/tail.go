@@ -40,7 +40,7 @@ func (l *Log) Contradicts(t Tail) bool {
 	if t.End == 0 || t == l.view.Load().active.tail {
 		return false
 	}
-	own := l.readTail(t.End, l.Read) // what is remembered may be from a header that was not checked
+	own := l.readTail(t.End, l.Read) // the remembered tail may come from an unchecked header
 	return own.End > 0 && own != t
 }
 
