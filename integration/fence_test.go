@@ -18,7 +18,7 @@ import (
 
 // TestFrozenOldMember has one of two consumers stand still until its session has expired and the other has taken over. When it wakes up,
 // its connections are there as before, and it does not know: it gets none of the records that came meanwhile, for they were cut off before
-// the partitions were given away; then it joins again. Nothing is read twice. Old consumers that set no client id give the group's; some
+// the partitions were given away; then it joins again. No record is read by both. Old consumers that set no client id give the group's; some
 // have one of their own, and with kafka-node and pykafka all have the same. Whoever else reads a partition on this machine under that client
 // id is not cut off; then nobody is.
 func TestFrozenOldMember(t *testing.T) {
@@ -105,18 +105,15 @@ func frozenOldMember(t *testing.T, to target, d dialect, topic, beside string, l
 	fill(t, to.brokers, topic, 2*perPartition, 3*perPartition)
 	until(func() error { return g.has(t, 2*perPartition, 3*perPartition, a, b) })
 	reads(3 * perPartition)
-	twice, seen := 0, map[spot]bool{}
-	for _, m := range g.members {
-		records, _ := m.received(t)
-		for _, r := range records {
-			if seen[r] && r.offset >= perPartition && (beside == "" || r.partition > 0) {
-				twice++
-			}
-			seen[r] = true
-		}
-	}
-	if twice > 0 && !lowers {
-		t.Errorf("%d records that came after the freeze were read twice", twice)
+	// One member may get a record twice. An old consumer rebalances several times after a new session, and each time it may
+	// commit while a record is on its way to the application.
+	ofA, _ := a.received(t)
+	ofB, _ := b.received(t)
+	both := slices.DeleteFunc(ofA, func(r spot) bool {
+		return r.offset < perPartition || beside != "" && r.partition == 0 || !slices.Contains(ofB, r)
+	})
+	if len(both) > 0 && !lowers {
+		t.Errorf("both members read %d records that came after the freeze: %v", len(both), both)
 	}
 	cut := 0
 	if to.cluster != nil {
