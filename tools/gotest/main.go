@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -87,7 +88,7 @@ func (r *report) take(e event) {
 	case "fail":
 		if e.Test != "" {
 			r.failed++
-			r.faults = append(r.faults, fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.output[k])))
+			r.faults = append(r.faults, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastWords(r.output[k])))
 		}
 		r.dump(k)
 	}
@@ -115,6 +116,24 @@ func reason(lines []string) string {
 		}
 	}
 	return "no reason given"
+}
+
+// ownLine matches the first line of what a test has said itself. The logs that the harness adds name other files.
+var ownLine = regexp.MustCompile(`^    \w+_test\.go:\d+: `)
+
+// lastWords returns the last lines that a failed test has said. go test does not tell which of them is the error.
+func lastWords(lines []string) string {
+	const most = 4
+	var own []string
+	for _, line := range lines {
+		if ownLine.MatchString(line) {
+			own = append(own, strings.TrimSpace(line))
+		}
+	}
+	if len(own) == 0 {
+		return reason(lines)
+	}
+	return strings.Join(own[max(0, len(own)-most):], "\n    ")
 }
 
 // close prints what is left (of a test that never ended) and the count, and tells whether a skip fails the run.

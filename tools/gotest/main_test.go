@@ -60,3 +60,18 @@ func TestStrictRunFailsOnASkip(t *testing.T) {
 		t.Error("a run without a skip fails under CI")
 	}
 }
+
+// CI keeps only the end of the output, so the error must be there.
+func TestErrorIsToldAmongOtherLines(t *testing.T) {
+	got := lastWords([]string{
+		"=== RUN   TestBad\n",
+		"    bad_test.go:1: begun\n",
+		"    bad_test.go:2: broken\n",
+		"        its second line\n",
+		"    bad_test.go:3: ended\n",
+		"    process.go:88: end of its log\n",
+	})
+	if want := "bad_test.go:1: begun\n    bad_test.go:2: broken\n    bad_test.go:3: ended"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
