@@ -118,7 +118,7 @@ func reason(lines []string) string {
 	return "no reason given"
 }
 
-// ownLine matches the first line of what a test has said itself. The logs that the harness adds name other files.
+// ownLine matches a message from a test's own file. The harness's messages name other files.
 var ownLine = regexp.MustCompile(`^    \w+_test\.go:\d+: `)
 
 // lastWords returns the last lines that a failed test has said. go test does not tell which of them is the error.

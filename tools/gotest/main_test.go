@@ -63,15 +63,21 @@ func TestStrictRunFailsOnASkip(t *testing.T) {
 
 // CI keeps only the end of the output, so the error must be there.
 func TestErrorIsToldAmongOtherLines(t *testing.T) {
-	got := lastWords([]string{
+	var out strings.Builder
+	r := newReport(&out)
+	for _, line := range []string{
 		"=== RUN   TestBad\n",
 		"    bad_test.go:1: begun\n",
 		"    bad_test.go:2: broken\n",
 		"        its second line\n",
 		"    bad_test.go:3: ended\n",
 		"    process.go:88: end of its log\n",
-	})
-	if want := "bad_test.go:1: begun\n    bad_test.go:2: broken\n    bad_test.go:3: ended"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	} {
+		r.take(event{Action: "output", Package: "p", Test: "TestBad", Output: line})
+	}
+	r.take(event{Action: "fail", Package: "p", Test: "TestBad"})
+	r.close(false)
+	if want := "failed: p TestBad: bad_test.go:1: begun\n    bad_test.go:2: broken\n    bad_test.go:3: ended\ntests:"; !strings.Contains(out.String(), want) {
+		t.Errorf("output lacks %q:\n%s", want, &out)
 	}
 }
