@@ -3,7 +3,9 @@ package partition
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -237,4 +239,116 @@ func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
 			t.Errorf("committed by one alone, and %v is eligible", row.Eligible)
 		}
 	})
+}
+
+// A follower that cannot write has lost nothing. So it leads when the last replica in sync is gone, unless its log is not what it seems to be.
+func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
+	littleFree := func(b *broker) { b.usable.Store(keptFree - 1) }
+	for name, it := range map[string]struct {
+		strike    func(*broker)
+		meanwhile func(*testing.T, *cluster)
+		start     id.Offset // of the next leader's log; -1: there is none
+	}{
+		"its disk is full": {func(b *broker) { b.fill(true) }, func(*testing.T, *cluster) {}, 0},
+		"its disk refuses records": {func(b *broker) {
+			refuses := func(op vfs.Op) error {
+				if op.Kind == vfs.OpWriteAt && strings.HasPrefix(op.Name, "data/t-0") {
+					return unix.EIO
+				}
+				return nil
+			}
+			b.fault.Store(&refuses)
+		}, func(*testing.T, *cluster) {}, 0},
+		"it deletes what the leader does": {littleFree, func(t *testing.T, c *cluster) { must(t, c.deleteBelow(5)) }, 5},
+		"it cannot delete": {littleFree, func(t *testing.T, c *cluster) {
+			c.brokers[2].fill(true)
+			_ = c.deleteBelow(5) // it waits for every live replica
+			c.wantStart(5)
+		}, -1},
+		"its log is damaged": {littleFree, func(t *testing.T, c *cluster) {
+			r := c.brokers[2].m.find(id.TopicPartition{Topic: "t"})
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.s.damagedAt = 3
+		}, -1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := tenRecords(t, Config{MinISR: 2})
+				c.away(3)
+				other := c.brokers[2]
+				it.strike(other)
+				time.Sleep(time.Second)
+				must(t, c.leader("t", 0).produce("t", 0, 1, time.Second, batchOf(t, "not committed")).Err)
+				c.waitISR("t", 0, 1)
+				it.meanwhile(t, c)
+				time.Sleep(2 * time.Second)
+				if c.away(1); it.start < 0 {
+					if row := c.row("t", 0); row.Leader != id.NoBroker {
+						t.Errorf("it leads: %+v", row)
+					}
+					return
+				}
+				if got, err := c.leader("t", 0).read("t", 0, it.start); err != nil || id.Offset(len(got)) != 10-it.start {
+					t.Errorf("it shows %v, %v", got, err)
+				}
+				c.wantStart(it.start)
+				c.brokers[3].start()
+				other.fault.Store(nil)
+				other.usable.Store(5 << 30)
+				c.produceAnywhere("t", 0)
+			})
+		})
+	}
+}
+
+// Two disks of three are full, from any moment on, and the third node is lost before they have room again. Each partition goes on, with all that was acknowledged.
+func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
+	for seed := range uint64(12) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				rng := rand.New(rand.NewPCG(seed, 0))
+				c := newCluster(t, 3, Config{MinISR: 2})
+				c.latency = time.Millisecond
+				c.createTopic("t", 1, []int32{1, 2, 3}, []int32{2, 3, 1}, []int32{3, 1, 2}, []int32{1, 3, 2}, []int32{2, 1, 3}, []int32{3, 2, 1})
+				var acked [6]id.Offset
+				var producers sync.WaitGroup
+				end := time.Now().Add(20 * time.Second)
+				for p := range int32(len(acked)) {
+					c.produceAnywhere("t", p)
+					producers.Go(func() {
+						for ; time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+							if res := c.brokers[c.row("t", p).Leader].produce("t", p, -1, time.Second, batchOf(t, "acked")); res.Err == nil {
+								acked[p] = res.BaseOffset
+							}
+						}
+					})
+				}
+				time.Sleep(time.Second)
+				if seed%2 == 1 { // leaders hear of it late, and it lacks their last records
+					c.brokers[2].cut.Store(id.BrokerID(1), true)
+					c.brokers[2].cut.Store(id.BrokerID(3), true)
+				}
+				for _, b := range []id.BrokerID{2, 3} {
+					time.Sleep(time.Duration(rng.Int64N(int64(time.Second) >> rng.IntN(12))))
+					c.brokers[b].fill(true)
+				}
+				time.Sleep(2 * time.Second)
+				c.brokers[2].cut.Clear()
+				producers.Wait()
+				c.away(1)
+				c.brokers[2].fill(false)
+				c.brokers[3].fill(false)
+				for p, last := range acked {
+					if row := c.row("t", int32(p)); row.Leader == id.NoBroker {
+						t.Fatalf("partition %d has no leader: %+v", p, row)
+					}
+					c.produceAnywhere("t", int32(p))
+					if got, err := c.leader("t", int32(p)).read("t", int32(p), 0); err != nil || got[last] != "acked" {
+						t.Errorf("partition %d lacks record %d: %v, %v", p, last, got, err)
+					}
+				}
+			})
+		})
+	}
 }

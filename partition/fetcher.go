@@ -340,11 +340,13 @@ func (f *fetcher) ask(p *followed) (a asked, ok bool) {
 	full := r.disk.Full() != nil
 	a = asked{r.s.log, replicaAsk{epoch: r.s.epoch, offset: -1, last: -1, start: -1}}
 	refuses := r.s.refusal != nil && r.m.deps.Clock.Boot() < r.s.retryAt // after that the disk is tried again
-	a.leave = full || refuses || r.s.damagedAt >= 0 || r.s.lostBelow > 0
+	damaged := r.s.damagedAt >= 0 || r.s.lostBelow > 0
+	a.leave = full || refuses || damaged
+	a.fit = a.leave && !damaged && !r.s.startRefused
 	switch row := r.row.Load(); {
 	case r.s.role == following && r.s.leader == f.leader:
 	case r.s.role == failed && row.Leader == f.leader: // it has no log, and only asks to leave
-		a.log, a.epoch, a.leave = nil, row.LeaderEpoch, true
+		a.log, a.epoch, a.leave, a.fit = nil, row.LeaderEpoch, true, false
 	default:
 		return a, false
 	}
@@ -377,6 +379,9 @@ func (a *replicaAsk) name(req *kmsg.FetchRequest, topics map[id.TopicID]int, key
 	part.LastFetchedEpoch, part.LogStartOffset, part.PartitionMaxBytes = int32(a.last), int64(a.start), a.maxBytes
 	if a.leave {
 		part.UnknownTags.Set(tagLeave, nil)
+	}
+	if a.fit {
+		part.UnknownTags.Set(tagFit, nil)
 	}
 	if a.tail.End > 0 {
 		setNumber(&part.UnknownTags, tagTail, int64(a.tail.Sum))
@@ -575,6 +580,7 @@ func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition
 	hw, start := id.Offset(part.HighWatermark), id.Offset(part.LogStartOffset)
 	r.mu.Lock()
 	r.s.compared = true
+	r.s.startRefused = r.s.startRefused && start > l.LogStart()
 	if !hasTag(&part.UnknownTags, tagStartNamed) {
 		r.s.startAgreed = start
 	}
@@ -593,13 +599,15 @@ func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition
 		return nil
 	}
 	err := r.checkDisk("raise the log start", l, r.setLogStart(l, start, "the leader deletes them"))
-	switch {
-	case l.LogStart() < start && l.Failed() == nil && Code(err) == ErrStorage.Code:
-		r.refusedByDisk(err) // so it asks to leave the ISR, all of which the leader waits for
-	case err == nil && matches:
-		r.mu.Lock()
+	refused := l.LogStart() < start
+	r.mu.Lock()
+	r.s.startRefused = refused
+	if err == nil && matches {
 		r.s.refusal = nil
-		r.mu.Unlock()
+	}
+	r.mu.Unlock()
+	if refused && l.Failed() == nil && Code(err) == ErrStorage.Code {
+		r.refusedByDisk(err) // so it asks to leave the ISR, all of which the leader waits for
 	}
 	return err
 }

@@ -69,9 +69,10 @@ func (r *replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp tim
 	}
 	r.s.lead.right.Fetched(from, stamp, stamped, now)
 	leader := r.leaderLocked(now)
+	lacked := f.End < leader.Took // one that is Leaving may have stayed for it
 	leader.Fetched(from, offset)
 	r.advanceLocked()
-	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || r.row.Load().GraceNeeded { // else it is the housekeeper's: who lags does not fetch
+	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lacked || r.row.Load().GraceNeeded { // else it is the housekeeper's: who lags does not fetch
 		r.considerISRLocked(now)
 	}
 }

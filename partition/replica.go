@@ -72,8 +72,10 @@ type replicaState struct {
 	followed lease.Following
 	// startAgreed: the log of each replica that may lead begins here or above, as far as this run has heard (retention.go).
 	startAgreed id.Offset
-	hwWatch     watchers     // consumers: the high watermark, the right to serve or the role changed
-	endWatch    replicaItems // followers: the log end or the role changed
+	// startRefused: this follower's disk has not taken the leader's log start.
+	startRefused bool
+	hwWatch      watchers     // consumers: the high watermark, the right to serve or the role changed
+	endWatch     replicaItems // followers: the log end or the role changed
 	// startWatch: the log start of a follower has risen, or the role changed.
 	startWatch watchers
 	failure    error

@@ -42,9 +42,13 @@ func readSent(tags *kmsg.Tags) (at time.Duration) {
 	return at
 }
 
-// tagLeave is a tag of a partition in the request: the follower wants to leave the ISR, and is not to lead. It has damaged bytes, which it
+// tagLeave is a tag of a partition in the request: the follower wants to leave the ISR, and is not to be given leaderships. It has damaged bytes, which it
 // cuts off then and fetches again; or its disk is full, and it asks for 0 bytes; or its disk has failed, and it asks for offset -1.
 const tagLeave = 10001
+
+// tagFit is a tag of a partition in the request, beside tagLeave: the follower only cannot write records. It has all that it has acknowledged, and deletes
+// what the leader does. So it may stay eligible.
+const tagFit = 10008
 
 // tagDeletesFrom is a tag of a partition in the reply, beside records of a log from which compaction has dropped deletes and markers: 8 bytes of the offset
 // from which on it has all of them.
@@ -290,7 +294,7 @@ func (f *replicaFetch) arrive(it *replicaItem, now time.Duration) {
 		follower.Start = ask.start
 		r.startsChangedLocked()
 	}
-	follower.Leaving = ask.leave
+	follower.Leaving, follower.Unfit = ask.leave, ask.leave && !ask.fit
 	if _, diverged := divergence(r.s.log, ask); !diverged && ask.offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, ask) {
 		r.noteFetchLocked(from, ask.offset, f.stamp, f.stamped, now)
 	} else {

@@ -81,6 +81,7 @@ type replicaAsk struct {
 	tail     log.Tail // tagTail
 	maxBytes int32
 	leave    bool // tagLeave
+	fit      bool // tagFit
 }
 
 const untold id.Offset = -2
@@ -269,7 +270,8 @@ func (it *replicaItem) hear(part *kmsg.FetchRequestTopicPartition) {
 	it.hw, it.start = untold, untold
 	it.ask = replicaAsk{
 		epoch: id.LeaderEpoch(part.CurrentLeaderEpoch), offset: id.Offset(part.FetchOffset), last: id.LeaderEpoch(part.LastFetchedEpoch),
-		start: id.Offset(part.LogStartOffset), maxBytes: part.PartitionMaxBytes, leave: hasTag(&part.UnknownTags, tagLeave),
+		start: id.Offset(part.LogStartOffset), maxBytes: part.PartitionMaxBytes,
+		leave: hasTag(&part.UnknownTags, tagLeave), fit: hasTag(&part.UnknownTags, tagFit),
 	}
 	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {
 		it.ask.tail = log.Tail{End: it.ask.offset, Sum: uint32(sum)}

@@ -40,6 +40,7 @@ type Follower struct {
 	End     id.Offset      // what it has, synced; -1: unknown
 	Start   id.Offset      // of its log
 	Leaving bool           // it asked to be taken out of the ISR
+	Unfit   bool           // it is Leaving, and not even to be eligible: its log is damaged, or does not take the log start
 	filled  bool           // it has had this leader's log from the start on, and compaction has waited for it since
 
 	caughtUp     time.Duration // when it last had all; valid if everCaughtUp
@@ -168,13 +169,19 @@ func (l *Leader) Counts(b id.BrokerID) bool {
 
 // GoesAlone says whether the partition has to go on without those who are eligible, or would be by leaving the ISR: enough are in the next one, or one
 // of them keeps this leader from showing what it took over, or from deleting what is below start. Or one is not what the metadata takes it for: it lacks
-// committed records, or says itself that its disk does.
+// committed records, or says itself that it is unfit.
 func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 	return slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
 		f := l.Followers[b]
-		return !slices.Contains(isr, b) && (len(isr) >= l.MinISR || f == nil || f.Leaving || f.HasFetched() && f.End < hw ||
-			hw < l.Took && f.End < l.Took || f.Start < start && l.lagging(b, f))
+		return !slices.Contains(isr, b) && (len(isr) >= l.MinISR || f == nil || f.Unfit || f.HasFetched() && f.End < hw ||
+			hw < l.Took && f.End < l.Took || f.Start < start && !l.willDelete(b, f))
 	})
+}
+
+// willDelete says that a follower is soon to take over a log start. One that cannot write lags, and still does so with each fetch.
+func (l *Leader) willDelete(b id.BrokerID, f *Follower) bool {
+	_, live := l.live(b)
+	return !l.lagging(b, f) || f.Leaving && live && l.Lag-f.fetched <= l.LagMax
 }
 
 // Members are the others that count.
@@ -257,7 +264,7 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 }
 
 // NextISR is who should be in the ISR. Members that were not caught up for LagMax, that the metadata holds dead, or that ask for it or lack deletes
-// (while enough remain) leave. One that asks for it and keeps this leader from showing its log start leaves in any case.
+// (while enough remain) leave. One that is unfit and keeps this leader from showing its log start leaves in any case.
 // A follower that has all up to the high watermark and to what was taken over, deletes too, and has deleted what is
 // deleted here, joins. Only a leader that may serve lets a follower join: before that, an earlier one may still be serving.
 func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
@@ -266,7 +273,7 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 		return f != nil && l.lagging(b, f)
 	})
 	for _, b := range l.Replicas {
-		if f := l.Followers[b]; f != nil && ((f.Leaving || l.Lacks(b)) && len(isr) > l.MinISR || f.Leaving && max(f.Start, 0) < l.Unagreed) {
+		if f := l.Followers[b]; f != nil && ((f.Leaving && !l.needed(f, isr) || l.Lacks(b)) && len(isr) > l.MinISR || f.Unfit && max(f.Start, 0) < l.Unagreed) {
 			isr = slices.DeleteFunc(isr, func(m id.BrokerID) bool { return m == b })
 		}
 	}
@@ -281,6 +288,21 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 		isr = append(isr, b)
 	}
 	return isr
+}
+
+// needed says that a follower has to stay, although it cannot write. It may have what this leader took over, and too few others of the ISR are known to.
+// If they cannot write either, this leader could show those records only by going on alone.
+func (l *Leader) needed(f *Follower, isr []id.BrokerID) bool {
+	if f.Unfit || f.HasFetched() && f.End < l.Took {
+		return false
+	}
+	have := 0
+	for _, b := range isr {
+		if other := l.Followers[b]; other != f && (b == l.Self.Broker || other != nil && other.End >= l.Took) {
+			have++
+		}
+	}
+	return have < l.MinISR
 }
 
 func (l *Leader) lagging(b id.BrokerID, f *Follower) bool {

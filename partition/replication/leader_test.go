@@ -68,6 +68,7 @@ func TestHighWatermark(t *testing.T) {
 
 func TestNextISR(t *testing.T) {
 	out := func(l *Leader) { l.ISR = []id.BrokerID{1, 2} }
+	unheard := func(l *Leader) { l.Followers[3].End, l.Followers[3].fetched = -1, 0 }
 	for _, c := range []struct {
 		name   string
 		change func(*Leader)
@@ -78,6 +79,12 @@ func TestNextISR(t *testing.T) {
 		{"one is silent", func(l *Leader) { l.Followers[2].caughtUp, l.Followers[2].fetched = 0, 1 }, true, []id.BrokerID{1, 3}},
 		{"one wants to leave", func(l *Leader) { l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 3}},
 		{"two want to leave, and two must stay", func(l *Leader) { l.Followers[2].Leaving, l.Followers[3].Leaving = true, true }, true, []id.BrokerID{1, 3}},
+		{"two want to leave, and one lacks what was taken over", func(l *Leader) {
+			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Took, l.Followers[3].End = true, true, 10, 9
+		}, true, []id.BrokerID{1, 2}},
+		{"one wants to leave, and the other has not fetched", func(l *Leader) { unheard(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
+		{"the same, and the first is unfit", func(l *Leader) { unheard(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
+		{"the same, and the leader is enough", func(l *Leader) { unheard(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
 		{"one has caught up", out, true, []id.BrokerID{1, 2, 3}},
 		{"one has caught up, and an earlier leader may still serve", out, false, []id.BrokerID{1, 2}},
 		{"one has all up to the high watermark, not to what was taken over", func(l *Leader) { out(l); l.Took, l.Followers[3].End = 10, 9 }, true, []id.BrokerID{1, 2}},
@@ -89,6 +96,31 @@ func TestNextISR(t *testing.T) {
 		c.change(l)
 		if got := l.NextISR(8, func() bool { return c.serves }); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+// Broker 2 has left the ISR because it cannot write, and is eligible.
+func TestGoesAlone(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*Leader, *Follower)
+		start  id.Offset
+		want   bool
+	}{
+		{"it has all that is committed", func(*Leader, *Follower) {}, 0, false},
+		{"it is unfit", func(_ *Leader, f *Follower) { f.Unfit = true }, 0, true},
+		{"it lacks committed records", func(_ *Leader, f *Follower) { f.End = 7 }, 0, true},
+		{"it lacks what was taken over", func(l *Leader, _ *Follower) { l.Took = 9 }, 0, true},
+		{"it has not deleted yet", func(*Leader, *Follower) {}, 5, false},
+		{"it has not deleted, and is silent", func(_ *Leader, f *Follower) { f.fetched = 1 }, 5, true},
+	} {
+		l := leader(t)
+		f := l.Followers[2]
+		l.ISR, l.Eligible, f.Leaving, f.End, f.caughtUp = []id.BrokerID{1}, []id.BrokerID{2}, true, 8, 0
+		c.change(l, f)
+		if got := l.GoesAlone(l.ISR, 8, c.start); got != c.want {
+			t.Errorf("%s: %v", c.name, got)
 		}
 	}
 }
