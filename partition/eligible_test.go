@@ -34,6 +34,14 @@ func brokenLog(op vfs.Op) error {
 	return nil
 }
 
+// refusesRecords lets nobody write to the log of t-0.
+func refusesRecords(op vfs.Op) error {
+	if op.Kind == vfs.OpWriteAt {
+		return brokenLog(op)
+	}
+	return nil
+}
+
 // While fewer than min.insync.replicas are in sync nothing is committed. So when the last of them is dead or cannot be opened, the one that left the ISR before it
 // leads at once, though a third does not come back. That third one, which left while others went on, does not lead.
 func TestEligibleReplicaLeads(t *testing.T) {
@@ -251,12 +259,7 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 	}{
 		"its disk is full": {func(b *broker) { b.fill(true) }, func(*testing.T, *cluster) {}, 0},
 		"its disk refuses records": {func(b *broker) {
-			refuses := func(op vfs.Op) error {
-				if op.Kind == vfs.OpWriteAt && strings.HasPrefix(op.Name, "data/t-0") {
-					return unix.EIO
-				}
-				return nil
-			}
+			refuses := refusesRecords
 			b.fault.Store(&refuses)
 		}, func(*testing.T, *cluster) {}, 0},
 		"it deletes what the leader does": {littleFree, func(t *testing.T, c *cluster) { must(t, c.deleteBelow(5)) }, 5},
@@ -351,4 +354,28 @@ func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A leader whose disk refuses records has handed over, and is eligible later. When it leads by that, it hands over once more.
+func TestEligibleReplicaThatRefusesHandsOverAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tenRecords(t, Config{MinISR: 2})
+		c.away(3)
+		refuses := refusesRecords
+		c.brokers[1].fault.Store(&refuses)
+		fails := func() {
+			if c.leader("t", 0).produce("t", 0, -1, time.Second, batchOf(t, "not committed")).Err == nil {
+				t.Fatal("a write is acknowledged")
+			}
+		}
+		fails()
+		eventually(t, "broker 2 to lead", func() bool { return c.row("t", 0).Leader == 2 })
+		c.waitISR("t", 0, 2)
+		fails()
+		c.waitISR("t", 0, 1)
+		c.away(2)
+		c.brokers[2].start()
+		c.brokers[3].start()
+		c.produceAnywhere("t", 0)
+	})
 }

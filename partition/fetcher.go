@@ -531,6 +531,9 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 			if err = r.checkDisk("append what was fetched", l, err); l.Failed() == nil && Code(err) == ErrStorage.Code {
 				r.refusedByDisk(err)
 			}
+			r.mu.Lock()
+			r.s.yielded = false // the leader's disk took these records, so not all refuse
+			r.mu.Unlock()
 		} else {
 			r.mu.Lock()
 			r.s.refusal, r.s.yielded = nil, false
