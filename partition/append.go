@@ -222,7 +222,7 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 	if (all || acks == 1 && r.handsOverLocked()) && len(batches) > 0 {
 		r.awaitLocked(epoch, out.Last+1, a, i)
 	}
-	r.s.refusal, r.s.yielded = nil, false
+	r.s.refusal = nil
 	r.mu.Unlock()
 	if !out.Duplicate && len(batches) > 0 {
 		r.m.syncs.mark(r)

@@ -46,7 +46,9 @@ type disk struct {
 
 	full  atomic.Pointer[fullDisk] // nil: records are taken
 	left  atomic.Int64             // bytes of records until the disk is looked at again
-	short time.Duration            // Boot time at which it last had no room; keepRoom's
+	short time.Duration            // Boot time at which it last had no room; watchDisks'
+
+	refusesUntil atomic.Int64 // Boot time up to which one of its replicas may count as refused (replica.refusedByDisk)
 }
 
 type lostDisk struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -34,12 +35,15 @@ func brokenLog(op vfs.Op) error {
 	return nil
 }
 
-// refusesRecords lets nobody write to the log of t-0.
-func refusesRecords(op vfs.Op) error {
-	if op.Kind == vfs.OpWriteAt {
-		return brokenLog(op)
+// refuseRecords lets nobody write to the log of t-0.
+func (b *broker) refuseRecords() {
+	fault := func(op vfs.Op) error {
+		if op.Kind == vfs.OpWriteAt {
+			return brokenLog(op)
+		}
+		return nil
 	}
-	return nil
+	b.fault.Store(&fault)
 }
 
 // While fewer than min.insync.replicas are in sync nothing is committed. So when the last of them is dead or cannot be opened, the one that left the ISR before it
@@ -257,11 +261,8 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 		meanwhile func(*testing.T, *cluster)
 		start     id.Offset // of the next leader's log; -1: there is none
 	}{
-		"its disk is full": {func(b *broker) { b.fill(true) }, func(*testing.T, *cluster) {}, 0},
-		"its disk refuses records": {func(b *broker) {
-			refuses := refusesRecords
-			b.fault.Store(&refuses)
-		}, func(*testing.T, *cluster) {}, 0},
+		"its disk is full":                {func(b *broker) { b.fill(true) }, func(*testing.T, *cluster) {}, 0},
+		"its disk refuses records":        {(*broker).refuseRecords, func(*testing.T, *cluster) {}, 0},
 		"it deletes what the leader does": {littleFree, func(t *testing.T, c *cluster) { must(t, c.deleteBelow(5)) }, 5},
 		"it cannot delete": {littleFree, func(t *testing.T, c *cluster) {
 			c.brokers[2].fill(true)
@@ -356,26 +357,50 @@ func TestThirdNodeIsLostAfterTwoFullDisks(t *testing.T) {
 	}
 }
 
-// A leader whose disk refuses records has handed over, and is eligible later. When it leads by that, it hands over once more.
-func TestEligibleReplicaThatRefusesHandsOverAgain(t *testing.T) {
+// A leader whose disk refuses records hands over each time that it comes to lead: by an operator's wish, or as the one that is eligible.
+func TestReplicaThatRefusesHandsOverAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
 		c.away(3)
-		refuses := refusesRecords
-		c.brokers[1].fault.Store(&refuses)
+		c.brokers[1].refuseRecords()
 		fails := func() {
 			if c.leader("t", 0).produce("t", 0, -1, time.Second, batchOf(t, "not committed")).Err == nil {
 				t.Fatal("a write is acknowledged")
 			}
 		}
+		for range 2 {
+			fails()
+			eventually(t, "broker 2 to lead", func() bool { return c.row("t", 0).Leader == 2 })
+			time.Sleep(time.Minute)
+			if !c.elect("t", 0, 1) {
+				t.Fatalf("broker 1 cannot be elected: %+v", c.row("t", 0))
+			}
+		}
 		fails()
 		eventually(t, "broker 2 to lead", func() bool { return c.row("t", 0).Leader == 2 })
-		c.waitISR("t", 0, 2)
 		fails()
 		c.waitISR("t", 0, 1)
 		c.away(2)
 		c.brokers[2].start()
 		c.brokers[3].start()
 		c.produceAnywhere("t", 0)
+	})
+}
+
+// Two disks refuse records, and each has led. One of the two leads when the third is lost.
+func TestLeaderThatRefusesStaysEligible(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tenRecords(t, Config{MinISR: 2})
+		c.brokers[1].refuseRecords()
+		c.brokers[2].refuseRecords()
+		eventually(t, "broker 3 to be alone", func() bool {
+			row := c.row("t", 0)
+			c.brokers[row.Leader].produce("t", 0, -1, time.Second, batchOf(t, "not committed"))
+			return slices.Equal(row.ISR, []id.BrokerID{3})
+		})
+		c.away(3)
+		if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || len(got) != 10 {
+			t.Errorf("%v, %v", got, err)
+		}
 	})
 }

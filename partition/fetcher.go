@@ -339,9 +339,8 @@ func (f *fetcher) ask(p *followed) (a asked, ok bool) {
 	defer r.mu.Unlock()
 	full := r.disk.Full() != nil
 	a = asked{r.s.log, replicaAsk{epoch: r.s.epoch, offset: -1, last: -1, start: -1}}
-	refuses := r.s.refusal != nil && r.m.deps.Clock.Boot() < r.s.retryAt // after that the disk is tried again
 	damaged := r.s.damagedAt >= 0 || r.s.lostBelow > 0
-	a.leave = full || refuses || damaged
+	a.leave = full || r.refusesLocked() || damaged
 	a.fit = a.leave && !damaged && !r.s.startRefused
 	switch row := r.row.Load(); {
 	case r.s.role == following && r.s.leader == f.leader:
@@ -531,12 +530,9 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 			if err = r.checkDisk("append what was fetched", l, err); l.Failed() == nil && Code(err) == ErrStorage.Code {
 				r.refusedByDisk(err)
 			}
-			r.mu.Lock()
-			r.s.yielded = false // the leader's disk took these records, so not all refuse
-			r.mu.Unlock()
 		} else {
 			r.mu.Lock()
-			r.s.refusal, r.s.yielded = nil, false
+			r.s.refusal = nil
 			r.mu.Unlock()
 		}
 	}

@@ -103,16 +103,26 @@ func (d *disk) fill(why error) {
 	}
 	d.m.log.Error("the disk is full: its replicas take no records until there is room, and in-sync replicas that can write are to lead",
 		slog.String("directory", d.path), slog.Any("error", why))
+	d.m.noteRefusal()
+}
+
+// noteRefusal wakes watchDisks.
+func (m *Manager) noteRefusal() {
 	select {
-	case d.m.filled <- struct{}{}:
+	case m.refused <- struct{}{}:
 	default:
 	}
+}
+
+// refuses says that some replica on the disk may be unable to write.
+func (d *disk) refuses() bool {
+	return d.Full() != nil || d.m.deps.Clock.Boot() < time.Duration(d.refusesUntil.Load())
 }
 
 // isFull says whether an error is the disk's for want of room.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// watchDisks is the goroutine that looks at the disks, and does what follows when one is lost or full.
+// watchDisks is the goroutine that looks at the disks, and does what follows when one is lost, is full, or refuses a write.
 func (m *Manager) watchDisks(ctx context.Context) {
 	beat := clock.NewBeat(m.deps.Clock, m.cfg.checkEvery())
 	defer beat.Stop()
@@ -121,7 +131,7 @@ func (m *Manager) watchDisks(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.filled:
+		case <-m.refused:
 			m.kickFetchers() // leaders hear of it now
 		case <-again:
 		case <-beat.C:
@@ -135,8 +145,8 @@ func (m *Manager) watchDisks(ctx context.Context) {
 			m.tellDirs()
 		}
 		again = nil
-		if slices.ContainsFunc(m.disks, func(d *disk) bool { return d.Full() != nil }) {
-			if _, more := m.giveAway(ctx, "the disk is full", func(r *replica) bool { return r.disk.Full() != nil }); more {
+		if slices.ContainsFunc(m.disks, (*disk).refuses) {
+			if _, more := m.giveAway(ctx, "the disk takes no records", (*replica).cannotWrite); more {
 				again = time.After(proposePause)
 			}
 		}

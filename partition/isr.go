@@ -69,7 +69,7 @@ func (r *replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp tim
 	}
 	r.s.lead.right.Fetched(from, stamp, stamped, now)
 	leader := r.leaderLocked(now)
-	lacked := f.End < leader.Took // one that is Leaving may have stayed for it
+	lacked := f.End < leader.Took // then another follower may have been kept in the ISR
 	leader.Fetched(from, offset)
 	r.advanceLocked()
 	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lacked || r.row.Load().GraceNeeded { // else it is the housekeeper's: who lags does not fetch

@@ -37,7 +37,7 @@ type Manager struct {
 	beat     chan struct{} // the housekeeper has been round
 	disks    []*disk
 	moves    moves
-	filled   chan struct{} // a disk is full
+	refused  chan struct{} // a disk is full, or has refused a write
 	damaged  chan struct{} // a log has damage, which the scrub is to note
 	placing  sync.Mutex    // held while a replica gets its disk
 	telling  atomic.Bool   // where replicas lie is being told
@@ -84,7 +84,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		copyOut:  throttle{setting: "leader.replication.throttled.rate"},
 		sessions: replicaSessions{of: map[id.BrokerID]*replicaSession{}},
 		hanging:  newHanging(),
-		filled:   make(chan struct{}, 1),
+		refused:  make(chan struct{}, 1),
 		damaged:  make(chan struct{}, 1),
 		replicas: map[id.TopicPartition]*replica{}, fetchers: map[id.BrokerID]*fetcher{},
 	}

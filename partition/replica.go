@@ -80,7 +80,6 @@ type replicaState struct {
 	startWatch watchers
 	failure    error
 	refusal    error          // why the disk refused the last append or log start (not for want of room); nil once one succeeded
-	yielded    bool           // it has handed over because of that: where all disks refuse, the last one to lead stays
 	overEpoch  id.LeaderEpoch // this process may not lead at or below it: what followers have of that epoch may not be here
 	damagedAt  id.Offset      // bytes from here on are damaged; -1: none
 	soundFrom  id.Offset      // behind the last damage that it has met as the leader; 0: not known
@@ -345,7 +344,7 @@ func (r *replica) fail(what string, cause error) {
 }
 
 // refusedByDisk notes an append that the disk refused and the log survived. A full disk concerns all replicas on it (fulldisk.go). After any other
-// error a leader hands over to another in-sync replica. It is logged at most once per retry interval.
+// error this replica alone does as they do, until its disk is tried again.
 func (r *replica) refusedByDisk(err error) {
 	if isFull(err) {
 		r.disk.fill(err)
@@ -353,22 +352,32 @@ func (r *replica) refusedByDisk(err error) {
 	}
 	r.disk.check.Store(true)
 	r.mu.Lock()
-	boot := r.m.deps.Clock.Boot()
-	quiet := boot < r.s.retryAt
-	if !quiet {
-		r.s.retryAt = boot + r.m.cfg.RetryFailed
+	now := r.m.deps.Clock.Boot()
+	known, logged := r.refusesLocked(), now < r.s.retryAt
+	if !logged {
+		r.s.retryAt = now + r.m.cfg.RetryFailed
 	}
 	r.s.refusal = err
-	role, epoch := r.s.role, r.s.epoch
-	yields := role == leading && !r.s.yielded && slices.ContainsFunc(r.s.isr, func(b id.BrokerID) bool { return b != r.s.leader && r.m.isLive(b) })
-	r.s.yielded = r.s.yielded || yields
+	role := r.s.role
 	r.mu.Unlock()
-	if !quiet {
+	if !logged {
 		r.logger.Error("write refused by the disk; nothing is lost", slog.String("role", role.String()), slog.Any("error", err))
 	}
-	if yields {
-		r.m.resign(r, epoch, id.NoBroker)
+	if r.disk.refusesUntil.Store(int64(now + r.m.cfg.RetryFailed)); !known {
+		r.m.noteRefusal()
 	}
+}
+
+// refusesLocked says that the disk has refused a write of this replica, and is not to be tried again yet.
+func (r *replica) refusesLocked() bool {
+	return r.s.refusal != nil && r.m.deps.Clock.Boot() < r.s.retryAt
+}
+
+// cannotWrite says that its leadership is for another to have.
+func (r *replica) cannotWrite() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.disk.Full() != nil || r.refusesLocked()
 }
 
 // askOut lets a failed replica tell its leader that it has no log: no write or deletion is to wait for it, nor a leader that compares logs.

@@ -1112,25 +1112,40 @@ func TestWhoIsCutOffSendsProducersAway(t *testing.T) {
 	})
 }
 
-// A disk that refused one write works again. Its replica comes back, though no record comes that could prove it: acks=all waits for the replica.
+// A disk that refused one write works again. Its replica comes back, though no record comes that could prove it.
 func TestRefusedAppendIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, Config{MinISR: 2})
-		c.createTopic("t", 1, []int32{1, 2})
-		mustProduce(t, c.leader("t", 0), "t", 0, "a")
+		c := tenRecords(t, Config{MinISR: 2})
 		b := c.leader("t", 0)
-		refuse := func(op vfs.Op) error {
-			if op.Kind == vfs.OpWriteAt && strings.HasPrefix(op.Name, "data/t-0/") {
-				return unix.EIO
-			}
-			return nil
-		}
-		b.fault.Store(&refuse)
+		b.refuseRecords()
 		if res := b.produce("t", 0, -1, time.Second, batchOf(t, "refused")); res.Err == nil {
 			t.Error("the disk took it")
 		}
-		c.waitISR("t", 0, 1)
+		c.waitISR("t", 0, 2)
 		b.fault.Store(nil)
-		mustProduce(t, c.leader("t", 0), "t", 0, "b")
+		c.waitISR("t", 0, 3)
+	})
+}
+
+// Where all disks refuse records, each is tried once in Config.RetryFailed. So those that work again are found.
+func TestRefusingDisksAreTriedInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tenRecords(t, Config{MinISR: 2})
+		for _, b := range c.brokers {
+			b.refuseRecords()
+		}
+		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+			c.leader("t", 0).produce("t", 0, -1, time.Second, batchOf(t, "refused"))
+		}
+		row := c.row("t", 0)
+		if row.LeaderEpoch > 3*7 {
+			t.Errorf("%d leaders in a minute", row.LeaderEpoch)
+		}
+		for _, b := range c.brokers {
+			if b.id != row.Leader {
+				b.fault.Store(nil)
+			}
+		}
+		c.produceAnywhere("t", 0)
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// resign hands the leadership of an epoch to another live member of the ISR and leaves the ISR, since this replica's disk failed, is full, has
+// resign hands the leadership of an epoch to another live member of the ISR and leaves the ISR, since this replica's disk failed, has
 // damaged bytes, or lost records: it must not lead, and it can be repaired only from another. heir, unless NoBroker, is the one whose log is the
 // longest; this broker as its own heir only begins a new epoch. With nobody to take over it waits: a damaged leader goes on with what is whole; a failed one that is the last of the ISR
 // begins a new epoch once its log is open again, which has all that ever counted as synced. The replica must not serve at this epoch any
@@ -136,12 +136,12 @@ func (r *replica) stoppedAt(epoch id.LeaderEpoch) bool {
 	return r.s.role != leading && r.s.overEpoch >= epoch
 }
 
-// leadsAfterAll: the disk works again before anybody took over, so this replica serves on. Should an earlier proposal still come true, the next
+// leadsAfterAll: the damage has gone before anybody took over, so this replica serves on. Should an earlier proposal still come true, the next
 // leader waits for this one's lease to end, as for any that did not stop by itself.
 func (r *replica) leadsAfterAll(epoch id.LeaderEpoch) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.role != leading || r.s.epoch != epoch || r.s.damagedAt >= 0 || r.s.refusal != nil {
+	if r.s.role != leading || r.s.epoch != epoch || r.s.damagedAt >= 0 {
 		return false
 	}
 	r.s.lead.resigning = false

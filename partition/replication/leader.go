@@ -40,7 +40,7 @@ type Follower struct {
 	End     id.Offset      // what it has, synced; -1: unknown
 	Start   id.Offset      // of its log
 	Leaving bool           // it asked to be taken out of the ISR
-	Unfit   bool           // it is Leaving, and not even to be eligible: its log is damaged, or does not take the log start
+	Unfit   bool           // it is Leaving, and has not said that it may stay eligible (tagFit)
 	filled  bool           // it has had this leader's log from the start on, and compaction has waited for it since
 
 	caughtUp     time.Duration // when it last had all; valid if everCaughtUp
@@ -178,7 +178,7 @@ func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 	})
 }
 
-// willDelete says that a follower is soon to take over a log start. One that cannot write lags, and still does so with each fetch.
+// willDelete says that a follower is soon to take over a log start. One that cannot write records lags, but deletes as long as it fetches.
 func (l *Leader) willDelete(b id.BrokerID, f *Follower) bool {
 	_, live := l.live(b)
 	return !l.lagging(b, f) || f.Leaving && live && l.Lag-f.fetched <= l.LagMax
@@ -290,15 +290,15 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	return isr
 }
 
-// needed says that a follower has to stay, although it cannot write. It may have what this leader took over, and too few others of the ISR are known to.
-// If they cannot write either, this leader could show those records only by going on alone.
+// needed says that a follower has to stay, although it cannot write. Too few others of the ISR are known to have what this leader took over.
+// If they cannot write either, this leader could show those records only by going on alone. Who is known to lack them is not needed.
 func (l *Leader) needed(f *Follower, isr []id.BrokerID) bool {
 	if f.Unfit || f.HasFetched() && f.End < l.Took {
 		return false
 	}
 	have := 0
 	for _, b := range isr {
-		if other := l.Followers[b]; other != f && (b == l.Self.Broker || other != nil && other.End >= l.Took) {
+		if other := l.Followers[b]; other != f && (b == l.Self.Broker || other != nil && !other.Unfit && other.End >= l.Took) {
 			have++
 		}
 	}

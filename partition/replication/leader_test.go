@@ -82,6 +82,9 @@ func TestNextISR(t *testing.T) {
 		{"two want to leave, and one lacks what was taken over", func(l *Leader) {
 			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Took, l.Followers[3].End = true, true, 10, 9
 		}, true, []id.BrokerID{1, 2}},
+		{"two want to leave, and one is unfit", func(l *Leader) {
+			l.Followers[2].Leaving, l.Followers[3].Leaving, l.Followers[3].Unfit = true, true, true
+		}, true, []id.BrokerID{1, 2}},
 		{"one wants to leave, and the other has not fetched", func(l *Leader) { unheard(l); l.Followers[2].Leaving = true }, true, []id.BrokerID{1, 2, 3}},
 		{"the same, and the first is unfit", func(l *Leader) { unheard(l); l.Followers[2].Leaving, l.Followers[2].Unfit = true, true }, true, []id.BrokerID{1, 3}},
 		{"the same, and the leader is enough", func(l *Leader) { unheard(l); l.Followers[2].Leaving, l.MinISR = true, 1 }, true, []id.BrokerID{1, 3}},
