@@ -88,7 +88,8 @@ var scenarios = map[string]func() []step{
 	"S30": func() []step {
 		return append(repeat(step{kind: "full", node: leader, after: 5 * time.Second, lasts: 15 * time.Second}, 2),
 			step{kind: "full-two", node: 1, after: 5 * time.Second, lasts: 10 * time.Second}, step{kind: "full-two", node: leader, after: 5 * time.Second, lasts: 10 * time.Second},
-			step{kind: "freeze", node: sameNode, after: 5 * time.Second, lasts: staying}) // before the others are in sync again
+			step{kind: "full-two", node: 2, after: 15 * time.Second, lasts: 10 * time.Second}, // all disks have had room for long enough
+			step{kind: "freeze", node: 2, after: 5 * time.Second, lasts: staying})             // the others have fallen out of sync, and are not back yet
 	},
 	"S31": func() (plan []step) {
 		for i := range 12 {
