@@ -103,15 +103,8 @@ func (d *disk) fill(why error) {
 	}
 	d.m.log.Error("the disk is full: its replicas take no records until there is room, and in-sync replicas that can write are to lead",
 		slog.String("directory", d.path), slog.Any("error", why))
-	d.m.noteRefusal()
-}
-
-// noteRefusal wakes watchDisks.
-func (m *Manager) noteRefusal() {
-	select {
-	case m.refused <- struct{}{}:
-	default:
-	}
+	d.m.kickFetchers() // leaders hear of it now
+	kick(d.m.refused)
 }
 
 // refuses says that some replica on the disk may be unable to write.
@@ -122,33 +115,44 @@ func (d *disk) refuses() bool {
 // isFull says whether an error is the disk's for want of room.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// watchDisks is the goroutine that looks at the disks, and does what follows when one is lost, is full, or refuses a write.
+// watchDisks is the goroutine that looks at the disks, and finds those that are lost or full.
 func (m *Manager) watchDisks(ctx context.Context) {
 	beat := clock.NewBeat(m.deps.Clock, m.cfg.checkEvery())
 	defer beat.Stop()
-	var again <-chan time.Time // some elections were refused: their partitions had just changed
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-beat.C:
+			beat.Next()
+		}
+		for _, d := range m.disks {
+			now := m.deps.Clock.Boot()
+			if d.look(now); d.lost.Load() == nil {
+				d.weigh(now)
+			}
+		}
+		m.tellDirs()
+	}
+}
+
+// relieveDisks is the goroutine that gives away the leaderships of replicas that cannot write. It touches no disk, for one may hang.
+func (m *Manager) relieveDisks(ctx context.Context) {
+	var again <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-m.refused:
-			m.kickFetchers() // leaders hear of it now
 		case <-again:
-		case <-beat.C:
-			beat.Next()
-			for _, d := range m.disks {
-				now := m.deps.Clock.Boot()
-				if d.look(now); d.lost.Load() == nil {
-					d.weigh(now)
-				}
-			}
-			m.tellDirs()
 		}
 		again = nil
 		if slices.ContainsFunc(m.disks, (*disk).refuses) {
+			pause := m.cfg.checkEvery()
 			if _, more := m.giveAway(ctx, "the disk takes no records", (*replica).cannotWrite); more {
-				again = time.After(proposePause)
+				pause = min(pause, proposePause) // some elections were refused: their partitions had just changed
 			}
+			again = time.After(pause)
 		}
 	}
 }

@@ -118,6 +118,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.spawn(m.retain)
 	m.spawn(m.clean)
 	m.spawn(m.watchDisks)
+	m.spawn(m.relieveDisks)
 	m.spawn(m.moveReplicas)
 	m.spawn(m.scrub)
 	<-ctx.Done()

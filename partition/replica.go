@@ -344,7 +344,7 @@ func (r *replica) fail(what string, cause error) {
 }
 
 // refusedByDisk notes an append that the disk refused and the log survived. A full disk concerns all replicas on it (fulldisk.go). After any other
-// error this replica alone does as they do, until its disk is tried again.
+// error this replica alone does as they do, for Config.RetryFailed or until a write succeeds.
 func (r *replica) refusedByDisk(err error) {
 	if isFull(err) {
 		r.disk.fill(err)
@@ -364,11 +364,11 @@ func (r *replica) refusedByDisk(err error) {
 		r.logger.Error("write refused by the disk; nothing is lost", slog.String("role", role.String()), slog.Any("error", err))
 	}
 	if r.disk.refusesUntil.Store(int64(now + r.m.cfg.RetryFailed)); !known {
-		r.m.noteRefusal()
+		kick(r.m.refused)
 	}
 }
 
-// refusesLocked says that the disk has refused a write of this replica, and is not to be tried again yet.
+// refusesLocked says that the disk has refused the last write of this replica, a short while ago.
 func (r *replica) refusesLocked() bool {
 	return r.s.refusal != nil && r.m.deps.Clock.Boot() < r.s.retryAt
 }
