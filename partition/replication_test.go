@@ -1127,7 +1127,7 @@ func TestRefusedAppendIsTriedAgain(t *testing.T) {
 	})
 }
 
-// Where all disks refuse records, each is tried once in Config.RetryFailed. So those that work again are found.
+// Where all disks refuse records, each replica leads once in Config.RetryFailed. So those that work again are found.
 func TestRefusingDisksAreTriedInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tenRecords(t, Config{MinISR: 2})
