@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -174,8 +175,16 @@ func TestPowerLossWaitsForNoDeadReplica(t *testing.T) {
 			c.fence(b, true)
 		}
 		c.brokers[1].crash(rand.New(rand.NewPCG(1, 2)), 1)
+		var unsure atomic.Bool // for a moment only: the leader has nobody to compare with
+		c.mu.Lock()
+		c.applied = func(v *state.View) {
+			if row, _ := v.Partition("t", 0); row.Unsure {
+				unsure.Store(true)
+			}
+		}
+		c.mu.Unlock()
 		c.brokers[1].start()
-		if !c.row("t", 0).Unsure {
+		if !unsure.Load() {
 			t.Error("it is not known that it may lack records")
 		}
 		c.wantRecords(1)

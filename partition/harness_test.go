@@ -42,6 +42,7 @@ type cluster struct {
 	latency time.Duration                              // of each call between brokers
 	tap     func(req *kmsg.FetchRequest, reply []byte) // sees each answered replica fetch
 	told    func(by id.BrokerID, r slog.Record)        // hears the lines of all logs
+	applied func(*state.View)                          // sees each view before a broker can act on it
 }
 
 // broker is one node: its disk outlives its incarnations.
@@ -137,6 +138,9 @@ func (c *cluster) doAfter(step time.Duration, cmds ...*statepb.Command) *statepb
 	a := c.st.Apply(c.index, 1, data)
 	if c.tells {
 		c.tell(cmds[0], before, a.View)
+	}
+	if c.applied != nil {
+		c.applied(a.View)
 	}
 	for _, b := range c.brokers {
 		if !b.up.Load() {
