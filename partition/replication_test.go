@@ -887,10 +887,13 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 					c.fence(2, true)
 				} else {
 					b.fault.Store(nil)
-					b.produce("t", 0, 1, time.Second, batchOf(t, "room"))
-					time.Sleep(time.Second)
+					eventually(t, "the disk to count as free", func() bool { return b.m.disks[0].Full() == nil })
 				}
 				b.lag(false)
+				time.Sleep(time.Minute)
+				if row := c.row("t", 0); row.Leader != b.id {
+					t.Errorf("it has handed over: %+v", row)
+				}
 				if got, err := c.leader("t", 0).read("t", 0, 0); err != nil || got[0] != "a" {
 					t.Errorf("read %v, %v", got, err)
 				}

@@ -587,15 +587,15 @@ func TestLogStartDoesNotFallWithTwoLeaders(t *testing.T) {
 				for range 10 {
 					mustProduce(t, first, "t", 0, "v")
 				}
-				time.Sleep(time.Second) // followers hear of the high watermark
+				time.Sleep(2 * maxReplicaWait) // followers hear of the high watermark
 				if !done {
 					c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
-					time.Sleep(time.Second) // its last fetch is answered
+					time.Sleep(2 * maxReplicaWait) // its last fetch is answered
 				}
 				if err := first.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)[0].Err; (err == nil) != done {
 					t.Fatalf("DeleteRecords: %v", err)
 				}
-				time.Sleep(time.Second) // followers hear that it is done
+				time.Sleep(2 * maxReplicaWait) // followers hear that it is done
 				c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
 				c.away(1, 3)
 				if marks, err := c.leader("t", 0).m.Marks("t", 0); err != nil || marks.LogStart != 5 {

@@ -500,7 +500,7 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.add("t", 0)
-		time.Sleep(time.Second) // followers hear of the high watermark
+		time.Sleep(2 * maxReplicaWait) // followers hear of the high watermark
 		old.lag(true)
 		old.cut.Store(id.BrokerID(2), struct{}{})
 		if !c.elect("t", 0, 2) {
