@@ -255,7 +255,10 @@ func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
 
 // A follower that cannot write has lost nothing. So it leads when the last replica in sync is gone, unless its log is not what it seems to be.
 func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
-	littleFree := func(b *broker) { b.usable.Store(keptFree - 1) }
+	littleFree := func(b *broker) {
+		b.usable.Store(keptFree - 1)
+		eventually(b.c.t, "the disk to count as full", func() bool { return b.m.disks[0].Full() != nil })
+	}
 	for name, it := range map[string]struct {
 		strike    func(*broker)
 		meanwhile func(*testing.T, *cluster)
@@ -282,7 +285,6 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 				c.away(3)
 				other := c.brokers[2]
 				it.strike(other)
-				time.Sleep(time.Second)
 				must(t, c.leader("t", 0).produce("t", 0, 1, time.Second, batchOf(t, "not committed")).Err)
 				c.waitISR("t", 0, 1)
 				it.meanwhile(t, c)

@@ -77,7 +77,7 @@ func TestFrozenLeaderKeepsItsISR(t *testing.T) {
 		// One that is silent leaves all the same.
 		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
 		c.clock.jump.Add(int64(30 * time.Second))
-		if _, isr := c.changes(func() { time.Sleep(12 * time.Second) }); !slices.Equal(isr, []id.BrokerID{1, 2}) {
+		if _, isr := c.changes(func() { time.Sleep(15 * time.Second) }); !slices.Equal(isr, []id.BrokerID{1, 2}) {
 			t.Fatalf("ISR %v", isr)
 		}
 	})

@@ -28,6 +28,9 @@ func bytesOfFiles(t *testing.T, b *broker, suffix string) (all []byte) {
 	for _, name := range names {
 		if strings.HasSuffix(name, suffix) {
 			data, err := vfs.ReadFile(b.disk, "data/t-0/"+name)
+			if errors.Is(err, vfs.ErrNotExist) {
+				continue // a repair has just cut it off
+			}
 			must(t, err)
 			all = append(all, data...)
 		}
