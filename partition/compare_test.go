@@ -346,3 +346,37 @@ func TestReassignmentCutsNoLogFromBeforeARecovery(t *testing.T) {
 		})
 	}
 }
+
+// The reconciler is at work when an election is applied, and sees the view before the replica has got its row. The new leader shows its records all
+// the same, though nobody writes and no follower fetches.
+func TestReconcilerIsAheadOfTheRow(t *testing.T) {
+	for name, elect := range map[string]func(*cluster){
+		"a follower takes over": func(c *cluster) {
+			c.away(2)
+			c.brokers[3].lag(true)
+			c.away(1)
+		},
+		"an unclean election": func(c *cluster) {
+			c.away(3, 2, 1)
+			c.brokers[3].start()
+			synctest.Wait()
+			c.brokers[3].lag(true)
+			c.electUnclean(3)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3, Config{MinISR: 1})
+				c.createTopic("t", 1, []int32{1, 2, 3})
+				mustProduce(t, c.leader("t", 0), "t", 0, "0")
+				elect(c)
+				b := c.brokers[3]
+				b.m.current.Store(b.held[len(b.held)-1].View) // the first step of ApplyChanges
+				b.m.SelfChanged()
+				synctest.Wait()
+				b.lag(false)
+				c.wantRecords(1)
+			})
+		})
+	}
+}

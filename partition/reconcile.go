@@ -157,6 +157,7 @@ func (m *Manager) reconcilePartition(v *state.View, tp id.TopicPartition) {
 			r.goOnFrom(moved, row)
 		}
 	} else {
+		r.fence(row) // ApplyChanges may not have come to it yet, and a leader does nothing while its row is of another epoch
 		r.reopenIfDue(conf)
 	}
 	if r.s.log != nil {
