@@ -410,7 +410,7 @@ func gateLoad(s *scene, off bool) {
 	sent.Wait()
 	s.t.Logf("%d reads without a pause took %v (off: %v), the neighbour read %d times meanwhile, the slowest took %v", reads,
 		time.Since(begun).Round(time.Millisecond), off, served, slowest.Round(time.Millisecond))
-	if served < 20 {
+	if !off && served < 20 { // without the gate the spinner is through in a moment, and the count tells only how fast the machine is
 		s.fatal("a session that read without a pause kept its neighbour waiting: %d reads", served)
 	}
 }
