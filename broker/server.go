@@ -102,7 +102,7 @@ func (s *Server) Serve(ln net.Listener, as Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("broker: listener %s at %s: %w", as.Name, ln.Addr(), err)
 		case err != nil: // out of file descriptors, a client that is gone already: it passes
-			s.log.Warn("broker: accept failed; trying again", "listener", as.Name, "err", err, "in", backoff)
+			s.log.Warn("broker: accept failed; trying again", "listener", as.Name, "error", err, "in", backoff)
 			select {
 			case <-time.After(backoff):
 			case <-s.ctx.Done():

@@ -49,7 +49,7 @@ func (c *conn) handshake(ctx context.Context) error {
 	if notTLS := (tls.RecordHeaderError{}); errors.As(err, &notTLS) {
 		why = "the client speaks no TLS: it needs security.protocol=SSL"
 	}
-	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: "tls"}, time.Now(), "broker: TLS handshake failed", "err", why, "address", c.addr, "listener", c.listener)
+	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: "tls"}, time.Now(), "broker: TLS handshake failed", "error", why, "address", c.addr, "listener", c.listener)
 	return refuse("tls", "%s", why)
 }
 

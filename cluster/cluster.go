@@ -207,7 +207,7 @@ func (c *Cluster) accept(ln net.Listener) {
 			if c.ctx.Err() != nil {
 				return
 			}
-			c.log.Error("cluster: accept failed; trying again in 50 ms", "addr", ln.Addr().String(), "err", err)
+			c.log.Error("cluster: accept failed; trying again in 50 ms", "addr", ln.Addr().String(), "error", err)
 			select { // out of file descriptors: waiting is all that helps
 			case <-time.After(50 * time.Millisecond):
 			case <-c.ctx.Done():
@@ -295,7 +295,7 @@ type refusedPeer struct {
 // refused writes the one line of a connection that was not taken, as often as loglimit.Limit allows.
 func (c *Cluster) refused(nc net.Conn, peer Peer, err error) {
 	if errors.Is(err, errNotYet) || errors.Is(err, errLeft) { // this node is starting, and the other tries again
-		c.log.Debug("cluster: connection refused", "from", nc.RemoteAddr().String(), "directory", peer.Directory, "err", err)
+		c.log.Debug("cluster: connection refused", "from", nc.RemoteAddr().String(), "directory", peer.Directory, "error", err)
 		return
 	}
 	k := refusedPeer{host: nc.RemoteAddr().String(), node: peer.Directory != ""}
@@ -303,7 +303,7 @@ func (c *Cluster) refused(nc net.Conn, peer Peer, err error) {
 		k.host = host
 	}
 	c.lines.Log(c.log, slog.LevelWarn, k, time.Now(), "cluster: connection refused",
-		"from", nc.RemoteAddr().String(), "directory", peer.Directory, "err", err)
+		"from", nc.RemoteAddr().String(), "directory", peer.Directory, "error", err)
 }
 
 // handshake returns the connection as it is to be used: with TLS if the dialer speaks it.

@@ -160,7 +160,7 @@ func (g *Gossip) run() {
 		seeds := g.missing()
 		if len(seeds) > 0 {
 			if _, err := g.m.Join(seeds); err != nil && g.ctx.Err() == nil {
-				g.log.Debug("cluster: some seeds did not answer", "err", err)
+				g.log.Debug("cluster: some seeds did not answer", "error", err)
 			}
 		}
 		if peers, _ := g.Peers(); len(peers) > 0 || len(seeds) == 0 {
@@ -176,7 +176,7 @@ func (g *Gossip) run() {
 		case <-g.update:
 			timer.Stop()
 			if err := g.m.UpdateNode(time.Second); err != nil && g.ctx.Err() == nil {
-				g.log.Debug("cluster: news of this node not gossiped yet", "err", err)
+				g.log.Debug("cluster: news of this node not gossiped yet", "error", err)
 			}
 		case <-timer.C:
 		}

@@ -143,7 +143,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 				wg.Go(func() {
 					defer func() { <-out }()
 					if err := r.report(ctx, leader, b, epoch); err != nil && ctx.Err() == nil {
-						r.cfg.Log.Debug("report not answered", "leader", leader, "err", err)
+						r.cfg.Log.Debug("report not answered", "leader", leader, "error", err)
 					}
 				})
 			default: // the leader is stuck; so many are enough to find out when it is not

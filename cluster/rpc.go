@@ -274,7 +274,7 @@ func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
 	p.conn.fail(fmt.Errorf("%w: %s: %w", ErrLost, addr, err))
 	c.remove(k, p)
 	if !errors.Is(p.conn.cause(), ErrStopped) && p.ctx.Err() == nil {
-		c.log.Info("cluster: connection lost", "addr", addr, "directory", peer.Directory, "err", p.conn.cause())
+		c.log.Info("cluster: connection lost", "addr", addr, "directory", peer.Directory, "error", p.conn.cause())
 		c.peerLost(p.currentPeer())
 	}
 }

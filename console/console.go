@@ -156,13 +156,13 @@ func (c *Console) Start() error {
 	places := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Few: browserPlaces, Mute: muteFor, Idle: restFor, Wait: true, Asks: true, Log: c.cfg.Log})
 	c.ln = tlsfiles.Either(prompt{places.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
 		host, _, _ := net.SplitHostPort(client.String())
-		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed", "address", client, "err", err)
+		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed", "address", client, "error", err)
 	})
 	c.srv = &http.Server{Handler: whole(own.Handler(c.ifMeant(mux))), ConnContext: withConn, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
 	go func() {
 		defer close(c.end)
 		if err := c.srv.Serve(c.ln); !errors.Is(err, http.ErrServerClosed) {
-			c.cfg.Log.Error("the admin port has stopped", "err", err)
+			c.cfg.Log.Error("the admin port has stopped", "error", err)
 		}
 	}()
 	return nil
@@ -244,7 +244,7 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 	}
 	token, address, err := c.cfg.Node.JoinToken(r.Context(), "")
 	if err != nil {
-		c.cfg.Log.Warn("no join token was made", "err", err) // the cluster has begun: `cluster token` makes one
+		c.cfg.Log.Warn("no join token was made", "error", err) // the cluster has begun: `cluster token` makes one
 	}
 	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token}
 	reasons := c.cfg.Node.Unready()

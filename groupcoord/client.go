@@ -121,7 +121,7 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 			if !cluster.NotSent(err) {
 				req.Repeat = true
 			}
-			c.cfg.Log.Debug("group request is repeated", "coordinator", leader, "err", err)
+			c.cfg.Log.Debug("group request is repeated", "coordinator", leader, "error", err)
 		}
 		if lost.IsZero() {
 			lost = time.Now()

@@ -74,7 +74,7 @@ func (n *node) decide(ctx context.Context, term id.Term, cmd *statepb.Command) b
 			}
 			return true
 		}
-		n.log.Debug("a command of the leader is proposed again", "term", term, "err", err)
+		n.log.Debug("a command of the leader is proposed again", "term", term, "error", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(registerPause):

@@ -28,7 +28,7 @@ func (n *node) handOver(ctx context.Context) {
 
 func (n *node) handOverRaft(ctx context.Context) {
 	if err := n.raft.TransferLeadership(ctx); err != nil && !errors.Is(err, raftmeta.ErrNotLeader) {
-		n.log.Info("the Raft leadership was not handed over", "err", err)
+		n.log.Info("the Raft leadership was not handed over", "error", err)
 	}
 }
 
@@ -38,6 +38,6 @@ func (n *node) leave() {
 	defer cancel()
 	n.handOverRaft(ctx)
 	if err := n.reporter.Leave(ctx); err != nil {
-		n.log.Info("the others learn of this node's end only by its silence", "err", err)
+		n.log.Info("the others learn of this node's end only by its silence", "error", err)
 	}
 }

@@ -48,7 +48,7 @@ func (n *node) kafkaConnections(ctx context.Context) (*connlimit.Limit, error) {
 			ips[a.Unmap()] = most
 		}
 	}
-	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Log: n.log.With("room", "node")})
+	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Log: n.log.With("component", "node")})
 	n.places.Store(l)
 	n.limitKafka(n.raft.View())
 	return l, nil
@@ -94,5 +94,5 @@ func (n *node) zkConnections() *connlimit.Limit {
 	if one == 0 {
 		one = max(all/2, 1)
 	}
-	return connlimit.New(connlimit.Config{Clients: "zookeeper", Max: all, PerIP: one, Asks: true, Log: n.log.With("room", "node")})
+	return connlimit.New(connlimit.Config{Clients: "zookeeper", Max: all, PerIP: one, Asks: true, Log: n.log.With("component", "node")})
 }

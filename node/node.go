@@ -162,14 +162,14 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	n.cluster, err = cluster.New(cluster.Config{
 		Keys: keys, Closed: cfg.Token != "", Standing: n.standing,
 		Listen: cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID, cfg.ClusterID),
-		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("room", "cluster"),
+		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("component", "cluster"),
 	})
 	if err != nil {
 		return nil, err
 	}
 	n.raft, err = raftmeta.New(raftmeta.Config{
 		Dir: n.dir.raft(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
-		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.clock, Logger: log.With("room", "raftmeta"),
+		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.clock, Logger: log.With("component", "raftmeta"),
 		SnapshotBytes: n.cfg.SnapshotBytes,
 	})
 	if err != nil {
@@ -191,7 +191,7 @@ func (n *node) assembleRooms() (err error) {
 		console.StateMetrics{View: n.raft.View, Controls: n.controls, Ends: n.logEnds, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
 	n.metrics = newMetrics(registry)
 	n.metrics.watch(registry, func() int { return len(n.Unready()) + len(n.Unhealthy()) })
-	n.guests = pages.OpenGuestBook(n.dir.fs, n.dir.guestsFile(), n.clock, log.With("room", "console"))
+	n.guests = pages.OpenGuestBook(n.dir.fs, n.dir.guestsFile(), n.clock, log.With("component", "console"))
 	timestamps := record.CreateTime
 	if cfg.Log.LogAppendTime {
 		timestamps = record.LogAppendTime
@@ -207,7 +207,7 @@ func (n *node) assembleRooms() (err error) {
 		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
 		OpenFiles: logFiles(),
 	}, partition.Deps{
-		Clock: n.clock, Logger: log.With("room", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
+		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
 		Lease: n.lease, Self: n.selfEpoch, Synced: n.metrics.synced, RolledBack: n.raft.RolledBack, Disk: platform.DiskUsage,
 	})
 	if err != nil {
@@ -215,18 +215,18 @@ func (n *node) assembleRooms() (err error) {
 	}
 	registry.MustRegister(logMetrics{n.parts})
 	n.export, err = export.New(export.Config{
-		Self: n.selfID, Log: offsetsLog{n.parts, n.clock}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("room", "export"),
+		Self: n.selfID, Log: offsetsLog{n.parts, n.clock}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
 	})
 	if err != nil {
 		return err
 	}
 	n.client = groupcoord.NewClient(groupcoord.ClientConfig{
-		Caller: n.cluster, Leaders: leaders{n.raft}, Views: n.raft, Self: n.dir.Directory, Local: n.groups, Log: log.With("room", "groupcoord"),
+		Caller: n.cluster, Leaders: leaders{n.raft}, Views: n.raft, Self: n.dir.Directory, Local: n.groups, Log: log.With("component", "groupcoord"),
 	})
 	n.authorizer = n.newAuthorizer()
 	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
 		Proposer: clientProposer{n}, Views: n.raft, Coordinator: n.client, Broker: n.selfID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
-		CheckSetting: broker.CheckTopicSetting, Log: log.With("room", "zkcompat"),
+		CheckSetting: broker.CheckTopicSetting, Log: log.With("component", "zkcompat"),
 	})
 	if err != nil {
 		return err
@@ -239,11 +239,11 @@ func (n *node) assembleRooms() (err error) {
 	}
 	registry.MustRegister(zkMetrics{n.zkAtPort})
 	if cfg.AdminListen != "" {
-		adminTLS, err := secure(cfg.AdminTLS, log.With("room", "node", "port", "admin"))
+		adminTLS, err := secure(cfg.AdminTLS, log.With("component", "node", "port", "admin"))
 		if err != nil {
 			return err
 		}
-		consoleLog := log.With("room", "console")
+		consoleLog := log.With("component", "console")
 		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: zkCommands{n.zkAtPort}, Metrics: registry, Partitions: ofPartitions, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
 		if cfg.Console {
 			n.schemas = schemas.New(schemas.Config{Folder: cfg.Schemas, Registry: cfg.SchemaRegistry, FS: n.dir.fs, Clock: n.clock})
@@ -259,7 +259,7 @@ func (n *node) newAuthorizer() *authorizer.Authorizer {
 	if n.cfg.Authorizer == nil {
 		return nil
 	}
-	return authorizer.New(acl.Policy(*n.cfg.Authorizer), n.log.With("room", "authorizer"))
+	return authorizer.New(acl.Policy(*n.cfg.Authorizer), n.log.With("component", "authorizer"))
 }
 
 // secure reads the files of a port that serves clients with TLS too; nil when it has none.
@@ -496,7 +496,7 @@ func (n *node) runPartitions(ctx context.Context) error {
 // serve opens the client ports once the node is registered, and closes them when ctx ends.
 func (n *node) serve(ctx context.Context) error {
 	if err := n.serveAlone(ctx); err != nil {
-		n.log.Warn("read-only clients are not served before there is a quorum", "err", err)
+		n.log.Warn("read-only clients are not served before there is a quorum", "error", err)
 	}
 	select {
 	case <-ctx.Done():
@@ -520,7 +520,7 @@ func (n *node) serve(ctx context.Context) error {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
 		if l.TLS != nil {
-			if as[i].TLS, err = tlsfiles.Server(*l.TLS, n.log.With("room", "node", "listener", l.Name)); err != nil {
+			if as[i].TLS, err = tlsfiles.Server(*l.TLS, n.log.With("component", "node", "listener", l.Name)); err != nil {
 				return fmt.Errorf("listener %s: %w", l.Name, err)
 			}
 			as[i].Names = l.TLS.Names.Name
@@ -578,14 +578,14 @@ func (n *node) logins(l config.Listener) (*broker.SASL, error) {
 	}
 	out := &broker.SASL{Mechanisms: l.SASL.Mechanisms, Passwords: l.SASL.Passwords, Lifetimes: l.SASL.Lifetimes}
 	if l.SASL.Tokens != nil {
-		v, err := oauthbearer.New(oauthbearer.Config(*l.SASL.Tokens), n.log.With("room", "broker", "listener", l.Name))
+		v, err := oauthbearer.New(oauthbearer.Config(*l.SASL.Tokens), n.log.With("component", "broker", "listener", l.Name))
 		if err != nil {
 			return nil, err
 		}
 		out.Tokens = v
 	}
 	var err error
-	out.Kerberos, err = acceptor(l.SASL.Kerberos, n.log.With("room", "broker", "listener", l.Name))
+	out.Kerberos, err = acceptor(l.SASL.Kerberos, n.log.With("component", "broker", "listener", l.Name))
 	return out, err
 }
 
@@ -603,7 +603,7 @@ func (n *node) newKafka() (*broker.Server, error) {
 	return broker.New(broker.Config{
 		ID: self, NumPartitions: c.Topics.Partitions, ReplicationFactor: c.Topics.Replication, MinISR: c.Topics.MinISR,
 		NoAutoCreate: !c.Topics.AutoCreate, NoDelete: !c.Topics.Delete, RequestMaxBytes: c.Network.RequestMaxBytes, IdleTimeout: c.Network.MaxIdle, RefusalDelay: c.Network.RefusalDelay,
-		SendBuffer: c.Network.SendBuffer, ReceiveBuffer: c.Network.ReceiveBuffer, SlowRequest: c.Network.SlowRequest, Logger: n.log.With("room", "broker"),
+		SendBuffer: c.Network.SendBuffer, ReceiveBuffer: c.Network.ReceiveBuffer, SlowRequest: c.Network.SlowRequest, Logger: n.log.With("component", "broker"),
 		Metrics: n.metrics, Left: n.clientLeft, Static: static(c), OffsetsTopic: broker.OffsetsTopic{Off: !c.Groups.OffsetsTopic, Partitions: c.Groups.OffsetsTopicPartitions,
 			Replication: c.Groups.OffsetsTopicReplication, SegmentBytes: c.Groups.OffsetsTopicSegmentBytes},
 		MaxMetadataBytes: c.Topics.MaxMetadataBytes, TransactionMaxTimeout: c.Transactions.MaxTimeout, Authorizer: n.authorizer, Quotas: quotas(c.Quotas),

@@ -20,14 +20,14 @@ import (
 func (n *node) assembleLeading() {
 	n.groups = groupcoord.NewDriver(groupcoord.DriverConfig{
 		Proposer: n.raft, Views: n.raft, Clock: n.clock, NewCoordinator: n.newCoordinator, Sees: n.sees,
-		Log: n.log.With("room", "groupcoord"),
+		Log: n.log.With("component", "groupcoord"),
 	})
 	n.collector = cluster.NewCollector(cluster.CollectorConfig{
 		Clock: n.clock, ClockMs: func() int64 { return n.raft.View().ClockMs() },
 		Prove: n.raft.ProveWith,
 	})
 	n.deaths = control.NewDeaths(control.DeathsConfig{
-		Views: n.raft, Clock: n.clock, Log: n.log.With("room", "deaths"),
+		Views: n.raft, Clock: n.clock, Log: n.log.With("component", "deaths"),
 		Probe: func(ctx context.Context, d id.DirectoryID) error {
 			_, err := n.cluster.Probe(ctx, cluster.ToDirectory(d))
 			return err
@@ -37,7 +37,7 @@ func (n *node) assembleLeading() {
 	})
 	n.controller = control.NewController(control.ControllerConfig{
 		Clock: n.clock, Proposer: n.raft, Views: n.raft, Collector: n.collector, Suspect: n.suspect, Unclean: n.cfg.Topics.UncleanElection,
-		TransactionalIDExpiry: n.cfg.Transactions.IDExpiry, Spread: controller.Spread(n.cfg.LeaderSpread), Log: n.log.With("room", "controller"), Deaf: func() { n.quorum.Look() },
+		TransactionalIDExpiry: n.cfg.Transactions.IDExpiry, Spread: controller.Spread(n.cfg.LeaderSpread), Log: n.log.With("component", "controller"), Deaf: func() { n.quorum.Look() },
 		Voters: func() (ds []id.DirectoryID) {
 			for _, m := range n.raft.Members() {
 				if m.Voter {
@@ -52,13 +52,13 @@ func (n *node) assembleLeading() {
 		},
 	})
 	n.quorum = control.NewQuorum(control.QuorumConfig{
-		Self: n.dir.Directory, Views: n.raft, Raft: n.raft, Ask: n.askReach, Entrust: n.entrust, Log: n.log.With("room", "quorum"), ReplaceAfter: n.cfg.VoterReplaceAfter,
+		Self: n.dir.Directory, Views: n.raft, Raft: n.raft, Ask: n.askReach, Entrust: n.entrust, Log: n.log.With("component", "quorum"), ReplaceAfter: n.cfg.VoterReplaceAfter,
 		Dial:    func(ctx context.Context, s raftmeta.Server) error { return n.dial(ctx, s.ID, s.Addr) },
 		Heard:   n.heard,
 		Unfound: func(ctx context.Context) string { _, why := n.reached(ctx); return why },
 	})
 	n.reporter = cluster.NewReporter(cluster.ReporterConfig{
-		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.selfEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("room", "cluster"),
+		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.selfEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("component", "cluster"),
 		// Partitions are fenced before a view can be read, so they follow the state up to the view.
 		Applied:  func() id.Index { return n.raft.View().Index() },
 		Sessions: n.touches, Fetches: n.fetches,

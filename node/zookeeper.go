@@ -15,7 +15,7 @@ import (
 )
 
 func (n *node) zooKeeperConfig() (zkcompat.Config, error) {
-	cfg, log := n.cfg, n.log.With("room", "zkcompat")
+	cfg, log := n.cfg, n.log.With("component", "zkcompat")
 	tickets, err := acceptor(cfg.ZooKeeperKerberos, log)
 	if err != nil {
 		return zkcompat.Config{}, fmt.Errorf("ZooKeeper port: %w", err)
@@ -26,7 +26,7 @@ func (n *node) zooKeeperConfig() (zkcompat.Config, error) {
 }
 
 func (n *node) listenZooKeeper() (net.Listener, error) {
-	withTLS, err := secure(n.cfg.ZooKeeperTLS, n.log.With("room", "node", "port", "ZooKeeper"))
+	withTLS, err := secure(n.cfg.ZooKeeperTLS, n.log.With("component", "node", "port", "ZooKeeper"))
 	if err != nil {
 		return nil, fmt.Errorf("ZooKeeper port: %w", err)
 	}

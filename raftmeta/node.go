@@ -254,7 +254,7 @@ func (n *Node) superviseRaft() {
 		}
 		n.cfg.Logger.Info("opening raft again: its memory is not what the log should be")
 		if err := n.inst.Load().shutdown(); err != nil {
-			n.cfg.Logger.Warn("raft shutdown before reopening", "err", err)
+			n.cfg.Logger.Warn("raft shutdown before reopening", "error", err)
 		}
 		if n.ctx.Err() != nil {
 			return
@@ -277,7 +277,7 @@ func (n *Node) fail(err error) {
 	if n.err == nil {
 		n.err = err
 		close(n.failed)
-		n.cfg.Logger.Error("metadata log has failed", "err", err)
+		n.cfg.Logger.Error("metadata log has failed", "error", err)
 	}
 }
 
@@ -476,7 +476,7 @@ func (n *Node) runSnapshots() {
 			continue
 		}
 		if err := n.snapshot(); err != nil {
-			n.cfg.Logger.Warn("snapshot not taken, trying again", "err", err)
+			n.cfg.Logger.Warn("snapshot not taken, trying again", "error", err)
 			again = time.After(snapshotRetry)
 		}
 	}

@@ -329,7 +329,7 @@ func (n *Node) runSequence(l *sequence) {
 				l.accepted(b)
 				continue
 			}
-			n.cfg.Logger.Debug("commands not taken", "leader", lead.ID, "sequence", l.id, "first", b.first, "err", err)
+			n.cfg.Logger.Debug("commands not taken", "leader", lead.ID, "sequence", l.id, "first", b.first, "error", err)
 			l.rewind()
 			wake, pause = nil, time.After(forwardPause)
 		}

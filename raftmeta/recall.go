@@ -139,7 +139,7 @@ func (n *Node) entryUndone(index uint64) {
 
 // snapshotDamaged puts a snapshot aside that a follower was to get. This node's state is whole, so it takes another.
 func (n *Node) snapshotDamaged(name string) {
-	n.cfg.Logger.Error("a snapshot is damaged, another is taken in its place", "file", name, "err", n.stores.putAside([]string{name}))
+	n.cfg.Logger.Error("a snapshot is damaged, another is taken in its place", "file", name, "error", n.stores.putAside([]string{name}))
 	n.limit.Store(0)
 	select {
 	case n.full <- struct{}{}:
@@ -428,7 +428,7 @@ func (n *Node) handleRecall(_ context.Context, from id.DirectoryID, p []byte) ([
 func (n *Node) hear(from id.DirectoryID, m memory) {
 	n.hearOfMyself(from, m.Yours)
 	if _, err := n.stores.others.told(from, m.Mine); err != nil {
-		n.cfg.Logger.Warn("not remembered how far another node is", "node", from, "err", err)
+		n.cfg.Logger.Warn("not remembered how far another node is", "node", from, "error", err)
 	}
 	n.recall.mu.Lock()
 	n.recall.heard[from] = m

@@ -169,7 +169,7 @@ func (s *snapStore) newest() (ref entryRef, corrupt []string, err error) {
 		if !errors.Is(err, ErrSnapshotCorrupt) {
 			return entryRef{}, nil, err
 		}
-		s.log.Error("snapshot skipped", "file", n, "err", err)
+		s.log.Error("snapshot skipped", "file", n, "error", err)
 		corrupt = append(corrupt, n)
 	}
 	return entryRef{}, corrupt, nil
@@ -290,7 +290,7 @@ func (s *snapStore) List() ([]*raft.SnapshotMeta, error) {
 		}
 		h, _, err := readSnapHeader(f)
 		if err = errors.Join(err, f.Close()); errors.Is(err, ErrSnapshotCorrupt) {
-			s.log.Error("snapshot skipped", "file", n, "err", err)
+			s.log.Error("snapshot skipped", "file", n, "error", err)
 			if s.damaged != nil {
 				s.damaged(n)
 			}
@@ -475,7 +475,7 @@ func (s *snapStore) reap() {
 	}
 	for _, n := range names[snapKeep:] {
 		if err := s.fs.Remove(filepath.Join(s.dir, n)); err != nil {
-			s.log.Warn("old snapshot not removed", "file", n, "err", err)
+			s.log.Warn("old snapshot not removed", "file", n, "error", err)
 		}
 	}
 }

@@ -61,7 +61,7 @@ func openStores(dir string, fs vfs.FS, segmentBytes int, log *slog.Logger, reope
 		if !isDamage(err) {
 			return nil, err
 		}
-		log.Warn("the log of an older build is damaged", "err", err) // and is put aside below
+		log.Warn("the log of an older build is damaged", "error", err) // and is put aside below
 	}
 	had := holdsLog(fs, dir)
 	if err := vfs.EnsureDir(fs, walDir); err != nil {

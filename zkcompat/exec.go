@@ -76,7 +76,7 @@ func (c *conn) warn(what string, args ...any) {
 
 // malformed answers a request whose body could not be read, as ZooKeeper does.
 func (c *conn) malformed(r request, err error) {
-	c.warn("a request could not be read", "op", r.Op, "bytes", len(r.body), "err", err)
+	c.warn("a request could not be read", "op", r.Op, "bytes", len(r.body), "error", err)
 	c.reply(r.Xid, jute.MarshallingError)
 }
 
@@ -90,7 +90,7 @@ func (c *conn) settled(r request, res Result, err error) bool {
 	case c.ctx.Err() != nil:
 		return false
 	case err != nil:
-		c.warn("the outcome of a request is unknown, closing", "op", r.Op, "err", err)
+		c.warn("the outcome of a request is unknown, closing", "op", r.Op, "error", err)
 		c.kill("the outcome of its request is unknown")
 		return false
 	case res.Code == jute.SessionMoved, res.Code == jute.SessionExpired:

@@ -168,7 +168,7 @@ func (c *conn) loginFailed(r request, user string, err error) {
 	if _, known := c.s.cfg.Users[user]; !known {
 		user = "" // it may be a password
 	}
-	c.s.say(slog.LevelWarn, fault{host: hostOf(c.nc), why: "login"}, "a login was refused", "user", clip(user), "err", err, "remote", c.nc.RemoteAddr())
+	c.s.say(slog.LevelWarn, fault{host: hostOf(c.nc), why: "login"}, "a login was refused", "user", clip(user), "error", err, "remote", c.nc.RemoteAddr())
 	c.refuseLogin(r)
 }
 

@@ -240,7 +240,7 @@ func (s *Server) accept(ctx context.Context, l net.Listener) error {
 			return fmt.Errorf("zkcompat: the listener %v was closed: %w", l.Addr(), err)
 		case err != nil: // out of descriptors, a connection reset in the backlog: not the listener's end
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
-			s.cfg.Log.Warn("zookeeper: accept failed, trying again", "err", err, "delay", delay)
+			s.cfg.Log.Warn("zookeeper: accept failed, trying again", "error", err, "delay", delay)
 			select {
 			case <-time.After(delay):
 			case <-ctx.Done():

@@ -68,7 +68,7 @@ func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 		return true // its next connection is judged
 	}
 	if err != nil {
-		s.say(slog.LevelWarn, k, "a client has lost the right to what it holds, and its session could not be ended yet", append(args, "err", err)...)
+		s.say(slog.LevelWarn, k, "a client has lost the right to what it holds, and its session could not be ended yet", append(args, "error", err)...)
 		return false
 	}
 	s.say(slog.LevelWarn, k, "a client has lost the right to what it holds: its session has ended", args...)

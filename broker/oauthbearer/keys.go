@@ -89,7 +89,7 @@ func (v *Verifier) Run(ctx context.Context) {
 			return
 		case err != nil:
 			if backoff == 0 {
-				v.log.Error("the keys of OAUTHBEARER cannot be read; it is tried again, and the old ones count meanwhile", "from", shown(v.cfg.Keys), "err", err)
+				v.log.Error("the keys of OAUTHBEARER cannot be read; it is tried again, and the old ones count meanwhile", "from", shown(v.cfg.Keys), "error", err)
 			}
 			backoff = min(max(2*backoff, v.cfg.Backoff, time.Millisecond), max(v.cfg.MaxBackoff, v.cfg.Backoff, time.Millisecond))
 			keys, wait = old.keys, backoff

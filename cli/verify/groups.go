@@ -118,7 +118,7 @@ func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 			fetches := client.PollFetches(polled)
 			fetches.EachError(func(_ string, _ int32, err error) {
 				if polled.Err() == nil {
-					gs.o.Log.Info("a consumer failed", "member", name, "err", err)
+					gs.o.Log.Info("a consumer failed", "member", name, "error", err)
 				}
 			})
 			cancel()
@@ -128,7 +128,7 @@ func (gs *groups) startMember(g *group, name string, opts ...kgo.Opt) error {
 				if err := g.owners.commit(ctx, name, client); err == nil {
 					g.succeeded() // not when it reads: a member reads on without a coordinator
 				} else if gs.readers.ctx.Err() == nil {
-					gs.o.Log.Info("a commit failed", "member", name, "err", err)
+					gs.o.Log.Info("a commit failed", "member", name, "error", err)
 				}
 				cancel()
 			}
@@ -180,7 +180,7 @@ func (gs *groups) startOldMember(g *group, id string) error {
 				err = m.Run(gs.readers.ctx)
 			}
 			if err != nil && gs.readers.ctx.Err() == nil {
-				gs.o.Log.Info("a consumer by ZooKeeper ended, and starts again", "member", id, "err", err)
+				gs.o.Log.Info("a consumer by ZooKeeper ended, and starts again", "member", id, "error", err)
 				pause(gs.readers.ctx, time.Second)
 			}
 		}

@@ -55,7 +55,7 @@ func (r *records) startProducer(name string) error {
 			w := r.ledger.sent()
 			client.Produce(context.Background(), &kgo.Record{Key: []byte(key), Value: []byte(strings.Repeat(key+" ", 1+i%20))}, func(rec *kgo.Record, err error) {
 				if r.ledger.answered(w, err); err != nil {
-					r.o.Log.Warn("a record failed", "key", key, "err", err)
+					r.o.Log.Warn("a record failed", "key", key, "error", err)
 					return
 				}
 				r.acks.Acked(recordOf(name, rec))

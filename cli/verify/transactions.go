@@ -56,10 +56,10 @@ func (t *transactions) start(context.Context) error {
 			if err := t.transact(client, transaction, i*mostRecords, random); err == nil {
 				succeeded()
 			} else {
-				t.o.Log.Warn("a transaction failed", "transaction", transaction, "err", err)
+				t.o.Log.Warn("a transaction failed", "transaction", transaction, "error", err)
 				client.Close() // as a program would that starts again
 				if client, err = open(); err != nil {
-					t.o.Log.Error("no more transactions", "err", err)
+					t.o.Log.Error("no more transactions", "error", err)
 					return
 				}
 			}

@@ -48,7 +48,7 @@ func TestLogLinesAreShort(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		log.With("client", sent).Warn("refused: "+sent, "name", sent, "err", errors.New(sent), "names", []string{sent}, "n", 7)
+		log.With("client", sent).Warn("refused: "+sent, "name", sent, "error", errors.New(sent), "names", []string{sent}, "n", 7)
 		line := out.String()
 		if len(line) > 6*maxLogged+1000 || strings.Count(line, "60000 bytes") < 3 || !strings.Contains(line, "€€") || strings.ContainsRune(line, '\uFFFD') || !strings.Contains(line, "7") {
 			t.Errorf("%s: a line of %d bytes: %.300s", format, len(line), line)

@@ -263,7 +263,7 @@ func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
 func (p *Pages) note(v *visit, done *plan, err error) {
 	about := []any{"principal", v.Principal, "address", v.RemoteAddr, "command", done.Command.verb()}
 	if err != nil {
-		p.log.Warn("console: a visitor's change did not end well", append(about, "err", err)...)
+		p.log.Warn("console: a visitor's change did not end well", append(about, "error", err)...)
 		return
 	}
 	p.log.Info("console: a visitor changed the cluster", about...)

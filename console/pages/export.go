@@ -130,7 +130,7 @@ func (p *Pages) sendExport(w http.ResponseWriter, r *http.Request, e *export) {
 			at, err = e.step(p.visit(ctx, r), w, tp, at)
 			cancel()
 			if err != nil {
-				p.log.Info("console: a download of records was broken off", "topic", tp.Topic, "partition", tp.Partition, "err", err)
+				p.log.Info("console: a download of records was broken off", "topic", tp.Topic, "partition", tp.Partition, "error", err)
 				panic(http.ErrAbortHandler)
 			}
 		}

@@ -343,7 +343,7 @@ func (p *Pages) draw(w http.ResponseWriter, r *http.Request, code int, name, tit
 	}
 	var b bytes.Buffer
 	if err := p.drawn[name].ExecuteTemplate(&b, part, f); err != nil {
-		p.log.Error("console: a page cannot be drawn", "page", name, "err", err)
+		p.log.Error("console: a page cannot be drawn", "page", name, "error", err)
 		http.Error(w, "this page cannot be drawn: the node's log says why", http.StatusInternalServerError)
 		return
 	}

@@ -231,7 +231,7 @@ func (e *Exporter) Run(ctx context.Context, v *state.View) {
 		if again == e.cfg.Retry { // the first of several
 			level = slog.LevelInfo
 		}
-		e.cfg.Logger.Log(ctx, level, "export of offsets is begun anew", "partitions", len(f), "again", again, "err", f[0])
+		e.cfg.Logger.Log(ctx, level, "export of offsets is begun anew", "partitions", len(f), "again", again, "error", f[0])
 		e.poke()
 		if !pause(ctx, again) {
 			return

@@ -154,7 +154,7 @@ func (d *Controller) prove(ctx context.Context, n id.Term) (youngest time.Durati
 		if err == nil && proven == n {
 			return since, true
 		}
-		d.cfg.Log.Debug("no proof of leadership yet", "term", n, "err", err)
+		d.cfg.Log.Debug("no proof of leadership yet", "term", n, "error", err)
 		sleep(ctx, retryPause)
 	}
 	return 0, false

@@ -209,7 +209,7 @@ func (q *Quorum) readdress(ctx context.Context, v *state.View) {
 		}
 		if now := address(b.Cluster.Host, b.Cluster.Port); now != m.Addr {
 			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: now}); err != nil {
-				q.cfg.Log.Warn("a member's new address is not in the Raft configuration yet", "broker", b.ID, "address", now, "err", err)
+				q.cfg.Log.Warn("a member's new address is not in the Raft configuration yet", "broker", b.ID, "address", now, "error", err)
 			}
 		}
 	}
@@ -223,7 +223,7 @@ func (q *Quorum) demote(ctx context.Context, v *state.View) {
 		}
 		q.cfg.Log.Info("a node was unregistered, and loses its vote", "directory", m.ID, "address", m.Addr)
 		if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, m.ID) }); err != nil && ctx.Err() == nil {
-			q.cfg.Log.Warn("an unregistered node still has its vote; trying again", "directory", m.ID, "err", err)
+			q.cfg.Log.Warn("an unregistered node still has its vote; trying again", "directory", m.ID, "error", err)
 		}
 	}
 }
@@ -282,7 +282,7 @@ func (q *Quorum) forgetPredecessor(ctx context.Context, v *state.View) {
 			continue
 		}
 		if err := q.cfg.Raft.RemoveServer(ctx, m.ID); err != nil && ctx.Err() == nil {
-			q.cfg.Log.Warn("a lost directory is still a member", "directory", m.ID, "err", err)
+			q.cfg.Log.Warn("a lost directory is still a member", "directory", m.ID, "error", err)
 		}
 	}
 }
@@ -317,7 +317,7 @@ func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
 	q.cfg.Log.Warn("a voter has been away for too long: another node gets its vote, and it follows without one when it comes back", "away", lost.ID, "address", lost.Addr,
 		"since", q.away[lost.ID].since, "answers while its metadata stands still", lost.answers, "next", able[0].ID)
 	if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, lost.ID) }); err != nil {
-		q.cfg.Log.Warn("a voter that is away still has its vote; trying again", "directory", lost.ID, "err", err)
+		q.cfg.Log.Warn("a voter that is away still has its vote; trying again", "directory", lost.ID, "error", err)
 		return false
 	}
 	delete(q.away, lost.ID)
@@ -394,7 +394,7 @@ func (q *Quorum) Run(ctx context.Context) {
 		}
 		outvoted = yield != nil
 		if err != nil && ctx.Err() == nil {
-			q.cfg.Log.Warn("the Raft configuration was not changed; trying again", "err", err)
+			q.cfg.Log.Warn("the Raft configuration was not changed; trying again", "error", err)
 		} else if vote != nil || spare != nil {
 			continue // the next one may have waited for this
 		}
