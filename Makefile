@@ -117,7 +117,7 @@ bench-groups: build ## groups of old and new members, joins and kills, beside Ka
 	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 kafka-4.4 zookeeper-3.9.5 classes
 	$(GO) test ./bench/groups $(ONCE)
 
-dist: ## what people install, into dist/: archives, deb, rpm, container images, a Helm chart, a bill of materials, checksums (docs/guide/installing.md; ONLY=linux/amd64)
+dist: ## what people install, into dist/: archives, deb, rpm, container images, a Helm chart, a bill of materials, checksums (docs/guide/installation.md; ONLY=linux/amd64)
 	@tools/fetch.sh helm
 	cd tools/dist && $(GO) run . -helm $(TOOLS)/bin/helm $(if $(ONLY),-only $(ONLY))
 

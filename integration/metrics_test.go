@@ -103,7 +103,7 @@ func TestMetricsOfTheDocuments(t *testing.T) {
 	}
 
 	names := regexp.MustCompile(`\b(barnabas|kafka)_\w+`)
-	for _, file := range []string{"docs/monitoring/board.json", "docs/monitoring/alarms.yml", "docs/guide/watching.md"} {
+	for _, file := range []string{"docs/monitoring/board.json", "docs/monitoring/alarms.yml", "docs/guide/monitoring.md"} {
 		text, err := os.ReadFile(filepath.Join(testtool.Root(t), file))
 		if err != nil || !names.Match(text) || filepath.Ext(file) == ".json" && !json.Valid(text) {
 			t.Fatalf("%s cannot be read: %v", file, err)

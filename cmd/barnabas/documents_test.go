@@ -130,7 +130,7 @@ func TestKeysOfTheDocuments(t *testing.T) {
 		}
 	})
 	row := regexp.MustCompile("(?m)^\\| `([a-z.]+)`(?: \\(`--[a-z]+`\\))? \\| ([^|`]+) \\|")
-	guide, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/guide/settings.md"))
+	guide, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/guide/configuration.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

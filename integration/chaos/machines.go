@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// What operators do when machines come and go, by the commands of docs/guide/machines.md.
+// What operators do when machines come and go, by the commands of docs/guide/operations.md.
 
 // operate runs a verb of `barnabas cluster` until it says what is wanted. Other clients make topics and move partitions meanwhile.
 func (x *striker) operate(wanted string, args ...string) {

@@ -57,7 +57,7 @@ func read(t *testing.T, folder, name string) []byte {
 	return text
 }
 
-// The names are those of docs/guide/installing.md, and the second run makes the same bytes.
+// The names are those of docs/guide/installation.md, and the second run makes the same bytes.
 func TestSameBytes(t *testing.T) {
 	one := made(t)
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // whatever notes the time of the run notes another one
