@@ -7,7 +7,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/rand"
-	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -17,13 +16,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker"
-	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/console/pages"
@@ -33,14 +28,11 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/platform"
-	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/partition"
-	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/zkcompat"
@@ -185,32 +177,9 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 
 func (n *node) assembleRooms() (err error) {
 	cfg, log := n.cfg, n.log
-	registry, ofPartitions := prometheus.NewRegistry(), prometheus.NewRegistry()
-	ofPartitions.MustRegister(console.PartitionMetrics{View: n.raft.View, Controls: n.controls, Logs: n.marks})
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		console.StateMetrics{View: n.raft.View, Controls: n.controls, Ends: n.logEnds, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
-	n.metrics = newMetrics(registry)
-	n.metrics.watch(registry, func() int { return len(n.Unready()) + len(n.Unhealthy()) })
+	registry, ofPartitions := n.assembleMetrics()
 	n.guests = pages.OpenGuestBook(n.dir.fs, n.dir.guestsFile(), n.clock, log.With("component", "console"))
-	timestamps := record.CreateTime
-	if cfg.Log.LogAppendTime {
-		timestamps = record.LogAppendTime
-	}
-	n.parts, err = partition.New(partition.Config{
-		Dirs: n.disks, EndsDir: n.dir.raft(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
-		MinISR: int(cfg.Topics.MinISR), UncleanElection: cfg.Topics.UncleanElection,
-		SegmentBytes: int64(cfg.Log.SegmentBytes), SegmentMs: cfg.Log.RollAfter.Milliseconds(),
-		IndexIntervalBytes: int64(cfg.Log.IndexIntervalBytes), ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes,
-		RetentionMs: limit(int64(cfg.Log.RetentionTime), int64(time.Millisecond)), RetentionBytes: limit(cfg.Log.RetentionBytes, 1), RetentionCheck: cfg.Log.RetentionCheck,
-		CleanupPolicy: cfg.Log.CleanupPolicy, ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner),
-		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,
-		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
-		OpenFiles: logFiles(),
-	}, partition.Deps{
-		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
-		Lease: n.lease, Self: n.selfEpoch, Synced: n.metrics.synced, RolledBack: n.raft.RolledBack, Disk: platform.DiskUsage,
-	})
-	if err != nil {
+	if err := n.assemblePartitions(); err != nil {
 		return err
 	}
 	registry.MustRegister(logMetrics{n.parts})
@@ -224,34 +193,11 @@ func (n *node) assembleRooms() (err error) {
 		Caller: n.cluster, Leaders: leaders{n.raft}, Views: n.raft, Self: n.dir.Directory, Local: n.groups, Log: log.With("component", "groupcoord"),
 	})
 	n.authorizer = n.newAuthorizer()
-	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
-		Proposer: clientProposer{n}, Views: n.raft, Coordinator: n.client, Broker: n.selfID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
-		CheckSetting: broker.CheckTopicSetting, Log: log.With("component", "zkcompat"),
-	})
-	if err != nil {
-		return err
-	}
-	if n.zkConfig, err = n.zooKeeperConfig(); err != nil {
-		return err
-	}
-	if n.zk, err = zkcompat.New(n.zkConfig); err != nil {
+	if err := n.assembleZooKeeper(); err != nil {
 		return err
 	}
 	registry.MustRegister(zkMetrics{n.zkAtPort})
-	if cfg.AdminListen != "" {
-		adminTLS, err := secure(cfg.AdminTLS, log.With("component", "node", "port", "admin"))
-		if err != nil {
-			return err
-		}
-		consoleLog := log.With("component", "console")
-		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: zkCommands{n.zkAtPort}, Metrics: registry, Partitions: ofPartitions, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
-		if cfg.Console {
-			n.schemas = schemas.New(schemas.Config{Folder: cfg.Schemas, Registry: cfg.SchemaRegistry, FS: n.dir.fs, Clock: n.clock})
-			c.Pages = pages.New(seat{n}, !n.changesByConsole(c.Access), consoleLog)
-		}
-		n.console = console.New(c)
-	}
-	return nil
+	return n.assembleAdminPort(registry, ofPartitions)
 }
 
 // newAuthorizer is nil where clients may do everything.
@@ -260,36 +206,6 @@ func (n *node) newAuthorizer() *authorizer.Authorizer {
 		return nil
 	}
 	return authorizer.New(acl.Policy(*n.cfg.Authorizer), n.log.With("component", "authorizer"))
-}
-
-// secure reads the files of a port that serves clients with TLS too; nil when it has none.
-func secure(files *tlsfiles.Config, log *slog.Logger) (*tls.Config, error) {
-	if files == nil {
-		return nil, nil
-	}
-	return tlsfiles.Server(*files, log)
-}
-
-// names are those of clients with a certificate, on a port that may serve them without TLS too.
-func names(files *tlsfiles.Config) authorizer.NameRule {
-	if files == nil {
-		return nil
-	}
-	return files.Names.Name
-}
-
-func cleaner(c config.Cleaner) partition.Cleaner {
-	ms := func(d time.Duration) int64 { return max(d.Milliseconds(), 1) }
-	return partition.Cleaner{Off: !c.Enable, Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond,
-		DirtyRatio: max(c.DirtyRatio, 1e-9), DeletesKeptMs: ms(c.DeletesKept), MinLagMs: c.MinLag.Milliseconds(), MaxLagMs: ms(c.MaxLag)}
-}
-
-// limit is a limit of the configuration, in units, as package partition has it: 0 is none.
-func limit(n, unit int64) int64 {
-	if n == config.Unlimited {
-		return 0
-	}
-	return max(n/unit, 1)
 }
 
 // wire connects the rooms before any of them runs.
@@ -481,138 +397,6 @@ func (n *node) watchRaft(ctx context.Context) error {
 	case <-n.raft.Failed():
 		return n.raft.Err()
 	}
-}
-
-// runPartitions opens the replicas once the view has caught up with what the disk holds.
-func (n *node) runPartitions(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-n.open:
-		return n.parts.Run(ctx)
-	}
-}
-
-// serve opens the client ports once the node is registered, and closes them when ctx ends.
-func (n *node) serve(ctx context.Context) error {
-	if err := n.serveAlone(ctx); err != nil {
-		n.log.Warn("read-only clients are not served before there is a quorum", "error", err)
-	}
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-n.registered:
-	}
-	kafka, err := n.newKafka()
-	if err != nil {
-		return err
-	}
-	n.kafka.Store(kafka)
-
-	places, err := n.kafkaConnections(ctx)
-	if err != nil {
-		return err
-	}
-	listeners, as := make([]net.Listener, len(n.cfg.Listeners)), make([]broker.Listener, len(n.cfg.Listeners))
-	for i, l := range n.cfg.Listeners {
-		as[i].Name = l.Name
-		if as[i].SASL, err = n.logins(l); err != nil {
-			return fmt.Errorf("listener %s: %w", l.Name, err)
-		}
-		if l.TLS != nil {
-			if as[i].TLS, err = tlsfiles.Server(*l.TLS, n.log.With("component", "node", "listener", l.Name)); err != nil {
-				return fmt.Errorf("listener %s: %w", l.Name, err)
-			}
-			as[i].Names = l.TLS.Names.Name
-		}
-		if listeners[i], err = net.Listen("tcp", l.Address()); err != nil {
-			return fmt.Errorf("listener %s: %w", l.Name, err)
-		}
-		listeners[i] = places.BoundedListener(listeners[i], n.connectionsOf(l))
-		defer listeners[i].Close()
-	}
-	var zk net.Listener
-	if n.cfg.ZooKeeperListen != "" {
-		if zk, err = n.listenZooKeeper(); err != nil {
-			return err
-		}
-	}
-	errs := make(chan error, len(listeners)+1)
-	var wg sync.WaitGroup
-	for i, l := range listeners {
-		wg.Go(func() { errs <- kafka.Serve(l, as[i]) })
-	}
-	besides, stop := context.WithCancel(ctx)
-	defer stop()
-	if zk != nil {
-		wg.Go(func() { errs <- n.zk.Serve(besides, zk) })
-	}
-	for _, l := range as {
-		if l.SASL != nil && l.SASL.Tokens != nil {
-			wg.Go(func() { l.SASL.Tokens.Run(besides) })
-		}
-	}
-	n.mu.Lock()
-	n.serving = true
-	n.mu.Unlock()
-	close(n.served)
-	n.log.Info("serving clients", "kafka", n.cfg.Listeners, "zookeeper", n.cfg.ZooKeeperListen)
-	select {
-	case <-ctx.Done():
-		err = nil
-	case err = <-errs:
-	}
-	n.mu.Lock()
-	n.serving = false
-	n.mu.Unlock()
-	stop()
-	kafka.Stop()
-	wg.Wait()
-	return err
-}
-
-// logins is how clients of a listener log in.
-func (n *node) logins(l config.Listener) (*broker.SASL, error) {
-	if l.SASL == nil {
-		return nil, nil
-	}
-	out := &broker.SASL{Mechanisms: l.SASL.Mechanisms, Passwords: l.SASL.Passwords, Lifetimes: l.SASL.Lifetimes}
-	if l.SASL.Tokens != nil {
-		v, err := oauthbearer.New(oauthbearer.Config(*l.SASL.Tokens), n.log.With("component", "broker", "listener", l.Name))
-		if err != nil {
-			return nil, err
-		}
-		out.Tokens = v
-	}
-	var err error
-	out.Kerberos, err = acceptor(l.SASL.Kerberos, n.log.With("component", "broker", "listener", l.Name))
-	return out, err
-}
-
-// acceptor lets in clients with a ticket of Kerberos; nil where there are none.
-func acceptor(c *kerberos.Config, log *slog.Logger) (*kerberos.Acceptor, error) {
-	if c == nil {
-		return nil, nil
-	}
-	return kerberos.New(*c, log)
-}
-
-func (n *node) newKafka() (*broker.Server, error) {
-	c := n.cfg
-	self, _ := n.selfEpoch()
-	return broker.New(broker.Config{
-		ID: self, NumPartitions: c.Topics.Partitions, ReplicationFactor: c.Topics.Replication, MinISR: c.Topics.MinISR,
-		NoAutoCreate: !c.Topics.AutoCreate, NoDelete: !c.Topics.Delete, RequestMaxBytes: c.Network.RequestMaxBytes, IdleTimeout: c.Network.MaxIdle, RefusalDelay: c.Network.RefusalDelay,
-		SendBuffer: c.Network.SendBuffer, ReceiveBuffer: c.Network.ReceiveBuffer, SlowRequest: c.Network.SlowRequest, Logger: n.log.With("component", "broker"),
-		Metrics: n.metrics, Left: n.clientLeft, Static: static(c), OffsetsTopic: broker.OffsetsTopic{Off: !c.Groups.OffsetsTopic, Partitions: c.Groups.OffsetsTopicPartitions,
-			Replication: c.Groups.OffsetsTopicReplication, SegmentBytes: c.Groups.OffsetsTopicSegmentBytes},
-		MaxMetadataBytes: c.Topics.MaxMetadataBytes, TransactionMaxTimeout: c.Transactions.MaxTimeout, Authorizer: n.authorizer, Quotas: quotas(c.Quotas),
-		Delegation: broker.Delegation{Key: c.Delegation.Key, MaxLifetime: c.Delegation.MaxLifetime, Expiry: c.Delegation.Expiry},
-		Secret:     func() []byte { return n.cluster.Keys().Secret() },
-	}, broker.Deps{Views: n.raft, Proposer: clientProposer{n}, Partitions: broker.FromManager(n.parts), Groups: n.client, ProveLeading: func(ctx context.Context) error {
-		_, err := n.raft.Prove(ctx)
-		return err
-	}, InTouch: n.reporter.AwaitLease, Quorum: n.describeQuorum, LogEnds: n.logEnds})
 }
 
 func (n *node) selfID() id.BrokerID { b, _ := n.selfEpoch(); return b }

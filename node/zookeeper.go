@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -106,4 +107,21 @@ func (s stored) View() *state.View { return s.view }
 
 func (stored) Propose(context.Context, *statepb.Command) (*statepb.Result, error) {
 	return nil, raftmeta.ErrNotRegistered
+}
+
+// assembleZooKeeper builds the server of the ZooKeeper port.
+func (n *node) assembleZooKeeper() (err error) {
+	cfg, log := n.cfg, n.log
+	n.zkState, err = zkcompat.NewStateBackend(zkcompat.StateConfig{
+		Proposer: clientProposer{n}, Views: n.raft, Coordinator: n.client, Broker: n.selfID, KeepTopics: !cfg.Topics.Delete, EnforceQuotas: cfg.ZooKeeperQuotas, MaxZnodeBytes: cfg.ZooKeeperMaxBytes, MaxMetadataBytes: cfg.Topics.MaxMetadataBytes,
+		CheckSetting: broker.CheckTopicSetting, Log: log.With("component", "zkcompat"),
+	})
+	if err != nil {
+		return err
+	}
+	if n.zkConfig, err = n.zooKeeperConfig(); err != nil {
+		return err
+	}
+	n.zk, err = zkcompat.New(n.zkConfig)
+	return err
 }

@@ -1,0 +1,59 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/node/config"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// assemblePartitions builds the replica manager.
+func (n *node) assemblePartitions() (err error) {
+	cfg, log := n.cfg, n.log
+	timestamps := record.CreateTime
+	if cfg.Log.LogAppendTime {
+		timestamps = record.LogAppendTime
+	}
+	n.parts, err = partition.New(partition.Config{
+		Dirs: n.disks, EndsDir: n.dir.raft(), UnsyncedAcks: !cfg.Log.FlushOnAck, ReadNearby: cfg.Log.ReadNearby, MaxMessageBytes: cfg.Log.MessageMaxBytes,
+		MinISR: int(cfg.Topics.MinISR), UncleanElection: cfg.Topics.UncleanElection,
+		SegmentBytes: int64(cfg.Log.SegmentBytes), SegmentMs: cfg.Log.RollAfter.Milliseconds(),
+		IndexIntervalBytes: int64(cfg.Log.IndexIntervalBytes), ReplicaFetchBytes: cfg.Network.ReplicaFetchMaxBytes,
+		RetentionMs: limit(int64(cfg.Log.RetentionTime), int64(time.Millisecond)), RetentionBytes: limit(cfg.Log.RetentionBytes, 1), RetentionCheck: cfg.Log.RetentionCheck,
+		CleanupPolicy: cfg.Log.CleanupPolicy, ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner),
+		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,
+		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
+		OpenFiles: logFiles(),
+	}, partition.Deps{
+		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
+		Lease: n.lease, Self: n.selfEpoch, Synced: n.metrics.synced, RolledBack: n.raft.RolledBack, Disk: platform.DiskUsage,
+	})
+	return err
+}
+
+func cleaner(c config.Cleaner) partition.Cleaner {
+	ms := func(d time.Duration) int64 { return max(d.Milliseconds(), 1) }
+	return partition.Cleaner{Off: !c.Enable, Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond,
+		DirtyRatio: max(c.DirtyRatio, 1e-9), DeletesKeptMs: ms(c.DeletesKept), MinLagMs: c.MinLag.Milliseconds(), MaxLagMs: ms(c.MaxLag)}
+}
+
+// limit is a limit of the configuration, in units, as package partition has it: 0 is none.
+func limit(n, unit int64) int64 {
+	if n == config.Unlimited {
+		return 0
+	}
+	return max(n/unit, 1)
+}
+
+// runPartitions opens the replicas once the view has caught up with what the disk holds.
+func (n *node) runPartitions(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-n.open:
+		return n.parts.Run(ctx)
+	}
+}
