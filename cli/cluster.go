@@ -179,7 +179,8 @@ Level 3 unlocks mends of rare races: late offsets of transactions, and late regi
 From then on the other nodes also stop dialling one that was removed.
 Level 4 unlocks mends of rare races: two recoveries that meet, versions of topics' znodes, and sessions of a node that was cut off.
 From then on the metadata no longer has the passwords of new ZooKeeper sessions, and nodes that join do not show their token.
-Level 5 unlocks the mend of a rare race: brokers that start together could get the epoch of another.`
+Level 5 unlocks the mend of a rare race: brokers that start together could get the epoch of another.
+Level 6 unlocks the storage formats of version 0.2.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort

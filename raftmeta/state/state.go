@@ -90,7 +90,9 @@ const (
 	WriterLevel = 4
 	// RisingEpochsLevel gives each registration a broker epoch above all earlier ones.
 	RisingEpochsLevel = 5
-	newestLevel       = 5
+	// Release02Level enables every change of the metadata and of stored formats that version 0.1.0 cannot read.
+	Release02Level = 6
+	newestLevel    = Release02Level
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
