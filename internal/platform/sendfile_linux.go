@@ -2,7 +2,6 @@ package platform
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"syscall"
@@ -54,26 +53,4 @@ func InMemory(fd int, from, to int64) bool {
 	var pages unix.Cachestat_t
 	err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(from), Len: uint64(to - from)}, &pages, 0)
 	return err == nil && pages.Cache == uint64((to-1)/page-from/page+1)
-}
-
-// SyncsVolumes says whether SyncVolume works, and tells of bytes that could not be written, as it does since Linux 5.8.
-func SyncsVolumes() bool {
-	var name unix.Utsname
-	var major, minor int
-	if unix.Uname(&name) != nil {
-		return false
-	}
-	_, err := fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
-	return err == nil && (major > 5 || major == 5 && minor >= 8)
-}
-
-// SyncVolume brings everything to the disk that was written to the file system of an open directory. Errors are those since it was opened.
-func SyncVolume(dir *os.File) error {
-	conn, err := dir.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var failed error
-	err = conn.Control(func(fd uintptr) { failed = ignoringEINTR(func() error { return unix.Syncfs(int(fd)) }) })
-	return errors.Join(err, failed)
 }

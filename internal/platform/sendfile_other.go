@@ -20,8 +20,8 @@ func SendFile(syscall.RawConn, int, int64, int) (int, error) { return 0, errors.
 // InMemory is of Linux only.
 func InMemory(int, int64, int64) bool { return false }
 
-// SyncsVolumes says whether SyncVolume works.
-func SyncsVolumes() bool { return false }
+// SyncsVolume says whether SyncVolume works.
+func SyncsVolume(string) bool { return false }
 
 // SyncVolume is of Linux only.
 func SyncVolume(*os.File) error { return errors.ErrUnsupported }

@@ -33,3 +33,6 @@ func allocate(fd uintptr, size int64) error {
 
 // EndWithThread is of Linux only: here a child outlives this process when it is killed.
 func EndWithThread(*exec.Cmd, syscall.Signal) {}
+
+// blockSize is the unit of the block counts.
+func blockSize(s *unix.Statfs_t) int64 { return int64(s.Bsize) }

@@ -45,7 +45,11 @@ func DiskUsage(name string) (total, usable int64) {
 	if err := unix.Statfs(name, &s); err != nil {
 		return -1, -1
 	}
-	return int64(s.Blocks) * int64(s.Bsize), int64(s.Bavail) * int64(s.Bsize)
+	return usage(&s)
+}
+
+func usage(s *unix.Statfs_t) (total, usable int64) {
+	return int64(s.Blocks) * blockSize(s), int64(s.Bavail) * blockSize(s)
 }
 
 // MountPoint is the directory at which the file system is mounted that holds a name, or would hold it.

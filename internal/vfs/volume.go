@@ -26,7 +26,7 @@ func OpenVolume(fsys FS, dir string) (Volume, error) {
 }
 
 func (osFS) Volume(dir string) (Volume, error) {
-	if !platform.SyncsVolumes() {
+	if !platform.SyncsVolume(dir) {
 		return nil, ErrNoVolume
 	}
 	f, err := os.Open(dir)
