@@ -14,7 +14,7 @@ type Room struct {
 }
 
 // Common rooms may be imported by all.
-var Common = []string{"internal/id", "internal/clock", "internal/lease", "internal/platform"}
+var Common = []string{"internal/id", "internal/clock", "internal/lease", "internal/memory", "internal/platform"}
 
 // Closed rooms are imported by nobody, but for what a room names in its Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -77,6 +77,7 @@ var Rooms = []Room{
 	{Dir: "internal/clock", Imports: []string{"internal/strike"}},
 	{Dir: "internal/lease"},
 	{Dir: "internal/loglimit"},
+	{Dir: "internal/memory"},
 	{Dir: "internal/request"},
 	{Dir: "internal/tell"},
 	{Dir: "internal/chain"},

@@ -12,6 +12,7 @@ import (
 // Orders are what the file says.
 type Orders struct {
 	Disk  string
+	Sync  time.Duration // added to every sync
 	Clock time.Duration
 }
 
@@ -45,6 +46,8 @@ func read(file string) *Orders {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), "="); key {
 		case "disk":
 			o.Disk = value
+		case "sync":
+			o.Sync, _ = time.ParseDuration(value) // none: no fault
 		case "clock":
 			o.Clock, _ = time.ParseDuration(value) // none: no fault
 		}

@@ -137,6 +137,13 @@ func (f *faultFS) Lock(name string) (io.Closer, error) {
 	return f.FS.Lock(name)
 }
 
+func (f *faultFS) SyncExternal(name string, sync func() error) error {
+	if err := f.check(OpSync, name); err != nil {
+		return err
+	}
+	return SyncExternal(f.FS, name, sync)
+}
+
 // Volume is synced by an OpSync of its directory.
 func (f *faultFS) Volume(dir string) (Volume, error) {
 	v, err := OpenVolume(f.FS, dir)

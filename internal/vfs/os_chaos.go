@@ -40,16 +40,29 @@ func below() FS {
 func struck(FS) FS {
 	return WithFaults(held, func(op Op) error {
 		writes := op.Kind == OpCreate || op.Kind == OpWriteAt || op.Kind == OpTruncate || op.Kind == OpMkdirAll
+		syncs := op.Kind == OpSync || op.Kind == OpSyncDir
+		for hangs(op.Kind == OpReadAt, writes, syncs) {
+			time.Sleep(50 * time.Millisecond)
+		}
+		if syncs {
+			time.Sleep(strike.Now().Sync)
+		}
 		switch disk := strike.Now().Disk; {
 		case disk == "full" && writes && needsRoom(op):
 			return syscall.ENOSPC
-		case disk == "broken" && (writes || op.Kind == OpSync || op.Kind == OpSyncDir || op.Kind == OpRename):
+		case disk == "broken" && (writes || syncs || op.Kind == OpRename):
 			return syscall.EIO
 		case disk == "slow" && op.Kind == OpSync:
 			time.Sleep(slowSync)
 		}
 		return nil
 	})
+}
+
+// hangs reports whether the current orders block such an operation.
+func hangs(reads, writes, syncs bool) bool {
+	disk := strike.Now().Disk
+	return disk == "hung" || disk == "hung-reads" && reads || disk == "hung-writes" && writes || disk == "hung-syncs" && syncs
 }
 
 // needsRoom is false for what a full ext4 or XFS still does: it writes over bytes that are there, and cuts files.

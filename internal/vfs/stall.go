@@ -1,0 +1,77 @@
+package vfs
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Stall is a disk operation that has not returned yet.
+type Stall struct {
+	Op, Path string
+	For      time.Duration
+}
+
+// inFlight holds the running disk operations of this process. It is sharded so that concurrent reads rarely share a lock.
+var inFlight [16]shard
+
+var processStart = time.Now()
+
+type shard struct {
+	mu    sync.Mutex
+	slots []operation
+	free  []int
+}
+
+type operation struct {
+	op, path string // op is empty in a free slot
+	began    time.Duration
+}
+
+// Pending is a tracked operation.
+type Pending struct {
+	shard *shard
+	slot  int
+}
+
+// Track makes an operation visible to Stalled until Done is called. OS tracks its own operations.
+func Track(op, path string) Pending {
+	s, o := &inFlight[rand.N(len(inFlight))], operation{op, path, time.Since(processStart)}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last := len(s.free) - 1; last >= 0 {
+		slot := s.free[last]
+		s.free, s.slots[slot] = s.free[:last], o
+		return Pending{s, slot}
+	}
+	s.slots = append(s.slots, o)
+	return Pending{s, len(s.slots) - 1}
+}
+
+// Done ends the operation. Call it once.
+func (p Pending) Done() {
+	p.shard.mu.Lock()
+	defer p.shard.mu.Unlock()
+	p.shard.slots[p.slot] = operation{}
+	p.shard.free = append(p.shard.free, p.slot)
+}
+
+// Stalled lists the operations that have been running for longer than limit, oldest first. It never touches a disk.
+// Time during which the process was suspended counts, so confirm a stall with a second call.
+func Stalled(limit time.Duration) (stalls []Stall) {
+	now := time.Since(processStart)
+	for i := range inFlight {
+		s := &inFlight[i]
+		s.mu.Lock()
+		for _, o := range s.slots {
+			if o.op != "" && now-o.began > limit {
+				stalls = append(stalls, Stall{o.op, o.path, now - o.began})
+			}
+		}
+		s.mu.Unlock()
+	}
+	slices.SortFunc(stalls, func(a, b Stall) int { return cmp.Compare(b.For, a.For) })
+	return stalls
+}
