@@ -35,6 +35,7 @@ type account struct {
 	login          sasl.Mechanism // nil: none
 	user, password string         // empty: it has none
 	tls            *tls.Config
+	settings       map[string]string // every key of the file
 }
 
 // readAccount reads a file of client settings, as Kafka's tools take it: security.protocol, ssl.* and sasl.*.
@@ -50,6 +51,7 @@ func readAccount(name string) (who account, err error) {
 	for key, value := range set {
 		set[key] = strings.TrimSpace(value)
 	}
+	who.settings = set
 	who.protocol = strings.ToUpper(cmp.Or(set["security.protocol"], "PLAINTEXT"))
 	switch who.protocol {
 	case "PLAINTEXT", "SSL":

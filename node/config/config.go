@@ -94,6 +94,14 @@ type Config struct {
 	ZooKeeperSuperDigest string
 	// ZooKeeperMaxBytes is zookeeper.max.bytes, of all znodes.
 	ZooKeeperMaxBytes int
+	// ZooKeeperSetACL is zookeeper.set.acl: only administrators may change Kafka's znodes outside /consumers, or read credentials.
+	ZooKeeperSetACL bool
+	// ZooKeeperAdmins are the principals of those administrators; nil means every authenticated client.
+	ZooKeeperAdmins []string
+	// ZooKeeperRequireSASL refuses every request of a client that has not authenticated with SASL.
+	ZooKeeperRequireSASL bool
+	// ZooKeeperMinSession and ZooKeeperMaxSession bound the session timeout that a client is granted.
+	ZooKeeperMinSession, ZooKeeperMaxSession time.Duration
 
 	Topics  Topics
 	Log     Log
@@ -106,6 +114,10 @@ type Config struct {
 
 	// Notes are the keys that were given and are not honoured, sorted by key.
 	Notes []Note
+	// Unhonoured are the security and retention settings that are not in force, each with its remedy. Only a data directory of version 0.1.0 starts with any.
+	Unhonoured []string
+	// Settings are the effective values of all keys, sorted by name.
+	Settings []Setting
 }
 
 // Voter is one member of the first Raft configuration.

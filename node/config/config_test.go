@@ -43,6 +43,7 @@ func notes(c Config) (keys []string) {
 
 func TestNothingGiven(t *testing.T) {
 	c := parse(t)
+	c.Settings = nil // see TestSettings
 	want := Config{
 		NodeID: id.NoBroker, DataDirs: []string{"barnabas-data"},
 		Listeners:           []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}},

@@ -59,6 +59,15 @@ const (
 	whyStored   = "batches are stored as producers compress them"
 )
 
+// known indexes specs by name.
+var known = func() map[string]spec {
+	byName := map[string]spec{}
+	for _, s := range specs {
+		byName[s.name] = s
+	}
+	return byName
+}()
+
 // specs is every key that is known by its full name.
 var specs = []spec{
 	// Identity.

@@ -51,7 +51,7 @@ func Parse(values map[string]string, hostname string) (Config, error) {
 		return Config{}, p.faults
 	}
 	sort.Slice(p.notes, func(i, j int) bool { return p.notes[i].Key < p.notes[j].Key })
-	c.Notes = p.notes
+	c.Notes, c.Settings = p.notes, p.settings()
 	return c, nil
 }
 
@@ -65,12 +65,10 @@ func (p *parser) has(key string) bool { _, ok := p.given[key]; return ok }
 
 // readAll reads every given value by its kind, and notes keys without effect.
 func (p *parser) readAll() {
-	known := map[string]spec{}
 	for _, s := range specs {
-		known[s.name] = s
 		v, ok := p.given[s.name]
 		if !ok {
-			if s.def != "" && !strings.ContainsAny(s.def, "()") {
+			if s.fixedDefault() != "" {
 				p.readOne(s, s.def)
 			}
 			continue
@@ -84,7 +82,7 @@ func (p *parser) readAll() {
 		if _, ok := known[k]; ok {
 			continue
 		}
-		s, ok := ofOneListener(k, known)
+		s, ok := ofOneListener(k)
 		if !ok {
 			p.note(k, familyOf(k))
 			continue
@@ -95,7 +93,7 @@ func (p *parser) readAll() {
 }
 
 // ofOneListener finds what a key is that is read for the listener that it names, or for one mechanism of it.
-func ofOneListener(key string, known map[string]spec) (spec, bool) {
+func ofOneListener(key string) (spec, bool) {
 	named, ok := strings.CutPrefix(key, "listener.name.")
 	_, rest, _ := strings.Cut(named, ".")
 	if !ok {

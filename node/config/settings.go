@@ -1,0 +1,99 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Setting is the effective value of one key, as DescribeConfigs reports it.
+type Setting struct {
+	Name      string
+	Value     string // in Kafka's form: a duration is a plain number in the key's unit. Empty if there is none, or if Sensitive
+	Default   string // empty if there is none, or if it depends on the cluster
+	Given     bool   // set by the file, the environment or a flag
+	Type      string // BOOLEAN, STRING, INT, SHORT, LONG, DOUBLE, LIST, CLASS or PASSWORD
+	Sensitive bool
+	Help      string
+}
+
+// units are the units of plain numbers in duration keys.
+var units = map[kind]time.Duration{kMillis: time.Millisecond, kMinutes: time.Minute, kHours: time.Hour}
+
+// sensitive reports whether values of the key may contain a secret.
+func sensitive(key string) bool {
+	return slices.ContainsFunc([]string{"password", ".key", ".secret", ".token", "jaas.config", "superdigest", ".certificate.chain", ".certificates", ".registry", ".url"},
+		func(suffix string) bool { return strings.HasSuffix(key, suffix) })
+}
+
+// typeName is the name of the key's type in Kafka's ConfigDef.
+func (s spec) typeName() string {
+	switch {
+	case sensitive(s.name):
+		return "PASSWORD"
+	case s.name == "offsets.topic.replication.factor":
+		return "SHORT"
+	case s.kind == kBool:
+		return "BOOLEAN"
+	case s.kind == kList:
+		return "LIST"
+	case s.kind == kNumber:
+		return "DOUBLE"
+	case s.kind != kInt && units[s.kind] == 0:
+		return "STRING"
+	case s.max > maxInt32:
+		return "LONG"
+	}
+	return "INT"
+}
+
+// fixedDefault is the default, unless it is a formula such as min(3, brokers).
+func (s spec) fixedDefault() string {
+	if strings.Contains(s.def, "(") {
+		return ""
+	}
+	return s.def
+}
+
+// settings lists every key that has an effect, and the per-listener keys that were given.
+func (p *parser) settings() []Setting {
+	all := map[string]spec{}
+	for _, s := range specs {
+		if s.unmet == "" {
+			all[s.name] = s
+		}
+	}
+	for key := range p.given {
+		if s, ok := ofOneListener(key); ok {
+			s.name = key
+			all[key] = s
+		}
+	}
+	var out []Setting
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		s := all[key]
+		out = append(out, Setting{Name: key, Value: p.effective(s), Default: s.fixedDefault(), Given: p.has(key), Type: s.typeName(), Sensitive: sensitive(key), Help: s.help})
+	}
+	return out
+}
+
+func (p *parser) effective(s spec) string {
+	n := p.ints[s.name]
+	switch {
+	case sensitive(s.name):
+		return ""
+	case !p.has(s.name):
+		return s.fixedDefault()
+	case s.kind == kBool:
+		return strconv.FormatBool(n == 1)
+	case s.kind == kList:
+		return strings.Join(p.lists[s.name], ",")
+	case s.kind == kInt || n == Unlimited:
+		return strconv.FormatInt(n, 10)
+	case units[s.kind] != 0 && n != maxInt64:
+		return strconv.FormatInt(n/int64(units[s.kind]), 10)
+	}
+	return p.given[s.name]
+}
