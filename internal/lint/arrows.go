@@ -21,8 +21,8 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Rooms is the design's table of arrows. A package outside every room is a fault: give its room a row.
 var Rooms = []Room{
-	{Dir: "cmd", Imports: []string{"node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo"}},
-	{Dir: "cli", Imports: []string{"cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cmd", Imports: []string{"node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf"}},
+	{Dir: "cli", Imports: []string{"cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -31,7 +31,7 @@ var Rooms = []Room{
 	{Dir: "cli/verify/check"},                                 // pure functions
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
 	{Dir: "node", Any: true},                                  // the one assembler
-	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/kerberos", "internal/tlsfiles"}},
+	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker", Imports: []string{"authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
@@ -84,6 +84,7 @@ var Rooms = []Room{
 	{Dir: "internal/tlsfiles", Imports: []string{"internal/chain", "internal/javaregexp", "internal/reread"}},
 	{Dir: "internal/kerberos", Imports: []string{"internal/javaregexp", "internal/reread"}},
 	{Dir: "internal/reread"},
+	{Dir: "internal/javaconf"},
 	{Dir: "internal/javaregexp"},
 	{Dir: "internal/connlimit", Imports: []string{"internal/loglimit"}},
 	{Dir: "internal/vfs", Imports: []string{"internal/strike"}},
