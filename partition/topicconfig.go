@@ -17,6 +17,8 @@ import (
 // topicConfig is what a topic's configuration row comes to. Never written to after it was made.
 type topicConfig struct {
 	maxMessageBytes                   int
+	maxRecordBytes                    int // max.decompressed.message.bytes; 0: no limit
+	compression                       record.Compression
 	minISR                            int // 0: by replica count
 	timestampType                     record.TimestampType
 	before, after                     int64 // how far a timestamp may be in the past and in the future, ms
@@ -63,6 +65,19 @@ func (m *Manager) topicConfig(v *state.View, topic string, tid id.TopicID) *topi
 		set(n)
 	}
 	number("max.message.bytes", 0, math.MaxInt32, func(n int64) { c.maxMessageBytes = int(min(n, MaxBatchBytes)) }) // earlier builds took more
+	number("max.decompressed.message.bytes", 1, math.MaxInt32, func(n int64) { c.maxRecordBytes = int(n) })
+	if text, ok := row.Get("compression.type"); ok {
+		c.compression, _ = record.ParseCompression(text) // an invalid value keeps the producer's codec
+	}
+	setLevel := func(n int64) { c.compression.Level = int(n) }
+	switch c.compression.Codec {
+	case record.Gzip:
+		number("compression.gzip.level", -1, 9, setLevel)
+	case record.LZ4:
+		number("compression.lz4.level", 1, 17, setLevel)
+	case record.Zstd:
+		number("compression.zstd.level", -131072, 22, setLevel)
+	}
 	number("min.insync.replicas", 1, math.MaxInt16, func(n int64) { c.minISR = int(n) })
 	number("segment.bytes", 14, math.MaxInt32, func(n int64) { c.log.SegmentBytes = n })
 	number("segment.ms", 1, math.MaxInt64, func(n int64) { c.log.SegmentMs = n })

@@ -18,6 +18,7 @@ type BatchHeader struct {
 	BaseSequence  int32
 	Transactional bool
 	Control       bool
+	Level         int // as Compression.Level
 }
 
 // PlainHeader is the header of a batch without producer id, uncompressed, with the records' own timestamps.
@@ -57,7 +58,7 @@ func (c *Codecs) Build(dst []byte, h BatchHeader, records []Record) ([]byte, err
 	} else {
 		c.scratch = body[:0]
 		var err error
-		if dst, err = c.compress(dst, h.Codec, 2, body); err != nil {
+		if dst, err = c.compressAt(dst, h.Codec, h.Level, 2, body); err != nil {
 			return nil, err
 		}
 	}

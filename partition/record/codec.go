@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ const minUnpacked = 16 << 10
 // Codecs packs and unpacks batches. It keeps buffers and codec state between calls: one goroutine at a time; its results that
 // are documented so live until its next use.
 type Codecs struct {
-	// BeforeUnpack, unless nil, is called before anything is unpacked.
+	// BeforeUnpack, unless nil, is called before anything is decompressed or recompressed.
 	BeforeUnpack func()
 
 	maxUnpacked int
@@ -60,10 +61,12 @@ type Codecs struct {
 	scratch  []byte // records before compress
 
 	gzipReader *gzip.Reader
-	gzipWriter *gzip.Writer
-	lz4Writer  *lz4.Writer
 	zstdReader *zstd.Decoder
-	zstdWriter *zstd.Encoder
+
+	// Encoders by level, created on first use.
+	gzipWriters [gzip.BestCompression + 1]*gzip.Writer
+	lz4Writers  [len(lz4Levels)]*lz4.Writer
+	zstdWriters [zstd.SpeedBestCompression + 1]*zstd.Encoder
 }
 
 // keepBuffer is the largest buffer kept between calls: one huge batch does not stay for ever.
@@ -75,6 +78,12 @@ func NewCodecs(maxUnpacked int) *Codecs {
 		maxUnpacked = DefaultMaxUnpacked
 	}
 	return &Codecs{maxUnpacked: maxUnpacked}
+}
+
+func (c *Codecs) beforeCodecWork() {
+	if c.BeforeUnpack != nil {
+		c.BeforeUnpack()
+	}
 }
 
 func tooLarge(size, limit int) error {
@@ -94,9 +103,7 @@ func (c *Codecs) decompress(codec Codec, magic int8, src []byte) (out []byte, er
 	if cap(c.unpacked) > keepBuffer {
 		c.unpacked = nil
 	}
-	if c.BeforeUnpack != nil {
-		c.BeforeUnpack()
-	}
+	c.beforeCodecWork()
 	switch codec {
 	case Gzip:
 		out, err = c.gunzip(src)
@@ -225,46 +232,58 @@ func (c *Codecs) unzstd(src []byte) (out []byte, err error) {
 // compress appends the packed form of src to dst. Snappy is xerial-framed whatever the magic: old JVM clients read nothing else,
 // and all others read it.
 func (c *Codecs) compress(dst []byte, codec Codec, magic int8, src []byte) ([]byte, error) {
+	return c.compressAt(dst, codec, defaultLevel, magic, src)
+}
+
+// compressAt is compress with a level on Kafka's scale for the codec.
+func (c *Codecs) compressAt(dst []byte, codec Codec, level int, magic int8, src []byte) ([]byte, error) {
 	if cap(c.scratch) > keepBuffer {
 		defer func() { c.scratch = nil }()
 	}
 	switch codec {
 	case Gzip:
-		return c.gzip(dst, src)
+		return c.gzip(dst, level, src)
 	case Snappy:
 		// Encode would take a non-empty dst for a frame that it began itself.
 		return append(dst, xerial.Encode(nil, src)...), nil
 	case LZ4:
-		return c.lz4(dst, magic, src)
+		return c.lz4(dst, level, magic, src)
 	case Zstd:
-		return c.zstd(dst, src)
+		return c.zstd(dst, level, src)
 	}
 	return nil, fmt.Errorf("%w: %v", ErrUnsupportedCompression, codec)
 }
 
-func (c *Codecs) gzip(dst, src []byte) ([]byte, error) {
-	out := bytes.NewBuffer(dst)
-	if c.gzipWriter == nil {
-		c.gzipWriter = gzip.NewWriter(out)
-	} else {
-		c.gzipWriter.Reset(out)
+func (c *Codecs) gzip(dst []byte, level int, src []byte) (_ []byte, err error) {
+	level = min(max(level, defaultLevel), gzip.BestCompression)
+	if c.gzipWriters[level] == nil {
+		if c.gzipWriters[level], err = gzip.NewWriterLevel(nil, cmp.Or(level, gzip.DefaultCompression)); err != nil {
+			return nil, err
+		}
 	}
-	if _, err := c.gzipWriter.Write(src); err != nil {
+	w, out := c.gzipWriters[level], bytes.NewBuffer(dst)
+	w.Reset(out)
+	if _, err := w.Write(src); err != nil {
 		return nil, err
 	}
-	if err := c.gzipWriter.Close(); err != nil {
+	if err := w.Close(); err != nil {
 		return nil, err
 	}
 	return out.Bytes(), nil
 }
 
-func (c *Codecs) zstd(dst, src []byte) (out []byte, err error) {
-	if c.zstdWriter == nil {
+func (c *Codecs) zstd(dst []byte, level int, src []byte) (out []byte, err error) {
+	speed := zstd.SpeedDefault
+	if level != defaultLevel {
+		speed = zstd.EncoderLevelFromZstd(level)
+	}
+	if c.zstdWriters[speed] == nil {
 		// The window of Kafka's own default level fits every reader.
-		c.zstdWriter, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(2<<20), zstd.WithLowerEncoderMem(true))
+		c.zstdWriters[speed], err = zstd.NewWriter(nil, zstd.WithEncoderLevel(speed), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(2<<20),
+			zstd.WithLowerEncoderMem(true))
 		if err != nil {
 			return nil, err
 		}
 	}
-	return c.zstdWriter.EncodeAll(src, dst), nil
+	return c.zstdWriters[speed].EncodeAll(src, dst), nil
 }

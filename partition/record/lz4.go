@@ -45,24 +45,38 @@ func (c *Codecs) unlz4(magic int8, src []byte) ([]byte, error) {
 	return c.readAll(r)
 }
 
+// lz4Levels are the fast compressor and the nine levels of the high-compression one.
+var lz4Levels = [...]lz4.CompressionLevel{lz4.Fast, lz4.Level1, lz4.Level2, lz4.Level3, lz4.Level4, lz4.Level5, lz4.Level6, lz4.Level7, lz4.Level8, lz4.Level9}
+
+// lz4LevelIndex maps Kafka's levels, 1 to 17, to lz4Levels. Kafka uses the fast compressor at its default level, 9.
+func lz4LevelIndex(level int) int {
+	if level <= defaultLevel || level == 9 {
+		return 0
+	}
+	return min((level+1)/2, len(lz4Levels)-1)
+}
+
 // lz4 packs as Kafka's KafkaLZ4BlockOutputStream does: independent blocks of 64 KiB, no checksums but the header's.
-func (c *Codecs) lz4(dst []byte, magic int8, src []byte) ([]byte, error) {
+func (c *Codecs) lz4(dst []byte, level int, magic int8, src []byte) ([]byte, error) {
 	start := len(dst)
 	out := bytes.NewBuffer(dst)
-	if c.lz4Writer == nil {
-		c.lz4Writer = lz4.NewWriter(out)
-		err := c.lz4Writer.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false), lz4.BlockChecksumOption(false),
-			lz4.ConcurrencyOption(1))
+	index := lz4LevelIndex(level)
+	w := c.lz4Writers[index]
+	if w == nil {
+		w = lz4.NewWriter(out)
+		err := w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false), lz4.BlockChecksumOption(false),
+			lz4.ConcurrencyOption(1), lz4.CompressionLevelOption(lz4Levels[index]))
 		if err != nil {
 			return nil, err
 		}
+		c.lz4Writers[index] = w
 	} else {
-		c.lz4Writer.Reset(out)
+		w.Reset(out)
 	}
-	if _, err := c.lz4Writer.Write(src); err != nil {
+	if _, err := w.Write(src); err != nil {
 		return nil, err
 	}
-	if err := c.lz4Writer.Close(); err != nil {
+	if err := w.Close(); err != nil {
 		return nil, err
 	}
 	dst = out.Bytes()

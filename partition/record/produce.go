@@ -2,6 +2,7 @@ package record
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 )
@@ -26,11 +27,15 @@ type ProduceRules struct {
 	// Deep unpacks packed magic 2 batches too and checks every record, as Apache Kafka does. Without it a client with a fault of its
 	// own can store a batch with a right CRC that nobody can unpack; plain batches are always walked.
 	Deep bool
+	// Compression is compression.type with its level. A batch that already has the codec is stored as it is.
+	Compression Compression
+	// MaxRecordBytes is max.decompressed.message.bytes: the largest record of a compressed batch. 0 means no limit.
+	MaxRecordBytes int
 }
 
 // Prepared is a payload ready to be appended by a leader.
 type Prepared struct {
-	// Batches are one or more magic 2 batches; offsets rise by one from 0. Given magic 2, it is the payload itself, changed in place.
+	// Batches are one or more magic 2 batches; offsets rise by one from 0. A magic 2 payload that keeps its codec is changed in place.
 	Batches []byte
 	// Records is how many there are; 0 (and no batches) for an empty payload of Produce v0-v2, which is no error.
 	Records int
@@ -38,8 +43,8 @@ type Prepared struct {
 	Converted bool
 }
 
-// PrepareProduce checks a payload and brings it to magic 2. A magic 2 batch is not re-encoded and, if packed, unpacked only if
-// Deep asks for it.
+// PrepareProduce checks a payload and brings it to magic 2. A magic 2 batch is decompressed only if a rule needs its records, and
+// recompressed only if the topic enforces another codec.
 //
 // Messages of magic 0 and 1 become one batch with the last codec seen, or several if one would pass MaxBatchBytes: an old
 // producer's limit is per message, not per set. Nothing is ever dropped: a set that is cut off is refused whole.
@@ -74,7 +79,10 @@ func (c *Codecs) PrepareProduce(payload []byte, r ProduceRules) (Prepared, error
 	if err := b.Check(); err != nil {
 		return Prepared{}, err
 	}
-	if err := c.judge(b, r); err != nil {
+	if err := c.validateHeader(b, r); err != nil {
+		return Prepared{}, err
+	}
+	if b, err = c.prepareRecords(b, r); err != nil {
 		return Prepared{}, err
 	}
 	if r.TimestampType == LogAppendTime {
@@ -84,9 +92,8 @@ func (c *Codecs) PrepareProduce(payload []byte, r ProduceRules) (Prepared, error
 	return Prepared{Batches: b, Records: b.Count()}, nil
 }
 
-// judge applies what holds for a client's batch but not for every stored one (LogValidator.validateBatch). It corrects the largest timestamp
-// in the header, by which retention and searches go.
-func (c *Codecs) judge(b Batch, r ProduceRules) error {
+// validateHeader applies the rules that hold for a client's batch but not for every stored one (LogValidator.validateBatch).
+func (c *Codecs) validateHeader(b Batch, r ProduceRules) error {
 	codec := b.Codec()
 	switch {
 	case b.Count() == 0:
@@ -107,13 +114,39 @@ func (c *Codecs) judge(b Batch, r ProduceRules) error {
 	if err := cmp.Or(r.checkTimestamp(b.MaxTimestamp()), r.checkTimestamp(b.BaseTimestamp())); err != nil {
 		return c.blame(b, r, err)
 	}
-	if codec != None && !r.Deep && !r.NeedKeys {
-		return nil
+	return nil
+}
+
+// prepareRecords validates the records of b and returns the batch with the topic's codec.
+func (c *Codecs) prepareRecords(b Batch, r ProduceRules) (Batch, error) {
+	compressed, recompress := b.Codec() != None, r.Compression.Enforced && r.Compression.Codec != b.Codec()
+	if compressed && !recompress && !r.Deep && !r.NeedKeys && r.MaxRecordBytes == 0 {
+		return b, nil
 	}
 	records, err := c.Records(b)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	body := records.d.p
+	if err := c.validateRecords(b, records, r); err != nil {
+		return nil, err
+	}
+	for rest := body; compressed && r.MaxRecordBytes > 0 && len(rest) > r.MaxRecordBytes; {
+		size, n := binary.Varint(rest) // well-formed: validated above
+		if err := r.checkDecompressedSize(int(size)); err != nil {
+			return nil, err
+		}
+		rest = rest[n+int(size):]
+	}
+	if !recompress {
+		return b, nil
+	}
+	c.beforeCodecWork()
+	return c.recompress(b, body, r.Compression, r.MaxBatchBytes)
+}
+
+// validateRecords checks every record. It corrects the header's largest timestamp, which retention and timestamp lookups use.
+func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error {
 	seen := records.skipPlain(r.NeedKeys)
 	var rec Record
 	for {
@@ -170,6 +203,13 @@ func (c *Codecs) blame(b Batch, r ProduceRules, why error) error {
 	return wrong
 }
 
+func (r *ProduceRules) checkDecompressedSize(size int) error {
+	if r.MaxRecordBytes > 0 && size > r.MaxRecordBytes {
+		return invalidf("decompressed record of %d bytes exceeds max.decompressed.message.bytes (%d)", size, r.MaxRecordBytes)
+	}
+	return nil
+}
+
 func (r *ProduceRules) checkKey(rec *Record) error {
 	if r.NeedKeys && rec.Key == nil {
 		return invalidf("a record without a key, and the topic is compacted: only the newest record of each key is kept")
@@ -208,6 +248,10 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	}
 	h := PlainHeader()
 	h.Codec, h.TimestampType, h.AppendTime = codec, r.TimestampType, r.Now
+	if r.Compression.Enforced {
+		h.Codec, h.Level = r.Compression.Codec, r.Compression.Level
+		c.beforeCodecWork()
+	}
 	out, err := c.buildWithin(nil, h, in.records(), r.MaxBatchBytes)
 	if err != nil {
 		return Prepared{}, err
@@ -263,6 +307,11 @@ func (in *legacyInput) add(outer *message, rec *Record) error {
 	}
 	if err := in.rules.checkKey(rec); err != nil {
 		return err
+	}
+	if outer.codec != None {
+		if err := in.rules.checkDecompressedSize(len(rec.Key) + len(rec.Value)); err != nil {
+			return err
+		}
 	}
 	if size := len(in.bytes) + len(rec.Key) + len(rec.Value) + len(in.ends)*msgOverhead(0); size > in.most { // empty ones take memory too
 		return tooLarge(size, in.most)
