@@ -1,17 +1,22 @@
 package raftmeta
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	boltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 const (
@@ -45,64 +50,103 @@ type ballotPaper struct {
 	Recovered uint64 `json:"recovered,omitempty"` // after Recover, until it may lead: 1 + the last entry that it was recovered with
 	GivenUp   bool   `json:"givenUp,omitempty"`   // the next start is to drop the log: see giveUp
 	Overtaken string `json:"overtaken,omitempty"` // the node with a later recovery: see yield
+
+	InStable bool   `json:"inStable,omitempty"` // stableFile is authoritative for term and vote; the file's copy may lag
+	Revision uint64 `json:"revision,omitempty"` // that stableFile has reached at least
 }
 
-// ballot is the file of term and vote, raft's StableStore.
+func (p ballotPaper) vote() voteRecord { return voteRecord{p.Revision, p.Term, p.VotedIn, p.VotedFor} }
+
+func (p ballotPaper) withVote(r voteRecord) ballotPaper {
+	p.Revision, p.Term, p.VotedIn, p.VotedFor = r.Revision, r.Term, r.VotedIn, r.VotedFor
+	return p
+}
+
+// ballot is raft's StableStore, and holds the node's recovery state.
+//
+// From state.Release02Level on, term and vote are in raft-boltdb (stableFile). ballotFile holds the rest, and follows the store's
+// revision in the background. That exposes a store that was rolled back, as bolt does silently when its newest meta page is corrupt.
+// While the store is not open, ballotFile holds everything in the format of version 0.1.0.
 type ballot struct {
-	mu   sync.Mutex
-	file *twin
-	made bool // by this start: there was none
-	ballotPaper
+	fs      vfs.FS
+	dir     string
+	made    bool                        // by this start: there was none
+	current atomic.Pointer[ballotPaper] // readers never wait for a disk
+
+	mu        sync.Mutex   // orders changes
+	stable    *stableStore // nil until openStable
+	postponed bool         // openStable has failed, and has said so
+
+	fileMu sync.Mutex // taken after mu
+	file   *twin
+	filed  uint64 // the Revision in file
 }
 
 var _ raft.StableStore = (*ballot)(nil)
 
-// openBallot opens dir's ballot, with what an older build kept in bolt. If it is damaged or gone, Lost says so.
+// openBallot reads term and vote in any released format. If they are corrupt or rolled back, Lost says so.
 func openBallot(fs vfs.FS, dir string) (*ballot, error) {
-	b := &ballot{}
+	b, p := &ballot{fs: fs, dir: dir}, &ballotPaper{}
 	name, old := filepath.Join(dir, ballotFile), filepath.Join(dir, boltFile)
 	_, err := fs.Stat(name)
 	b.made = errors.Is(err, vfs.ErrNotExist)
 	if _, err := fs.Stat(old); err == nil && b.made {
 		b.made = false
-		if err := b.takeOver(old); err != nil {
-			b.Lost = fmt.Sprintf("the file of term and vote cannot be read: %v", err)
+		if err := withoutPanic(func() error { return p.readFirstFormat(old) }); err != nil {
+			p.Lost = fmt.Sprintf("the file of term and vote cannot be read: %v", err)
 		}
 	}
 	var value []byte
-	b.file, value, err = openTwin(fs, name, mustJSON(b.ballotPaper))
+	b.file, value, err = openTwin(fs, name, mustJSON(p))
 	if err == nil {
-		err = json.Unmarshal(value, &b.ballotPaper)
+		err = json.Unmarshal(value, p)
 	}
 	if errors.Is(err, errTwinDamaged) {
-		b.Lost = "the file of term and vote is damaged"
+		p.Lost = "the file of term and vote is corrupt"
 	} else if err != nil {
 		return nil, err
+	}
+	b.filed = p.Revision
+	if p.InStable {
+		if err := p.readStable(filepath.Join(dir, stableFile)); err != nil {
+			return nil, errors.Join(err, b.close())
+		}
 	}
 	if err := fs.Remove(old); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return nil, fmt.Errorf("raftmeta: remove the older build's term store: %w", err)
 	}
+	b.current.Store(p)
 	return b, nil
 }
 
-// takeOver reads the store of an older build. bolt panics on some damaged files.
-func (b *ballot) takeOver(name string) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("%v", r)
-		}
-	}()
+// readStable takes term and vote from the stable store.
+func (p *ballotPaper) readStable(name string) error {
+	switch r, err := readStable(name); {
+	case err != nil && !isDamage(err):
+		return fmt.Errorf("raftmeta: read term and vote: %w", err)
+	case err != nil:
+		p.Lost = cmp.Or(p.Lost, fmt.Sprintf("term and vote cannot be read from %s: %v", stableFile, err))
+	case r.Revision < p.Revision:
+		p.Lost = cmp.Or(p.Lost, fmt.Sprintf("term and vote in %s were rolled back from revision %d to %d", stableFile, p.Revision, r.Revision))
+	default:
+		*p = p.withVote(r)
+	}
+	return nil
+}
+
+// readFirstFormat takes term and vote from boltFile.
+func (p *ballotPaper) readFirstFormat(name string) (err error) {
 	s, err := boltdb.NewBoltStore(name)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	for key, to := range map[string]*uint64{keyTerm: &b.Term, keyVotedIn: &b.VotedIn} {
+	for key, to := range map[string]*uint64{keyTerm: &p.Term, keyVotedIn: &p.VotedIn} {
 		if *to, err = s.GetUint64([]byte(key)); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
 			return err
 		}
 	}
-	if b.VotedFor, err = s.Get([]byte(keyVotedFor)); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
+	if p.VotedFor, err = s.Get([]byte(keyVotedFor)); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
 		return err
 	}
 	return nil
@@ -120,27 +164,85 @@ func mustJSON(v any) []byte {
 func (b *ballot) update(fn func(*ballotPaper)) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	next := b.ballotPaper
+	was := b.paper()
+	next := was
 	fn(&next)
-	if err := b.file.write(mustJSON(next), true); err != nil {
+	if next.InStable = b.stable != nil; !next.InStable {
+		return b.writeFile(next)
+	}
+	if saved := b.stable.saved; next.Term != saved.Term || next.VotedIn != saved.VotedIn || !bytes.Equal(next.VotedFor, saved.VotedFor) {
+		next.Revision++
+		if err := b.stable.save(next.vote()); err != nil {
+			return err
+		}
+		was = was.withVote(next.vote())
+		b.current.Store(&was)
+	}
+	if reflect.DeepEqual(next, was) {
+		return nil
+	}
+	return b.writeFile(next)
+}
+
+// writeFile makes p durable in ballotFile, and then current. The caller holds mu.
+func (b *ballot) writeFile(p ballotPaper) error {
+	b.fileMu.Lock()
+	defer b.fileMu.Unlock()
+	if err := b.file.write(mustJSON(p), true); err != nil {
 		return err
 	}
-	b.ballotPaper = next
+	b.filed = p.Revision
+	b.current.Store(&p)
 	return nil
 }
 
-// settle makes the paper durable in both copies. An election does not wait for that.
-func (b *ballot) settle() {
+// openStable moves term and vote into raft-boltdb, unless they are there. The write of ballotFile commits the move. A failure, such as a
+// full disk, leaves them in ballotFile; only the first one is returned.
+func (b *ballot) openStable() (err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	_ = b.file.settle() // one copy has it, and the next call tries again
+	if b.stable != nil {
+		return nil
+	}
+	p := b.paper()
+	p.InStable, p.Revision = true, p.Revision+1
+	s, err := createStable(b.fs, filepath.Join(b.dir, stableFile), p.vote())
+	if err == nil {
+		if err = b.writeFile(p); err == nil {
+			b.stable = s
+			return nil
+		}
+		err = errors.Join(err, s.db.Close())
+	}
+	if b.postponed {
+		return nil
+	}
+	b.postponed = true
+	return err
 }
 
-func (b *ballot) paper() ballotPaper {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.ballotPaper
+// settle makes the paper durable in both copies of ballotFile. An election does not wait for that, and the next call retries a failure.
+func (b *ballot) settle() {
+	b.fileMu.Lock()
+	defer b.fileMu.Unlock()
+	if p := b.paper(); p.Revision != b.filed && b.file.write(mustJSON(p), true) == nil {
+		b.filed = p.Revision
+	}
+	_ = b.file.settle()
 }
+
+// maintainBallot does the disk work for term and vote that no election has to wait for.
+func (n *Node) maintainBallot() {
+	b := n.stores.ballot
+	if p := b.paper(); !p.InStable && (p.Revision > 0 || n.View().Level() >= state.Release02Level) {
+		if err := b.openStable(); err != nil {
+			n.cfg.Logger.Warn("failed to create the Raft stable store; term and vote stay in the vote file until a retry succeeds", "error", err)
+		}
+	}
+	b.settle()
+}
+
+func (b *ballot) paper() ballotPaper { return *b.current.Load() }
 
 // SetUint64 implements raft.StableStore. raft writes a vote in two parts, the candidate last; both become durable with that.
 func (b *ballot) SetUint64(key []byte, v uint64) error {
@@ -153,8 +255,9 @@ func (b *ballot) SetUint64(key []byte, v uint64) error {
 	case keyVotedIn:
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if b.VotedIn != v {
-			b.VotedIn, b.VotedFor = v, nil
+		if p := b.paper(); p.VotedIn != v {
+			p.VotedIn, p.VotedFor = v, nil
+			b.current.Store(&p)
 		}
 		return nil
 	}
@@ -203,4 +306,12 @@ func (b *ballot) Get(key []byte) ([]byte, error) {
 	return nil, errNoKey
 }
 
-func (b *ballot) close() error { return b.file.close() }
+func (b *ballot) close() (err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.stable != nil {
+		b.settle()
+		err = b.stable.db.Close()
+	}
+	return errors.Join(err, b.file.close())
+}

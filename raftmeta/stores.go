@@ -70,7 +70,7 @@ func openStores(dir string, fs vfs.FS, segmentBytes int, log *slog.Logger, reope
 	if s.ballot, err = openBallot(fs, dir); err != nil {
 		return nil, err
 	}
-	why := s.ballot.Lost
+	why := s.ballot.paper().Lost
 	if s.ballot.made && had {
 		why = "the file of term and vote is missing"
 	}
@@ -86,7 +86,7 @@ func openStores(dir string, fs vfs.FS, segmentBytes int, log *slog.Logger, reope
 		if !isDamage(err) {
 			return nil, err
 		}
-		aside := fmt.Sprintf("%s%s-%d", walDir, damagedSuffix, s.ballot.Starts)
+		aside := fmt.Sprintf("%s%s-%d", walDir, damagedSuffix, s.ballot.paper().Starts)
 		if err := s.loses(fmt.Sprintf("the log cannot be read (%v) and is kept as %s", err, aside), true); err != nil {
 			return nil, err
 		}
