@@ -67,7 +67,7 @@ var Rooms = []Room{
 	{Dir: "raftmeta/state"},
 	{Dir: "raftmeta/controller", Imports: []string{"raftmeta/state", "internal/lease"}},
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
-	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit"}},
+	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/strike"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/chain"}},
 	{Dir: "console", Imports: []string{"authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},

@@ -4,16 +4,19 @@ package strike
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
 // Orders are what the file says.
 type Orders struct {
-	Disk  string
-	Sync  time.Duration // added to every sync
-	Clock time.Duration
+	Disk   string
+	Sync   time.Duration // added to every sync
+	Reject []string      // addresses that refuse connections
+	Clock  time.Duration
 }
 
 const lookEvery = 20 * time.Millisecond
@@ -48,6 +51,8 @@ func read(file string) *Orders {
 			o.Disk = value
 		case "sync":
 			o.Sync, _ = time.ParseDuration(value) // none: no fault
+		case "reject":
+			o.Reject = strings.Split(value, ",")
 		case "clock":
 			o.Clock, _ = time.ParseDuration(value) // none: no fault
 		}
@@ -57,3 +62,11 @@ func read(file string) *Orders {
 
 // Now are the orders that hold.
 func Now() Orders { return *present.Load() }
+
+// Control is a net.Dialer.Control that refuses connections as a firewall's REJECT rule does.
+func Control(_, address string, _ syscall.RawConn) error {
+	if slices.Contains(Now().Reject, address) {
+		return syscall.ECONNREFUSED
+	}
+	return nil
+}
