@@ -109,6 +109,12 @@ type Config struct {
 	Quotas  Quotas
 	Groups  Groups
 
+	// MemoryLimit is barnabas.memory.limit.bytes; 0 means the limit of the cgroup or machine.
+	MemoryLimit int64
+	// MetricsMaxPartitions is barnabas.metrics.max.partitions.
+	MetricsMaxPartitions int
+
+	Failover     Failover
 	Transactions Transactions
 	Delegation   Delegation
 
@@ -118,6 +124,15 @@ type Config struct {
 	Unhonoured []string
 	// Settings are the effective values of all keys, sorted by name.
 	Settings []Setting
+}
+
+// Failover holds the timeouts that detect a failed node or disk.
+type Failover struct {
+	HeartbeatTimeout time.Duration // cluster.heartbeat.timeout.ms
+	ElectionTimeout  time.Duration // cluster.election.timeout.ms
+	SessionTimeout   time.Duration // broker.session.timeout.ms
+	DiskStallTimeout time.Duration // disk.stall.timeout.ms
+	WaitForLease     bool          // cluster.failover.wait.for.lease
 }
 
 // Voter is one member of the first Raft configuration.
@@ -202,6 +217,8 @@ type Topics struct {
 	Delete           bool  // delete.topic.enable
 	// UncleanElection is unclean.leader.election.enable.
 	UncleanElection bool
+	ReplicaLagMax   time.Duration // replica.lag.time.max.ms
+	ReadBelowMinISR bool          // strict.min.isr.enable=false
 }
 
 // Log holds the broker's defaults for partition logs.

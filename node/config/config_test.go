@@ -51,7 +51,8 @@ func TestNothingGiven(t *testing.T) {
 		InterBrokerListener: "PLAINTEXT",
 		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 64 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
 		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20, AdminListen: ":8080", Console: true,
-		Topics: Topics{Partitions: 1, MaxPartitions: 20000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true},
+		Topics:               Topics{Partitions: 1, MaxPartitions: 20000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
+		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second},
 		Log: Log{SegmentBytes: 1 << 30, RollAfter: 168 * time.Hour, IndexIntervalBytes: 4096, MessageMaxBytes: 1048588,
 			RetentionTime: 168 * time.Hour, RetentionBytes: Unlimited, FlushOnAck: true, RetentionCheck: 5 * time.Minute, CleanupPolicy: "delete", ScrubBytes: 8 << 20,
 			Cleaner:            Cleaner{Enable: true, Threads: 1, Every: 15 * time.Second, MemoryBytes: 128 << 20, DirtyRatio: 0.5, DeletesKept: 24 * time.Hour, MaxLag: math.MaxInt64},
@@ -413,7 +414,7 @@ func TestVoters(t *testing.T) {
 func TestSecurityIsNeverSilentlyDropped(t *testing.T) {
 	c := parse(t, "super.users=User:root", "sasl.enabled.mechanisms=PLAIN",
 		"Log.Cleaner.IO.Buffer.Size=1", "compression.type=lz4")
-	want := []Note{{"compression.type", whyStored}, {"log.cleaner.io.buffer.size", whyNoNeed},
+	want := []Note{{"log.cleaner.io.buffer.size", whyNoNeed},
 		{"sasl.enabled.mechanisms", "has no effect without a listener whose protocol is SASL_PLAINTEXT or SASL_SSL"},
 		{"super.users", "has no effect without authorizer.class.name"}}
 	if !reflect.DeepEqual(c.Notes, want) {

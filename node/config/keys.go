@@ -25,6 +25,8 @@ type spec struct {
 	unmet    string
 	// perMechanism: listener.name.<name>.<mechanism>. may be before it, as Kafka has it.
 	perMechanism bool
+	oneOf        []string // the valid values of a text
+	added        bool     // version 0.1.0 ignored the key, so an invalid value must not stop one of its data directories
 }
 
 // filled says that nothing is no value of the key: it would stand for a default that the file does not show.
@@ -56,7 +58,6 @@ const (
 	whyNoNeed   = "barnabas has no such setting"
 	whyQuota    = "quotas are settings of users, clients and addresses; nothing can be put in their place"
 	whyTiered   = "tiered storage is not built yet"
-	whyStored   = "batches are stored as producers compress them"
 )
 
 // known indexes specs by name.
@@ -250,7 +251,25 @@ var specs = []spec{
 	{name: "transactional.id.expiration.ms", kind: kMillis, def: "604800000", min: 1, max: maxInt32, help: "how long a transactional id is kept that nobody uses"},
 	{name: "producer.id.expiration.ms", kind: kMillis, def: "86400000", min: 1, max: maxInt32, help: "how long a partition knows a producer that writes nothing"},
 
-	// Known, checked, and not honoured yet.
+	// Compression.
+	{name: "compression.type", kind: kText, def: "producer", oneOf: []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}, added: true, help: "Default codec of stored batches. producer keeps the codec that the producer used."},
+	{name: "compression.gzip.level", kind: kInt, def: "-1", min: -1, max: 9, added: true, help: "Compression level when compression.type is gzip: 1 to 9, or -1 for the codec's default."},
+	{name: "compression.lz4.level", kind: kInt, def: "9", min: 1, max: 17, added: true, help: "Compression level when compression.type is lz4."},
+	{name: "compression.zstd.level", kind: kInt, def: "3", min: -131072, max: 22, added: true, help: "Compression level when compression.type is zstd."},
+	{name: "max.decompressed.message.bytes", kind: kInt, def: "2147483639", min: 1, max: 2147483639, added: true, help: "Maximum size of a record after decompression."},
+
+	// Resources.
+	{name: "barnabas.memory.limit.bytes", kind: kInt, def: "0", max: maxInt64, help: "Memory limit of the node, at least 128 MiB. Buffer pools and the Go memory limit are derived from it. 0 uses the cgroup limit, or the machine's memory if that is lower."},
+	{name: "barnabas.metrics.max.partitions", kind: kInt, def: "5000", max: maxInt32, help: "Largest cluster partition count at which /metrics includes per-partition series by default. ?partitions=true or false overrides it for one scrape."},
+
+	// Replication and failover.
+	{name: "replica.lag.time.max.ms", kind: kMillis, def: "10000", min: 100, max: maxInt64, added: true, help: "A follower that has not caught up with the leader's log end for this long is removed from the ISR."},
+	{name: "strict.min.isr.enable", kind: kBool, def: "true", help: "Hold the high watermark while the ISR is smaller than min.insync.replicas (KIP-966). Set to false to let consumers read acks=1 records in that state, as Kafka 1.1 and 2.8 do; partitions then keep no eligible leader replicas."},
+	{name: "cluster.heartbeat.timeout.ms", kind: kMillis, def: "800", min: 100, max: 60_000, help: "Time without a heartbeat from the Raft leader after which a voter starts an election. Use the same value on all nodes."},
+	{name: "cluster.election.timeout.ms", kind: kMillis, def: "30000", min: 1000, max: 600_000, help: "Maximum time a Raft candidate waits for votes to be written to disk. A rejected candidate retries sooner."},
+	{name: "broker.session.timeout.ms", kind: kMillis, def: "2000", min: 2000, max: 600_000, added: true, help: "Time without a broker heartbeat after which the controller fences the broker."},
+	{name: "disk.stall.timeout.ms", kind: kMillis, def: "7000", min: 1000, max: 3_600_000, help: "Time a disk operation may be pending before the node reports the disk as stalled and lets the other nodes take over."},
+	{name: "cluster.failover.wait.for.lease", kind: kBool, def: "false", help: "Wait for a broker's lease to expire before moving its partitions, even if its cluster port refuses connections. Prevents stale reads behind a rejecting firewall; failover after a crash takes about 2 s. Set it on all nodes."},
 	{name: "auto.leader.rebalance.enable", kind: kBool, def: "true", help: "leaderships go back to the first replica by themselves"},
 	{name: "leader.imbalance.check.interval.seconds", kind: kInt, def: "300", min: 1, max: maxInt32, help: "how often is looked whether they should"},
 	{name: "leader.imbalance.per.broker.percentage", kind: kInt, def: "10", min: 0, max: 100, help: "so many of a broker's partitions may be led by others before"},
@@ -313,7 +332,6 @@ var families = []struct{ prefix, why string }{
 	{"share.", "the state of share groups is in the metadata log, not in a topic"},
 	{"errors.deadletterqueue.", "not built: records that are rejected, or given too often, are not copied"},
 	{"password.encoder.", whySecurity},
-	{"compression.", whyStored},
 	{"log.message.timestamp.difference.", "log.message.timestamp.before.max.ms and .after.max.ms have taken its place"},
 	{"create.topic.policy.", whyLater},
 	{"alter.config.policy.", whyLater},
@@ -324,7 +342,6 @@ var families = []struct{ prefix, why string }{
 	{"replica.", whyNoNeed},
 	{"metadata.", whyNoNeed},
 	{"broker.heartbeat.", whyNoNeed},
-	{"broker.session.", whyNoNeed},
 	{"controller.", whyNoNeed},
 	{"cordoned.log.dirs", whyNoNeed},
 	{"delete.records.", whyNoNeed},
@@ -337,13 +354,12 @@ var families = []struct{ prefix, why string }{
 	{"log.initial.task.", whyNoNeed},
 	{"log.preallocate", whyNoNeed},
 	{"log.segment.delete.", whyNoNeed},
-	{"max.decompressed.message.", whyNoNeed},
 	{"max.incremental.fetch.", whyNoNeed},
 	{"max.request.partition.", whyNoNeed},
 	{"num.replica.alter.", whyNoNeed},
 	{"offset.metadata.", whyNoNeed},
 	{"producer.purgatory.", whyNoNeed},
-	{"queued.max.", whyNoNeed},
+	{"queued.max.", "memory for requests is derived from barnabas.memory.limit.bytes"},
 	{"request.timeout.", whyNoNeed},
 	{"server.max.startup.", whyNoNeed},
 	{"socket.", whyNoNeed},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // parser collects faults and notes while the values are read.
@@ -125,6 +126,9 @@ func (p *parser) readOne(s spec, v string) {
 	}
 	switch s.kind {
 	case kText:
+		if s.oneOf != nil && !slices.Contains(s.oneOf, v) {
+			p.fault(s.name, "%q is not one of %s", v, strings.Join(s.oneOf, ", "))
+		}
 	case kBool:
 		switch strings.ToLower(v) {
 		case "true":
@@ -390,6 +394,7 @@ func (p *parser) defaults(c *Config) {
 		Partitions: int32(n("num.partitions")), MaxPartitions: int32(n("max.partitions")), MaxMetadataBytes: int(n("max.metadata.bytes")), Replication: int16(n("default.replication.factor")),
 		MinISR: int16(n("min.insync.replicas")), AutoCreate: n("auto.create.topics.enable") == 1,
 		Delete: n("delete.topic.enable") == 1, UncleanElection: n("unclean.leader.election.enable") == 1,
+		ReplicaLagMax: time.Duration(n("replica.lag.time.max.ms")), ReadBelowMinISR: n("strict.min.isr.enable") == 0,
 	}
 	if rf := c.Topics.Replication; rf > 0 && c.Topics.MinISR > rf {
 		p.fault("min.insync.replicas", "%d is above default.replication.factor %d: no write could be acked", c.Topics.MinISR, rf)
@@ -435,6 +440,14 @@ func (p *parser) defaults(c *Config) {
 		p.fault("max.connections.per.ip", "0 lets nobody in: name those who may connect in max.connections.per.ip.overrides")
 	}
 	d := func(key string) time.Duration { return time.Duration(n(key)) }
+	c.Failover = Failover{
+		HeartbeatTimeout: d("cluster.heartbeat.timeout.ms"), ElectionTimeout: d("cluster.election.timeout.ms"), SessionTimeout: d("broker.session.timeout.ms"),
+		DiskStallTimeout: d("disk.stall.timeout.ms"), WaitForLease: n("cluster.failover.wait.for.lease") == 1,
+	}
+	c.MemoryLimit, c.MetricsMaxPartitions = n("barnabas.memory.limit.bytes"), int(n("barnabas.metrics.max.partitions"))
+	if c.MemoryLimit != 0 && c.MemoryLimit < memory.MinLimit {
+		p.fault("barnabas.memory.limit.bytes", "%d is too low: set at least %d, or 0 to use the cgroup limit", c.MemoryLimit, memory.MinLimit)
+	}
 	c.VoterReplaceAfter = d("barnabas.voter.replace.after")
 	c.SnapshotBytes = n("metadata.log.max.record.bytes.between.snapshots")
 	if n("auto.leader.rebalance.enable") == 1 {
