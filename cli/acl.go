@@ -16,7 +16,7 @@ import (
 )
 
 func (a *app) aclCommand() *cobra.Command {
-	return group("acl", "List and change what users may do", a.aclList(), a.aclAdd("allow", kmsg.ACLPermissionTypeAllow), a.aclAdd("deny", kmsg.ACLPermissionTypeDeny), a.aclDelete())
+	return group("acl", "Manage access control lists (ACLs)", a.aclList(), a.aclAdd("allow", kmsg.ACLPermissionTypeAllow), a.aclAdd("deny", kmsg.ACLPermissionTypeDeny), a.aclDelete())
 }
 
 const aclArgs = " PRINCIPAL OPERATION,... TYPE [NAME]"
@@ -24,10 +24,9 @@ const aclArgs = " PRINCIPAL OPERATION,... TYPE [NAME]"
 func ruleFlags(cmd *cobra.Command, r *request.Rule) {
 	cmd.Args = cobra.RangeArgs(3, 4)
 	last := len(request.Operations) - 1
-	cmd.Long = cmd.Short + ".\n\nTYPE is " + strings.Join(request.ResourceTypes, ", ") + "; all but the cluster have a NAME, and * is any.\n" +
-		"OPERATION is " + strings.Join(request.Operations[:last], ", ") + " or " + request.Operations[last] + "."
-	cmd.Flags().StringVar(&r.Host, "host", "*", "address of the client; * is any")
-	cmd.Flags().BoolVar(&r.Prefixed, "prefixed", false, "for all names that begin with NAME")
+	cmd.Long = cmd.Short + ".\n\nTYPE is " + strings.Join(request.ResourceTypes, ", ") + ". Every type except cluster takes a NAME; * matches any name.\nOPERATION is " + strings.Join(request.Operations[:last], ", ") + " or " + request.Operations[last] + "."
+	cmd.Flags().StringVar(&r.Host, "host", "*", "client IP address; * matches any")
+	cmd.Flags().BoolVar(&r.Prefixed, "prefixed", false, "match all resource names that start with NAME")
 }
 
 func parseRule(r *request.Rule, args []string) error {
@@ -40,7 +39,7 @@ func parseRule(r *request.Rule, args []string) error {
 func (a *app) aclAdd(verb string, permission kmsg.ACLPermissionType) *cobra.Command {
 	var b brokers
 	var r request.Rule
-	cmd := &cobra.Command{Use: verb + aclArgs, Short: map[string]string{"allow": "Allow a user something", "deny": "Deny a user something, whatever else allows it"}[verb],
+	cmd := &cobra.Command{Use: verb + aclArgs, Short: map[string]string{"allow": "Add ACLs that allow operations", "deny": "Add ACLs that deny operations; deny overrides allow"}[verb],
 		Example: "  barnabas acl " + verb + " User:alice read,describe topic orders\n  barnabas acl " + verb + " User:ANONYMOUS read group billing --prefixed --host 10.1.2.3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := parseRule(&r, args); err != nil {
@@ -73,7 +72,7 @@ func (a *app) aclDelete() *cobra.Command {
 	var b brokers
 	var r request.Rule
 	var rule string
-	cmd := &cobra.Command{Use: "delete" + aclArgs, Short: "Take back what allow or deny has said", Example: "  barnabas acl delete User:alice read,describe topic orders",
+	cmd := &cobra.Command{Use: "delete" + aclArgs, Short: "Delete ACLs", Example: "  barnabas acl delete User:alice read,describe topic orders",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := parseRule(&r, args); err != nil {
 				return err
@@ -82,7 +81,7 @@ func (a *app) aclDelete() *cobra.Command {
 			if rule != "" {
 				var err error
 				if permission, err = kmsg.ParseACLPermissionType(rule); err != nil {
-					return fmt.Errorf("--rule %s is neither allow nor deny", rule)
+					return fmt.Errorf("--rule %s: use allow or deny", rule)
 				}
 			}
 			cl, err := b.client()
@@ -92,7 +91,7 @@ func (a *app) aclDelete() *cobra.Command {
 			defer cl.Close()
 			resp, err := r.Delete(permission).RequestWith(cmd.Context(), cl)
 			if err != nil {
-				return fmt.Errorf("delete rights of %s: %w", r.Principal, err)
+				return fmt.Errorf("delete ACLs of %s: %w", r.Principal, err)
 			}
 			gone := 0
 			for i := range resp.Results {
@@ -101,14 +100,14 @@ func (a *app) aclDelete() *cobra.Command {
 			}
 			switch {
 			case err != nil:
-				return fmt.Errorf("delete rights of %s: %w", r.Principal, err)
+				return fmt.Errorf("delete ACLs of %s: %w", r.Principal, err)
 			case gone == 0:
-				return fmt.Errorf("no list says that of %s: see barnabas acl list", r.Principal)
+				return fmt.Errorf("no matching ACL for %s: see barnabas acl list", r.Principal)
 			}
 			fmt.Fprintln(a.Out, "deleted", tell.Count(gone, "right"), "of", r.Principal)
 			return nil
 		}}
-	cmd.Flags().StringVar(&rule, "rule", "", "only what it says: allow or deny")
+	cmd.Flags().StringVar(&rule, "rule", "", "delete only ACLs of this permission type: allow or deny")
 	ruleFlags(cmd, &r)
 	b.flag(cmd)
 	return cmd
@@ -116,7 +115,7 @@ func (a *app) aclDelete() *cobra.Command {
 
 func (a *app) aclList() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "list", Short: "List who may do what", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "list", Short: "List ACLs", Args: cobra.NoArgs,
 		Example: "  barnabas acl list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cl, err := b.client()
@@ -155,7 +154,7 @@ func (a *app) aclList() *cobra.Command {
 			if a.output == "json" {
 				return a.json(all)
 			}
-			rows := [][]string{{"TYPE", "NAME", "PRINCIPAL", "HOST", "RULE", "OPERATION"}}
+			rows := [][]string{{"TYPE", "NAME", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"}}
 			for _, v := range all {
 				if v.Prefixed {
 					v.Name += " (prefix)"

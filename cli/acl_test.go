@@ -35,14 +35,14 @@ func TestACLs(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	for want, args := range map[string]string{
-		"write User:alice": "allow alice read topic orders", `"rite" is no operation`: "allow User:alice rite topic orders", `"any" is no operation`: "deny User:alice any topic orders",
-		`"queue" is none of`: "allow User:alice read queue orders", "which topic": "delete User:alice read topic",
+		"write User:alice": "allow alice read topic orders", `unknown operation "rite"`: "allow User:alice rite topic orders", `unknown operation "any"`: "deny User:alice any topic orders",
+		`"queue" is not one of`: "allow User:alice read queue orders", "the topic name is required": "delete User:alice read topic",
 	} {
 		if r := run(t, "", append(strings.Fields("acl "+args), "-b", b)...); !errors.Is(r.failure, ErrUsage) || !strings.Contains(r.failure.Error(), want) {
 			t.Errorf("%s: %v, want %s", args, r.failure, want)
 		}
 	}
-	if r := run(t, "", "acl", "delete", "User:alice", "read", "topic", "orders", "-b", b); r.failure == nil || !strings.Contains(r.failure.Error(), "no list says that") {
+	if r := run(t, "", "acl", "delete", "User:alice", "read", "topic", "orders", "-b", b); r.failure == nil || !strings.Contains(r.failure.Error(), "no matching ACL") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -19,19 +19,20 @@ import (
 // adminPort is the flags of verbs that ask the admin ports of nodes, which answer in JSON: what is asked, or {"error": ...}.
 type adminPort struct{ list, brokers, config string }
 
-const whoMay = `Run it on a node's own machine. In a cluster with logins, log in with
---command-config, from where you like.`
+const whoMay = `
+
+Run this command on the node's host or, if the cluster has authentication and an authorizer, from any host with --command-config.`
 
 func (p *adminPort) flag(cmd *cobra.Command, help string) {
 	p.flagWithoutBrokers(cmd, help)
-	cmd.Flags().StringVarP(&p.brokers, "bootstrap-server", "b", "", "brokers, host:port,...: the first that answers tells its admin port")
+	cmd.Flags().StringVarP(&p.brokers, "bootstrap-server", "b", "", "brokers, host:port,...; uses the admin port of the first that responds")
 	cmd.MarkFlagsMutuallyExclusive("admin", "bootstrap-server")
 }
 
 // flagWithoutBrokers is for a node whose Kafka port is not open yet.
 func (p *adminPort) flagWithoutBrokers(cmd *cobra.Command, help string) {
 	cmd.Flags().StringVarP(&p.list, "admin", "a", "localhost:8080", help)
-	cmd.Flags().StringVar(&p.config, "command-config", "", "file of client settings, as Kafka's tools take it: security.protocol, ssl.* and the user and password of sasl.jaas.config")
+	cmd.Flags().StringVar(&p.config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
 }
 
 // caller is who asks an admin port.
@@ -80,7 +81,7 @@ func adminOf(ctx context.Context, one brokers) (admin, cluster string, err error
 			return net.JoinHostPort((&url.URL{Host: one.list}).Hostname(), *r.Configs[0].Value), all.ClusterID, nil
 		}
 	}
-	return "", "", fmt.Errorf("%s does not tell its admin port, for which you need the right DescribeConfigs on the cluster: name the port with --admin host:8080", one.list)
+	return "", "", fmt.Errorf("cannot discover the admin port of %s, which requires the DescribeConfigs permission on the cluster: specify it with --admin host:8080", one.list)
 }
 
 // post has one node do something.
@@ -100,7 +101,7 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 	}
 	all := splitList(p.list)
 	if len(all) == 0 {
-		return usagef("--admin names no node")
+		return usagef("--admin is empty")
 	}
 	for i, admin := range all {
 		limit := answerWait
@@ -112,7 +113,7 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 		}
 	}
 	if len(all) == 1 && errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("%w: ask another node with --admin, which takes several (host:port,...)", err)
+		err = fmt.Errorf("%w: try another node with --admin, which accepts a list (host:port,...)", err)
 	}
 	return err
 }
@@ -127,7 +128,7 @@ func (who caller) askAdmin(ctx context.Context, limit time.Duration, method, ver
 			return fmt.Errorf("%s: %w", verb, err)
 		}
 		if why := refusal(text); why != "" {
-			return fmt.Errorf("%s: the node refuses: %s", verb, why)
+			return fmt.Errorf("%s: request rejected: %s", verb, why)
 		}
 		if !ok || json.Unmarshal(text, answer) != nil {
 			return notAdmin(verb, admin)
@@ -163,11 +164,11 @@ func (who caller) callAdmin(ctx context.Context, method, verb, admin, path strin
 		req.Header.Set("Barnabas-Cluster", who.cluster)
 	}
 	if who.login != nil && who.user == "" {
-		return usagef("--command-config: the admin port wants a user with a password, or a certificate")
+		return usagef("--command-config: the admin port requires a user name and password, or a client certificate")
 	}
 	if who.user != "" {
 		if who.tls == nil && who.mechanism != "PLAIN" && !isLoopback(req.URL.Hostname()) {
-			return usagef("--command-config: the password would go to %s in plain text: use SASL_SSL, or sasl.mechanism=PLAIN if nobody listens", admin)
+			return usagef("--command-config: the password would be sent to %s in plain text: use SASL_SSL, or sasl.mechanism=PLAIN on a trusted network", admin)
 		}
 		req.SetBasicAuth(who.user, who.password)
 	}
@@ -183,6 +184,6 @@ func (who caller) callAdmin(ctx context.Context, method, verb, admin, path strin
 
 func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
-var errNotAdmin = errors.New("does not answer like a barnabas node: is it the admin port?")
+var errNotAdmin = errors.New("sent an unexpected response: is it the admin port?")
 
 func notAdmin(verb, admin string) error { return fmt.Errorf("%s: %s %w", verb, admin, errNotAdmin) }

@@ -51,10 +51,10 @@ func New(s Streams, version string) *cobra.Command {
 	a := &app{Streams: s, screen: s.Out, version: version}
 	root := &cobra.Command{
 		Use:   "barnabas",
-		Short: "A message broker that speaks Kafka's protocol and needs no ZooKeeper",
-		Long: "barnabas is a message broker that speaks Kafka's protocol, from 0.8 to today's, and needs no ZooKeeper.\n" +
-			"Clients that still talk to ZooKeeper find one on port 2181: it is barnabas itself.\n\n" +
-			"Start with `barnabas dev`: a broker on this machine, with nothing to configure.",
+		Short: "A Kafka-compatible message broker that needs no ZooKeeper",
+		Long: "barnabas is a message broker that implements the Kafka protocol, from 0.8 to the current version, and needs no ZooKeeper.\n" +
+			"It also serves the ZooKeeper protocol on port 2181 for clients that depend on it.\n\n" +
+			"Run `barnabas dev` to start a local broker without any configuration.",
 		Example:       "  barnabas dev\n  echo hello | barnabas produce --topic greetings\n  barnabas consume --topic greetings --offset earliest",
 		SilenceErrors: true, SilenceUsage: true, Version: BuildVersion(version),
 		PersistentPreRunE: func(*cobra.Command, []string) error {
@@ -74,7 +74,7 @@ func New(s Streams, version string) *cobra.Command {
 		}
 		return usagef("%w (see %s --help)", err, cmd.CommandPath())
 	})
-	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "text or json")
+	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "output format: text or json")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.zkCommand(), a.logCommand(), a.verifyCommand(),
 		a.configCommand(), a.manualCommand(), a.versionCommand())
@@ -132,7 +132,7 @@ func group(use, short string, subs ...*cobra.Command) *cobra.Command {
 }
 
 func (a *app) versionCommand() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
+	return &cobra.Command{Use: "version", Short: "Print the version and commit", Args: cobra.NoArgs,
 		Example: "  barnabas version -o json",
 		RunE: func(*cobra.Command, []string) error {
 			v := struct {
@@ -176,8 +176,8 @@ func (a *app) json(v any) error {
 type brokers struct{ list, config string }
 
 func (b *brokers) flag(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&b.list, "bootstrap-server", "b", "localhost:9092", "brokers to start from, host:port,...")
-	cmd.Flags().StringVar(&b.config, "command-config", "", "file of client settings, as Kafka's tools take it: security.protocol, ssl.* and sasl.*")
+	cmd.Flags().StringVarP(&b.list, "bootstrap-server", "b", "localhost:9092", "bootstrap brokers, host:port,...")
+	cmd.Flags().StringVar(&b.config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and sasl.*")
 }
 
 // answerWait is how long a node that was asked may be silent, beyond what the request itself allows, before another is asked. A broker without a Raft
@@ -188,7 +188,7 @@ const answerWait = 5 * time.Second
 func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	seeds := splitList(b.list)
 	if len(seeds) == 0 {
-		return nil, usagef("--bootstrap-server names no broker")
+		return nil, usagef("--bootstrap-server is empty")
 	}
 	secure, err := security(b.config)
 	if err != nil {

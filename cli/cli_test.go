@@ -425,7 +425,7 @@ func TestClusterInit(t *testing.T) {
 				t.Errorf("%+v", r)
 			}
 		case "not ready":
-			if r.failure != nil || !strings.Contains(r.out, "it does not serve clients yet: no port") {
+			if r.failure != nil || !strings.Contains(r.out, "the node is not ready yet: no port") {
 				t.Errorf("%+v", r)
 			}
 		case "refuses":
@@ -517,11 +517,11 @@ func TestProduceStopsWhenTheTopicCannotBeWritten(t *testing.T) {
 	root.SetArgs([]string{"produce", "-b", b, "-t", "t", "-p", "7"})
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	if err := root.ExecuteContext(ctx); err == nil || ctx.Err() != nil || !strings.Contains(err.Error(), "and no other could be") {
+	if err := root.ExecuteContext(ctx); err == nil || ctx.Err() != nil || !strings.Contains(err.Error(), "after a fatal error") {
 		t.Errorf("%v", err)
 	}
 	r := run(t, "short\n"+strings.Repeat("x", 200_000)+"\nlast\n", "produce", "-b", b, "-t", "t", "--max-message-bytes", "100000")
-	if r.failure == nil || !strings.Contains(r.err, "2 lines written, 1 failed") || strings.Contains(r.failure.Error(), "no other") {
+	if r.failure == nil || !strings.Contains(r.err, "2 lines written, 1 failed") || strings.Contains(r.failure.Error(), "fatal error") {
 		t.Errorf("%v\n%s", r.failure, r.err)
 	}
 }
@@ -538,7 +538,7 @@ func TestUnknownTopic(t *testing.T) {
 		t.Errorf("%v", r.failure)
 	}
 	r = run(t, "", "consume", "-b", b, "-t", "t", "-p", "0", "--offset", "7", "-e")
-	if r.failure == nil || r.failure.Error() != "partition 0 of t has offsets 0 to 0: 7 is not among them" {
+	if r.failure == nil || r.failure.Error() != "partition 0 of t has offsets 0 to 0: 7 is out of range" {
 		t.Errorf("%v", r.failure)
 	}
 }
@@ -547,8 +547,8 @@ func TestUnknownTopic(t *testing.T) {
 func TestLevelSaysWhatItUnlocks(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"level":%d}`, state.MaxLevel) }))
 	defer srv.Close()
-	for flag, warning := range map[string]string{"--help": "no way back", "--admin=" + srv.Listener.Addr().String(): "cannot be undone"} {
-		if got := ok(t, "", "cluster", "level", flag); !strings.Contains(got, fmt.Sprintf("Level %d unlocks", state.MaxLevel)) || !strings.Contains(got, warning) {
+	for flag, warning := range map[string]string{"--help": "cannot be undone", "--admin=" + srv.Listener.Addr().String(): "cannot be undone"} {
+		if got := ok(t, "", "cluster", "level", flag); !strings.Contains(got, fmt.Sprintf("Level %d enables", state.MaxLevel)) || !strings.Contains(got, warning) {
 			t.Errorf("%s:\n%s", flag, got)
 		}
 	}

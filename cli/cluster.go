@@ -20,16 +20,16 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Make a cluster, and look at it", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup())
+	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup())
 }
 
-const initHelp = `Make the first node the first of a new cluster.
+const initHelp = `Initialize a new cluster on its first node.
 
-The node must run ("barnabas server"), with an empty data directory and without --join. Its id and the ids of its cluster
-and directory are made here, once, and so is the authority for the certificates by which its nodes know each other. It prints the line
-that starts other nodes, with a token that lets them join for an hour, as soon as the node serves clients. Run it on the node's own machine.
+The node must be running ("barnabas server") with an empty data directory and without --join. This command generates the node,
+cluster and directory IDs, and the certificate authority (CA) for authentication between nodes. Once the node is ready, it prints
+the command that adds other nodes, with a join token that is valid for one hour. Run it on the node's host.
 
-Where everybody has to log in, --user makes the one who can make the others. With an authorizer he must be one of super.users.`
+If all listeners require authentication, create the first user with --user. With an authorizer, list that user in super.users.`
 
 func (a *app) clusterInit() *cobra.Command {
 	var admin adminPort
@@ -37,7 +37,7 @@ func (a *app) clusterInit() *cobra.Command {
 		User     string `json:"user,omitempty"`
 		Password string `json:"password,omitempty"`
 	}
-	cmd := &cobra.Command{Use: "init", Short: "Make a running, empty node the first of a new cluster", Long: initHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "init", Short: "Initialize a new cluster on a running, empty node", Long: initHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster init\n  barnabas cluster init --user admin < password.txt",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if first.User != "" {
@@ -55,18 +55,18 @@ func (a *app) clusterInit() *cobra.Command {
 			if a.output == "json" {
 				return a.json(answer)
 			}
-			fmt.Fprintf(a.Out, "cluster %s has begun\n", answer.ClusterID)
+			fmt.Fprintf(a.Out, "cluster %s initialized\n", answer.ClusterID)
 			if answer.Unready != "" {
-				fmt.Fprintln(a.Out, "it does not serve clients yet:", answer.Unready)
+				fmt.Fprintln(a.Out, "the node is not ready yet:", answer.Unready)
 			}
 			if answer.Join == "" {
-				_, err = fmt.Fprintln(a.Out, "no join token was made, as the node's log says; `barnabas cluster token` makes one")
+				_, err = fmt.Fprintln(a.Out, "could not create a join token (see the node's log); create one with `barnabas cluster token`")
 				return err
 			}
 			return a.printJoin(answer.invitation)
 		}}
 	admin.flagWithoutBrokers(cmd, "admin address of the node")
-	cmd.Flags().StringVar(&first.User, "user", "", "make the first user too, who logs in by SCRAM; the password is read from standard input")
+	cmd.Flags().StringVar(&first.User, "user", "", "also create the first SCRAM user; the password is read from standard input")
 	return cmd
 }
 
@@ -85,25 +85,24 @@ type invitation struct {
 
 func (a *app) printJoin(i invitation) error {
 	if i.Token == "" {
-		_, err := fmt.Fprintf(a.Out, "other nodes join it with\n  barnabas server --join %s\n", i.Join)
+		_, err := fmt.Fprintf(a.Out, "add other nodes with\n  barnabas server --join %s\n", i.Join)
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "within an hour, other nodes join it with\n  barnabas server --join %s --token %s\n", i.Join, i.Token)
+	_, err := fmt.Fprintf(a.Out, "add other nodes within an hour with\n  barnabas server --join %s --token %s\n", i.Join, i.Token)
 	return err
 }
 
-const tokenHelp = `Print the line that starts another node of this cluster.
+const tokenHelp = `Create a join token and print the command that adds a node to this cluster.
 
-Its token counts for an hour, for any number of new nodes. Keep it secret: who has it can become a node, and a node can do everything.
-After the dot it has the fingerprint of the cluster's certificate authority, by which the new node knows the cluster.
+The token is valid for one hour and any number of new nodes. Keep it secret: it lets its holder join as a node, with full access.
+The part after the dot is the fingerprint of the cluster's certificate authority, which the new node uses to verify the cluster.
 
-A node of the cluster that has no certificate that counts any more needs a token of its own: name it with --for, and start it once
-with that --token. ` + whoMay
+An existing node without a valid certificate needs its own token: create it with --for, and start the node once with --token.` + whoMay
 
 func (a *app) clusterToken() *cobra.Command {
 	var admin adminPort
 	var member string
-	cmd := &cobra.Command{Use: "token", Short: "Print the line that starts another node",
+	cmd := &cobra.Command{Use: "token", Short: "Create a join token for adding nodes",
 		Example: "  barnabas cluster token\n  barnabas cluster token --for 3",
 		Long:    tokenHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -127,20 +126,20 @@ func (a *app) clusterToken() *cobra.Command {
 			}
 			return a.printJoin(answer)
 		}}
-	cmd.Flags().StringVar(&member, "for", "", "broker id or directory.id of the node that is to come back")
+	cmd.Flags().StringVar(&member, "for", "", "broker ID or directory.id of an existing node that needs to rejoin")
 	admin.flag(cmd, "admin address of the node")
 	return cmd
 }
 
-const certifyHelp = `Give all nodes new certificates, of a new authority.
+const certifyHelp = `Create a new certificate authority and issue new certificates to all nodes.
 
-By certificates nodes know each other on the port between them. A cluster that was started without any gets them: from then on it takes no
-node that has none. In any other cluster this ends what was signed before, and with it whatever somebody may have copied from a node.
-Clients notice nothing. Nodes that are away need a join token when they come back. ` + whoMay
+Nodes authenticate each other with these certificates on the cluster port. In a cluster without certificates, this enables them
+and rejects nodes that have none. Otherwise it invalidates all earlier certificates, including any copied from a node.
+Clients are not affected. Nodes that are offline need a join token when they return.` + whoMay
 
 func (a *app) clusterCertify() *cobra.Command {
 	var admin adminPort
-	cmd := &cobra.Command{Use: "certify", Short: "Give all nodes new certificates",
+	cmd := &cobra.Command{Use: "certify", Short: "Rotate the certificate authority and all node certificates",
 		Example: "  barnabas cluster certify",
 		Long:    certifyHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -156,9 +155,9 @@ func (a *app) clusterCertify() *cobra.Command {
 			if a.output == "json" {
 				return a.json(answer)
 			}
-			fmt.Fprintln(a.Out, "all nodes that are there have new certificates")
+			fmt.Fprintln(a.Out, "all online nodes have new certificates")
 			for _, node := range answer.Away {
-				fmt.Fprintf(a.Out, "%s is away: start it once with --token, and what `barnabas cluster token --for` with its broker id prints then\n", node)
+				fmt.Fprintf(a.Out, "%s is offline: create a token with `barnabas cluster token --for BROKER_ID` and start the node once with --token\n", node)
 			}
 			return nil
 		}}
@@ -166,21 +165,21 @@ func (a *app) clusterCertify() *cobra.Command {
 	return cmd
 }
 
-const levelHelp = `Raise the cluster's feature level, after all of its nodes run a newer build.
+const levelHelp = `Raise the cluster's feature level after all nodes have been upgraded.
 
-Commands of a newer build are used only from its level on, so nodes of the older build stay in the cluster unharmed until
-then. Without --to the highest level is taken that every live node serves. There is no way back. ` + whoMay + "\n\n" + levelsHelp
+Features that change the metadata or storage formats stay disabled until the level is raised, so that versions can be mixed and
+rolled back. The default is the highest level that all live nodes support. Raising the level cannot be undone.` + whoMay + "\n\n" + levelsHelp
 
-const levelsHelp = `Level 2 unlocks:
-  for clients     transactions, share groups, groups of Streams, very large groups, fetch sessions, reading in their own rack
-  for ZooKeeper   multi, containers, times to live, quotas, zk import
-  for operators   moving replicas, removing brokers, more kinds of quotas, clients' metrics, eligible leader replicas
-Level 3 unlocks mends of rare races: late offsets of transactions, and late registrations of brokers.
-From then on the other nodes also stop dialling one that was removed.
-Level 4 unlocks mends of rare races: two recoveries that meet, versions of topics' znodes, and sessions of a node that was cut off.
-From then on the metadata no longer has the passwords of new ZooKeeper sessions, and nodes that join do not show their token.
-Level 5 unlocks the mend of a rare race: brokers that start together could get the epoch of another.
-Level 6 unlocks the storage formats of version 0.2.`
+const levelsHelp = `Level 2 enables:
+  Kafka clients       transactions, share groups, streams groups, very large groups, fetch sessions, fetching from followers
+  ZooKeeper clients   multi, container and TTL znodes, quotas, zk import
+  operations          partition reassignment, broker removal, user/client and IP quotas, client metrics, eligible leader replicas
+Level 3 enables rejection of stale transactional offset commits and broker registrations, and removal of unregistered nodes
+  from the Raft configuration.
+Level 4 enables hashed ZooKeeper session passwords, joining without sending the token, detection of conflicting recoveries,
+  atomic version checks on topic znodes, and accurate session expiry after a network partition.
+Level 5 enables strictly increasing broker epochs. It is the highest level of version 0.1.0.
+Level 6 enables the metadata and storage formats of version 0.2.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort
@@ -206,24 +205,24 @@ func (a *app) clusterLevel() *cobra.Command {
 			}
 			fmt.Fprintf(a.Out, "the cluster is at feature level %d\n", answer.Level)
 			if answer.Level > 1 {
-				fmt.Fprintln(a.Out, "This cannot be undone: builds that do not know this level no longer start in it.")
+				fmt.Fprintln(a.Out, "This cannot be undone: versions that do not support this level can no longer run in the cluster.")
 			}
 			_, err := fmt.Fprintln(a.Out, levelsHelp)
 			return err
 		}}
 	admin.flag(cmd, "admin address of a node")
-	cmd.Flags().Uint32Var(&to, "to", 0, "level to raise to; 0: the highest that all live nodes serve")
+	cmd.Flags().Uint32Var(&to, "to", 0, "target level; 0: the highest that all live nodes support")
 	return cmd
 }
 
-const votersHelp = `Say how many nodes vote on the metadata: 3 or 5. Further ones follow it without a vote.
+const votersHelp = `Set the number of voters in the metadata quorum: 3 or 5. Other nodes replicate the metadata as observers.
 
-Of three voters one may fail, of five two. Each change of the metadata waits for more than half of them. Votes come and go one by one, seconds
-apart; ` + "`barnabas cluster status`" + ` shows who has one.`
+Three voters tolerate one failure and five tolerate two. Every metadata write waits for a majority. Voters are added or removed
+one at a time, a few seconds apart; ` + "`barnabas cluster status`" + ` lists them.`
 
 func (a *app) clusterVoters() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "voters 3|5", Short: "Say how many nodes vote",
+	cmd := &cobra.Command{Use: "voters 3|5", Short: "Set the number of voters in the metadata quorum",
 		Example: "  barnabas cluster voters 5",
 		Long:    votersHelp, Args: cobra.ExactArgs(1), ValidArgs: []string{"3", "5"},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -258,14 +257,14 @@ type brokerView struct {
 	Answers bool   `json:"answers"`
 }
 
-const statusHelp = `Show brokers, who votes, and the state of all partitions.
+const statusHelp = `Show brokers, the metadata quorum and partition health.
 
-Voters decide about topics, groups and leaders, and more than half of them must answer. The broker that is asked says which do.
-Fails (exit 1) when too few voters answer, or when a partition has no leader, or one that does not serve it.`
+Changes to topics, groups and leaders need a majority of the voters. Reachability is reported as seen by the queried broker.
+Exits with status 1 if the quorum is lost, or if a partition has no leader or is unavailable on its leader.`
 
 func (a *app) clusterStatus() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "status", Short: "Show brokers, who votes, and the state of all partitions", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "status", Short: "Show brokers, the metadata quorum and partition health", Args: cobra.NoArgs,
 		Example: "  barnabas cluster status --watch",
 		Long:    statusHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -293,7 +292,7 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("%d partitions have no leader", v.Offline)
 			}
 			if len(v.Unserved) > 0 {
-				return fmt.Errorf("%s not served: their leaders' /readyz and logs say why", tell.Count(len(v.Unserved), "partition"))
+				return fmt.Errorf("%s unavailable: see /readyz and the logs of the leaders", tell.Count(len(v.Unserved), "partition"))
 			}
 			return nil
 		}}
@@ -413,7 +412,7 @@ func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumRe
 	req := request.Quorum()
 	versions := kmsg.NewPtrApiVersionsRequest()
 	versions.ClientSoftwareName, versions.ClientSoftwareVersion = "barnabas-cli", "1"
-	err := errors.New("no broker is known")
+	err := errors.New("no known brokers")
 	for _, b := range cl.SeedBrokers() {
 		var known *kmsg.ApiVersionsResponse
 		if known, err = versions.RequestWith(ctx, b); err != nil {
@@ -427,7 +426,7 @@ func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumRe
 			continue
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return nil, errors.Join(errors.New("the broker does not describe its quorum"), kerr.ErrorForCode(resp.ErrorCode))
+			return nil, errors.Join(errors.New("the broker returned no quorum description"), kerr.ErrorForCode(resp.ErrorCode))
 		}
 		q := &resp.Topics[0].Partitions[0]
 		return q, kerr.ErrorForCode(q.ErrorCode)
@@ -453,10 +452,10 @@ func (a *app) printCluster(v clusterView) error {
 	fmt.Fprintf(a.Out, "cluster %s: %d topics, %d partitions, %d under-replicated, %d without a leader\n",
 		v.ClusterID, v.Topics, v.Partitions, v.UnderReplicated, v.Offline)
 	for _, p := range v.Unserved[:min(len(v.Unserved), 10)] {
-		fmt.Fprintln(a.Out, "not served:", p)
+		fmt.Fprintln(a.Out, "unavailable:", p)
 	}
 	for _, d := range v.LostDirs {
-		fmt.Fprintln(a.Out, "lost:", d)
+		fmt.Fprintln(a.Out, "offline log directory:", d)
 	}
 	yes := map[bool]string{true: "yes", false: "no"}
 	if v.Quorum == nil {
@@ -464,7 +463,7 @@ func (a *app) printCluster(v clusterView) error {
 	} else {
 		fmt.Fprintln(a.Out, v.Quorum)
 	}
-	rows := [][]string{{"BROKER", "ADDRESS", "LEADS", "IN SYNC", "VOTES", "ANSWERS", ""}}
+	rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "IN SYNC", "VOTER", "REACHABLE", ""}}
 	for _, b := range v.Brokers {
 		name, mark := strconv.Itoa(int(b.ID)), ""
 		if b.ID < 0 {

@@ -10,14 +10,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const backupHelp = `Write all metadata of the cluster into one file: topics, settings, users, rights, groups and their offsets.
+const backupHelp = `Back up the cluster metadata to a file: topics, configurations, users, ACLs, groups and committed offsets.
 
-It has no records: those are on the disks of the brokers. ` + "`barnabas cluster recover --from FILE`" + ` goes on with it when most voters are lost.
-Whoever reads the file can guess passwords by it, so only you may. ` + whoMay
+The backup contains no records. ` + "`barnabas cluster recover --from FILE`" + ` restores it after a permanent loss of quorum.
+The file contains password hashes, so it is readable only by its owner.` + whoMay
 
 func (a *app) clusterBackup() *cobra.Command {
 	var admin adminPort
-	cmd := &cobra.Command{Use: "backup FILE", Short: "Write all metadata of the cluster into one file",
+	cmd := &cobra.Command{Use: "backup FILE", Short: "Back up the cluster metadata to a file",
 		Example: "  barnabas cluster backup metadata.backup",
 		Long:    backupHelp, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -31,7 +31,7 @@ func (a *app) clusterBackup() *cobra.Command {
 				if !ok {
 					text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // what is cut off is no refusal
 					if why := refusal(text); why != "" {
-						return fmt.Errorf("%s: the node refuses: %s", verb, why)
+						return fmt.Errorf("%s: request rejected: %s", verb, why)
 					}
 					return notAdmin(verb, admin.list)
 				}
@@ -41,7 +41,7 @@ func (a *app) clusterBackup() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(a.Out, "%d bytes of metadata are in %s\n", size, args[0])
+			_, err = fmt.Fprintf(a.Out, "wrote %d bytes of metadata to %s\n", size, args[0])
 			return err
 		}}
 	admin.flag(cmd, "admin address of a node")
@@ -62,7 +62,7 @@ func writeWhole(name string, from io.Reader) (size int64, err error) {
 		}
 	}()
 	if size, err = io.Copy(f, from); err != nil {
-		return 0, fmt.Errorf("%s: the back-up was cut off: %w", name, err)
+		return 0, fmt.Errorf("%s: the backup is incomplete: %w", name, err)
 	}
 	if err = f.Sync(); err != nil {
 		return 0, err

@@ -20,18 +20,18 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
-const balanceHelp = `Show how replicas could lie more evenly on the brokers, and move them with --yes.
+const balanceHelp = `Plan a partition reassignment that balances the brokers, and execute it with --yes.
 
-It evens out how full the disks are, the number of replicas, and who leads. As few bytes as possible are copied. Each partition is spread over
-as many racks as possible. Then the replicas of each broker are spread over its log.dirs.
+The plan balances disk usage, replica counts and leadership while copying as little data as possible. It spreads each partition
+over as many racks as possible, then balances each broker's replicas over its log.dirs.
 
-Clients go on meanwhile: a replica leaves a broker when its successor has all records. --yes returns when everything has moved;
-Ctrl-C does not stop the moves (kafka-reassign-partitions.sh --cancel does).`
+Partitions stay available: a replica is removed only when its replacement is in sync. With --yes the command waits for completion.
+Ctrl-C does not cancel the reassignment; kafka-reassign-partitions.sh --cancel does.`
 
 func (a *app) clusterBalance() *cobra.Command {
 	var b brokers
 	var yes bool
-	cmd := &cobra.Command{Use: "balance", Short: "Spread replicas and leaderships evenly", Long: balanceHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "balance", Short: "Balance replicas and leaders across brokers", Long: balanceHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster balance\n  barnabas cluster balance --yes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cl, err := b.client()
@@ -42,28 +42,28 @@ func (a *app) clusterBalance() *cobra.Command {
 			return a.rearrange(cmd.Context(), cl, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
 		}}
 	b.flag(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "move them")
+	cmd.Flags().BoolVar(&yes, "yes", false, "execute the plan")
 	return cmd
 }
 
-const removeHelp = `Take a broker out of the cluster for good: its replicas move to the others, and it is forgotten. No other replica moves.
+const removeHelp = `Decommission a broker: reassign its replicas to other brokers and unregister it. No other replica moves.
 
-Without --yes it only shows what would move. The broker should run, so that what it alone has is copied; it may be dead if each of its
-partitions has another replica in sync. When everything has moved, stop the broker, and run the command again: then it is forgotten, and its
-vote goes to another one. The other nodes do not let it in any more; it can come back with a join token (barnabas cluster token).
+Without --yes the command only prints the plan. The broker may be offline only if each of its partitions has another in-sync
+replica. When the reassignment is complete, stop the broker and run the command again to unregister it. If it is a voter, another
+node replaces it in the quorum. It can rejoin only with a join token (barnabas cluster token).
 
-If it has ever had a vote, its disk holds the key by which the nodes' certificates are signed: run "barnabas cluster certify" before the disk
-goes into other hands.`
+The disk of a current or former voter holds the private key of the cluster's certificate authority: run "barnabas cluster certify"
+before you dispose of it.`
 
 func (a *app) clusterRemove() *cobra.Command {
 	var b brokers
 	var yes bool
-	cmd := &cobra.Command{Use: "remove BROKER", Short: "Move everything off a broker, and forget it", Long: removeHelp, Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "remove BROKER", Short: "Decommission a broker", Long: removeHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas cluster remove 4 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := strconv.ParseInt(args[0], 10, 32)
 			if err != nil || n < 0 {
-				return usagef("%q is no broker's id", args[0])
+				return usagef("%q is not a broker ID", args[0])
 			}
 			cl, err := b.client()
 			if err != nil {
@@ -73,7 +73,7 @@ func (a *app) clusterRemove() *cobra.Command {
 			return a.remove(cmd.Context(), cl, int32(n), yes)
 		}}
 	b.flag(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
+	cmd.Flags().BoolVar(&yes, "yes", false, "apply the changes instead of only printing them")
 	return cmd
 }
 
@@ -88,7 +88,7 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 	for _, t := range now.Topics {
 		for _, p := range t.Partitions {
 			if slices.Equal(p.Replicas, []int32{id}) {
-				return fmt.Errorf("broker %d has the only replica of %s-%d, which is new or whose move was cancelled: run this command again", id, deref(t.Topic), p.Partition)
+				return fmt.Errorf("broker %d has the only replica of %s-%d, which is new or whose reassignment was cancelled: run this command again", id, deref(t.Topic), p.Partition)
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 	case err != nil:
 		return err
 	case known:
-		_, err = fmt.Fprintf(a.Out, "broker %d is forgotten\n", id)
+		_, err = fmt.Fprintf(a.Out, "broker %d is unregistered\n", id)
 	default:
 		_, err = fmt.Fprintf(a.Out, "the cluster has no broker %d\n", id)
 	}
@@ -111,13 +111,13 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 
 // afterEmptying says what is to be done with a broker that runs, and has no replicas. q may be nil.
 func afterEmptying(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) string {
-	const next = "stop it, and run this command again, so that it is forgotten"
+	const next = "stop it and run this command again to unregister it"
 	votes := func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return r.ReplicaID == id }
 	if q == nil || !slices.ContainsFunc(q.CurrentVoters, votes) || tell.QuorumOf(q).MayFail > 0 {
-		return fmt.Sprintf("broker %d is not needed any more: %s", id, next)
+		return fmt.Sprintf("broker %d is drained: %s", id, next)
 	}
-	return fmt.Sprintf("broker %d has no replicas any more, but the cluster stands still without its vote: %s\n"+
-		"start the voters that are away, or let another node join, until `barnabas cluster status` says that one may fail\nonly then %s", id, tell.QuorumOf(q), next)
+	return fmt.Sprintf("broker %d has no replicas left, but stopping it would lose the quorum: %s\n"+
+		"start the offline voters or add a node, until `barnabas cluster status` shows that a failure is tolerated\nonly then %s", id, tell.QuorumOf(q), next)
 }
 
 // unregister forgets a broker that is away. One that is not known, or not any more, is no error.
@@ -132,7 +132,7 @@ func unregister(ctx context.Context, cl *kgo.Client, id int32) (known bool, err 
 	case errors.Is(err, kerr.BrokerIDNotRegistered):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("forget broker %d: %s", id, errorText(err, deref(resp.ErrorMessage)))
+		return false, fmt.Errorf("unregister broker %d: %s", id, errorText(err, deref(resp.ErrorMessage)))
 	}
 	return true, nil
 }
@@ -148,7 +148,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 		i := slices.IndexFunc(all, func(b balance.Broker) bool { return b.ID == gone.NodeID })
 		if i < 0 { // it is dead: it has no row of its own, but may have replicas
 			if err := maySeeAny(ctx, cl); err != nil {
-				return fmt.Errorf("broker %d is away, and cannot tell what it has: %w", gone.NodeID, err)
+				return fmt.Errorf("broker %d is offline and cannot report its replicas: %w", gone.NodeID, err)
 			}
 			all, i = append(all, balance.Broker{ID: gone.NodeID}), len(all)
 		}
@@ -157,7 +157,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 	moves, short := balance.Plan(parts, all)
 	if len(short) > 0 {
 		p := short[0]
-		return fmt.Errorf("%d partitions have nowhere to go, the first is %s-%d with %d replicas: too few other brokers are live", len(short), p.Topic, p.Number, len(p.Replicas))
+		return fmt.Errorf("cannot place %d partitions, starting with %s-%d with %d replicas: too few other brokers are live", len(short), p.Topic, p.Number, len(p.Replicas))
 	}
 	var within []dirMove // they are known when all replicas are on their brokers
 	if len(moves) == 0 && len(leaving) == 0 {
@@ -168,7 +168,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 	}
 	if !yes {
 		if len(moves)+len(within) > 0 {
-			a.sayMoved("\nnothing has moved yet: %s\n", again)
+			a.sayMoved("\ndry run; to execute the plan: %s\n", again)
 		}
 		return nil
 	}
@@ -177,7 +177,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 		return err
 	}
 	if len(now.moving) > 0 {
-		a.sayMoved("waiting for the moves that were under way\n")
+		a.sayMoved("waiting for reassignments in progress\n")
 	}
 	if err := a.awaitMoves(ctx, adm, now.moving); err != nil || len(leaving) > 0 {
 		return err
@@ -252,7 +252,7 @@ func seesAll(ctx context.Context, cl *kgo.Client, listed kadm.TopicDetails, repl
 	others := map[string]string{}
 	for tp := range replicas {
 		if !listed.Has(tp.Topic) {
-			others[tp.Topic] = "topic " + tp.Topic + ", of which brokers have replicas"
+			others[tp.Topic] = "topic " + tp.Topic + ", which has replicas on the brokers"
 		}
 	}
 	return mayDescribe(ctx, cl, others)
@@ -271,13 +271,13 @@ func maySeeAny(ctx context.Context, cl *kgo.Client) error {
 	if errors.Is(err, kerr.SecurityDisabled) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("which topics you may see: %w", err)
+		return fmt.Errorf("check topic permissions: %w", err)
 	}
 	const unused = "_.any-other-name"
 	names := map[string]string{unused: "every topic"}
 	for _, r := range resp.Resources {
 		if r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
-			names[r.ResourceName+unused] = "topics that begin with " + r.ResourceName
+			names[r.ResourceName+unused] = "topics with the prefix " + r.ResourceName
 		} else if r.ResourceName != "*" {
 			names[r.ResourceName] = "topic " + r.ResourceName
 		}
@@ -300,7 +300,7 @@ func mayDescribe(ctx context.Context, cl *kgo.Client, names map[string]string) e
 	}
 	for _, t := range resp.Topics {
 		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return fmt.Errorf("you may not see %s: a plan needs the right Describe on all topics", names[deref(t.Topic)])
+			return fmt.Errorf("not authorized to describe %s: planning requires the Describe permission on all topics", names[deref(t.Topic)])
 		}
 	}
 	return nil
@@ -313,7 +313,7 @@ func noteTargets(ctx context.Context, cl *kgo.Client, targets map[id.TopicPartit
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
-		return fmt.Errorf("which partitions move: %w", err)
+		return fmt.Errorf("list reassignments: %w", err)
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -344,10 +344,10 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 		return a.showWithin(within)
 	}
 	if len(moves) == 0 {
-		_, err := fmt.Fprintln(a.Out, "everything lies where it should")
+		_, err := fmt.Fprintln(a.Out, "no reassignment is needed")
 		return err
 	}
-	rows := [][]string{{"PARTITION", "REPLICAS", "BECOME", "SIZE"}}
+	rows := [][]string{{"PARTITION", "REPLICAS", "TARGET", "SIZE"}}
 	for _, m := range moves {
 		rows = append(rows, []string{fmt.Sprintf("%s-%d", m.Topic, m.Number), fmt.Sprint(m.Replicas), fmt.Sprint(m.To), size(m.Bytes)})
 	}
@@ -364,7 +364,7 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 	if err := a.table(rows); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%d partitions change; %d replicas are copied, %s\n", len(moves), copies, size(bytes))
+	_, err := fmt.Fprintf(a.Out, "\n%d partitions to reassign; %d replicas to copy, %s\n", len(moves), copies, size(bytes))
 	return err
 }
 
@@ -387,11 +387,11 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 		}
 		res, err := adm.AlterPartitionAssignments(ctx, req)
 		if err != nil {
-			return fmt.Errorf("move %d partitions: %w", len(some), err)
+			return fmt.Errorf("reassign %d partitions: %w", len(some), err)
 		}
 		for _, r := range res.Sorted() {
 			if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // its topic may have been deleted since
-				return fmt.Errorf("move %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
+				return fmt.Errorf("reassign %s-%d: %w: %s", r.Topic, r.Partition, r.Err, r.ErrMessage)
 			}
 		}
 		if err := a.awaitMoves(ctx, adm, topics); err != nil {
@@ -399,9 +399,9 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 		}
 		done += len(some)
 		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {
-			return fmt.Errorf("let the preferred leaders lead: %w", err)
+			return fmt.Errorf("elect preferred leaders: %w", err)
 		}
-		a.sayMoved("%d of %d partitions have moved\n", done, len(moves))
+		a.sayMoved("%d of %d partitions reassigned\n", done, len(moves))
 	}
 	return nil
 }
@@ -436,7 +436,7 @@ func hindrance(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) str
 			needed = move.Replicas
 		}
 		if away := slices.DeleteFunc(needed, func(b int32) bool { return slices.Contains(live, b) }); known && len(away) > 0 {
-			return fmt.Sprintf("%s-%d waits for brokers that are away: %v\n", move.Topic, move.Partition, away)
+			return fmt.Sprintf("%s-%d is waiting for offline brokers: %v\n", move.Topic, move.Partition, away)
 		}
 	}
 	return ""
@@ -446,7 +446,7 @@ func awaitRest(ctx context.Context, rests func() bool) error {
 	for !rests() {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the brokers go on with the moves that have begun: %w", ctx.Err())
+			return fmt.Errorf("reassignments in progress continue on the brokers: %w", ctx.Err())
 		case <-time.After(settleLook):
 		}
 	}

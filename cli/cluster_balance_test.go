@@ -47,9 +47,9 @@ func TestRemovingWhoIsAwayNeedsAllTopics(t *testing.T) {
 		kfake.User("PLAIN", "some", "pw", onCluster, onTopic("pay", prefixed, true), onTopic("wages", literal, true)),
 		kfake.User("PLAIN", "not-one", "pw", onCluster, all, onTopic("wages", literal, false)),
 		kfake.User("PLAIN", "not-many", "pw", onCluster, all, onTopic("pay", prefixed, false)))
-	for user, lacks := range map[string]string{"some": "every topic", "not-one": "topic wages", "not-many": "topics that begin with pay"} {
+	for user, lacks := range map[string]string{"some": "every topic", "not-one": "topic wages", "not-many": "topics with the prefix pay"} {
 		r := run(t, "", "cluster", "remove", "9", "-b", addr, "--command-config", loginAs(t, user))
-		if r.failure == nil || !strings.Contains(r.failure.Error(), "may not see "+lacks) || r.out != "" {
+		if r.failure == nil || !strings.Contains(r.failure.Error(), "not authorized to describe "+lacks) || r.out != "" {
 			t.Errorf("%s: %v\n%s", user, r.failure, r.out)
 		}
 	}
@@ -76,7 +76,7 @@ func TestRemoveKnowsWhoseVoteIsNeeded(t *testing.T) {
 		for i, end := range c.ends {
 			q.CurrentVoters = append(q.CurrentVoters, kmsg.DescribeQuorumResponseTopicPartitionReplicaState{ReplicaID: int32(i + 1), LogEndOffset: end})
 		}
-		if said := afterEmptying(c.broker, q); strings.Contains(said, "not needed") == c.needed {
+		if said := afterEmptying(c.broker, q); strings.Contains(said, "is drained") == c.needed {
 			t.Errorf("%s: %s", name, said)
 		}
 	}

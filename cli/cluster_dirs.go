@@ -32,7 +32,7 @@ func describeDirs(ctx context.Context, cl *kgo.Client) (brokerDirs, error) {
 			shard.Err = kerr.ErrorForCode(resp.ErrorCode)
 		}
 		if shard.Err != nil {
-			return nil, fmt.Errorf("sizes of the replicas of broker %d: %w", shard.Meta.NodeID, shard.Err)
+			return nil, fmt.Errorf("get replica sizes of broker %d: %w", shard.Meta.NodeID, shard.Err)
 		}
 		all[shard.Meta.NodeID] = slices.DeleteFunc(resp.Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool { return d.ErrorCode != 0 })
 	}
@@ -98,7 +98,7 @@ func (l brokerDirs) find(m dirMove) (in string, copying bool) {
 }
 
 func (a *app) showWithin(moves []dirMove) error {
-	rows := [][]string{{"BROKER", "PARTITION", "DIRECTORY", "BECOMES", "SIZE"}}
+	rows := [][]string{{"BROKER", "PARTITION", "DIRECTORY", "TARGET", "SIZE"}}
 	for _, m := range moves {
 		rows = append(rows, []string{fmt.Sprint(m.Broker), fmt.Sprintf("%s-%d", m.Topic, m.Partition), m.From, m.To, size(m.Bytes)})
 	}
@@ -140,7 +140,7 @@ func (m dirMove) carryOut(ctx context.Context, cl *kgo.Client) error {
 		return in == m.To || idle == givenUp
 	})
 	if idle == givenUp {
-		return errors.New("the broker does not copy it; its log says why")
+		return errors.New("the broker is not copying the replica; see its log")
 	}
 	return err
 }

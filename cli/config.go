@@ -15,16 +15,16 @@ import (
 )
 
 func (a *app) configCommand() *cobra.Command {
-	return group("config", "Show and change configurations of topics, groups and brokers, and which metrics clients push", a.configGet(), a.configSet(), a.configUnset(), a.configList())
+	return group("config", "Manage the configuration of topics, groups, brokers and client metrics", a.configGet(), a.configSet(), a.configUnset(), a.configList())
 }
 
-const setHelp = `Change settings while brokers run.
+const setHelp = `Change dynamic configuration without a restart.
 
-Of a broker these are the defaults of topics, such as log.retention.ms: for one broker by its id, or for all ("all"). Its other settings are in its
-configuration file.
+For brokers, this sets topic defaults such as log.retention.ms, on one broker (by ID) or cluster-wide ("all"). Other broker
+settings belong in the configuration file.
 
-client-metrics has clients push what they measure (KIP-714), and each broker shows at /metrics what it was pushed: metrics names what, by the
-beginnings of names or * for all; interval.ms how often; match which clients. Without settings a NAME of this kind is gone.`
+client-metrics defines a subscription to client metrics (KIP-714), which each broker exposes at /metrics. Its keys are metrics
+(name prefixes, or * for all), interval.ms (push interval) and match (client selector). Unsetting all keys deletes the subscription.`
 
 func (a *app) configSet() *cobra.Command {
 	var b brokers
@@ -53,7 +53,7 @@ func (a *app) configSet() *cobra.Command {
 func (a *app) configUnset() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{
-		Use: "unset KIND NAME KEY...", Short: "Give settings of a topic, a group, a broker or client metrics their defaults again", Args: cobra.MinimumNArgs(3),
+		Use: "unset KIND NAME KEY...", Short: "Reset settings of a topic, a group, a broker or client metrics to their defaults", Args: cobra.MinimumNArgs(3),
 		Example:   "  barnabas config unset topic orders max.message.bytes",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -80,13 +80,13 @@ const allBrokers = "all"
 func (b *brokers) configured(args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
 	kind, known := resourceTypes[args[0]]
 	if !known {
-		return nil, 0, "", usagef("%q is none of %s", args[0], strings.Join(resourceKinds, ", "))
+		return nil, 0, "", usagef("%q is not one of %s", args[0], strings.Join(resourceKinds, ", "))
 	}
 	if len(args) > 1 {
 		name = args[1]
 		if _, err := strconv.ParseInt(name, 10, 32); kind == kmsg.ConfigResourceTypeBroker && err != nil {
 			if name != allBrokers {
-				return nil, 0, "", usagef("%q is not a broker id, nor %q", name, allBrokers)
+				return nil, 0, "", usagef("%q is neither a broker ID nor %q", name, allBrokers)
 			}
 			name = ""
 		}
@@ -155,14 +155,14 @@ func (a *app) configGet() *cobra.Command {
 			return a.printConfigs(resp, all)
 		}}
 	b.flag(cmd)
-	cmd.Flags().BoolVar(&all, "all", false, "show defaults too")
+	cmd.Flags().BoolVar(&all, "all", false, "include default values")
 	return cmd
 }
 
 func (a *app) configList() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{
-		Use: "list KIND", Short: "List what can have a configuration: topics, groups, brokers or client metrics", Args: cobra.ExactArgs(1),
+		Use: "list KIND", Short: "List configurable resources: topics, groups, brokers or client metrics", Args: cobra.ExactArgs(1),
 		Example:   "  barnabas config list client-metrics",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -226,7 +226,7 @@ func (a *app) printConfigs(resp *kmsg.DescribeConfigsResponse, all bool) error {
 	if a.output == "json" {
 		return a.json(views)
 	}
-	rows := [][]string{{"KEY", "VALUE", "SOURCE", "ABOUT"}}
+	rows := [][]string{{"KEY", "VALUE", "SOURCE", "DESCRIPTION"}}
 	for _, v := range views {
 		rows = append(rows, []string{v.Key, v.Value, v.Source, v.About})
 	}

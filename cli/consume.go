@@ -22,15 +22,15 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
 
-const consumeHelp = `Print records, one a line.
+const consumeHelp = `Consume records and print one per line.
 
-Without a group it is a simple consumer: it reads one partition (--partition) or all of a topic, from an offset of your
-choice, follows the leaders when they move, and stores nothing.
+Without a group it runs as a simple consumer: it reads one partition (--partition) or all partitions from the given offset,
+follows leader changes, and commits no offsets.
 
-With --group it shares the topic with the other members of the group, and goes on where the group has stopped.
+With --group it joins a consumer group and resumes from the group's committed offsets.
 
-With --zookeeper it does so by the rules that consumers of Kafka 0.8 to 1.1 follow in ZooKeeper (range assignment), and keeps its
-offsets there. Without --group it then belongs to the group "` + defaultGroup + `".`
+With --zookeeper it runs as a ZooKeeper-based consumer like those of Kafka 0.8 to 1.1 (range assignment), and commits offsets
+to ZooKeeper. The group then defaults to "` + defaultGroup + `".`
 
 // defaultGroup is that of members by ZooKeeper that name none.
 const defaultGroup = "default"
@@ -49,7 +49,7 @@ type consumeOptions struct {
 
 func (a *app) consumeCommand() *cobra.Command {
 	var o consumeOptions
-	cmd := &cobra.Command{Use: "consume --topic TOPIC", Short: "Print records", Long: consumeHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "consume --topic TOPIC", Short: "Consume and print records", Long: consumeHelp, Args: cobra.NoArgs,
 		Example: "  barnabas consume --topic greetings --offset earliest\n" +
 			"  barnabas consume --topic logs --partition 3 --offset 1200 --count 10\n" +
 			"  barnabas consume --topic logs --offset @2026-01-31T08:00:00Z --exit-at-end\n" +
@@ -60,21 +60,21 @@ func (a *app) consumeCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVarP(&o.topic, "topic", "t", "", "topic to read")
 	f.StringVarP(&o.format, "format", "f", "value", "value, key-value, json, or digest (length and CRC32 of the value)")
-	f.Int64VarP(&o.count, "count", "n", 0, "stop after this many records; 0: do not")
-	f.Int32Var(&o.fetchMax, "fetch-max-bytes", 1<<20, "bytes per partition of a fetch")
+	f.Int64VarP(&o.count, "count", "n", 0, "exit after this many records; 0: no limit")
+	f.Int32Var(&o.fetchMax, "fetch-max-bytes", 1<<20, "maximum bytes per partition in a fetch")
 
-	f.Int32VarP(&o.partition, "partition", "p", -1, "simple: read this partition; -1: all")
-	f.StringVar(&o.offset, "offset", "latest", "simple: a number, earliest, latest, or @time (RFC 3339 or milliseconds)")
-	f.BoolVarP(&o.exitAtEnd, "exit-at-end", "e", false, "simple: stop at what is the end when it starts")
+	f.Int32VarP(&o.partition, "partition", "p", -1, "without a group: partition to read; -1: all")
+	f.StringVar(&o.offset, "offset", "latest", "without a group: start at an offset, earliest, latest, or @time (RFC 3339 or milliseconds)")
+	f.BoolVarP(&o.exitAtEnd, "exit-at-end", "e", false, "without a group: exit at the end offsets found at startup")
 
-	f.StringVarP(&o.group, "group", "g", "", "group: its name")
-	f.BoolVar(&o.fromBeginning, "from-beginning", false, "start at the beginning; in a group, where it has no offset yet")
-	f.DurationVar(&o.commitEvery, "auto-commit-interval", 0, "group: how often offsets are stored (default 5s, with --zookeeper 1m)")
-	f.BoolVar(&o.noCommit, "no-commit", false, "group: do not store offsets")
-	f.DurationVar(&o.sessionTimeout, "session-timeout", 0, "group: how long a member that is silent keeps its partitions (default 45s, with --zookeeper 6s)")
-	f.StringVarP(&o.zookeeper, "zookeeper", "z", "", "group by ZooKeeper: its servers, host:port,...[/chroot]")
-	f.IntVar(&o.streams, "streams", 1, "group by ZooKeeper: number of streams of this member")
-	f.StringVar(&o.id, "consumer-id", "", "group by ZooKeeper: name of this member (default: host, time and random)")
+	f.StringVarP(&o.group, "group", "g", "", "consumer group to join")
+	f.BoolVar(&o.fromBeginning, "from-beginning", false, "start at the earliest offset, unless the group has a committed offset")
+	f.DurationVar(&o.commitEvery, "auto-commit-interval", 0, "interval between offset commits (default 5s, with --zookeeper 1m)")
+	f.BoolVar(&o.noCommit, "no-commit", false, "do not commit offsets")
+	f.DurationVar(&o.sessionTimeout, "session-timeout", 0, "group session timeout (default 45s, with --zookeeper 6s)")
+	f.StringVarP(&o.zookeeper, "zookeeper", "z", "", "join a ZooKeeper-based group through these servers, host:port,...[/chroot]")
+	f.IntVar(&o.streams, "streams", 1, "with --zookeeper: number of consumer streams")
+	f.StringVar(&o.id, "consumer-id", "", "with --zookeeper: consumer ID (default: host, time and a random suffix)")
 	cmd.MarkFlagsMutuallyExclusive("from-beginning", "offset")
 	for _, group := range []string{"group", "zookeeper"} {
 		for _, simple := range []string{"partition", "offset", "exit-at-end"} {
@@ -90,18 +90,18 @@ var errEnough = errors.New("enough")
 
 func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 	if o.topic == "" {
-		return usagef("--topic is missing")
+		return usagef("--topic is required")
 	}
 	if o.zookeeper == "" {
 		for _, flag := range []string{"streams", "consumer-id"} {
 			if cmd.Flags().Changed(flag) {
-				return usagef("--%s is for members by ZooKeeper, and needs --zookeeper", flag)
+				return usagef("--%s requires --zookeeper", flag)
 			}
 		}
 		if o.group == "" {
 			for _, flag := range []string{"no-commit", "session-timeout", "auto-commit-interval"} {
 				if cmd.Flags().Changed(flag) {
-					return usagef("--%s is for members of a group, and needs --group", flag)
+					return usagef("--%s requires --group", flag)
 				}
 			}
 			if o.fromBeginning {
@@ -136,11 +136,11 @@ func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 // consumeByZooKeeper reads a topic as a member of a group by ZooKeeper.
 func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *printer) error {
 	if o.streams < 1 {
-		return usagef("--streams %d: at least 1", o.streams)
+		return usagef("--streams %d: must be at least 1", o.streams)
 	}
 	if o.group == "" {
 		o.group = defaultGroup
-		fmt.Fprintf(a.Err, "a member of the group %q, since --group names no other\n", o.group)
+		fmt.Fprintf(a.Err, "no --group given; joining the group %q\n", o.group)
 	}
 	who, err := readAccount(o.config)
 	if err != nil {

@@ -12,15 +12,15 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/devcluster"
 )
 
-const devHelp = `Run a cluster of one or three brokers on this machine until Ctrl-C.
+const devHelp = `Run a local cluster of one or three brokers until Ctrl-C.
 
-Everything is in one directory; the same directory starts again as it was. Node n listens on the first port of each
-kind plus n-1: Kafka 9092, ZooKeeper 2181, health and metrics 8080, cluster 7946, all on 127.0.0.1. A node that dies is
-left dead; "barnabas server --config DIR/<n>/barnabas.properties" starts it again. DIR/cluster.json tells scripts where
-everything is, from when all nodes serve until they stop.
+All data is kept in one directory and reused at the next start. Node n listens on 127.0.0.1, on each base port plus n-1:
+Kafka 9092, ZooKeeper 2181, admin (console, health and metrics) 8080, cluster 7946. A node that exits is not restarted;
+restart it with "barnabas server --config DIR/<n>/barnabas.properties". Once all nodes are ready, and until they stop,
+DIR/cluster.json lists their addresses for scripts.
 
-Any key of "barnabas server --list-keys" may be set for all nodes, by --set or in the environment. What is to stay for the next start
-goes into the nodes' barnabas.properties.`
+Set any key of "barnabas server --list-keys" for all nodes with --set or an environment variable. To keep a setting across
+restarts, add it to each node's barnabas.properties.`
 
 func (a *app) devCommand() *cobra.Command {
 	var c devcluster.Config
@@ -28,7 +28,7 @@ func (a *app) devCommand() *cobra.Command {
 		Example: "  barnabas dev\n  barnabas dev --nodes 3 --dir /tmp/three --kafka-port 19092\n  barnabas dev --set num.partitions=6",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("nodes") && c.Nodes == 0 {
-				return usagef("--nodes 0: a local cluster has 1 or 3")
+				return usagef("--nodes 0: a local cluster has 1 or 3 nodes")
 			}
 			if err := devcluster.CheckSettings(c.Set); err != nil {
 				return Usage(err)
@@ -38,12 +38,12 @@ func (a *app) devCommand() *cobra.Command {
 			return devcluster.Run(cmd.Context(), c, func(cl devcluster.Cluster) { a.printDev(c.Dir, cl) })
 		}}
 	f := cmd.Flags()
-	f.IntVarP(&c.Nodes, "nodes", "n", 0, "number of brokers, 1 or 3 (default: 1, or as the directory was made)")
-	f.StringVarP(&c.Dir, "dir", "d", "barnabas-dev", "directory of the cluster")
+	f.IntVarP(&c.Nodes, "nodes", "n", 0, "number of brokers, 1 or 3 (default: 1, or the size of the existing cluster)")
+	f.StringVarP(&c.Dir, "dir", "d", "barnabas-dev", "data directory of the cluster")
 	f.IntVar(&c.KafkaPort, "kafka-port", 0, "first Kafka port (default 9092)")
 	f.IntVar(&c.ZooKeeperPort, "zk-port", 0, "first ZooKeeper port (default 2181)")
-	f.IntVar(&c.AdminPort, "admin-port", 0, "first port for health and metrics (default 8080)")
-	f.IntVar(&c.PeerPort, "cluster-port", 0, "first port between nodes (default 7946)")
+	f.IntVar(&c.AdminPort, "admin-port", 0, "first admin port (default 8080)")
+	f.IntVar(&c.PeerPort, "cluster-port", 0, "first cluster port (default 7946)")
 	f.StringArrayVar(&c.Set, "set", nil, "key=value for all nodes; may be repeated")
 	return cmd
 }

@@ -10,10 +10,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
-const doctorHelp = `Say what is wrong with a cluster, and what could be better although nobody notices yet.
+const doctorHelp = `Diagnose a cluster and suggest remedies.
 
-It looks at the brokers and who votes, at partitions, disks, clocks, limits, settings, versions and clients. It fails if clients notice
-something now.`
+The command verifies that a metadata write commits; the write changes nothing. It also checks brokers, the quorum, partitions,
+rack placement, disks, clocks, limits, configuration, versions, clients, and whether ZooKeeper-based consumers can reach the brokers.
+
+ERROR means that clients are affected now, and makes the command exit with status 1. WARN needs attention. NOTE is informational.
+With -o json the field "mood" holds these severities as bad, care and note.`
 
 type finding struct {
 	Mood  string `json:"mood"` // bad: clients notice it; care: somebody should look; note: it may stay
@@ -23,8 +26,8 @@ type finding struct {
 
 func (a *app) clusterDoctor() *cobra.Command {
 	var admin adminPort
-	cmd := &cobra.Command{Use: "doctor", Short: "Say what is wrong, and what to change", Long: doctorHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # also when its Kafka port is closed",
+	cmd := &cobra.Command{Use: "doctor", Short: "Diagnose a cluster and suggest remedies", Long: doctorHelp, Args: cobra.NoArgs,
+		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var got struct {
 				Brokers int       `json:"brokers"`
@@ -33,21 +36,21 @@ func (a *app) clusterDoctor() *cobra.Command {
 			}
 			err := admin.get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
 			if errors.Is(err, errNotAdmin) {
-				return fmt.Errorf("%w A node of an older build does not know this, nor does one with barnabas.console=false", err)
+				return fmt.Errorf("%w Older versions and nodes with barnabas.console=false do not support this command", err)
 			} else if err != nil {
 				return err
 			}
 			var wrong error
 			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Mood == "bad" }) {
-				wrong = errors.New("clients notice what is wrong")
+				wrong = errors.New("found problems that affect clients")
 			}
 			if a.output == "json" {
 				return errors.Join(a.json(got), wrong)
 			}
 			if len(got.Found) == 0 {
-				a.printf("%s, %s: all is well\n", tell.Count(got.Brokers, "broker"), tell.Count(got.Topics, "topic"))
+				a.printf("%s, %s: no problems found\n", tell.Count(got.Brokers, "broker"), tell.Count(got.Topics, "topic"))
 			}
-			words := map[string]string{"bad": "WRONG", "care": "LOOK ", "note": "NOTE "}
+			words := map[string]string{"bad": "ERROR", "care": "WARN ", "note": "NOTE "}
 			for _, f := range got.Found {
 				a.printf("%s %s: %s\n", words[f.Mood], f.Where, f.What)
 			}

@@ -21,7 +21,7 @@ import (
 )
 
 func (a *app) groupCommand() *cobra.Command {
-	return group("group", "List, describe, explain, reset and delete groups of consumers",
+	return group("group", "Manage consumer groups",
 		a.groupList(), a.groupDescribe(), a.groupExplain(), a.groupReset(), a.groupMove(), a.groupDelete())
 }
 
@@ -134,7 +134,7 @@ func lags(ctx context.Context, adm *kadm.Client, names ...string) ([]groupView, 
 	by848 := kinds848(ctx, adm, names)
 	for _, g := range got.Sorted() {
 		if g.State == "Dead" {
-			return nil, fmt.Errorf("describe groups: there is no group %s", g.Group)
+			return nil, fmt.Errorf("describe groups: group %s does not exist", g.Group)
 		}
 		if err := g.Error(); err != nil {
 			return nil, fmt.Errorf("describe groups: %s: %w", g.Group, err)
@@ -175,7 +175,7 @@ func kinds848(ctx context.Context, adm *kadm.Client, names []string) map[string]
 
 func (a *app) groupList() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List groups of all kinds with state, members and lag", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List groups of all types with their state, members and lag", Args: cobra.NoArgs,
 		Example: "  barnabas group list -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			views, err := b.allGroups(cmd.Context())
@@ -285,7 +285,7 @@ func (a *app) printGroup(v groupView) error {
 
 func (a *app) groupExplain() *cobra.Command {
 	var admin adminPort
-	cmd := &cobra.Command{Use: "explain GROUP", Short: "Tell why the group rebalanced, the last 100 times", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "explain GROUP", Short: "Show the causes of a group's last 100 rebalances", Args: cobra.ExactArgs(1),
 		Example: "  barnabas group explain readers -b kafka1:9092",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var got struct {
@@ -316,7 +316,7 @@ func (a *app) groupExplain() *cobra.Command {
 				a.printf("%s  %sgeneration %d  %s: %s\n", r.Time.Local().Format(time.DateTime), strings.TrimPrefix(r.Kind+" ", " "), r.Generation, r.Cause, r.Why)
 				a.printf("    members %d -> %d, waited %s", r.Before, r.After, time.Duration(r.WaitedMs)*time.Millisecond)
 				if r.WaitedFor != "" {
-					a.printf(", last for %s", r.WaitedFor)
+					a.printf(", longest for %s", r.WaitedFor)
 				}
 				fmt.Fprintln(a.Out)
 				for _, part := range []struct {
@@ -330,13 +330,13 @@ func (a *app) groupExplain() *cobra.Command {
 			}
 			return nil
 		}}
-	admin.flag(cmd, "admin addresses of nodes, host:port,...; the first that answers tells")
+	admin.flag(cmd, "admin addresses of nodes, host:port,...; uses the first that responds")
 	return cmd
 }
 
 func (a *app) groupDelete() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "delete GROUP...", Short: "Delete groups without members, with their offsets", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{Use: "delete GROUP...", Short: "Delete empty groups and their committed offsets", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas group delete readers",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			adm, err := b.admin()
@@ -368,14 +368,14 @@ func (a *app) groupReset() *cobra.Command {
 	var to string
 	var dry bool
 	cmd := &cobra.Command{
-		Use: "reset-offsets GROUP --topic TOPIC[:PARTITION,...] --to WHERE", Short: "Move the committed offsets of a group without members", Args: cobra.ExactArgs(1),
-		Long: "Move the committed offsets of a group without members. WHERE is earliest, latest, an offset, a time like\n" +
-			"2026-01-31T12:00:00Z, or a duration like 2h for that long ago.",
+		Use: "reset-offsets GROUP --topic TOPIC[:PARTITION,...] --to WHERE", Short: "Reset the committed offsets of an empty group", Args: cobra.ExactArgs(1),
+		Long: "Reset the committed offsets of a group that has no active members. WHERE is earliest, latest, an offset, a time such as\n" +
+			"2026-01-31T12:00:00Z or @1769860800000 (milliseconds), or a duration such as 2h for that long ago.",
 		Example: "  barnabas group reset-offsets billing --topic orders --to earliest\n" +
 			"  barnabas group reset-offsets billing --topic orders:0,3 --to 1500 --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(topics) == 0 || to == "" {
-				return usagef("--topic and --to are both needed (see %s --help)", cmd.CommandPath())
+				return usagef("--topic and --to are required (see %s --help)", cmd.CommandPath())
 			}
 			adm, err := b.admin()
 			if err != nil {
@@ -389,7 +389,7 @@ func (a *app) groupReset() *cobra.Command {
 	f := cmd.Flags()
 	f.StringArrayVarP(&topics, "topic", "t", nil, "topic, or topic:partition,...; may be repeated")
 	f.StringVar(&to, "to", "", "earliest, latest, an offset, a time, or a duration ago")
-	f.BoolVar(&dry, "dry-run", false, "only show what would be committed")
+	f.BoolVar(&dry, "dry-run", false, "print the new offsets without committing them")
 	return cmd
 }
 

@@ -24,17 +24,17 @@ func (a *app) groupMove() *cobra.Command {
 	var wait time.Duration
 	var check bool
 	cmd := &cobra.Command{
-		Use: "move GROUP --to new|zookeeper", Short: "Follow a group from ZooKeeper's consumers to new ones, or back, and report who owns what",
+		Use: "move GROUP --to new|zookeeper", Short: "Monitor a group's migration from ZooKeeper-based consumers to new ones, or back",
 		Args: cobra.ExactArgs(1),
-		Long: "Follow a group while its members are replaced: those that consume by ZooKeeper by new ones (classic or KIP-848), or back.\n" +
-			"Starting and stopping them is yours: start a new one, stop an old one, and so on; both kinds share the group meanwhile, under\n" +
-			"one plan. Before, the command shows who owns what; then it tells each change; and when only members of the wanted kind are left\n" +
-			"and every partition has an owner, it shows the new owners and that no committed offset has gone back. It fails when that\n" +
-			"has not come about within --wait, with what is missing.",
+		Long: "Monitor a group while you replace its ZooKeeper-based consumers with new ones (classic or KIP-848), or the reverse.\n\n" +
+			"The command does not start or stop consumers. Replace them one at a time; both types share one assignment meanwhile.\n" +
+			"It prints the partition owners and each change. When only members of the target type remain and every partition has an owner,\n" +
+			"it prints the new owners and verifies that no committed offset has decreased. If that takes longer than --wait, it fails\n" +
+			"and lists the remaining steps.",
 		Example: "  barnabas group move billing --to new\n  barnabas group move billing --to zookeeper --wait 1h\n  barnabas group move billing --to new --check",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if to != "new" && to != tell.ZooKeeper {
-				return usagef("--to is new or zookeeper, not %q (see %s --help)", to, cmd.CommandPath())
+				return usagef("--to must be new or zookeeper, not %q (see %s --help)", to, cmd.CommandPath())
 			}
 			adm, err := b.admin()
 			if err != nil {
@@ -47,8 +47,8 @@ func (a *app) groupMove() *cobra.Command {
 	b.flag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&to, "to", "", "new (classic and KIP-848 members) or zookeeper")
-	f.DurationVar(&wait, "wait", 30*time.Minute, "how long the members may take")
-	f.BoolVar(&check, "check", false, "only show how far the move is")
+	f.DurationVar(&wait, "wait", 30*time.Minute, "maximum time to wait for the migration")
+	f.BoolVar(&check, "check", false, "print the current progress and exit")
 	return cmd
 }
 
@@ -87,7 +87,7 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 	told := ""
 	for !check && len(missing) > 0 && time.Now().Before(ends) {
 		if line := moveLine(now); line != told && a.output != "json" {
-			a.printf("%s  %s; missing: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
+			a.printf("%s  %s; waiting for: %s\n", time.Now().Format(time.TimeOnly), line, strings.Join(missing, "; "))
 			told = line
 		}
 		select {
@@ -107,10 +107,10 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 		return err
 	}
 	if back := wentBack(report.Partitions); len(back) > 0 {
-		return fmt.Errorf("move %s: committed offsets have gone back: %s", name, strings.Join(back, ", "))
+		return fmt.Errorf("move %s: committed offsets decreased: %s", name, strings.Join(back, ", "))
 	}
 	if !report.Done && !check {
-		return fmt.Errorf("move %s: not done within %s: %s", name, wait, strings.Join(missing, "; "))
+		return fmt.Errorf("move %s: not complete within %s: %s", name, wait, strings.Join(missing, "; "))
 	}
 	return nil
 }

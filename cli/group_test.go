@@ -40,7 +40,7 @@ func TestWatch(t *testing.T) {
 		}
 		t.Fatalf("no line has %q", text)
 	}
-	await("there is no group later")
+	await("group later does not exist")
 	ok(t, "", "topic", "create", "t", "-r", "1", "-b", addr)
 	ok(t, "", "group", "reset-offsets", "later", "-t", "t", "--to", "earliest", "-b", addr)
 	await("later: ")
@@ -80,7 +80,7 @@ func TestGroups(t *testing.T) {
 			t.Errorf("%v: %q", bad, r.out)
 		}
 	}
-	if r := run(t, "", "group", "describe", "nobody", "-b", addr); r.failure == nil || !strings.Contains(r.failure.Error(), "there is no group nobody") {
+	if r := run(t, "", "group", "describe", "nobody", "-b", addr); r.failure == nil || !strings.Contains(r.failure.Error(), "group nobody does not exist") {
 		t.Errorf("%+v", r)
 	}
 
@@ -132,7 +132,7 @@ func TestGroupExplain(t *testing.T) {
 	}))
 	defer srv.Close()
 	got := ok(t, "", "group", "explain", "my group", "-a", strings.TrimPrefix(srv.URL, "http://"))
-	if !strings.Contains(got, "  legacy generation 2  leave: member a left\n    members 2 -> 1, waited 1.5s, last for b\n    left: a\n    held: 2 claims, 1.2s\n") {
+	if !strings.Contains(got, "  legacy generation 2  leave: member a left\n    members 2 -> 1, waited 1.5s, longest for b\n    left: a\n    held: 2 claims, 1.2s\n") {
 		t.Errorf("%q", got)
 	}
 }
@@ -173,15 +173,15 @@ func TestDoctor(t *testing.T) {
 	defer srv.Close()
 	admin := strings.TrimPrefix(srv.URL, "http://")
 	answer = `{"brokers":3,"topics":1,"found":[]}`
-	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "3 brokers, 1 topic: all is well\n" {
+	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "3 brokers, 1 topic: no problems found\n" {
 		t.Errorf("%q", got)
 	}
 	answer = `{"brokers":3,"topics":1,"found":[{"mood":"care","where":"Topics","what":"one"}]}`
-	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "LOOK  Topics: one\n" {
+	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "WARN  Topics: one\n" {
 		t.Errorf("%q", got)
 	}
 	answer = `{"brokers":3,"topics":1,"found":[{"mood":"bad","where":"Broker 1","what":"gone"},{"mood":"note","where":"Clients","what":"old"}]}`
-	if r := run(t, "", "cluster", "doctor", "-a", admin); r.failure == nil || r.out != "WRONG Broker 1: gone\nNOTE  Clients: old\n" {
+	if r := run(t, "", "cluster", "doctor", "-a", admin); r.failure == nil || r.out != "ERROR Broker 1: gone\nNOTE  Clients: old\n" {
 		t.Errorf("%+v", r)
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 func (a *app) logCommand() *cobra.Command {
-	return group("log", "Look into the log files of a broker that is stopped", a.logVerify(), a.logDump())
+	return group("log", "Inspect the log segments of a stopped broker", a.logVerify(), a.logDump())
 }
 
 // logDirs finds the logs that a path means: one itself, or all of a data directory, which no broker may be using.
@@ -70,9 +70,9 @@ type logCheck struct {
 }
 
 func (a *app) logVerify() *cobra.Command {
-	return &cobra.Command{Use: "verify DIRECTORY...", Short: "Read every batch and check it", Args: cobra.MinimumNArgs(1),
-		Long: "Read every batch of every segment and check it. Nothing is changed. A directory is a partition's, or a broker's data directory.\n" +
-			"A torn tail is what a kill leaves, and no damage: the next start cuts it off.",
+	return &cobra.Command{Use: "verify DIRECTORY...", Short: "Check every record batch for corruption", Args: cobra.MinimumNArgs(1),
+		Long: "Check every batch of every segment, without modifying anything. DIRECTORY is a partition directory or a broker's data directory.\n" +
+			"A torn tail is an incomplete write left by a crash, not corruption: the broker truncates it at the next start.",
 		Example: "  barnabas log verify /var/lib/barnabas",
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			var all []logCheck
@@ -104,7 +104,7 @@ func (a *app) logVerify() *cobra.Command {
 				return err
 			}
 			if bad > 0 {
-				return fmt.Errorf("%d of %d logs are damaged: start the broker: once it reads there, it fetches what is lost from the other replicas", bad, len(all))
+				return fmt.Errorf("%d of %d logs are corrupt: start the broker; when it reads a corrupt batch, it restores the data from the other replicas", bad, len(all))
 			}
 			return nil
 		}}
@@ -115,12 +115,12 @@ func (a *app) printChecks(all []logCheck) error {
 		return a.json(all)
 	}
 	for _, c := range all {
-		state := "whole"
+		state := "intact"
 		switch {
 		case c.Torn:
-			state = "whole, with a torn tail"
+			state = "intact, with a torn tail"
 		case len(c.Damaged) > 0:
-			state = "DAMAGED"
+			state = "CORRUPT"
 		}
 		fmt.Fprintf(a.Out, "%s: offsets %d to %d, %d bytes: %s\n", c.Dir, c.Start, c.End, c.Bytes, state)
 		for _, d := range c.Damaged {
@@ -135,7 +135,7 @@ func (a *app) logDump() *cobra.Command {
 	var count int
 	var records bool
 	cmd := &cobra.Command{Use: "dump DIRECTORY", Short: "Print the batches of a partition, or its records", Args: cobra.ExactArgs(1),
-		Long:    "Print the batches of a partition, or its records, a line for each. With -o json each line is an object.",
+		Long:    "Print the batches or records of a partition, one per line. With -o json each line is a JSON object.",
 		Example: "  barnabas log dump /var/lib/barnabas/partitions/orders-3 --records --offset 1200 --count 10",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dirs, err := logDirs(args[0])
@@ -143,7 +143,7 @@ func (a *app) logDump() *cobra.Command {
 				return err
 			}
 			if len(dirs) > 1 {
-				return usagef("%s holds %d partitions: name one, such as %s", args[0], len(dirs), dirs[0])
+				return usagef("%s contains %d partitions: specify one, such as %s", args[0], len(dirs), dirs[0])
 			}
 			codecs, left := record.NewCodecs(0), count
 			got, err := log.Inspect(vfs.OS(), dirs[0], func(segment id.Offset, at int64, b record.Batch) error {
@@ -166,13 +166,13 @@ func (a *app) logDump() *cobra.Command {
 				fmt.Fprintf(a.Err, "%v\n", d)
 			}
 			if len(got.Damaged) > 0 && !got.Torn {
-				return fmt.Errorf("%s is damaged: what is missing here the other replicas may have", dirs[0])
+				return fmt.Errorf("%s is corrupt: other replicas may have the missing records", dirs[0])
 			}
 			return nil
 		}}
 	f := cmd.Flags()
-	f.Int64Var(&from, "offset", 0, "begin here")
-	f.IntVarP(&count, "count", "n", 0, "how many; 0: all")
+	f.Int64Var(&from, "offset", 0, "first offset to print")
+	f.IntVarP(&count, "count", "n", 0, "maximum number of entries to print; 0: all")
 	f.BoolVar(&records, "records", false, "print records, not batches")
 	return cmd
 }

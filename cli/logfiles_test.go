@@ -42,7 +42,7 @@ func TestLogFiles(t *testing.T) {
 		}
 	}
 	for _, path := range []string{data, dir} {
-		if r := run(t, "", "log", "verify", path); r.failure != nil || !strings.Contains(r.out, "offsets 0 to 9") || !strings.Contains(r.out, "whole") {
+		if r := run(t, "", "log", "verify", path); r.failure != nil || !strings.Contains(r.out, "offsets 0 to 9") || !strings.Contains(r.out, "intact") {
 			t.Errorf("verify %s: %+v", path, r)
 		}
 	}
@@ -66,7 +66,7 @@ func TestLogFiles(t *testing.T) {
 	if err := os.WriteFile(newest, rotten, 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if r := run(t, "", "log", "verify", data); r.failure == nil || !strings.Contains(r.out, "DAMAGED") {
+	if r := run(t, "", "log", "verify", data); r.failure == nil || !strings.Contains(r.out, "CORRUPT") {
 		t.Errorf("verify of a log that was closed in order, with a bad last batch: %+v", r)
 	}
 	if r := run(t, "", "log", "dump", dir); r.failure == nil || strings.Count(r.out, "\n") != 8 {
@@ -117,7 +117,7 @@ func TestLogFiles(t *testing.T) {
 	if err := os.WriteFile(first, bytes, 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if r := run(t, "", "log", "verify", data); r.failure == nil || !strings.Contains(r.out, "DAMAGED") {
+	if r := run(t, "", "log", "verify", data); r.failure == nil || !strings.Contains(r.out, "CORRUPT") {
 		t.Errorf("verify of a damaged log: %+v", r)
 	}
 	lock, err := vfs.OS().Lock(filepath.Join(data, ".lock"))

@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) manualCommand() *cobra.Command {
-	return &cobra.Command{Use: "manual", Short: "Print the help of all verbs as a man page", Args: cobra.NoArgs,
+	return &cobra.Command{Use: "manual", Short: "Print the help of all commands as a man page", Args: cobra.NoArgs,
 		Example: "  barnabas manual > /usr/local/share/man/man1/barnabas.1",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := io.WriteString(a.Out, manualOf(cmd.Root()))
@@ -26,13 +26,13 @@ type manual struct{ strings.Builder }
 func manualOf(root *cobra.Command) string {
 	m := &manual{}
 	fmt.Fprintf(m, ".TH BARNABAS 1 \"\" \"barnabas %s\"\n.nr HY 0\n.nh\n.ad l\n.SH NAME\nbarnabas \\- %s\n", root.Version, root.Short)
-	m.put(".SH SYNOPSIS", "barnabas VERB [flags]")
+	m.put(".SH SYNOPSIS", "barnabas COMMAND [flags]")
 	m.put(".SH DESCRIPTION", root.Long)
-	m.put(".SH OPTIONS", "All verbs take --help, and:")
+	m.put(".SH OPTIONS", "All commands accept --help, and:")
 	root.PersistentFlags().VisitAll(m.flag)
-	m.WriteString(".SH VERBS\n")
+	m.WriteString(".SH COMMANDS\n")
 	m.verbs(root)
-	m.put(".SH EXIT STATUS", "0 done, 1 failed, 2 wrong command line or configuration, 130 interrupted.")
+	m.put(".SH EXIT STATUS", "0 success, 1 failure, 2 invalid command line or configuration, 130 interrupted.")
 	return m.String()
 }
 

@@ -38,7 +38,7 @@ func (a *app) consumeByKafka(ctx context.Context, o consumeOptions, print *print
 			ctx, cancel := context.WithTimeout(context.Background(), answerWait) // Ctrl-C has ended the other
 			defer cancel()
 			if late := cl.CommitMarkedOffsets(ctx); late != nil && (err == nil || errors.Is(err, errEnough)) {
-				err = fmt.Errorf("group %s: what was read last is not committed, and will be read again: %w", o.group, late)
+				err = fmt.Errorf("group %s: the final offset commit failed, so the last records will be redelivered: %w", o.group, late)
 			}
 		}()
 	}

@@ -21,15 +21,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
-const produceHelp = `Send each line of the files, or of standard input, as one record.
+const produceHelp = `Produce each line of the files, or of standard input, as one record.
 
-Lines end with a newline, which is not sent; the last one may end without. An empty line is a record with an empty value.
-Records are written by an idempotent producer that waits for all in-sync replicas and repeats what got lost on the way:
-each line is in the topic once. It exits 1 when a line could not be written, and stops reading when no other line could be either,
-as when the topic was deleted.
+The line ending (LF or CRLF) is not sent, and is optional on the last line. An empty line is a record with an empty value.
+By default the producer is idempotent, uses acks=all and retries, so each line is written exactly once. The command exits with
+status 1 if any line fails, and stops reading after an error that affects all lines, such as a deleted topic.
 
---key number gives each record its running number as key, --key split takes what is before the first separator.
---acks-file writes one line "partition offset key" for each record that the broker has confirmed.`
+--key number uses the line number as the key. --key split uses the text before the first separator.
+--acks-file writes a line "partition offset key" for each acknowledged record.`
 
 // produceOptions are the flags of `produce`.
 type produceOptions struct {
@@ -42,24 +41,24 @@ type produceOptions struct {
 
 func (a *app) produceCommand() *cobra.Command {
 	var o produceOptions
-	cmd := &cobra.Command{Use: "produce --topic TOPIC [FILE...]", Short: "Send lines as records", Long: produceHelp,
+	cmd := &cobra.Command{Use: "produce --topic TOPIC [FILE...]", Short: "Produce lines as records", Long: produceHelp,
 		Example: "  echo hello | barnabas produce --topic greetings\n" +
 			"  barnabas produce --topic logs --key number --compression zstd /var/log/*.log",
 		RunE: func(cmd *cobra.Command, files []string) error { return a.produce(cmd.Context(), o, files) }}
 	o.flag(cmd)
 	f := cmd.Flags()
 	f.StringVarP(&o.topic, "topic", "t", "", "topic to write to")
-	f.StringVarP(&o.key, "key", "k", "none", "none, number or split")
-	f.StringVar(&o.separator, "key-separator", "\t", "what --key split splits at")
-	f.Int64Var(&o.first, "first-number", 1, "the first key of --key number")
-	f.Int64VarP(&o.partition, "partition", "p", -1, "write to this partition; -1: by key, or spread")
-	f.StringVar(&o.acks, "acks", "all", "all, 1 or 0; with 1 and 0 lines can be lost or doubled")
+	f.StringVarP(&o.key, "key", "k", "none", "source of record keys: none, number or split")
+	f.StringVar(&o.separator, "key-separator", "\t", "separator between key and value, with escapes such as \\t; implies --key split")
+	f.Int64Var(&o.first, "first-number", 1, "first key for --key number")
+	f.Int64VarP(&o.partition, "partition", "p", -1, "partition to write to; -1: partition by key, or spread records without a key")
+	f.StringVar(&o.acks, "acks", "all", "all, 1 or 0; with 1 or 0, records can be lost or duplicated")
 	f.StringVar(&o.compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
-	f.Int32Var(&o.maxMessage, "max-message-bytes", 1000000, "largest batch; raise it for long lines, with the topic's max.message.bytes")
-	f.Int32Var(&o.batch, "buffer-records", 50000, "how many records may wait for their acks")
+	f.Int32Var(&o.maxMessage, "max-message-bytes", 1000000, "maximum batch size; for long lines, raise it together with the topic's max.message.bytes")
+	f.Int32Var(&o.batch, "buffer-records", 50000, "maximum number of unacknowledged records")
 	f.DurationVar(&o.linger, "linger", 5*time.Millisecond, "how long to wait for more lines before a batch is sent")
-	f.DurationVar(&o.timeout, "timeout", 0, "give a line up after this time; 0: never")
-	f.StringVar(&o.acksFile, "acks-file", "", "write a line \"partition offset key\" for each confirmed record")
+	f.DurationVar(&o.timeout, "timeout", 0, "delivery timeout per record; 0: none")
+	f.StringVar(&o.acksFile, "acks-file", "", "file that receives a line \"partition offset key\" for each acknowledged record")
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.FixedCompletions([]string{"none", "number", "split"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
@@ -68,7 +67,7 @@ func (a *app) produceCommand() *cobra.Command {
 // options turns the flags into the client's.
 func (o produceOptions) options() ([]kgo.Opt, error) {
 	if o.topic == "" {
-		return nil, usagef("--topic is missing")
+		return nil, usagef("--topic is required")
 	}
 	opts := []kgo.Opt{kgo.DefaultProduceTopic(o.topic), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(o.linger),
 		kgo.ProducerBatchMaxBytes(o.maxMessage), kgo.MaxBufferedRecords(int(max(o.batch, 1))), kgo.MaxBufferedBytes(256 << 20), kgo.MetadataMinAge(50 * time.Millisecond)}
@@ -136,7 +135,7 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	}
 	defer cl.Close()
 	if err := cl.Ping(ctx); err != nil { // after this, lines wait for brokers for as long as it takes
-		return fmt.Errorf("no broker answers: %w", err)
+		return fmt.Errorf("no broker is reachable: %w", err)
 	}
 	run := &producing{o: o, client: cl, acks: acks, begin: time.Now(), hopeless: make(chan struct{})}
 	stop := tellWaits(a.Err, cl, o.topic, run.still)
@@ -157,9 +156,9 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 			tell.Thousands(s.Acked), tell.Thousands(s.Failed), s.Seconds, s.LongestStall)
 	}
 	if err == nil && run.firstErr != nil {
-		err = fmt.Errorf("%d lines were not written, the first because: %w", s.Failed, run.firstErr)
+		err = fmt.Errorf("%d lines were not written; first error: %w", s.Failed, run.firstErr)
 		if run.given() {
-			err = fmt.Errorf("stopped, %d lines were not written and no other could be: %w", s.Failed, run.firstErr)
+			err = fmt.Errorf("stopped after a fatal error, %d lines were not written: %w", s.Failed, run.firstErr)
 		}
 	}
 	return err
@@ -280,7 +279,7 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 		}
 	}
 	if err := p.client.Flush(send); err != nil {
-		return errors.New("interrupted before all lines were confirmed")
+		return errors.New("interrupted before all lines were acknowledged")
 	}
 	if interrupted {
 		return ctx.Err()
@@ -497,7 +496,7 @@ func (l *ackLog) close() error {
 	l.keep(l.w.Flush())
 	l.keep(l.f.Close())
 	if l.err != nil {
-		return fmt.Errorf("the acks file is not complete: %w", l.err)
+		return fmt.Errorf("the acks file is incomplete: %w", l.err)
 	}
 	return nil
 }

@@ -12,19 +12,20 @@ import (
 )
 
 func (a *app) quotaCommand() *cobra.Command {
-	return group("quota", "List and change how much clients may have of the brokers", a.quotaList(), a.quotaSet(), a.quotaUnset())
+	return group("quota", "Manage client quotas", a.quotaList(), a.quotaSet(), a.quotaUnset())
 }
 
-const quotaHelp = `A quota is for a user, a client id, a user's client id, or an address. * in place of a name is each who has none of his own.
+const quotaHelp = `A quota applies to a user, a client ID, a user and client ID, or an IP address. The name * sets the default.
 
-Of each second, at each broker: producer_byte_rate and consumer_byte_rate are bytes, request_percentage is work of the broker (100 is one processor),
-controller_mutation_rate is partitions created and deleted, and connection_creation_rate is new connections of an address.`
+Quotas are per second and per broker: producer_byte_rate and consumer_byte_rate limit bytes, request_percentage limits request
+processing time (100 is one CPU), controller_mutation_rate limits partitions created and deleted, and connection_creation_rate
+limits new connections from an IP address.`
 
 func whoseFlags(cmd *cobra.Command, w *request.Whose) {
 	f := cmd.Flags()
-	f.StringVar(&w.User, "user", "", "for this user")
-	f.StringVar(&w.ClientID, "client-id", "", "for clients with this id")
-	f.StringVar(&w.IP, "ip", "", "for clients from this address")
+	f.StringVar(&w.User, "user", "", "user that the quota applies to")
+	f.StringVar(&w.ClientID, "client-id", "", "client ID that the quota applies to")
+	f.StringVar(&w.IP, "ip", "", "IP address that the quota applies to")
 }
 
 func (a *app) quotaSet() *cobra.Command {

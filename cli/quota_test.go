@@ -25,7 +25,7 @@ func TestQuotas(t *testing.T) {
 	if got := quota("list"); strings.Contains(got, "consumer_byte_rate") || !strings.Contains(got, "request_percentage") {
 		t.Error(got)
 	}
-	for want, args := range map[string]string{"for whom": "set consumer_byte_rate=5", "not a number above 0": "set --user alice consumer_byte_rate=many"} {
+	for want, args := range map[string]string{"specify a user": "set consumer_byte_rate=5", "not a positive number": "set --user alice consumer_byte_rate=many"} {
 		if r := run(t, "", append(strings.Fields("quota "+args), "-b", b)...); !errors.Is(r.failure, ErrUsage) || !strings.Contains(r.failure.Error(), want) {
 			t.Errorf("%s: %v, want %s", args, r.failure, want)
 		}

@@ -149,7 +149,7 @@ func (o consumeOptions) spans(ctx context.Context, at startAt) (map[int32]span, 
 			}
 		case 'n':
 			if at.value < b.Offset || at.value > s.end {
-				return nil, fmt.Errorf("partition %d of %s has offsets %d to %d: %d is not among them", p, o.topic, b.Offset, s.end, at.value)
+				return nil, fmt.Errorf("partition %d of %s has offsets %d to %d: %d is out of range", p, o.topic, b.Offset, s.end, at.value)
 			}
 			s.from = at.value
 		}

@@ -56,8 +56,8 @@ func (a *app) topicCreate() *cobra.Command {
 	f.Int32VarP(&partitions, "partitions", "p", -1, "number of partitions; -1: the broker's num.partitions")
 	f.Int16VarP(&replicas, "replication-factor", "r", -1, "number of replicas; -1: the broker's default.replication.factor")
 	f.StringArrayVar(&configs, "config", nil, "topic configuration key=value; may be repeated")
-	f.Var(f.Lookup("config").Value, "set", "the same as --config")
-	f.BoolVar(&ifNotExists, "if-not-exists", false, "a topic that is there already is no error")
+	f.Var(f.Lookup("config").Value, "set", "alias of --config")
+	f.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic already exists")
 	return cmd
 }
 
@@ -127,7 +127,7 @@ func (a *app) reportCreated(all []kadm.CreateTopicResponse, ifNotExists bool) er
 		o := outcome{Name: r.Topic}
 		switch {
 		case r.Err != nil && ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
-			o.note = " (it was there already)"
+			o.note = " (already exists)"
 		case r.Err != nil:
 			o.Error = errorText(r.Err, r.ErrMessage)
 		case r.NumPartitions > 0:
@@ -367,12 +367,12 @@ func joinInts(ns []int32) string {
 func (a *app) topicAlter() *cobra.Command {
 	var b brokers
 	var partitions int
-	cmd := &cobra.Command{Use: "alter TOPIC...", Short: "Raise the number of partitions", Args: cobra.MinimumNArgs(1),
-		Long:    "Raise the number of partitions. Records with a key go to other partitions afterwards; the old ones stay where they are.",
+	cmd := &cobra.Command{Use: "alter TOPIC...", Short: "Increase the number of partitions", Args: cobra.MinimumNArgs(1),
+		Long:    "Increase the number of partitions. This changes which partition a key maps to; existing records do not move.",
 		Example: "  barnabas topic alter orders --partitions 24",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if partitions < 1 {
-				return usagef("--partitions is missing")
+				return usagef("--partitions is required")
 			}
 			adm, err := b.admin()
 			if err != nil {
@@ -402,12 +402,12 @@ func (a *app) topicTrim() *cobra.Command {
 	var b brokers
 	var to string
 	cmd := &cobra.Command{Use: "trim TOPIC[:PARTITION,...]...", Short: "Delete the oldest records", Args: cobra.MinimumNArgs(1),
-		Long: "Delete all records before WHERE: an offset, latest (all of them), a time like 2026-01-31T12:00:00Z, or a duration ago.\n" +
-			"It returns when every replica in sync has deleted them.",
+		Long: "Delete all records before --to: an offset, latest (all records), a time such as 2026-01-31T12:00:00Z, or a duration ago.\n" +
+			"The command returns when all in-sync replicas have deleted them.",
 		Example: "  barnabas topic trim orders --to 48h\n  barnabas topic trim orders:3 --to 120000",
 		RunE: func(cmd *cobra.Command, topics []string) error {
 			if to == "" {
-				return usagef("--to is missing")
+				return usagef("--to is required")
 			}
 			at, err := parseTo(to)
 			if err != nil {
@@ -439,12 +439,12 @@ func (a *app) topicTrim() *cobra.Command {
 			}
 			var out []outcome
 			for _, r := range resp.Sorted() {
-				o := outcome{Name: fmt.Sprintf("%s-%d", r.Topic, r.Partition), note: fmt.Sprintf(": it begins at %d", r.LowWatermark), Begins: &r.LowWatermark}
+				o := outcome{Name: fmt.Sprintf("%s-%d", r.Topic, r.Partition), note: fmt.Sprintf(": log start offset is %d", r.LowWatermark), Begins: &r.LowWatermark}
 				if r.Err != nil {
 					o.Error, o.Begins = r.Err.Error(), nil
 				}
 				if errors.Is(r.Err, kerr.PolicyViolation) { // this answer has no room for a reason
-					o.Error = errorText(r.Err, "the topic's cleanup.policy is compact, and only compaction deletes there")
+					o.Error = errorText(r.Err, "the topic's cleanup.policy is compact, so only compaction can delete its records")
 				}
 				out = append(out, o)
 			}

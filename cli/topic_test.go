@@ -73,7 +73,7 @@ func TestTrim(t *testing.T) {
 			t.Errorf("%s to %s: %+v", c.what, c.to, r)
 		}
 	}
-	if got := ok(t, "", "topic", "trim", "t:1", "--to", "4", "-b", addr); got != "trimmed t-1: it begins at 4\n" {
+	if got := ok(t, "", "topic", "trim", "t:1", "--to", "4", "-b", addr); got != "trimmed t-1: log start offset is 4\n" {
 		t.Errorf("%q", got)
 	}
 	if got := ok(t, "", "topic", "trim", "t", "--to", "1", "-b", addr, "-o", "json"); !strings.Contains(got, `"begins": 1`) || !strings.Contains(got, `"begins": 4`) {

@@ -112,7 +112,7 @@ func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ..
 func (a *app) txnList() *cobra.Command {
 	var b brokers
 	var open bool
-	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List transactional ids, the transaction that has been open longest first", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List transactional IDs, oldest open transaction first", Args: cobra.NoArgs,
 		Example: "  barnabas txn list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			adm, err := b.admin()
@@ -151,13 +151,13 @@ func (a *app) txnList() *cobra.Command {
 			return a.table(rows)
 		}}
 	b.flag(cmd)
-	cmd.Flags().BoolVar(&open, "open", false, "only those that readers of committed records wait for")
+	cmd.Flags().BoolVar(&open, "open", false, "list only open transactions, which block read_committed consumers")
 	return cmd
 }
 
 func (a *app) txnDescribe() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "describe ID...", Short: "Show who has a transactional id, and its last transaction", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{Use: "describe ID...", Short: "Show the producer and latest transaction of a transactional ID", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas txn describe copier-1",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			adm, err := b.admin()
@@ -175,10 +175,10 @@ func (a *app) txnDescribe() *cobra.Command {
 			for _, v := range views {
 				a.printf("%s: %s, producer %d in epoch %d, timeout %s\n", v.ID, v.State, v.ProducerID, v.Epoch, v.Timeout)
 				if v.Began != nil {
-					a.printf("  began %s\n", v.Began.Format(time.RFC3339))
+					a.printf("  started %s\n", v.Began.Format(time.RFC3339))
 				}
 				if v.Partitions != "" {
-					a.printf("  partitions that wait for its end: %s\n", v.Partitions)
+					a.printf("  partitions in the transaction: %s\n", v.Partitions)
 				}
 			}
 			return nil
@@ -203,7 +203,7 @@ func (a *app) txnAbort() *cobra.Command {
 			}
 			all := make([]outcome, 0, len(names))
 			for _, name := range names {
-				o := outcome{Name: name, Error: "no producer has this transactional id"}
+				o := outcome{Name: name, Error: "transactional ID not found"}
 				if i := slices.IndexFunc(views, func(v txnView) bool { return v.ID == name }); i >= 0 {
 					o.Error = ""
 					if err := abortTransaction(cmd.Context(), cl, &views[i]); err != nil {

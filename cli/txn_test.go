@@ -70,10 +70,10 @@ func TestTxnAbort(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := run(t, "", "txn", "abort", "missing", "left", "-b", b)
-	if got.out != "aborted left\n" || got.err != "missing: no producer has this transactional id\n" || got.failure == nil {
+	if got.out != "aborted left\n" || got.err != "missing: transactional ID not found\n" || got.failure == nil {
 		t.Errorf("%+v", got)
 	}
-	if again := run(t, "", "txn", "abort", "left", "-b", b); !strings.HasPrefix(again.err, "left: it has no open transaction") || again.failure == nil {
+	if again := run(t, "", "txn", "abort", "left", "-b", b); !strings.HasPrefix(again.err, "left: no open transaction") || again.failure == nil {
 		t.Errorf("again: %+v", again)
 	}
 }

@@ -14,9 +14,9 @@ import (
 
 // entrances are the flags that name where a verb begins, with the port that goes without saying and what to do when nobody is there.
 var entrances = []struct{ flag, port, otherwise string }{
-	{"bootstrap-server", "9092", "start a broker here with `barnabas dev`, or name yours with -b host:9092"},
-	{"admin", "8080", "start a broker here with `barnabas server` or `barnabas dev`, or name the admin port of yours with --admin host:8080"},
-	{"zookeeper", "2181", "start a broker here with `barnabas dev`, or name the ZooKeeper port of yours with --zookeeper host:2181"},
+	{"bootstrap-server", "9092", "start a local broker with `barnabas dev`, or specify one with -b host:9092"},
+	{"admin", "8080", "start a local broker with `barnabas server` or `barnabas dev`, or specify an admin port with --admin host:8080"},
+	{"zookeeper", "2181", "start a local broker with `barnabas dev`, or specify a ZooKeeper port with --zookeeper host:2181"},
 }
 
 // markUnreached has the verbs below cmd say what to do when they find nobody.
@@ -42,7 +42,7 @@ func unreached(cmd *cobra.Command, err error) string {
 		return ""
 	}
 	if web := (*url.Error)(nil); errors.As(err, &web) && cmd.Flag("admin") != nil && cmd.Flags().Changed("bootstrap-server") {
-		return "the broker answers, but its admin port does not from here: name one that does with --admin host:8080"
+		return "the broker responds, but its admin port is unreachable: specify a reachable one with --admin host:8080"
 	}
 	named := false
 	for _, e := range entrances {
@@ -62,7 +62,7 @@ func unreached(cmd *cobra.Command, err error) string {
 	if !named {
 		return ""
 	}
-	return fmt.Sprintf("a broker tells its clients to use %s, which does not answer from here: start that broker, or correct its advertised.listeners", where)
+	return fmt.Sprintf("a broker advertises %s, which is unreachable from this host: start that broker, or correct its advertised.listeners", where)
 }
 
 // dialed is the address, or the host, that err says could not be connected to.

@@ -85,7 +85,7 @@ func TestWrongAdvertisedListener(t *testing.T) {
 		return resp, nil, true
 	})
 	r := run(t, "", "group", "list", "-b", c.ListenAddrs()[0])
-	if r.failure == nil || !strings.Contains(r.failure.Error(), "a broker tells its clients to use "+wrong+", which does not answer from here: start that broker, or correct its advertised.listeners") {
+	if r.failure == nil || !strings.Contains(r.failure.Error(), "a broker advertises "+wrong+", which is unreachable from this host: start that broker, or correct its advertised.listeners") {
 		t.Errorf("%v", r.failure)
 	}
 }
@@ -145,7 +145,7 @@ func TestBrokersThatDoNotAnswerAreToldOnce(t *testing.T) {
 		return nil, fmt.Errorf("trouble %d", asked), true // closes the connection
 	})
 	r := run(t, "line\n", "produce", "-b", c.ListenAddrs()[0], "-t", "t", "--timeout", "25s")
-	if strings.Count(r.err, "waiting: ") != 1 || strings.Count(r.err, "too few brokers answer: `barnabas cluster status` shows who does") != 1 {
+	if strings.Count(r.err, "waiting: ") != 1 || strings.Count(r.err, "too few brokers are reachable: see `barnabas cluster status`") != 1 {
 		t.Errorf("%v\n%s", r.failure, r.err)
 	}
 }

@@ -17,12 +17,12 @@ import (
 )
 
 func (a *app) userCommand() *cobra.Command {
-	return group("user", "List, make and delete users who log in by SCRAM", a.userList(), a.userSet(), a.userDelete())
+	return group("user", "Manage SCRAM users", a.userList(), a.userSet(), a.userDelete())
 }
 
 func (a *app) userList() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "list", Short: "List users and how they can log in", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "list", Short: "List users and their SASL mechanisms", Args: cobra.NoArgs,
 		Example: "  barnabas user list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			adm, err := b.admin()
@@ -38,7 +38,7 @@ func (a *app) userList() *cobra.Command {
 				Name       string   `json:"name"`
 				Mechanisms []string `json:"mechanisms"`
 			}
-			users, rows := []view{}, [][]string{{"USER", "LOGS IN BY"}}
+			users, rows := []view{}, [][]string{{"USER", "MECHANISMS"}}
 			for _, u := range all.Sorted() {
 				v := view{Name: u.User}
 				for _, c := range u.CredInfos {
@@ -57,7 +57,7 @@ func (a *app) userList() *cobra.Command {
 
 func (a *app) userSet() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "set NAME", Short: "Make a user, or change the password, which is read from standard input", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "set NAME", Short: "Create a user or change a password, read from standard input", Args: cobra.ExactArgs(1),
 		Example: "  barnabas user set alice < password.txt", RunE: func(cmd *cobra.Command, args []string) error {
 			password, err := a.readPassword()
 			if err != nil {
@@ -82,14 +82,14 @@ func (a *app) userSet() *cobra.Command {
 func (a *app) readPassword() (string, error) {
 	in := bufio.NewScanner(a.In)
 	if in.Scan(); in.Err() != nil || in.Text() == "" {
-		return "", usagef("standard input has no password in its first line")
+		return "", usagef("no password on the first line of standard input")
 	}
 	return in.Text(), nil
 }
 
 func (a *app) userDelete() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "delete NAME", Short: "Delete a user; connections that are there stay", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "delete NAME", Short: "Delete a user; existing connections stay open", Args: cobra.ExactArgs(1),
 		Example: "  barnabas user delete alice",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cl, err := b.client()
@@ -108,7 +108,7 @@ func (a *app) userDelete() *cobra.Command {
 			}
 			switch {
 			case errors.Is(err, kerr.ResourceNotFound):
-				return fmt.Errorf("there is no user %s", strconv.Quote(args[0]))
+				return fmt.Errorf("user %s does not exist", strconv.Quote(args[0]))
 			case err != nil:
 				return fmt.Errorf("delete user %s: %w", args[0], err)
 			}
@@ -127,7 +127,7 @@ func (a *app) changeUser(ctx context.Context, cl *kgo.Client, did, name string, 
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("user %s is not %s: %w", name, did, err)
+			return fmt.Errorf("user %s was not %s: %w", name, did, err)
 		}
 	}
 	fmt.Fprintln(a.Out, did, name)

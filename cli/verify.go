@@ -15,31 +15,31 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-const verifyHelp = `Put clients of every kind on a cluster for some time, and judge it by what they saw.
+const verifyHelp = `Run a mixed client workload against a cluster and verify its guarantees.
 
-Idempotent and transactional producers write; groups by each protocol read; offsets are committed and fetched; a topic is
-compacted, and others are made and deleted. With --zookeeper an old consumer group reads too, and znodes are written
-and watched. Meanwhile brokers may be killed, frozen, cut off or upgraded, by you or by chance.
+The workload has idempotent and transactional producers, consumer groups of each protocol, offset commits and fetches, compaction,
+and topic creation and deletion. --zookeeper adds a ZooKeeper-based consumer group, znode writes and watches. During the run you
+may kill, pause, partition or upgrade brokers.
 
-At the end the cluster must be well again. Then each kind of client must go on. Everything that was acknowledged must be
-there, once and in order, and every group must have received it. One more producer has acks=1: what it loses is only counted.
+At the end the cluster must be healthy again and every client must make progress. Every acknowledged record must be present,
+exactly once and in order, and every group must have received it. Losses of an additional acks=1 producer are only counted.
 The cluster may be barnabas or Apache Kafka.
 
-The names of topics, groups and transactional ids begin with verify-. They are removed when all is well.
-Exit code 1: a promise was broken, or the load could not begin.`
+Topics, groups and transactional IDs have the prefix verify- and are removed after a successful run.
+Exit status 1 means that a guarantee was violated or the workload could not start.`
 
 func (a *app) verifyCommand() *cobra.Command {
 	var b brokers
 	var o verify.Options
 	var last time.Duration
-	cmd := &cobra.Command{Use: "verify", Short: "Judge a cluster under load", Long: verifyHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "verify", Short: "Verify a cluster's guarantees under load", Long: verifyHelp, Args: cobra.NoArgs,
 		Example: "  barnabas verify --time 1m\n  barnabas verify -b host:9092 --zookeeper host:2181 --time 10m",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if o.Rate < 1 || o.Partitions < 1 || last <= 0 {
-				return usagef("--rate, --partitions and --time are at least 1")
+				return usagef("--rate, --partitions and --time must be at least 1")
 			}
 			if o.Brokers = splitList(b.list); len(o.Brokers) == 0 {
-				return usagef("--bootstrap-server names no broker")
+				return usagef("--bootstrap-server is empty")
 			}
 			if o.Client, err = security(b.config); err != nil {
 				return err
@@ -48,12 +48,12 @@ func (a *app) verifyCommand() *cobra.Command {
 		}}
 	b.flag(cmd)
 	f := cmd.Flags()
-	f.StringVarP(&o.ZooKeeper, "zookeeper", "z", "", "ZooKeeper servers, host:port,...[/chroot]: clients of ZooKeeper take part")
-	f.DurationVar(&last, "time", time.Minute, "how long the load lasts; Ctrl-C ends it earlier")
-	f.IntVar(&o.Rate, "rate", 200, "records a second of each of the two producers")
-	f.Int32VarP(&o.Partitions, "partitions", "p", 6, "partitions of the topics")
-	f.Int16VarP(&o.Replicas, "replication-factor", "r", 0, "replicas of the topics; 0: three, or as many as there are brokers")
-	f.Uint64Var(&o.Seed, "seed", rand.Uint64()>>32, "of what the clients choose")
+	f.StringVarP(&o.ZooKeeper, "zookeeper", "z", "", "also run ZooKeeper clients against these servers, host:port,...[/chroot]")
+	f.DurationVar(&last, "time", time.Minute, "duration of the workload; Ctrl-C ends it early")
+	f.IntVar(&o.Rate, "rate", 200, "records per second for each of the two producers")
+	f.Int32VarP(&o.Partitions, "partitions", "p", 6, "number of partitions per topic")
+	f.Int16VarP(&o.Replicas, "replication-factor", "r", 0, "replication factor; 0: three, or the number of brokers if there are fewer")
+	f.Uint64Var(&o.Seed, "seed", rand.Uint64()>>32, "random seed of the workload")
 	return cmd
 }
 
@@ -81,7 +81,7 @@ func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) 
 		run.Abandon(whole)
 		return adviseVerify(context.Cause(allowed), o.Seed)
 	}
-	screen.Say("the load ends; a cluster that is not well is given some minutes")
+	screen.Say("workload finished; waiting up to a few minutes for the cluster to be healthy")
 	v, err := run.Finish(whole)
 	undraw()
 	if err != nil {
@@ -89,7 +89,7 @@ func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) 
 	}
 	if len(v.Faults) > 0 {
 		for _, line := range complaints.Last() {
-			screen.Say("the last time that %s", line)
+			screen.Say("last occurrence: %s", line)
 		}
 	}
 	if a.output == "json" {
@@ -99,7 +99,7 @@ func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) 
 		_, err = fmt.Fprintln(a.Out, v)
 	}
 	if err == nil && len(v.Faults) > 0 {
-		err = fmt.Errorf("the cluster broke promises; the seed was %d", o.Seed)
+		err = fmt.Errorf("the cluster violated its guarantees; the seed was %d", o.Seed)
 	}
 	return err
 }
@@ -130,11 +130,11 @@ func draw(screen *verify.Screen, run *verify.Run) (undraw func()) {
 func adviseVerify(err error, seed uint64) error {
 	switch name := verify.Name(seed); {
 	case errors.Is(err, kerr.TopicAlreadyExists):
-		return fmt.Errorf("%w A run with this seed is under way, or has failed. Take another seed, or delete the topics, groups and znodes that begin with %s", err, name)
+		return fmt.Errorf("%w A run with this seed is in progress or has failed. Use another seed, or delete the topics, groups and znodes with the prefix %s", err, name)
 	case errors.Is(err, kerr.InvalidReplicationFactor):
-		return fmt.Errorf("%w Leave out --replication-factor, or start more brokers", err)
+		return fmt.Errorf("%w Omit --replication-factor, or start more brokers", err)
 	case verify.IsRefusal(err):
-		return fmt.Errorf("%w\nverify needs all rights on the topics, groups and transactional ids that begin with verify-", err)
+		return fmt.Errorf("%w\nverify requires all permissions on topics, groups and transactional IDs with the prefix verify-", err)
 	}
 	return err
 }

@@ -51,19 +51,19 @@ func whyStill(ctx context.Context, cl *kgo.Client, topic string) string {
 	defer cancel()
 	var v clusterView
 	if v.askQuorum(ctx, cl) == nil && v.Quorum != nil && v.Quorum.MayFail < 0 { // Metadata shows leaders as they were
-		return fmt.Sprintf("the cluster has lost its quorum: %s: `barnabas cluster status` shows who does", v.Quorum)
+		return fmt.Sprintf("the cluster has lost its quorum: %s: see `barnabas cluster status`", v.Quorum)
 	}
 	m, err := kadm.NewClient(cl).Metadata(ctx, topic)
 	if err != nil { // another one at each look
-		return "too few brokers answer: `barnabas cluster status` shows who does"
+		return "too few brokers are reachable: see `barnabas cluster status`"
 	}
 	t := m.Topics[topic]
 	if t.Err != nil {
 		return fmt.Sprintf("topic %s: %v", topic, t.Err)
 	}
-	led := map[bool]string{true: "one of them must run", false: "there is no controller either: `barnabas cluster status` shows who votes"}
+	led := map[bool]string{true: "start one of them", false: "there is no controller either: see `barnabas cluster status`"}
 	if full := fullDisks(ctx, cl, t.Partitions); full != nil {
-		return fmt.Sprintf("the disk is full on brokers %v, which have replicas of %s: they take no records until there is room", full, topic)
+		return fmt.Sprintf("the disk is full on brokers %v, which have replicas of %s: they reject writes until space is freed", full, topic)
 	}
 	short := ""
 	for _, p := range t.Partitions.Sorted() {

@@ -15,7 +15,7 @@ const watchEvery = 2 * time.Second
 // watchable gives a command that shows how things are the flag --watch.
 func (a *app) watchable(cmd *cobra.Command) *cobra.Command {
 	var watch bool
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show it anew every two seconds, until Ctrl-C")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every two seconds until Ctrl-C")
 	show := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !watch {

@@ -16,7 +16,7 @@ import (
 )
 
 func (a *app) zkCommand() *cobra.Command {
-	return group("zk", "Look at the znodes that ZooKeeper clients see, and take over those of a ZooKeeper", a.zkLs(), a.zkGet(), a.zkStat(), a.zkImport())
+	return group("zk", "Inspect znodes and import data from ZooKeeper", a.zkLs(), a.zkGet(), a.zkStat(), a.zkImport())
 }
 
 // zkServers is the flag that names ZooKeeper servers, with an optional chroot.
@@ -24,7 +24,7 @@ type zkServers struct{ list, config string }
 
 func (z *zkServers) flag(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&z.list, "zookeeper", "z", "localhost:2181", "ZooKeeper servers, host:port,...[/chroot]")
-	cmd.Flags().StringVar(&z.config, "command-config", "", "file of client settings, as Kafka's tools take it: security.protocol, ssl.* and the user and password of sasl.jaas.config")
+	cmd.Flags().StringVar(&z.config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
 }
 
 // with opens a session, calls fn and closes the session. It fails when the servers refuse connections, and when no session begins
@@ -32,7 +32,7 @@ func (z *zkServers) flag(cmd *cobra.Command) {
 func (z *zkServers) with(ctx context.Context, fn func(conn *zk.Conn, chroot string) error) error {
 	servers, chroot := splitServers(z.list)
 	if len(servers) == 0 {
-		return usagef("--zookeeper names no server")
+		return usagef("--zookeeper is empty")
 	}
 	who, err := readAccount(z.config)
 	if err != nil {
@@ -58,7 +58,7 @@ func (z *zkServers) with(ctx context.Context, fn func(conn *zk.Conn, chroot stri
 	defer timeout.Stop()
 	for {
 		if len(refused) == cap(refused) {
-			return fmt.Errorf("no ZooKeeper server answers: %w", <-refused)
+			return fmt.Errorf("no ZooKeeper server is reachable: %w", <-refused)
 		}
 		select {
 		case ev := <-events:
@@ -101,7 +101,7 @@ func znodePath(chroot string, args []string) string {
 func (a *app) zkLs() *cobra.Command {
 	var z zkServers
 	var recursive bool
-	cmd := &cobra.Command{Use: "ls [PATH]", Short: "List children", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{Use: "ls [PATH]", Short: "List the children of a znode", Args: cobra.MaximumNArgs(1),
 		Example: "  barnabas zk ls /brokers/ids\n  barnabas zk ls -R /consumers",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return z.with(cmd.Context(), func(conn *zk.Conn, chroot string) error {
@@ -120,7 +120,7 @@ func (a *app) zkLs() *cobra.Command {
 			})
 		}}
 	z.flag(cmd)
-	cmd.Flags().BoolVarP(&recursive, "recursive", "R", false, "list everything below")
+	cmd.Flags().BoolVarP(&recursive, "recursive", "R", false, "list all descendants")
 	return cmd
 }
 

@@ -17,21 +17,21 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
 
-const zkImportHelp = `Copy the tree of a ZooKeeper into the cluster: data, access lists, and the counters that name sequential nodes.
+const zkImportHelp = `Import a ZooKeeper tree into the cluster: data, ACLs and the counters of sequential znodes.
 
-What is there already is compared, and only what differs is written. So the command can be ended at any moment, and run again. Nodes that only the
-cluster has stay, unless --delete is given. With --follow it goes on with what changes at the source, and says when both are equal. Then stop
-the old clients, and end it by Ctrl-C or SIGTERM: it compares once more, and ends when nothing differs. Start the clients at the cluster.
+Only differences are written, so the command can be interrupted and run again. Znodes that exist only in the cluster are kept
+unless --delete is given. With --follow it keeps copying changes and reports when both trees are equal. To cut over, stop the
+clients, then send Ctrl-C or SIGTERM: the command compares once more and exits when nothing differs. Point the clients at the cluster.
 
-Left out are ephemeral nodes, which clients make again; /zookeeper; and Kafka's own paths at the root: topics come with
-their records, by MirrorMaker. The tree of a Kafka below a chroot is copied like any other data.
+It skips ephemeral znodes, which clients recreate, /zookeeper, and Kafka's own paths at the root: migrate topics and records
+with MirrorMaker. A Kafka tree under a chroot is copied like any other data.
 
-With --kafka-settings the cluster takes over the settings of topics, quotas, SCRAM passwords and Kafka's access control lists. They replace what it has
-under the same names. Make the topics first.
+--kafka-settings also imports topic configurations, quotas, SCRAM credentials and Kafka ACLs, replacing entries with the same
+names. Create the topics first.
 
-A ZooKeeper does not tell clients which nodes are containers or have a time to live. Its files do: import them first, then follow the running one.
+ZooKeeper records container and TTL types only in its data files. To keep them, import the files first, then follow the live ensemble.
 
-The exit code is 0 when nothing is missing, else 1. After Ctrl-C it is always 130, so end it by SIGTERM in scripts.`
+The exit status is 0 if the import is complete and 1 otherwise. After Ctrl-C it is always 130, so use SIGTERM in scripts.`
 
 // zkImportFlags say what to import from where.
 type zkImportFlags struct {
@@ -44,20 +44,20 @@ type zkImportFlags struct {
 
 func (a *app) zkImport() *cobra.Command {
 	var f zkImportFlags
-	cmd := &cobra.Command{Use: "import", Short: "Take over the tree of a ZooKeeper, and follow it until its clients have moved", Long: zkImportHelp, Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "import", Short: "Import a ZooKeeper tree and optionally follow its changes", Long: zkImportHelp, Args: cobra.NoArgs,
 		Example: "  barnabas zk import --from old1:2181,old2:2181 --dry-run\n  barnabas zk import --from old1:2181,old2:2181 --follow\n" +
 			"  barnabas zk import --from-files /var/lib/zookeeper",
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.importZnodes(cmd.Context(), &f) }}
 	f.to.flag(cmd)
 	cmd.Flags().StringVar(&f.from, "from", "", "ZooKeeper servers to copy from, host:port,...[/chroot]")
-	cmd.Flags().StringVar(&f.files, "from-files", "", "dataDir of a stopped ZooKeeper to copy from, and after a comma its dataLogDir if it has one")
-	cmd.Flags().StringVar(&f.fromConfig, "from-config", "", "what --command-config is for the cluster, for the servers of --from")
-	cmd.Flags().StringVar(&f.auth, "auth", "", "file of what ZooKeeper's addauth takes, for both sides: a line such as digest user:password for each")
-	cmd.Flags().StringVar(&f.path, "path", "/", "copy this node and all below it")
-	cmd.Flags().BoolVar(&f.follow, "follow", false, "go on with what changes")
-	cmd.Flags().BoolVar(&f.remove, "delete", false, "delete what only the cluster has")
-	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only list what would be done")
-	cmd.Flags().BoolVar(&f.kafkaSettings, "kafka-settings", false, "take over Kafka's settings of topics, quotas, passwords and rights too")
+	cmd.Flags().StringVar(&f.files, "from-files", "", "directories of a stopped ZooKeeper to copy from: dataDir[,dataLogDir]")
+	cmd.Flags().StringVar(&f.fromConfig, "from-config", "", "client properties file for the --from servers, in the format of --command-config")
+	cmd.Flags().StringVar(&f.auth, "auth", "", "file of addauth credentials for source and target, one per line, such as digest user:password")
+	cmd.Flags().StringVar(&f.path, "path", "/", "root of the subtree to copy")
+	cmd.Flags().BoolVar(&f.follow, "follow", false, "keep copying changes from the source")
+	cmd.Flags().BoolVar(&f.remove, "delete", false, "delete znodes that exist only in the cluster")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the changes without applying them")
+	cmd.Flags().BoolVar(&f.kafkaSettings, "kafka-settings", false, "also import Kafka's topic configurations, quotas, SCRAM credentials and ACLs")
 	cmd.MarkFlagsMutuallyExclusive("kafka-settings", "delete") // the cluster's own users would go
 	cmd.MarkFlagsMutuallyExclusive("from", "from-files")
 	cmd.MarkFlagsOneRequired("from", "from-files")
@@ -69,7 +69,7 @@ func (a *app) zkImport() *cobra.Command {
 // ensemble says how to reach servers.
 func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string) (s zkimport.Servers, err error) {
 	if s.Addrs, s.Chroot = splitServers(list); len(s.Addrs) == 0 {
-		return s, usagef("%s names no server", flag)
+		return s, usagef("%s specifies no server", flag)
 	}
 	who, err := readAccount(config)
 	if err != nil {
@@ -96,7 +96,7 @@ func readAuth(name string) (out []zkimport.Proof, err error) {
 		}
 		scheme, proof, ok := strings.Cut(line, " ")
 		if !ok {
-			return nil, usagef("--auth: line %d of %s is not like `digest user:password`", i+1, name)
+			return nil, usagef("--auth: line %d of %s does not have the form `digest user:password`", i+1, name)
 		}
 		out = append(out, zkimport.Proof{Scheme: scheme, Auth: []byte(strings.TrimSpace(proof))})
 	}
@@ -105,7 +105,7 @@ func readAuth(name string) (out []zkimport.Proof, err error) {
 
 func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 	if !strings.HasPrefix(f.path, "/") {
-		return usagef("--path %q does not begin with /", f.path)
+		return usagef("--path %q must start with /", f.path)
 	}
 	c := zkimport.Config{Path: path.Clean(f.path), Delete: f.remove, DryRun: f.dryRun, KafkaSettings: f.kafkaSettings}
 	var err error
@@ -126,7 +126,7 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 			return err
 		}
 		if from.Logs == 0 {
-			fmt.Fprintf(a.Err, "there is no log.* beside %s: what was written after that is missing. If the server has a dataLogDir, name it too\n", from.Snapshot)
+			fmt.Fprintf(a.Err, "no log.* found next to %s: later writes are missing. If the server has a dataLogDir, specify it too\n", from.Snapshot)
 		}
 		im.From = from
 	} else {
@@ -159,7 +159,7 @@ func (a *app) followZnodes(ctx context.Context, im *zkimport.Import) error {
 	var equal atomic.Value
 	progress := newProgress(a.Err, func(time.Duration) string {
 		if at, ok := equal.Load().(string); ok {
-			return fmt.Sprintf("equal at %s; Ctrl-C ends; %v", at, &im.Figures)
+			return fmt.Sprintf("equal at %s; press Ctrl-C to finish; %v", at, &im.Figures)
 		}
 		return im.Figures.String()
 	})
@@ -200,13 +200,13 @@ func (a *app) sayImported(im *zkimport.Import, dryRun bool) error {
 			const most = 10
 			shown := strings.Join(l.Paths[:min(most, len(l.Paths))], " ")
 			if more := len(l.Paths) - most; more > 0 {
-				shown += fmt.Sprintf(" and %d more (-o json has all)", more)
+				shown += fmt.Sprintf(" and %d more (-o json lists all)", more)
 			}
-			fmt.Fprintf(a.Out, "left out, %s:\n  %s\n", l.Why, shown)
+			fmt.Fprintf(a.Out, "skipped, %s:\n  %s\n", l.Why, shown)
 		}
 	}
 	if missing {
-		return errors.New("some nodes, and all below them, were not copied: the lines above say which and why")
+		return errors.New("some znodes and their descendants were not copied: see the list above")
 	}
 	return nil
 }

@@ -85,7 +85,7 @@ func (c *loginConn) frame() ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > 4096 {
-		return nil, fmt.Errorf("a ZooKeeper server begins with %d bytes", n)
+		return nil, fmt.Errorf("unexpected ZooKeeper handshake of %d bytes", n)
 	}
 	b := make([]byte, n)
 	_, err := io.ReadFull(c.Conn, b)
@@ -103,7 +103,7 @@ func (c *loginConn) say(token string) (string, error) {
 	}
 	answer, err := c.frame() // xid, zxid, error; length, token
 	if errors.Is(err, io.EOF) || err == nil && (len(answer) < 16 || binary.BigEndian.Uint32(answer[12:]) != 0) {
-		return "", fmt.Errorf("%w of %s: user or password is wrong", zkimport.ErrLogin, c.who.user)
+		return "", fmt.Errorf("%w for %s: invalid user name or password", zkimport.ErrLogin, c.who.user)
 	}
 	return string(answer[min(20, len(answer)):]), err
 }
@@ -117,7 +117,7 @@ func (c *loginConn) logIn() error {
 	response, proof := answerDigest(challenge, c.who.user, c.who.password, rand.Text())
 	said, err := c.say(response)
 	if err == nil && said != "rspauth="+proof {
-		err = fmt.Errorf("%w: it does not know the password itself", zkimport.ErrLogin)
+		err = fmt.Errorf("%w: the server could not prove that it knows the password", zkimport.ErrLogin)
 	}
 	return err
 }

@@ -34,7 +34,7 @@ type Access struct {
 // wrongTakes is how long a wrong password keeps all others waiting. So strangers can try ten a second, and cost little.
 const wrongTakes = 100 * time.Millisecond
 
-var errPassword = errors.New("user or password is wrong")
+var errPassword = errors.New("invalid user name or password")
 
 // connKey finds a request's connection in its context.
 type connKey struct{}
@@ -101,7 +101,7 @@ func (c *Console) may(r *http.Request, who acl.Client, need acl.Need) bool {
 	return a.Has(a.Rules(c.cfg.View()), who, need)
 }
 
-const forAnotherSite = "a browser asks for another site: open the address itself"
+const forAnotherSite = "cross-site request rejected: open the console's address directly"
 
 func fromOtherSite(r *http.Request) bool {
 	site := r.Header.Get("Sec-Fetch-Site")
@@ -141,9 +141,9 @@ func (c *Console) forThose(need func(*http.Request) acl.Need, serve http.Handler
 		case c.may(r, who, needs):
 			c.serve(w, r, who, serve)
 		case who.Principal == authorizer.Anonymous:
-			c.refuse(w, r, http.StatusUnauthorized, "this needs a login, with the right "+needs.String())
+			c.refuse(w, r, http.StatusUnauthorized, "authentication required, with the permission "+needs.String())
 		default:
-			c.refuse(w, r, http.StatusForbidden, who.Principal+" has not the right "+needs.String(), "principal", who.Principal)
+			c.refuse(w, r, http.StatusForbidden, who.Principal+" lacks the permission "+needs.String(), "principal", who.Principal)
 		}
 	}
 }
@@ -194,7 +194,7 @@ type refusal struct {
 func (c *Console) logRefusal(r *http.Request, code int, why string, args ...any) {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host, code}, time.Now(), "console: not authorized",
-		append(args, "address", r.RemoteAddr, "method", r.Method, "path", clip(r.URL.Path), "why", why)...)
+		append(args, "address", r.RemoteAddr, "method", r.Method, "path", clip(r.URL.Path), "reason", why)...)
 }
 
 func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why string, args ...any) {
@@ -216,7 +216,7 @@ func clip(s string) string { return s[:min(len(s), 200)] }
 func (c *Console) fromHere(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !isFromHere(r) {
-			c.refuse(w, r, http.StatusForbidden, "this is served to programs on the node's own machine only: run it there, and call the node localhost")
+			c.refuse(w, r, http.StatusForbidden, "this endpoint accepts only local requests: run the command on the node's host and connect to localhost")
 			return
 		}
 		c.serve(w, r, acl.Client{Principal: authorizer.Anonymous}, serve)

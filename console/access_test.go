@@ -142,7 +142,7 @@ func TestRights(t *testing.T) {
 		}
 	}
 	for _, want := range []string{`a client changed the cluster" principal=User:admin address=127.0.0.1:`, "path=/v1/cluster/token", `principal=User:looker`,
-		`why="User:looker has not the right Alter on Cluster kafka-cluster"`, `user="false admin"`, `why="user or password is wrong"`} {
+		`reason="User:looker lacks the permission Alter on Cluster kafka-cluster"`, `user="false admin"`, `reason="invalid user name or password"`} {
 		if !strings.Contains(lines.String(), want) {
 			t.Errorf("the log does not say %s", want)
 		}

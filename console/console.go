@@ -74,12 +74,15 @@ type Config struct {
 	Access     *Access
 	Node       Node
 	Metrics    prometheus.Gatherer
-	Partitions prometheus.Gatherer         // more metrics, for /metrics?partitions=true
-	View       func() *state.View          // the node's newest; nil: an empty one
-	Pages      Pages                       // for browsers; nil: none
-	ZooKeeper  ZooKeeper                   // nil: this node has no ZooKeeper port
-	Routes     map[string]http.HandlerFunc // more routes, by pattern; nil: none
-	Log        *slog.Logger
+	Partitions prometheus.Gatherer // more metrics, for /metrics?partitions=true
+	// PartitionsByDefault reports whether /metrics includes Partitions when the request does not specify it; nil: no.
+	PartitionsByDefault func() bool
+
+	View      func() *state.View          // the node's newest; nil: an empty one
+	Pages     Pages                       // for browsers; nil: none
+	ZooKeeper ZooKeeper                   // nil: this node has no ZooKeeper port
+	Routes    map[string]http.HandlerFunc // more routes, by pattern; nil: none
+	Log       *slog.Logger
 }
 
 // Console is the HTTP port.
@@ -162,7 +165,7 @@ func (c *Console) Start() error {
 	go func() {
 		defer close(c.end)
 		if err := c.srv.Serve(c.ln); !errors.Is(err, http.ErrServerClosed) {
-			c.cfg.Log.Error("the admin port has stopped", "error", err)
+			c.cfg.Log.Error("admin server stopped unexpectedly", "error", err)
 		}
 	}()
 	return nil
@@ -172,7 +175,7 @@ func (c *Console) Start() error {
 func (c *Console) ifMeant(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {
-			reply(w, http.StatusConflict, map[string]string{"error": "this admin port belongs to another cluster than that broker: name the right one with --admin"})
+			reply(w, http.StatusConflict, map[string]string{"error": "this admin port belongs to another cluster than the broker: specify the correct one with --admin"})
 			return
 		}
 		serve.ServeHTTP(w, r)
@@ -196,7 +199,7 @@ func (c *Console) Stop(ctx context.Context) {
 func (c *Console) metrics() http.HandlerFunc {
 	few, all := &scrapes{of: c.cfg.Metrics}, &scrapes{of: prometheus.Gatherers{c.cfg.Metrics, c.cfg.Partitions}}
 	return func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Get("partitions") == "true" {
+		if asked := r.URL.Query().Get("partitions"); asked == "true" || asked != "false" && c.cfg.PartitionsByDefault != nil && c.cfg.PartitionsByDefault() {
 			all.serve(w, r)
 		} else {
 			few.serve(w, r)
@@ -244,7 +247,7 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 	}
 	token, address, err := c.cfg.Node.JoinToken(r.Context(), "")
 	if err != nil {
-		c.cfg.Log.Warn("no join token was made", "error", err) // the cluster has begun: `cluster token` makes one
+		c.cfg.Log.Warn("failed to create a join token", "error", err) // the cluster has begun: `cluster token` makes one
 	}
 	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token}
 	reasons := c.cfg.Node.Unready()
@@ -285,7 +288,7 @@ func (c *Console) level(w http.ResponseWriter, r *http.Request) {
 	if text := r.URL.Query().Get("level"); text != "" {
 		var err error
 		if level, err = strconv.ParseUint(text, 10, 32); err != nil || level == 0 {
-			reply(w, http.StatusBadRequest, map[string]string{"error": "level must be a number above 0"})
+			reply(w, http.StatusBadRequest, map[string]string{"error": "level must be a positive integer"})
 			return
 		}
 	}

@@ -124,9 +124,9 @@ func TestConsole(t *testing.T) {
 	ask("POST", "/v1/cluster/level?level=x", 400, "number")
 	from = "10.0.0.1"
 	for _, path := range []string{"init", "token", "certify", "level"} {
-		ask("POST", "/v1/cluster/"+path, 403, "own machine")
+		ask("POST", "/v1/cluster/"+path, 403, "only local requests")
 	}
-	ask("GET", "/debug/pprof/heap", 403, "own machine")
+	ask("GET", "/debug/pprof/heap", 403, "only local requests")
 	ask("GET", "/readyz", 200, `"ready":true`)
 	ask("GET", "/metrics", 200, "kafka_brokers 1")
 }

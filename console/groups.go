@@ -26,7 +26,7 @@ func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("group")
 	row, ok := c.cfg.View().Group(name)
 	if !ok {
-		reply(w, http.StatusNotFound, map[string]string{"error": "there is no group " + name})
+		reply(w, http.StatusNotFound, map[string]string{"error": "unknown group " + name})
 		return
 	}
 	out := struct {

@@ -33,7 +33,7 @@ func whole(serve http.Handler) http.Handler {
 			body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, mostBody))
 			if err != nil { // the deadline stays: the server wants to read the rest
 				w.Header().Set("Connection", "close")
-				reply(w, http.StatusBadRequest, map[string]string{"error": "the request's body is too large, or did not come in time"})
+				reply(w, http.StatusBadRequest, map[string]string{"error": "the request body is too large or timed out"})
 				return
 			}
 			_ = conn.SetReadDeadline(time.Time{})

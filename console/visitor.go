@@ -56,7 +56,7 @@ func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 				return
 			}
 			if who.Principal == authorizer.Anonymous && !c.may(r, who, toSee(r)) {
-				c.refuse(w, r, http.StatusUnauthorized, "this needs a login or, by https, a certificate")
+				c.refuse(w, r, http.StatusUnauthorized, "authentication required: use a password, or a client certificate over HTTPS")
 				return
 			}
 			v.Client, v.Authorizer = who, c.cfg.Access.Authorizer
@@ -71,7 +71,7 @@ func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
 	named := c.forVisitors(func(w http.ResponseWriter, r *http.Request) {
 		if c.cfg.Access != nil && VisitorOf(r).Principal == authorizer.Anonymous {
-			c.refuse(w, r, http.StatusUnauthorized, "who changes something has to log in or, by https, to show a certificate")
+			c.refuse(w, r, http.StatusUnauthorized, "changes require authentication: use a password, or a client certificate over HTTPS")
 			return
 		}
 		page(w, r)
@@ -81,9 +81,9 @@ func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
 		case fromOtherSite(r):
 			c.refuse(w, r, http.StatusForbidden, forAnotherSite)
 		case c.cfg.Access == nil && isForwarded(r):
-			c.refuse(w, r, http.StatusForbidden, "behind a proxy nobody can tell who changes something: give clients logins")
+			c.refuse(w, r, http.StatusForbidden, "changes through a proxy require authentication: configure SASL or client certificates")
 		case !isMachine(r.Host) && !c.isBroker(r.Host):
-			c.refuse(w, r, http.StatusForbidden, "to change something open the node's address, localhost, or a name of advertised.listeners, not "+clip(r.Host))
+			c.refuse(w, r, http.StatusForbidden, "to make changes, open the console at the node's IP address, localhost or a host in advertised.listeners, not "+clip(r.Host))
 		default:
 			named(w, r)
 		}
@@ -97,7 +97,7 @@ func (c *Console) goesBy(host string) bool {
 }
 
 func (c *Console) refuseName(w http.ResponseWriter, r *http.Request) {
-	c.refuse(w, r, http.StatusForbidden, "no broker goes by the name "+clip(r.Host)+": open the node's address, or a name of advertised.listeners")
+	c.refuse(w, r, http.StatusForbidden, "unrecognized host name "+clip(r.Host)+": use the node's IP address or a host in advertised.listeners")
 }
 
 func (c *Console) isBroker(host string) bool {

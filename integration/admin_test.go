@@ -67,7 +67,7 @@ func TestClosedFromTheStart(t *testing.T) {
 		return nil
 	})
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		if out, err := verb(t, said, "cluster", "init", "-a", one.Admin, "--user", "admin"); err != nil || !strings.Contains(out, "has begun") {
+		if out, err := verb(t, said, "cluster", "init", "-a", one.Admin, "--user", "admin"); err != nil || !strings.Contains(out, "initialized") {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
@@ -80,7 +80,7 @@ func TestClosedFromTheStart(t *testing.T) {
 		return nil
 	})
 
-	const refused, joins = "the node refuses", "other nodes join it with"
+	const refused, joins = "request rejected", "add other nodes"
 	check("", refused, "cluster", "token", "-a", one.Admin)
 	check("", refused, "cluster", "token", "-a", one.Admin, "--command-config", wrong)
 	for _, who := range []string{admin, overTLS, certified} {
@@ -91,14 +91,14 @@ func TestClosedFromTheStart(t *testing.T) {
 	if out, err := verb(t, "", "zk", "ls", "/brokers/topics", "-z", one.ZooKeeper); err != nil || strings.Contains(out, "orders") {
 		t.Errorf("nobody sees on the ZooKeeper port: %v %s", err, out)
 	}
-	check("", "refuses the login of admin", "zk", "ls", "/brokers/topics", "-z", one.ZooKeeper, "--command-config", wrong)
+	check("", "authentication failed for admin", "zk", "ls", "/brokers/topics", "-z", one.ZooKeeper, "--command-config", wrong)
 	for _, who := range []string{admin, overTLS, certified} {
 		check("", "orders", "zk", "ls", "/brokers/topics", "-z", one.ZooKeeper, "--command-config", who)
 	}
 	check("a book\n", "", "produce", "--topic", "orders", "-b", one.Kafka, "--command-config", admin)
 	check("", "a book", "consume", "--topic", "orders", "-z", one.ZooKeeper, "--group", "readers", "--from-beginning", "--count", "1", "--command-config", admin)
-	check("", "refuses the login of admin", "consume", "--topic", "orders", "-z", one.ZooKeeper, "--group", "readers", "--command-config", wrong)
-	for _, line := range [][]string{{"console: not authorized", "path=/v1/cluster/token", "needs a login"}, {"console: not authorized", "user=admin", "password is wrong"},
+	check("", "authentication failed for admin", "consume", "--topic", "orders", "-z", one.ZooKeeper, "--group", "readers", "--command-config", wrong)
+	for _, line := range [][]string{{"console: not authorized", "path=/v1/cluster/token", "authentication required"}, {"console: not authorized", "user=admin", "invalid user name or password"},
 		{"console: a client changed the cluster", "User:client", "/v1/cluster/token"}, {"a login was refused", "user=admin"}} {
 		if one.Logged(line...) == 0 {
 			t.Errorf("the log does not say %q: %s", line, one.Log(30))

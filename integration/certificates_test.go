@@ -347,7 +347,7 @@ func TestRemovedNode(t *testing.T) {
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error { // the others may not have heard yet that it is gone
 		out, err := verb(t, "", "cluster", "remove", gone.Name, "--yes", "-b", rest[0].Kafka)
-		if err != nil || !strings.Contains(out, "is forgotten") {
+		if err != nil || !strings.Contains(out, "is unregistered") {
 			return fmt.Errorf("%s (%w)", out, err)
 		}
 		return nil
@@ -409,12 +409,12 @@ func TestCertifyDoesNotMissRemovedNodes(t *testing.T) {
 	c := harness.Start(t, harness.Options{Nodes: 2, Joined: true})
 	c.Node(2).Stop()
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		if out, err := verb(t, "", "cluster", "remove", "2", "--yes", "-b", c.Node(1).Kafka); err != nil || !strings.Contains(out, "is forgotten") {
+		if out, err := verb(t, "", "cluster", "remove", "2", "--yes", "-b", c.Node(1).Kafka); err != nil || !strings.Contains(out, "is unregistered") {
 			return fmt.Errorf("%s (%w)", out, err)
 		}
 		return nil
 	})
-	if out, err := verb(t, "", "cluster", "certify", "-a", c.Node(1).Admin); err != nil || strings.Contains(out, "is away") {
+	if out, err := verb(t, "", "cluster", "certify", "-a", c.Node(1).Admin); err != nil || strings.Contains(out, "is offline") {
 		t.Errorf("%s (%v)", out, err)
 	}
 }
@@ -502,7 +502,7 @@ func TestNodesShareOneSecret(t *testing.T) {
 func certifyAll(t *testing.T, at *harness.Node) {
 	t.Helper()
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		if out, err := verb(t, "", "cluster", "certify", "-a", at.Admin); err != nil || strings.Contains(out, "is away") {
+		if out, err := verb(t, "", "cluster", "certify", "-a", at.Admin); err != nil || strings.Contains(out, "is offline") {
 			return fmt.Errorf("%s (%w)", out, err)
 		}
 		return nil

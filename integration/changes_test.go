@@ -89,20 +89,20 @@ func TestConsoleChangesByKeyboard(t *testing.T) {
 	b.write("topic", "orders 1\r")
 	b.shows(".wrong", "may hold only ASCII letters")
 	b.write("topic", "orders\r")
-	b.shows(".lead", "There will be a topic orders with 1 partition, one copy.")
+	b.shows(".lead", "This creates the topic orders with 1 partition, replication factor 1.")
 	b.shows(".command", "barnabas topic create orders")
 	b.picture("create-topic-plan")
 	b.press("[value=do]")
-	b.shows(".lead", "The topic orders is there.")
+	b.shows(".lead", "The topic orders was created.")
 	b.picture("create-topic-done")
 	b.press("a.button")
 	b.shows("h1", "orders")
 	b.picture("topic-changes")
 	b.press(`[href*="delete-topic"]`)
-	b.shows(".lead", "The topic orders will be gone for good")
+	b.shows(".lead", "The topic orders will be permanently deleted")
 	b.picture("delete-topic")
 	b.press("[value=do]")
-	b.shows(".lead", "The topic orders is gone.")
+	b.shows(".lead", "The topic orders was deleted.")
 }
 
 // TestConsoleForms: each of the other changes leads a browser to what it will do.
@@ -124,21 +124,21 @@ func TestConsoleForms(t *testing.T) {
 		shows      string
 	}{
 		{"set-topic", "topic=orders&setting=retention.ms&value=7000", true, "retention.ms of the topic orders will be 7000"},
-		{"write-record", "topic=orders&value=hello", true, "The record will be in partition 0 of orders"},
+		{"write-record", "topic=orders&value=hello", true, "The record will be written to partition 0 of orders"},
 		{"reset-offsets", "group=readers&topic=orders&to=7", true, "orders 0 3 7"},
-		{"set-user", "user=bob", true, "There will be a user bob"},
-		{"add-right", "who=User:bob&operations=read&name=orders", true, "1 right of User:bob will change"},
+		{"set-user", "user=bob", true, "This creates the user bob"},
+		{"add-right", "who=User:bob&operations=read&name=orders", true, "This adds 1 ACL for User:bob"},
 		{"set-quota", "user=bob&key=consumer_byte_rate&rate=5000", true, "barnabas quota set --user bob consumer_byte_rate=5000"},
-		{"delete-user", "user=alice", false, "The user alice will not log in any more"},
-		{"delete-right", "who=User:bob&operations=read&type=topic&name=orders", false, "The lists will not allow User:bob this any more"},
-		{"abort-transaction", "id=copier", false, "What copier has written in its open transaction will not be read"},
+		{"delete-user", "user=alice", false, "The user alice will no longer be able to authenticate"},
+		{"delete-right", "who=User:bob&operations=read&type=topic&name=orders", false, "This deletes the allow ACL of User:bob"},
+		{"abort-transaction", "id=copier", false, "This aborts the open transaction of copier"},
 	} {
 		b.open("http://" + c.Node(1).Admin + "/change/" + change.name + "?" + change.form)
 		if change.asks {
 			b.picture(change.name)
 			b.press("[value=plan]")
 		}
-		b.shows(".change", change.shows, "The same in a terminal")
+		b.shows(".change", change.shows, "Command line")
 		b.picture(change.name + "-plan")
 	}
 }
@@ -155,7 +155,7 @@ func openTransaction(t *testing.T, c *harness.Cluster, name, topic string) {
 	}
 }
 
-var shownCommand = regexp.MustCompile(`The same in a terminal: <code>(.*?)</code>`)
+var shownCommand = regexp.MustCompile(`Command line: <code>(.*?)</code>`)
 
 func (c *changeCase) check(t *testing.T, at *harness.Node, run func(...string) string) {
 	t.Helper()
@@ -229,12 +229,12 @@ func (c *changeCase) check(t *testing.T, at *harness.Node, run func(...string) s
 	judge("by "+command[1], true)
 	c.undo()
 	judge("undone", false)
-	told := at.Logged("a visitor changed the cluster", "User:admin")
+	told := at.Logged("a user changed the cluster", "User:admin")
 	if code, page := post("do", "admin"); code != http.StatusOK || !strings.Contains(page, `role="status"`) {
 		t.Errorf("%s: %d: %s", c.name, code, page)
 	}
 	judge("by the page", true)
-	if at.Logged("a visitor changed the cluster", "User:admin") != told+1 {
+	if at.Logged("a user changed the cluster", "User:admin") != told+1 {
 		t.Errorf("%s: the log does not say who did it: %s", c.name, at.Log(20))
 	}
 	c.undo()

@@ -31,8 +31,8 @@ func TestConsoleOfACluster(t *testing.T) {
 	b := newBrowser(t)
 	one, three := c.Node(1), c.Node(3)
 	b.open("http://" + one.Admin + "/")
-	b.shows("h1", "All is well")
-	b.shows("main", "3 brokers, 0 topics, 0 partitions", "Write the first record", "3 of 3 voters answer, and 1 of them may fail")
+	b.shows("h1", "The cluster is healthy")
+	b.shows("main", "3 brokers, 0 topics, 0 partitions", "Produce the first record", "3 of 3 voters reachable, 1 failure tolerated")
 
 	harness.CreateTopic(t, c.Brokers(), "orders", 6, 3, nil)
 	fill(t, c.Brokers(), "orders", 0, 1000)
@@ -43,41 +43,41 @@ func TestConsoleOfACluster(t *testing.T) {
 			leads[leader]++
 		}
 		for _, n := range c.Nodes {
-			role := map[bool]string{true: "controller", false: "votes"}[n.ID == controller]
-			wrong = errors.Join(wrong, b.has("tr", fmt.Sprintf("%d %s", n.ID, n.Kafka), fmt.Sprintf("Serves %s %d 6 ", role, leads[int32(n.ID)])))
+			role := map[bool]string{true: "controller", false: "voter"}[n.ID == controller]
+			wrong = errors.Join(wrong, b.has("tr", fmt.Sprintf("%d %s", n.ID, n.Kafka), fmt.Sprintf("Healthy %s %d 6 ", role, leads[int32(n.ID)])))
 		}
 		return wrong
 	})
-	b.shows("figure", "Stored", "KB")
-	b.shows(".aside tr", "Leads, in term ", " 0")
-	b.shows(".aside tr", "Votes", " 0")
+	b.shows("figure", "Size of all replicas", "KB")
+	b.shows(".aside tr", "Leader, term ", " 0")
+	b.shows(".aside tr", "Voter", " 0")
 
 	three.Kill()
-	b.shows(".aside tr", "3 Does not answer – –")
-	b.shows("h1", "things need attention")
-	b.shows("li", "Broker 3", "It does not answer")
-	b.shows("li", "6 partitions without all copies")
+	b.shows(".aside tr", "3 Unreachable – –")
+	b.shows("h1", "problems need attention")
+	b.shows("li", "Broker 3", "The broker does not respond")
+	b.shows("li", "6 partitions under-replicated")
 	b.open("http://" + one.Admin + "/clients")
-	b.shows("li", "Broker 3", "It does not say who is connected to it")
+	b.shows("li", "Broker 3", "its clients are not listed")
 	b.open("http://" + one.Admin + "/")
 	harness.CreateTopic(t, c.Brokers()[:2], "moves", 1, 1, nil)
 	within(t, func(ctx context.Context) error {
 		moved, err := kadm.NewClient(harness.Client(t, c.Brokers()[:2])).AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"moves": {0: {3}}})
 		return errors.Join(err, moved.Error())
 	})
-	b.shows("tr", "moves-0", "3 Waits for broker 3")
+	b.shows("tr", "moves-0", "3 Waiting for broker 3")
 	b.picture("moves")
 	three.Start()
 	c.AwaitServing()
-	b.shows("h1", "All is well")
+	b.shows("h1", "The cluster is healthy")
 	b.picture("cluster")
 
 	b.forgive("ERR_CONNECTION_REFUSED")
 	one.Kill()
-	b.shows("#lost", "This node does not answer any more", "Ask broker 2")
+	b.shows("#lost", "Connection to this node lost", "Switch to broker 2")
 	b.click("#lost a")
-	b.shows(".seat", "as broker 2 sees it")
-	b.shows("li", "Broker 1", "It does not answer")
+	b.shows(".seat", "served by broker 2")
+	b.shows("li", "Broker 1", "The broker does not respond")
 }
 
 // TestConsoleOfGroups: one group has members of three ages, and its page says who they are, what each reads, and why the group rebalanced.
@@ -112,12 +112,12 @@ func TestConsoleOfGroups(t *testing.T) {
 	old.Kill()
 	classic.Kill()
 	fill(t, to.brokers, "orders", 100, 150)
-	b.shows("figure", "Records not read yet", fmt.Sprint(50*groupPartitions))
-	b.shows("figure", "Records not read yet", "last ", "at most ")
+	b.shows("figure", "Lag", fmt.Sprint(50*groupPartitions))
+	b.shows("figure", "Lag", "last ", "peak ")
 	b.shows("tr", "orders 1 100 150 50")
 	b.shows(".timeline li", "The session of readers_old expired", "Members 1 → 0")
 	b.shows(".timeline li", "kafka-python", "was not heard from for 6s")
-	b.shows("main", "Nobody is in it now")
+	b.shows("main", "The group has no active members")
 	b.picture("lag")
 	newest.Kill()
 }
@@ -133,16 +133,16 @@ func TestConsoleOfTopics(t *testing.T) {
 	retention := "3600000"
 	harness.CreateTopic(t, c.Brokers(), "orders", groupPartitions, 3, map[string]*string{"retention.ms": &retention})
 	fill(t, c.Brokers(), "orders", 0, 30)
-	b.shows("tr", "orders", "Whole", fmt.Sprintf("%d 3 ", groupPartitions), "KB")
+	b.shows("tr", "orders", "Healthy", fmt.Sprintf("%d 3 ", groupPartitions), "KB")
 	b.click("tbody a")
 	testtool.Eventually(t, browserLimit, func() (wrong error) {
 		for p, leader := range harness.Leaders(t, c.Brokers(), "orders") {
-			wrong = errors.Join(wrong, b.has("tr", fmt.Sprintf("%d Whole %d ", p, leader), " 0 30 "))
+			wrong = errors.Join(wrong, b.has("tr", fmt.Sprintf("%d Healthy %d ", p, leader), " 0 30 "))
 		}
 		return wrong
 	})
 	b.shows(".settings", "retention.ms 3600000")
-	b.shows("figure", "Stored", "KB")
+	b.shows("figure", "Size of all replicas", "KB")
 	b.picture("topic")
 
 	b.click(".button")
@@ -157,7 +157,7 @@ func TestConsoleOfTopics(t *testing.T) {
 	b.open(console + "/topics/orders/records?from=oldest&with=4-17")
 	b.shows("main", "4 / 17", fmt.Sprintf("Found 1 in %d records", 31*groupPartitions))
 	b.click(".records summary")
-	b.shows(".records dl", "Download it")
+	b.shows(".records dl", "Download")
 	b.picture("search")
 	if lines := strings.Count(adminText(t, c.Node(1).Admin, "/topics/orders/records?from=oldest&download"), "\n"); lines != 31*groupPartitions {
 		t.Errorf("the download has %d records", lines)
@@ -179,7 +179,7 @@ func TestConsoleDecodes(t *testing.T) {
 	b.open("http://" + c.Node(1).Admin + "/topics/orders/records")
 	b.shows(".records li", `{ "pieces": 7 }`)
 	b.click(".records summary")
-	b.shows(".records dl", "plain", "Not decoded: it does not fit its schema")
+	b.shows(".records dl", "plain", "Not decoded: the record does not match its schema")
 	b.picture("decoded")
 }
 
@@ -195,13 +195,13 @@ func TestConsoleOfZooKeeper(t *testing.T) {
 	b.shows("tr", "0x", "127.0.0.1", "/consumers/readers/ids/readers_old")
 	b.open("http://" + to.cluster.Node(3).Admin + "/zookeeper?path=/consumers/readers/ids")
 	b.shows("tr", "readers_old")
-	b.shows(".facts", "Watched by 0x", "what is below it")
+	b.shows(".facts", "Watched by 0x", "child watch")
 	b.click("tbody a")
 	b.shows("pre", `"subscription": { "orders": 1`)
 	b.picture("zookeeper")
 
 	b.open("http://" + to.cluster.Node(3).Admin + "/clients")
-	b.shows("h1", "clients need old protocols")
+	b.shows("h1", "clients need legacy protocols")
 	b.shows("tr", "readers_old", "127.0.0.1", "Kafka's Java consumer", "ZooKeeper")
 	b.shows("tr", "readers 127.0.0.1", "Fetch 0")
 	b.picture("clients")
@@ -227,7 +227,7 @@ func TestConsoleRemembersClients(t *testing.T) {
 	for _, n := range c.Nodes {
 		b.open("http://" + n.Admin + "/clients")
 		b.shows("tr", "monthly 127.0.0.1", "Produce 2", " ago")
-		b.shows("tr", "no name 127.0.0.1", "ZooKeeper")
+		b.shows("tr", "no client ID 127.0.0.1", "ZooKeeper")
 	}
 	b.picture("guests")
 }
@@ -252,8 +252,8 @@ func TestConsoleOfUsers(t *testing.T) {
 	b := newBrowser(t)
 	for path, rows := range map[string][]string{
 		"users":        {"alice SCRAM-SHA-256, SCRAM-SHA-512"},
-		"rights":       {"User:alice read topic ord and all that begin so", "User:alice from 10.1.2.3 nothing the cluster"},
-		"quotas":       {"user alice Bytes read 5.0 MB/s", "every other client id Work for requests 50 %"},
+		"rights":       {"User:alice read topic ord prefix match", "User:alice from 10.1.2.3 deny all the cluster"},
+		"quotas":       {"user alice Consume byte rate 5.0 MB/s", "default client id Request time 50 %"},
 		"transactions": {"copier Ongoing", "orders 0"},
 	} {
 		b.open("http://" + one.Admin + "/" + path)
@@ -291,7 +291,7 @@ func TestConsoleByAStrangersName(t *testing.T) {
 	b := newBrowser(t, chromedp.Flag("host-resolver-rules", "MAP site.example "+c.Node(1).Admin), chromedp.Flag("no-proxy-server", true), chromedp.UserAgent("curl/8"))
 	b.forgive("Failed to load resource")
 	b.open("http://site.example/")
-	b.shows("main", "no broker goes by the name site.example")
+	b.shows("main", "unrecognized host name site.example")
 	b.picture("refused")
 	b.open("http://site.example/livez") // stands for the site's page: it has no policy
 	for _, path := range []string{"/v1/status", "/v1/checkup", "/v1/groups/g/rebalances", "/commands/dump", "/topics"} {

@@ -74,7 +74,7 @@ func TestLostLogDir(t *testing.T) {
 				return fmt.Errorf("%d partitions have all replicas in sync, want %d; of %d one is offline, want %d", whole, want, offline, 12-want)
 			}
 			out, err := exec.Command(harness.Binary(t, false), "cluster", "status", "-b", one.Kafka).CombinedOutput()
-			if says := strings.Contains(string(out), "lost: "+second+" of broker 1, with 6 replicas\n"); err != nil || says != lost {
+			if says := strings.Contains(string(out), "offline log directory: "+second+" of broker 1, with 6 replicas\n"); err != nil || says != lost {
 				return fmt.Errorf("cluster status (%v): %s", err, out)
 			}
 			out, err = exec.Command(harness.Binary(t, false), "topic", "describe", "t", "-b", one.Kafka).CombinedOutput()
@@ -168,7 +168,7 @@ func TestStatusShowsLostRecords(t *testing.T) {
 	one.Start()
 	c.AwaitServing()
 	testtool.Eventually(t, time.Minute, func() error {
-		if got := status(); !strings.Contains(got, "not served: t-0 at broker 1") || !strings.HasSuffix(got, "exit status 1") {
+		if got := status(); !strings.Contains(got, "unavailable: t-0 at broker 1") || !strings.HasSuffix(got, "exit status 1") {
 			return errors.New(got)
 		}
 		return nil

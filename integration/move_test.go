@@ -55,20 +55,20 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	c.Node(4).Start()
 	c.AwaitServing()
 	p.ResetStall()
-	if out := run("cluster", "balance"); !strings.Contains(out, "nothing has moved yet") || held(c.Node(4)) > 0 {
+	if out := run("cluster", "balance"); !strings.Contains(out, "dry run") || held(c.Node(4)) > 0 {
 		t.Errorf("the plan alone:\n%s", out)
 	}
 	run("cluster", "balance", "--yes")
 	if n := held(c.Node(4)); n != 9 {
 		t.Errorf("broker 4 has %d of 36 replicas", n)
 	}
-	if out := run("cluster", "balance"); !strings.Contains(out, "everything lies where it should") {
+	if out := run("cluster", "balance"); !strings.Contains(out, "no reassignment is needed") {
 		t.Errorf("balanced, and again:\n%s", out)
 	}
 	t.Logf("longest wait of a record while replicas moved: %v", p.Stall())
 
 	p.ResetStall()
-	if out := run("cluster", "remove", "3", "--yes"); !strings.Contains(out, "stop it, and run this command again") {
+	if out := run("cluster", "remove", "3", "--yes"); !strings.Contains(out, "stop it and run this command again") {
 		t.Errorf("remove:\n%s", out)
 	}
 	testtool.Eventually(t, harness.StartLimit, func() error { // they are deleted a moment after they have moved
@@ -79,10 +79,10 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	})
 	p.AwaitAcks(t, 500)
 	c.Node(3).Stop()
-	if out := run("cluster", "remove", "3", "--yes"); !strings.Contains(out, "broker 3 is forgotten") {
+	if out := run("cluster", "remove", "3", "--yes"); !strings.Contains(out, "broker 3 is unregistered") {
 		t.Errorf("remove again:\n%s", out)
 	}
-	if out := run("cluster", "remove", "33", "--yes"); !strings.Contains(out, "the cluster has no broker 33") || strings.Contains(out, "forgotten") {
+	if out := run("cluster", "remove", "33", "--yes"); !strings.Contains(out, "the cluster has no broker 33") || strings.Contains(out, "unregistered") {
 		t.Errorf("remove a broker that there is not:\n%s", out)
 	}
 	t.Logf("longest wait of a record while broker 3 left: %v", p.Stall())
@@ -253,7 +253,7 @@ func TestRemoveWhileTopicsChange(t *testing.T) {
 			return nil
 		})
 	}
-	says("a-0 waits for brokers that are away: [3]")
+	says("a-0 is waiting for offline brokers: [3]")
 	if _, err := kadm.NewClient(client).DeleteTopic(t.Context(), "deleted"); err != nil {
 		t.Fatal(err)
 	}

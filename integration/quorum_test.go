@@ -59,7 +59,7 @@ func TestOperatorsSeeTheQuorum(t *testing.T) {
 	produce.Stdin = strings.NewReader("line\n")
 	waits := testtool.Start(t, "produce", produce)
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		if said := waits.Tail(5); !strings.Contains(said, "waiting: the cluster has lost its quorum: 1 of 3 voters answer, 2 must") {
+		if said := waits.Tail(5); !strings.Contains(said, "waiting: the cluster has lost its quorum: 1 of 3 voters reachable, 2 required") {
 			return fmt.Errorf("produce without a quorum says %q", said)
 		}
 		return nil

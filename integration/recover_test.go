@@ -48,7 +48,7 @@ func TestGoesOnWithoutItsVoters(t *testing.T) {
 			t.Errorf("node %d is lost, and not named:\n%s", n.ID, told)
 		}
 	}
-	if !strings.Contains(told, "lost is what was decided after") || !strings.Contains(told, "nothing was changed") {
+	if !strings.Contains(told, "changes after that entry are lost") || !strings.Contains(told, "nothing was changed") {
 		t.Errorf("without --yes:\n%s", told)
 	}
 	recovered(t, data, "--yes")
@@ -241,7 +241,7 @@ func TestGoesOnWithANodeThatNeverVoted(t *testing.T) {
 	})
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		out, err := exec.Command(harness.Binary(t, false), "cluster", "status", "-b", left[0].Kafka).CombinedOutput()
-		if !strings.Contains(string(out), "3 of 3 voters answer") {
+		if !strings.Contains(string(out), "3 of 3 voters reachable") {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil

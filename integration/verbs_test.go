@@ -70,7 +70,7 @@ func TestDefaultGroup(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	consume := []string{"consume", "--topic", "orders", "--zookeeper", c.ZooKeeper(), "--from-beginning", "--count", "1"}
-	if out, err := verb(t, "", consume...); err != nil || !strings.HasPrefix(out, `a member of the group "default"`) || !strings.Contains(out, "apples\n") {
+	if out, err := verb(t, "", consume...); err != nil || !strings.HasPrefix(out, `no --group given; joining the group "default"`) || !strings.Contains(out, "apples\n") {
 		t.Errorf("without a group: %v\n%s", err, out)
 	}
 	if out, err := verb(t, "", append(consume, "--group", "default")...); err != nil || !strings.Contains(out, "pears\n") {
@@ -93,7 +93,7 @@ func TestVerbsFindTheAdminPort(t *testing.T) {
 	}
 	c.Node(1).Kill()
 	c.Node(2).Kill()
-	if out, err := verb(t, "", "cluster", "doctor", "-b", c.Bootstrap()); !strings.Contains(out, "1 of 3 voters answer") {
+	if out, err := verb(t, "", "cluster", "doctor", "-b", c.Bootstrap()); !strings.Contains(out, "1 of 3 voters reachable") {
 		t.Errorf("without a quorum: %v\n%s", err, out)
 	}
 }

@@ -131,7 +131,7 @@ func TestVerifySaysWhyItCannotBegin(t *testing.T) {
 	}
 	harness.CreateTopic(t, c.Brokers(), "verify-3-records", 1, 1, nil)
 	for _, run := range []struct{ args, want string }{
-		{"--seed 1", "needs all rights"}, {"--seed 2", "needs all rights"}, {"--seed 3", "Take another seed"}, {"--replication-factor 3", "start more brokers"},
+		{"--seed 1", "requires all permissions"}, {"--seed 2", "requires all permissions"}, {"--seed 3", "Use another seed"}, {"--replication-factor 3", "start more brokers"},
 	} {
 		cmd := exec.Command(harness.Binary(t, false), append([]string{"verify", "-b", c.Bootstrap(), "--time", "1h"}, strings.Fields(run.args)...)...)
 		p := testtool.Start(t, "verify", cmd)

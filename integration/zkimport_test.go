@@ -165,7 +165,7 @@ func TestImportOfATree(t *testing.T) {
 	if there, _, err := to.Exists("/app"); there || err != nil {
 		t.Fatal("a dry run has written", err)
 	}
-	words(t, takeOver(t, 1, "--from", old.Addr, "-z", c.ZooKeeper()), "does not let", "/app/closed\n", "without passwords", "/app/shown\n")
+	words(t, takeOver(t, 1, "--from", old.Addr, "-z", c.ZooKeeper()), "denies read access", "/app/closed\n", "masks the digests", "/app/shown\n")
 	said := takeOver(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", auth)
 	words(t, said, "/app/election/n-0000000000", "/brokers", "/zookeeper")
 	sameTrees(t, everything, to.tree("/app"))
@@ -357,7 +357,7 @@ func TestImportIntoAClosedCluster(t *testing.T) {
 	proof := file("auth", "digest super:secret\n")
 	login := file("admin.properties", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
 		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret";`+"\n")
-	words(t, takeOver(t, 1, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", proof), "an access list at the target forbids it", "/mine/a")
+	words(t, takeOver(t, 1, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", proof), "denied by an ACL at the target", "/mine/a")
 	for range 2 {
 		words(t, takeOver(t, 0, "--from", old.Addr, "-z", c.ZooKeeper(), "--auth", proof, "--command-config", login), "Kafka's own", "/kafka/brokers\n")
 	}

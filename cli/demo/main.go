@@ -75,26 +75,26 @@ type produceSummary struct {
 func main() {
 	var o options
 	flag.StringVar(&o.bin, "bin", "bin/barnabas", "the barnabas binary")
-	flag.StringVar(&o.tools, "tools", ".tools", "folder that `make tools` fills")
-	flag.StringVar(&o.dir, "dir", "", "folder for the cluster and logs (default: a temporary one)")
-	flag.IntVar(&o.members, "members", 4, "members of the group")
-	flag.IntVar(&o.partitions, "partitions", 12, "partitions of the topic")
-	flag.IntVar(&o.kill, "kill", 3, "the broker that is killed, 1 to 3")
+	flag.StringVar(&o.tools, "tools", ".tools", "directory populated by `make tools`")
+	flag.StringVar(&o.dir, "dir", "", "directory for cluster data and logs (default: a temporary one)")
+	flag.IntVar(&o.members, "members", 4, "number of consumers in the group")
+	flag.IntVar(&o.partitions, "partitions", 12, "number of partitions")
+	flag.IntVar(&o.kill, "kill", 3, "broker to kill, 1 to 3")
 	flag.Int64Var(&o.limit, "limit", 0, "lines to send; 0: all")
 	flag.IntVar(&o.kafkaPort, "kafka-port", 19092, "first Kafka port")
 	flag.IntVar(&o.zkPort, "zk-port", 12181, "first ZooKeeper port")
 	flag.IntVar(&o.admin, "admin-port", 18080, "first admin port")
-	flag.IntVar(&o.peers, "cluster-port", 17946, "first port between nodes")
-	flag.StringVar(&o.brokers, "brokers", "", "use the cluster that runs there; nothing is killed (needs -zookeeper)")
+	flag.IntVar(&o.peers, "cluster-port", 17946, "first cluster port")
+	flag.StringVar(&o.brokers, "brokers", "", "use the existing cluster at this address and kill no broker (requires -zookeeper)")
 	flag.StringVar(&o.zookeeperAt, "zookeeper", "", "ZooKeeper servers of that cluster, without chroot")
-	flag.BoolVar(&o.keep, "keep", false, "keep the folder")
+	flag.BoolVar(&o.keep, "keep", false, "keep the directory after the run")
 	flag.Parse()
 	os.Exit(exit(o))
 }
 
 func exit(o options) int {
 	if o.kill < 1 || o.kill > 3 || o.members < 1 || o.partitions < 1 {
-		fmt.Fprintln(os.Stderr, "demo: -kill is 1 to 3, -members and -partitions at least 1")
+		fmt.Fprintln(os.Stderr, "demo: -kill must be 1 to 3; -members and -partitions must be at least 1")
 		return 2
 	}
 	// Children die with the thread that started them; main's lives as long as the process.
@@ -310,7 +310,7 @@ func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err er
 			if partition, offset, key, ok := parseAck(line); ok {
 				d.ledger.ack(partition, offset, key)
 			} else {
-				d.note(fmt.Errorf("an ack that cannot be read: %q", line))
+				d.note(fmt.Errorf("malformed ack: %q", line))
 			}
 		})
 	})
@@ -369,7 +369,7 @@ func (d *demo) watch(ctx context.Context, lines int64, produced <-chan error) er
 		}
 		if killed && !restarted && acked >= 2*lines/3 {
 			restarted = true
-			show.event("broker %d starts again", victim.ID)
+			show.event("restarting broker %d", victim.ID)
 			if err := d.restartBroker(victim); err != nil {
 				return err
 			}
@@ -407,7 +407,7 @@ func (d *demo) spawnLocked(name string, cmd *exec.Cmd) (*process, error) {
 func (d *demo) anyEnded() error {
 	for _, p := range d.children {
 		if p.ended() && !p.stopped {
-			return fmt.Errorf("%s ended: %v\n%s", p.name, p.err, p.tail())
+			return fmt.Errorf("%s exited: %v\n%s", p.name, p.err, p.tail())
 		}
 	}
 	return nil
@@ -461,20 +461,20 @@ func (r result) print(out io.Writer) {
 	row("lines received", comma(r.received), "")
 	row("lost", comma(r.lost), " (acked and not received)")
 	row("keys at two offsets", comma(r.keysTwice), "")
-	row("damaged or never sent", comma(r.corrupt+r.strangers+r.contradictory), "")
-	row("delivered again", comma(r.redelivered), " (same offset)")
+	row("corrupt or never sent", comma(r.corrupt+r.strangers+r.contradictory), "")
+	row("redelivered", comma(r.redelivered), " (same offset)")
 	row("longest produce stall", fmt.Sprintf("%.3f s", r.produced.LongestStallSeconds), "")
 	row("produce", fmt.Sprintf("%.1f s, %s lines/s", r.produced.Seconds, comma(int64(float64(r.produced.Acked)/max(r.produced.Seconds, 0.001)))), "")
 	for i, n := range r.members {
 		row(fmt.Sprintf("received by m%d", i+1), comma(n), "")
 	}
 	row("partitions per member", r.shares, "")
-	row("whole run", r.took.Round(100*time.Millisecond), "")
+	row("total time", r.took.Round(100*time.Millisecond), "")
 	w.Flush()
 	if r.firstFault != "" {
-		fmt.Fprintf(out, "first fault: %s\n", r.firstFault)
+		fmt.Fprintf(out, "first violation: %s\n", r.firstFault)
 	}
 	for _, err := range r.faults {
-		fmt.Fprintf(out, "fault: %v\n", err)
+		fmt.Fprintf(out, "error: %v\n", err)
 	}
 }

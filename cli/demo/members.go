@@ -38,7 +38,7 @@ func chooseMembers(bin, tools string) memberKind {
 				"--fetch-max-bytes", "4194304", "--auto-commit-ms", "1000", "--from", "smallest")
 		}}
 	}
-	return memberKind{"barnabas consume --zookeeper (no Java here)", func(ctx context.Context, zookeeper, id string) *exec.Cmd {
+	return memberKind{"barnabas consume --zookeeper (Java not found)", func(ctx context.Context, zookeeper, id string) *exec.Cmd {
 		return exec.CommandContext(ctx, bin, "consume", "--zookeeper", zookeeper, "--group", groupName, "--topic", topic, "--consumer-id", id,
 			"--fetch-max-bytes", "4194304", "--auto-commit-interval", "1s", "--from-beginning", "--format", "digest")
 	}}
@@ -86,7 +86,7 @@ func (d *demo) waitSettled(ctx context.Context, members int) error {
 			return nil
 		}
 		if !d.pause(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("the group did not settle within a minute: owners %v, %v", shares, err)
+			return fmt.Errorf("the group did not stabilize within a minute: owners %v, %v", shares, err)
 		}
 		if err := d.anyEnded(); err != nil {
 			return err

@@ -52,7 +52,7 @@ type Node struct {
 }
 
 // ErrNoBrokers is the answer where only the client verbs work.
-var ErrNoBrokers = errors.New("brokers run on Linux and macOS; from here, reach one with the other commands and -b host:9092")
+var ErrNoBrokers = errors.New("brokers run only on Linux and macOS; on this system, connect to one with the other commands and -b host:9092")
 
 // Run prepares the directory, starts the nodes, waits until all of them serve, writes cluster.json, calls ready, and
 // returns when ctx ends and every child has stopped. It fails, with nothing left running, when the directory belongs to
@@ -151,7 +151,7 @@ func (d *directory) portsFree() error {
 	if taken == nil {
 		return nil
 	}
-	return fmt.Errorf("cannot listen on\n  %s\nStop what listens there, or choose other ports with --kafka-port, --zk-port, --admin-port, --cluster-port and a new --dir",
+	return fmt.Errorf("cannot listen on\n  %s\nStop the process that uses the port, or choose other ports with --kafka-port, --zk-port, --admin-port, --cluster-port and a new --dir",
 		strings.Join(taken, "\n  "))
 }
 
@@ -163,7 +163,7 @@ func Read(dir string) (Cluster, error) {
 		return c, err
 	}
 	if err := json.Unmarshal(text, &c); err != nil {
-		return c, fmt.Errorf("%s is not a cluster.json: %w", filepath.Join(dir, clusterName), err)
+		return c, fmt.Errorf("%s is not a valid cluster.json: %w", filepath.Join(dir, clusterName), err)
 	}
 	return c, nil
 }

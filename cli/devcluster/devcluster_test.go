@@ -174,7 +174,7 @@ func TestThreeNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtool.Eventually(t, time.Minute, func() error {
-		if log := r.log.String(); strings.Count(log, "node 2 ended (signal: killed)") != 1 || !strings.Contains(log, "server --config "+n.Config) {
+		if log := r.log.String(); strings.Count(log, "node 2 exited (signal: killed)") != 1 || !strings.Contains(log, "server --config "+n.Config) {
 			return fmt.Errorf("log: %s", log)
 		}
 		return nil
@@ -231,7 +231,7 @@ func TestSameDirectoryAgain(t *testing.T) {
 		t.Errorf("what was edited by hand is gone:\n%s", now)
 	}
 	for change, want := range map[string]Config{
-		"made with 3 node(s), not 1": {Dir: c.Dir, Nodes: 1}, "--kafka-port": {Dir: c.Dir, KafkaPort: c.KafkaPort + 1},
+		"created with 3 node(s), not 1": {Dir: c.Dir, Nodes: 1}, "--kafka-port": {Dir: c.Dir, KafkaPort: c.KafkaPort + 1},
 		"--cluster-port": {Dir: c.Dir, PeerPort: 1}, "1 or 3": {Dir: c.Dir, Nodes: 2},
 	} {
 		want.Executable = c.Executable

@@ -112,7 +112,7 @@ func emptyOrNew(dir string) error {
 	}
 	for _, e := range entries {
 		if e.Name() != devLock && !strings.HasPrefix(e.Name(), manifestName) {
-			return fmt.Errorf("%s is not empty and was not made by `barnabas dev` (it holds %s and no %s): choose another --dir", dir, e.Name(), manifestName)
+			return fmt.Errorf("%s is not empty and was not created by `barnabas dev` (it contains %s and no %s): choose another --dir", dir, e.Name(), manifestName)
 		}
 	}
 	return nil
@@ -138,7 +138,7 @@ func (d *directory) make(c Config) error {
 		for _, p := range n.ports() {
 			use := fmt.Sprintf("%s of node %d", p.name, n.ID)
 			if other, twice := used[p.port]; twice {
-				return fmt.Errorf("port %d would be both %s and %s: move one of them", p.port, other, use)
+				return fmt.Errorf("port %d would be both %s and %s: change one of them", p.port, other, use)
 			}
 			used[p.port] = use
 		}
@@ -158,7 +158,7 @@ func (d *directory) resume(c Config) error {
 	}
 	m := d.manifest
 	if c.Nodes != 0 && c.Nodes != len(m.Nodes) {
-		return fmt.Errorf("%s was made with %d node(s), not %d: use --nodes %d or another --dir", d.path, len(m.Nodes), c.Nodes, len(m.Nodes))
+		return fmt.Errorf("%s was created with %d node(s), not %d: use --nodes %d or another --dir", d.path, len(m.Nodes), c.Nodes, len(m.Nodes))
 	}
 	for _, p := range []struct {
 		flag      string
@@ -166,7 +166,7 @@ func (d *directory) resume(c Config) error {
 	}{{"--kafka-port", c.KafkaPort, m.Nodes[0].Kafka}, {"--zk-port", c.ZooKeeperPort, m.Nodes[0].ZooKeeper},
 		{"--admin-port", c.AdminPort, m.Nodes[0].Admin}, {"--cluster-port", c.PeerPort, m.Nodes[0].Peer}} {
 		if p.want != 0 && p.want != p.got {
-			return fmt.Errorf("%s was made with %s %d, not %d: leave the flag away or use another --dir", d.path, p.flag, p.got, p.want)
+			return fmt.Errorf("%s was created with %s %d, not %d: omit the flag or use another --dir", d.path, p.flag, p.got, p.want)
 		}
 	}
 	return nil
@@ -214,7 +214,7 @@ func (d *directory) configText(n nodeManifest, voters []string) string {
 	if d.manifest.Secret != "" {
 		secret = "barnabas.cluster.secret=" + d.manifest.Secret + "\n"
 	}
-	return fmt.Sprintf(`# Node %d of a local cluster, written by barnabas dev. Other keys may be added; the ids must stay.
+	return fmt.Sprintf(`# Node %d of a local cluster, written by barnabas dev. Other keys may be added; do not change the IDs.
 node.id=%d
 log.dirs=%s
 listeners=PLAINTEXT://%s:%d
@@ -224,7 +224,7 @@ cluster.port=%d
 barnabas.cluster.id=%s
 barnabas.directory.id=%s
 barnabas.voters=%s
-%s# A new group waits half a second for more members, anew as long as they come (elsewhere 1000).
+%s# Time that a new group waits for more members; each join restarts it (default 1000).
 group.initial.rebalance.delay.ms=500
 `, n.ID, n.ID, d.node(n.ID, "data"), loopback, n.Kafka, n.ZooKeeper, n.Admin, n.Peer, d.manifest.ClusterID, n.DirectoryID,
 		strings.Join(voters, ","), secret)

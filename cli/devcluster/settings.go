@@ -24,9 +24,9 @@ func CheckSettings(settings []string) error {
 		case value == "" || key == "":
 			return fmt.Errorf("--set %s: use key=value", setting)
 		case slices.Contains(ours, key):
-			return fmt.Errorf("--set %s: each node has its own %s, in its barnabas.properties", setting, key)
+			return fmt.Errorf("--set %s: %s is specific to each node; set it in the node's barnabas.properties", setting, key)
 		case !slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return k.Name == key }):
-			return fmt.Errorf("--set %s: there is no key %s; `barnabas server --list-keys` shows all", setting, key)
+			return fmt.Errorf("--set %s: unknown key %s; see `barnabas server --list-keys`", setting, key)
 		}
 	}
 	return nil

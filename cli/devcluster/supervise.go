@@ -145,7 +145,7 @@ func (s *supervisor) anyDead() error {
 	for _, ch := range s.children {
 		select {
 		case <-ch.done:
-			return fmt.Errorf("node %d ended before it served (%s)\n%s", ch.ID, ch.how(), tail(ch.log))
+			return fmt.Errorf("node %d exited before it was ready (%s)\n%s", ch.ID, ch.how(), tail(ch.log))
 		default:
 		}
 	}
@@ -190,7 +190,7 @@ func (s *supervisor) reportDeaths() {
 				select {
 				case <-s.stopping: // it ended because it was stopped
 				default:
-					s.cfg.Log.Warn(fmt.Sprintf("node %d ended (%s) and is left dead; start it again with: %s server --config %s%s",
+					s.cfg.Log.Warn(fmt.Sprintf("node %d exited (%s); restart it with: %s server --config %s%s",
 						ch.ID, ch.how(), s.cfg.Executable, s.dir.node(ch.ID, configName), s.unsaid()), "pid", ch.cmd.Process.Pid)
 				}
 			}
@@ -208,7 +208,7 @@ func (s *supervisor) unsaid() string {
 		key, _, _ := strings.Cut(setting, "=")
 		keys = append(keys, key)
 	}
-	return " (first write " + strings.Join(keys, " and ") + " into that file, as --set has them)"
+	return " (first add " + strings.Join(keys, " and ") + " to that file, with the values given to --set)"
 }
 
 // stop ends the children that still run, all at once, and waits for everything that the supervisor started.

@@ -40,7 +40,7 @@ type member struct {
 func parseMember(id string, data []byte) (member, error) {
 	m := member{id: id}
 	if err := json.Unmarshal(data, &m.reg); err != nil {
-		return m, fmt.Errorf("registration of member %s is not JSON of a consumer: %w", id, err)
+		return m, fmt.Errorf("registration of member %s is not valid consumer JSON: %w", id, err)
 	}
 	switch m.reg.Pattern {
 	case patternStatic, patternWhite, patternBlack:
@@ -62,7 +62,7 @@ func (m member) streams(allTopics []string) (map[string]int, error) {
 	for filter, n := range m.reg.Subscription {
 		re, err := regexp.Compile(filterRegex(filter))
 		if err != nil {
-			return nil, fmt.Errorf("member %s has a topic filter that cannot be read: %w", m.id, err)
+			return nil, fmt.Errorf("member %s has an invalid topic filter: %w", m.id, err)
 		}
 		for _, t := range allTopics {
 			if t != offsetsTopic && re.MatchString(t) == (m.reg.Pattern == patternWhite) {
@@ -140,7 +140,7 @@ func rangeAssign(threads []string, partitions []int32) map[string][]int32 {
 func plan(self string, counts map[string]map[string]int, partitions map[string][]int32) ([]Claim, error) {
 	own, ok := counts[self]
 	if !ok {
-		return nil, fmt.Errorf("member %s is not in the list of its group", self)
+		return nil, fmt.Errorf("member %s is not registered in its group", self)
 	}
 	var claims []Claim
 	for topic, streams := range own {

@@ -125,24 +125,24 @@ func New(cfg Config) (*Consumer, error) {
 func (cfg *Config) check(servers int) error {
 	var faults []error
 	if servers == 0 {
-		faults = append(faults, errors.New("no ZooKeeper server is named"))
+		faults = append(faults, errors.New("no ZooKeeper server specified"))
 	}
 	if cfg.Group == "" || strings.ContainsAny(cfg.Group, "/\x00") {
-		faults = append(faults, fmt.Errorf("the group %q is empty or has a slash", cfg.Group))
+		faults = append(faults, fmt.Errorf("the group %q is empty or contains a slash", cfg.Group))
 	}
 	if strings.ContainsAny(cfg.ID, "/\x00") {
-		faults = append(faults, fmt.Errorf("the consumer id %q has a slash", cfg.ID))
+		faults = append(faults, fmt.Errorf("the consumer id %q contains a slash", cfg.ID))
 	}
 	if len(cfg.Topics) == 0 {
-		faults = append(faults, errors.New("no topic is named"))
+		faults = append(faults, errors.New("no topic specified"))
 	}
 	for t, n := range cfg.Topics {
 		if t == "" || strings.Contains(t, "/") || n < 1 {
-			faults = append(faults, fmt.Errorf("topic %q with %d streams: a name without slash and at least one stream are needed", t, n))
+			faults = append(faults, fmt.Errorf("topic %q with %d streams: the name must not contain a slash, and at least one stream is required", t, n))
 		}
 	}
 	if cfg.Handle == nil {
-		faults = append(faults, errors.New("no handler is given"))
+		faults = append(faults, errors.New("no handler specified"))
 	}
 	return errors.Join(faults...)
 }
@@ -274,7 +274,7 @@ func (c *Consumer) finalCommit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	if err := c.commit(ctx); err != nil {
-		return fmt.Errorf("the last offsets were not committed, so their records will be read again: %w", err)
+		return fmt.Errorf("the final offset commit failed, so the last records will be redelivered: %w", err)
 	}
 	return nil
 }

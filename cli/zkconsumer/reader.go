@@ -105,7 +105,7 @@ func (c *Consumer) missingOffsets(ctx context.Context, base []kgo.Opt, claims []
 	}
 	client, err := kgo.NewClient(base...)
 	if err != nil {
-		return nil, fmt.Errorf("ask the brokers for offsets: %w", err)
+		return nil, fmt.Errorf("list offsets: %w", err)
 	}
 	adm := kadm.NewClient(client)
 	defer adm.Close()
@@ -121,7 +121,7 @@ func (c *Consumer) missingOffsets(ctx context.Context, base []kgo.Opt, claims []
 	}
 	listed, err := list(ctx, names...)
 	if err != nil {
-		c.cfg.Log.Info("offsets to begin at are not known yet", "error", err)
+		c.cfg.Log.Info("start offsets are not available yet", "error", err)
 	}
 	out := map[Claim]int64{}
 	for _, cl := range claims {
@@ -140,7 +140,7 @@ func (c *Consumer) read(ctx context.Context, r *reader, streams map[string]map[i
 			return
 		}
 		fetches.EachError(func(topic string, p int32, err error) {
-			c.cfg.Log.Warn("fetch failed; it is tried again", "topic", topic, "partition", p, "error", err)
+			c.cfg.Log.Warn("fetch failed; retrying", "topic", topic, "partition", p, "error", err)
 		})
 		byStream := map[int][]kgo.FetchTopicPartition{}
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {

@@ -40,9 +40,9 @@ func (c *Consumer) rebalance(ctx context.Context) error {
 		default:
 		}
 		if failures%c.cfg.RebalanceRetries == 0 {
-			c.cfg.Log.Error("rebalance fails", "group", c.cfg.Group, "member", c.self, "attempts", failures, "error", err)
+			c.cfg.Log.Error("rebalance failed", "group", c.cfg.Group, "member", c.self, "attempts", failures, "error", err)
 		} else {
-			c.cfg.Log.Info("rebalance will be tried again", "group", c.cfg.Group, "member", c.self, "attempt", failures, "error", err)
+			c.cfg.Log.Info("retrying rebalance", "group", c.cfg.Group, "member", c.self, "attempt", failures, "error", err)
 		}
 		if !c.backoff(ctx) {
 			return ctx.Err()
@@ -149,7 +149,7 @@ func (c *Consumer) register(ctx context.Context, gen int) error {
 			return nil
 		}
 		// An older session of this id is still alive for the server; it will be expired.
-		c.cfg.Log.Info("waiting until the member's older session has expired", "path", p)
+		c.cfg.Log.Info("waiting for the member's previous session to expire", "path", p)
 		if err := c.waitGone(ctx, gen, p); err != nil {
 			return err
 		}
@@ -209,7 +209,7 @@ func (c *Consumer) brokers(ctx context.Context, gen int) ([]string, error) {
 		}
 		addr, err := parseBroker(id, n.data, c.cfg.Protocol)
 		if err != nil {
-			c.cfg.Log.Warn("a broker is left out", "error", err)
+			c.cfg.Log.Warn("skipping broker", "error", err)
 			continue
 		}
 		out = append(out, addr)
@@ -338,7 +338,7 @@ func (c *Consumer) claim(ctx context.Context, gen int, cl Claim) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: it changes hands", errConflict)
+	return fmt.Errorf("%w: ownership is changing", errConflict)
 }
 
 // dirty says whether a commit would write something.

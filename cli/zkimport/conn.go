@@ -109,7 +109,7 @@ func (c *conn) begin(auth []Proof) error {
 }
 
 // ErrLogin says that a server does not let this client in. To try again would not help.
-var ErrLogin = errors.New("the ZooKeeper server refuses the login")
+var ErrLogin = errors.New("ZooKeeper authentication failed")
 
 func (c *conn) send(body func([]byte) []byte) error {
 	b, start := jute.BeginFrame(nil)
@@ -130,7 +130,7 @@ func (c *conn) frame() ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > maxReply {
-		return nil, fmt.Errorf("the server sends %d bytes: is that a ZooKeeper port?", n)
+		return nil, fmt.Errorf("the server sent a frame of %d bytes: is that a ZooKeeper port?", n)
 	}
 	b := make([]byte, n)
 	for have := 0; have < len(b); {
@@ -167,7 +167,7 @@ func (c *conn) read() {
 			c.mu.Lock()
 			if len(c.waiting) == 0 || c.waiting[0].xid != h.Xid {
 				c.mu.Unlock()
-				c.end(fmt.Errorf("%s answers out of order", c.nc.RemoteAddr()))
+				c.end(fmt.Errorf("%s responded out of order", c.nc.RemoteAddr()))
 				return
 			}
 			w := c.waiting[0]

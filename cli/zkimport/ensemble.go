@@ -110,7 +110,7 @@ func (e *ensemble) call(ctx context.Context, op jute.Op, r request) (reply, erro
 			switch {
 			case err != nil:
 			case a.code == jute.ConnectionLoss, a.code == jute.OperationTimeout, a.code == jute.SessionExpired, a.code == jute.SessionMoved:
-				err = fmt.Errorf("%s answers %v", c.nc.RemoteAddr(), a.code)
+				err = fmt.Errorf("%s returned %v", c.nc.RemoteAddr(), a.code)
 				c.end(err)
 			default:
 				return a, nil
@@ -122,9 +122,9 @@ func (e *ensemble) call(ctx context.Context, op jute.Op, r request) (reply, erro
 		case errors.Is(err, ErrLogin):
 			return reply{}, err
 		case e.nobody():
-			return reply{}, fmt.Errorf("no ZooKeeper server answers: %w", err)
+			return reply{}, fmt.Errorf("no ZooKeeper server is reachable: %w", err)
 		case time.Since(begun) > patience:
-			return reply{}, fmt.Errorf("none of %s has answered for %v: %v", strings.Join(e.Addrs, ","), patience, err)
+			return reply{}, fmt.Errorf("no response from %s for %v: %v", strings.Join(e.Addrs, ","), patience, err)
 		}
 		select {
 		case <-time.After(200 * time.Millisecond):

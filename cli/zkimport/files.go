@@ -92,7 +92,7 @@ func ReadFiles(dirs ...string) (*Files, error) {
 		return nil, err
 	}
 	if len(snaps)+len(logs) == 0 {
-		return nil, fmt.Errorf("%s has neither snapshot.* nor log.*: name ZooKeeper's dataDir, and its dataLogDir if it has one", strings.Join(dirs, ", "))
+		return nil, fmt.Errorf("%s has neither snapshot.* nor log.*: specify ZooKeeper's dataDir, and its dataLogDir if it has one", strings.Join(dirs, ", "))
 	}
 	f := newFiles()
 	var broken []error
@@ -106,7 +106,7 @@ func ReadFiles(dirs ...string) (*Files, error) {
 		break
 	}
 	if f.Snapshot == "" && len(snaps) > 0 {
-		return nil, fmt.Errorf("no snapshot is whole: %w", errors.Join(broken...))
+		return nil, fmt.Errorf("no valid snapshot: %w", errors.Join(broken...))
 	}
 	first := 0 // the last log that begins at or before the snapshot's end has what follows it
 	for i, l := range logs {
@@ -127,14 +127,14 @@ func ReadFiles(dirs ...string) (*Files, error) {
 	}
 	for p, n := range f.nodes {
 		if n.unlisted {
-			return nil, fmt.Errorf("the access list of %s is neither in %s nor in a log after it: name the dataLogDir too, if the server has one", p, f.Snapshot)
+			return nil, fmt.Errorf("the ACL of %s is neither in %s nor in a later log: specify the dataLogDir too, if the server has one", p, f.Snapshot)
 		}
 	}
 	f.Logs = len(logs)
 	return f, nil
 }
 
-const otherFiles = "name both dataDir and dataLogDir, or take the files of another server"
+const otherFiles = "specify both dataDir and dataLogDir, or use the files of another server"
 
 // lacks tells whether a change has not been read. The upper half of a zxid is the leader's epoch, and the lower one counts its changes from 1.
 func (f *Files) lacks(zxid int64) bool { return zxid > f.Zxid && uint32(zxid) > 0 }
@@ -169,7 +169,7 @@ func (f *Files) readSnapshot(name string) error {
 	}
 	d := jute.NewDecoder(b)
 	if magic := d.Int(); d.Err() != nil || magic != snapMagic {
-		return errors.New("it is no snapshot")
+		return errors.New("not a snapshot")
 	}
 	d.Int()  // version
 	d.Long() // database
@@ -214,7 +214,7 @@ func (f *Files) readSnapshot(name string) error {
 	}
 	sum := adler32.Checksum(b[:len(b)-d.Len()])
 	if said := d.Long(); d.Err() != nil || said != int64(sum) {
-		return errors.New("its checksum is wrong")
+		return errors.New("checksum mismatch")
 	}
 	return nil
 }
@@ -265,7 +265,7 @@ func (f *Files) readLog(name string) error {
 		if len(bytes.Trim(b, "\x00")) == 0 {
 			return nil // the server died when it had just made the file
 		}
-		return errors.New("it is no transaction log")
+		return errors.New("not a transaction log")
 	}
 	d.Int()  // version
 	d.Long() // database
@@ -278,7 +278,7 @@ func (f *Files) readLog(name string) error {
 	}
 	for i, end := at, len(bytes.TrimRight(b, "\x00")); i < end; i++ { // its size may be what is damaged, so the next may be anywhere
 		if b[i] == entryEnd && entryAt(b, i+1) != nil {
-			return fmt.Errorf("the entry at byte %d is damaged, and others follow: take the files of another server", at)
+			return fmt.Errorf("the entry at byte %d is corrupt and is not the last one: use the files of another server", at)
 		}
 	}
 	return nil

@@ -151,7 +151,7 @@ func TestFiles(t *testing.T) {
 			must(nil, err)
 			b[50] ^= 1
 			must(nil, os.WriteFile(logs[0].name, b, 0o600))
-			if _, err := ReadFiles(dir); err == nil || !strings.Contains(err.Error(), "damaged") {
+			if _, err := ReadFiles(dir); err == nil || !strings.Contains(err.Error(), "corrupt") {
 				t.Errorf("a damaged log is read: %v", err)
 			}
 		})

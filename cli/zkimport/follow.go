@@ -140,7 +140,7 @@ func (im *Import) Settle(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.New("the source goes on changing, so the trees are not equal: stop its clients first")
+	return errors.New("the source is still changing, so the trees are not equal: stop its clients first")
 }
 
 // attend copies what events tell of, until some are missed or it is time to compare all again.

@@ -225,7 +225,7 @@ func (im *Import) prepare(ctx context.Context) error {
 		if code, err := im.write(ctx, jute.OpCreate, &jute.CreateRequest{Path: p, ACL: jute.OpenACL}); err != nil {
 			return err
 		} else if code != jute.OK && code != jute.NodeExists {
-			return fmt.Errorf("the chroot %s cannot be made: %v", p, code)
+			return fmt.Errorf("cannot create the chroot %s: %v", p, code)
 		}
 	}
 	if im.To.Chroot != "" {

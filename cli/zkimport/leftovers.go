@@ -31,20 +31,20 @@ const (
 )
 
 var reasons = map[reason]string{
-	ephemeral:  "ephemeral: they end with the sessions of their clients, which make them again here",
-	zookeepers: "ZooKeeper's own, with its quotas",
-	kafkas:     "Kafka's own, of which the cluster keeps its own: MirrorMaker brings topics with their records, --kafka-settings their settings, quotas, passwords and rights",
-	root:       "the root itself: its data and its access list stay as they are here",
-	onlyHere:   "only at the target: they stay without --delete, or while a client's session has them",
-	unreadable: "the source's access list does not let this client read them: --auth proves more",
-	hidden:     "the source shows their access list without passwords: --auth has to prove who may change it, or a super user",
-	exposed:    "the source hides what their passwords are verified by, and the target would show it to everybody: give the cluster an authorizer, and let a super user log in to import (--command-config)",
-	forbidden:  "an access list at the target forbids it: let a super user import (--auth for the superDigest, or --command-config)",
-	oversized:  "larger than the target takes: 1 MiB with path and access list",
-	occupied:   "a client of the target has an ephemeral node there",
-	twice:      "the source has this name outside of the chroot too, and at the target both are one node (zookeeper.chroots): rename one",
-	uncounted:  "the counter of sequential names could not be raised: let a super user import (--auth for the superDigest, or --command-config)",
-	refused:    "refused by the target, whose log says why: it may be full (zookeeper.max.bytes)",
+	ephemeral:  "ephemeral: clients recreate them in their new sessions",
+	zookeepers: "ZooKeeper's internal znodes, including quotas",
+	kafkas:     "Kafka's own metadata: migrate topics and records with MirrorMaker, and configurations, quotas, credentials and ACLs with --kafka-settings",
+	root:       "the root znode: the target keeps its own data and ACL",
+	onlyHere:   "only at the target: kept without --delete, or while a session owns them",
+	unreadable: "the source's ACL denies read access: supply credentials with --auth",
+	hidden:     "the source masks the digests in their ACL: use --auth with credentials that have ADMIN permission, or those of a super user",
+	exposed:    "they contain password hashes that the source protects and the target would expose: configure an authorizer and import as a super user (--command-config)",
+	forbidden:  "denied by an ACL at the target: import as a super user (--auth for the superDigest, or --command-config)",
+	oversized:  "larger than the target's limit of 1 MiB, including path and ACL",
+	occupied:   "the target has an ephemeral znode at that path",
+	twice:      "the source has the same name outside the chroot, and both map to one znode at the target (zookeeper.chroots): rename one",
+	uncounted:  "the sequence counter could not be raised: import as a super user (--auth for the superDigest, or --command-config)",
+	refused:    "rejected by the target, which may be full (zookeeper.max.bytes): see its log",
 }
 
 // refusal is what a server's refusal of a write means.

@@ -40,7 +40,7 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 			code, err = im.change(ctx, "data", e.path, jute.OpSetData, &jute.SetDataRequest{Path: im.To.at(e.path), Data: n.Data, Version: -1})
 		}
 		if err == nil && code == jute.OK && !sameList(here.ACL, n.ACL) { // last: it may shut us out
-			code, err = im.change(ctx, "access list", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: listOf(n), Version: -1})
+			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: listOf(n), Version: -1})
 		}
 		if err == nil && code == jute.NoNode {
 			continue
@@ -127,8 +127,7 @@ func (im *Import) raise(ctx context.Context, path string, creates, here int32) e
 	return nil
 }
 
-var errLevel = fmt.Errorf("the target cannot take over the counters of sequential nodes, so locks and queues would break: it needs to be barnabas at feature level 2 " +
-	"(`barnabas cluster level` raises it when all nodes have this build)")
+var errLevel = fmt.Errorf("the target cannot import sequence counters, so locks and queues would break: it must be barnabas at feature level 2 or higher (upgrade all nodes, then run `barnabas cluster level`)")
 
 // remove deletes a node at the target with all below it, but for what ends with the session of a client there.
 func (im *Import) remove(ctx context.Context, dir string) error {

@@ -197,8 +197,8 @@ func deeds[T any](v *visit, of func(*T) cell) []column[T] {
 
 func (p *Pages) change(c *change, w http.ResponseWriter, r *http.Request) {
 	if p.readOnly {
-		console.VisitorOf(r).Refused("this console changes nothing (barnabas.console.changes)")
-		p.draw(w, r, http.StatusForbidden, "refused", "This console changes nothing", "Its node's configuration says so: see barnabas.console.changes.")
+		console.VisitorOf(r).Refused("the console is read-only (barnabas.console.changes)")
+		p.draw(w, r, http.StatusForbidden, "refused", "The console is read-only", "Changes are disabled on this node: see barnabas.console.changes.")
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeWait)
@@ -215,7 +215,7 @@ func (p *Pages) change(c *change, w http.ResponseWriter, r *http.Request) {
 // follow goes one step: from nothing to the form, from there to the plan, and from the plan to its end.
 func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
 	if err := v.ParseForm(); err != nil {
-		return nil, &fault{http.StatusBadRequest, "This form cannot be read", err.Error()}
+		return nil, &fault{http.StatusBadRequest, "Invalid form data", err.Error()}
 	}
 	s, step := said(v.Form), v.PostForm.Get("step")
 	inputs, err := c.form(v, s)
@@ -234,7 +234,7 @@ func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
 	}
 	for _, i := range inputs {
 		if i.Value == "" && !i.Optional && (!i.Password || step == "do") {
-			b.Wrong = i.Label + " is missing."
+			b.Wrong = i.Label + " is required."
 			return b, nil
 		}
 	}
@@ -243,7 +243,7 @@ func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
 		err = plan.do()
 		p.note(v, plan, err)
 		if unheard := (*silence)(nil); errors.As(err, &unheard) {
-			return nil, &fault{http.StatusServiceUnavailable, "It is not known whether it was done", "Look before you try again: " + err.Error() + "."}
+			return nil, &fault{http.StatusServiceUnavailable, "The outcome is unknown", "Check whether the change was applied before you retry: " + err.Error() + "."}
 		}
 	} else if err == nil && plan.try != nil {
 		err = plan.try()
@@ -263,10 +263,10 @@ func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
 func (p *Pages) note(v *visit, done *plan, err error) {
 	about := []any{"principal", v.Principal, "address", v.RemoteAddr, "command", done.Command.verb()}
 	if err != nil {
-		p.log.Warn("console: a visitor's change did not end well", append(about, "error", err)...)
+		p.log.Warn("console: change failed", append(about, "error", err)...)
 		return
 	}
-	p.log.Info("console: a visitor changed the cluster", about...)
+	p.log.Info("console: a user changed the cluster", about...)
 }
 
 // word is one that is no name.
@@ -300,7 +300,7 @@ func answered(code int16, why *string) error {
 		return nil
 	}
 	if strings.HasSuffix(err.Message, "_AUTHORIZATION_FAILED") {
-		return &fault{http.StatusForbidden, "You may not do this", "You have not the right to it. The broker's log says which one it is."}
+		return &fault{http.StatusForbidden, "Permission denied", "You are not authorized to do this. The broker's log names the missing permission."}
 	}
 	if why != nil && *why != "" {
 		return errors.New(*why)

@@ -40,21 +40,21 @@ func TestChangesAreShownFirst(t *testing.T) {
 	done := changing(n)
 	send := start(t, n, nil, false)
 	const at = "/change/create-topic"
-	has(t, "the form", send(http.MethodGet, at, "", ""), 200, "See what it will do", "!In a terminal")
-	has(t, "no name", send(http.MethodPost, at, "step=plan&topic=", ""), 200, "Name is missing.")
-	has(t, "no number", send(http.MethodPost, at, "step=plan&topic=orders&partitions=many", ""), 200, "Partitions: &#34;many&#34; is not a number from 1 on.", `value="orders"`)
-	has(t, "the plan", send(http.MethodPost, at, "step=plan&topic=orders&settings=a%3D%27b", ""), 200, "There will be a topic orders with 12 partitions, 3 copies of each.",
-		`<code>barnabas topic create orders --config &#39;a=&#39;\&#39;&#39;b&#39;</code>`, "Create the topic", "!is there")
-	has(t, "back", send(http.MethodPost, at, "step=back&topic=orders", ""), 200, "See what it will do", `value="orders"`)
+	has(t, "the form", send(http.MethodGet, at, "", ""), 200, ">Preview<", "!Command line")
+	has(t, "no name", send(http.MethodPost, at, "step=plan&topic=", ""), 200, "Name is required.")
+	has(t, "no number", send(http.MethodPost, at, "step=plan&topic=orders&partitions=many", ""), 200, "Partitions: &#34;many&#34; is not a positive integer.", `value="orders"`)
+	has(t, "the plan", send(http.MethodPost, at, "step=plan&topic=orders&settings=a%3D%27b", ""), 200, "This creates the topic orders with 12 partitions, replication factor 3.",
+		`<code>barnabas topic create orders --config &#39;a=&#39;\&#39;&#39;b&#39;</code>`, "Create the topic", "!was created")
+	has(t, "back", send(http.MethodPost, at, "step=back&topic=orders", ""), 200, ">Preview<", `value="orders"`)
 	if *done != 0 {
 		t.Errorf("done %d times before it was confirmed", *done)
 	}
-	has(t, "the end", send(http.MethodPost, at, "step=do&topic=orders", ""), 200, "The topic orders is there.", `href="/topics/orders"`)
+	has(t, "the end", send(http.MethodPost, at, "step=do&topic=orders", ""), 200, "The topic orders was created.", `href="/topics/orders"`)
 	if *done != 1 {
 		t.Errorf("done %d times", *done)
 	}
 	n.answer = nil
-	has(t, "nobody answers", send(http.MethodPost, at, "step=do&topic=orders", ""), 503, "It is not known whether it was done")
+	has(t, "nobody answers", send(http.MethodPost, at, "step=do&topic=orders", ""), 503, "The outcome is unknown")
 }
 
 // A console that is read-only changes nothing and offers nothing. One with logins wants to know who changes something, and none changes anything for other sites.
@@ -67,10 +67,10 @@ func TestWhoChangesNothing(t *testing.T) {
 	for _, c := range changes {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			form := map[string]string{http.MethodPost: "step=do&topic=more"}[method]
-			has(t, "read-only: "+c.name, readOnly(method, c.path(), form, ""), 403, "This console changes nothing")
-			has(t, "without a login: "+c.name, logins(method, c.path(), form, ""), 401, "Please log in")
+			has(t, "read-only: "+c.name, readOnly(method, c.path(), form, ""), 403, "The console is read-only")
+			has(t, "without a login: "+c.name, logins(method, c.path(), form, ""), 401, "Authentication required")
 			for _, headers := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Host", "evil.example"}, {"Host", "printer"}, {"X-Forwarded-For", "10.0.0.1"}} {
-				has(t, strings.Join(headers, " ")+": "+c.name, open(method, c.path(), form, "", headers...), 403, "You may not see this")
+				has(t, strings.Join(headers, " ")+": "+c.name, open(method, c.path(), form, "", headers...), 403, "Access denied")
 			}
 		}
 		has(t, "an older browser: "+c.name, open(http.MethodPost, c.path(), "step=do&topic=more", "", "Origin", "https://evil.example"), 403)
@@ -138,5 +138,5 @@ func TestResetIsShownFirst(t *testing.T) {
 		}
 		return whole(req)
 	}
-	has(t, "no answer", plan("2h"), 200, "does not say what it has", "!Will read next")
+	has(t, "no answer", plan("2h"), 200, "cannot get offsets", "!New offset")
 }

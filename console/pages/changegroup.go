@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var resetOffsets = change{name: "reset-offsets", title: "Have a group read from elsewhere", up: toGroup,
+var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", up: toGroup,
 	form: func(v *visit, s said) ([]input, error) {
 		g, err := groupNamed(v, s.get("group"))
 		if err != nil {
@@ -27,8 +27,8 @@ var resetOffsets = change{name: "reset-offsets", title: "Have a group read from 
 			}
 		}
 		return []input{{Name: "group", Label: "Group", Value: g.Name, Given: true}, topic,
-			{Name: "partitions", Label: "Partitions", Value: s.get("partitions"), Optional: true, Help: "Such as 0,3. All when empty."},
-			{Name: "to", Label: "Go on at", Value: s.get("to"), Help: "earliest, latest, an offset, a time like 2026-01-31T12:00:00Z, or 2h for that long ago."},
+			{Name: "partitions", Label: "Partitions", Value: s.get("partitions"), Optional: true, Help: "For example 0,3. Leave empty for all."},
+			{Name: "to", Label: "Reset to", Value: s.get("to"), Help: "earliest, latest, an offset, a time like 2026-01-31T12:00:00Z, or 2h for that long ago."},
 		}, nil
 	},
 	plan: planReset}
@@ -58,7 +58,7 @@ func planReset(v *visit, s said) (*plan, error) {
 		end, ended := ends[tp]
 		at, found := listed[tp]
 		if !known || !ended || !found {
-			return nil, fmt.Errorf("the leader of partition %d does not say what it has: try again when it does", tp.Partition)
+			return nil, fmt.Errorf("cannot get offsets from the leader of partition %d: retry when it is available", tp.Partition)
 		}
 		if at < 0 { // nothing is that new
 			at = end
@@ -76,13 +76,13 @@ func planReset(v *visit, s said) (*plan, error) {
 	if some != "" {
 		where += ":" + some
 	}
-	p := &plan{Does: fmt.Sprintf("The group %s will go on at other records:", group), Details: &list[detail]{Name: "Partitions", Rows: moves, columns: []column[detail]{
+	p := &plan{Does: fmt.Sprintf("The offsets of group %s will be reset:", group), Details: &list[detail]{Name: "Partitions", Rows: moves, columns: []column[detail]{
 		{name: "Partition", says: func(d *detail) cell { return text(d.What) }},
-		{name: "Reads next now", class: "n", says: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
-		{name: "Will read next", class: "n", says: func(d *detail) cell { return text(d.Then) }},
+		{name: "Current offset", class: "n", says: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
+		{name: "New offset", class: "n", says: func(d *detail) cell { return text(d.Then) }},
 	}},
-		Command: command{args: []string{"group", "reset-offsets", group, "--topic", where, "--to", s.get("to")}}, Button: "Move its offsets",
-		Done: fmt.Sprintf("The group %s goes on there.", group), Next: place{"Back to the group", link("groups", group)}}
+		Command: command{args: []string{"group", "reset-offsets", group, "--topic", where, "--to", s.get("to")}}, Button: "Reset offsets",
+		Done: fmt.Sprintf("The offsets of group %s were reset.", group), Next: place{"Back to the group", link("groups", group)}}
 	p.do = func() error {
 		coordinator, _ := v.view.Controller()
 		req := kmsg.NewPtrOffsetCommitRequest()
@@ -116,7 +116,7 @@ func partitionsOf(v *visit, topic, some string) (out []id.TopicPartition, err er
 	for _, word := range strings.Split(some, ",") {
 		n, err := strconv.ParseInt(word, 10, 32)
 		if err != nil {
-			return nil, fmt.Errorf("%q is not a partition: write them like 0,3", word)
+			return nil, fmt.Errorf("%q is not a partition: use a list such as 0,3", word)
 		}
 		if _, ok := v.view.Partition(topic, int32(n)); !ok {
 			return nil, fmt.Errorf("the topic %s has no partition %d", topic, n)

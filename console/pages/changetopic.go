@@ -19,9 +19,9 @@ var createTopic = change{name: "create-topic", title: "Create a topic", up: func
 	form: func(_ *visit, s said) ([]input, error) {
 		return []input{
 			{Name: "topic", Label: "Name", Value: s.get("topic")},
-			{Name: "partitions", Label: "Partitions", Value: s.get("partitions"), Optional: true, Help: "As the brokers have it when empty."},
-			{Name: "copies", Label: "Copies of each", Value: s.get("copies"), Optional: true, Help: "As the brokers have it when empty."},
-			{Name: "settings", Label: "Settings", Value: s.get("settings"), Optional: true, Wide: true, Help: "With spaces between them, such as retention.ms=86400000 min.insync.replicas=2"},
+			{Name: "partitions", Label: "Partitions", Value: s.get("partitions"), Optional: true, Help: "Leave empty for the broker default."},
+			{Name: "copies", Label: "Replication factor", Value: s.get("copies"), Optional: true, Help: "Leave empty for the broker default."},
+			{Name: "settings", Label: "Settings", Value: s.get("settings"), Optional: true, Wide: true, Help: "Separated by spaces, for example retention.ms=86400000 min.insync.replicas=2"},
 		}, nil
 	},
 	plan: planTopic}
@@ -33,7 +33,7 @@ func wholeNumber(text, what string, bits int) (int64, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, bits)
 	if err != nil || n < 1 {
-		return 0, fmt.Errorf("%s: %q is not a number from 1 on", what, text)
+		return 0, fmt.Errorf("%s: %q is not a positive integer", what, text)
 	}
 	return n, nil
 }
@@ -44,7 +44,7 @@ func planTopic(v *visit, s said) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	copies, err := wholeNumber(s.get("copies"), "copies of each", 16)
+	copies, err := wholeNumber(s.get("copies"), "replication factor", 16)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func planTopic(v *visit, s said) (*plan, error) {
 		}
 		t.Configs, args = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value}), append(args, "--config", kv)
 	}
-	p := &plan{Command: command{args: args}, Button: "Create the topic", Done: "The topic " + name + " is there.", Next: place{"Open the topic", link("topics", name)}}
+	p := &plan{Command: command{args: args}, Button: "Create the topic", Done: "The topic " + name + " was created.", Next: place{"Open the topic", link("topics", name)}}
 	return p.tried(func(trial bool) error {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.SetVersion(7)
@@ -77,7 +77,7 @@ func planTopic(v *visit, s said) (*plan, error) {
 			if err := answered(t.ErrorCode, t.ErrorMessage); err != nil {
 				return err
 			}
-			if p.Does = "There will be a topic " + name; t.NumPartitions > 0 { // else the visitor may not know
+			if p.Does = "This creates the topic " + name; t.NumPartitions > 0 { // else the visitor may not know
 				p.Does += " with " + shape(int(t.NumPartitions), int(t.ReplicationFactor))
 			}
 			p.Does += "."
@@ -99,7 +99,7 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		}
 		all, _ := settings(v, t.Name)
 		in := input{Name: "setting", Label: "Setting", Choices: []choice{{"", "Choose one", false}}, Value: s.get("setting")}
-		value := input{Name: "value", Label: "Value", Value: s.get("value"), Optional: true, Wide: true, Help: "The brokers' default when empty."}
+		value := input{Name: "value", Label: "Value", Value: s.get("value"), Optional: true, Wide: true, Help: "Leave empty for the broker default."}
 		for _, one := range all {
 			in.Choices = append(in.Choices, choice{one.Name, one.Name, one.Name == in.Value})
 			if _, said := s["value"]; one.Name == in.Value && !said {
@@ -111,12 +111,12 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 	plan: func(v *visit, s said) (*plan, error) {
 		topic, key, value := s.get("topic"), s.get("setting"), s.get("value")
 		p := &plan{Does: fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value), Command: command{args: []string{"config", "set", "topic", topic, key + "=" + value}},
-			Button: "Change it", Done: fmt.Sprintf("%s of the topic %s is %s.", key, topic, value), Next: place{"Back to the topic", link("topics", topic)}}
+			Button: "Apply", Done: fmt.Sprintf("%s of the topic %s is %s.", key, topic, value), Next: place{"Back to the topic", link("topics", topic)}}
 		set := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: &value}
 		if value == "" {
 			set.Op, set.Value = kmsg.IncrementalAlterConfigOpDelete, nil
 			p.Command.args = []string{"config", "unset", "topic", topic, key}
-			p.Does, p.Done = fmt.Sprintf("%s of the topic %s will be as the brokers have it.", key, topic), fmt.Sprintf("%s of the topic %s is as the brokers have it.", key, topic)
+			p.Does, p.Done = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic), fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
 		}
 		r := kmsg.NewIncrementalAlterConfigsRequestResource()
 		r.ResourceType, r.ResourceName, r.Configs = kmsg.ConfigResourceTypeTopic, topic, append(r.Configs, set)
@@ -141,8 +141,8 @@ var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTo
 	},
 	plan: func(v *visit, s said) (*plan, error) {
 		name := s.get("topic")
-		p := &plan{Does: fmt.Sprintf("The topic %s will be gone for good, with %s and the offsets of all groups in it.", name, recordsIn(v, name)), Destroys: true,
-			Command: command{args: []string{"topic", "delete", name}}, Button: "Delete the topic " + name, Done: "The topic " + name + " is gone.", Next: place{"To the topics", link("topics")}}
+		p := &plan{Does: fmt.Sprintf("The topic %s will be permanently deleted, with %s and all its committed offsets.", name, recordsIn(v, name)), Destroys: true,
+			Command: command{args: []string{"topic", "delete", name}}, Button: "Delete the topic " + name, Done: "The topic " + name + " was deleted.", Next: place{"Back to topics", link("topics")}}
 		p.do = func() error {
 			req, t := kmsg.NewPtrDeleteTopicsRequest(), kmsg.NewDeleteTopicsRequestTopic()
 			req.SetVersion(6)
@@ -181,14 +181,14 @@ func recordsIn(v *visit, topic string) string {
 	return all.write(tell.Thousands(all.sum)) + " records"
 }
 
-var writeRecord = change{name: "write-record", title: "Write a record", up: toTopic,
+var writeRecord = change{name: "write-record", title: "Produce a record", up: toTopic,
 	form: func(v *visit, s said) ([]input, error) {
 		_, err := topicNamed(v, s.get("topic"))
 		return []input{
 			topicInput(s),
-			{Name: "key", Label: "Key", Value: s.get("key"), Optional: true, Exact: true, Help: "None when empty."},
+			{Name: "key", Label: "Key", Value: s.get("key"), Optional: true, Exact: true, Help: "Leave empty for a null key."},
 			{Name: "value", Label: "Value", Value: s.get("value"), Wide: true, Exact: true},
-			{Name: "partition", Label: "Partition", Value: s.get("partition"), Optional: true, Help: "That of its key when empty; without a key the first one."},
+			{Name: "partition", Label: "Partition", Value: s.get("partition"), Optional: true, Help: "Leave empty to partition by key. Records without a key go to partition 0."},
 		}, err
 	},
 	plan: planRecord}
@@ -200,7 +200,7 @@ func planRecord(v *visit, s said) (*plan, error) {
 	}
 	key, value := s.get("key"), s.get("value")
 	if strings.ContainsAny(key, "\t\n") || strings.Contains(value, "\n") {
-		return nil, errors.New("a record that is written here has one line, and no tab in its key")
+		return nil, errors.New("the record must be a single line, and its key must not contain a tab")
 	}
 	to, leader, err := partitionFor(v, t, key, s.get("partition"))
 	if err != nil {
@@ -212,7 +212,7 @@ func planRecord(v *visit, s said) (*plan, error) {
 		r.Key = []byte(key)
 		c.before, c.args = `printf '%s\t%s\n' `+quoted(key)+" "+quoted(value)+" | ", append(c.args, "--key", "split")
 	}
-	p := &plan{Does: fmt.Sprintf("The record will be in partition %d of %s.", to, t.Name), Command: c, Button: "Write it", Next: place{"Read the records", link("topics", t.Name, "records")}}
+	p := &plan{Does: fmt.Sprintf("The record will be written to partition %d of %s.", to, t.Name), Command: c, Button: "Produce", Next: place{"Browse records", link("topics", t.Name, "records")}}
 	p.do = func() error {
 		batch, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{r})
 		if err != nil {
@@ -249,7 +249,7 @@ func partitionFor(v *visit, t *state.Topic, key, asked string) (n int32, leader 
 			return 0, 0, err
 		}
 		if len(of) > 1 {
-			return 0, 0, errors.New("a record is in one partition")
+			return 0, 0, errors.New("specify a single partition")
 		}
 		n = of[0].Partition
 	}

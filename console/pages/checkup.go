@@ -68,19 +68,19 @@ func (a *advice) brokers(reports []Report) {
 		where := fmt.Sprintf("Broker %d", r.Broker)
 		for _, d := range r.Disks {
 			if d.Total > 0 && d.Free > 0 && d.Free < d.Total/10 {
-				a.say(care, where, "%s has room for %s more, of %s. Keep fewer records (retention.bytes, retention.ms), or add a disk.", d.Dir, inBytes(d.Free), inBytes(d.Total))
+				a.say(care, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.", d.Dir, inBytes(d.Free), inBytes(d.Total))
 			}
 		}
 		if r.Clock > 0 {
 			said := time.UnixMilli(r.Clock)
 			if ahead := said.Sub(a.ended); ahead > clockMayDiffer {
-				a.say(care, where, "Its clock is %s ahead of that of broker %d. Have both follow a time server: records get their times from it.", ahead.Round(time.Second), a.self)
+				a.say(care, where, "Its clock is %s ahead of that of broker %d. Synchronize both with NTP: record timestamps depend on it.", ahead.Round(time.Second), a.self)
 			} else if behind := a.begun.Sub(said); behind > clockMayDiffer {
-				a.say(care, where, "Its clock is %s behind that of broker %d. Have both follow a time server: records get their times from it.", behind.Round(time.Second), a.self)
+				a.say(care, where, "Its clock is %s behind that of broker %d. Synchronize both with NTP: record timestamps depend on it.", behind.Round(time.Second), a.self)
 			}
 		}
 		if r.Files > 0 && r.Files < enoughFiles {
-			a.say(care, where, "It may have %s files open, and each connection takes one. Raise the limit (ulimit -n, or LimitNOFILE= of its unit).", number(r.Files))
+			a.say(care, where, "The open file limit is %s, and each connection uses one file descriptor. Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", number(r.Files))
 		}
 		a.room(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), "max.metadata.bytes", r.MaxMetadata)
 		a.room(where, "Znodes", a.view.ZnodeBytes(), "zookeeper.max.bytes", r.MaxZnodes)
@@ -90,7 +90,7 @@ func (a *advice) brokers(reports []Report) {
 // room tells of a limit that is nearly reached.
 func (a *advice) room(where, what string, taken int, setting string, most int) {
 	if most > 0 && taken > most/10*9 {
-		a.say(care, where, "%s take %s, and it refuses new ones beyond %s. Delete some, or raise %s.", what, inBytes(int64(taken)), inBytes(int64(most)), setting)
+		a.say(care, where, "%s use %s; new ones are rejected above %s. Delete some, or raise %s.", what, inBytes(int64(taken)), inBytes(int64(most)), setting)
 	}
 }
 
@@ -109,10 +109,10 @@ func (a *advice) versions() {
 			each = append(each, fmt.Sprintf("%s on %s", build, strings.Join(of, ", ")))
 		}
 		slices.Sort(each)
-		a.say(care, "Versions", "Brokers run different builds: %s. Upgrade the others too.", strings.Join(each, "; "))
+		a.say(care, "Versions", "Brokers run different versions: %s. Complete the upgrade.", strings.Join(each, "; "))
 	}
 	if level > a.view.Level() {
-		a.say(note, "Versions", "All brokers know feature level %d, and the cluster is at %d. `barnabas cluster level` unlocks what is new. After that there is no way back to an older build.", level, a.view.Level())
+		a.say(note, "Versions", "All brokers support feature level %d, and the cluster is at %d. Run `barnabas cluster level` to enable the new features. This rules out a rollback.", level, a.view.Level())
 	}
 }
 
@@ -142,10 +142,10 @@ func (a *advice) topics() {
 		return true
 	})
 	if len(single) > 0 {
-		a.say(care, "Topics", "%s with a single replica, whose records are lost with its disk: %s. kafka-reassign-partitions.sh makes more replicas.", tell.Count(len(single), "topic"), some(single))
+		a.say(care, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with kafka-reassign-partitions.sh.", tell.Count(len(single), "topic"), some(single))
 	}
 	if len(strict) > 0 {
-		a.say(care, "Topics", "%s that nobody can write while one broker restarts, since min.insync.replicas asks for all replicas: %s. Set it below their number.",
+		a.say(care, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas.",
 			tell.Count(len(strict), "topic"), some(strict))
 	}
 }
@@ -164,7 +164,7 @@ func (a *advice) clients(all []Client) {
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		a.say(note, "Clients", "%s that Apache Kafka 4 would not serve: %s. The console's page Clients says why.", tell.Count(len(names), "client"), some(names))
+		a.say(note, "Clients", "%s that Apache Kafka 4 does not support: %s. See the Clients page of the console.", tell.Count(len(names), "client"), some(names))
 	}
 }
 

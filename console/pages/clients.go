@@ -52,18 +52,18 @@ func showClients(v *visit) (string, any, error) {
 	for _, r := range rows {
 		old += r.age()
 	}
-	b := &clientsBody{Mood: good, Verdict: "Nobody needs the old protocols", Silent: silent}
+	b := &clientsBody{Mood: good, Verdict: "No client needs legacy protocols", Silent: silent}
 	if len(silent) > 0 {
-		b.Mood, b.Verdict = care, "Nobody is known to need the old protocols"
+		b.Mood, b.Verdict = care, "No known client needs legacy protocols"
 	}
 	if old > 0 {
-		b.Mood, b.Verdict = care, fmt.Sprintf("%s of %s old protocols", number(old), tell.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
+		b.Mood, b.Verdict = care, fmt.Sprintf("%s of %s legacy protocols", number(old), tell.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
 	}
 	b.Clients = newList(v, "", "Clients", rows, func(g *Guest) string { return fmt.Sprint(g.ID, " ", g.Host, " ", g.Library, " ", g.Old) }, []column[Guest]{
-		{name: "Client", says: func(g *Guest) cell { return textOr(g.ID, "no name") }},
+		{name: "Client", says: func(g *Guest) cell { return textOr(g.ID, "no client ID") }},
 		{name: "Address", says: func(g *Guest) cell { return text(g.Host) }},
-		{name: "Library", class: "wide", says: func(g *Guest) cell { return textOr(g.Library, "it does not say") }},
-		{name: "Needs of the old protocols", help: "With the oldest version of each request", says: (*Guest).needs, sort: "old", by: (*Guest).age},
+		{name: "Library", class: "wide", says: func(g *Guest) cell { return textOr(g.Library, "not reported") }},
+		{name: "Legacy protocols used", help: "Shows the oldest version used of each request", says: (*Guest).needs, sort: "old", by: (*Guest).age},
 		{name: "Last seen", class: "n", sort: "seen", by: func(g *Guest) int64 { return g.Seen }, says: func(g *Guest) cell {
 			if g.Seen >= now {
 				return text("now")

@@ -28,7 +28,7 @@ const (
 // States of brokers that say nothing themselves.
 const (
 	stopped = "Stopped"
-	silent  = "Does not answer"
+	silent  = "Unreachable"
 )
 
 // clusterBody is what the page of the cluster shows.
@@ -77,11 +77,11 @@ func showCluster(v *visit) (string, any, error) {
 	b.Brokers = newList(v, "", "Brokers", b.brokers, func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) }, []column[brokerRow]{
 		{name: "Broker", says: (*brokerRow).who},
 		{name: "State", says: func(r *brokerRow) cell { return inState(r.Mood, r.State).and(r.role()) }},
-		{name: "Leads", help: "Partitions that clients write to and read from here", class: "n", says: func(r *brokerRow) cell { return text(number(r.Leads)) }},
-		{name: "In sync", help: "Partitions of which it has every record", class: "n wide", says: func(r *brokerRow) cell { return text(number(r.InSync)) }},
-		{name: "Written", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Written) }},
-		{name: "Read", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Read) }},
-		{name: "Stored", class: "n", says: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
+		{name: "Leaders", help: "Partitions that this broker leads", class: "n", says: func(r *brokerRow) cell { return text(number(r.Leads)) }},
+		{name: "In sync", help: "In-sync replicas on this broker", class: "n wide", says: func(r *brokerRow) cell { return text(number(r.InSync)) }},
+		{name: "Bytes in", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Written) }},
+		{name: "Bytes out", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Read) }},
+		{name: "Size", class: "n", says: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
 		{name: "Free", class: "n wide", says: func(r *brokerRow) cell { return bytesOr(r.Free, "–") }},
 		{name: "Version", class: "wide", says: func(r *brokerRow) cell { return cell{}.and(r.Build) }},
 	})
@@ -111,7 +111,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// The others do not answer it, and its metadata is old: what it finds wrong with them is not so.
 		b.removed, b.Troubles = true, []trouble{{bad, "This node", "membership: " + reports[i].Removed + "."}}
-		b.Mood, b.Verdict = bad, "This node is no member of the cluster any more"
+		b.Mood, b.Verdict = bad, "This node is no longer a member of the cluster"
 	}
 	b.Size = len(b.brokers)
 	return b, reports, nil
@@ -167,11 +167,11 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.
 		case row.Liveness != state.Live || i < 0 || reports[i].Silent:
 			r.Mood, r.State = bad, silent
 		case !reports[i].Serves:
-			r.Mood, r.State = bad, "Does not serve"
+			r.Mood, r.State = bad, "Not ready"
 		case len(reports[i].Reasons) > 0:
-			r.Mood, r.State = care, "Serves, but look"
+			r.Mood, r.State = care, "Degraded"
 		default:
-			r.Mood, r.State = good, "Serves"
+			r.Mood, r.State = good, "Healthy"
 		}
 		if i >= 0 {
 			r.measure(&reports[i])
@@ -201,7 +201,7 @@ func (r *brokerRow) role() string {
 	case r.Controller:
 		return "controller"
 	case r.Votes:
-		return "votes"
+		return "voter"
 	}
 	return ""
 }
@@ -223,28 +223,28 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		q := tell.QuorumOf(quorum)
 		b.Quorum = q.String()
 		if q.MayFail < 0 {
-			say(bad, "Metadata", "%s. Nothing can be changed until then: no topic, no group, no leader.", b.Quorum)
+			say(bad, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored.", b.Quorum)
 		} else if q.MayFail == 0 && q.Voters > 1 {
 			say(care, "Metadata", "%s.", b.Quorum)
 		}
 	}
 	if n := len(offline); n > 0 {
-		say(bad, "Partitions", "%s without a leader, which nobody can read or write until a broker that has all of their records is back: %s. "+
-			"If its disk is lost for good, kafka-leader-election.sh --election-type unclean goes on with the records that are left.", tell.Count(n, "partition"), some(offline))
+		say(bad, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. "+
+			"If that replica is permanently lost, kafka-leader-election.sh --election-type unclean resumes with the remaining records.", tell.Count(n, "partition"), some(offline))
 	}
 	if n := len(b.tooFew); n > 0 {
-		say(bad, "Partitions", "%s with fewer replicas in sync than min.insync.replicas, which producers with acks=all cannot write: %s. Start the brokers that are away, or give them successors.",
+		say(bad, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. Start or replace the offline brokers.",
 			tell.Count(n, "partition"), some(b.tooFew))
 	}
 	if n := b.Partitions.UnderReplicated - len(b.tooFew); n > 0 {
-		say(care, "Partitions", "%s without all copies. Clients are served. Copies catch up by themselves when their brokers are back.", tell.Count(n, "partition"))
+		say(care, "Partitions", "%s under-replicated but available. Replicas catch up automatically when their brokers return.", tell.Count(n, "partition"))
 	}
 	for _, r := range b.brokers {
 		switch r.State {
 		case stopped:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "It was stopped, and is expected back.")
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered.")
 		case silent:
-			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "It does not answer. Is its process running, and can the others reach it?")
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker does not respond. Check its process, its disks and the network between the nodes.")
 		}
 	}
 	for _, r := range reports {
@@ -263,10 +263,10 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 	slices.SortStableFunc(b.Troubles, func(x, y trouble) int { return cmp.Compare(x.Mood, y.Mood) }) // bad before care
 	switch n := len(b.Troubles); {
 	case n == 0:
-		b.Mood, b.Verdict = good, "All is well"
+		b.Mood, b.Verdict = good, "The cluster is healthy"
 	case n == 1:
-		b.Mood, b.Verdict = b.Troubles[0].Mood, "One thing needs attention"
+		b.Mood, b.Verdict = b.Troubles[0].Mood, "1 problem needs attention"
 	default:
-		b.Mood, b.Verdict = b.Troubles[0].Mood, fmt.Sprintf("%d things need attention", n)
+		b.Mood, b.Verdict = b.Troubles[0].Mood, fmt.Sprintf("%d problems need attention", n)
 	}
 }

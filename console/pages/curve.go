@@ -33,13 +33,13 @@ type figure struct {
 // throughput is what clients wrote and read on all nodes.
 func throughput(of [][]Sample) []figure {
 	return []figure{
-		{"Written by clients", "/s", sum(of, func(s Sample) int64 { return s.Written })},
-		{"Read by clients", "/s", sum(of, func(s Sample) int64 { return s.Read })},
+		{"Produce throughput", "/s", sum(of, func(s Sample) int64 { return s.Written })},
+		{"Consume throughput", "/s", sum(of, func(s Sample) int64 { return s.Read })},
 	}
 }
 
 func storage(of [][]Sample) figure {
-	return figure{"Stored, with all copies", "", sum(of, func(s Sample) int64 { return s.Stored })}
+	return figure{"Size of all replicas", "", sum(of, func(s Sample) int64 { return s.Stored })}
 }
 
 // sum draws the sum over all nodes. A node's sample stands until its next one, or for a missed one at most.

@@ -107,7 +107,7 @@ func (d *downloaders) enter(host string) error {
 		}
 	}
 	if len(d.hosts) == mostExports || own == mostExports/2 {
-		return fmt.Errorf("this node sends %d downloads already, %d of them to your address: wait for one to end, or ask another node", len(d.hosts), own)
+		return fmt.Errorf("too many downloads in progress (%d on this node, %d to your address): wait for one to finish, or use another node", len(d.hosts), own)
 	}
 	d.hosts = append(d.hosts, host)
 	return nil
@@ -130,7 +130,7 @@ func (p *Pages) sendExport(w http.ResponseWriter, r *http.Request, e *export) {
 			at, err = e.step(p.visit(ctx, r), w, tp, at)
 			cancel()
 			if err != nil {
-				p.log.Info("console: a download of records was broken off", "topic", tp.Topic, "partition", tp.Partition, "error", err)
+				p.log.Info("console: record download aborted", "topic", tp.Topic, "partition", tp.Partition, "error", err)
 				panic(http.ErrAbortHandler)
 			}
 		}
@@ -148,7 +148,7 @@ func (e *export) step(v *visit, w io.Writer, tp id.TopicPartition, at id.Offset)
 		return false // none is kept
 	})
 	if err == nil && next[tp] <= at {
-		err = fmt.Errorf("no leader gives offset %d", at)
+		err = fmt.Errorf("cannot fetch offset %d from the leader", at)
 	}
 	return next[tp], errors.Join(err, lines.Flush())
 }

@@ -92,7 +92,7 @@ func groupNamed(v *visit, name string) (*state.Group, error) {
 	}
 	g, ok := v.view.Group(name)
 	if !ok {
-		return nil, &fault{http.StatusNotFound, "There is no group " + name, "It may have been deleted, or its last offset has expired."}
+		return nil, &fault{http.StatusNotFound, "Unknown group " + name, "It may have been deleted, or its last offset has expired."}
 	}
 	return g, nil
 }
@@ -119,8 +119,8 @@ func showGroup(v *visit) (string, any, error) {
 	}, []column[memberRow]{
 		{name: "Client", says: (*memberRow).who},
 		{name: "Address", says: func(m *memberRow) cell { return text(m.Host) }},
-		{name: "Library", class: "wide", says: func(m *memberRow) cell { return textOr(m.Library, "it does not say") }},
-		{name: "Kind", class: "wide", says: func(m *memberRow) cell { return text(m.Kind) }},
+		{name: "Library", class: "wide", says: func(m *memberRow) cell { return textOr(m.Library, "not reported") }},
+		{name: "Type", class: "wide", says: func(m *memberRow) cell { return text(m.Kind) }},
 		{name: "Partitions", says: (*memberRow).reads},
 	})
 	all := positions(v, name, endsFor(v, name))
@@ -140,10 +140,10 @@ func showGroup(v *visit) (string, any, error) {
 		{name: "Partition", says: func(p *position) cell {
 			return cell{{Text: p.Topic}, {Text: fmt.Sprint(p.Partition), Small: true, Class: "beside"}}
 		}},
-		{name: "Reads next", class: "n", says: func(p *position) cell { return text(number(p.At)) }},
-		{name: "End", class: "n wide", says: func(p *position) cell { return numberOr(p.End, "not known") }},
-		{name: "Lag", class: "n", says: func(p *position) cell { return numberOr(p.Lag(), "not known") }, sort: "lag", by: (*position).Lag},
-		{name: "Read by", class: "wide", says: func(p *position) cell { return text(p.Reader) }},
+		{name: "Committed offset", class: "n", says: func(p *position) cell { return text(number(p.At)) }},
+		{name: "End offset", class: "n wide", says: func(p *position) cell { return numberOr(p.End, "unknown") }},
+		{name: "Lag", class: "n", says: func(p *position) cell { return numberOr(p.Lag(), "unknown") }, sort: "lag", by: (*position).Lag},
+		{name: "Consumer", class: "wide", says: func(p *position) cell { return text(p.Reader) }},
 	})
 	return name, b, nil
 }
@@ -159,7 +159,7 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 		return err
 	}
 	if len(resp.Groups) != 1 {
-		return fmt.Errorf("the coordinator says nothing of group %s", g.Name)
+		return fmt.Errorf("the coordinator returned no description of group %s", g.Name)
 	}
 	got := &resp.Groups[0]
 	if err := refusal(got.ErrorCode); err != nil {

@@ -62,7 +62,7 @@ func showGroups(v *visit) (string, any, error) {
 	l := newList(v, "", "Groups", rows, func(r *groupRow) string { return r.Name + " " + r.Kind + " " + r.State }, []column[groupRow]{
 		{name: "Group", says: func(r *groupRow) cell { return linked(r.Name, link("groups", r.Name)) }},
 		{name: "State", says: func(r *groupRow) cell { return inState(r.Mood, r.State) }},
-		{name: "Kind", help: "By which protocol its members take part", class: "wide", says: func(r *groupRow) cell { return text(r.Kind) }},
+		{name: "Type", help: "Group protocol used by the members", class: "wide", says: func(r *groupRow) cell { return text(r.Kind) }},
 		{name: "Members", class: "n", says: func(r *groupRow) cell { return text(number(r.Members)) }, sort: "members", by: func(r *groupRow) int64 { return int64(r.Members) }},
 		{name: "Lag", class: "n", says: func(r *groupRow) cell { return text(r.Lag.Number()) }, sort: "lag", by: func(r *groupRow) int64 { return r.Lag.sum }},
 		{name: "Last rebalance", class: "wide", says: (*groupRow).rebalance, sort: "rebalance", by: func(r *groupRow) int64 { return r.rebalancedAt }},
@@ -108,7 +108,7 @@ func groupState(word string) (mood, text string) {
 	case "Empty", "Dead":
 		return "", word
 	case "":
-		return care, "Not known"
+		return care, "Unknown"
 	}
 	return care, "Rebalancing"
 }

@@ -28,15 +28,15 @@ func committed(group, topic string, offset int64) *pb.Command {
 func TestGroupsWithoutACoordinator(t *testing.T) {
 	n := newNode(t, topic("t", 1), committed("team/readers", "t", 5), committed("writers", "t", 7))
 	open := serve(t, n, nil)
-	has(t, "groups", open("/groups", ""), 200, `href="/groups/team%2Freaders">team/readers</a>`, "writers", "Not known", "offsets only")
+	has(t, "groups", open("/groups", ""), 200, `href="/groups/team%2Freaders">team/readers</a>`, "writers", "Unknown", "offsets only")
 	has(t, "filtered", open("/groups?q=write", ""), 200, "writers", "!readers</a>")
-	has(t, "a group", open("/groups/team%2Freaders", ""), 503, "This cannot be shown now", "nobody answers")
-	has(t, "no group", open("/groups/others", ""), 404, "There is no group others")
+	has(t, "a group", open("/groups/team%2Freaders", ""), 503, "Temporarily unavailable", "nobody answers")
+	has(t, "no group", open("/groups/others", ""), 404, "Unknown group others")
 	has(t, "no groups", serve(t, newNode(t), nil)("/groups", ""), 200, "There are no groups yet")
 
 	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
 	has(t, "without a right", closed("/groups", "alice"), 200, "!writers", "There are no groups yet")
-	has(t, "a group without the right to it", closed("/groups/writers", "alice"), 403, "has not the right Describe on Group writers")
+	has(t, "a group without the right to it", closed("/groups/writers", "alice"), 403, "lacks the permission Describe on Group writers")
 }
 
 // tells has the node answer that each partition ends at 10 and takes 1000 bytes, and returns of how many partitions it was asked the ends.
@@ -81,7 +81,7 @@ func TestSumsWithoutABroker(t *testing.T) {
 	for _, c := range []struct {
 		silent      []id.BrokerID
 		lag, stored string
-	}{{nil, "13", "2.0 KB"}, {[]id.BrokerID{2}, "at least 7", "at least 1.0 KB"}, {[]id.BrokerID{1, 2}, "not known", "not known"}} {
+	}{{nil, "13", "2.0 KB"}, {[]id.BrokerID{2}, "at least 7", "at least 1.0 KB"}, {[]id.BrokerID{1, 2}, "unknown", "unknown"}} {
 		n.silent = c.silent
 		has(t, fmt.Sprint("groups without ", c.silent), open("/groups", ""), 200, `<td class="n">`+c.lag+"</td>")
 		has(t, fmt.Sprint("topics without ", c.silent), open("/topics?q=both", ""), 200, `<td class="n">`+c.stored+"</td>")
@@ -154,8 +154,8 @@ func TestGroupsHideTopics(t *testing.T) {
 		Authorizer: authorizer.New(acl.Policy{Open: true}, slog.New(slog.DiscardHandler))})
 	has(t, "bob", show("/groups/g", "bob"), 200, "reader", "open", "secret")
 	has(t, "alice", show("/groups/g", "alice"), 200, "reader", "open", "!secret")
-	has(t, "the lag for bob", show("/groups/h", "bob"), 200, "at most 42<")
-	has(t, "the lag for alice", show("/groups/h", "alice"), 200, "!at most")
+	has(t, "the lag for bob", show("/groups/h", "bob"), 200, "peak 42<")
+	has(t, "the lag for alice", show("/groups/h", "alice"), 200, "!peak")
 }
 
 func TestSentence(t *testing.T) {

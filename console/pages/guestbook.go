@@ -50,7 +50,7 @@ func OpenGuestBook(fs vfs.FS, file string, c clock.Clock, log *slog.Logger) *Gue
 		err = json.Unmarshal(text, &all)
 	}
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
-		log.Warn("console: the clients of earlier runs are forgotten", "file", file, "error", err)
+		log.Warn("console: failed to load the client history", "file", file, "error", err)
 	}
 	for _, g := range all {
 		b.seen[g.Client] = g.Seen
@@ -140,6 +140,6 @@ func (b *GuestBook) save() {
 		err = vfs.WriteFileAtomic(b.fs, b.file, text)
 	}
 	if err != nil {
-		b.log.Warn("console: the newest clients will be forgotten at a restart", "file", b.file, "error", err)
+		b.log.Warn("console: failed to save the client history", "file", b.file, "error", err)
 	}
 }

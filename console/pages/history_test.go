@@ -35,5 +35,5 @@ func TestHistoryIsBounded(t *testing.T) {
 func TestCurvesOfATopic(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	n.history.add(1, readings{map[Subject]Reading{{Topic: "t"}: {Written: 20_000, Stored: 5e6}, {Topic: "other"}: {Written: 1e9}}, sampleEvery})
-	has(t, "its own", serve(t, n, nil)("/topics/t", ""), 200, "at most 2.0 KB/s", "at most 5.0 MB")
+	has(t, "its own", serve(t, n, nil)("/topics/t", ""), 200, "peak 2.0 KB/s", "peak 5.0 MB")
 }

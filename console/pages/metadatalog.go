@@ -24,18 +24,18 @@ func listLog(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) *list[logMe
 	}
 	var rows []logMember
 	for i, m := range members {
-		r := logMember{m.ReplicaID, "Follows without a vote", m.LogEndOffset, newest - m.LogEndOffset}
+		r := logMember{m.ReplicaID, "Observer", m.LogEndOffset, newest - m.LogEndOffset}
 		switch {
 		case !tell.Answers(&m):
 			r.role, r.behind = silent, -1
 		case m.ReplicaID == q.LeaderID && q.LeaderID >= 0:
-			r.role = "Leads, in term " + number(q.LeaderEpoch)
+			r.role = "Leader, term " + number(q.LeaderEpoch)
 		case i < len(q.CurrentVoters):
-			r.role = "Votes"
+			r.role = "Voter"
 		}
 		rows = append(rows, r)
 	}
-	return newList(v, "log-", "Copies of the metadata log", rows, func(r *logMember) string { return fmt.Sprint(r.broker, " ", r.role) }, []column[logMember]{
+	return newList(v, "log-", "Metadata log replicas", rows, func(r *logMember) string { return fmt.Sprint(r.broker, " ", r.role) }, []column[logMember]{
 		{name: "Broker", says: func(r *logMember) cell {
 			if r.broker < 0 {
 				return textOr("", "none")
@@ -48,7 +48,7 @@ func listLog(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) *list[logMe
 			}
 			return inState(good, r.role)
 		}},
-		{name: "At entry", help: "The last one that it has applied", class: "n", says: func(r *logMember) cell { return numberOr(r.entry, "–") }},
-		{name: "Behind", help: "Entries that another node has applied, and this one not yet", class: "n", says: func(r *logMember) cell { return numberOr(r.behind, "–") }},
+		{name: "Applied index", help: "Last log entry applied by this node", class: "n", says: func(r *logMember) cell { return numberOr(r.entry, "–") }},
+		{name: "Lag", help: "Entries behind the most advanced node", class: "n", says: func(r *logMember) cell { return numberOr(r.behind, "–") }},
 	})
 }

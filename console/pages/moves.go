@@ -27,11 +27,11 @@ func listMoves(v *visit) *list[move] {
 		return true
 	})
 	sizes := map[replica]int64{} // of the rows that are shown
-	l := newList(v, "move-", "Partitions that move", all, (*move).name, []column[move]{
+	l := newList(v, "move-", "Reassignments in progress", all, (*move).name, []column[move]{
 		{name: "Partition", says: func(m *move) cell { return linked(m.name(), link("topics", m.Topic)) }},
-		{name: "Leaves", says: func(m *move) cell { return brokersCell(m.row.Removing) }},
-		{name: "Comes to", says: func(m *move) cell { return brokersCell(m.row.Arriving()) }},
-		{name: "Copied", help: "To the new broker that has the least", class: "n", says: func(m *move) cell { return m.copied(sizes) }},
+		{name: "Removing", says: func(m *move) cell { return brokersCell(m.row.Removing) }},
+		{name: "Adding", says: func(m *move) cell { return brokersCell(m.row.Arriving()) }},
+		{name: "Copied", help: "Progress of the slowest new replica", class: "n", says: func(m *move) cell { return m.copied(sizes) }},
 	})
 	var topics []string
 	for _, m := range l.Rows {
@@ -48,13 +48,13 @@ func (m *move) name() string { return fmt.Sprint(m.Topic, "-", m.Partition) }
 func (m *move) copied(sizes map[replica]int64) cell {
 	whole, known := sizes[replica{m.TopicPartition, m.row.Leader}]
 	if !known {
-		return textOr("", "not known")
+		return textOr("", "unknown")
 	}
 	least := whole
 	for _, b := range m.row.Arriving() {
 		size, known := sizes[replica{m.TopicPartition, b}]
 		if !known {
-			return inState(care, fmt.Sprint("Waits for broker ", b))
+			return inState(care, fmt.Sprint("Waiting for broker ", b))
 		}
 		least = min(least, size)
 	}

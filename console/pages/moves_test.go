@@ -10,7 +10,7 @@ import (
 func TestAMoveIsAsFarAsItsSlowestCopy(t *testing.T) {
 	m := move{row: &state.Partition{Leader: 1, Replicas: []id.BrokerID{2, 3, 1}, Adding: []id.BrokerID{2, 3}, Removing: []id.BrokerID{1}}}
 	sizes := map[replica]int64{}
-	for i, want := range []string{"not known", "Waits for broker 2", "Waits for broker 3", "20 B"} {
+	for i, want := range []string{"unknown", "Waiting for broker 2", "Waiting for broker 3", "20 B"} {
 		if got := m.copied(sizes); got[0].Text != want {
 			t.Errorf("%v: %v, want %s", sizes, got, want)
 		}

@@ -91,7 +91,7 @@ var all = []page{clusterPage, groupsPage, groupPage, topicsPage, topicPage, reco
 // entry is one of the navigation.
 type entry struct{ Path, Title string }
 
-var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "Rights"}, {"/quotas", "Quotas"},
+var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
 	{"/zookeeper", "ZooKeeper"}}
 
 //go:embed *.html assets
@@ -167,7 +167,7 @@ func (p places) enter(ctx context.Context) (leave func(), err error) {
 	case p <- struct{}{}:
 		return func() { <-p }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("others look at long lists or at records, and your turn has not come: try again in a moment (%w)", context.Cause(ctx))
+		return nil, fmt.Errorf("the console is busy with other large requests: try again in a moment (%w)", context.Cause(ctx))
 	}
 }
 
@@ -243,7 +243,7 @@ func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
 
 // explain says why there is no such page now.
 func (p *Pages) explain(w http.ResponseWriter, r *http.Request, err error) {
-	f := &fault{code: http.StatusServiceUnavailable, title: "This cannot be shown now", text: err.Error()}
+	f := &fault{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: err.Error()}
 	errors.As(err, &f)
 	p.draw(w, r, f.code, "refused", f.title, f.text)
 }
@@ -270,7 +270,7 @@ type silence struct {
 	why error
 }
 
-func (s *silence) Error() string { return fmt.Sprintf("broker %d does not say: %v", s.of, s.why) }
+func (s *silence) Error() string { return fmt.Sprintf("request to broker %d failed: %v", s.of, s.why) }
 
 // since says how long ago something was, by the wall clock.
 func (v *visit) since(ms int64) string { return took(max(v.now.Sub(time.UnixMilli(ms)), 0)) }
@@ -281,7 +281,7 @@ func refusal(code int16) error {
 	case nil:
 		return nil
 	case kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed:
-		return &fault{http.StatusForbidden, "You may not see this", "You have not the right to it."}
+		return &fault{http.StatusForbidden, "Access denied", "You are not authorized to view this page."}
 	default:
 		return err
 	}
@@ -297,16 +297,16 @@ func (f *fault) Error() string { return f.text }
 
 // forbidden tells the visitor and the log which right is missing.
 func forbidden(v *visit, need acl.Need) error {
-	why := v.Principal + " has not the right " + need.String()
+	why := v.Principal + " lacks the permission " + need.String()
 	v.Refused(why)
-	return &fault{http.StatusForbidden, "You may not see this", why + "."}
+	return &fault{http.StatusForbidden, "Access denied", why + "."}
 }
 
 // Refuse implements console.Pages.
 func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why string) {
-	title := "You may not see this"
+	title := "Access denied"
 	if code == http.StatusUnauthorized {
-		title = "Please log in"
+		title = "Authentication required"
 	}
 	p.draw(w, r, code, "refused", title, why)
 }
@@ -343,8 +343,8 @@ func (p *Pages) draw(w http.ResponseWriter, r *http.Request, code int, name, tit
 	}
 	var b bytes.Buffer
 	if err := p.drawn[name].ExecuteTemplate(&b, part, f); err != nil {
-		p.log.Error("console: a page cannot be drawn", "page", name, "error", err)
-		http.Error(w, "this page cannot be drawn: the node's log says why", http.StatusInternalServerError)
+		p.log.Error("console: failed to render a page", "page", name, "error", err)
+		http.Error(w, "failed to render this page: see the node's log", http.StatusInternalServerError)
 		return
 	}
 	guard(w.Header())

@@ -187,18 +187,18 @@ func TestCheckup(t *testing.T) {
 		{"bad Broker 2: recovery: 5 partitions wait", nil, func(n *fakeNode) {
 			n.reports[1].Reasons = []console.Reason{{Name: "recovery", Detail: "5 partitions wait", Serves: true}}
 		}},
-		{"care Broker 2: /data has room for 5.0 GB more, of 100 GB.", nil, func(n *fakeNode) { n.reports[1].Disks[0].Free = 5e9 }},
+		{"care Broker 2: /data has 5.0 GB free of 100 GB.", nil, func(n *fakeNode) { n.reports[1].Disks[0].Free = 5e9 }},
 		{"care Broker 2: Its clock is 1h0m", nil, func(n *fakeNode) { n.reports[1].Clock = time.Now().Add(time.Hour + 30*time.Second).UnixMilli() }},
 		{"care Broker 2: Its clock is 1h0m", nil, func(n *fakeNode) { n.reports[1].Clock = time.Now().Add(-time.Hour - time.Second).UnixMilli() }},
 		{"care Broker 1: Its clock is 1h0m0s behind that of broker 2.", nil, func(n *fakeNode) { n.self, n.reports[0].Clock = 2, time.Now().Add(-time.Hour).UnixMilli() }},
-		{"care Broker 2: It may have 1,024 files open", nil, func(n *fakeNode) { n.reports[1].Files = 1024 }},
-		{"care Broker 2: Offsets, groups, transactional ids and settings take", []*pb.Command{{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "clients", Name: "c", ZnodeVersion: -1}}}},
+		{"care Broker 2: The open file limit is 1,024", nil, func(n *fakeNode) { n.reports[1].Files = 1024 }},
+		{"care Broker 2: Offsets, groups, transactional ids and settings use", []*pb.Command{{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: "clients", Name: "c", ZnodeVersion: -1}}}},
 			func(n *fakeNode) { n.reports[0].MaxMetadata, n.reports[1].MaxMetadata = 1<<20, 100 }},
-		{"care Broker 1: Znodes take", nil, func(n *fakeNode) { n.reports[0].MaxZnodes, n.reports[1].MaxZnodes = 10, 1<<20 }},
-		{"care Versions: Brokers run different builds: v1 on 1; v2 on 2.", []*pb.Command{upgraded}, nil},
-		{"care Topics: 1 topic with a single replica, whose records are lost with its disk: one.", []*pb.Command{both, topic("one", 2)}, nil},
-		{"care Topics: 1 topic that nobody can write while one broker restarts", []*pb.Command{both, strict}, nil},
-		{"note Clients: 1 client that Apache Kafka 4 would not serve: old at 10.0.0.7.", nil, func(n *fakeNode) {
+		{"care Broker 1: Znodes use", nil, func(n *fakeNode) { n.reports[0].MaxZnodes, n.reports[1].MaxZnodes = 10, 1<<20 }},
+		{"care Versions: Brokers run different versions: v1 on 1; v2 on 2.", []*pb.Command{upgraded}, nil},
+		{"care Topics: 1 topic with replication factor 1, where a disk failure loses records: one.", []*pb.Command{both, topic("one", 2)}, nil},
+		{"care Topics: 1 topic with min.insync.replicas equal to the replication factor", []*pb.Command{both, strict}, nil},
+		{"note Clients: 1 client that Apache Kafka 4 does not support: old at 10.0.0.7.", nil, func(n *fakeNode) {
 			n.clients = []Client{{ID: "new", Host: "10.0.0.8"}, {ID: "old", Host: "10.0.0.7", Old: "Fetch 0"}, {ID: "old", Host: "10.0.0.7", Old: "Produce 0"}}
 		}},
 	} {
@@ -231,9 +231,9 @@ func TestCheckup(t *testing.T) {
 func TestClusterInOneSentence(t *testing.T) {
 	n := newNode(t, topic("both", 1, 2), topic("one", 2))
 	open := serve(t, n, nil)
-	has(t, "whole", open("/", ""), 200, "All is well", "2 brokers, 2 topics, 2 partitions", "kafka2.example:9092", "!troubles")
+	has(t, "whole", open("/", ""), 200, "The cluster is healthy", "2 brokers, 2 topics, 2 partitions", "kafka2.example:9092", "!troubles")
 	n.reports[0].Reasons = []console.Reason{{Name: "disk", Detail: "it is full"}}
-	has(t, "a reason", open("/", ""), 200, "One thing needs attention", "Broker 1</strong> disk: it is full.")
+	has(t, "a reason", open("/", ""), 200, "1 problem needs attention", "Broker 1</strong> disk: it is full.")
 	b, err := proto.Marshal(&pb.Entry{Commands: []*pb.Command{fence(n, 2)}})
 	if err != nil {
 		t.Fatal(err)
@@ -242,7 +242,7 @@ func TestClusterInOneSentence(t *testing.T) {
 	n.reports = n.reports[:1]
 	n.reports[0].Free = 1e9
 	got := open("/", "")
-	has(t, "a dead broker", got, 200, "4 things need attention", "1 partition without a leader", ": one-0.", "1 partition without all copies", "Broker 2</strong> It does not answer", "!0 B</td>", "!0 B/s</td>")
+	has(t, "a dead broker", got, 200, "4 problems need attention", "1 partition without a leader", ": one-0.", "1 partition under-replicated", "Broker 2</strong> The broker does not respond", "!0 B</td>", "!0 B/s</td>")
 	if text := got.Body.String(); strings.Index(text, "without a leader") > strings.Index(text, "disk: it is full") {
 		t.Error("the worst is not first")
 	}
@@ -281,7 +281,7 @@ func TestPagesKeepToThemselves(t *testing.T) {
 func TestUnchanged(t *testing.T) {
 	open := serve(t, newNode(t), nil)
 	part := open("/", "", partHeader, "main")
-	has(t, "a part", part, 200, "All is well", "!<html")
+	has(t, "a part", part, 200, "The cluster is healthy", "!<html")
 	has(t, "the same again", open("/", "", partHeader, "main", "If-None-Match", part.Header().Get("ETag")), 304)
 }
 
@@ -291,12 +291,12 @@ func TestRightsToPages(t *testing.T) {
 	access := &console.Access{Password: func(_, password string) bool { return password == "secret" },
 		Authorizer: authorizer.New(acl.Policy{SuperUsers: []string{"User:admin"}}, slog.New(slog.DiscardHandler))}
 	open := serve(t, n, access)
-	has(t, "a stranger", open("/", ""), 401, "Please log in", "!kafka2.example")
-	has(t, "admin", open("/", "admin"), 200, "All is well")
-	has(t, "alice", open("/", "alice"), 403, "You may not see this", "User:alice has not the right Describe on Cluster", "!kafka2.example")
+	has(t, "a stranger", open("/", ""), 401, "Authentication required", "!kafka2.example")
+	has(t, "admin", open("/", "admin"), 200, "The cluster is healthy")
+	has(t, "alice", open("/", "alice"), 403, "Access denied", "User:alice lacks the permission Describe on Cluster", "!kafka2.example")
 	has(t, "a stranger's checkup", open("/v1/checkup", ""), 401, "!kafka2.example")
-	has(t, "alice's checkup", open("/v1/checkup", "alice"), 403, `{"error":"User:alice has not the right Describe on Cluster`)
-	has(t, "without an authorizer", serve(t, n, &console.Access{Password: access.Password})("/", "alice"), 200, "All is well")
+	has(t, "alice's checkup", open("/v1/checkup", "alice"), 403, `{"error":"User:alice lacks the permission Describe on Cluster`)
+	has(t, "without an authorizer", serve(t, n, &console.Access{Password: access.Password})("/", "alice"), 200, "The cluster is healthy")
 }
 
 // What a page refuses by itself is in the log, as is what brokers refuse.
@@ -375,7 +375,7 @@ func TestTooFewInSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.state.Apply(2, 1, b)
-	has(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer replicas in sync than min.insync.replicas`, ": strict-0.", "1 partition without all copies")
+	has(t, "the doctor", serve(t, n, nil)("/v1/checkup", ""), 200, `"bad","where":"Partitions","what":"1 partition with fewer in-sync replicas than min.insync.replicas`, ": strict-0.", "1 partition under-replicated")
 }
 
 // Clients choose the names of znodes, of any length and depth. A page is held in memory until its visitor has taken it.

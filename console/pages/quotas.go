@@ -23,8 +23,8 @@ type quotaRow struct {
 type quotaKind struct{ key, title, unit string }
 
 var quotaKinds = []quotaKind{
-	{"producer_byte_rate", "Bytes written", "/s"}, {"consumer_byte_rate", "Bytes read", "/s"}, {"request_percentage", "Work for requests", " %"},
-	{"controller_mutation_rate", "Partitions created and deleted", "/s"}, {"connection_creation_rate", "New connections", "/s"},
+	{"producer_byte_rate", "Produce byte rate", "/s"}, {"consumer_byte_rate", "Consume byte rate", "/s"}, {"request_percentage", "Request time", " %"},
+	{"controller_mutation_rate", "Partition mutation rate", "/s"}, {"connection_creation_rate", "Connection creation rate", "/s"},
 }
 
 // kindOf is what a quota is of, also one that newer brokers have.
@@ -53,9 +53,9 @@ func showQuotas(v *visit) (string, any, error) {
 		}
 	}
 	return "Quotas", newList(v, "", "Quotas", rows, func(r *quotaRow) string { return whose(r.Whose) + " " + r.Key + " " + kindOf(r.Key).title }, append([]column[quotaRow]{
-		{name: "Whose", says: func(r *quotaRow) cell { return text(whose(r.Whose)) }},
+		{name: "Entity", says: func(r *quotaRow) cell { return text(whose(r.Whose)) }},
 		{name: "Quota", says: func(r *quotaRow) cell { return cell{{Text: kindOf(r.Key).title, Help: r.Key}} }},
-		{name: "At most", help: "At each broker. 100 % of work is one processor.", class: "n", says: (*quotaRow).most},
+		{name: "Limit", help: "Per broker. A request time of 100 % is one CPU.", class: "n", says: (*quotaRow).most},
 	}, deeds(v, func(r *quotaRow) cell {
 		return cell{deed("Change", setQuota, r.Key+" of "+whose(r.Whose), "user", r.Whose.User, "client", r.Whose.ClientID, "ip", r.Whose.IP, "key", r.Key, "rate", inDigits(r.Rate))}
 	})...)), nil
@@ -75,7 +75,7 @@ func (r *quotaRow) most() cell {
 func whose(w request.Whose) string {
 	say := func(what, name string) string {
 		if name == request.Each {
-			return "every other " + what
+			return "default " + what
 		}
 		return what + " " + name
 	}
@@ -97,11 +97,11 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(said) pl
 			key.Choices = append(key.Choices, choice{k.key, k.title, k.key == key.Value})
 		}
 		return []input{
-			{Name: "user", Label: "User", Value: s.get("user"), Optional: true, Help: "In these three * is each who has none of his own."},
-			{Name: "client", Label: "Client id", Value: s.get("client"), Optional: true, Help: "With a user it is for his clients of that id."},
-			{Name: "ip", Label: "Address", Value: s.get("ip"), Optional: true, Help: "Alone, and for new connections."},
+			{Name: "user", Label: "User", Value: s.get("user"), Optional: true, Help: "Use * as the user, client ID or address to set the default."},
+			{Name: "client", Label: "Client ID", Value: s.get("client"), Optional: true, Help: "Combined with a user, applies to that user's clients with this ID."},
+			{Name: "ip", Label: "Address", Value: s.get("ip"), Optional: true, Help: "Only for the connection creation rate, without a user or client ID."},
 			key,
-			{Name: "rate", Label: "At most", Value: s.get("rate"), Optional: true, Help: "Of each second, at each broker. 100 is one processor, for work. Without a number the quota is removed."},
+			{Name: "rate", Label: "Limit", Value: s.get("rate"), Optional: true, Help: "Per second and broker. A request time of 100 is one CPU. Leave empty to remove the quota."},
 		}, nil
 	},
 	plan: func(v *visit, s said) (*plan, error) {
@@ -125,9 +125,9 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(said) pl
 				args = append(args, of[0], of[1])
 			}
 		}
-		p := &plan{Does: fmt.Sprintf("For %s there will be a quota: %s.", whose(w), setting), Command: command{args: append(args, setting)}, Button: "Set it", Done: "The quota counts.", Next: place{"Quotas", link("quotas")}}
+		p := &plan{Does: fmt.Sprintf("This sets a quota for %s: %s.", whose(w), setting), Command: command{args: append(args, setting)}, Button: "Set the quota", Done: "The quota was set.", Next: place{"Quotas", link("quotas")}}
 		if verb == "unset" {
-			p.Does, p.Button, p.Done = fmt.Sprintf("For %s there will be no quota %s.", whose(w), key), "Remove it", "The quota is gone."
+			p.Does, p.Button, p.Done = fmt.Sprintf("This removes a quota for %s: %s.", whose(w), key), "Remove the quota", "The quota was removed."
 		}
 		return p.tried(func(trial bool) error {
 			req.SetVersion(1)

@@ -150,7 +150,7 @@ func showRecords(v *visit) (string, any, error) {
 	if t.Partitions <= allPartitions {
 		b.Partitions = choices(b.Partition, numbers...)
 	}
-	b.Forms = choices(b.As, "auto", "what they are", "text", "text", "hex", "bytes")
+	b.Forms = choices(b.As, "auto", "auto-detect", "text", "text", "hex", "bytes")
 	starts, ends := offsetsAt(v, of, request.Earliest), offsetsAt(v, of, request.Latest)
 	if b.From == "before" && len(of) == 1 {
 		if err := b.stepBack(v, t, of[0], starts[of[0]], ends[of[0]]); err != nil {
@@ -173,7 +173,7 @@ func showRecords(v *visit) (string, any, error) {
 		case wrong != "":
 			return "", nil, &fault{http.StatusBadRequest, "There is nothing to download", wrong}
 		case b.Unread:
-			return "", nil, errors.New("a partition has no leader that answers, and the file would lack its records")
+			return "", nil, errors.New("a partition has no reachable leader, so the download would be incomplete")
 		}
 		return "", &export{t, of, from, ends, b.matches}, nil
 	}
@@ -194,12 +194,12 @@ func (b *recordsBody) begin(v *visit, of []id.TopicPartition, starts, ends map[i
 	case "offset":
 		var err error
 		if offset, err = strconv.ParseInt(b.At, 10, 64); err != nil || offset < 0 {
-			return nil, "An offset is a number, such as 1200."
+			return nil, "Enter the offset as a number, such as 1200."
 		}
 	case "time":
 		at, ok := parseTime(b.At, v.now)
 		if !ok {
-			return nil, "A time looks like 2026-01-31 12:00 (UTC), or like 2h for that long ago."
+			return nil, "Enter a time such as 2026-01-31 12:00 (UTC), or a duration such as 2h for that long ago."
 		}
 		times = offsetsAt(v, of, at.UnixMilli())
 	}
@@ -313,7 +313,7 @@ func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wante
 				next[tp] = end
 				size += len(p.RecordBatches)
 				if out = append(out, some...); wrong != nil {
-					err = &fault{http.StatusServiceUnavailable, "A batch of records cannot be read", fmt.Sprintf("%s-%d: %v", t.Topic, p.Partition, wrong)}
+					err = &fault{http.StatusServiceUnavailable, "Cannot decode a record batch", fmt.Sprintf("%s-%d: %v", t.Topic, p.Partition, wrong)}
 				}
 			}
 		}

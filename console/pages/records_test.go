@@ -85,11 +85,11 @@ func TestRecords(t *testing.T) {
 	has(t, "from an offset", open("/topics/t/records?from=offset&at=98&partition=0", ""), 200, "old 98.", "old 99.", "!old 97.", "Older", "Newer")
 	has(t, "from a time", open("/topics/t/records?from=time&at=2h", ""), 200, "old 1.", "!old 0.")
 	has(t, "as bytes", open("/topics/t/records?from=offset&at=100&as=hex", ""), 200, "7b 22 61 22")
-	has(t, "no offset", open("/topics/t/records?from=offset&at=x", ""), 200, "An offset is a number")
-	has(t, "no time", open("/topics/t/records?from=time&at=soon", ""), 200, "A time looks like")
-	has(t, "no topic", open("/topics/u/records", ""), 404, "There is no topic u")
+	has(t, "no offset", open("/topics/t/records?from=offset&at=x", ""), 200, "Enter the offset as a number")
+	has(t, "no time", open("/topics/t/records?from=time&at=soon", ""), 200, "Enter a time such as")
+	has(t, "no topic", open("/topics/u/records", ""), 404, "Unknown topic u")
 	n.answer = nil
-	has(t, "no leader that answers", open("/topics/t/records", ""), 200, "no leader that answers", "!There are no records")
+	has(t, "no leader that answers", open("/topics/t/records", ""), 200, "no reachable leader", "!There are no records")
 }
 
 // Older leads to each record, whatever holes compaction has left.
@@ -204,7 +204,7 @@ func TestDownloadOfAValue(t *testing.T) {
 		t.Errorf("%d bytes, with %v", got.Body.Len(), got.Header())
 	}
 	for _, place := range []string{"0/1", "0/4", "1/2", "0/2x"} {
-		has(t, place, open("/topics/t/records/"+place, ""), 404, "There is no such record")
+		has(t, place, open("/topics/t/records/"+place, ""), 404, "Record not found")
 	}
 }
 
@@ -243,7 +243,7 @@ func TestRefusedDownloadReadsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	has(t, "the third", startWith(t, n, nil, p)("GET", "/topics/t/records?download&from=oldest", "", ""), 503, "downloads already")
+	has(t, "the third", startWith(t, n, nil, p)("GET", "/topics/t/records?download&from=oldest", "", ""), 503, "too many downloads")
 }
 
 // Values are read one at a time.
@@ -326,9 +326,9 @@ func TestDownloadOfRecords(t *testing.T) {
 		}
 	}
 	has(t, "a line", open(path+"oldest&with=is+7.", ""), 200, `{"topic":"t","partition":0,"offset":7,"timestamp":0,"key":{"base64":"/w=="},"value":"is 7.","headers":[{"key":"h","value":null}]}`)
-	has(t, "no offset", open(path+"offset&at=x", ""), 400, "An offset is a number")
+	has(t, "no offset", open(path+"offset&at=x", ""), 400, "Enter the offset as a number")
 	n.answer = nil
-	has(t, "no leader", open(path+"oldest", ""), 503, "would lack its records")
+	has(t, "no leader", open(path+"oldest", ""), 503, "would be incomplete")
 }
 
 // A file has the partitions that were asked for, also where the page would show another.
@@ -341,6 +341,6 @@ func TestDownloadOfAWideTopic(t *testing.T) {
 	const path = "/topics/t/records?download&from=oldest"
 	has(t, "the link", open("/topics/t/records", ""), 200, `href="?download=&amp;from=oldest&amp;partition=0"`)
 	has(t, "one", open(path+"&partition=0", ""), 200, `"offset":0`)
-	has(t, "all", open(path, ""), 503, "would lack its records")
+	has(t, "all", open(path, ""), 503, "would be incomplete")
 	has(t, "none", open(path+"&partition=999", ""), 404, "no partition 999")
 }

@@ -32,7 +32,7 @@ func showRights(v *visit) (string, any, error) {
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 	resp, err := ask[*kmsg.DescribeACLsResponse](v, v.node.Self(), req)
 	if err == nil && resp.ErrorCode == kerr.SecurityDisabled.Code {
-		return "Rights", nil, nil
+		return "ACLs", nil, nil
 	}
 	if err == nil {
 		err = refusal(resp.ErrorCode)
@@ -49,16 +49,16 @@ func showRights(v *visit) (string, any, error) {
 	slices.SortFunc(rows, func(x, y right) int {
 		return cmp.Or(cmp.Compare(x.Principal, y.Principal), cmp.Compare(x.Type, y.Type), cmp.Compare(x.Name, y.Name), cmp.Compare(x.Operation, y.Operation), cmp.Compare(x.Host, y.Host), cmp.Compare(x.Rule, y.Rule))
 	})
-	return "Rights", newList(v, "", "Rights", rows, func(r *right) string { return fmt.Sprint(*r) }, append([]column[right]{
-		{name: "Who", says: (*right).who},
-		{name: "May", says: (*right).may},
-		{name: "With", says: (*right).with},
+	return "ACLs", newList(v, "", "ACLs", rows, func(r *right) string { return fmt.Sprint(*r) }, append([]column[right]{
+		{name: "Principal", says: (*right).who},
+		{name: "Operation", says: (*right).may},
+		{name: "Resource", says: (*right).with},
 	}, deeds(v, func(r *right) cell {
 		name := r.Name
 		if r.Type == "cluster" {
 			name = ""
 		}
-		return cell{deed("Take back", deleteRight, strings.Join([]string{r.Principal, r.Operation, r.Type, r.Name}, " "),
+		return cell{deed("Delete", deleteRight, strings.Join([]string{r.Principal, r.Operation, r.Type, r.Name}, " "),
 			"who", r.Principal, "host", r.Host, "operations", r.Operation, "type", r.Type, "name", name, "prefixed", yes(r.Prefixed), "rule", r.Rule)}
 	})...)), nil
 }
@@ -71,13 +71,10 @@ func (r *right) who() cell {
 }
 
 func (r *right) may() cell {
-	switch {
-	case r.Rule != "deny":
+	if r.Rule != "deny" {
 		return text(r.Operation)
-	case r.Operation == "all":
-		return inState(bad, "nothing")
 	}
-	return inState(bad, "not "+r.Operation)
+	return inState(bad, "deny "+r.Operation)
 }
 
 func (r *right) with() cell {
@@ -85,7 +82,7 @@ func (r *right) with() cell {
 	case r.Type == "cluster":
 		return text("the cluster")
 	case r.Prefixed:
-		return text(r.Type + " " + r.Name).and("and all that begin so")
+		return text(r.Type + " " + r.Name).and("prefix match")
 	case r.Name == "*":
 		return text("every " + r.Type)
 	}
@@ -99,7 +96,7 @@ func yes(is bool) string {
 	return ""
 }
 
-func toRights(said) place { return place{"Rights", link("rights")} }
+func toRights(said) place { return place{"ACLs", link("rights")} }
 
 // named are choices whose values people can read.
 func named(chosen string, values ...string) (out []choice) {
@@ -128,16 +125,16 @@ func ruleOf(s said) (r request.Rule, args []string, err error) {
 	return r, args, nil
 }
 
-var addRight = change{name: "add-right", title: "Give or deny a right", up: toRights,
+var addRight = change{name: "add-right", title: "Add an ACL", up: toRights,
 	form: func(_ *visit, s said) ([]input, error) {
 		return []input{
-			{Name: "rule", Label: "Rule", Value: cmp.Or(s.get("rule"), "allow"), Choices: choices(s.get("rule"), "allow", "Allow", "deny", "Deny, whatever else allows it")},
-			{Name: "who", Label: "Who", Value: s.get("who"), Help: "User:alice, User:ANONYMOUS for those who have not logged in, or User:* for all"},
-			{Name: "operations", Label: "What", Value: s.get("operations"), Help: strings.Join(request.Operations, ", ") + "; several with commas between them"},
-			{Name: "type", Label: "With a", Value: cmp.Or(s.get("type"), "topic"), Choices: named(cmp.Or(s.get("type"), "topic"), request.ResourceTypes...)},
-			{Name: "name", Label: "Named", Value: s.get("name"), Optional: true, Help: "* is any. The cluster has no name."},
-			{Name: "prefixed", Label: "For", Value: s.get("prefixed"), Optional: true, Choices: choices(s.get("prefixed"), "", "this name", "yes", "all names that begin so")},
-			{Name: "host", Label: "From the address", Value: s.get("host"), Optional: true, Help: "Any when empty."},
+			{Name: "rule", Label: "Permission", Value: cmp.Or(s.get("rule"), "allow"), Choices: choices(s.get("rule"), "allow", "Allow", "deny", "Deny (overrides allow)")},
+			{Name: "who", Label: "Principal", Value: s.get("who"), Help: "User:alice, User:ANONYMOUS for unauthenticated clients, or User:* for all"},
+			{Name: "operations", Label: "Operations", Value: s.get("operations"), Help: strings.Join(request.Operations, ", ") + "; separate several with commas"},
+			{Name: "type", Label: "Resource type", Value: cmp.Or(s.get("type"), "topic"), Choices: named(cmp.Or(s.get("type"), "topic"), request.ResourceTypes...)},
+			{Name: "name", Label: "Resource name", Value: s.get("name"), Optional: true, Help: "* matches any name. Leave empty for the cluster."},
+			{Name: "prefixed", Label: "Pattern type", Value: s.get("prefixed"), Optional: true, Choices: choices(s.get("prefixed"), "", "literal", "yes", "prefixed")},
+			{Name: "host", Label: "Host", Value: s.get("host"), Optional: true, Help: "Leave empty for any host."},
 		}, nil
 	},
 	plan: func(v *visit, s said) (*plan, error) {
@@ -149,8 +146,8 @@ var addRight = change{name: "add-right", title: "Give or deny a right", up: toRi
 		if s.get("rule") == "deny" {
 			permission, verb = kmsg.ACLPermissionTypeDeny, "deny"
 		}
-		p := &plan{Does: fmt.Sprintf("%s of %s will change, within a second and on every port.", tell.Count(r.Len(), "right"), r.Principal), Command: command{args: append([]string{"acl", verb}, args...)},
-			Button: map[string]string{"allow": "Allow it", "deny": "Deny it"}[verb], Done: "The lists say so now.", Next: toRights(s)}
+		p := &plan{Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.", tell.Count(r.Len(), "ACL"), r.Principal), Command: command{args: append([]string{"acl", verb}, args...)},
+			Button: map[string]string{"allow": "Allow", "deny": "Deny"}[verb], Done: "The ACLs were added.", Next: toRights(s)}
 		p.do = func() error {
 			req := r.Add(permission)
 			req.SetVersion(3)
@@ -163,7 +160,7 @@ var addRight = change{name: "add-right", title: "Give or deny a right", up: toRi
 		return p, nil
 	}}
 
-var deleteRight = change{name: "delete-right", title: "Take back a right", up: toRights,
+var deleteRight = change{name: "delete-right", title: "Delete an ACL", up: toRights,
 	form: func(_ *visit, s said) (out []input, err error) {
 		for _, name := range []string{"who", "host", "operations", "type", "name", "prefixed", "rule"} {
 			out = append(out, input{Name: name, Value: s.get(name), Given: true, Optional: true})
@@ -179,9 +176,9 @@ var deleteRight = change{name: "delete-right", title: "Take back a right", up: t
 		if s.get("rule") == "deny" {
 			permission, does = kmsg.ACLPermissionTypeDeny, "deny"
 		}
-		p := &plan{Does: fmt.Sprintf("The lists will not %s %s this any more: %s", does, r.Principal, strings.Join(args[1:], " ")), Destroys: true,
+		p := &plan{Does: fmt.Sprintf("This deletes the %s ACL of %s: %s", does, r.Principal, strings.Join(args[1:], " ")), Destroys: true,
 			Command: command{args: append(append([]string{"acl", "delete"}, args...), "--rule", does)},
-			Button:  "Take it back", Done: "The lists say nothing of it any more.", Next: toRights(s)}
+			Button:  "Delete the ACL", Done: "The ACL was deleted.", Next: toRights(s)}
 		p.do = func() error {
 			req := r.Delete(permission)
 			req.SetVersion(3)
@@ -195,7 +192,7 @@ var deleteRight = change{name: "delete-right", title: "Take back a right", up: t
 			}
 			err = first(resp.Results, func(r *kmsg.DeleteACLsResponseResult) error { return answered(r.ErrorCode, r.ErrorMessage) })
 			if err == nil && gone == 0 {
-				return errors.New("no list says that")
+				return errors.New("no matching ACL")
 			}
 			return err
 		}

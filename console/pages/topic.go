@@ -64,9 +64,9 @@ type setting struct{ Name, Value, Help string }
 // shape says how many partitions and copies a topic has.
 func shape(partitions, copies int) string {
 	if copies == 1 {
-		return tell.Count(partitions, "partition") + ", one copy"
+		return tell.Count(partitions, "partition") + ", replication factor 1"
 	}
-	return fmt.Sprintf("%s, %d copies of each", tell.Count(partitions, "partition"), copies)
+	return fmt.Sprintf("%s, replication factor %d", tell.Count(partitions, "partition"), copies)
 }
 
 // topicNamed finds a topic that the visitor may see.
@@ -76,7 +76,7 @@ func topicNamed(v *visit, name string) (*state.Topic, error) {
 	}
 	t, ok := v.view.Topic(name)
 	if !ok {
-		return nil, &fault{http.StatusNotFound, "There is no topic " + name, "It may have been deleted."}
+		return nil, &fault{http.StatusNotFound, "Unknown topic " + name, "It may have been deleted."}
 	}
 	return t, nil
 }
@@ -103,7 +103,7 @@ func showTopic(v *visit) (string, any, error) {
 		if r.Mood, r.State = partitionsState(&one); one.Offline > 0 {
 			r.State = "No leader"
 		} else if one.UnderReplicated > 0 {
-			r.State = "Lacks a copy"
+			r.State = "Under-replicated"
 		}
 		rows = append(rows, r)
 		return true
@@ -117,10 +117,10 @@ func showTopic(v *visit) (string, any, error) {
 		}},
 		{name: "State", says: func(r *partitionRow) cell { return inState(r.Mood, r.State) }},
 		{name: "Leader", says: func(r *partitionRow) cell { return numberOr(r.Leader, "none") }},
-		{name: "Copies on", help: "Brokers that have a copy. Those in brackets lack some records.", says: (*partitionRow).copies},
-		{name: "First offset", class: "n wide", says: func(r *partitionRow) cell { return numberOr(r.Start, "–") }},
-		{name: "End", class: "n", says: func(r *partitionRow) cell { return numberOr(r.End, "–") }},
-		{name: "Stored", class: "n wide", says: func(r *partitionRow) cell { return bytesOr(r.Size, "–") }},
+		{name: "Replicas", help: "Brokers that host a replica. Those in brackets are out of sync.", says: (*partitionRow).copies},
+		{name: "Start offset", class: "n wide", says: func(r *partitionRow) cell { return numberOr(r.Start, "–") }},
+		{name: "End offset", class: "n", says: func(r *partitionRow) cell { return numberOr(r.End, "–") }},
+		{name: "Size", class: "n wide", says: func(r *partitionRow) cell { return bytesOr(r.Size, "–") }},
 	})
 	b.measure(v)
 	histories := v.node.Histories(v.Context(), Subject{Topic: t.Name})

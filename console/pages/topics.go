@@ -47,8 +47,8 @@ func showTopics(v *visit) (string, any, error) {
 		{name: "Topic", says: func(r *topicRow) cell { return linked(r.Name, link("topics", r.Name)) }},
 		{name: "State", says: func(r *topicRow) cell { return inState(r.Mood, r.State) }},
 		{name: "Partitions", class: "n", says: func(r *topicRow) cell { return text(number(r.Partitions)) }, sort: "partitions", by: func(r *topicRow) int64 { return int64(r.Partitions) }},
-		{name: "Copies", class: "n wide", says: func(r *topicRow) cell { return text(number(r.Copies)) }},
-		{name: "Stored", help: "With all copies", class: "n", says: func(r *topicRow) cell {
+		{name: "Replication factor", class: "n wide", says: func(r *topicRow) cell { return text(number(r.Copies)) }},
+		{name: "Size", help: "Total of all replicas", class: "n", says: func(r *topicRow) cell {
 			if r.Stored == nil {
 				return text("–")
 			}
@@ -64,9 +64,9 @@ func partitionsState(p *tell.Partitions) (mood, text string) {
 	case p.Offline > 0:
 		return bad, fmt.Sprintf("%d without a leader", p.Offline)
 	case p.UnderReplicated > 0:
-		return care, fmt.Sprintf("%d without all copies", p.UnderReplicated)
+		return care, fmt.Sprintf("%d under-replicated", p.UnderReplicated)
 	}
-	return good, "Whole"
+	return good, "Healthy"
 }
 
 // replica is a copy of a partition.

@@ -15,15 +15,15 @@ func TestTopics(t *testing.T) {
 	n := newNode(t, topic("orders", 1, 2), topic("one", 2), committed("readers", "orders", 1))
 	n.log(t, []record.Record{{Offset: 0}, {Offset: 1}})
 	open := serve(t, n, nil)
-	has(t, "topics", open("/topics", ""), 200, `href="/topics/orders">orders</a>`, "Whole", "one")
-	has(t, "a topic", open("/topics/orders", ""), 200, "1 partition, 2 copies of each", "<td>1, 2</td>", `<td class="n">2</td>`, `href="/groups/readers"`)
-	has(t, "no topic", open("/topics/others", ""), 404, "There is no topic others")
+	has(t, "topics", open("/topics", ""), 200, `href="/topics/orders">orders</a>`, "Healthy", "one")
+	has(t, "a topic", open("/topics/orders", ""), 200, "1 partition, replication factor 2", "<td>1, 2</td>", `<td class="n">2</td>`, `href="/groups/readers"`)
+	has(t, "no topic", open("/topics/others", ""), 404, "Unknown topic others")
 	has(t, "no topics", serve(t, newNode(t), nil)("/topics", ""), 200, "There are no topics yet")
 
 	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
 	has(t, "without a right", closed("/topics", "alice"), 200, "!orders")
 	for _, page := range []string{"/topics/orders", "/topics/orders/records"} {
-		has(t, "a topic without the right to it", closed(page, "alice"), 403, "has not the right Describe on Topic orders")
+		has(t, "a topic without the right to it", closed(page, "alice"), 403, "lacks the permission Describe on Topic orders")
 	}
 }
 
@@ -31,13 +31,13 @@ func TestZooKeeper(t *testing.T) {
 	n := newNode(t, topic("orders", 1), committed("readers", "orders", 7))
 	open := serve(t, n, nil)
 	has(t, "the root", open("/zookeeper", ""), 200, `href="?path=%2Fbrokers">brokers</a>`, "No ZooKeeper client is connected")
-	has(t, "a topic", open("/zookeeper?path=/brokers/topics/orders", ""), 200, "&#34;partitions&#34;: {", "!You may not read")
+	has(t, "a topic", open("/zookeeper?path=/brokers/topics/orders", ""), 200, "&#34;partitions&#34;: {", "!You are not authorized to read")
 	has(t, "an offset", open("/zookeeper?path=/consumers/readers/offsets/orders/0/", ""), 200, ">7</pre>")
-	has(t, "no node", open("/zookeeper?path=/nothing", ""), 404, "There is no node /nothing")
+	has(t, "no node", open("/zookeeper?path=/nothing", ""), 404, "Unknown znode /nothing")
 
 	closed := serve(t, n, &console.Access{Password: func(string, string) bool { return true }, Authorizer: authorizer.New(acl.Policy{}, slog.New(slog.DiscardHandler))})
 	has(t, "without a right", closed("/zookeeper?path=/consumers", "alice"), 200, "!readers")
-	has(t, "a node without the right to it", closed("/zookeeper?path=/consumers/readers", "alice"), 404, "or you may not see it")
+	has(t, "a node without the right to it", closed("/zookeeper?path=/consumers/readers", "alice"), 404, "or you may lack permission")
 }
 
 // A page that adds up many partitions is asked for less often.

@@ -36,12 +36,12 @@ func showTransactions(v *visit) (string, any, error) {
 	})
 	slices.SortStableFunc(rows, func(x, y transactionRow) int { return cmp.Compare(y.open, x.open) })
 	return "Transactions", newList(v, "", "Transactions", rows, func(r *transactionRow) string { return r.ID + " " + r.String() }, append([]column[transactionRow]{
-		{name: "Transactional id", says: func(r *transactionRow) cell { return text(r.ID) }},
+		{name: "Transactional ID", says: func(r *transactionRow) cell { return text(r.ID) }},
 		{name: "State", says: func(r *transactionRow) cell { return inState(map[bool]string{true: good}[r.open > 0], r.String()) }},
 		{name: "Open for", class: "n", says: (*transactionRow).openFor},
-		{name: "Aborted after", help: "When its producer says nothing for so long", class: "n wide", says: func(r *transactionRow) cell { return text(took(time.Duration(r.TimeoutMs) * time.Millisecond)) }},
-		{name: "Producer", help: "Its id and its epoch", class: "n wide", says: func(r *transactionRow) cell { return text(fmt.Sprint(r.Producer.ID)).and(fmt.Sprint(r.Producer.Epoch)) }},
-		{name: "Readers wait at", class: "wide", says: func(r *transactionRow) cell { return r.waiting }},
+		{name: "Timeout", help: "The transaction is aborted when it times out", class: "n wide", says: func(r *transactionRow) cell { return text(took(time.Duration(r.TimeoutMs) * time.Millisecond)) }},
+		{name: "Producer", help: "Producer ID and epoch", class: "n wide", says: func(r *transactionRow) cell { return text(fmt.Sprint(r.Producer.ID)).and(fmt.Sprint(r.Producer.Epoch)) }},
+		{name: "Partitions", class: "wide", says: func(r *transactionRow) cell { return r.waiting }},
 	}, deeds(v, func(r *transactionRow) cell {
 		if r.Phase != state.Ongoing {
 			return nil
@@ -83,20 +83,20 @@ func waitingFor(v *visit, t *state.Transaction) (c cell) {
 
 var abortTransaction = change{name: "abort-transaction", title: "Abort a transaction", up: func(said) place { return place{"Transactions", link("transactions")} },
 	form: func(_ *visit, s said) ([]input, error) {
-		return []input{{Name: "id", Label: "Transactional id", Value: s.get("id"), Given: true}}, nil
+		return []input{{Name: "id", Label: "Transactional ID", Value: s.get("id"), Given: true}}, nil
 	},
 	plan: func(v *visit, s said) (*plan, error) {
 		name := s.get("id")
 		t, ok := v.view.Transaction(name)
 		if !ok || !v.may(acl.Describe, acl.TransactionalID, name) {
-			return nil, fmt.Errorf("no producer has the transactional id %s", name)
+			return nil, fmt.Errorf("transactional ID %s not found", name)
 		}
 		req, err := request.Abort(name, t.String(), t.TimeoutMs)
 		if err != nil {
 			return nil, err
 		}
-		p := &plan{Does: fmt.Sprintf("What %s has written in its open transaction will not be read, and its producer has to begin anew.", name), Destroys: true,
-			Command: command{args: []string{"txn", "abort", name}}, Button: "Abort it", Done: "The transaction of " + name + " is aborted.", Next: place{"Transactions", link("transactions")}}
+		p := &plan{Does: fmt.Sprintf("This aborts the open transaction of %s and fences its producer. Consumers with read_committed will skip its records.", name), Destroys: true,
+			Command: command{args: []string{"txn", "abort", name}}, Button: "Abort the transaction", Done: "The transaction of " + name + " was aborted.", Next: place{"Transactions", link("transactions")}}
 		p.do = func() error {
 			coordinator, _ := v.view.Controller()
 			req.SetVersion(4)

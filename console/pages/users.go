@@ -33,7 +33,7 @@ func showUsers(v *visit) (string, any, error) {
 	slices.SortFunc(rows, func(x, y userRow) int { return cmp.Compare(x.Name, y.Name) })
 	return "Users", newList(v, "", "Users", rows, func(r *userRow) string { return r.Name }, append([]column[userRow]{
 		{name: "User", says: func(r *userRow) cell { return text(r.Name) }},
-		{name: "Logs in by", class: "wide", says: func(r *userRow) cell { return text(r.Mechanisms) }},
+		{name: "SASL mechanisms", class: "wide", says: func(r *userRow) cell { return text(r.Mechanisms) }},
 	}, deeds(v, func(r *userRow) cell {
 		return cell{deed("Change the password", setUser, r.Name, "user", r.Name), deed("Delete", deleteUser, r.Name, "user", r.Name)}
 	})...)), nil
@@ -63,10 +63,10 @@ var setUser = change{name: "set-user", title: "Set a user's password", up: toUse
 		if err != nil {
 			return nil, err
 		}
-		p := &plan{Does: fmt.Sprintf("There will be a user %s, who logs in with the password that you write here.", name), Button: "Make the user", Done: fmt.Sprintf("The user %s is there.", name),
+		p := &plan{Does: fmt.Sprintf("This creates the user %s with the password that you enter here.", name), Button: "Create the user", Done: fmt.Sprintf("The user %s was created.", name),
 			Command: command{args: []string{"user", "set", name}, after: " < password.txt"}, Next: toUsers(s)}
 		if len(has) == 1 && has[0].CredentialInfos != nil {
-			p.Does, p.Button, p.Done = fmt.Sprintf("The user %s will log in with the password that you write here. Connections that are there stay.", name), "Change the password", fmt.Sprintf("The user %s has another password.", name)
+			p.Does, p.Button, p.Done = fmt.Sprintf("This changes the password of the user %s. Existing connections stay open.", name), "Change the password", fmt.Sprintf("The password of the user %s was changed.", name)
 		}
 		p.do = func() error {
 			changes, err := request.SetPassword(name, s.get("password"))
@@ -89,10 +89,10 @@ var deleteUser = change{name: "delete-user", title: "Delete a user", up: toUsers
 		case err != nil:
 			return nil, err
 		case len(has) != 1 || has[0].CredentialInfos == nil:
-			return nil, errors.New("there is no user " + name)
+			return nil, errors.New("unknown user " + name)
 		}
-		p := &plan{Does: fmt.Sprintf("The user %s will not log in any more. Connections that are there stay, and so do the rights of that name.", name), Destroys: true, Button: "Delete the user " + name,
-			Done: fmt.Sprintf("The user %s is gone.", name), Command: command{args: []string{"user", "delete", name}}, Next: toUsers(s)}
+		p := &plan{Does: fmt.Sprintf("The user %s will no longer be able to authenticate. Existing connections and the user's ACLs remain.", name), Destroys: true, Button: "Delete the user " + name,
+			Done: fmt.Sprintf("The user %s was deleted.", name), Command: command{args: []string{"user", "delete", name}}, Next: toUsers(s)}
 		p.do = func() error { return changeUser(v, request.DeleteUsers(has)) }
 		return p, nil
 	}}

@@ -28,7 +28,7 @@ func downloadValue(v *visit) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	missing := &fault{http.StatusNotFound, "There is no such record now", "It may have been deleted, or its partition has no leader."}
+	missing := &fault{http.StatusNotFound, "Record not found", "It may have been deleted, or its partition has no leader."}
 	in, at := id.TopicPartition{Topic: t.Name}, id.Offset(0)
 	if _, err := fmt.Sscanf(v.PathValue("partition")+" "+v.PathValue("offset"), "%d %d\n", &in.Partition, &at); err != nil {
 		return "", nil, missing

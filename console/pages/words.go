@@ -47,7 +47,7 @@ func (t *total) add(part int64) {
 func (t total) write(sum string) string {
 	switch {
 	case t.missing && t.sum == 0:
-		return "not known"
+		return "unknown"
 	case t.missing:
 		return "at least " + sum
 	}

@@ -55,7 +55,7 @@ func held(paths []string) (c cell) {
 		c = append(c, piece{Text: path, Link: nodeAt(path), Class: "path"})
 	}
 	if more := len(paths) - mostHeld; more > 0 {
-		return c.and("and " + tell.Count(more, "more node"))
+		return c.and("and " + tell.Count(more, "more znode"))
 	}
 	if c == nil {
 		return textOr("", "nothing")
@@ -75,7 +75,7 @@ type Watching struct {
 // showZooKeeper shows what `barnabas zk` tells, and who is connected.
 func showZooKeeper(v *visit) (string, any, error) {
 	if self, ok := v.view.Broker(v.node.Self()); !ok || self.ZooKeeper.Port == 0 {
-		return "", nil, &fault{http.StatusNotFound, "There is no ZooKeeper port", "It is switched off at this broker: zookeeper.port is -1."}
+		return "", nil, &fault{http.StatusNotFound, "The ZooKeeper port is disabled", "This broker has zookeeper.port=-1."}
 	}
 	tree := ztree.New(v.view)
 	b := &zookeeperBody{Path: cmp.Or(v.URL.Query().Get("path"), "/")}
@@ -88,17 +88,17 @@ func showZooKeeper(v *visit) (string, any, error) {
 		ok = false
 	}
 	if !ok {
-		return "", nil, &fault{http.StatusNotFound, "There is no node " + b.Path, "It may have been deleted, or you may not see it."}
+		return "", nil, &fault{http.StatusNotFound, "Unknown znode " + b.Path, "It may have been deleted, or you may lack permission to see it."}
 	}
 	b.climb()
 	b.look(v, tree, &n)
 	watching := v.node.Watching(v.Context(), b.Path)
 	for _, w := range watching {
 		for _, s := range w.Data {
-			b.Watchers = append(b.Watchers, watcher{sessionName(s), "its data"})
+			b.Watchers = append(b.Watchers, watcher{sessionName(s), "data watch"})
 		}
 		for _, s := range w.Children {
-			b.Watchers = append(b.Watchers, watcher{sessionName(s), "what is below it"})
+			b.Watchers = append(b.Watchers, watcher{sessionName(s), "child watch"})
 		}
 	}
 	slices.SortFunc(b.Watchers, func(x, y watcher) int { return cmp.Or(cmp.Compare(x.Session, y.Session), cmp.Compare(x.For, y.For)) })
@@ -111,10 +111,10 @@ func showZooKeeper(v *visit) (string, any, error) {
 		}, []column[sessionRow]{
 			{name: "Session", says: func(s *sessionRow) cell { return text(sessionName(s.ID)) }},
 			{name: "Client", says: func(s *sessionRow) cell { return text(s.Host) }},
-			{name: "At broker", class: "wide", says: func(s *sessionRow) cell { return text(number(s.Broker)) }},
-			{name: "Time-out", help: "So long after its last sign of life the session ends", class: "n wide", says: func(s *sessionRow) cell { return text(took(time.Duration(s.TimeoutMs) * time.Millisecond)) }},
+			{name: "Broker", class: "wide", says: func(s *sessionRow) cell { return text(number(s.Broker)) }},
+			{name: "Timeout", help: "The session expires after this long without a heartbeat", class: "n wide", says: func(s *sessionRow) cell { return text(took(time.Duration(s.TimeoutMs) * time.Millisecond)) }},
 			{name: "Watches", class: "n", says: func(s *sessionRow) cell { return text(number(s.Watches)) }, sort: "watches", by: func(s *sessionRow) int64 { return int64(s.Watches) }},
-			{name: "Holds", class: "wide", says: func(s *sessionRow) cell { return s.Holds }},
+			{name: "Ephemeral znodes", class: "wide", says: func(s *sessionRow) cell { return s.Holds }},
 		})
 		for i := range b.Sessions.Rows {
 			b.Sessions.Rows[i].Holds = held(v.view.Ephemerals(b.Sessions.Rows[i].ID))
@@ -159,9 +159,9 @@ func (b *zookeeperBody) look(v *visit, tree ztree.View, n *ztree.Node) {
 		names = slices.DeleteFunc(names, func(name string) bool { return !v.mayZnode(tree, ztree.List, path(name)) })
 		slices.Sort(names)
 	}
-	b.Children = newList(v, "", "Nodes below it", names, func(name *string) string { return *name }, []column[string]{
-		{name: "Node", says: func(name *string) cell { return linked(*name, nodeAt(path(*name))) }},
-		{name: "Nodes below", class: "n", says: func(name *string) cell {
+	b.Children = newList(v, "", "Children", names, func(name *string) string { return *name }, []column[string]{
+		{name: "Znode", says: func(name *string) cell { return linked(*name, nodeAt(path(*name))) }},
+		{name: "Children", class: "n", says: func(name *string) cell {
 			below, ok := tree.Node(path(*name), ztree.Observer{})
 			if !ok || below.Stat.NumChildren == 0 {
 				return nil
@@ -174,14 +174,14 @@ func (b *zookeeperBody) look(v *visit, tree ztree.View, n *ztree.Node) {
 	}
 	if n.Stat.Ctime > 0 {
 		say("Created", "%s ago", v.since(n.Stat.Ctime))
-		say("Changed", "%s ago", v.since(n.Stat.Mtime))
+		say("Modified", "%s ago", v.since(n.Stat.Mtime))
 	}
 	say("Version", "%d", n.Stat.Version)
 	if owner := id.SessionID(n.Stat.EphemeralOwner); owner != 0 {
 		if _, lives := v.view.Session(owner); lives {
-			say("Lasts as long as", "session %s", sessionName(owner))
+			say("Ephemeral owner", "session %s", sessionName(owner))
 		} else {
-			say("Lasts as long as", "the broker")
+			say("Ephemeral owner", "the broker")
 		}
 	}
 }

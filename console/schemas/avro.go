@@ -17,12 +17,12 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 			schema, err = types.Parse(text)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("its schema is wrong: %w", err)
+			return nil, fmt.Errorf("invalid schema: %w", err)
 		}
 	}
 	root := schema.Root()
 	if err := (avroTypes{}).link(root, ""); err != nil {
-		return nil, fmt.Errorf("its schema is wrong: %w", err)
+		return nil, fmt.Errorf("invalid schema: %w", err)
 	}
 	return func(p []byte) ([]byte, error) {
 		walk := avroWalk{rest: p, room: mostDecoded}
@@ -35,7 +35,7 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 			return nil, err
 		}
 		if len(rest) > 0 {
-			return nil, fmt.Errorf("%d bytes are left over", len(rest))
+			return nil, fmt.Errorf("%d trailing bytes", len(rest))
 		}
 		return schema.EncodeJSON(value)
 	}, nil

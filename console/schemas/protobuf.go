@@ -29,10 +29,10 @@ func compile(ctx context.Context, name string, read func(name string) (string, e
 	c := protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{Accessor: open}), MaxParallelism: 1}
 	files, err := c.Compile(ctx, name)
 	if err != nil {
-		return nil, fmt.Errorf("its schema is wrong: %w", err)
+		return nil, fmt.Errorf("invalid schema: %w", err)
 	}
 	if files[0].Messages().Len() == 0 {
-		return nil, fmt.Errorf("%s has no message", name)
+		return nil, fmt.Errorf("%s defines no message", name)
 	}
 	return files[0].Messages(), nil
 }
@@ -43,7 +43,7 @@ func decodeProtobuf(as protoreflect.MessageDescriptor, p []byte) ([]byte, error)
 		return nil, err
 	}
 	if unknown := m.GetUnknown(); len(unknown) > 0 { // JSON would hide them
-		return nil, fmt.Errorf("%d bytes are no fields of %s", len(unknown), as.Name())
+		return nil, fmt.Errorf("%d bytes are unknown fields of %s", len(unknown), as.Name())
 	}
 	if left := room(mostDecoded); !left.message(m) {
 		return nil, errLarge
@@ -51,7 +51,7 @@ func decodeProtobuf(as protoreflect.MessageDescriptor, p []byte) ([]byte, error)
 	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 }
 
-var errNoMessage = errors.New("it names a message that is not there")
+var errNoMessage = errors.New("message index not found in the schema")
 
 // decodeIndexed decodes what begins with the way to its message: how many steps, and the index of each. No steps mean the first message.
 func decodeIndexed(among protoreflect.MessageDescriptors, p []byte) ([]byte, error) {

@@ -49,7 +49,7 @@ func (s *Schemas) fromRegistry(ctx context.Context, id uint32) (_ decoder, size 
 	defer cancel()
 	all, err := s.gather(asking, nil, name, fmt.Sprint("/schemas/ids/", id), mostParts)
 	if err != nil {
-		return nil, 0, fmt.Errorf("the Schema Registry does not give %s: %w", name, err)
+		return nil, 0, fmt.Errorf("cannot fetch %s from the Schema Registry: %w", name, err)
 	}
 	decode, err := all.decoder(ctx, name)
 	return decode, all.size(), err
@@ -86,7 +86,7 @@ func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most
 		return all, nil
 	}
 	if len(all) >= most {
-		return nil, errors.New("it refers to too many others")
+		return nil, errors.New("too many schema references")
 	}
 	p := part{name: name}
 	err := s.get(ctx, path, &p)
@@ -96,7 +96,7 @@ func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most
 		}
 	}
 	if all = append(all, p); all.size() > largest {
-		return nil, errors.New("it is too large")
+		return nil, errors.New("the schema is too large")
 	}
 	return all, err
 }
@@ -105,7 +105,7 @@ func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most
 func (s *Schemas) get(ctx context.Context, path string, into *part) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(s.cfg.Registry, "/")+path, nil)
 	if err != nil {
-		return errors.New("its URL is wrong")
+		return errors.New("invalid registry URL")
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

@@ -21,14 +21,14 @@ const (
 )
 
 var (
-	errLarge  = errors.New("its schema makes too much of it")
-	errBroken = errors.New("it ends early, or has a number that cannot be")
+	errLarge  = errors.New("the decoded record is too large")
+	errBroken = errors.New("truncated data or an invalid number")
 )
 
 // Parsers give each thing its whole name, with those of all that it is in. So a schema is measured too, before it is parsed.
 const mostNames = 64 << 20 // bytes that these could take at worst
 
-var errSchema = errors.New("it is nested too deeply, or has too many things with long names")
+var errSchema = errors.New("the schema is nested too deeply or its names are too long in total")
 
 // namesOfProtobuf is what the names of a file could take at worst; false: it is nested too deeply.
 func namesOfProtobuf(text string) (bytes int64, ok bool) {
@@ -143,7 +143,7 @@ func (all avroTypes) link(n *avro.SchemaNode, space string) error {
 	if slices.Contains(namedKinds, n.Type) {
 		name := nameIn(n.Namespace, n.Name)
 		if name.name == "" {
-			return fmt.Errorf("a type that is called %s is used again", n.Type)
+			return fmt.Errorf("the type name %s is reused", n.Type)
 		}
 		all[name], space = n, name.space
 	}
@@ -164,7 +164,7 @@ func (all avroTypes) link(n *avro.SchemaNode, space string) error {
 	}
 	for _, in := range inner {
 		if in == nil {
-			return fmt.Errorf("a type that is called %s is used again", n.Type)
+			return fmt.Errorf("the type name %s is reused", n.Type)
 		}
 		if err := all.link(in, space); err != nil {
 			return err

@@ -64,7 +64,7 @@ func New(cfg Config) *Schemas { return &Schemas{cfg: cfg, known: map[source]foun
 func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []byte, err error) {
 	defer func() {
 		if why := recover(); why != nil { // as by a message that only has the name of a well-known one
-			text, err = nil, fmt.Errorf("its schema is wrong: %v", why)
+			text, err = nil, fmt.Errorf("invalid schema: %v", why)
 		}
 		if err != nil && len(err.Error()) > longestError {
 			err = errors.New(strings.ToValidUTF8(err.Error()[:longestError], "") + "…")
@@ -82,7 +82,7 @@ func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []by
 	}
 	text, err = f.decode(p)
 	if err != nil && !errors.Is(err, errLarge) {
-		return nil, fmt.Errorf("it does not fit its schema: %w", err)
+		return nil, fmt.Errorf("the record does not match its schema: %w", err)
 	}
 	return text, err
 }
@@ -143,7 +143,7 @@ func (s *Schemas) fromFile(ctx context.Context, subject string) (decoder, error)
 
 func (s *Schemas) read(name string) (string, error) {
 	if !filepath.IsLocal(name) {
-		return "", fmt.Errorf("%s is not in the folder of schemas", name)
+		return "", fmt.Errorf("%s is outside the schema directory", name)
 	}
 	text, err := vfs.ReadFile(s.cfg.FS, filepath.Join(s.cfg.Folder, name))
 	return string(text), err

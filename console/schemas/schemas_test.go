@@ -55,12 +55,12 @@ func TestFiles(t *testing.T) {
 	write("wrong.avsc", "{")
 	s := New(Config{Folder: ".", FS: fs, Clock: now})
 	decodes(t, s, "a", "\x0e\x02\x04hi", `{"n":7,"note":"hi"}`)
-	decodes(t, s, "a", "\x0e\x00..", "2 bytes are left over")
+	decodes(t, s, "a", "\x0e\x00..", "2 trailing bytes")
 	decodes(t, s, "p", "\x0a\x02\x08\x07", `{"item":{"n":7}}`)
-	decodes(t, s, "p", "\x28\x07", "no fields of Order")
+	decodes(t, s, "p", "\x28\x07", "unknown fields of Order")
 	decodes(t, s, "none", "\x00\x00\x00\x00\x01x", "")
-	decodes(t, s, "../a", "x", "not in the folder")
-	decodes(t, s, "wrong", "\x0e", "its schema is wrong")
+	decodes(t, s, "../a", "x", "outside the schema directory")
+	decodes(t, s, "wrong", "\x0e", "invalid schema")
 	write("wrong.avsc", `"int"`)
 	now.boot += keptFor
 	decodes(t, s, "wrong", "\x0e", "7")
@@ -92,9 +92,9 @@ func TestRegistry(t *testing.T) {
 	for range 2 {
 		asked.Store(0)
 		for p, want := range map[string]string{
-			"\x00": "", "\x01\x02\x0e\x00\x00": `[{"n":7,"note":null}]`, "\x01\xfe\xff\xff\xff\x0f": "does not fit",
-			"\x02\x00\x0a\x02\x08\x07": `{"item":{"n":7}}`, "\x02\x04\x02\x00\x0a\x01x": `{"its_name":"x"}`, "\x02\x02\x04": "not there", "\x02": "not there",
-			"\x03[1]": "[1]", "\x04": "does not give schema 4", "\x05": "schema 5: 404",
+			"\x00": "", "\x01\x02\x0e\x00\x00": `[{"n":7,"note":null}]`, "\x01\xfe\xff\xff\xff\x0f": "does not match",
+			"\x02\x00\x0a\x02\x08\x07": `{"item":{"n":7}}`, "\x02\x04\x02\x00\x0a\x01x": `{"its_name":"x"}`, "\x02\x02\x04": "index not found", "\x02": "index not found",
+			"\x03[1]": "[1]", "\x04": "cannot fetch schema 4", "\x05": "schema 5: 404",
 		} {
 			decodes(t, s, "t-value", "\x00\x00\x00\x00"+p, want)
 		}
@@ -103,7 +103,7 @@ func TestRegistry(t *testing.T) {
 		t.Errorf("the registry was asked %d times for what it had said", n)
 	}
 	registry.Close()
-	decodes(t, s, "t-value", "\x00\x00\x00\x00\x06", "does not give schema 6")
+	decodes(t, s, "t-value", "\x00\x00\x00\x00\x06", "cannot fetch schema 6")
 }
 
 func withFile(t *testing.T, name, text string) *Schemas {

@@ -44,7 +44,7 @@ func WhoseOf(entry *kmsg.DescribeClientQuotasResponseEntry) (w Whose) {
 func ParseRate(text string) (float64, error) {
 	n, err := strconv.ParseFloat(text, 64)
 	if err != nil || !(n > 0) {
-		return 0, fmt.Errorf("%q is not a number above 0", text)
+		return 0, fmt.Errorf("%q is not a positive number", text)
 	}
 	return n, nil
 }
@@ -63,7 +63,7 @@ func (w Whose) Alter(rates map[string]*float64) (*kmsg.AlterClientQuotasRequest,
 		entry.Entity = append(entry.Entity, e)
 	}
 	if entry.Entity == nil {
-		return nil, errors.New("for whom? A quota is for a user, a client id, a user's client id, or an address")
+		return nil, errors.New("specify a user, a client ID, a user and client ID, or an IP address for the quota")
 	}
 	for name, rate := range rates {
 		op := kmsg.NewAlterClientQuotasRequestEntryOp()

@@ -34,24 +34,24 @@ type Rule struct {
 // Parse reads who may do what (read,write) with what.
 func (r *Rule) Parse(principal, operations, typ, name string) error {
 	if r.Principal = principal; !strings.Contains(principal, ":") {
-		return fmt.Errorf("%q is no principal: write User:%s", principal, principal)
+		return fmt.Errorf("%q is not a principal: use User:%s", principal, principal)
 	}
 	r.operations = nil
 	for _, word := range strings.Split(operations, ",") {
 		op, err := kmsg.ParseACLOperation(strings.TrimSpace(word))
 		if err != nil || op <= kmsg.ACLOperationAny {
-			return fmt.Errorf("%q is no operation", word)
+			return fmt.Errorf("unknown operation %q", word)
 		}
 		r.operations = append(r.operations, op)
 	}
 	var known bool
 	switch r.typ, known = resourceTypes[typ]; {
 	case !known:
-		return fmt.Errorf("%q is none of %s", typ, strings.Join(ResourceTypes, ", "))
+		return fmt.Errorf("%q is not one of %s", typ, strings.Join(ResourceTypes, ", "))
 	case r.typ == kmsg.ACLResourceTypeCluster && name == "":
 		name = theCluster
 	case name == "":
-		return fmt.Errorf("which %s? * is any", typ)
+		return fmt.Errorf("the %s name is required; * matches any", typ)
 	}
 	r.name = name
 	return nil

@@ -14,7 +14,7 @@ func Abort(id, state string, timeoutMs int32) (*kmsg.InitProducerIDRequest, erro
 		req.TransactionalID, req.TransactionTimeoutMillis = &id, timeoutMs
 		return req, nil
 	case "PrepareCommit", "PrepareAbort":
-		return nil, errors.New("its transaction is ending already: its state is " + state)
+		return nil, errors.New("the transaction is already completing: its state is " + state)
 	}
-	return nil, errors.New("it has no open transaction: its state is " + state)
+	return nil, errors.New("no open transaction: the state is " + state)
 }

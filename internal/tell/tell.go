@@ -59,11 +59,11 @@ func (q *Quorum) String() string {
 	s := fmt.Sprintf("%d of %s", q.Answering, Count(q.Voters, "voter"))
 	switch {
 	case q.MayFail < 0:
-		return fmt.Sprintf("%s answer, %d must", s, q.Voters/2+1)
+		return fmt.Sprintf("%s reachable, %d required", s, q.Voters/2+1)
 	case q.MayFail == 0:
-		return s + " answer, and none of them may fail"
+		return s + " reachable, no failure tolerated"
 	}
-	return fmt.Sprintf("%s answer, and %d of them may fail", s, q.MayFail)
+	return fmt.Sprintf("%s reachable, %s tolerated", s, Count(q.MayFail, "failure"))
 }
 
 // Kinds of members, and of groups whose members are all of one kind.

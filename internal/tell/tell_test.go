@@ -41,8 +41,8 @@ func TestPartitions(t *testing.T) {
 }
 
 func TestQuorum(t *testing.T) {
-	for answering, want := range []string{"0 of 3 voters answer, 2 must", "1 of 3 voters answer, 2 must", "2 of 3 voters answer, and none of them may fail",
-		"3 of 3 voters answer, and 1 of them may fail"} {
+	for answering, want := range []string{"0 of 3 voters reachable, 2 required", "1 of 3 voters reachable, 2 required", "2 of 3 voters reachable, no failure tolerated",
+		"3 of 3 voters reachable, 1 failure tolerated"} {
 		q := &kmsg.DescribeQuorumResponseTopicPartition{}
 		for i := range 3 {
 			r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
