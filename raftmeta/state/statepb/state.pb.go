@@ -1882,6 +1882,7 @@ type Endpoint struct {
 	Listener      string                 `protobuf:"bytes,1,opt,name=listener,proto3" json:"listener,omitempty"` // PLAINTEXT
 	Host          string                 `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	Port          int32                  `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	Protocol      string                 `protobuf:"bytes,4,opt,name=protocol,proto3" json:"protocol,omitempty"` // security protocol of a Kafka listener; stored from level 6 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1935,6 +1936,13 @@ func (x *Endpoint) GetPort() int32 {
 		return x.Port
 	}
 	return 0
+}
+
+func (x *Endpoint) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
 }
 
 type RegisterBroker struct {
@@ -4182,6 +4190,7 @@ type Multi struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Parts         []*Command             `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
 	Unfinished    bool                   `protobuf:"varint,2,opt,name=unfinished,proto3" json:"unfinished,omitempty"` // parts follow that were not decided on, since the last one of these was taken to fail: STALE if it does not
+	Pipeline      []*PipelineStep        `protobuf:"bytes,3,rep,name=pipeline,proto3" json:"pipeline,omitempty"`      // instead of parts: independent requests of one session, applied in order (level 6)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4230,6 +4239,74 @@ func (x *Multi) GetUnfinished() bool {
 	return false
 }
 
+func (x *Multi) GetPipeline() []*PipelineStep {
+	if x != nil {
+		return x.Pipeline
+	}
+	return nil
+}
+
+// PipelineStep is one of several write requests that a ZooKeeper client sent without waiting for responses.
+type PipelineStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Command       *Command               `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`                                // only its body counts
+	Judged        []*Judged              `protobuf:"bytes,2,rep,name=judged,proto3" json:"judged,omitempty"`                                  // the ACLs that authorized it, as they were before the first step
+	Expected      Code                   `protobuf:"varint,3,opt,name=expected,proto3,enum=barnabas.state.v1.Code" json:"expected,omitempty"` // the outcome that later steps were planned for: after any other they are not applied
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PipelineStep) Reset() {
+	*x = PipelineStep{}
+	mi := &file_state_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PipelineStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PipelineStep) ProtoMessage() {}
+
+func (x *PipelineStep) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PipelineStep.ProtoReflect.Descriptor instead.
+func (*PipelineStep) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *PipelineStep) GetCommand() *Command {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *PipelineStep) GetJudged() []*Judged {
+	if x != nil {
+		return x.Judged
+	}
+	return nil
+}
+
+func (x *PipelineStep) GetExpected() Code {
+	if x != nil {
+		return x.Expected
+	}
+	return Code_OK
+}
+
 type CheckZnode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
@@ -4240,7 +4317,7 @@ type CheckZnode struct {
 
 func (x *CheckZnode) Reset() {
 	*x = CheckZnode{}
-	mi := &file_state_proto_msgTypes[45]
+	mi := &file_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4252,7 +4329,7 @@ func (x *CheckZnode) String() string {
 func (*CheckZnode) ProtoMessage() {}
 
 func (x *CheckZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[45]
+	mi := &file_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4265,7 +4342,7 @@ func (x *CheckZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckZnode.ProtoReflect.Descriptor instead.
 func (*CheckZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{45}
+	return file_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CheckZnode) GetPath() string {
@@ -4293,7 +4370,7 @@ type RaiseCounter struct {
 
 func (x *RaiseCounter) Reset() {
 	*x = RaiseCounter{}
-	mi := &file_state_proto_msgTypes[46]
+	mi := &file_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4305,7 +4382,7 @@ func (x *RaiseCounter) String() string {
 func (*RaiseCounter) ProtoMessage() {}
 
 func (x *RaiseCounter) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[46]
+	mi := &file_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4318,7 +4395,7 @@ func (x *RaiseCounter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseCounter.ProtoReflect.Descriptor instead.
 func (*RaiseCounter) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{46}
+	return file_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RaiseCounter) GetPath() string {
@@ -4353,7 +4430,7 @@ type ClaimOwner struct {
 
 func (x *ClaimOwner) Reset() {
 	*x = ClaimOwner{}
-	mi := &file_state_proto_msgTypes[47]
+	mi := &file_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4442,7 @@ func (x *ClaimOwner) String() string {
 func (*ClaimOwner) ProtoMessage() {}
 
 func (x *ClaimOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[47]
+	mi := &file_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4455,7 @@ func (x *ClaimOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimOwner.ProtoReflect.Descriptor instead.
 func (*ClaimOwner) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{47}
+	return file_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ClaimOwner) GetGroup() string {
@@ -4459,7 +4536,7 @@ type OffsetItem struct {
 
 func (x *OffsetItem) Reset() {
 	*x = OffsetItem{}
-	mi := &file_state_proto_msgTypes[48]
+	mi := &file_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4548,7 @@ func (x *OffsetItem) String() string {
 func (*OffsetItem) ProtoMessage() {}
 
 func (x *OffsetItem) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[48]
+	mi := &file_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4561,7 @@ func (x *OffsetItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetItem.ProtoReflect.Descriptor instead.
 func (*OffsetItem) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{48}
+	return file_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OffsetItem) GetTopic() string {
@@ -4553,7 +4630,7 @@ type CommitOffsets struct {
 
 func (x *CommitOffsets) Reset() {
 	*x = CommitOffsets{}
-	mi := &file_state_proto_msgTypes[49]
+	mi := &file_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4565,7 +4642,7 @@ func (x *CommitOffsets) String() string {
 func (*CommitOffsets) ProtoMessage() {}
 
 func (x *CommitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[49]
+	mi := &file_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4578,7 +4655,7 @@ func (x *CommitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsets.ProtoReflect.Descriptor instead.
 func (*CommitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{49}
+	return file_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CommitOffsets) GetGroup() string {
@@ -4655,7 +4732,7 @@ type DeleteOffsets struct {
 
 func (x *DeleteOffsets) Reset() {
 	*x = DeleteOffsets{}
-	mi := &file_state_proto_msgTypes[50]
+	mi := &file_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +4744,7 @@ func (x *DeleteOffsets) String() string {
 func (*DeleteOffsets) ProtoMessage() {}
 
 func (x *DeleteOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[50]
+	mi := &file_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +4757,7 @@ func (x *DeleteOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsets.ProtoReflect.Descriptor instead.
 func (*DeleteOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{50}
+	return file_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeleteOffsets) GetGroup() string {
@@ -4717,7 +4794,7 @@ type ExpireOffsets struct {
 
 func (x *ExpireOffsets) Reset() {
 	*x = ExpireOffsets{}
-	mi := &file_state_proto_msgTypes[51]
+	mi := &file_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4729,7 +4806,7 @@ func (x *ExpireOffsets) String() string {
 func (*ExpireOffsets) ProtoMessage() {}
 
 func (x *ExpireOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[51]
+	mi := &file_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4742,7 +4819,7 @@ func (x *ExpireOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireOffsets.ProtoReflect.Descriptor instead.
 func (*ExpireOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{51}
+	return file_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ExpireOffsets) GetGroup() string {
@@ -4777,7 +4854,7 @@ type ExpiredOffset struct {
 
 func (x *ExpiredOffset) Reset() {
 	*x = ExpiredOffset{}
-	mi := &file_state_proto_msgTypes[52]
+	mi := &file_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4789,7 +4866,7 @@ func (x *ExpiredOffset) String() string {
 func (*ExpiredOffset) ProtoMessage() {}
 
 func (x *ExpiredOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[52]
+	mi := &file_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4802,7 +4879,7 @@ func (x *ExpiredOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredOffset.ProtoReflect.Descriptor instead.
 func (*ExpiredOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{52}
+	return file_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ExpiredOffset) GetTopic() string {
@@ -4836,7 +4913,7 @@ type GroupProtocol struct {
 
 func (x *GroupProtocol) Reset() {
 	*x = GroupProtocol{}
-	mi := &file_state_proto_msgTypes[53]
+	mi := &file_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4848,7 +4925,7 @@ func (x *GroupProtocol) String() string {
 func (*GroupProtocol) ProtoMessage() {}
 
 func (x *GroupProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[53]
+	mi := &file_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4861,7 +4938,7 @@ func (x *GroupProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupProtocol.ProtoReflect.Descriptor instead.
 func (*GroupProtocol) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{53}
+	return file_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GroupProtocol) GetName() string {
@@ -4898,7 +4975,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_state_proto_msgTypes[54]
+	mi := &file_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4910,7 +4987,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[54]
+	mi := &file_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4923,7 +5000,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{54}
+	return file_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GroupMember) GetId() string {
@@ -5030,7 +5107,7 @@ type ConsumerMember struct {
 
 func (x *ConsumerMember) Reset() {
 	*x = ConsumerMember{}
-	mi := &file_state_proto_msgTypes[55]
+	mi := &file_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5119,7 @@ func (x *ConsumerMember) String() string {
 func (*ConsumerMember) ProtoMessage() {}
 
 func (x *ConsumerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[55]
+	mi := &file_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5132,7 @@ func (x *ConsumerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerMember.ProtoReflect.Descriptor instead.
 func (*ConsumerMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{55}
+	return file_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ConsumerMember) GetEpoch() int32 {
@@ -5146,7 +5223,7 @@ type TopicPartitions struct {
 
 func (x *TopicPartitions) Reset() {
 	*x = TopicPartitions{}
-	mi := &file_state_proto_msgTypes[56]
+	mi := &file_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5158,7 +5235,7 @@ func (x *TopicPartitions) String() string {
 func (*TopicPartitions) ProtoMessage() {}
 
 func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[56]
+	mi := &file_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5171,7 +5248,7 @@ func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartitions.ProtoReflect.Descriptor instead.
 func (*TopicPartitions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{56}
+	return file_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *TopicPartitions) GetTopicId() []byte {
@@ -5216,7 +5293,7 @@ type StreamsMember struct {
 
 func (x *StreamsMember) Reset() {
 	*x = StreamsMember{}
-	mi := &file_state_proto_msgTypes[57]
+	mi := &file_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5228,7 +5305,7 @@ func (x *StreamsMember) String() string {
 func (*StreamsMember) ProtoMessage() {}
 
 func (x *StreamsMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[57]
+	mi := &file_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5241,7 +5318,7 @@ func (x *StreamsMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsMember.ProtoReflect.Descriptor instead.
 func (*StreamsMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{57}
+	return file_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StreamsMember) GetEpoch() int32 {
@@ -5338,7 +5415,7 @@ type StreamsTasks struct {
 
 func (x *StreamsTasks) Reset() {
 	*x = StreamsTasks{}
-	mi := &file_state_proto_msgTypes[58]
+	mi := &file_state_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5350,7 +5427,7 @@ func (x *StreamsTasks) String() string {
 func (*StreamsTasks) ProtoMessage() {}
 
 func (x *StreamsTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[58]
+	mi := &file_state_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5363,7 +5440,7 @@ func (x *StreamsTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTasks.ProtoReflect.Descriptor instead.
 func (*StreamsTasks) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{58}
+	return file_state_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *StreamsTasks) GetActive() []*StreamsTask {
@@ -5391,7 +5468,7 @@ type StreamsTask struct {
 
 func (x *StreamsTask) Reset() {
 	*x = StreamsTask{}
-	mi := &file_state_proto_msgTypes[59]
+	mi := &file_state_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5480,7 @@ func (x *StreamsTask) String() string {
 func (*StreamsTask) ProtoMessage() {}
 
 func (x *StreamsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[59]
+	mi := &file_state_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5493,7 @@ func (x *StreamsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTask.ProtoReflect.Descriptor instead.
 func (*StreamsTask) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{59}
+	return file_state_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *StreamsTask) GetSubtopology() string {
@@ -5453,7 +5530,7 @@ type ShareMember struct {
 
 func (x *ShareMember) Reset() {
 	*x = ShareMember{}
-	mi := &file_state_proto_msgTypes[60]
+	mi := &file_state_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +5542,7 @@ func (x *ShareMember) String() string {
 func (*ShareMember) ProtoMessage() {}
 
 func (x *ShareMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[60]
+	mi := &file_state_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +5555,7 @@ func (x *ShareMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareMember.ProtoReflect.Descriptor instead.
 func (*ShareMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{60}
+	return file_state_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ShareMember) GetTopics() []string {
@@ -5523,7 +5600,7 @@ type StreamsGroup struct {
 
 func (x *StreamsGroup) Reset() {
 	*x = StreamsGroup{}
-	mi := &file_state_proto_msgTypes[61]
+	mi := &file_state_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5612,7 @@ func (x *StreamsGroup) String() string {
 func (*StreamsGroup) ProtoMessage() {}
 
 func (x *StreamsGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[61]
+	mi := &file_state_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5625,7 @@ func (x *StreamsGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsGroup.ProtoReflect.Descriptor instead.
 func (*StreamsGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{61}
+	return file_state_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *StreamsGroup) GetTopology() *StreamsTopology {
@@ -5596,7 +5673,7 @@ type StreamsTopology struct {
 
 func (x *StreamsTopology) Reset() {
 	*x = StreamsTopology{}
-	mi := &file_state_proto_msgTypes[62]
+	mi := &file_state_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5608,7 +5685,7 @@ func (x *StreamsTopology) String() string {
 func (*StreamsTopology) ProtoMessage() {}
 
 func (x *StreamsTopology) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[62]
+	mi := &file_state_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5621,7 +5698,7 @@ func (x *StreamsTopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTopology.ProtoReflect.Descriptor instead.
 func (*StreamsTopology) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{62}
+	return file_state_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StreamsTopology) GetEpoch() int32 {
@@ -5652,7 +5729,7 @@ type StreamsSubtopology struct {
 
 func (x *StreamsSubtopology) Reset() {
 	*x = StreamsSubtopology{}
-	mi := &file_state_proto_msgTypes[63]
+	mi := &file_state_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5664,7 +5741,7 @@ func (x *StreamsSubtopology) String() string {
 func (*StreamsSubtopology) ProtoMessage() {}
 
 func (x *StreamsSubtopology) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[63]
+	mi := &file_state_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5677,7 +5754,7 @@ func (x *StreamsSubtopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsSubtopology.ProtoReflect.Descriptor instead.
 func (*StreamsSubtopology) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{63}
+	return file_state_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *StreamsSubtopology) GetId() string {
@@ -5734,7 +5811,7 @@ type StreamsTopic struct {
 
 func (x *StreamsTopic) Reset() {
 	*x = StreamsTopic{}
-	mi := &file_state_proto_msgTypes[64]
+	mi := &file_state_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5746,7 +5823,7 @@ func (x *StreamsTopic) String() string {
 func (*StreamsTopic) ProtoMessage() {}
 
 func (x *StreamsTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[64]
+	mi := &file_state_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5759,7 +5836,7 @@ func (x *StreamsTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTopic.ProtoReflect.Descriptor instead.
 func (*StreamsTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{64}
+	return file_state_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *StreamsTopic) GetName() string {
@@ -5799,7 +5876,7 @@ type StreamsCopartition struct {
 
 func (x *StreamsCopartition) Reset() {
 	*x = StreamsCopartition{}
-	mi := &file_state_proto_msgTypes[65]
+	mi := &file_state_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +5888,7 @@ func (x *StreamsCopartition) String() string {
 func (*StreamsCopartition) ProtoMessage() {}
 
 func (x *StreamsCopartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[65]
+	mi := &file_state_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +5901,7 @@ func (x *StreamsCopartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsCopartition.ProtoReflect.Descriptor instead.
 func (*StreamsCopartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{65}
+	return file_state_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StreamsCopartition) GetTopics() []string {
@@ -5854,7 +5931,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_state_proto_msgTypes[66]
+	mi := &file_state_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5866,7 +5943,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[66]
+	mi := &file_state_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5879,7 +5956,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{66}
+	return file_state_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Rebalance) GetGeneration() int32 {
@@ -5984,7 +6061,7 @@ type PutGroup struct {
 
 func (x *PutGroup) Reset() {
 	*x = PutGroup{}
-	mi := &file_state_proto_msgTypes[67]
+	mi := &file_state_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5996,7 +6073,7 @@ func (x *PutGroup) String() string {
 func (*PutGroup) ProtoMessage() {}
 
 func (x *PutGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[67]
+	mi := &file_state_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6009,7 +6086,7 @@ func (x *PutGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutGroup.ProtoReflect.Descriptor instead.
 func (*PutGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{67}
+	return file_state_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PutGroup) GetGroup() string {
@@ -6128,7 +6205,7 @@ type DeleteGroup struct {
 
 func (x *DeleteGroup) Reset() {
 	*x = DeleteGroup{}
-	mi := &file_state_proto_msgTypes[68]
+	mi := &file_state_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6217,7 @@ func (x *DeleteGroup) String() string {
 func (*DeleteGroup) ProtoMessage() {}
 
 func (x *DeleteGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[68]
+	mi := &file_state_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6230,7 @@ func (x *DeleteGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroup.ProtoReflect.Descriptor instead.
 func (*DeleteGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{68}
+	return file_state_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DeleteGroup) GetGroup() string {
@@ -6181,7 +6258,7 @@ type Placeholder struct {
 
 func (x *Placeholder) Reset() {
 	*x = Placeholder{}
-	mi := &file_state_proto_msgTypes[69]
+	mi := &file_state_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6270,7 @@ func (x *Placeholder) String() string {
 func (*Placeholder) ProtoMessage() {}
 
 func (x *Placeholder) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[69]
+	mi := &file_state_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6283,7 @@ func (x *Placeholder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placeholder.ProtoReflect.Descriptor instead.
 func (*Placeholder) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{69}
+	return file_state_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Placeholder) GetId() string {
@@ -6245,7 +6322,7 @@ type PublishGeneration struct {
 
 func (x *PublishGeneration) Reset() {
 	*x = PublishGeneration{}
-	mi := &file_state_proto_msgTypes[70]
+	mi := &file_state_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6257,7 +6334,7 @@ func (x *PublishGeneration) String() string {
 func (*PublishGeneration) ProtoMessage() {}
 
 func (x *PublishGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[70]
+	mi := &file_state_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6270,7 +6347,7 @@ func (x *PublishGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishGeneration.ProtoReflect.Descriptor instead.
 func (*PublishGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{70}
+	return file_state_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PublishGeneration) GetGroup() string {
@@ -6362,7 +6439,7 @@ type CompleteGeneration struct {
 
 func (x *CompleteGeneration) Reset() {
 	*x = CompleteGeneration{}
-	mi := &file_state_proto_msgTypes[71]
+	mi := &file_state_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6374,7 +6451,7 @@ func (x *CompleteGeneration) String() string {
 func (*CompleteGeneration) ProtoMessage() {}
 
 func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[71]
+	mi := &file_state_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6387,7 +6464,7 @@ func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteGeneration.ProtoReflect.Descriptor instead.
 func (*CompleteGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{71}
+	return file_state_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CompleteGeneration) GetGroup() string {
@@ -6421,7 +6498,7 @@ type OwnedPartition struct {
 
 func (x *OwnedPartition) Reset() {
 	*x = OwnedPartition{}
-	mi := &file_state_proto_msgTypes[72]
+	mi := &file_state_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6433,7 +6510,7 @@ func (x *OwnedPartition) String() string {
 func (*OwnedPartition) ProtoMessage() {}
 
 func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[72]
+	mi := &file_state_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6446,7 +6523,7 @@ func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedPartition.ProtoReflect.Descriptor instead.
 func (*OwnedPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{72}
+	return file_state_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OwnedPartition) GetTopic() string {
@@ -6475,7 +6552,7 @@ type ReleaseOwners struct {
 
 func (x *ReleaseOwners) Reset() {
 	*x = ReleaseOwners{}
-	mi := &file_state_proto_msgTypes[73]
+	mi := &file_state_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6487,7 +6564,7 @@ func (x *ReleaseOwners) String() string {
 func (*ReleaseOwners) ProtoMessage() {}
 
 func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[73]
+	mi := &file_state_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6500,7 +6577,7 @@ func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseOwners.ProtoReflect.Descriptor instead.
 func (*ReleaseOwners) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{73}
+	return file_state_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReleaseOwners) GetGroup() string {
@@ -6537,7 +6614,7 @@ type AwaitOffsets struct {
 
 func (x *AwaitOffsets) Reset() {
 	*x = AwaitOffsets{}
-	mi := &file_state_proto_msgTypes[74]
+	mi := &file_state_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6549,7 +6626,7 @@ func (x *AwaitOffsets) String() string {
 func (*AwaitOffsets) ProtoMessage() {}
 
 func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[74]
+	mi := &file_state_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6562,7 +6639,7 @@ func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitOffsets.ProtoReflect.Descriptor instead.
 func (*AwaitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{74}
+	return file_state_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AwaitOffsets) GetGroup() string {
@@ -6599,7 +6676,7 @@ type FencedFetch struct {
 
 func (x *FencedFetch) Reset() {
 	*x = FencedFetch{}
-	mi := &file_state_proto_msgTypes[75]
+	mi := &file_state_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6611,7 +6688,7 @@ func (x *FencedFetch) String() string {
 func (*FencedFetch) ProtoMessage() {}
 
 func (x *FencedFetch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[75]
+	mi := &file_state_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6624,7 +6701,7 @@ func (x *FencedFetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FencedFetch.ProtoReflect.Descriptor instead.
 func (*FencedFetch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{75}
+	return file_state_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FencedFetch) GetBroker() int32 {
@@ -6675,7 +6752,7 @@ type FenceFetches struct {
 
 func (x *FenceFetches) Reset() {
 	*x = FenceFetches{}
-	mi := &file_state_proto_msgTypes[76]
+	mi := &file_state_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6687,7 +6764,7 @@ func (x *FenceFetches) String() string {
 func (*FenceFetches) ProtoMessage() {}
 
 func (x *FenceFetches) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[76]
+	mi := &file_state_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6700,7 +6777,7 @@ func (x *FenceFetches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceFetches.ProtoReflect.Descriptor instead.
 func (*FenceFetches) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{76}
+	return file_state_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FenceFetches) GetGroup() string {
@@ -6742,7 +6819,7 @@ type ExplainRefusal struct {
 
 func (x *ExplainRefusal) Reset() {
 	*x = ExplainRefusal{}
-	mi := &file_state_proto_msgTypes[77]
+	mi := &file_state_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6754,7 +6831,7 @@ func (x *ExplainRefusal) String() string {
 func (*ExplainRefusal) ProtoMessage() {}
 
 func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[77]
+	mi := &file_state_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6767,7 +6844,7 @@ func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRefusal.ProtoReflect.Descriptor instead.
 func (*ExplainRefusal) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{77}
+	return file_state_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ExplainRefusal) GetGroup() string {
@@ -6802,7 +6879,7 @@ type WriteSharePartition struct {
 
 func (x *WriteSharePartition) Reset() {
 	*x = WriteSharePartition{}
-	mi := &file_state_proto_msgTypes[78]
+	mi := &file_state_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +6891,7 @@ func (x *WriteSharePartition) String() string {
 func (*WriteSharePartition) ProtoMessage() {}
 
 func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[78]
+	mi := &file_state_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +6904,7 @@ func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteSharePartition.ProtoReflect.Descriptor instead.
 func (*WriteSharePartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{78}
+	return file_state_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WriteSharePartition) GetGroup() string {
@@ -6898,7 +6975,7 @@ type SetShareOffsets struct {
 
 func (x *SetShareOffsets) Reset() {
 	*x = SetShareOffsets{}
-	mi := &file_state_proto_msgTypes[79]
+	mi := &file_state_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6910,7 +6987,7 @@ func (x *SetShareOffsets) String() string {
 func (*SetShareOffsets) ProtoMessage() {}
 
 func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[79]
+	mi := &file_state_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6923,7 +7000,7 @@ func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetShareOffsets.ProtoReflect.Descriptor instead.
 func (*SetShareOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{79}
+	return file_state_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SetShareOffsets) GetGroup() string {
@@ -6958,7 +7035,7 @@ type ShareOffset struct {
 
 func (x *ShareOffset) Reset() {
 	*x = ShareOffset{}
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6970,7 +7047,7 @@ func (x *ShareOffset) String() string {
 func (*ShareOffset) ProtoMessage() {}
 
 func (x *ShareOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6983,7 +7060,7 @@ func (x *ShareOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareOffset.ProtoReflect.Descriptor instead.
 func (*ShareOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{80}
+	return file_state_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ShareOffset) GetTopic() string {
@@ -7021,7 +7098,7 @@ type InitTransactionalId struct {
 
 func (x *InitTransactionalId) Reset() {
 	*x = InitTransactionalId{}
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7033,7 +7110,7 @@ func (x *InitTransactionalId) String() string {
 func (*InitTransactionalId) ProtoMessage() {}
 
 func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7046,7 +7123,7 @@ func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitTransactionalId.ProtoReflect.Descriptor instead.
 func (*InitTransactionalId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{81}
+	return file_state_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *InitTransactionalId) GetId() string {
@@ -7090,7 +7167,7 @@ type AddToTransaction struct {
 
 func (x *AddToTransaction) Reset() {
 	*x = AddToTransaction{}
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7102,7 +7179,7 @@ func (x *AddToTransaction) String() string {
 func (*AddToTransaction) ProtoMessage() {}
 
 func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7115,7 +7192,7 @@ func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToTransaction.ProtoReflect.Descriptor instead.
 func (*AddToTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{82}
+	return file_state_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AddToTransaction) GetId() string {
@@ -7160,7 +7237,7 @@ type StageOffsets struct {
 
 func (x *StageOffsets) Reset() {
 	*x = StageOffsets{}
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7172,7 +7249,7 @@ func (x *StageOffsets) String() string {
 func (*StageOffsets) ProtoMessage() {}
 
 func (x *StageOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7185,7 +7262,7 @@ func (x *StageOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageOffsets.ProtoReflect.Descriptor instead.
 func (*StageOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{83}
+	return file_state_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *StageOffsets) GetId() string {
@@ -7239,7 +7316,7 @@ type EndTransaction struct {
 
 func (x *EndTransaction) Reset() {
 	*x = EndTransaction{}
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7251,7 +7328,7 @@ func (x *EndTransaction) String() string {
 func (*EndTransaction) ProtoMessage() {}
 
 func (x *EndTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7264,7 +7341,7 @@ func (x *EndTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTransaction.ProtoReflect.Descriptor instead.
 func (*EndTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{84}
+	return file_state_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *EndTransaction) GetId() string {
@@ -7319,7 +7396,7 @@ type MarkersWritten struct {
 
 func (x *MarkersWritten) Reset() {
 	*x = MarkersWritten{}
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7331,7 +7408,7 @@ func (x *MarkersWritten) String() string {
 func (*MarkersWritten) ProtoMessage() {}
 
 func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7344,7 +7421,7 @@ func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkersWritten.ProtoReflect.Descriptor instead.
 func (*MarkersWritten) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{85}
+	return file_state_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *MarkersWritten) GetTransactions() []*WrittenMarkers {
@@ -7367,7 +7444,7 @@ type WrittenMarkers struct {
 
 func (x *WrittenMarkers) Reset() {
 	*x = WrittenMarkers{}
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7379,7 +7456,7 @@ func (x *WrittenMarkers) String() string {
 func (*WrittenMarkers) ProtoMessage() {}
 
 func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7392,7 +7469,7 @@ func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenMarkers.ProtoReflect.Descriptor instead.
 func (*WrittenMarkers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{86}
+	return file_state_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *WrittenMarkers) GetId() string {
@@ -7440,7 +7517,7 @@ type ForgetTransactionalIds struct {
 
 func (x *ForgetTransactionalIds) Reset() {
 	*x = ForgetTransactionalIds{}
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7452,7 +7529,7 @@ func (x *ForgetTransactionalIds) String() string {
 func (*ForgetTransactionalIds) ProtoMessage() {}
 
 func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7465,7 +7542,7 @@ func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetTransactionalIds.ProtoReflect.Descriptor instead.
 func (*ForgetTransactionalIds) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{87}
+	return file_state_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ForgetTransactionalIds) GetIds() []*ForgottenId {
@@ -7485,7 +7562,7 @@ type ForgottenId struct {
 
 func (x *ForgottenId) Reset() {
 	*x = ForgottenId{}
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7497,7 +7574,7 @@ func (x *ForgottenId) String() string {
 func (*ForgottenId) ProtoMessage() {}
 
 func (x *ForgottenId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7510,7 +7587,7 @@ func (x *ForgottenId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgottenId.ProtoReflect.Descriptor instead.
 func (*ForgottenId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{88}
+	return file_state_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ForgottenId) GetId() string {
@@ -7537,7 +7614,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7549,7 +7626,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7562,7 +7639,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{89}
+	return file_state_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Annotate) GetNote() string {
@@ -7689,11 +7766,12 @@ const file_state_proto_rawDesc = "" +
 	"\tRaiseZxid\x12\x12\n" +
 	"\x04zxid\x18\x01 \x01(\x03R\x04zxid\"%\n" +
 	"\vTermStarted\x12\x16\n" +
-	"\x06broker\x18\x01 \x01(\x05R\x06broker\"N\n" +
+	"\x06broker\x18\x01 \x01(\x05R\x06broker\"j\n" +
 	"\bEndpoint\x12\x1a\n" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
-	"\x04port\x18\x03 \x01(\x05R\x04port\"\xaf\x04\n" +
+	"\x04port\x18\x03 \x01(\x05R\x04port\x12\x1a\n" +
+	"\bprotocol\x18\x04 \x01(\tR\bprotocol\"\xaf\x04\n" +
 	"\x0eRegisterBroker\x12!\n" +
 	"\fdirectory_id\x18\x01 \x01(\tR\vdirectoryId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\x12\x1b\n" +
@@ -7875,12 +7953,17 @@ const file_state_proto_rawDesc = "" +
 	"\x06SetAcl\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12(\n" +
 	"\x03acl\x18\x03 \x03(\v2\x16.barnabas.state.v1.AclR\x03acl\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x05R\aversion\"Y\n" +
+	"\aversion\x18\x04 \x01(\x05R\aversion\"\x96\x01\n" +
 	"\x05Multi\x120\n" +
 	"\x05parts\x18\x01 \x03(\v2\x1a.barnabas.state.v1.CommandR\x05parts\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x02 \x01(\bR\n" +
-	"unfinished\":\n" +
+	"unfinished\x12;\n" +
+	"\bpipeline\x18\x03 \x03(\v2\x1f.barnabas.state.v1.PipelineStepR\bpipeline\"\xac\x01\n" +
+	"\fPipelineStep\x124\n" +
+	"\acommand\x18\x01 \x01(\v2\x1a.barnabas.state.v1.CommandR\acommand\x121\n" +
+	"\x06judged\x18\x02 \x03(\v2\x19.barnabas.state.v1.JudgedR\x06judged\x123\n" +
+	"\bexpected\x18\x03 \x01(\x0e2\x17.barnabas.state.v1.CodeR\bexpected\":\n" +
 	"\n" +
 	"CheckZnode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
@@ -8252,7 +8335,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -8303,51 +8386,52 @@ var file_state_proto_goTypes = []any{
 	(*SetZnode)(nil),               // 46: barnabas.state.v1.SetZnode
 	(*SetAcl)(nil),                 // 47: barnabas.state.v1.SetAcl
 	(*Multi)(nil),                  // 48: barnabas.state.v1.Multi
-	(*CheckZnode)(nil),             // 49: barnabas.state.v1.CheckZnode
-	(*RaiseCounter)(nil),           // 50: barnabas.state.v1.RaiseCounter
-	(*ClaimOwner)(nil),             // 51: barnabas.state.v1.ClaimOwner
-	(*OffsetItem)(nil),             // 52: barnabas.state.v1.OffsetItem
-	(*CommitOffsets)(nil),          // 53: barnabas.state.v1.CommitOffsets
-	(*DeleteOffsets)(nil),          // 54: barnabas.state.v1.DeleteOffsets
-	(*ExpireOffsets)(nil),          // 55: barnabas.state.v1.ExpireOffsets
-	(*ExpiredOffset)(nil),          // 56: barnabas.state.v1.ExpiredOffset
-	(*GroupProtocol)(nil),          // 57: barnabas.state.v1.GroupProtocol
-	(*GroupMember)(nil),            // 58: barnabas.state.v1.GroupMember
-	(*ConsumerMember)(nil),         // 59: barnabas.state.v1.ConsumerMember
-	(*TopicPartitions)(nil),        // 60: barnabas.state.v1.TopicPartitions
-	(*StreamsMember)(nil),          // 61: barnabas.state.v1.StreamsMember
-	(*StreamsTasks)(nil),           // 62: barnabas.state.v1.StreamsTasks
-	(*StreamsTask)(nil),            // 63: barnabas.state.v1.StreamsTask
-	(*ShareMember)(nil),            // 64: barnabas.state.v1.ShareMember
-	(*StreamsGroup)(nil),           // 65: barnabas.state.v1.StreamsGroup
-	(*StreamsTopology)(nil),        // 66: barnabas.state.v1.StreamsTopology
-	(*StreamsSubtopology)(nil),     // 67: barnabas.state.v1.StreamsSubtopology
-	(*StreamsTopic)(nil),           // 68: barnabas.state.v1.StreamsTopic
-	(*StreamsCopartition)(nil),     // 69: barnabas.state.v1.StreamsCopartition
-	(*Rebalance)(nil),              // 70: barnabas.state.v1.Rebalance
-	(*PutGroup)(nil),               // 71: barnabas.state.v1.PutGroup
-	(*DeleteGroup)(nil),            // 72: barnabas.state.v1.DeleteGroup
-	(*Placeholder)(nil),            // 73: barnabas.state.v1.Placeholder
-	(*PublishGeneration)(nil),      // 74: barnabas.state.v1.PublishGeneration
-	(*CompleteGeneration)(nil),     // 75: barnabas.state.v1.CompleteGeneration
-	(*OwnedPartition)(nil),         // 76: barnabas.state.v1.OwnedPartition
-	(*ReleaseOwners)(nil),          // 77: barnabas.state.v1.ReleaseOwners
-	(*AwaitOffsets)(nil),           // 78: barnabas.state.v1.AwaitOffsets
-	(*FencedFetch)(nil),            // 79: barnabas.state.v1.FencedFetch
-	(*FenceFetches)(nil),           // 80: barnabas.state.v1.FenceFetches
-	(*ExplainRefusal)(nil),         // 81: barnabas.state.v1.ExplainRefusal
-	(*WriteSharePartition)(nil),    // 82: barnabas.state.v1.WriteSharePartition
-	(*SetShareOffsets)(nil),        // 83: barnabas.state.v1.SetShareOffsets
-	(*ShareOffset)(nil),            // 84: barnabas.state.v1.ShareOffset
-	(*InitTransactionalId)(nil),    // 85: barnabas.state.v1.InitTransactionalId
-	(*AddToTransaction)(nil),       // 86: barnabas.state.v1.AddToTransaction
-	(*StageOffsets)(nil),           // 87: barnabas.state.v1.StageOffsets
-	(*EndTransaction)(nil),         // 88: barnabas.state.v1.EndTransaction
-	(*MarkersWritten)(nil),         // 89: barnabas.state.v1.MarkersWritten
-	(*WrittenMarkers)(nil),         // 90: barnabas.state.v1.WrittenMarkers
-	(*ForgetTransactionalIds)(nil), // 91: barnabas.state.v1.ForgetTransactionalIds
-	(*ForgottenId)(nil),            // 92: barnabas.state.v1.ForgottenId
-	(*Annotate)(nil),               // 93: barnabas.state.v1.Annotate
+	(*PipelineStep)(nil),           // 49: barnabas.state.v1.PipelineStep
+	(*CheckZnode)(nil),             // 50: barnabas.state.v1.CheckZnode
+	(*RaiseCounter)(nil),           // 51: barnabas.state.v1.RaiseCounter
+	(*ClaimOwner)(nil),             // 52: barnabas.state.v1.ClaimOwner
+	(*OffsetItem)(nil),             // 53: barnabas.state.v1.OffsetItem
+	(*CommitOffsets)(nil),          // 54: barnabas.state.v1.CommitOffsets
+	(*DeleteOffsets)(nil),          // 55: barnabas.state.v1.DeleteOffsets
+	(*ExpireOffsets)(nil),          // 56: barnabas.state.v1.ExpireOffsets
+	(*ExpiredOffset)(nil),          // 57: barnabas.state.v1.ExpiredOffset
+	(*GroupProtocol)(nil),          // 58: barnabas.state.v1.GroupProtocol
+	(*GroupMember)(nil),            // 59: barnabas.state.v1.GroupMember
+	(*ConsumerMember)(nil),         // 60: barnabas.state.v1.ConsumerMember
+	(*TopicPartitions)(nil),        // 61: barnabas.state.v1.TopicPartitions
+	(*StreamsMember)(nil),          // 62: barnabas.state.v1.StreamsMember
+	(*StreamsTasks)(nil),           // 63: barnabas.state.v1.StreamsTasks
+	(*StreamsTask)(nil),            // 64: barnabas.state.v1.StreamsTask
+	(*ShareMember)(nil),            // 65: barnabas.state.v1.ShareMember
+	(*StreamsGroup)(nil),           // 66: barnabas.state.v1.StreamsGroup
+	(*StreamsTopology)(nil),        // 67: barnabas.state.v1.StreamsTopology
+	(*StreamsSubtopology)(nil),     // 68: barnabas.state.v1.StreamsSubtopology
+	(*StreamsTopic)(nil),           // 69: barnabas.state.v1.StreamsTopic
+	(*StreamsCopartition)(nil),     // 70: barnabas.state.v1.StreamsCopartition
+	(*Rebalance)(nil),              // 71: barnabas.state.v1.Rebalance
+	(*PutGroup)(nil),               // 72: barnabas.state.v1.PutGroup
+	(*DeleteGroup)(nil),            // 73: barnabas.state.v1.DeleteGroup
+	(*Placeholder)(nil),            // 74: barnabas.state.v1.Placeholder
+	(*PublishGeneration)(nil),      // 75: barnabas.state.v1.PublishGeneration
+	(*CompleteGeneration)(nil),     // 76: barnabas.state.v1.CompleteGeneration
+	(*OwnedPartition)(nil),         // 77: barnabas.state.v1.OwnedPartition
+	(*ReleaseOwners)(nil),          // 78: barnabas.state.v1.ReleaseOwners
+	(*AwaitOffsets)(nil),           // 79: barnabas.state.v1.AwaitOffsets
+	(*FencedFetch)(nil),            // 80: barnabas.state.v1.FencedFetch
+	(*FenceFetches)(nil),           // 81: barnabas.state.v1.FenceFetches
+	(*ExplainRefusal)(nil),         // 82: barnabas.state.v1.ExplainRefusal
+	(*WriteSharePartition)(nil),    // 83: barnabas.state.v1.WriteSharePartition
+	(*SetShareOffsets)(nil),        // 84: barnabas.state.v1.SetShareOffsets
+	(*ShareOffset)(nil),            // 85: barnabas.state.v1.ShareOffset
+	(*InitTransactionalId)(nil),    // 86: barnabas.state.v1.InitTransactionalId
+	(*AddToTransaction)(nil),       // 87: barnabas.state.v1.AddToTransaction
+	(*StageOffsets)(nil),           // 88: barnabas.state.v1.StageOffsets
+	(*EndTransaction)(nil),         // 89: barnabas.state.v1.EndTransaction
+	(*MarkersWritten)(nil),         // 90: barnabas.state.v1.MarkersWritten
+	(*WrittenMarkers)(nil),         // 91: barnabas.state.v1.WrittenMarkers
+	(*ForgetTransactionalIds)(nil), // 92: barnabas.state.v1.ForgetTransactionalIds
+	(*ForgottenId)(nil),            // 93: barnabas.state.v1.ForgottenId
+	(*Annotate)(nil),               // 94: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	5,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -8381,30 +8465,30 @@ var file_state_proto_depIdxs = []int32{
 	46,  // 28: barnabas.state.v1.Command.set_znode:type_name -> barnabas.state.v1.SetZnode
 	47,  // 29: barnabas.state.v1.Command.set_acl:type_name -> barnabas.state.v1.SetAcl
 	48,  // 30: barnabas.state.v1.Command.multi:type_name -> barnabas.state.v1.Multi
-	49,  // 31: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
+	50,  // 31: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
 	45,  // 32: barnabas.state.v1.Command.remove_unused:type_name -> barnabas.state.v1.RemoveUnused
-	50,  // 33: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
-	51,  // 34: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
-	53,  // 35: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
-	54,  // 36: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
-	71,  // 37: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
-	72,  // 38: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
-	74,  // 39: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
-	75,  // 40: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
-	77,  // 41: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
-	78,  // 42: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
-	80,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
-	55,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
-	81,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	93,  // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
-	85,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
-	86,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
-	87,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
-	88,  // 50: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
-	89,  // 51: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
-	91,  // 52: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
-	82,  // 53: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
-	83,  // 54: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
+	51,  // 33: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
+	52,  // 34: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
+	54,  // 35: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
+	55,  // 36: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
+	72,  // 37: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
+	73,  // 38: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
+	75,  // 39: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
+	76,  // 40: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
+	78,  // 41: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
+	79,  // 42: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
+	81,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
+	56,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
+	82,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
+	94,  // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	86,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
+	87,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
+	88,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
+	89,  // 50: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
+	90,  // 51: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
+	92,  // 52: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
+	83,  // 53: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
+	84,  // 54: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
 	6,   // 55: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
 	0,   // 56: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
 	8,   // 57: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
@@ -8421,61 +8505,65 @@ var file_state_proto_depIdxs = []int32{
 	30,  // 68: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
 	32,  // 69: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
 	33,  // 70: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	60,  // 71: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 71: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
 	20,  // 72: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
 	38,  // 73: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
 	42,  // 74: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
 	42,  // 75: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
 	5,   // 76: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	42,  // 77: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 78: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	52,  // 79: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	52,  // 80: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	56,  // 81: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	57,  // 82: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	59,  // 83: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	61,  // 84: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	64,  // 85: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 86: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	60,  // 87: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	60,  // 88: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	60,  // 89: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 90: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	20,  // 91: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	62,  // 92: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	62,  // 93: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	62,  // 94: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	63,  // 95: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	63,  // 96: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	60,  // 97: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	66,  // 98: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	67,  // 99: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	68,  // 100: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	68,  // 101: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	69,  // 102: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	20,  // 103: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 104: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	58,  // 105: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	70,  // 106: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	65,  // 107: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	73,  // 108: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	70,  // 109: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	70,  // 110: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	76,  // 111: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	76,  // 112: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	79,  // 113: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	70,  // 114: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	84,  // 115: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	60,  // 116: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	53,  // 117: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	90,  // 118: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	60,  // 119: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	92,  // 120: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	121, // [121:121] is the sub-list for method output_type
-	121, // [121:121] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	49,  // 77: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	5,   // 78: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	41,  // 79: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 80: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	42,  // 81: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 82: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	53,  // 83: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	53,  // 84: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	57,  // 85: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	58,  // 86: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	60,  // 87: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	62,  // 88: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	65,  // 89: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 90: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	61,  // 91: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 92: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 93: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 94: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	20,  // 95: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	63,  // 96: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	63,  // 97: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	63,  // 98: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	64,  // 99: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	64,  // 100: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	61,  // 101: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	67,  // 102: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	68,  // 103: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	69,  // 104: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	69,  // 105: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	70,  // 106: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	20,  // 107: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 108: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	59,  // 109: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	71,  // 110: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	66,  // 111: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	74,  // 112: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	71,  // 113: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	71,  // 114: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	77,  // 115: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	77,  // 116: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	80,  // 117: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	71,  // 118: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	85,  // 119: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	61,  // 120: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	54,  // 121: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	91,  // 122: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	61,  // 123: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	93,  // 124: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -8544,7 +8632,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   90,
+			NumMessages:   91,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
