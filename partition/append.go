@@ -137,6 +137,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		if _, no := r.leaderAt(-1); no != nil {
 			return no
 		}
+		r.traffic.rejected.Add(int64(len(item.Records)))
 		if wrong := (*RecordsError)(nil); errors.As(err, &wrong) { // as in Kafka, and with no other error
 			a.results[i].LogStart = r.startForProducers(true)
 		}
@@ -148,6 +149,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 	}
 	if !out.Duplicate {
 		r.traffic.written.Add(int64(len(prepared.Batches)))
+		r.traffic.records.Add(int64(prepared.Records))
 	}
 	res := &a.results[i]
 	res.LogStart = r.startForProducers(acks == 1 || out.Duplicate || prepared.Records == 0)

@@ -18,9 +18,10 @@ func TestTrafficByTopic(t *testing.T) {
 		c.leader("idle", 0)
 		b := c.leader("busy", 0)
 		mustProduce(t, b, "busy", 0, "a")
+		b.produce("busy", 0, 1, time.Second, []byte("invalid"))
 		b.fetch("busy", 0, 0)
 		size := int64(len(b.fetch("busy", 0, 0).Records))
-		if got, want := b.m.Traffic(), (map[string]Traffic{"busy": {size, 2 * size}, "idle": {}}); size == 0 || !maps.Equal(got, want) {
+		if got, want := b.m.Traffic(), (map[string]Traffic{"busy": {Written: size, Read: 2 * size, Records: 1, Rejected: 7}, "idle": {}}); size == 0 || !maps.Equal(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}
 		c.deleteTopic("busy")

@@ -505,7 +505,8 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 	case part.ErrorCode != 0:
 		return false, fmt.Errorf("kafka error %d from the leader", part.ErrorCode)
 	case part.DivergingEpoch.Epoch >= 0:
-		return false, r.truncate(l, id.LeaderEpoch(part.DivergingEpoch.Epoch), id.Offset(part.DivergingEpoch.EndOffset), id.Offset(part.LogStartOffset))
+		return false, r.truncate(l, id.LeaderEpoch(part.DivergingEpoch.Epoch), id.Offset(part.DivergingEpoch.EndOffset), id.Offset(part.LogStartOffset),
+			id.Offset(readNumber(&part.UnknownTags, tagDeletesFrom)))
 	case len(part.RecordBatches) > 0 && l.LogEnd() != a.offset:
 		return false, fmt.Errorf("the log ends at %d, asked was for %d", l.LogEnd(), a.offset) // else there would be a hole
 	case len(part.RecordBatches) > 0:
@@ -613,28 +614,25 @@ func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition
 
 // truncate cuts the log to where it left the leader's: the leader's largest epoch at most ours, and its end. That is the leader's log start if compaction has
 // dropped deletes there that this log never got. appendMu is held.
-func (r *replica) truncate(l *log.Log, epoch id.LeaderEpoch, end, leaderStart id.Offset) error {
+func (r *replica) truncate(l *log.Log, epoch id.LeaderEpoch, end, leaderStart, deletesFrom id.Offset) error {
 	to := replication.CutAt(replication.EpochEnd{Epoch: epoch, End: end}, replication.EpochEnd(l.EndOffsetForEpoch(epoch)), l.LogEnd())
 	if to == l.LogEnd() && to == l.LogStart() { // the logs differ only in the epoch of a deleted record, which no cut changes
 		return r.startAnew(l, to)
 	}
+	oldEnd := l.LogEnd()
 	if w := r.renewalInsteadOfCut(l, to, leaderStart); w != nil {
+		w.from, w.to = to, oldEnd
 		return r.askForRenewal(w)
 	}
-	r.mu.Lock()
-	hw := r.s.hw
-	r.mu.Unlock()
-	level, what := slog.LevelInfo, "log truncated"
-	switch {
-	case to <= leaderStart:
-		level, what = slog.LevelWarn, "log emptied, to be filled anew from the leader's: it shares no records with that, or was away while compaction dropped deletes there"
-	case to < hw:
-		level = slog.LevelError // never with a leader from the ISR
-	}
-	r.logger.Log(context.Background(), level, what, slog.Int64("from", int64(l.LogEnd())), slog.Int64("to", int64(to)),
-		slog.Int("leaderEpoch", int(epoch)), slog.Int64("leaderEnd", int64(end)), slog.Int64("highWatermark", int64(hw)))
+	// A leader also reports divergence at its log start to have a replica rebuilt that missed compacted tombstones.
+	rebuild := to <= leaderStart && oldEnd < deletesFrom
 	if err := r.cut(to, func() error { _, err := l.TruncateTo(to); return err }); err != nil {
 		return r.checkDisk("truncate", l, err)
+	}
+	if rebuild {
+		r.logger.Warn("rebuilding the replica from the leader: compaction removed tombstones that it had not replicated", slog.Int64("end", int64(oldEnd)))
+	} else {
+		r.reportTruncation(l.LogEnd(), oldEnd)
 	}
 	got := l.LogEnd()
 	r.mu.Lock()
@@ -642,4 +640,21 @@ func (r *replica) truncate(l *log.Log, epoch id.LeaderEpoch, end, leaderStart id
 	r.s.hw = min(r.s.hw, got)
 	r.mu.Unlock()
 	return nil
+}
+
+// reportTruncation logs and counts the removal of the offsets in [from, to), which the leader does not have.
+func (r *replica) reportTruncation(from, to id.Offset) {
+	if from >= to {
+		return
+	}
+	r.mu.Lock()
+	hw, leader, epoch := r.s.hw, r.s.leader, r.s.epoch
+	r.mu.Unlock()
+	level, message := slog.LevelWarn, "log truncated to match the leader; records acknowledged with acks=1 in this range are lost"
+	if from < hw { // only after an unclean election or a recovery
+		level, message = slog.LevelError, "log truncated below the high watermark to match the leader; committed records in this range are lost"
+	}
+	r.m.counts.truncated.Add(int64(to - from))
+	r.logger.Log(context.Background(), level, message, slog.Int64("firstOffset", int64(from)), slog.Int64("lastOffset", int64(to-1)),
+		slog.Int64("highWatermark", int64(hw)), slog.Int("leader", int(leader)), slog.Int("leaderEpoch", int(epoch)))
 }

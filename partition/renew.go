@@ -17,9 +17,10 @@ import (
 
 // renewal is a follower's wish for a new directory.
 type renewal struct {
-	epoch id.LeaderEpoch // of the leader from whose log it diverges
-	keep  bool           // the old directory is set aside, not deleted
-	why   string
+	epoch    id.LeaderEpoch // of the leader from whose log it diverges
+	keep     bool           // the old directory is set aside, not deleted
+	why      string
+	from, to id.Offset // the range that the leader does not have, if known
 }
 
 var errRenewal = errors.New("the log waits for a new directory")
@@ -71,6 +72,7 @@ func (m *Manager) renew(r *replica, row *state.Partition) bool {
 		r.logger.Error("a log that has left its leader's cannot be taken away; trying again", slog.Any("error", err))
 		return true
 	}
+	r.reportTruncation(w.from, w.to)
 	r.disk.replicas.Add(-1)
 	if err := m.ends.forget(func(k partitionKey) bool { return k == r.key() }); err != nil { // the new log counts as one that has lost records then
 		r.logger.Warn("a log that was taken away stays in the file of log ends", slog.Any("error", err))

@@ -472,6 +472,7 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 			out.RecordBatches = nil
 			if !leader.Counts(follower) { // else it keeps what it has until it is out of the ISR
 				out.DivergingEpoch.Epoch, out.DivergingEpoch.EndOffset = int32(max(ask.last, 0)), int64(l.LogStart())
+				setNumber(&out.UnknownTags, tagDeletesFrom, int64(from))
 			}
 			return false, nil
 		}
