@@ -14,11 +14,9 @@ func Client(c Config, anyHost bool) (*tls.Config, error) {
 		return nil, err
 	}
 	if c.KeyStore.Location != "" || c.KeyStore.PEM != "" {
-		own, err := c.KeyStore.identity(c.KeyPassword)
-		if err != nil {
+		if out.Certificates, err = c.KeyStore.identities(c.KeyPassword); err != nil {
 			return nil, fmt.Errorf("ssl.keystore: %w", err)
 		}
-		out.Certificates = []tls.Certificate{own}
 	}
 	if c.TrustStore.Location != "" || c.TrustStore.PEM != "" { // else those that the system trusts
 		trusted, err := c.TrustStore.trusted()

@@ -28,7 +28,7 @@ func ParseNameRules(text string) (rules NameRules, err error) {
 	for rest := text; rest != ""; {
 		m := oneRule.FindStringSubmatch(rest)
 		if m == nil {
-			return nil, fmt.Errorf("%q is no RULE:pattern/replacement/, with L or U after it or not, and not DEFAULT", rest)
+			return nil, fmt.Errorf("%q is not a valid rule: write DEFAULT, or RULE:pattern/replacement/ with an optional L or U", rest)
 		}
 		rest = strings.TrimSpace(rest[len(m[0]):])
 		r := nameRule{letters: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[3]]}

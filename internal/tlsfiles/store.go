@@ -2,7 +2,9 @@ package tlsfiles
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
+	"crypto/sha1"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -10,11 +12,11 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
-	"github.com/youmark/pkcs8"
-	"software.sslmate.com/src/go-pkcs12"
 )
 
 // Store is a key store or a trust store.
@@ -47,144 +49,181 @@ func (s Store) read() (data []byte, typ string, err error) {
 		typ = "PKCS12"
 	}
 	if said := strings.ToUpper(s.Type); (said == "PEM") != (typ == "PEM") && said != "" {
-		return nil, "", fmt.Errorf("%s is no %s file; it looks like %s", s.Location, said, typ)
+		return nil, "", fmt.Errorf("%s is not a %s file; it looks like %s", s.Location, said, typ)
 	}
 	return data, typ, nil
 }
 
-// identity is the private key with its certificates, the broker's own first.
-func (s Store) identity(keyPassword string) (tls.Certificate, error) {
+// contents are the entries of a store.
+type contents struct {
+	keys []keyEntry
+	// trusted are, as in Java, the trusted certificate entries and the first certificate of each key entry.
+	trusted [][]byte
+}
+
+// keyEntry is a private key that is decrypted on demand: a trust store is read without the key password.
+type keyEntry struct {
+	alias string
+	open  func(password string) (key any, chain [][]byte, err error)
+}
+
+func (s Store) load() (c contents, err error) {
 	data, typ, err := s.read()
 	if err != nil {
-		return tls.Certificate{}, err
+		return c, err
 	}
-	if keyPassword == "" {
-		keyPassword = s.Password
-	}
-	var key any
-	var chain [][]byte
 	switch typ {
 	case "PEM":
-		key, chain, err = pemIdentity(data, keyPassword)
+		c = readPEM(data)
 	case "JKS":
-		key, chain, err = jksIdentity(data, s.Password, keyPassword)
+		c, err = readJKS(data, s.Password)
 	default:
-		var own *x509.Certificate
-		var others []*x509.Certificate
-		if key, own, others, err = pkcs12.DecodeChain(data, s.Password); err == nil {
-			chain = append(chain, own.Raw)
-			for _, c := range others {
-				chain = append(chain, c.Raw)
-			}
-		}
+		c, err = readPKCS12(data, s.Password)
 	}
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("%s: %w", s.name(), err)
+		return c, fmt.Errorf("%s: %w", s.name(), err)
 	}
-	leaf, err := x509.ParseCertificate(chain[0])
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("%s: %w", s.name(), err)
-	}
-	signer, ok := key.(crypto.Signer)
-	if own, comparable := leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); !ok || !comparable || !own.Equal(signer.Public()) {
-		return tls.Certificate{}, fmt.Errorf("%s: its first certificate is not that of its private key", s.name())
-	}
-	return tls.Certificate{Certificate: chain, PrivateKey: key, Leaf: leaf}, nil
+	return c, nil
 }
 
 func (s Store) name() string {
 	if s.PEM != "" {
-		return "the configuration"
+		return "the PEM text in the configuration"
 	}
 	return s.Location
 }
 
-func pemIdentity(data []byte, password string) (key any, chain [][]byte, err error) {
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-		switch {
-		case block.Type == "CERTIFICATE":
-			chain = append(chain, block.Bytes)
-		case block.Type == "RSA PRIVATE KEY":
-			key, err = x509.ParsePKCS1PrivateKey(block.Bytes)
-		case block.Type == "EC PRIVATE KEY":
-			key, err = x509.ParseECPrivateKey(block.Bytes)
-		case block.Type == "ENCRYPTED PRIVATE KEY":
-			key, err = pkcs8.ParsePKCS8PrivateKey(block.Bytes, []byte(password))
-		case strings.HasSuffix(block.Type, "PRIVATE KEY"):
-			key, err = x509.ParsePKCS8PrivateKey(block.Bytes)
-		}
-		if err != nil {
-			return nil, nil, fmt.Errorf("its private key cannot be read (is ssl.key.password right?): %w", err)
-		}
-	}
-	if key == nil || chain == nil {
-		return nil, nil, errors.New("it needs a private key and a certificate")
-	}
-	return key, chain, nil
-}
-
-func jksIdentity(data []byte, password, keyPassword string) (key any, chain [][]byte, err error) {
-	ks := keystore.New()
-	if err := ks.Load(bytes.NewReader(data), []byte(password)); err != nil {
-		return nil, nil, err
-	}
-	for _, alias := range ks.Aliases() {
-		if !ks.IsPrivateKeyEntry(alias) {
-			continue
-		}
-		e, err := ks.GetPrivateKeyEntry(alias, []byte(keyPassword))
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, c := range e.CertificateChain {
-			chain = append(chain, c.Content)
-		}
-		if key, err = x509.ParsePKCS8PrivateKey(e.PrivateKey); err != nil || chain == nil {
-			return nil, nil, errors.Join(err, fmt.Errorf("entry %s has no certificate or no key that can be read", alias))
-		}
-		return key, chain, nil
-	}
-	return nil, nil, errors.New("it holds no private key")
-}
-
-// trusted are the authorities whose clients are let in.
-func (s Store) trusted() (out []*x509.Certificate, err error) {
-	data, typ, err := s.read()
+// identities returns the usable private keys with their chains in the order that Java prefers, but with expired ones last.
+// A handshake uses the first that suits the peer.
+func (s Store) identities(keyPassword string) (out []tls.Certificate, err error) {
+	c, err := s.load()
 	if err != nil {
 		return nil, err
 	}
-	var raw [][]byte
-	switch typ {
-	case "PEM":
-		for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
-			if block.Type == "CERTIFICATE" {
-				raw = append(raw, block.Bytes)
-			}
-		}
-	case "JKS":
-		ks := keystore.New()
-		if err := ks.Load(bytes.NewReader(data), []byte(s.Password)); err != nil {
-			return nil, fmt.Errorf("%s: %w", s.name(), err)
-		}
-		for _, alias := range ks.Aliases() {
-			if e, err := ks.GetTrustedCertificateEntry(alias); err == nil {
-				raw = append(raw, e.Certificate.Content)
-			}
-		}
-	default:
-		if out, err = pkcs12.DecodeTrustStore(data, s.Password); err != nil {
-			return nil, fmt.Errorf("%s: %w", s.name(), err)
+	slices.SortStableFunc(c.keys, func(a, b keyEntry) int { return cmp.Compare(javaOrder(a.alias), javaOrder(b.alias)) })
+	failure := errors.New("a key store needs a private key and its certificate")
+	var expired []tls.Certificate
+	for _, entry := range c.keys {
+		switch cert, err := entry.certificate(cmp.Or(keyPassword, s.Password)); {
+		case err != nil:
+			failure = err
+		case time.Now().After(cert.Leaf.NotAfter):
+			expired = append(expired, cert)
+		default:
+			out = append(out, cert)
 		}
 	}
-	for _, r := range raw {
-		c, err := x509.ParseCertificate(r)
+	if out = append(out, expired...); out == nil {
+		return nil, fmt.Errorf("%s: %w", s.name(), failure)
+	}
+	return out, nil
+}
+
+// javaOrder is the position of an alias in the HashMap from which Java's default key manager takes the first suitable key.
+func javaOrder(alias string) uint32 {
+	var h uint32
+	for _, r := range alias {
+		h = 31*h + uint32(r)
+	}
+	return (h ^ h>>16) % 16
+}
+
+func (e keyEntry) certificate(password string) (c tls.Certificate, err error) {
+	if c.PrivateKey, c.Certificate, err = e.open(password); err != nil {
+		return c, fmt.Errorf("cannot read the private key (is ssl.key.password correct?): %w", err)
+	}
+	if c.Certificate == nil {
+		return c, errors.New("the private key has no certificate")
+	}
+	if c.Leaf, err = x509.ParseCertificate(c.Certificate[0]); err == nil && !certifies(c.Leaf, c.PrivateKey) {
+		err = errors.New("the first certificate does not match the private key")
+	}
+	return c, err
+}
+
+func certifies(cert *x509.Certificate, key any) bool {
+	signer, signs := key.(crypto.Signer)
+	public, ok := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	return signs && ok && public.Equal(signer.Public())
+}
+
+func readPEM(data []byte) (out contents) {
+	data = bytes.TrimPrefix(data, []byte("\ufeff"))
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		switch {
+		case block.Type == "CERTIFICATE":
+			out.trusted = append(out.trusted, block.Bytes)
+		case strings.HasSuffix(block.Type, "PRIVATE KEY"):
+			out.keys = append(out.keys, keyEntry{open: func(password string) (any, [][]byte, error) {
+				key, err := pemKey(block, password)
+				return key, out.trusted, err
+			}})
+		}
+	}
+	return out
+}
+
+func pemKey(block *pem.Block, password string) (any, error) {
+	switch block.Type {
+	case "RSA PRIVATE KEY":
+		return x509.ParsePKCS1PrivateKey(block.Bytes)
+	case "EC PRIVATE KEY":
+		return x509.ParseECPrivateKey(block.Bytes)
+	case "ENCRYPTED PRIVATE KEY":
+		return decryptKey(block.Bytes, password)
+	}
+	return x509.ParsePKCS8PrivateKey(block.Bytes)
+}
+
+func readJKS(data []byte, password string) (out contents, err error) {
+	if end := len(data) - sha1.Size; password == "" && end > 0 {
+		// Without a password Java skips the integrity check. The library cannot, so it gets the digest that the format defines for an empty one.
+		digest := sha1.Sum(append([]byte("Mighty Aphrodite"), data[:end]...))
+		data = slices.Concat(data[:end], digest[:])
+	}
+	ks := keystore.New(keystore.WithOrderedAliases())
+	if err := ks.Load(bytes.NewReader(data), []byte(password)); err != nil {
+		return out, fmt.Errorf("the password is incorrect or the file is corrupt: %w", err)
+	}
+	for _, alias := range ks.Aliases() {
+		if e, err := ks.GetTrustedCertificateEntry(alias); err == nil {
+			out.trusted = append(out.trusted, e.Certificate.Content)
+		}
+		certs, err := ks.GetPrivateKeyEntryCertificateChain(alias)
+		if err != nil || len(certs) == 0 {
+			continue
+		}
+		out.trusted = append(out.trusted, certs[0].Content)
+		out.keys = append(out.keys, keyEntry{alias, func(password string) (key any, chain [][]byte, err error) {
+			e, err := ks.GetPrivateKeyEntry(alias, []byte(password))
+			if err != nil {
+				return nil, nil, err
+			}
+			for _, c := range certs {
+				chain = append(chain, c.Content)
+			}
+			key, err = x509.ParsePKCS8PrivateKey(e.PrivateKey)
+			return key, chain, err
+		}})
+	}
+	return out, nil
+}
+
+// trusted returns the trust anchors of the store.
+func (s Store) trusted() (out []*x509.Certificate, err error) {
+	c, err := s.load()
+	if err != nil {
+		return nil, err
+	}
+	for _, raw := range c.trusted {
+		cert, err := x509.ParseCertificate(raw)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", s.name(), err)
 		}
-		out = append(out, c)
+		out = append(out, cert)
 	}
 	if out == nil {
-		return nil, fmt.Errorf("%s holds no certificate of an authority", s.name())
+		return nil, fmt.Errorf("%s contains no trusted certificate: add that of the certificate authority, for example with keytool -importcert", s.name())
 	}
 	return out, nil
 }

@@ -28,16 +28,16 @@ var versions = map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.Ver
 
 // server builds the TLS configuration of the files as they are.
 func (c Config) server() (*tls.Config, error) {
-	cert, err := c.KeyStore.identity(c.KeyPassword)
+	certs, err := c.KeyStore.identities(c.KeyPassword)
 	if err != nil {
 		return nil, fmt.Errorf("ssl.keystore: %w", err)
 	}
-	out := &tls.Config{Certificates: []tls.Certificate{cert}}
+	out := &tls.Config{Certificates: certs}
 	if out.MinVersion, out.MaxVersion, err = c.protocols(); err != nil {
 		return nil, err
 	}
-	if out.CipherSuites, err = c.ciphers(); err != nil {
-		return nil, err
+	if out.CipherSuites, _ = c.ciphers(); out.CipherSuites == nil && len(c.Ciphers) > 0 {
+		return nil, fmt.Errorf("ssl.cipher.suites: none of %q is supported: add a suite such as TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", c.Ciphers)
 	}
 	switch c.ClientAuth {
 	case "", "none":
@@ -47,7 +47,7 @@ func (c Config) server() (*tls.Config, error) {
 	case "required":
 		out.ClientAuth = tls.RequireAnyClientCert
 	default:
-		return nil, fmt.Errorf("ssl.client.auth: %q is none of none, requested, required", c.ClientAuth)
+		return nil, fmt.Errorf("ssl.client.auth: %q is not one of none, requested, required", c.ClientAuth)
 	}
 	trusted, err := c.TrustStore.trusted()
 	if err != nil {
@@ -83,7 +83,7 @@ func (c Config) Check() error {
 // expired is the error of a certificate whose time is over.
 func expired(c *tls.Config, now time.Time) error {
 	if end := c.Certificates[0].Leaf.NotAfter; now.After(end) {
-		return fmt.Errorf("ssl.keystore: its certificate expired at %s", end.Format(time.RFC3339))
+		return fmt.Errorf("ssl.keystore: the certificate expired at %s", end.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -99,20 +99,27 @@ func (c Config) protocols() (lowest, highest uint16, err error) {
 		}
 	}
 	if served == nil {
-		return 0, 0, fmt.Errorf("ssl.enabled.protocols: %q has neither TLSv1.2 nor TLSv1.3; older ones are not safe", c.Protocols)
+		return 0, 0, fmt.Errorf("ssl.enabled.protocols: %q must include TLSv1.2 or TLSv1.3; older versions are not supported", c.Protocols)
 	}
 	return slices.Min(served), slices.Max(served), nil
 }
 
-func (c Config) ciphers() (out []uint16, err error) {
+// Unsupported lists the configured protocol versions and cipher suites that are not offered.
+func (c Config) Unsupported() (protocols, ciphers []string) {
+	_, ciphers = c.ciphers()
+	return slices.DeleteFunc(slices.Clone(c.Protocols), func(name string) bool { return versions[name] != 0 }), ciphers
+}
+
+func (c Config) ciphers() (out []uint16, unsupported []string) {
 	for _, name := range c.Ciphers {
 		i := slices.IndexFunc(tls.CipherSuites(), func(s *tls.CipherSuite) bool { return s.Name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("ssl.cipher.suites: %q is not known, or not safe", name)
+			unsupported = append(unsupported, name)
+			continue
 		}
 		out = append(out, tls.CipherSuites()[i].ID)
 	}
-	return out, nil
+	return out, unsupported
 }
 
 // Server reads the files, and again when they have changed. While new ones cannot be read, the old ones count, and the log says so.

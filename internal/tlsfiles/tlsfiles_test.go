@@ -223,7 +223,7 @@ func TestMistakes(t *testing.T) {
 		"ssl.cipher.suites":     wrong("PEM", func(c *Config) { c.Ciphers = []string{"NULL"} }),
 		"ssl.truststore":        wrong("PEM", func(c *Config) { c.ClientAuth, c.TrustStore = "required", Store{} }),
 		"needs a private key":   wrong("PEM", func(c *Config) { c.KeyStore = c.TrustStore }),
-		"authority":             wrong("JKS", func(c *Config) { c.ClientAuth, c.TrustStore = "required", c.KeyStore }),
+		"authority":             wrong("JKS", func(c *Config) { c.ClientAuth, c.TrustStore = "required", Store{PEM: block("PRIVATE KEY", nil)} }),
 	} {
 		if _, err := Server(c, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%v, want %q", err, want)
