@@ -1,0 +1,75 @@
+package javaconf
+
+import (
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+func TestPropertiesMatchJava(t *testing.T) {
+	pieces := []string{"a", "n", "u", "=", ":", " ", "\t", "\f", "#", "!", `\`, `\\`, "\n", "\r", "\r\n", "\\\r\n", "\\\n", "\xfc", `\u00e9`, `x\ud83d\ude00`, "${a}", `"`}
+	endings := []string{"z", "z\n", `z\`, "z\\\r\n"}
+	random := rand.New(rand.NewPCG(testtool.Seed(t), 0))
+	var files, questions []string
+	for i := range 5000 {
+		file := ""
+		for range random.IntN(16) {
+			file += pieces[random.IntN(len(pieces))]
+		}
+		file += endings[i%len(endings)]
+		files, questions = append(files, file), append(questions, hex.EncodeToString([]byte(file)))
+	}
+	for i, want := range testtool.AskJava(t, testtool.Kafka44, "testdata/Load.java", questions) {
+		got := "refused"
+		if all, err := Properties([]byte(files[i])); err == nil {
+			entries := map[string]string{}
+			for _, p := range all {
+				entries[p.Key] = fmt.Sprintf("%x=%x", p.Key, p.Value)
+			}
+			got = "[" + strings.Join(slices.Sorted(maps.Values(entries)), ", ") + "]"
+		}
+		if got != want {
+			t.Fatalf("%q: %s, Java: %s", files[i], got, want)
+		}
+	}
+}
+
+func TestEncodings(t *testing.T) {
+	for _, file := range []string{"k=ü", "\ufeffk=ü", "k=\xfc", "\xff\xfek\x00=\x00\xfc\x00", "\xfe\xff\x00k\x00=\x00\xfc", "k\x00=\x00\xfc\x00"} {
+		if got, err := Properties([]byte(file)); err != nil || !slices.Equal(got, []Property{{"k", "ü", 1}}) {
+			t.Errorf("%q: %v, %v", file, got, err)
+		}
+	}
+	if got, err := Properties([]byte("\xff\xfek\x00=\x001")); err == nil {
+		t.Errorf("truncated UTF-16: %v", got)
+	}
+}
+
+func TestJAAS(t *testing.T) {
+	j, err := parseJAAS(`/* Old { */ KafkaServer {
+		a.PlainLoginModule REQUIRED // it's a comment
+			user_ann = "p;}//\"\\\101" "user_b@c"=word;
+		a.PlainLoginModule optional user_ann="second";
+		a.Krb5LoginModule required keyTab="${dir}/k";
+	};`, SystemProperties(`-Xmx1g "-Ddir=/etc"`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for mechanism, want := range map[string]map[string]string{"PLAIN": {"user_ann": `p;}//"\A`, "user_b@c": "word"}, "GSSAPI": {"keyTab": "/etc/k"}, "SCRAM-SHA-256": nil} {
+		if got, balanced := Options(j.Module("KafkaServer", mechanism)); !balanced || !maps.Equal(got, want) {
+			t.Errorf("%s: %q", mechanism, got)
+		}
+	}
+	for _, bad := range []string{`A { M required a="secret" };`, `A { M a="secret"; };`, `A { M required a="secret; };`, `A { M required a= b="secret"; };`,
+		`A { M required;`, `M required a="secret";`, `A { M required; }; A { M required; };`, `A { M required a="${secret}"; };`} {
+		if _, err := parseJAAS("\n"+bad, nil); err == nil || !strings.HasPrefix(err.Error(), "line 2: ") || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v", bad, err)
+		}
+	}
+}
