@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -89,12 +90,12 @@ func (v *Verifier) Run(ctx context.Context) {
 			return
 		case err != nil:
 			if backoff == 0 {
-				v.log.Error("the keys of OAUTHBEARER cannot be read; it is tried again, and the old ones count meanwhile", "from", shown(v.cfg.Keys), "error", err)
+				v.log.Error("cannot fetch the OAUTHBEARER JWKS; keeping the previous keys and retrying", "from", shown(v.cfg.Keys), "error", err)
 			}
 			backoff = min(max(2*backoff, v.cfg.Backoff, time.Millisecond), max(v.cfg.MaxBackoff, v.cfg.Backoff, time.Millisecond))
 			keys, wait = old.keys, backoff
 		case backoff > 0:
-			v.log.Info("the keys of OAUTHBEARER can be read again", "from", shown(v.cfg.Keys))
+			v.log.Info("the OAUTHBEARER JWKS is available again", "from", shown(v.cfg.Keys))
 			backoff = 0
 		}
 		v.known.Store(&reading{keys, make(chan struct{}), err == nil || old.read})
@@ -152,7 +153,7 @@ func (v *Verifier) find(ctx context.Context, by jose.Header) (out []jose.JSONWeb
 func shown(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
-		return "an address that cannot be read"
+		return "an invalid URL"
 	}
 	return u.Redacted()
 }
@@ -165,11 +166,11 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 	}
 	var set struct{ Keys []json.RawMessage }
 	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, fmt.Errorf("%s is no JSON Web Key Set: %w", shown(v.cfg.Keys), err)
+		return nil, fmt.Errorf("%s is not a JSON Web Key Set: %w", shown(v.cfg.Keys), err)
 	}
 	for _, raw := range set.Keys {
 		var k jose.JSONWebKey
-		if k.UnmarshalJSON(raw) != nil || k.Use == "enc" {
+		if k.UnmarshalJSON(canonicalBase64(raw)) != nil || k.Use == "enc" {
 			continue
 		}
 		if k = k.Public(); k.Valid() {
@@ -180,6 +181,22 @@ func (v *Verifier) read(ctx context.Context) (out []jose.JSONWebKey, err error) 
 		return nil, fmt.Errorf("%s has no public key for signatures", shown(v.cfg.Keys))
 	}
 	return out, nil
+}
+
+// canonicalBase64 rewrites the numbers of a JWK as unpadded base64url. Some identity providers pad them or use the standard alphabet, which Kafka accepts.
+func canonicalBase64(key json.RawMessage) []byte {
+	var members map[string]any
+	if json.Unmarshal(key, &members) != nil {
+		return key
+	}
+	toURL := strings.NewReplacer("=", "", "+", "-", "/", "_")
+	for _, name := range []string{"n", "e", "x", "y", "x5t", "x5t#S256"} {
+		if text, ok := members[name].(string); ok {
+			members[name] = toURL.Replace(text)
+		}
+	}
+	out, _ := json.Marshal(members) // decoded JSON always encodes
+	return out
 }
 
 func (v *Verifier) fetch(ctx context.Context) ([]byte, error) {

@@ -119,17 +119,17 @@ func TestJudge(t *testing.T) {
 		{"of others", p.sign(t, claims("iss", "https://id/")), config("file://" + file), "", "iss"},
 		{"expired", p.sign(t, claims("exp", now.Add(-40*time.Second).Unix())), config("file://" + file), "", "expired"},
 		{"not yet good", p.sign(t, claims("nbf", now.Add(40*time.Second).Unix())), config("file://" + file), "", "not valid yet"},
-		{"for ever", p.sign(t, claims("exp", nil)), config("file://" + file), "", "when it expires"},
-		{"from nowhen", p.sign(t, claims("iat", nil)), config("file://" + file), "", "when it was issued"},
-		{"of nobody", p.sign(t, claims("sub", " ")), config("file://" + file), "", "names nobody"},
+		{"for ever", p.sign(t, claims("exp", nil)), config("file://" + file), "", "iat and exp"},
+		{"from nowhen", p.sign(t, claims("iat", nil)), config("file://" + file), "", "iat and exp"},
+		{"of nobody", p.sign(t, claims("sub", " ")), config("file://" + file), "", "missing or empty"},
 		{"of a number", p.sign(t, claims("sub", 7)), config("file://" + file), "", "number"},
 		{"with a scope twice", p.sign(t, claims("scope", []string{"a", "a"})), config("file://" + file), "", "scope"},
 		{"with a blank scope", p.sign(t, claims("scope", " ")), config("file://" + file), "", "scope"},
 		{"signed by another with the name", newProvider(t, "one").sign(t, claims()), config("file://" + file), "", "crypto"},
 		{"changed", strings.Join(forged, "."), config("file://" + file), "", "crypto"},
-		{"signed by nobody", part(map[string]any{"alg": "none"}) + "." + part(claims()) + ".", config("file://" + file), "", "no signed token"},
-		{"signed with a shared secret", secret, config("file://" + file), "", "no signed token"},
-		{"nothing", "", config("file://" + file), "", "no signed token"},
+		{"signed by nobody", part(map[string]any{"alg": "none"}) + "." + part(claims()) + ".", config("file://" + file), "", "not a signed JWT"},
+		{"signed with a shared secret", secret, config("file://" + file), "", "not a signed JWT"},
+		{"nothing", "", config("file://" + file), "", "not a signed JWT"},
 	} {
 		v, err := New(c.cfg, slog.New(slog.DiscardHandler))
 		if err != nil {
@@ -237,5 +237,23 @@ func TestWrongKeys(t *testing.T) {
 	}
 	if _, err := New(config("file:///nowhere"), slog.New(slog.DiscardHandler)); err == nil {
 		t.Error("a missing file will do")
+	}
+}
+
+func TestPaddedBase64InJWKS(t *testing.T) {
+	p, file, now := newProvider(t, "one"), filepath.Join(t.TempDir(), "keys.json"), time.Now()
+	point, err := p.key.PublicKey.Bytes()
+	if err != nil {
+		t.Fatal(err)
+	}
+	encode := base64.StdEncoding.EncodeToString
+	write(t, file, []byte(`{"keys":[{"kty":"EC","crv":"P-256","kid":"one","x":"`+encode(point[1:33])+`","y":"`+encode(point[33:])+`"}]}`))
+	v, err := New(config("file://"+file), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	token := p.sign(t, map[string]any{"sub": "ann", "aud": "kafka", "iss": "https://id", "iat": now.Unix(), "exp": now.Unix() + 60})
+	if user, _, err := v.Judge(t.Context(), token, now); user != "ann" {
+		t.Errorf("%q, %v", user, err)
 	}
 }

@@ -36,29 +36,51 @@ type Acceptor struct {
 func New(cfg Config, log *slog.Logger) (*Acceptor, error) {
 	a := &Acceptor{cfg: cfg, log: log}
 	a.service, a.realm = types.ParseSPNString(cfg.Principal)
-	keys, err := a.read()
+	keys, err := cfg.read()
 	if err != nil {
 		return nil, err
 	}
-	a.keys = reread.New(keys, "keytab", []string{cfg.Keytab}, log, func(*keytab.Keytab, time.Time) (*keytab.Keytab, error) { return a.read() })
+	a.keys = reread.New(keys, "keytab", []string{cfg.Keytab}, log, func(*keytab.Keytab, time.Time) (*keytab.Keytab, error) { return cfg.read() })
 	return a, nil
 }
 
-func (a *Acceptor) read() (*keytab.Keytab, error) {
-	data, err := os.ReadFile(a.cfg.Keytab)
+// Check verifies that the keytab is readable and has a key for the principal.
+func (c Config) Check() error {
+	_, err := c.read()
+	return err
+}
+
+func (c Config) read() (*keytab.Keytab, error) {
+	data, err := os.ReadFile(c.Keytab)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("cannot read the keytab: %w", err)
 	}
 	keys := keytab.New()
 	if keys.Unmarshal(data) != nil { // its error has the keys in it
-		return nil, fmt.Errorf("%s is no keytab", a.cfg.Keytab)
+		return nil, fmt.Errorf("%s is not a valid keytab", c.Keytab)
 	}
+	service, realm := types.ParseSPNString(c.Principal)
 	for _, e := range keys.Entries {
-		if e.Principal.Realm == a.realm && slices.Equal(e.Principal.Components, a.service.NameString) {
+		if e.Principal.Realm == realm && slices.Equal(e.Principal.Components, service.NameString) {
 			return keys, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no key of %s: klist -k shows whose it has", a.cfg.Keytab, a.cfg.Principal)
+	return nil, fmt.Errorf("%s has no key for %s: list its principals with klist -k", c.Keytab, c.Principal)
+}
+
+// keyVersion is the version of the key to decrypt a ticket with: the ticket's own if the keytab has it, and otherwise the highest, as in Java.
+// Keytabs from ktutil or ktpass often have the right key under another number.
+func (a *Acceptor) keyVersion(keys *keytab.Keytab, ticket types.EncryptedData) (highest int) {
+	for _, e := range keys.Entries {
+		if e.Key.KeyType != ticket.EType || e.Principal.Realm != a.realm || !slices.Equal(e.Principal.Components, a.service.NameString) {
+			continue
+		}
+		if ticket.KVNO == 0 || int(e.KVNO) == ticket.KVNO {
+			return ticket.KVNO
+		}
+		highest = max(highest, int(e.KVNO))
+	}
+	return highest
 }
 
 // Client is who has logged in.
@@ -69,7 +91,7 @@ type Client struct {
 
 func (a *Acceptor) client(parts []string, realm string) (Client, error) {
 	if len(parts) == 0 || len(parts) > 2 || strings.ContainsAny(strings.Join(parts, "")+realm, "/@") {
-		return Client{}, fmt.Errorf("%q is neither like alice@REALM nor like alice/host@REALM", principal(parts, realm))
+		return Client{}, fmt.Errorf("principal %q must have the form name@REALM or name/host@REALM", principal(parts, realm))
 	}
 	user, err := a.cfg.Names.user(parts, realm, a.realm)
 	return Client{Principal: principal(parts, realm), User: user}, err

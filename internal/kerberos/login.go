@@ -61,7 +61,7 @@ func (a *Acceptor) Login(from string) *Login {
 func (l *Login) Step(token []byte) (answer []byte, who Client, err error) {
 	defer func() {
 		if recover() != nil { // gokrb5 trusts some lengths that strangers send
-			answer, who, err = nil, Client{}, errors.New("what the client says of its ticket cannot be read")
+			answer, who, err = nil, Client{}, errors.New("malformed GSSAPI token")
 		}
 	}()
 	if answer, err = l.next(token); err != nil || l.next != nil {
@@ -76,20 +76,22 @@ func (l *Login) ticket(token []byte) ([]byte, error) {
 	rest, err := asn1.UnmarshalWithParams(token, &mechanism, "application,explicit,tag:0")
 	message, is := bytes.CutPrefix(rest, isTicket)
 	if err != nil || !is || !mechanism.Equal(gssapi.OIDKRB5.OID()) {
-		return nil, errors.New("the client shows no ticket of Kerberos")
+		return nil, errors.New("the GSSAPI token contains no Kerberos ticket")
 	}
 	var shown messages.APReq
 	if err := shown.Unmarshal(message); err != nil {
-		return nil, errors.New("the ticket cannot be read")
+		return nil, errors.New("malformed Kerberos ticket")
 	}
 	now := time.Now()
 	from, _ := types.GetHostAddress(l.from)
 	shown.Ticket.Realm = l.a.realm // with the name below: only the server's own key will do, whatever the ticket calls the server
-	if ok, err := shown.Verify(l.a.keys.At(now), skew, from, &l.a.service); err != nil || !ok {
-		return nil, fmt.Errorf("the ticket is no good: %.300v", err)
+	keys := l.a.keys.At(now)
+	shown.Ticket.EncPart.KVNO = l.a.keyVersion(keys, shown.Ticket.EncPart)
+	if ok, err := shown.Verify(keys, skew, from, &l.a.service); err != nil || !ok {
+		return nil, fmt.Errorf("invalid Kerberos ticket: %.300v", err)
 	}
 	if !taken.first(shown.EncryptedAuthenticator.Cipher, now) {
-		return nil, errors.New("somebody repeats what a client has said")
+		return nil, errors.New("replayed Kerberos authenticator")
 	}
 	ticket, own := shown.Ticket.DecryptedEncPart, shown.Authenticator
 	if l.client, err = l.a.client(ticket.CName.NameString, ticket.CRealm); err != nil { // own.CRealm is what the client says of itself
@@ -99,7 +101,7 @@ func (l *Login) ticket(token []byte) ([]byte, error) {
 		l.key = own.SubKey
 	}
 	if weak(shown.Ticket.EncPart.EType) || weak(ticket.Key.KeyType) || weak(l.key.KeyType) {
-		return nil, errors.New("the ticket's key is for RC4 or DES: let the KDC make keys for AES")
+		return nil, errors.New("the ticket uses RC4 or DES, which are not supported: configure the KDC to issue AES keys")
 	}
 	l.number = uint64(uint32(own.SeqNumber))
 	if !types.IsFlagSet(&shown.APOptions, flags.APOptionMutualRequired) {
@@ -124,7 +126,7 @@ func (l *Login) proof(key types.EncryptionKey, said types.Authenticator) ([]byte
 // offer says which security layers there are, when the client has nothing more to say of its ticket.
 func (l *Login) offer(token []byte) ([]byte, error) {
 	if len(token) > 0 {
-		return nil, errors.New("the client goes on after its ticket was taken")
+		return nil, errors.New("unexpected GSSAPI token after the ticket was accepted")
 	}
 	l.next = l.choice
 	w := gssapi.WrapToken{Flags: byAcceptor, SndSeqNum: l.number, Payload: []byte{plain, 0, 0, 0}}
@@ -139,13 +141,13 @@ func (l *Login) offer(token []byte) ([]byte, error) {
 func (l *Login) choice(token []byte) ([]byte, error) {
 	var w gssapi.WrapToken
 	if err := w.Unmarshal(unturned(token), false); err != nil {
-		return nil, errors.New("the client does not say which security layer it wants")
+		return nil, errors.New("the client did not select a security layer")
 	}
 	if ok, _ := w.Verify(l.key, keyusage.GSSAPI_INITIATOR_SEAL); !ok { // the error has the right signature in it
-		return nil, errors.New("what the client says is not signed with its key")
+		return nil, errors.New("the security layer selection is not signed with the session key")
 	}
 	if len(w.Payload) < 4 || w.Payload[0] != plain {
-		return nil, errors.New("the client wants Kerberos to sign or encrypt all that follows: use SASL_SSL for that, and sasl.qop=auth")
+		return nil, errors.New("GSSAPI integrity and confidentiality layers are not supported: use SASL_SSL with sasl.qop=auth")
 	}
 	l.next = nil
 	return nil, nil

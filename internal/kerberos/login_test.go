@@ -208,8 +208,8 @@ func TestLogins(t *testing.T) {
 		"that is a service":              {client{name: "storm/two", realm: home}, Client{Principal: "storm/two@" + home, User: "storm"}, ""},
 		"of another realm":               {client{name: "alice", realm: "OTHER"}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
 		"that says it is of this realm":  {client{name: "alice", realm: "OTHER", says: home}, Client{Principal: "alice@OTHER", User: "alice-elsewhere"}, ""},
-		"of a realm without a rule":      {client{name: "alice", realm: "THIRD"}, Client{}, "no rule of sasl.kerberos.principal.to.local.rules is for alice@THIRD"},
-		"with a name of three parts":     {client{name: "a/b/c", realm: home}, Client{}, "neither like"},
+		"of a realm without a rule":      {client{name: "alice", realm: "THIRD"}, Client{}, "no rule in sasl.kerberos.principal.to.local.rules matches alice@THIRD"},
+		"with a name of three parts":     {client{name: "a/b/c", realm: home}, Client{}, "must have the form"},
 		"whose ticket has expired":       {client{name: "alice", realm: home, ends: -time.Hour}, Client{}, "expired"},
 		"whose clock is wrong":           {client{name: "alice", realm: home, clock: 10 * time.Minute}, Client{}, "skew"},
 		"whose ticket is for others":     {client{name: "alice", realm: home, password: "other"}, Client{}, "integrity"},
@@ -231,7 +231,7 @@ func TestReplays(t *testing.T) {
 	if _, _, err := acceptor(t, &bytes.Buffer{}).Login("192.0.2.1:1234").Step(token); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := acceptor(t, &bytes.Buffer{}).Login("192.0.2.1:1234").Step(token); err == nil || !strings.Contains(err.Error(), "repeats") {
+	if _, _, err := acceptor(t, &bytes.Buffer{}).Login("192.0.2.1:1234").Step(token); err == nil || !strings.Contains(err.Error(), "replayed") {
 		t.Errorf("at another port: %v", err)
 	}
 	var r replays
@@ -262,7 +262,7 @@ func TestKeytabIsReadAgain(t *testing.T) {
 	}
 	old, next := client{name: "alice", realm: home}, client{name: "alice", realm: home, password: "new"}
 	replace(1, func(name string) { must(t, os.WriteFile(name, []byte("\x05\x02\x00\x00\x00\xffsecret"), 0o600)) })
-	if _, err := old.logIn(t, a); err != nil || !strings.Contains(log.String(), "is no keytab") || strings.Contains(log.String(), "secret") {
+	if _, err := old.logIn(t, a); err != nil || !strings.Contains(log.String(), "is not a valid keytab") || strings.Contains(log.String(), "secret") {
 		t.Errorf("with a broken file: %v %s", err, &log)
 	}
 	replace(2, func(name string) { write(t, name, keysOf(t, "new")) })
@@ -272,7 +272,7 @@ func TestKeytabIsReadAgain(t *testing.T) {
 	if _, err := old.logIn(t, a); err == nil {
 		t.Error("the old key still counts")
 	}
-	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + home}, a.log); err == nil || !strings.Contains(err.Error(), "no key of kafka/two") {
+	if _, err := New(Config{Keytab: a.cfg.Keytab, Principal: "kafka/two.example.com@" + home}, a.log); err == nil || !strings.Contains(err.Error(), "no key for kafka/two") {
 		t.Errorf("a keytab of others: %v", err)
 	}
 }
@@ -294,4 +294,28 @@ func FuzzLogin(f *testing.F) {
 			t.Fatalf("%x is taken for %+v", second, who)
 		}
 	})
+}
+
+// The client's ticket names key version 1, and is encrypted with the key of the password "secret".
+func TestKeyVersionMayDiffer(t *testing.T) {
+	for _, c := range []struct {
+		passwords map[uint8]string
+		accepted  bool
+	}{
+		{map[uint8]string{7: "secret"}, true},
+		{map[uint8]string{3: "other", 7: "secret"}, true},
+		{map[uint8]string{1: "secret", 7: "other"}, true},
+		{map[uint8]string{7: "other"}, false},
+	} {
+		keys, cfg := keytab.New(), acceptor(t, &bytes.Buffer{}).cfg
+		for version, password := range c.passwords {
+			must(t, keys.AddEntry(broker, home, password, time.Unix(1e9, 0), version, aes256))
+		}
+		write(t, cfg.Keytab, keys)
+		a, err := New(cfg, slog.New(slog.DiscardHandler))
+		must(t, err)
+		if _, err := (client{name: "alice", realm: home}).logIn(t, a); (err == nil) != c.accepted {
+			t.Errorf("keytab %v: %v", c.passwords, err)
+		}
+	}
 }

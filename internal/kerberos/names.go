@@ -33,13 +33,13 @@ func ParseNames(rules []string) (out Names, err error) {
 	for _, text := range rules {
 		m := oneRule.FindStringSubmatch(text)
 		if m == nil {
-			return nil, fmt.Errorf("%q is neither DEFAULT nor like RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
+			return nil, fmt.Errorf("%q is not a valid rule: write DEFAULT, or a rule such as RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
 		}
 		r := nameRule{text: text, form: m[2], all: m[7] != "", letters: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[8]]}
 		r.parts, _ = strconv.Atoi(m[1]) // nobody has so many that they are no number
 		for _, p := range parameter.FindAllString(r.form, -1) {
 			if n, err := strconv.Atoi(p[1:]); err != nil || n > r.parts {
-				return nil, fmt.Errorf("%q: %s is not the realm ($0) or one of %d parts", text, p, r.parts)
+				return nil, fmt.Errorf("%q: %s is not the realm ($0) or one of the %d components", text, p, r.parts)
 			}
 		}
 		if m[3] != "" {
@@ -65,14 +65,14 @@ func (rules Names) user(parts []string, realm, own string) (string, error) {
 			continue
 		}
 		if name == "" || strings.ContainsAny(name, "/@") {
-			return "", fmt.Errorf("%s makes %q of %s, which is no simple name", r.text, name, principal(parts, realm))
+			return "", fmt.Errorf("%s yields %q for %s; a user name must not be empty or contain / or @", r.text, name, principal(parts, realm))
 		}
 		if r.letters != nil {
 			name = r.letters(name)
 		}
 		return name, nil
 	}
-	return "", fmt.Errorf("no rule of sasl.kerberos.principal.to.local.rules is for %s", principal(parts, realm))
+	return "", fmt.Errorf("no rule in sasl.kerberos.principal.to.local.rules matches %s", principal(parts, realm))
 }
 
 func (r nameRule) apply(parts []string, realm, own string) (name string, fits bool) {

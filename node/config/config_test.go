@@ -315,7 +315,7 @@ func TestListenersWithKerberos(t *testing.T) {
 		{"does not say who the server is", listener, key + module + `keyTab="/k" principal="kafka";`},
 		{"does not say who the server is", zk + module + `principal="zookeeper/h@R";`},
 		{"clients that ask for kafka1", listener, key + module + kafka, "sasl.kerberos.service.name=kafka1"},
-		{"is neither DEFAULT nor like", listener, key + module + kafka, "sasl.kerberos.principal.to.local.rules=default"},
+		{"is not a valid rule", listener, key + module + kafka, "sasl.kerberos.principal.to.local.rules=default"},
 	} {
 		if _, err := Parse(values(bad[1:]...), "box"); err == nil || !strings.Contains(err.Error(), bad[0]) {
 			t.Errorf("%q: %v", bad, err)
