@@ -33,34 +33,34 @@ endif
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-build: ## build bin/barnabas, one static binary
+build: ## build bin/barnabas, a static binary
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/barnabas
 
-run: build ## start a three-node cluster on this machine (Kafka 9092-9094, ZooKeeper 2181-2183)
+run: build ## start a local three-node cluster (Kafka 9092-9094, ZooKeeper 2181-2183)
 	$(BIN) dev --nodes 3
 
-demo: build ## feed the Go sources through old consumers while a broker is killed, and count what was lost
+demo: build ## kill a broker while ZooKeeper-based consumers read, and verify that no record is lost
 	@if command -v java >/dev/null && command -v mvn >/dev/null; then tools/fetch.sh kafka-0.8.2.2 classes; fi
 	$(GO) run ./cli/demo -bin $(BIN) -tools $(TOOLS)
 
-tools: ## fetch what the tests need and no Go module brings (Kafka and ZooKeeper jars, kcat, ...)
+tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client libraries)
 	@tools/fetch.sh
 
-unit: ## the pure Go tests, under two minutes
+unit: ## run the unit tests
 	$(GO) test -short $(UNIT)
 
 # -count=1: tests of whole clusters start the broker as a process, so that Go's cache does not see when it changed.
-test: tools ## all tests: pure Go first, then, whatever that found, two minutes of simulation, and whole clusters with real clients
+test: tools ## run all tests: unit tests, simulation, and integration tests with real clients
 	@status=0; \
 	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 30m $(UNIT) || status=1; \
 	$(GO) run ./tools/gotest -count=1 -timeout 30m $(SIMULATOR) || status=1; \
 	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 80m -p 1 -parallel 3 $(CLUSTERS) || status=1; \
 	exit $$status
 
-race: ## the pure Go tests with the race detector
+race: ## run the unit tests with the race detector
 	$(GO) test -race -short $(UNIT)
 
-lint: ## gofmt, vet, staticcheck, known vulnerabilities, import arrows, purity, builds for macOS and Windows; lists the largest functions and files
+lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility, package layering and cross-compilation
 	@tools/fetch.sh modules staticcheck govulncheck
 	@out=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); if [ -n "$$out" ]; then echo "gofmt needed:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
@@ -68,61 +68,64 @@ lint: ## gofmt, vet, staticcheck, known vulnerabilities, import arrows, purity, 
 	$(TOOLS)/bin/staticcheck ./...
 	cd tools/dist && $(GO) vet ./... && $(TOOLS)/bin/staticcheck ./... && $(GO) test ./...
 	tools/vulnerabilities.sh
+	tools/apidiff.sh
 	$(GO) test ./internal/lint
 	GOOS=darwin $(GO) build -o /dev/null ./cmd/barnabas
 	GOOS=windows $(GO) build -o /dev/null ./cmd/barnabas
 	@if [ "$(CI)" = true ]; then $(GO) generate ./... && git diff --exit-code; fi
 	@$(GO) run ./tools/largest
 
-chaos: ## three brokers under faults, judged by clients of every kind (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1)
+chaos: ## inject faults into a cluster under load and verify the results (SEED=1 TIME=10m FAULTS=kill,freeze SCENARIO=S09 or all, RATE=200, KAFKA=1)
 	$(if $(KAFKA),@tools/fetch.sh kafka-4.4)
 	$(GO) run -ldflags '-X main.version=$(VERSION)' ./integration/chaos $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS)) $(if $(SCENARIO),-scenario $(SCENARIO)) $(if $(RATE),-rate $(RATE)) $(if $(KAFKA),-kafka)
 
-simulate: ## histories of whole clusters in one thread, until a rule breaks (SEED=1 TIME=10m; FAULTS=3,8 of one seed)
+simulate: ## run deterministic cluster simulations until an invariant fails (SEED=1 TIME=10m; FAULTS=3,8 selects faults of one seed)
 	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))
 
-scenarios: tools ## the fault scenarios of groups, transactions, retention and upgrades at full length
+scenarios: tools ## run the full-length fault scenarios for groups, transactions, retention and upgrades
 	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestUpgradeNodeByNodeAndBack' ./integration
 
-compat: tools ## other projects' programs, and the test suites of their clients, unmodified, against three nodes (over an hour; RUN=TestFranzGo: one of them)
-	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1
+compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
+	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
+		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils
 	$(GO) vet -tags compat ./integration/suites
 	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') ./integration/suites
 
-fuzz: ## run each fuzz target for a while (FUZZ=20s)
+fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)
 
-bench: build ## the log beside Apache Kafka 4.4: rates, latencies, CPU and memory, into bench/RESULTS.md (BENCH="-lines ... -rounds ...": less of it)
+bench: build ## compare throughput, latency, CPU and memory with Kafka 4.4 and update bench/RESULTS.md (BENCH="-lines ... -rounds ..." selects a subset)
 	@tools/fetch.sh kafka-4.4
 	$(GO) run ./bench/log -bin $(BIN) -kafka $(TOOLS)/kafka-4.4/lib -results bench/RESULTS.md $(BENCH)
 
 bench-go: ## run the Go benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size,$(UNIT))
 
-bench-znodes: build ## ordered writes per second beside a real ZooKeeper, in one run
+bench-znodes: build ## compare znode write throughput with ZooKeeper
 	@tools/fetch.sh zookeeper-3.9.5
 	$(GO) run ./bench/znodes -bin $(BIN) -zookeeper $(TOOLS)/zookeeper-3.9.5/lib
 
-bench-idle: build ## size of the binary, time to the first topic, CPU and memory of an idle cluster (Linux)
+bench-idle: build ## measure binary size, startup time, and CPU and memory of an idle cluster (Linux)
 	$(GO) run ./bench/idle -bin $(BIN) $(BENCH)
 
-bench-failover: ## how long producers stand still when a broker is killed, frozen or restarted, beside Apache Kafka 4.4 (BENCH="-kinds kill -runs 10")
+bench-failover: ## compare producer downtime after a broker kill, freeze or restart with Kafka 4.4 (BENCH="-kinds kill -runs 10")
 	@tools/fetch.sh kafka-4.4
 	$(GO) test ./bench/failover $(ONCE) $(BENCH)
 
-bench-size: ## what grows with brokers, partitions, groups and sessions (Linux; BENCH="-brokers 5 -partitions 2000")
+bench-size: ## measure scaling with brokers, partitions, groups and sessions (Linux; BENCH="-brokers 5 -partitions 2000")
 	$(GO) test ./bench/size $(ONCE) $(BENCH)
 
-bench-groups: build ## groups of old and new members, joins and kills, beside Kafka 1.1.1 with ZooKeeper and Kafka 4.4
+bench-groups: build ## compare consumer group rebalances with Kafka 1.1.1 and 4.4
 	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 kafka-4.4 zookeeper-3.9.5 classes
 	$(GO) test ./bench/groups $(ONCE)
 
-dist: ## what people install, into dist/: archives, deb, rpm, container images, a Helm chart, a bill of materials, checksums (docs/guide/installation.md; ONLY=linux/amd64)
+dist: ## build archives, deb and rpm packages, container images, the Helm chart, an SBOM and checksums in dist/ (ONLY=linux/amd64)
 	@tools/fetch.sh helm
 	cd tools/dist && $(GO) run . -helm $(TOOLS)/bin/helm $(if $(ONLY),-only $(ONLY))
 
-generate: ## write generated code again; CI fails when that changes anything
+generate: ## regenerate Protobuf code and the pages in docs/reference; CI fails when they are stale
 	$(GO) generate ./...
+	BARNABAS_UPDATE=1 $(GO) test -count=1 -run '^TestGeneratedReference' $$(git grep -l '^func TestGeneratedReference' | sed 's|^|./|; s|/[^/]*$$||' | sort -u)
 
-clean: ## remove what was built (not what make tools fetched)
+clean: ## remove build output (keeps the test dependencies)
 	rm -rf bin dist

@@ -38,7 +38,40 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	}
 }
 
-func upgradeAndBack(t *testing.T, earlier, earlierReplay string) {
+// A cluster of the last release is upgraded and rolled back under load. After a second upgrade its feature level is raised, which
+// migrates its data, and it restarts from that.
+func TestUpgradeFromReleaseAndRollback(t *testing.T) {
+	t.Parallel()
+	released, releasedReplay := releasedBuild(t)
+	c := upgradeAndBack(t, released, releasedReplay)
+	for _, n := range c.Nodes {
+		n.Use(harness.Binary(t, false))
+		n.Start()
+	}
+	c.AwaitServing()
+	harness.CreateTopic(t, c.Brokers(), "raised", groupPartitions, 3, nil)
+	producer := harness.Produce(t, c.Brokers(), "raised", &check.History{}, harness.ProducerOptions{Interval: 10 * time.Millisecond})
+	producer.AwaitAcks(t, 100)
+	migrated := func(n *harness.Node) error {
+		_, err := os.Stat(filepath.Join(raftDir(n), "stable.db"))
+		return err
+	}
+	if migrated(c.Node(1)) == nil {
+		t.Error("term and vote were migrated before the feature level was raised")
+	}
+	outputOf(t, harness.Binary(t, false), "cluster", "level", "-a", c.Node(1).Admin)
+	for _, n := range c.Nodes {
+		testtool.Eventually(t, time.Minute, func() error { return migrated(n) })
+		n.Exchange(harness.Binary(t, false))
+		producer.AwaitAcks(t, 100)
+	}
+	for _, err := range producer.Stop(t) {
+		t.Error(err)
+	}
+}
+
+// upgradeAndBack returns the cluster stopped.
+func upgradeAndBack(t *testing.T, earlier, earlierReplay string) *harness.Cluster {
 	c := harness.Prepare(t, harness.Options{Nodes: 3})
 	for _, n := range c.Nodes {
 		n.Use(earlier)
@@ -64,6 +97,7 @@ func upgradeAndBack(t *testing.T, earlier, earlierReplay string) {
 		n.Stop()
 	}
 	sameStates(t, raftDir(c.Node(1)), harness.Replay(t), earlierReplay)
+	return c
 }
 
 // Clients of every kind read and write on when the nodes they came to are exchanged one by one: for a newer build, for an earlier one, or for the

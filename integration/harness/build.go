@@ -88,6 +88,9 @@ func Earlier(t testing.TB) (barnabas, replay string) {
 	return OfCommit(t, earlierBuild)
 }
 
+// ReleasedCommit is version 0.1.0. Programs written against it and data written by it must keep working.
+const ReleasedCommit = "5a20c002960833fb8f4ece0c41e68523a24685ce"
+
 // OfCommit builds barnabas of a commit, and this tree's integration/replay with that commit's state. Later runs find them in bin/test. A
 // clone without history has no such commit: there it says so, and gives this tree's.
 func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
