@@ -4,16 +4,33 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 )
 
-// acksOne is a producer with acks=1. What its topic loses is counted, and is no fault.
+// acksOne is a producer with acks=1. Lost records are counted, and are a fault only under Run.RequireAcksOne.
 type acksOne struct {
 	*load
-	acks check.History
+	acks      check.History
+	required  check.History // those acknowledged while requiring was positive
+	requiring atomic.Int32
+}
+
+// RequireAcksOne makes it a fault to lose a record that is acknowledged with acks=1 from now until end is called. Planned operations
+// promise that; crashes and network partitions do not.
+func (r *Run) RequireAcksOne() (end func()) {
+	r.acksOne.requiring.Add(1)
+	return func() { r.acksOne.requiring.Add(-1) }
+}
+
+func (a *acksOne) acked(r check.Record) {
+	a.acks.Acked(r)
+	if a.requiring.Load() > 0 {
+		a.required.Acked(r)
+	}
 }
 
 func (a *acksOne) topic() string { return a.name + "-acks-1" }
@@ -32,7 +49,7 @@ func (a *acksOne) start(ctx context.Context) error {
 		for i := 0; pause(a.writers.ctx, a.paced(4)); i++ {
 			client.TryProduce(a.writers.ctx, kgo.KeyStringRecord(strconv.Itoa(i), strconv.Itoa(i)), func(rec *kgo.Record, err error) {
 				if err == nil {
-					a.acks.Acked(recordOf("acks=1", rec))
+					a.acked(recordOf("acks=1", rec))
 				}
 			})
 		}
@@ -45,9 +62,14 @@ func (a *acksOne) judge(ctx context.Context, v *Verdict) error {
 	if err != nil {
 		return fmt.Errorf("read at the end what had acks=1: %w", err)
 	}
+	a.compare(final, v)
+	return nil
+}
+
+func (a *acksOne) compare(final []check.Record, v *Verdict) {
 	acks := check.BelowEnds(a.acks.Acks(), final) // the last ones may be on their way to the followers
 	v.AckedOne, v.LostOne = len(acks), len(check.NoLoss(acks, final))
-	return nil
+	v.Faults = append(v.Faults, check.NoLoss(a.required.Acks(), final)...)
 }
 
 func (a *acksOne) left() leftovers { return leftovers{topics: []string{a.topic()}} }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,6 +24,7 @@ type load struct {
 	answers           crew // writers that have ended wait for their last answers until it ends
 	ledger            ledger
 	progress          progress
+	staleUntil        atomic.Pointer[time.Time] // see Run.AllowStaleOffsets
 }
 
 func newLoad(life context.Context, o Options) *load {

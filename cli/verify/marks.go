@@ -18,13 +18,23 @@ func (m marks) start(context.Context) error {
 	return nil
 }
 
+// AllowStaleOffsets suspends the check that end offsets never decrease for the given time.
+func (r *Run) AllowStaleOffsets(window time.Duration) {
+	until := time.Now().Add(window)
+	r.staleUntil.Store(&until)
+}
+
 // watch asks for a mark of each partition, again and again.
 func (m marks) watch(name string, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string) {
 	seen := check.Marks{Name: name}
 	for pause(m.writers.ctx, m.paced(20)) {
+		asked := time.Now()
 		ctx, cancel := context.WithTimeout(m.writers.ctx, 5*time.Second)
 		told, _ := list(ctx, topic) // some brokers may have answered
 		cancel()
+		if until := m.staleUntil.Load(); until != nil && asked.Before(*until) {
+			continue
+		}
 		told.Each(func(o kadm.ListedOffset) {
 			if o.Err != nil {
 				return

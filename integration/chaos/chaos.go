@@ -85,6 +85,9 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 	if c.limits.rebalances > 0 {
 		defer c.countRebalances(ctx)()
 	}
+	if isOrderly(plan) && !c.cluster.kafka {
+		defer c.load.RequireAcksOne()()
+	}
 	last := 0
 	for _, s := range plan {
 		if c.stage.Failed() || !wait(ctx, s.after) {
@@ -124,6 +127,10 @@ func (c *chaos) partitionLeader() (node int) {
 
 // strike lets one fault happen, and ends it.
 func (c *chaos) strike(ctx context.Context, s step) {
+	var atPeak, afterwards func()
+	if expect := kinds[s.kind].expect; expect != nil && !c.cluster.earlier {
+		atPeak, afterwards = expect(c, ctx, s)
+	}
 	defer c.watcher.begin(s)() // also when the run ends in it
 	kinds[s.kind].begin(c.striker, s)
 	begun := time.Now()
@@ -137,7 +144,13 @@ func (c *chaos) strike(ctx context.Context, s step) {
 	if wait(ctx, s.lasts-time.Since(begun)) && s.stays() {
 		c.outlast(ctx, s, begun, before)
 	}
+	if atPeak != nil && ctx.Err() == nil {
+		atPeak()
+	}
 	kinds[s.kind].end(c.striker, s)
+	if afterwards != nil {
+		afterwards()
+	}
 }
 
 // outlast (C13) lets a fault stay until the clients have gone on in spite of it. The others do not elect again and again meanwhile.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -120,4 +121,28 @@ func (x *striker) delay(s step) {
 		x.Net.Delay(fmt.Sprint(s.node), other.Name, slow)
 		x.Net.Delay(other.Name, fmt.Sprint(s.node), slow)
 	}
+}
+
+// reject imitates iptables -j REJECT --reject-with tcp-reset in both directions: connections are reset, and new ones are refused.
+func (x *striker) reject(s step) {
+	const address = "cluster.advertised.listener"
+	n := x.Node(s.node)
+	var peers []string
+	for _, other := range x.others(s.node) {
+		other.Strike("reject=" + n.Property(address))
+		peers = append(peers, other.Property(address))
+	}
+	n.Strike("reject=" + strings.Join(peers, ","))
+	x.cut(s) // a connection that is opened before a node has read its orders carries nothing
+	time.Sleep(100 * time.Millisecond)
+	for _, other := range x.others(s.node) {
+		x.Net.Reset(n.Name, other.Name)
+	}
+}
+
+func (x *striker) accept(s step) {
+	for _, n := range x.Nodes {
+		n.Strike("")
+	}
+	x.heal(s)
 }

@@ -40,10 +40,11 @@ func (c *cluster) metrics(n *harness.Node) metrics {
 	return m
 }
 
+const raftTerm = "barnabas_raft_term"
+
 // noStorm: there was less than one election a second.
 func noStorm(before, after metrics, between time.Duration) error {
-	const term = "barnabas_raft_term"
-	if terms := after[term] - before[term]; before[term] > 0 && terms >= between.Seconds() {
+	if terms := after[raftTerm] - before[raftTerm]; before[raftTerm] > 0 && terms >= between.Seconds() {
 		return fmt.Errorf("Raft had %.0f terms in %v", terms, between.Round(time.Second))
 	}
 	return nil

@@ -20,6 +20,8 @@ type kind struct {
 	machines    bool           // it needs a cluster of more than three, so only scenarios have it
 	special     bool           // only scenarios have it
 	load        verify.Options // the partitions and replicas that it needs
+	orderly     bool           // a plan of only such faults must not lose records produced with acks=1
+	expect      expectation    // nil: only the checks of the clients
 	begin, end  func(*striker, step)
 }
 
@@ -41,7 +43,7 @@ func init() { // not in the declaration: what strikes looks here too
 		"kill-all": {what: "without power at once", least: 200 * time.Millisecond, most: 2 * time.Second, whom: allNodes, begin: (*striker).kill, end: (*striker).start},
 		"late":     {what: "is back later than the others, after all lost power at once", least: time.Second, most: 10 * time.Second, begin: (*striker).allButOne, end: (*striker).start},
 		"alone":    {what: "left alone by the others, which then go on without it", least: 2 * time.Second, most: 10 * time.Second, begin: (*striker).cut, end: (*striker).replaceOne},
-		"restart":  {what: "stopped in good order (SIGTERM)", least: 500 * time.Millisecond, most: 5 * time.Second, begin: (*striker).stop, end: (*striker).start},
+		"restart":  {what: "stopped in good order (SIGTERM)", least: 500 * time.Millisecond, most: 5 * time.Second, orderly: true, begin: (*striker).stop, end: (*striker).start},
 		"freeze":   {what: "frozen (SIGSTOP)", least: time.Second, most: 20 * time.Second, begin: (*striker).freeze, end: (*striker).thaw},
 		"cut":      {what: "cut off from the other nodes, not from clients", least: 2 * time.Second, most: 15 * time.Second, begin: (*striker).cut, end: (*striker).heal},
 		"deaf":     {what: "not reached by the other nodes, which it reaches", least: 2 * time.Second, most: 15 * time.Second, begin: (*striker).deafen, end: (*striker).heal},
@@ -59,6 +61,17 @@ func init() { // not in the declaration: what strikes looks here too
 		"forget":   {what: "killed, and one bit of its metadata changed", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*striker).rotMetadata, end: (*striker).startAndMend},
 		"wipe":     {what: "without its disk, and back with an empty one", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*striker).wipe, end: (*striker).replace},
 		"upgrade":  {what: "stopped, and back with the other build", least: 500 * time.Millisecond, most: 3 * time.Second, earlier: true, begin: (*striker).stop, end: (*striker).exchange},
+
+		"stop-all":        {what: "shut down one after another", least: 200 * time.Millisecond, most: 3 * time.Second, whom: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*striker).stopInTurn, end: (*striker).startInTurn},
+		"stop-together":   {what: "shut down simultaneously", least: 200 * time.Millisecond, most: 3 * time.Second, whom: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*striker).stopTogether, end: (*striker).startInTurn},
+		"restart-stalled": {what: "shut down while a follower's disk stalls", least: 4 * time.Second, most: 6 * time.Second, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*striker).stopBesideStall, end: (*striker).start},
+		"hung":            {what: "with a hung disk", least: stallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: order("disk=hung"), end: order("")},
+		"hung-syncs":      {what: "with hung syncs", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: order("disk=hung-syncs"), end: order("")},
+		"hung-writes":     {what: "with hung writes", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: order("disk=hung-writes"), end: order("")},
+		"hung-reads":      {what: "with hung reads", least: 2 * time.Second, most: 20 * time.Second, begin: order("disk=hung-reads"), end: order("")},
+		"stall":           {what: "with a briefly stalled disk", least: 3 * time.Second, most: 5 * time.Second, expect: (*chaos).keepsLeader, begin: order("disk=hung-syncs"), end: order("")},
+		"slow-all":        {what: "with slow disks (2 s per sync)", least: 6 * time.Second, most: 20 * time.Second, whom: allNodes, expect: (*chaos).keepsLeader, begin: order("sync=2s"), end: order("")},
+		"reject":          {what: "behind a firewall that rejects traffic between nodes", least: staleWindow + time.Second, most: 15 * time.Second, expect: (*chaos).losesLease, begin: (*striker).reject, end: (*striker).accept},
 
 		"last": {what: "left alone by the others, and then killed with the end of a log cut off", special: true, begin: (*striker).strand, end: (*striker).replaceTorn},
 		"lead": {what: "made to lead, and read from", special: true, begin: (*striker).crown, end: (*striker).readAll},

@@ -108,6 +108,24 @@ var scenarios = map[string]func() []step{
 		return append(repeat(step{kind: "ahead", node: leader, after: 5 * time.Second, lasts: 20 * time.Second}, 2),
 			repeat(step{kind: "behind", node: leader, after: 5 * time.Second, lasts: 20 * time.Second}, 2)...)
 	},
+	"hung-disk": func() (plan []step) {
+		for _, kind := range []string{"hung", "hung-syncs", "hung-writes"} {
+			plan = append(plan, step{kind, leader, calm, 15 * time.Second}, step{kind, partitionLeader, calm, 15 * time.Second})
+		}
+		return plan
+	},
+	"slow-disks": func() []step {
+		return []step{{"slow-all", leader, calm, time.Minute}, {"stall", 1, calm, calm}, {"stall", 2, calm, calm}, {"stall", 3, calm, calm}}
+	},
+	"planned-stops": func() (plan []step) {
+		for i := range 9 {
+			plan = append(plan, step{[]string{"stop-all", "stop-together", "restart-stalled"}[i%3], i/3 + 1, time.Second, time.Second})
+		}
+		return plan
+	},
+	"firewall": func() []step {
+		return []step{{"reject", leader, calm, staying}, {"reject", partitionLeader, calm, staying}}
+	},
 	"add":     func() []step { return []step{{"join", 4, calm, time.Second}, {"join", 5, calm, time.Second}} },
 	"remove":  func() []step { return repeat(step{"remove", leader, calm, time.Second}, 2) },
 	"replace": func() []step { return repeat(step{"lose", leader, calm, time.Second}, 2) },
@@ -122,7 +140,8 @@ var loads = map[string]verify.Options{
 }
 
 // limited are the scenarios that have limits.
-var limited = map[string]limits{"S01": {rebalances: 5}, "S02": {failOver: 10 * time.Second}, "S13": {failOver: 10 * time.Second}}
+var limited = map[string]limits{"S01": {rebalances: 5}, "S02": {failOver: 10 * time.Second}, "S13": {failOver: 10 * time.Second},
+	"hung-disk": {failOver: 15 * time.Second}}
 
 // staged are the scenarios, and the parts of scenarios, that tests have. They need clients that do something wrong, or a fault at one moment.
 var staged = map[string][]string{

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// An expectation is what one kind of fault must or must not cause, beyond what the clients always check. It runs before the fault begins.
+// atPeak runs just before the fault ends, and afterwards when it has ended; either may be nil.
+type expectation func(c *chaos, ctx context.Context, s step) (atPeak, afterwards func())
+
+// awaitHealthy returns when the effects of earlier faults are over.
+func (c *chaos) awaitHealthy() {
+	for _, n := range c.cluster.running() {
+		c.cluster.awaitReady(n)
+	}
+}
+
+// isOrderly reports whether a plan has nothing that may lose records produced with acks=1.
+func isOrderly(plan []step) bool {
+	return !slices.ContainsFunc(plan, func(s step) bool { return !kinds[s.kind].orderly })
+}
+
+// keepsAcksOne fails the run if a record that was acknowledged during the stop is lost. The next fault waits until all replicas have them.
+func (c *chaos) keepsAcksOne(context.Context, step) (atPeak, afterwards func()) {
+	c.awaitHealthy()
+	return c.load.RequireAcksOne(), c.awaitHealthy
+}
+
+// keepsLeader fails the run if the fault causes an election.
+func (c *chaos) keepsLeader(_ context.Context, s step) (atPeak, afterwards func()) {
+	c.awaitHealthy()
+	term := func() (highest float64) {
+		for _, n := range c.cluster.running() {
+			highest = max(highest, c.cluster.metrics(n)[raftTerm])
+		}
+		return highest
+	}
+	before := term()
+	return nil, func() {
+		if now := term(); now != before || now == 0 {
+			c.stage.Errorf("with %s, the Raft term went from %.0f to %.0f", s, before, now)
+		}
+	}
+}
+
+// stallDetected is how long a node may take to report a hung disk.
+const stallDetected = 12 * time.Second
+
+// namesDisk fails the run unless /readyz reports the hung disk by its path.
+func (c *chaos) namesDisk(_ context.Context, s step) (atPeak, afterwards func()) {
+	if s.lasts < stallDetected {
+		return nil, nil
+	}
+	c.awaitHealthy()
+	return func() {
+		n := c.cluster.Node(s.node)
+		resp, err := asker.Get("http://" + n.Admin + "/readyz")
+		if err != nil {
+			c.stage.Errorf("with %s: %v", s, err)
+			return
+		}
+		defer resp.Body.Close()
+		if body, _ := io.ReadAll(resp.Body); resp.StatusCode == http.StatusOK || !strings.Contains(string(body), n.Property("log.dirs")) {
+			c.stage.Errorf("with %s, its /readyz does not name the disk: %s %s", s, resp.Status, body)
+		}
+	}, nil
+}
+
+// staleWindow bounds how long a leader behind a REJECT rule may return stale offsets (docs/design/leases.md).
+const staleWindow = 3 * time.Second
+
+// losesLease fails the run if the isolated node still answers as a partition leader after staleWindow.
+func (c *chaos) losesLease(ctx context.Context, s step) (atPeak, afterwards func()) {
+	c.awaitHealthy()
+	c.load.AllowStaleOffsets(staleWindow)
+	return func() {
+		if err := c.answersAsLeader(ctx, s.node); err != nil {
+			c.stage.Errorf("with %s: %v", s, err)
+		}
+	}, nil
+}
+
+// answersAsLeader returns an error if the node reports an end offset. A timeout is as good as a refusal.
+func (c *chaos) answersAsLeader(ctx context.Context, node int) error {
+	topic := c.load.Whole()[0]
+	m, err := c.cluster.metadataAt(c.cluster.next(node), topic)
+	if err != nil {
+		return fmt.Errorf("metadata from the majority: %w", err)
+	}
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
+	for _, p := range m.Topics[0].Partitions {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1})
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	resp, err := req.RequestWith(ctx, c.cluster.client.SeedBrokers()[node-1])
+	if err != nil {
+		return nil
+	}
+	for _, p := range resp.Topics[0].Partitions {
+		if p.ErrorCode == 0 {
+			return fmt.Errorf("it still reports end offset %d as the leader of %s-%d", p.Offset, topic, p.Partition)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+)
+
+// Planned stops. They must not lose any acknowledged record, not even with acks=1.
+
+// stagger is the pause between the nodes of a planned stop or start. Producers keep writing to the nodes that run.
+const stagger = time.Second
+
+// from lists all nodes, beginning with the given one.
+func (c *cluster) from(node int) (order []*harness.Node) {
+	for i := range c.Nodes {
+		order = append(order, c.next(node+i-1))
+	}
+	return order
+}
+
+func (x *striker) stopInTurn(s step) {
+	for _, n := range x.from(s.node) {
+		time.Sleep(stagger)
+		n.Stop()
+	}
+}
+
+func (x *striker) stopTogether(step) {
+	time.Sleep(stagger)
+	var stopping sync.WaitGroup
+	for _, n := range x.Nodes {
+		stopping.Go(n.Stop)
+	}
+	stopping.Wait()
+}
+
+// startInTurn uses the hardest order: the node that stopped last has the longest logs, and returns last.
+func (x *striker) startInTurn(s step) {
+	for _, n := range x.from(s.node) {
+		n.Start()
+		time.Sleep(stagger)
+	}
+}
+
+// stopBesideStall stops a node while a follower is in the ISR but cannot write.
+func (x *striker) stopBesideStall(s step) {
+	follower := x.next(s.node)
+	follower.Strike("disk=hung-writes")
+	time.Sleep(stagger)
+	var stopping sync.WaitGroup
+	stopping.Go(x.Node(s.node).Stop)
+	time.Sleep(3 * stagger)
+	follower.Strike("")
+	stopping.Wait()
+}
