@@ -61,7 +61,7 @@ func openStores(dir string, fs vfs.FS, segmentBytes int, log *slog.Logger, reope
 		if !isDamage(err) {
 			return nil, err
 		}
-		log.Warn("the log of an older build is damaged", "error", err) // and is put aside below
+		log.Warn("the metadata log written by an older version is corrupt", "error", err) // and is put aside below
 	}
 	had := holdsLog(fs, dir)
 	if err := vfs.EnsureDir(fs, walDir); err != nil {
@@ -91,7 +91,7 @@ func openStores(dir string, fs vfs.FS, segmentBytes int, log *slog.Logger, reope
 			return nil, err
 		}
 		if err := errors.Join(fs.Rename(walDir, aside), vfs.EnsureDir(fs, walDir)); err != nil {
-			return nil, fmt.Errorf("raftmeta: put damaged log aside: %w", err)
+			return nil, fmt.Errorf("raftmeta: rename the corrupt log: %w", err)
 		}
 		if s.wal, err = openWAL(fs, walDir, segmentBytes, log); err != nil {
 			return nil, err
@@ -147,14 +147,14 @@ func (s *stores) examine() error {
 	if len(corrupt) > 0 {
 		var lost entryRef
 		if _, err := fmt.Sscanf(corrupt[0], "%d-%d", &lost.index, &lost.term); err != nil || end.index < lost.index {
-			bad = fmt.Sprintf("snapshot %s is damaged", corrupt[0])
+			bad = fmt.Sprintf("snapshot %s is corrupt", corrupt[0])
 		}
 	}
 	if stored := s.wal.stored; bad == "" && end.index < stored.index {
 		bad = fmt.Sprintf("the log ends at %d, but %d was stored", end.index, stored.index)
 	}
 	if s.wal.endLost {
-		if err := s.loses("the file that names the log's end is damaged", false); err != nil {
+		if err := s.loses("the log end checkpoint is corrupt", false); err != nil {
 			return err
 		}
 	}
@@ -183,7 +183,7 @@ func (s *stores) sound(snap entryRef) (end entryRef, bad string, err error) {
 	}
 	if first > snap.index+1 {
 		s.wal.hidden.Store(first)
-		return snap, fmt.Sprintf("the log begins at %d, and no sound snapshot reaches that far", first), nil
+		return snap, fmt.Sprintf("the log begins at %d, and no intact snapshot reaches that far", first), nil
 	}
 	if metas, err := s.snaps.List(); err != nil {
 		return snap, "", err
@@ -214,7 +214,7 @@ func (s *stores) sound(snap entryRef) (end entryRef, bad string, err error) {
 		}
 	}
 	if dropTo > 0 {
-		s.snaps.log.Warn("log entries that a snapshot holds too were damaged, and are deleted", "up to", dropTo)
+		s.snaps.log.Warn("deleting corrupt log entries that a snapshot covers", "up to", dropTo)
 		if err := s.log.DeleteRange(first, dropTo); err != nil {
 			return end, bad, err
 		}
@@ -228,7 +228,7 @@ func (s *stores) sound(snap entryRef) (end entryRef, bad string, err error) {
 // cut makes the log end with what is sound.
 func (s *stores) cut() error {
 	if err := s.wal.cut(); err != nil {
-		return fmt.Errorf("raftmeta: cut the damaged log: %w", err)
+		return fmt.Errorf("raftmeta: truncate the corrupt log: %w", err)
 	}
 	return s.log.open(s.log.snapshot())
 }
@@ -285,7 +285,7 @@ func (s *stores) acceptLoss(dir string) error {
 	if err != nil {
 		return err
 	}
-	s.snaps.log.Warn("an operator has accepted that a part of the metadata log is lost", "what", s.ballot.paper().Lost, "goes on after", end.index)
+	s.snaps.log.Warn("an operator has accepted that a part of the metadata log is lost", "what", s.ballot.paper().Lost, "last_index", end.index)
 	err = errors.Join(s.others.forget(), s.ballot.update(func(p *ballotPaper) {
 		p.Lost, p.Gone, p.Lives, p.Term = "", false, p.Lives+1, max(p.Term, end.term)
 	}))

@@ -11,7 +11,7 @@ import (
 )
 
 // errTwinDamaged says that neither copy in a twin is what was written.
-var errTwinDamaged = errors.New("both copies are damaged")
+var errTwinDamaged = errors.New("both copies are corrupt")
 
 const (
 	twinRoom = 256 << 10 // of one copy; the file is sparse
@@ -92,7 +92,7 @@ func twinRecord(seq uint64, value []byte) []byte {
 // power cut may.
 func (t *twin) write(value []byte, sync bool) error {
 	if len(value) > twinRoom-twinHead {
-		return fmt.Errorf("raftmeta: %s: a value of %d bytes has no room", t.f.Name(), len(value))
+		return fmt.Errorf("raftmeta: %s: a value of %d bytes is too large", t.f.Name(), len(value))
 	}
 	if !sync { // this write may tear the durable copy, and would leave the older value
 		if err := t.settle(); err != nil {

@@ -60,7 +60,7 @@ func (a *acksOne) start(ctx context.Context) error {
 func (a *acksOne) judge(ctx context.Context, v *Verdict) error {
 	final, err := a.readAll(ctx, a.topic())
 	if err != nil {
-		return fmt.Errorf("read at the end what had acks=1: %w", err)
+		return fmt.Errorf("final read of the acks=1 topic: %w", err)
 	}
 	a.compare(final, v)
 	return nil

@@ -180,7 +180,7 @@ func (gs *groups) startOldMember(g *group, id string) error {
 				err = m.Run(gs.readers.ctx)
 			}
 			if err != nil && gs.readers.ctx.Err() == nil {
-				gs.o.Log.Info("a consumer by ZooKeeper ended, and starts again", "member", id, "error", err)
+				gs.o.Log.Info("a ZooKeeper-based consumer stopped; restarting it", "member", id, "error", err)
 				pause(gs.readers.ctx, time.Second)
 			}
 		}
@@ -229,7 +229,7 @@ func (gs *groups) awaitProgress(ctx context.Context) (faults []check.Fault) {
 		behind = slices.DeleteFunc(behind, func(b reader) bool { return b.reached(b.partition) > b.at })
 	}
 	for _, b := range behind {
-		faults = append(faults, check.Fault{Rule: "no reader", What: fmt.Sprintf("group %s stood at offset %d of %s-%d for %v, and the end was %d",
+		faults = append(faults, check.Fault{Rule: "no reader", What: fmt.Sprintf("group %s stalled at offset %d of %s-%d for %v, and the end was %d",
 			b.name, b.at, gs.recordsTopic, b.partition, gs.o.Patience, b.end)})
 	}
 	return faults

@@ -17,7 +17,7 @@ const judgeLimit = 30 * time.Second // for one history
 func judgeOrder(v *Verdict, model porcupine.Model, history []porcupine.Operation, thing string) {
 	switch porcupine.CheckOperationsTimeout(model, history, judgeLimit) {
 	case porcupine.Illegal:
-		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d answers about %s contradict each other: %s", len(history), thing, misfit(model, history))})
+		v.Faults = append(v.Faults, check.Fault{Rule: "no order of writes", What: fmt.Sprintf("%d responses about %s contradict each other: %s", len(history), thing, misfit(model, history))})
 	case porcupine.Unknown:
 		v.Unjudged = append(v.Unjudged, thing)
 	}

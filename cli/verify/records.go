@@ -82,7 +82,7 @@ func (r *records) flush(name string, client *kgo.Client) {
 
 func (r *records) readFinal(ctx context.Context) (err error) {
 	if r.final, err = r.readAll(ctx, r.recordsTopic); err != nil {
-		return fmt.Errorf("read everything at the end: %w", err)
+		return fmt.Errorf("final read of all records: %w", err)
 	}
 	return nil
 }

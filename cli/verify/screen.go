@@ -82,7 +82,7 @@ func (s *Screen) clear() {
 // Line is how the load goes, from what it was some time ago.
 func (n Numbers) Line(before Numbers, ago time.Duration) string {
 	rate := func(now, then int) string { return Comma(int(float64(now-then) / max(ago.Seconds(), 0.001))) }
-	text := fmt.Sprintf("%s/s acknowledged, %s/s received, %s not yet by all, longest wait %v", rate(n.Acked, before.Acked), rate(n.Received, before.Received),
+	text := fmt.Sprintf("%s/s acknowledged, %s/s received, lag %s, longest wait %v", rate(n.Acked, before.Acked), rate(n.Received, before.Received),
 		Comma(n.Unread), n.Stall.Round(time.Millisecond))
 	if n.Faults > 0 {
 		text = fmt.Sprintf("FAILED (%d): %s", n.Faults, text) // a narrow terminal cuts off the end
@@ -108,7 +108,7 @@ func (v Verdict) String() string {
 	if len(v.Faults) == 0 {
 		fmt.Fprintf(&b, "PASSED: all %s acknowledged records are there, once and in order, and %d groups have received each of them.\n", Comma(v.Acked), v.Groups)
 	} else {
-		fmt.Fprintf(&b, "FAILED, with %s acknowledged records. Broken promises: %s\n", Comma(v.Acked), Comma(len(v.Faults)))
+		fmt.Fprintf(&b, "FAILED, with %s acknowledged records. Violations: %s\n", Comma(v.Acked), Comma(len(v.Faults)))
 		for _, f := range v.Faults[:min(len(v.Faults), shownFaults)] {
 			fmt.Fprintf(&b, "  %s\n", f)
 		}
@@ -119,13 +119,13 @@ func (v Verdict) String() string {
 	if v.Unfinished {
 		b.WriteString("Whether records were lost is not known: they could not be read at the end.")
 	} else {
-		fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s without an answer; %s offsets committed; %s writes to znodes, %s events; %s topics made; %s partitions moved.\n",
+		fmt.Fprintf(&b, "%s transactions committed, %s aborted, %s with unknown outcome; %s offsets committed; %s writes to znodes, %s events; %s topics created; %s partitions reassigned.\n",
 			Comma(v.Committed), Comma(v.Aborted), Comma(v.Unknown), Comma(v.Commits), Comma(v.ZnodeWrites), Comma(v.Events), Comma(v.TopicsMade), Comma(v.Moves))
-		fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were received again.", v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
-		fmt.Fprintf(&b, " Of %s more with acks=1, which promises less, %s were lost.", Comma(v.AckedOne), Comma(v.LostOne))
+		fmt.Fprintf(&b, "The longest wait for an acknowledgement was %v; %s records failed, %s were redelivered.", v.Stall.Round(time.Millisecond), Comma(v.Failed), Comma(v.Redelivered))
+		fmt.Fprintf(&b, " Of %s additional records with acks=1, %s were lost.", Comma(v.AckedOne), Comma(v.LostOne))
 	}
 	if len(v.Unjudged) > 0 {
-		fmt.Fprintf(&b, "\nNot judged, for want of time: %s.", strings.Join(v.Unjudged, ", "))
+		fmt.Fprintf(&b, "\nNot verified within the time limit: %s.", strings.Join(v.Unjudged, ", "))
 	}
 	if v.Left != "" {
 		fmt.Fprintf(&b, "\nLeft on the cluster: %s.", v.Left)

@@ -47,7 +47,7 @@ func (ss sessions) holdEphemerals() {
 			return
 		}
 		if path <= last {
-			ss.ledger.fault(check.Fault{Rule: "sequence went back", What: fmt.Sprintf("%s was made after %s", path, last)})
+			ss.ledger.fault(check.Fault{Rule: "sequence went back", What: fmt.Sprintf("%s was created after %s", path, last)})
 		}
 		last = path
 		ss.holdEphemeral(s, path, asked, number%2 == 1)
@@ -64,7 +64,7 @@ func (ss sessions) holdEphemeral(s *session, path string, heard time.Time, dies 
 		case err == nil:
 			heard = asked
 		case errors.Is(err, zk.ErrNoNode):
-			ss.ledger.fault(check.Fault{Rule: "ephemeral lost", What: fmt.Sprintf("%s is gone, and its session %#x lives", path, owner)})
+			ss.ledger.fault(check.Fault{Rule: "ephemeral lost", What: fmt.Sprintf("%s was deleted although its session %#x is alive", path, owner)})
 			return
 		}
 	}

@@ -58,7 +58,7 @@ func (ts *topics) judge(ctx context.Context, v *Verdict) error {
 		return err
 	})
 	if err != nil {
-		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: fmt.Sprintf("which topics there are: %v", err)})
+		v.Faults = append(v.Faults, check.Fault{Rule: "unanswered", What: fmt.Sprintf("list topics: %v", err)})
 		return nil
 	}
 	for name, made := range ts.made {
@@ -70,11 +70,11 @@ func (ts *topics) judge(ctx context.Context, v *Verdict) error {
 		is = is && !errors.Is(t.Err, kerr.UnknownTopicOrPartition)
 		switch {
 		case made && !asked && !is:
-			v.Faults = append(v.Faults, check.Fault{Rule: "topic lost", What: name + " was made and is not there"})
+			v.Faults = append(v.Faults, check.Fault{Rule: "topic lost", What: name + " was created but does not exist"})
 		case deleted && is:
-			v.Faults = append(v.Faults, check.Fault{Rule: "topic came back", What: name + " was deleted and is there"})
+			v.Faults = append(v.Faults, check.Fault{Rule: "topic came back", What: name + " was deleted but still exists"})
 		case is && t.Err == nil && len(t.Partitions) != topicPartitions:
-			v.Faults = append(v.Faults, check.Fault{Rule: "wrong partitions", What: fmt.Sprintf("%s has %d partitions, and was made with %d", name, len(t.Partitions), topicPartitions)})
+			v.Faults = append(v.Faults, check.Fault{Rule: "wrong partitions", What: fmt.Sprintf("%s has %d partitions, but was created with %d", name, len(t.Partitions), topicPartitions)})
 		}
 	}
 	return nil

@@ -158,9 +158,9 @@ func (r *Run) Finish(ctx context.Context) (Verdict, error) {
 		v.Unfinished = true
 	}
 	if err != nil || len(v.Faults) > 0 {
-		v.Left = "what is named " + r.name + "-... is kept, to be looked at"
+		v.Left = "topics, groups and znodes named " + r.name + "-... are kept for inspection"
 	} else if err := r.tidy(ctx); err != nil {
-		v.Left = fmt.Sprintf("what is named %s-... could not be removed: %v", r.name, err)
+		v.Left = fmt.Sprintf("topics, groups and znodes named %s-... could not be removed: %v", r.name, err)
 	}
 	return v, err
 }

@@ -63,18 +63,18 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	c.screen.Begin()
 	c.loaded.Store(true)
 	defer c.screen.Clear()
-	c.screen.Say("%d brokers run; %d faults will strike them. Their logs: %s", len(c.cluster.running()), len(plan), c.cluster.Dir)
+	c.screen.Say("%d brokers are running; %d faults are planned. Logs: %s", len(c.cluster.running()), len(plan), c.cluster.Dir)
 	var stop func()
 	c.watcher, stop = watch(&c.cluster, c.load, c.screen)
 	defer stop()
 	c.play(ctx, plan)
-	c.screen.Say("the faults are over; everything is read")
+	c.screen.Say("fault injection finished; reading all records")
 	v, err = c.load.Finish(life)
 	v.Left = "" // the cluster is gone when the verdict is read
 	if err != nil {
 		c.stage.Fatal(err)
 	}
-	c.screen.Say("the nodes are compared")
+	c.screen.Say("comparing replicas")
 	in := inspection{&c.cluster, c.load.Whole(), c.striker.rotten, c.striker.recovered}
 	in.compareNodes()
 	return v, nil
@@ -156,7 +156,7 @@ func (c *chaos) strike(ctx context.Context, s step) {
 // outlast (C13) lets a fault stay until the clients have gone on in spite of it. The others do not elect again and again meanwhile.
 func (c *chaos) outlast(ctx context.Context, s step, begun time.Time, before metrics) {
 	if still := c.load.AwaitProgress(ctx); len(still) > 0 && ctx.Err() == nil {
-		c.stage.Errorf("with %s, the others did not serve: %v", s, still)
+		c.stage.Errorf("with %s, the remaining nodes did not serve clients: %v", s, still)
 	}
 	if err := noStorm(before, c.cluster.metrics(c.cluster.next(s.node)), time.Since(begun)); err != nil {
 		c.stage.Errorf("with %s: %v", s, err)

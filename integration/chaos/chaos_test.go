@@ -35,7 +35,7 @@ func TestChaos(t *testing.T) {
 	if err := r.write(file); err != nil {
 		t.Fatal(err)
 	}
-	if page, err := os.ReadFile(file); err != nil || !strings.Contains(string(page), "Raft quorum") || strings.Contains(string(page), "ZgotmplZ") {
+	if page, err := os.ReadFile(file); err != nil || !strings.Contains(string(page), "Raft leader") || strings.Contains(string(page), "ZgotmplZ") {
 		t.Errorf("the page: %v\n%.2000s", err, page)
 	}
 }

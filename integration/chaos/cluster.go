@@ -90,7 +90,7 @@ func (c *cluster) replicaDir(node int, topic string, partition any) string {
 func (c *cluster) nobodyEnded() {
 	for _, n := range c.Nodes {
 		if n.Ended() {
-			c.t.Fatalf("node %d has ended by itself:\n%s", n.ID, n.Log(5))
+			c.t.Fatalf("node %d exited unexpectedly:\n%s", n.ID, n.Log(5))
 		}
 	}
 }
@@ -152,7 +152,7 @@ func (c *cluster) awaitMoves(moving kadm.TopicsSet) {
 			moving = nil
 			left.Each(func(r kadm.ListPartitionReassignmentsResponse) { moving.Add(r.Topic, r.Partition) })
 			if reflect.DeepEqual(moving, before) {
-				return fmt.Errorf("these still move: %v", moving)
+				return fmt.Errorf("reassignments still in progress: %v", moving)
 			}
 			return nil
 		})

@@ -77,7 +77,7 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 			return wanted[dir] || in.recovered && n.Logged(dir+" ", "this broker is no replica") > 0
 		}
 		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
-			return fmt.Errorf("these are no replicas, and stay on the disk: %v", dirs)
+			return fmt.Errorf("stray replica directories remain on disk: %v", dirs)
 		}
 	}
 	return nil

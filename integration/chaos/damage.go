@@ -20,7 +20,7 @@ type damage struct {
 // pick chooses a file that is not empty, if there is one.
 func (d *damage) pick(files []string) string {
 	if len(files) == 0 {
-		d.t.Fatal("the node has no file to damage")
+		d.t.Fatal("the node has no file to corrupt")
 	}
 	order := d.random.Perm(len(files))
 	for _, i := range order {
@@ -53,7 +53,7 @@ func (d *damage) flip(name string) {
 	if err := os.WriteFile(name, content, 0o644); err != nil {
 		d.t.Fatal(err)
 	}
-	d.screen.Say("a bit of byte %d of %s is changed", at, d.short(name))
+	d.screen.Say("flipped a bit in byte %d of %s", at, d.short(name))
 }
 
 // tear cuts up to 4,095 bytes off a file.
@@ -63,7 +63,7 @@ func (d *damage) tear(name string) {
 	if err := os.Truncate(name, int64(left)); err != nil {
 		d.t.Fatal(err)
 	}
-	d.screen.Say("%d bytes are cut off %s", size-left, d.short(name))
+	d.screen.Say("truncated %d bytes from %s", size-left, d.short(name))
 }
 
 func (d *damage) read(name string) []byte {

@@ -42,7 +42,7 @@ func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 		took := time.Since(begun).Round(10 * time.Millisecond)
 		switch {
 		case err == nil:
-			c.screen.Say("others lead after %v", took)
+			c.screen.Say("failover took %v", took)
 			return
 		case took > c.limits.failOver && !c.cluster.kafka || took > harness.StartLimit:
 			c.stage.Errorf("with %s, after %v: %v", s, took, err)

@@ -42,7 +42,7 @@ func (in *inspection) compareLogs() {
 			case !known:
 				log[index] = entry
 			case was != entry:
-				return fmt.Errorf("entry %d of the metadata log is not that of the others", index)
+				return fmt.Errorf("entry %d of the metadata log differs from the other nodes", index)
 			default:
 				same++
 			}
@@ -70,7 +70,7 @@ func sameStates(dirs []string, hashes func(dir string, each func(id.Index, id.Te
 		var parted error
 		err := hashes(dir, func(index id.Index, term id.Term, hash uint64) {
 			if other, known := seen[entry{index, term}]; known && other != hash && parted == nil {
-				parted = fmt.Errorf("after entry %d the metadata in %s is not that of the others", index, dir)
+				parted = fmt.Errorf("after entry %d the metadata in %s differs from the other nodes", index, dir)
 			}
 			seen[entry{index, term}] = hash
 		})

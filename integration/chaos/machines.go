@@ -42,11 +42,11 @@ func (x *striker) drain(s step) {
 }
 
 func (x *striker) forget(s step) {
-	x.operate("is forgotten", "remove", fmt.Sprint(s.node), "--yes", "-b", x.bootstrap())
+	x.operate("is unregistered", "remove", fmt.Sprint(s.node), "--yes", "-b", x.bootstrap())
 	x.awaitQuorum()
 }
 
-func (x *striker) awaitQuorum() { x.operate("3 of 3 voters answer", "status", "-b", x.bootstrap()) }
+func (x *striker) awaitQuorum() { x.operate("3 of 3 voters reachable", "status", "-b", x.bootstrap()) }
 
 // bury forgets a dead node, when another one has got its vote without anybody's help.
 func (x *striker) bury(s step) {

@@ -25,22 +25,22 @@ import (
 )
 
 var (
-	seed     = flag.Uint64("seed", rand.Uint64()>>32, "of the faults and of what the clients choose: the same one strikes the same")
-	total    = flag.Duration("time", 2*time.Minute, "how long faults strike, such as 90s or 10m")
-	faults   = flag.String("faults", "", "which may strike, with commas (default: all)")
-	scenario = flag.String("scenario", "", "instead of chance: all, or some of "+strings.Join(scenarioNames(), ","))
-	rate     = flag.Int("rate", 200, "records a second of each of the two producers")
-	kafka    = flag.Bool("kafka", false, "strike Apache Kafka 4.4, with the faults "+signals)
-	pageFile = flag.String("report", "chaos.html", "file for the course of the run")
+	seed     = flag.Uint64("seed", rand.Uint64()>>32, "seed for the fault plan and the workload; the same seed injects the same faults")
+	total    = flag.Duration("time", 2*time.Minute, "how long to inject faults, such as 90s or 10m")
+	faults   = flag.String("faults", "", "comma-separated fault types (default: all)")
+	scenario = flag.String("scenario", "", "run fixed scenarios instead of random faults: all, or any of "+strings.Join(scenarioNames(), ","))
+	rate     = flag.Int("rate", 200, "records per second for each of the two producers")
+	kafka    = flag.Bool("kafka", false, "test Apache Kafka 4.4 instead, with the faults "+signals)
+	pageFile = flag.String("report", "chaos.html", "path of the HTML report")
 )
 
 func main() {
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:
-		refuse("%q belongs to nothing: lists have commas, and no spaces", flag.Arg(0))
+		refuse("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case *rate < 1:
-		refuse("the rate is at least 1")
+		refuse("the rate must be at least 1")
 	}
 	ctx := heedSignals()
 	play := playChance
@@ -105,7 +105,7 @@ func playChance(ctx context.Context) (passed bool) {
 	}
 	for _, name := range names {
 		if *kafka && !isSignal(name) {
-			refuse("%s cannot strike Apache Kafka. These can: %s", name, signals)
+			refuse("%s is not supported with Apache Kafka. Supported: %s", name, signals)
 		}
 	}
 	how := fmt.Sprint("TIME=", *total)
@@ -114,7 +114,7 @@ func playChance(ctx context.Context) (passed bool) {
 	}
 	plan := chance(rand.New(rand.NewPCG(*seed, 0)), names, 3, *total)
 	if len(plan) == 0 {
-		refuse("no fault of this seed fits into %v: give it more time", *total)
+		refuse("no fault of this seed fits into %v: increase TIME", *total)
 	}
 	return playPlan(ctx, plan, verify.Options{}, limits{}, how, *pageFile)
 }
@@ -134,7 +134,7 @@ func playScenarios(ctx context.Context) (passed bool) {
 			refuse("there is no scenario %q: all, %s", name, strings.Join(scenarioNames(), ", "))
 		}
 		if *kafka && !strikesKafka(name) {
-			refuse("%s cannot strike Apache Kafka. These can: %s", name, strings.Join(slices.DeleteFunc(scenarioNames(), func(n string) bool { return !strikesKafka(n) }), ","))
+			refuse("%s is not supported with Apache Kafka. Supported: %s", name, strings.Join(slices.DeleteFunc(scenarioNames(), func(n string) bool { return !strikesKafka(n) }), ","))
 		}
 	}
 	if len(names) == 1 {
@@ -149,7 +149,7 @@ func playScenarios(ctx context.Context) (passed bool) {
 		fmt.Printf("\n== %s\n", name)
 		passed := playScenario(ctx, name, strings.TrimSuffix(*pageFile, ".html")+"-"+name+".html")
 		if ctx.Err() != nil {
-			fmt.Printf("\nEnded in %s. Failed before it: %v\n", name, failed)
+			fmt.Printf("\nInterrupted during %s. Earlier failures: %v\n", name, failed)
 			return false
 		}
 		if !passed {

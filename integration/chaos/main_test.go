@@ -45,7 +45,7 @@ func endsWith(t *testing.T, p *testtool.Process, code int, said string) {
 
 func TestWrongChoicesAreRefused(t *testing.T) {
 	for args, said := range map[string]string{
-		"-faults kill freeze":          `"freeze" belongs to nothing`,
+		"-faults kill freeze":          `unexpected argument "freeze"`,
 		"-scenario S09 -time 1h":       "leave out TIME",
 		"-scenario S01,S13 -kafka":     "S13 cannot strike",
 		"-faults kill,kill,cut -kafka": "cut cannot strike",
@@ -65,7 +65,7 @@ func TestSignalsOfATerminal(t *testing.T) {
 			folders := testtool.Folder(t)
 			p := program(t, "-seed 1 -time 1h -faults delay -rate 100", "BARNABAS_BIN="+harness.StruckBinary(t), "BARNABAS_LOGS="+folders, "BARNABAS_KEEP=")
 			testtool.Eventually(t, 2*harness.StartLimit, func() error {
-				if !strings.Contains(p.Tail(100), "brokers run") {
+				if !strings.Contains(p.Tail(100), "brokers are running") {
 					return errors.New("no broker runs")
 				}
 				return nil

@@ -73,13 +73,13 @@ func rests(before, after metrics, between time.Duration, partitions int) error {
 	goroutines, files, used := after["go_goroutines"], after["process_open_fds"], (after[cpu]-before[cpu])/between.Seconds()
 	switch {
 	case len(before) == 0 || len(after) == 0:
-		return errors.New("tells no metrics")
+		return errors.New("exposes no metrics")
 	case goroutines > float64(200+partitions):
 		return fmt.Errorf("%.0f goroutines for %d partitions", goroutines, partitions)
 	case files > float64(200+20*partitions):
 		return fmt.Errorf("%.0f open files for %d partitions", files, partitions)
 	case used > 0.25:
-		return fmt.Errorf("takes %.0f %% of a processor", 100*used)
+		return fmt.Errorf("uses %.0f %% of a CPU", 100*used)
 	}
 	return nil
 }

@@ -90,7 +90,7 @@ func TestStormsAndLeaksAreFound(t *testing.T) {
 		new(node(5, 300, 170, 10)):   "300 goroutines for 25 partitions",
 		new(node(5, 110, 900, 10)):   "900 open files for 25 partitions",
 		new(node(5, 110, 170, 20)):   "takes 100 % of a processor",
-		new(metrics):                 "tells no metrics",
+		new(metrics):                 "exposes no metrics",
 	} {
 		if got := fmt.Sprint(errors.Join(noStorm(before, *after, 10*time.Second), rests(before, *after, 10*time.Second, 25))); got != want {
 			t.Errorf("%s, want %s", got, want)

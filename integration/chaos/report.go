@@ -66,7 +66,7 @@ func (r report) text(file string) string {
 	if r.Kept != "" {
 		fmt.Fprintf(&b, "The logs and data of the nodes are kept in %s\n", r.Kept)
 	}
-	fmt.Fprintf(&b, "Faults that struck: %d. The course of the run: %s\nThe same faults again: %s", len(r.Events), file, r.Again)
+	fmt.Fprintf(&b, "Faults injected: %d. Report: %s\nTo reproduce: %s", len(r.Events), file, r.Again)
 	return b.String()
 }
 
@@ -181,10 +181,10 @@ func (r report) Curves() []curve {
 		name, unit string
 		value      func(now, before sample) float64
 	}{
-		{"records acknowledged a second", "", func(now, before sample) float64 { return float64(now.Acked - before.Acked) }},
-		{"records received a second, by all groups", "", func(now, before sample) float64 { return float64(now.Received - before.Received) }},
+		{"records acknowledged per second", "", func(now, before sample) float64 { return float64(now.Acked - before.Acked) }},
+		{"records consumed per second by all groups", "", func(now, before sample) float64 { return float64(now.Received - before.Received) }},
 		{"longest wait for an acknowledgement", " s", func(now, _ sample) float64 { return now.Stall.Seconds() }},
-		{"acknowledged records that not all groups have received", "", func(now, _ sample) float64 { return float64(now.Unread) }},
+		{"lag of the slowest group", "", func(now, _ sample) float64 { return float64(now.Unread) }},
 	}
 	var drawn []curve
 	for _, c := range curves {

@@ -52,7 +52,7 @@ func (x *striker) awaitCopies() {
 		for _, t := range all {
 			for _, p := range t.Partitions {
 				if len(p.ISR) < 2 {
-					return fmt.Errorf("%s-%d is on one disk: in sync are %v of %v", t.Topic, p.Partition, p.ISR, p.Replicas)
+					return fmt.Errorf("%s-%d has a single in-sync replica: ISR %v, replicas %v", t.Topic, p.Partition, p.ISR, p.Replicas)
 				}
 			}
 		}

@@ -126,7 +126,7 @@ func (o *ReadOrder) Read(r Record) (Fault, bool) {
 	if !known || want == r.Offset {
 		return Fault{}, true
 	}
-	return Fault{"order of reads", fmt.Sprintf("%s read %s-%d from offset %d on, and then went on at %d", o.member, p.Topic, p.Partition, want-1, r.Offset)}, false
+	return Fault{"order of reads", fmt.Sprintf("%s read %s-%d from offset %d on, and then continued at %d", o.member, p.Topic, p.Partition, want-1, r.Offset)}, false
 }
 
 // InOrder: what one producer sends to one partition lies there in the order of sending. Keys are <producer>-<number>, with rising numbers. One
