@@ -10,6 +10,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/strike"
 )
 
 // MaxPayload is the largest payload of a request or a reply, in bytes: the largest batch that a topic may have, and room for what goes
@@ -73,7 +74,7 @@ func (c Config) withDefaults() Config {
 	}
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: time.Second, Count: 5}
 	if c.Dial == nil {
-		d := &net.Dialer{KeepAliveConfig: keepAlive}
+		d := &net.Dialer{KeepAliveConfig: keepAlive, Control: strike.Control}
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
 	if c.NewListener == nil {

@@ -65,11 +65,11 @@ type Gossip struct {
 func (c *Cluster) StartGossip(cfg GossipConfig) (*Gossip, error) {
 	g := &Gossip{c: c, cfg: cfg.withDefaults(), log: c.log, update: make(chan struct{}, 1), peers: map[id.DirectoryID]Identity{},
 		addrs: map[string]string{}, changed: make(chan struct{})}
-	g.ctx, g.cancel = context.WithCancel(c.ctx)
 	ip, port, err := gossipAddr(c.Self().Addr, c.Addr())
 	if err != nil {
 		return nil, err
 	}
+	g.ctx, g.cancel = context.WithCancel(c.ctx)
 	g.t = newGossipTransport(c, ip, port)
 	conf := memberlist.DefaultLANConfig()
 	conf.Name, conf.Transport = string(c.cfg.Directory), g.t

@@ -29,6 +29,13 @@ func (n *node) Unhealthy() (why []console.Reason) {
 	if lost := n.authorityLost(); lost != "" {
 		why = append(why, console.Reason{Name: "certificates", Detail: lost})
 	}
+	if unresolved := n.unresolved.text(); unresolved != "" {
+		why = append(why, console.Reason{Name: "dns", Detail: unresolved})
+	}
+	return append(why, n.replicasQuery.get(n.unhealthyReplicas)...)
+}
+
+func (n *node) unhealthyReplicas() (why []console.Reason) {
 	for _, u := range n.parts.Unknown() {
 		why = append(why, console.Reason{Name: "unknown directory", Detail: u.Path + ": " + u.Why})
 	}

@@ -19,7 +19,11 @@ func (n *node) discover(ctx context.Context) error {
 			seeds = append(seeds, v.Address)
 		}
 	}
-	g, err := n.cluster.StartGossip(cluster.GossipConfig{Seeds: seeds, Gone: n.forgotten})
+	var g *cluster.Gossip
+	err := n.retryDNS(ctx, func() (err error) {
+		g, err = n.cluster.StartGossip(cluster.GossipConfig{Seeds: seeds, Gone: n.forgotten})
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -94,5 +94,7 @@ func (n *node) zkConnections() *connlimit.Limit {
 	if one == 0 {
 		one = max(all/2, 1)
 	}
-	return connlimit.New(connlimit.Config{Clients: "zookeeper", Max: all, PerIP: one, Asks: true, Log: n.log.With("component", "node")})
+	l := connlimit.New(connlimit.Config{Clients: "zookeeper", Max: all, PerIP: one, Asks: true, Log: n.log.With("component", "node")})
+	n.zkLimit.Store(l)
+	return l
 }

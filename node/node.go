@@ -32,6 +32,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/node/control"
+	"github.com/barnabas-mq/barnabas/node/internal/loglevel"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -53,6 +54,8 @@ type node struct {
 	clock clock.Clock
 	dir   *dataDir
 	disks []partition.Dir // log.dirs
+
+	logLevels *loglevel.Registry
 
 	founding sync.Mutex // while this node begins a cluster
 
@@ -95,6 +98,13 @@ type node struct {
 	open       chan struct{}                // closed when the replicas may be opened
 	openOnce   sync.Once
 
+	unresolved    reason      // this node's own name is not in DNS
+	withdrawn     atomic.Bool // out of service because of a stalled disk; written by watchDisks
+	replaceable   atomic.Bool // a disk is stalled or the metadata disk is full, and the other voters are healthy; written by watchDisks
+	disksQuery    diskQuery[[]partition.DiskInfo]
+	fullQuery     diskQuery[string]
+	replicasQuery diskQuery[[]console.Reason]
+
 	plainOnce sync.Once
 	changing  sync.Mutex    // held while this node, as Raft leader, changes the authority of all certificates
 	keysMu    sync.Mutex    // held while keys are replaced by others that are made of them
@@ -103,6 +113,7 @@ type node struct {
 	mu      sync.Mutex
 	kafka   atomic.Pointer[broker.Server]   // nil before the first registration
 	places  atomic.Pointer[connlimit.Limit] // of its clients
+	zkLimit atomic.Pointer[connlimit.Limit] // of ZooKeeper clients
 	zkAlone atomic.Pointer[zkcompat.Server] // while serveAlone serves
 	serving bool                            // both ports answer
 	foundID string                          // cluster id, should this node found the cluster
@@ -125,7 +136,8 @@ func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 
 // assemble opens the data directory and makes the rooms; nothing runs yet.
 func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
-	n := &node{cfg: cfg, log: log, clock: clock.System{}, started: make(chan struct{}), registered: make(chan struct{}), served: make(chan struct{}), over: make(chan struct{}), open: make(chan struct{})}
+	log, logLevels := loglevel.Wrap(log)
+	n := &node{cfg: cfg, log: log, logLevels: logLevels, clock: clock.System{}, started: make(chan struct{}), registered: make(chan struct{}), served: make(chan struct{}), over: make(chan struct{}), open: make(chan struct{})}
 	n.dir, err = openDataDir(vfs.OS(), cfg.DataDirs[0], identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
 	if err != nil {
 		return nil, err
@@ -162,7 +174,7 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	n.raft, err = raftmeta.New(raftmeta.Config{
 		Dir: n.dir.raft(), ID: n.dir.Directory, Bootstrap: n.voters(), Stream: n.cluster.StreamLayer(),
 		Addrs: n.cluster.AddressProvider(), Peers: raftPeers{n.cluster}, Clock: n.clock, Logger: log.With("component", "raftmeta"),
-		SnapshotBytes: n.cfg.SnapshotBytes,
+		SnapshotBytes: n.cfg.SnapshotBytes, HeartbeatTimeout: cfg.Failover.HeartbeatTimeout, ElectionTimeout: cfg.Failover.ElectionTimeout,
 	})
 	if err != nil {
 		return nil, err
@@ -226,6 +238,7 @@ func (n *node) wire() {
 	n.cluster.Handle(methodGrant, n.handleGrant)
 	n.cluster.HandleOpen(methodJoin, n.handleJoin)
 	n.cluster.Handle(methodReach, n.handleReach)
+	n.cluster.Handle(methodDisks, n.handleDisks)
 	n.cluster.Handle(methodKnows, n.handleKnows)
 	n.cluster.Handle(methodEnds, n.handleEnds)
 	n.cluster.HandleOpen(methodWho, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return []byte(n.dir.Directory), nil })
@@ -244,6 +257,9 @@ func (n *node) wire() {
 		return n.parts.HandleCheck(payload)
 	})
 	n.cluster.HandleVec(partition.MethodFetch, func(ctx context.Context, p cluster.Peer, payload []byte) (net.Buffers, error) {
+		if n.withdrawn.Load() { // each fetch would renew the lease that the next leader has to wait for
+			return nil, errWithdrawn
+		}
 		return n.parts.HandleReplicaFetch(ctx, p.Broker, p.Epoch, payload)
 	})
 	for _, v := range n.cfg.Voters {
@@ -297,7 +313,10 @@ func (n *node) learnAddresses(v *state.View) {
 // run starts the rooms, serves until ctx ends or one of them fails, and stops them in the reverse order.
 func (n *node) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, n.dir.close()) }()
-	if err := portsFree(n.cfg); err != nil {
+	if err := n.retryDNS(ctx, func() error { return portsFree(n.cfg) }); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
 		return err
 	}
 	if n.console != nil {
@@ -357,6 +376,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	var wg sync.WaitGroup
 	do := func(what string, fn func(context.Context) error) { wg.Go(func() { run(what, fn) }) }
 	do("metadata log", n.watchRaft)
+	do("disk watchdog", n.watchDisks)
 	do("joining", n.join)
 	do("certificates", n.keepKeys)
 	do("readiness", n.sayUnready)

@@ -112,18 +112,21 @@ func (n *node) askReach(ctx context.Context, at id.DirectoryID, others []raftmet
 }
 
 // awaitReached returns when another voter reaches this node at the address that it advertises, when there is no other, or when this
-// node leads and nobody should in its place.
+// node leads and nobody should in its place. It does not return while this node is withdrawn.
 func (n *node) awaitReached(ctx context.Context) error {
 	for {
 		reached, why := n.reached(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if reached || n.quorum.Stays() {
+		if (reached || n.quorum.Stays()) && !n.withdrawn.Load() {
 			n.outside.note("")
 			return nil
 		}
 		pause := registerPause
+		if n.withdrawn.Load() {
+			pause = reachPause
+		}
 		if why != "" { // else nobody answers: what was said before holds
 			pause = reachPause
 			n.outside.note(why)

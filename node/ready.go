@@ -17,7 +17,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/tell"
-	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -30,12 +29,14 @@ const (
 
 // Unready lists why clients are not served here, or cannot write; the log says the same (sayUnready, partition.Manager).
 func (n *node) Unready() []console.Reason {
-	why := n.waits()
-	disks := n.parts.Disks()
-	room := slices.ContainsFunc(disks, func(d partition.DiskInfo) bool { return d.Full == nil && d.Lost == nil })
-	for _, d := range disks {
-		if d.Full != nil {
-			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is full, and its replicas take no records until there is room: " + d.Full.Error(), Serves: room})
+	why := n.stallReasons()
+	if len(why) > 0 && !why[0].Serves {
+		return why // all else follows from it
+	}
+	why = append(why, n.waits()...)
+	for _, d := range n.diskInfo() {
+		if d.Full != nil { // reads, deletions and retention changes still work
+			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is full, and its replicas take no records until there is room: " + d.Full.Error(), Serves: true})
 		}
 		if d.Lost != nil {
 			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is lost, and the replicas in it; this broker serves the others: " + d.Lost.Error(), Serves: true})
@@ -69,9 +70,9 @@ func (n *node) waits() (why []console.Reason) {
 	if hole := n.raft.Hole(); hole != "" {
 		say("memory", "%s", hole)
 	}
-	full := n.raft.Full()
+	full := n.metadataFull()
 	if full != "" {
-		say("disk", "%s", full)
+		why = append(why, console.Reason{Name: "disk", Detail: full, Serves: !n.replaceable.Load()})
 	}
 	_, epoch := n.selfEpoch()
 	sent, reported := n.reporter.LastAcked()
@@ -169,6 +170,9 @@ func (n *node) sayUnready(ctx context.Context) error {
 
 // unready is waits in one line; what follows from the first reason is left out.
 func (n *node) unready() string {
+	if n.withdrawn.Load() {
+		return "a disk is stalled"
+	}
 	all := n.waits()
 	if len(all) == 0 {
 		return ""

@@ -38,6 +38,7 @@ func (n *node) assembleLeading() {
 	n.controller = control.NewController(control.ControllerConfig{
 		Clock: n.clock, Proposer: n.raft, Views: n.raft, Collector: n.collector, Suspect: n.suspect, Unclean: n.cfg.Topics.UncleanElection,
 		TransactionalIDExpiry: n.cfg.Transactions.IDExpiry, Spread: controller.Spread(n.cfg.LeaderSpread), Log: n.log.With("component", "controller"), Deaf: func() { n.quorum.Look() },
+		SessionTimeout: n.cfg.Failover.SessionTimeout, ApplyTimeout: n.stallTimeout(),
 		Voters: func() (ds []id.DirectoryID) {
 			for _, m := range n.raft.Members() {
 				if m.Voter {
@@ -58,7 +59,7 @@ func (n *node) assembleLeading() {
 		Unfound: func(ctx context.Context) string { _, why := n.reached(ctx); return why },
 	})
 	n.reporter = cluster.NewReporter(cluster.ReporterConfig{
-		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.selfEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("component", "cluster"),
+		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.reportingEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("component", "cluster"),
 		// Partitions are fenced before a view can be read, so they follow the state up to the view.
 		Applied:  func() id.Index { return n.raft.View().Index() },
 		Sessions: n.touches, Fetches: n.fetches,
@@ -98,8 +99,10 @@ func (n *node) suspect(b id.BrokerID) {
 // provenDead passes a proof of death on: to leaders that wait, to the controller here, and to the voters' fail-over if it
 // was the Raft leader that died.
 func (n *node) provenDead(b id.BrokerID, e id.BrokerEpoch, asked time.Duration) {
-	n.parts.ProvenDead(b, e, asked)
-	n.controller.Dead(b, e)
+	if !n.cfg.Failover.WaitForLease { // a firewall also refuses connections; an early Raft election is safe either way
+		n.parts.ProvenDead(b, e, asked)
+		n.controller.Dead(b, e)
+	}
 	if row, ok := n.raft.View().Broker(b); ok && row.Epoch == e {
 		n.raft.LeaderIsDead(row.Directory)
 	}

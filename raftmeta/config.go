@@ -60,8 +60,11 @@ type Config struct {
 	// TrackHash keeps the state hash (View is unaffected); for tests.
 	TrackHash bool
 
-	// HeartbeatTimeout is also the election timeout. Default 800 ms; Lease 500 ms (hashicorp/raft's leader lease).
+	// HeartbeatTimeout is how long a follower waits for the leader, and a rejected candidate before it retries.
+	// Default 800 ms; Lease 500 ms (hashicorp/raft's leader lease).
 	HeartbeatTimeout, Lease time.Duration
+	// ElectionTimeout is how long a candidate that has not been rejected waits for votes. Default 30 s.
+	ElectionTimeout time.Duration
 	// ResendAfter is when a sequence repeats commands that nothing was heard of. Default 1 s.
 	ResendAfter time.Duration
 	// TickEvery is how often an idle leader moves the cluster clock; at most 10 s. Default 5 s.
@@ -83,6 +86,7 @@ func (c Config) withDefaults() Config {
 	}
 	def(&c.HeartbeatTimeout, 800*time.Millisecond)
 	def(&c.Lease, c.HeartbeatTimeout*5/8)
+	def(&c.ElectionTimeout, 30*time.Second)
 	def(&c.ResendAfter, time.Second)
 	def(&c.TickEvery, 5*time.Second)
 	if c.SnapshotBytes == 0 {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -37,10 +39,15 @@ type healStore struct {
 	applied func() uint64
 	undone  func(index uint64)
 
+	slow atomic.Bool // the last append took longer than slowAppend
+
 	mu    sync.Mutex
 	snap  entryRef // newest final snapshot
 	begun entryRef // the last entry that was to be written, if it is not deleted since
 }
+
+// slowAppend is the duration of an append above which an extra message is worth saving the wait for one.
+const slowAppend = 50 * time.Millisecond
 
 var _ raft.LogStore = (*healStore)(nil)
 
@@ -236,7 +243,9 @@ func (h *healStore) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	h.at("store")
+	began := time.Now()
 	err = h.inner.StoreLogs(logs)
+	h.slow.Store(time.Since(began) > slowAppend)
 	h.at("stored")
 	return err
 }

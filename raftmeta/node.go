@@ -63,6 +63,8 @@ type Node struct {
 	voter    voterMemory
 	promises promises
 
+	withdrawn atomic.Bool
+
 	succeeding bool // guarded by mu: succeed runs
 }
 
@@ -136,6 +138,7 @@ func (n *Node) Start() (err error) {
 	n.tr = newTransport(raft.ServerID(n.cfg.ID), n.cfg.Stream, n.cfg.Addrs, n.cfg.Logger)
 	n.tr.pace = pace{clock: n.cfg.Clock, every: min(n.cfg.HeartbeatTimeout/4, n.cfg.Lease*2/5)}
 	n.tr.admit, n.tr.mayStand = n.admit, func() bool { return n.recall.is(whole) }
+	n.tr.withdrawn, n.tr.slowDisk = n.withdrawn.Load, n.stores.log.slow.Load
 	n.stores.snaps.receiving, n.stores.snaps.stopped = n.tr.installing.Load, n.stopped
 	applied := func() uint64 {
 		if i := n.inst.Load(); i != nil {
@@ -196,6 +199,8 @@ func (n *Node) open() error {
 		return fmt.Errorf("raftmeta: open raft in %s: %w", n.cfg.Dir, errors.Join(n.fsm.broken, err))
 	}
 	i.r = r
+	election := &electionTimer{r: r, long: n.cfg.ElectionTimeout}
+	i.p.election.Store(election)
 	// Blocking: raft waits for the observer, which never waits for anything itself.
 	r.RegisterObserver(raft.NewObserver(i.events, true, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -214,6 +219,7 @@ func (n *Node) open() error {
 			case <-i.quit:
 				return
 			}
+			election.stateChanged()
 			n.refreshLeader()
 		}
 	})
@@ -482,16 +488,23 @@ func (n *Node) runSnapshots() {
 	}
 }
 
+func (i *instance) setTrailingLogs(entries uint64) error {
+	election := i.p.election.Load()
+	election.mu.Lock()
+	defer election.mu.Unlock()
+	k := i.r.ReloadableConfig()
+	k.TrailingLogs = entries
+	return i.r.ReloadConfig(k)
+}
+
 func (n *Node) snapshot() error {
-	r := n.inst.Load().r
+	i := n.inst.Load()
 	bytes, entries := n.fsm.bytes.Load(), n.fsm.entries.Load()
-	k := r.ReloadableConfig()
-	k.TrailingLogs = uint64(max(n.cfg.TrailingBytes/max(bytes/max(entries, 1), 1), 1))
-	if err := r.ReloadConfig(k); err != nil {
+	if err := i.setTrailingLogs(uint64(max(n.cfg.TrailingBytes/max(bytes/max(entries, 1), 1), 1))); err != nil {
 		return fmt.Errorf("raftmeta: trailing logs: %w", err)
 	}
 	missing := n.limit.Load() == 0 // see snapshotDamaged
-	if err := r.Snapshot().Error(); err != nil && (missing || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
+	if err := i.r.Snapshot().Error(); err != nil && (missing || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
 		return fmt.Errorf("raftmeta: snapshot: %w", err)
 	}
 	metas, err := n.stores.snaps.List()

@@ -2,6 +2,7 @@ package raftmeta
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -31,6 +32,7 @@ func (p *port) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress) (ra
 		return nil, err
 	}
 	b := newPipeline(in)
+	b.withdrawn = p.t.withdrawn
 	p.fedMu.Lock()
 	p.pipes[id] = b
 	p.fedMu.Unlock()
@@ -49,6 +51,9 @@ func (p *port) sendAhead(q *raft.AppendEntriesRequest) {
 	p.fedMu.Lock()
 	defer p.fedMu.Unlock()
 	for _, b := range p.pipes {
+		if p.t.slowDisk() {
+			b.deferred.Store(q)
+		}
 		b.ahead(q)
 	}
 }
@@ -66,6 +71,11 @@ type pipeline struct {
 	once   sync.Once
 	wg     sync.WaitGroup
 	closed func()
+
+	withdrawn func() bool
+	// deferred is offered to ahead again when the pipeline becomes idle. Without it a follower that finishes a slow sync just after
+	// the leader would stay a whole sync behind.
+	deferred atomic.Pointer[raft.AppendEntriesRequest]
 
 	sending sync.Mutex // held while a message is sent, which may last
 	term    uint64     // of the last message
@@ -85,7 +95,8 @@ type early struct {
 }
 
 func newPipeline(in raft.AppendPipeline) *pipeline {
-	b := &pipeline{AppendPipeline: in, out: make(chan raft.AppendFuture, pipelineBuffer), done: make(chan struct{}), closed: func() {}}
+	b := &pipeline{AppendPipeline: in, out: make(chan raft.AppendFuture, pipelineBuffer), done: make(chan struct{}), closed: func() {},
+		withdrawn: func() bool { return false }}
 	b.wg.Go(b.forward)
 	return b
 }
@@ -123,6 +134,9 @@ func (b *pipeline) ask(q *raft.AppendEntriesRequest) (sent raft.AppendFuture, ok
 func endOf(q *raft.AppendEntriesRequest) uint64 { return q.PrevLogEntry + uint64(len(q.Entries)) }
 
 func (b *pipeline) send(q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if b.withdrawn() {
+		return nil, errWithdrawn
+	}
 	b.mu.Lock()
 	b.open++
 	b.mu.Unlock()
@@ -168,6 +182,7 @@ func (b *pipeline) forward() {
 		case f := <-b.AppendPipeline.Consumer():
 			b.mu.Lock()
 			b.open--
+			idle := b.open == 0
 			keep := b.early != nil && b.early.q == f.Request()
 			if keep {
 				b.early.answer = f
@@ -175,6 +190,9 @@ func (b *pipeline) forward() {
 			b.mu.Unlock()
 			if !keep {
 				b.deliver(f)
+			}
+			if q := b.deferred.Load(); idle && q != nil && b.deferred.CompareAndSwap(q, nil) {
+				b.ahead(q)
 			}
 		case <-b.done:
 			return

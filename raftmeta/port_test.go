@@ -57,28 +57,6 @@ func pair(t *testing.T) (from *transport, to *port, addr raft.ServerAddress) {
 	return from, to, at.net.LocalAddr()
 }
 
-// Heartbeats go through the main loop like every request (hashicorp/raft #695): raft's shortcut is not handed on.
-func TestHeartbeatsHaveNoShortcut(t *testing.T) {
-	from, to, addr := pair(t)
-	to.SetHeartbeatHandler(func(r raft.RPC) {
-		t.Error("a heartbeat took the shortcut")
-		r.Respond(&raft.AppendEntriesResponse{}, nil)
-	})
-	sent := make(chan error, 1)
-	go func() {
-		sent <- from.net.AppendEntries("b", addr, &raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("a:1")}, Term: 1}, new(raft.AppendEntriesResponse))
-	}()
-	select {
-	case r := <-to.Consumer():
-		r.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
-		must(t, <-sent)
-	case <-sent: // answered past the main loop; the handler has said so
-	case <-time.After(time.Minute):
-		t.Fatal("the heartbeat is gone")
-	}
-}
-
 // A push names the entry as both the previous one and the commit, in the term that the entry carries: a leader's commit
 // above it would have a follower apply a tail that is not committed.
 func TestPushIsWhatRaftCouldHaveSent(t *testing.T) {

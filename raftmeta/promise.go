@@ -210,7 +210,7 @@ func (n *Node) promised(ctx context.Context, c candidacy) bool {
 func (p *port) timeoutNow(cond func() bool) bool {
 	r := raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: p.t.header()}, RespChan: make(chan raft.RPCResponse, 1)}
 	for end := time.Now().Add(timeoutNowFor); time.Now().Before(end); {
-		if !cond() || p.t.mayStand != nil && !p.t.mayStand() {
+		if !cond() || p.t.mayCampaign() != nil {
 			return false
 		}
 		select {

@@ -20,6 +20,7 @@ import (
 
 const (
 	forwardTimeout = 2 * time.Second
+	rawTimeout     = 15 * time.Second // unlike forwardTimeout it includes the commit
 	forwardPause   = 20 * time.Millisecond
 )
 
@@ -239,7 +240,7 @@ func (n *Node) ProposeRaw(ctx context.Context, c *statepb.Command) (*statepb.Res
 		lead, change := n.leaderChange()
 		var pause <-chan time.Time
 		if lead.ID != "" {
-			r, err := n.rawTo(ctx, lead, raw)
+			r, err := n.rawTo(ctx, lead, change, raw)
 			if err == nil {
 				if err := n.WaitIndex(ctx, id.Index(r.Index)); err != nil {
 					return nil, fmt.Errorf("%w: %w", ErrUnknown, err)
@@ -262,12 +263,19 @@ func (n *Node) ProposeRaw(ctx context.Context, c *statepb.Command) (*statepb.Res
 	}
 }
 
-func (n *Node) rawTo(ctx context.Context, lead Leader, raw []byte) (*statepb.Result, error) {
+func (n *Node) rawTo(ctx context.Context, lead Leader, leaderChanged <-chan struct{}, raw []byte) (*statepb.Result, error) {
 	if lead.ID == n.cfg.ID {
 		return n.proposeHere(ctx, raw)
 	}
-	cctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	cctx, cancel := context.WithTimeout(ctx, rawTimeout)
 	defer cancel()
+	go func() {
+		select {
+		case <-leaderChanged:
+			cancel()
+		case <-cctx.Done():
+		}
+	}()
 	b, err := n.cfg.Peers.Call(cctx, lead.ID, MethodRaw, raw)
 	switch {
 	case err != nil:

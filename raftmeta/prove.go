@@ -189,7 +189,10 @@ func (n *Node) Vote() id.Term {
 // Where two voters are a quorum, that vote and this node's own are a proof without a round (lease.Carried). Otherwise it is
 // Prove.
 func (n *Node) ProveWith(ctx context.Context, voter id.DirectoryID, voted id.Term) (id.Term, error) {
-	if i := n.inst.Load(); i != nil && lease.Carried(voted, id.Term(n.leaderTerm()), voter, n.cfg.ID, i.voters()) {
+	if n.withdrawn.Load() {
+		return 0, ErrNotLeader
+	}
+	if i := n.inst.Load(); i != nil && lease.Carried(voted, id.Term(n.leaderTerm()), voter, n.cfg.ID, votersOf(i.r)) {
 		if _, ok := n.confirm(i, uint64(voted)); ok && uint64(voted) == n.leaderTerm() {
 			return voted, nil
 		}
@@ -198,9 +201,9 @@ func (n *Node) ProveWith(ctx context.Context, voter id.DirectoryID, voted id.Ter
 	return p.Term, err
 }
 
-// voters are those of the newest configuration; nil when raft has ended.
-func (i *instance) voters() (ds []id.DirectoryID) {
-	f := i.r.GetConfiguration()
+// votersOf returns those of the newest configuration; nil when raft has ended.
+func votersOf(r *raft.Raft) (ds []id.DirectoryID) {
+	f := r.GetConfiguration()
 	if f.Error() != nil {
 		return nil
 	}

@@ -206,8 +206,8 @@ func (n *Node) runRecall() {
 			n.fail(err)
 			return
 		}
-		n.stores.ballot.settle()
 		n.askOthers()
+		n.maintainBallot()
 		pause := recallPause
 		if n.recall.is(whole) {
 			pause = clock.UntilBeat(n.cfg.Clock, recallEvery)

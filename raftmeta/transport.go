@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
 var (
@@ -29,71 +27,6 @@ const (
 	snapPipeReadLen = 64 << 10
 )
 
-// trackedLayer closes every connection with the layer, so that no goroutine of raft's transport outlives it.
-type trackedLayer struct {
-	raft.StreamLayer
-	mu     sync.Mutex
-	conns  map[*trackedConn]struct{}
-	closed bool
-}
-
-type trackedConn struct {
-	net.Conn
-	l *trackedLayer
-}
-
-func (c *trackedConn) Close() error {
-	c.l.mu.Lock()
-	delete(c.l.conns, c)
-	c.l.mu.Unlock()
-	return c.Conn.Close()
-}
-
-func (l *trackedLayer) track(c net.Conn, err error) (net.Conn, error) {
-	if err != nil {
-		return nil, err
-	}
-	t := &trackedConn{c, l}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
-		return nil, errors.Join(net.ErrClosed, c.Close())
-	}
-	l.conns[t] = struct{}{}
-	return t, nil
-}
-
-func (l *trackedLayer) ended() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.closed
-}
-
-// Accept implements net.Listener.
-func (l *trackedLayer) Accept() (net.Conn, error) { return l.track(l.StreamLayer.Accept()) }
-
-// Dial implements raft.StreamLayer.
-func (l *trackedLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
-	return l.track(l.StreamLayer.Dial(a, d))
-}
-
-// Close implements net.Listener.
-func (l *trackedLayer) Close() error {
-	l.mu.Lock()
-	again := l.closed
-	l.closed = true
-	conns := l.conns
-	l.conns = map[*trackedConn]struct{}{}
-	l.mu.Unlock()
-	for c := range conns {
-		_ = c.Conn.Close() // the peer may have closed it first
-	}
-	if again {
-		return nil
-	}
-	return l.StreamLayer.Close()
-}
-
 // transport is raft's network, alive from Start to Stop. Each raft instance sees a port of it: raft closes the port with
 // itself, and an instance opened later goes on with the same connections.
 type transport struct {
@@ -108,6 +41,9 @@ type transport struct {
 	admit    func(q any) (answer any, err error, ok bool)
 	mayStand func() bool
 
+	withdrawn func() bool // see Node.Withdraw
+	slowDisk  func() bool // whether the last write of the log was slow
+
 	// installing is the last index of the InstallSnapshot that raft is handling, 0 if none.
 	installing atomic.Uint64
 
@@ -115,7 +51,8 @@ type transport struct {
 }
 
 func newTransport(id raft.ServerID, layer raft.StreamLayer, addrs raft.ServerAddressProvider, log *slog.Logger) *transport {
-	t := &transport{id: id, log: log, layer: &trackedLayer{StreamLayer: layer, conns: map[*trackedConn]struct{}{}}}
+	t := &transport{id: id, log: log, layer: &trackedLayer{StreamLayer: layer, conns: map[*trackedConn]struct{}{}, alive: map[raft.ServerAddress]time.Time{}}}
+	t.withdrawn, t.slowDisk = func() bool { return false }, func() bool { return false }
 	t.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: t.layer, ServerAddressProvider: addrs, MaxPool: connPool, Timeout: rpcTimeout,
 		Logger: newHclog(log, "raft-net"),
@@ -144,6 +81,9 @@ type port struct {
 	t     *transport
 	rpc   chan raft.RPC
 	facts atomic.Pointer[raftFacts] // set by run
+
+	heartbeats chan raft.RPC                 // capacity 1: responded to, and not yet seen by Raft
+	election   atomic.Pointer[electionTimer] // nil until Raft exists
 
 	fedMu sync.Mutex
 	fed   map[raft.ServerID]uint64    // how far AppendEntries outside of a pipeline has brought each follower
@@ -192,11 +132,12 @@ func (p *port) feeds(id raft.ServerID, term uint64) bool {
 // open makes a port; run starts it once raft exists.
 func (t *transport) open() *port {
 	return &port{NetworkTransport: t.net, t: t, rpc: make(chan raft.RPC), fed: map[raft.ServerID]uint64{}, pipes: map[raft.ServerID]*pipeline{},
-		held: make(chan struct{}), quit: make(chan struct{}), done: make(chan struct{})}
+		heartbeats: make(chan raft.RPC, 1), held: make(chan struct{}), quit: make(chan struct{}), done: make(chan struct{})}
 }
 
 func (p *port) run(f raftFacts) {
 	p.facts.Store(&f)
+	p.t.net.SetHeartbeatHandler(p.receiveHeartbeat)
 	p.wg.Add(1)
 	go p.pump()
 }
@@ -217,24 +158,8 @@ func (p *port) Close() error {
 // Consumer implements raft.Transport.
 func (p *port) Consumer() <-chan raft.RPC { return p.rpc }
 
-// SetHeartbeatHandler implements raft.Transport: heartbeats go through the main loop like every other request.
+// SetHeartbeatHandler implements raft.Transport: Raft's own handler is not used, see receiveHeartbeat.
 func (p *port) SetHeartbeatHandler(func(raft.RPC)) {}
-
-// RequestVote implements raft.Transport.
-func (p *port) RequestVote(to raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
-	if p.t.mayStand != nil && !p.t.mayStand() {
-		return errNotWhole
-	}
-	return p.NetworkTransport.RequestVote(to, a, q, r)
-}
-
-// RequestPreVote implements raft.WithPreVote.
-func (p *port) RequestPreVote(to raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	if p.t.mayStand != nil && !p.t.mayStand() {
-		return errNotWhole
-	}
-	return p.NetworkTransport.RequestPreVote(to, a, q, r)
-}
 
 // pump hands requests to raft's main goroutine, which takes one when it has synced what the one before brought.
 func (p *port) pump() {
@@ -242,6 +167,8 @@ func (p *port) pump() {
 	for {
 		select {
 		case r := <-p.t.net.Consumer():
+			p.hand(r)
+		case r := <-p.heartbeats:
 			p.hand(r)
 		case <-p.done:
 			return
@@ -256,18 +183,36 @@ func (p *port) hand(r raft.RPC) {
 			return
 		}
 	}
+	if !p.admits(r) {
+		return
+	}
+	if q, ok := r.Command.(*raft.AppendEntriesRequest); ok && len(q.Entries) > 0 && p.t.slowDisk() {
+		// Raft advances the commit index only after it has synced the new entries. Earlier entries need not wait for that.
+		commit := *q
+		commit.Entries, commit.LeaderCommitIndex = nil, min(q.LeaderCommitIndex, q.PrevLogEntry)
+		p.deliver(raft.RPC{Command: &commit, RespChan: make(chan raft.RPCResponse, 1)})
+	}
+	p.deliver(r)
+}
+
+// admits reports whether Raft may see the request. If not, it has responded.
+func (p *port) admits(r raft.RPC) bool {
 	if p.t.admit != nil {
 		if answer, err, ok := p.t.admit(r.Command); !ok {
 			r.Respond(answer, err)
-			return
+			return false
 		}
 	}
 	select {
 	case <-p.held: // even if raft would take it
 		r.Respond(nil, errReopening)
-		return
+		return false
 	default:
+		return true
 	}
+}
+
+func (p *port) deliver(r raft.RPC) {
 	select {
 	case p.rpc <- r:
 	case <-p.held:
@@ -342,63 +287,31 @@ func (s *stallReader) Read(b []byte) (int, error) {
 // the peer is back: a restarted follower would follow that much later. So what carries the log (a heartbeat does not) is
 // repeated here while this node leads that term and the peer is a member; sending it twice is harmless.
 func (p *port) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	if q.PrevLogEntry == 0 && len(q.Entries) == 0 {
-		p.t.pace.wait(id, q.Term, p.quit)
+	if isHeartbeat(q) {
+		return p.sendHeartbeat(id, a, q, r)
 	}
 	for {
+		if p.t.withdrawn() {
+			return errWithdrawn
+		}
 		err := p.NetworkTransport.AppendEntries(id, a, q, r)
-		if err == nil && r.Success && q.PrevLogEntry+uint64(len(q.Entries)) > 0 {
+		if err == nil && r.Success {
 			p.fedMu.Lock()
 			p.fed[id] = q.PrevLogEntry + uint64(len(q.Entries))
 			p.fedMu.Unlock()
 		}
-		if err == nil || q.PrevLogEntry == 0 && len(q.Entries) == 0 || !p.feeds(id, q.Term) || p.t.layer.ended() {
-			return err
-		}
-		pause := time.NewTimer(appendRetry)
-		select {
-		case <-pause.C:
-		case <-p.quit:
-			pause.Stop()
+		if err == nil || !p.feeds(id, q.Term) || !p.pauseBeforeRetry() {
 			return err
 		}
 	}
 }
 
-// pace holds heartbeats, which raft sends at random moments every 0.1 to 0.2 of its HeartbeatTimeout, until the beat that all
-// of this node's timers share. The first of a term to a follower is not held; the zero value holds none.
-type pace struct {
-	clock clock.Clock
-	every time.Duration
-
-	mu   sync.Mutex
-	last map[raft.ServerID]heartbeat
-}
-
-type heartbeat struct {
-	term uint64
-	at   time.Duration
-}
-
-func (p *pace) wait(to raft.ServerID, term uint64, quit <-chan struct{}) {
-	if p.every == 0 {
-		return
+// pauseBeforeRetry returns false if the port is closing.
+func (p *port) pauseBeforeRetry() bool {
+	select {
+	case <-time.After(appendRetry):
+		return !p.t.layer.ended()
+	case <-p.quit:
+		return false
 	}
-	p.mu.Lock()
-	last, now := p.last[to], p.clock.Boot()
-	p.mu.Unlock()
-	if last.term == term && now-last.at < p.every {
-		hold := time.NewTimer(clock.UntilBeat(p.clock, p.every))
-		defer hold.Stop()
-		select {
-		case <-hold.C:
-		case <-quit:
-		}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.last == nil {
-		p.last = map[raft.ServerID]heartbeat{}
-	}
-	p.last[to] = heartbeat{term, p.clock.Boot()}
 }

@@ -69,6 +69,7 @@ type Limit struct {
 	byIP      map[netip.Addr]int
 	mute      list.List // of *conn that have said nothing yet, the oldest first
 	listeners []*listener
+	suspended atomic.Bool
 }
 
 // refusal is the kind of a line.
@@ -171,7 +172,10 @@ func (ln *listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		if c := ln.limit.admit(nc, ln); c != nil {
-			return c, nil
+			if !ln.limit.suspended.Load() { // after admit, so that Suspend misses none
+				return c, nil
+			}
+			ln.limit.leave(c)
 		}
 		_ = nc.Close()
 	}
@@ -199,6 +203,19 @@ func (l *Limit) admit(nc net.Conn, from *listener) *conn {
 		case <-from.closed:
 			return nil
 		}
+	}
+}
+
+// Suspend with true closes all connections, and every new one until it is called with false. It does not block.
+func (l *Limit) Suspend(suspended bool) {
+	if was := l.suspended.Swap(suspended); was || !suspended {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.all {
+		l.leaveLocked(c)
+		go c.Conn.Close() // Close waits for a sendfile that is blocked on the disk
 	}
 }
 

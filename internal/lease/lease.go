@@ -109,6 +109,9 @@ func (v *Voting) Changed(now time.Duration) { *v = Voting{changed: now} }
 
 // Book is what the Raft leader of one term knows about the brokers' leases. It begins with the term and ends with it.
 type Book struct {
+	// SessionTimeout replaces FenceAfter if it is longer.
+	SessionTimeout time.Duration
+
 	started time.Duration // when this leader could hear reports
 	floor   time.Duration // no lease of an earlier leader comes from a report sent after this
 	barrier id.Index      // a broker that has not applied this may not know elections of earlier terms
@@ -180,7 +183,7 @@ func (b *Book) SilentAt(broker id.BrokerID) time.Duration {
 	if e := b.entries[broker]; e != nil && e.heard > 0 {
 		heard = e.heard
 	}
-	return max(heard+FenceAfter, b.started+Settle)
+	return max(heard+max(FenceAfter, b.SessionTimeout), b.started+Settle)
 }
 
 // Silent reports whether the time of SilentAt has come.

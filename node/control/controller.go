@@ -44,6 +44,8 @@ type ControllerConfig struct {
 	Unclean bool
 	// TransactionalIDExpiry is the node's transactional.id.expiration.ms.
 	TransactionalIDExpiry time.Duration
+	// SessionTimeout and ApplyTimeout are optional: see controller.Controller.SetTimeouts.
+	SessionTimeout, ApplyTimeout time.Duration
 	// Spread is when leaderships go back to the preferred leaders.
 	Spread controller.Spread
 	// Voters are the directories that vote in Raft.
@@ -135,6 +137,7 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		// Everything up to v was committed before this moment, elections of former terms among it.
 		c := controller.New(v, now, youngest, v.Index())
 		c.Unclean, c.TransactionalIDExpiry, c.Spread = d.cfg.Unclean, d.cfg.TransactionalIDExpiry, d.cfg.Spread
+		c.SetTimeouts(d.cfg.SessionTimeout, d.cfg.ApplyTimeout)
 		if dead := d.lastDead.Load(); dead != nil && now-dead.at < proofKept {
 			c.Dead(dead.broker, dead.epoch)
 		}

@@ -84,6 +84,8 @@ type Controller struct {
 	book    *lease.Book
 	lastRun time.Duration
 
+	applyTimeout time.Duration // see SetTimeouts
+
 	brokers  map[id.BrokerID]*broker
 	headless map[id.TopicPartition]bool // without a leader when last seen
 	moves    []move                     // requested
@@ -117,14 +119,14 @@ type broker struct {
 }
 
 // reported takes in how far the broker has applied a log that ends at newest.
-func (m *broker) reported(applied, newest id.Index, now time.Duration) {
+func (m *broker) reported(applied, newest id.Index, now, timeout time.Duration) {
 	if applied > m.applied {
 		m.applied, m.waitingSince = applied, 0
 	}
 	if m.applied < newest && m.waitingSince == 0 {
 		m.waitingSince = now
 	}
-	m.standsStill = m.waitingSince != 0 && now-m.waitingSince >= StandsStillAfter
+	m.standsStill = m.waitingSince != 0 && now-m.waitingSince >= max(StandsStillAfter, timeout)
 }
 
 type move struct {
@@ -172,6 +174,12 @@ func New(v *state.View, now, youngest time.Duration, barrier id.Index) *Controll
 	return c
 }
 
+// SetTimeouts extends how long a broker may send no report (at least lease.FenceAfter) and how long it may apply no entry while it
+// is behind (at least StandsStillAfter).
+func (c *Controller) SetTimeouts(session, apply time.Duration) {
+	c.book.SessionTimeout, c.applyTimeout = session, apply
+}
+
 func (c *Controller) seen(tp id.TopicPartition, p *state.Partition) {
 	if p.Leader == id.NoBroker {
 		c.headless[tp] = true
@@ -201,7 +209,7 @@ func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index
 		return false
 	}
 	if m := c.brokers[b]; m != nil {
-		if m.reported(applied, c.view.Index(), now); m.standsStill {
+		if m.reported(applied, c.view.Index(), now, c.applyTimeout); m.standsStill {
 			return false
 		}
 		if last := max(m.heard, m.absentSince); now-last > Quiet {

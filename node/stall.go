@@ -1,0 +1,174 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+)
+
+// A node with a hung disk still responds on the network, so no other node would replace it. It withdraws by itself instead:
+// to the cluster it then looks like a node that is cut off, and the usual failover applies.
+
+const (
+	// methodDisks asks whether a node's disks work. The response is disksOK or empty.
+	methodDisks = "node.disks"
+	disksOK     = "ok"
+
+	defaultStallTimeout = 7 * time.Second
+)
+
+var errWithdrawn = &cluster.Error{Code: cluster.CodeBusy, Message: "the broker has withdrawn because a disk is stalled"}
+
+func (n *node) stallTimeout() time.Duration {
+	return cmp.Or(n.cfg.Failover.DiskStallTimeout, defaultStallTimeout)
+}
+
+// stalls returns, by log directory, the oldest operation that has been pending for longer than limit.
+func (n *node) stalls(limit time.Duration) map[string]vfs.Stall {
+	return stallsByDir(n.cfg.DataDirs, vfs.Stalled(limit))
+}
+
+func stallsByDir(dirs []string, stalls []vfs.Stall) map[string]vfs.Stall {
+	oldest := map[string]vfs.Stall{}
+	for _, s := range stalls {
+		for _, dir := range dirs {
+			if strings.HasPrefix(asPrefix(s.Path), asPrefix(dir)) && s.For > oldest[dir].For {
+				oldest[dir] = s
+			}
+		}
+	}
+	return oldest
+}
+
+// asPrefix makes a path absolute and ends it with a separator.
+func asPrefix(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+	return strings.TrimSuffix(path, string(filepath.Separator)) + string(filepath.Separator)
+}
+
+// diskStalls returns the age of the oldest pending operation of every log directory; 0 if it is under a second.
+func (n *node) diskStalls() map[string]time.Duration {
+	stalls, ages := n.stalls(time.Second), map[string]time.Duration{}
+	for _, dir := range n.cfg.DataDirs {
+		ages[dir] = stalls[dir].For
+	}
+	return ages
+}
+
+// stallReasons names the disks that have exceeded disk.stall.timeout.ms.
+func (n *node) stallReasons() (why []console.Reason) {
+	stalls, withdrawn := n.stalls(n.stallTimeout()), n.withdrawn.Load()
+	effect := "this node stays in service until other nodes can take over"
+	if withdrawn {
+		effect = "this node is out of service until the disk responds"
+	}
+	for _, dir := range n.cfg.DataDirs {
+		if s, ok := stalls[dir]; ok {
+			why = append(why, console.Reason{Name: "disk", Serves: !withdrawn,
+				Detail: fmt.Sprintf("%s is stalled: %s of %s has been pending for %v; %s", dir, s.Op, s.Path, s.For.Round(time.Second), effect)})
+		}
+	}
+	return why
+}
+
+// watchDisks keeps this node withdrawn while one of its disks is stalled and the other nodes can take over.
+func (n *node) watchDisks(ctx context.Context) error {
+	beat := clock.NewBeat(n.clock, lease.ReportEvery)
+	defer beat.Stop()
+	polls := 0 // consecutive polls that found a stall
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-beat.C:
+			beat.Next()
+		}
+		reasons, wasStalled := n.stallReasons(), polls > 1
+		if polls++; len(reasons) == 0 {
+			polls = 0
+		}
+		stalled := polls > 1 // the first poll may have counted time during which the process was suspended
+		replaceable := (stalled || n.metadataFull() != "") && quorumWithout(ctx, n.dir.Directory, n.raft.Members(), n.disksWork)
+		n.replaceable.Store(replaceable)
+		changed := n.withdraw(stalled && replaceable) // before logging: the log may be on the same disk
+		switch {
+		case stalled && (changed || !wasStalled):
+			for dir, s := range n.stalls(n.stallTimeout()) {
+				n.log.Error("disk is stalled", "dir", dir, "operation", s.Op, "path", s.Path, "pending", s.For.Round(time.Millisecond), "withdrawn", replaceable)
+			}
+		case wasStalled && !stalled:
+			n.log.Info("disk is responding again")
+		}
+	}
+}
+
+// withdraw takes this node out of service or returns it. Broker heartbeats, registration and replica fetches check n.withdrawn.
+func (n *node) withdraw(withdrawn bool) (changed bool) {
+	changed = n.withdrawn.Swap(withdrawn) != withdrawn
+	n.raft.Withdraw(withdrawn)
+	if l := n.places.Load(); l != nil {
+		l.Suspend(withdrawn)
+	}
+	if l := n.zkLimit.Load(); l != nil {
+		l.Suspend(withdrawn)
+	}
+	return changed
+}
+
+// reportingEpoch is selfEpoch for broker heartbeats. A withdrawn node sends none, so the controller fences it.
+func (n *node) reportingEpoch() (id.BrokerID, id.BrokerEpoch) {
+	if n.withdrawn.Load() {
+		return n.selfID(), 0
+	}
+	return n.selfEpoch()
+}
+
+// quorumWithout reports whether a majority of the voters is healthy without self.
+func quorumWithout(ctx context.Context, self id.DirectoryID, members []raftmeta.Member, healthy func(context.Context, id.DirectoryID) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, reachLimit)
+	defer cancel()
+	results, voters := make(chan bool, len(members)), 0
+	for _, m := range members {
+		if m.Voter {
+			voters++
+			go func() { results <- m.ID != self && healthy(ctx, m.ID) }()
+		}
+	}
+	count := 0
+	for range voters {
+		if <-results {
+			count++
+		}
+		if count > voters/2 {
+			return true
+		}
+	}
+	return false
+}
+
+// disksWork asks another node. Version 0.1.0 lacks the method and counts as healthy.
+func (n *node) disksWork(ctx context.Context, d id.DirectoryID) bool {
+	response, err := n.cluster.Call(ctx, cluster.ToDirectory(d), methodDisks, nil)
+	return string(response) == disksOK || cluster.CodeOf(err) == cluster.CodeNoMethod
+}
+
+// handleDisks uses half the timeout: when shared storage stalls, the nodes do not all notice at the same moment.
+func (n *node) handleDisks(context.Context, cluster.Peer, []byte) ([]byte, error) {
+	if len(n.stalls(n.stallTimeout()/2)) > 0 || n.metadataFull() != "" {
+		return nil, nil
+	}
+	return []byte(disksOK), nil
+}
