@@ -15,9 +15,10 @@ const (
 
 // handOver gives this node's leaderships to others while it still serves: those of partitions, then Raft's.
 func (n *node) handOver(ctx context.Context) {
+	transferred := n.parts.HandOver(ctx) // has its own timeout
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
-	if n.parts.HandOver(ctx) > 0 {
+	if transferred > 0 {
 		select {
 		case <-ctx.Done():
 		case <-time.After(tellFor):
@@ -28,7 +29,7 @@ func (n *node) handOver(ctx context.Context) {
 
 func (n *node) handOverRaft(ctx context.Context) {
 	if err := n.raft.TransferLeadership(ctx); err != nil && !errors.Is(err, raftmeta.ErrNotLeader) {
-		n.log.Info("the Raft leadership was not handed over", "error", err)
+		n.log.Info("failed to transfer Raft leadership", "error", err)
 	}
 }
 
@@ -38,6 +39,6 @@ func (n *node) leave() {
 	defer cancel()
 	n.handOverRaft(ctx)
 	if err := n.reporter.Leave(ctx); err != nil {
-		n.log.Info("the others learn of this node's end only by its silence", "error", err)
+		n.log.Info("failed to report the shutdown to the controller; it will detect that this broker is down", "error", err)
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -26,12 +28,27 @@ func (n *node) assemblePartitions() (err error) {
 		CleanupPolicy: cfg.Log.CleanupPolicy, ScrubBytesPerSecond: cfg.Log.ScrubBytes, Cleaner: cleaner(cfg.Log.Cleaner),
 		ProducerExpiry: cfg.Transactions.ProducerExpiry, SegmentJitterMs: cfg.Log.RollJitter.Milliseconds(), DeleteDelay: cfg.Log.DeleteDelay,
 		TimestampType: timestamps, TimestampBeforeMax: cfg.Log.TimestampBeforeMax, TimestampAfterMax: max(cfg.Log.TimestampAfterMax, time.Millisecond),
-		OpenFiles: logFiles(),
+		OpenFiles: logFiles(), ReplicaLagMax: cfg.Topics.ReplicaLagMax, ReadBelowMinISR: cfg.Topics.ReadBelowMinISR, BrokerDefaults: static(cfg),
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
-		Lease: n.lease, Self: n.selfEpoch, Synced: n.metrics.synced, RolledBack: n.raft.RolledBack, Disk: platform.DiskUsage,
+		Lease: n.lease, Self: n.selfEpoch, Synced: n.metrics.synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	n.cluster.Handle(partition.MethodStopping, func(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
+		return n.parts.HandleStopping(p.Broker, p.Epoch, payload)
+	})
+	n.cluster.Handle(partition.MethodFinalFetch, func(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
+		return n.parts.HandleFinalFetch(payload)
+	})
+	return nil
+}
+
+// trackedDiskUsage lets the disk monitor see a statfs call that hangs.
+func trackedDiskUsage(path string) (total, usable int64) {
+	defer vfs.Track("statfs", path).Done()
+	return platform.DiskUsage(path)
 }
 
 func cleaner(c config.Cleaner) partition.Cleaner {

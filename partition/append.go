@@ -46,7 +46,7 @@ type Appending struct {
 	done    chan struct{}
 	begun   time.Time
 	judges  bool // there are verdicts among the results
-	one     bool // acks=1: it waits only during a hand-over, which the producer's timeout does not reckon with
+	one     bool // acks=1: it waits only around a shutdown or an election, which the producer's timeout does not allow for
 
 	written, settled time.Duration // from begun; see Took
 }
@@ -78,7 +78,7 @@ func (a *Appending) countDown() {
 	}
 }
 
-// Append appends and waits: with acks 0 and 1 not at all, with any other value until every in-sync replica, and at least
+// Append appends and waits: with acks=0 never, with acks=1 rarely (acksone.go), with any other value until every in-sync replica, and at least
 // min.insync.replicas, have the records on disk, at most for timeout (Kafka's TimeoutMs; 0 and less: no wait). Results are by
 // item. An idempotent batch that is there already is answered with its first offset, and waited for like a new one.
 //
@@ -131,6 +131,7 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 		prepared, err = codecs.PrepareProduce(item.Records, record.ProduceRules{
 			Version: item.Version, MaxBatchBytes: conf.maxMessageBytes, TimestampType: conf.timestampType,
 			Now: now, MaxBefore: conf.before, MaxAfter: conf.after, NeedKeys: conf.compacts, Deep: true,
+			Compression: conf.compression, MaxRecordBytes: conf.maxRecordBytes,
 		})
 		return err
 	}); err != nil {
@@ -189,6 +190,9 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 	if err == nil && all && len(r.s.isr) < r.minISRLocked() {
 		err = fmt.Errorf("%w: %s has %d of %d", ErrNotEnoughReplicas, r, len(r.s.isr), r.minISRLocked())
 	}
+	if err == nil && !all {
+		err = r.admitOneLocked()
+	}
 	l, epoch := r.s.log, r.s.epoch
 	r.mu.Unlock()
 	if err == nil {
@@ -221,8 +225,10 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 			r.advanceLocked()
 		}
 	}
-	if (all || acks == 1 && r.handsOverLocked()) && len(batches) > 0 {
+	if all && len(batches) > 0 {
 		r.awaitLocked(epoch, out.Last+1, a, i)
+	} else if a.one && len(batches) > 0 {
+		r.acknowledgeOneLocked(epoch, out.Last+1, a, i)
 	}
 	r.s.refusal = nil
 	r.mu.Unlock()
@@ -399,7 +405,7 @@ func (a *Appending) wait(ctx context.Context, timeout time.Duration) {
 		return
 	case <-timer.C:
 		late = func(r *replica) error {
-			if len(r.s.isr) < r.minISRLocked() && r.s.role == leading {
+			if !a.one && len(r.s.isr) < r.minISRLocked() && r.s.role == leading {
 				return fmt.Errorf("%w: %s has %d of %d", ErrNotEnoughReplicasAfterAppend, r, len(r.s.isr), r.minISRLocked())
 			}
 			return fmt.Errorf("%w: %s was not replicated within %v", ErrRequestTimedOut, r, timeout)

@@ -33,6 +33,8 @@ type Config struct {
 	MaxMessageBytes int
 	// MinISR is min.insync.replicas [same]; 0: (replicas+1)/2. A value above the replica count counts as that.
 	MinISR int
+	// ReadBelowMinISR advances the high watermark with fewer than MinISR replicas in sync (strict.min.isr.enable=false). acks=all still needs MinISR.
+	ReadBelowMinISR bool
 	// UncleanElection is unclean.leader.election.enable [same].
 	UncleanElection bool
 	// SegmentBytes, SegmentMs and IndexIntervalBytes are log.segment.bytes [segment.bytes], log.roll.ms [segment.ms] and
@@ -78,6 +80,8 @@ type Config struct {
 	// RetryFailed is the pause before a replica whose disk failed is opened again, and how long a full disk must have had room before it takes
 	// records. Default 10 s.
 	RetryFailed time.Duration
+	// BrokerDefaults are the broker's static settings by key. They supply the defaults of topic settings that have no field here.
+	BrokerDefaults map[string]string
 	// OpenFiles bounds the files that all logs together keep open. Default 1000.
 	OpenFiles int
 	// Workers bounds the disk operations that run at once: opens, role changes, syncs. Default 16.
@@ -155,7 +159,7 @@ type Proposer interface {
 	Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error)
 }
 
-// Peers carries calls to another broker's HandleReplicaFetch and HandleCheck over the cluster port. A call may be parked there.
+// Peers carries calls to another broker's Handle methods over the cluster port. A call may be parked there.
 type Peers interface {
 	Call(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 }

@@ -444,29 +444,38 @@ func (f *fetcher) heard(out *outgoing, session int32) {
 
 // handle takes in a reply: all appends, then the syncs of what they wrote, in parallel. It returns whom the reply spoke of.
 func (f *fetcher) handle(res *kmsg.FetchResponse) (told []*followed) {
-	var dirty []*replica
+	type result struct {
+		p     *followed
+		part  *kmsg.FetchResponseTopicPartition
+		wrote bool
+		err   error
+	}
+	var results []*result
 	for t := range res.Topics {
 		for i := range res.Topics[t].Partitions {
 			part := &res.Topics[t].Partitions[i]
-			p := f.members[partitionKey{res.Topics[t].TopicID, part.Partition}]
-			if p == nil {
-				continue
+			if p := f.members[partitionKey{res.Topics[t].TopicID, part.Partition}]; p != nil {
+				results = append(results, &result{p: p, part: part})
 			}
-			told = append(told, p)
-			wrote, err := p.r.takeIn(p.asked, part)
-			if wrote {
-				dirty = append(dirty, p.r)
-				if p.r.copyThrottled() {
-					f.m.copyIn.took(f.m, f.m.deps.Clock.Boot(), len(part.RecordBatches))
-				}
-			}
-			if err == nil {
-				p.pause = 0
-				continue
-			}
-			p.rest()
-			p.r.logger.Debug("replica fetch refused", slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.asked.epoch)), slog.Any("error", err))
 		}
+	}
+	onDisk(results, 1, func(it *result) { it.wrote, it.err = it.p.r.takeIn(it.p.asked, it.part) }) // a segment roll or a truncation syncs
+	var dirty []*replica
+	for _, it := range results {
+		p := it.p
+		told = append(told, p)
+		if it.wrote {
+			dirty = append(dirty, p.r)
+			if p.r.copyThrottled() {
+				f.m.copyIn.took(f.m, f.m.deps.Clock.Boot(), len(it.part.RecordBatches))
+			}
+		}
+		if it.err == nil {
+			p.pause = 0
+			continue
+		}
+		p.rest()
+		p.r.logger.Debug("replica fetch refused", slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.asked.epoch)), slog.Any("error", it.err))
 	}
 	if len(dirty) > 0 && !f.m.cfg.UnsyncedAcks {
 		syncAll(dirty, f.m.cfg.Workers)

@@ -4,48 +4,11 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
-
-// copiesWait is how long a broker that stops waits for its followers. One that is frozen would keep it for seconds.
-const copiesWait = 500 * time.Millisecond
-
-// HandOver gives this broker's leaderships to other in-sync replicas before it stops, and says how many went. It serves on meanwhile, so that
-// clients hear from it who leads now (KIP-951).
-func (m *Manager) HandOver(ctx context.Context) (given int) {
-	m.leaving.Store(true)
-	m.awaitCopies(ctx)
-	for {
-		n, more := m.giveAway(ctx, "this broker stops", func(*replica) bool { return true })
-		if given += n; n == 0 || !more {
-			return given
-		}
-	}
-}
-
-// awaitCopies waits until followers have what was acknowledged with acks=1: the next leader would cut it off.
-func (m *Manager) awaitCopies(ctx context.Context) {
-	all := m.all()
-	a := m.newAppending(len(all))
-	for i, r := range all {
-		r.mu.Lock()
-		if r.leadsLocked(-1) == nil && r.handsOverLocked() {
-			r.awaitLocked(r.s.epoch, r.s.log.LogEnd(), a, i)
-		}
-		r.mu.Unlock()
-	}
-	a.countDown()
-	a.Wait(ctx, copiesWait)
-}
-
-// handsOverLocked says that another replica may lead at any moment, and that records can still be committed until then.
-func (r *replica) handsOverLocked() bool {
-	return r.m.leaving.Load() && len(r.s.isr) >= r.minISRLocked()
-}
 
 // maxGiven is how many leaderships go with one command.
 const maxGiven = 1024
@@ -84,7 +47,7 @@ func (m *Manager) giveAway(ctx context.Context, why string, chosen func(*replica
 	return given, again || given < len(elections)
 }
 
-// writers are the other live members of the ISR that can write, by their last fetches, in the order of preference; none if this replica does
+// writers are the other live members of the ISR that can write, by their last fetches, longest log first; none if this replica does
 // not lead. It leads on until an election is applied, and stays in the ISR, which its own fetches ask the next leader to leave.
 func (r *replica) writers() (row *state.Partition, can []id.BrokerID) {
 	r.mu.Lock()
@@ -93,11 +56,9 @@ func (r *replica) writers() (row *state.Partition, can []id.BrokerID) {
 	if r.leadsLocked(-1) != nil || r.s.lead.resigning {
 		return row, nil
 	}
-	for _, b := range row.Replicas {
-		f := r.s.lead.followers[b]
-		if f != nil && f.HasFetched() && !f.Leaving && slices.Contains(row.ISR, b) && r.m.isLive(b) {
-			can = append(can, b)
-		}
+	var need id.Offset // after a disk fault, any successor is better than none
+	if r.m.leaving.Load() {
+		need = r.s.lead.acked
 	}
-	return row, can
+	return row, new(r.leaderLocked(0)).Successors(need)
 }

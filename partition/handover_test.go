@@ -34,7 +34,7 @@ func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
 			writer.Go(func() { write(fmt.Sprint("during: ", during)) })
 			synctest.Wait()
 			if !during { // the heir is late; else it never gets the record
-				time.AfterFunc(copiesWait/10, func() { c.brokers[2].cut.Clear() })
+				time.AfterFunc(50*time.Millisecond, func() { c.brokers[2].cut.Clear() })
 			}
 			if given := old.m.HandOver(t.Context()); given != 1 {
 				t.Fatalf("%d leaderships went", given)

@@ -34,6 +34,8 @@ type cluster struct {
 	cfg   Config
 	clock *testClock
 
+	noQuorum atomic.Bool // proposals fail and no broker holds a lease
+
 	mu      sync.Mutex
 	st      *state.State
 	index   id.Index
@@ -206,7 +208,7 @@ func (b *broker) lag(on bool) {
 func (b *broker) View() *state.View { return b.view.Load() }
 
 func (b *broker) Propose(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
-	if !b.up.Load() || b.isLagging() {
+	if !b.up.Load() || b.isLagging() || b.c.noQuorum.Load() {
 		return nil, errors.New("no quorum")
 	}
 	flaky := b.c.flaky.Load()
@@ -242,10 +244,15 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 		time.Sleep(b.c.latency)
 	}
 	at := peer.inc.Load()
-	if method == MethodCheck && peer.plain.Load() {
+	switch {
+	case method != MethodFetch && peer.plain.Load():
 		return nil, ErrNoMethod
-	} else if method == MethodCheck {
+	case method == MethodCheck:
 		return at.m.HandleCheck(payload)
+	case method == MethodFinalFetch:
+		return at.m.HandleFinalFetch(payload)
+	case method == MethodStopping:
+		return at.m.HandleStopping(b.id, id.BrokerEpoch(b.epoch.Load()), payload)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -317,7 +324,7 @@ func (b *broker) start() {
 			var l lease.Lease
 			if lost := b.lost.Load(); lost != 0 {
 				l.Answered(time.Duration(lost))
-			} else if b.leased.Load() {
+			} else if b.leased.Load() && !c.noQuorum.Load() {
 				l.Answered(c.clock.Boot())
 			}
 			return l

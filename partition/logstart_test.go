@@ -178,7 +178,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 		}
 		c.elect("t", 0, 2)
 		synctest.Wait()
-		if res := c.brokers[2].produce("t", 0, 1, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 {
+		if res := c.brokers[2].produce("t", 0, 0, time.Second, batchOf(t, "v")); res.Err != nil || res.LogStart != -1 { // acks=1 would wait for the first fetch of broker 3
 			t.Errorf("before it is agreed: %+v", res)
 		}
 		c.brokers[3].cut.Clear()

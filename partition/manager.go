@@ -12,7 +12,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -44,6 +43,9 @@ type Manager struct {
 	leaving  atomic.Bool   // HandOver was called
 	counts   counts
 	small    *log.SmallSegments
+
+	stoppingPeers sync.Map     // id.BrokerID -> the id.BrokerEpoch that announced its shutdown
+	lastSync      atomic.Int64 // duration of the latest sync
 
 	current atomic.Pointer[state.View] // the newest view handed over
 	ready   chan struct{}
@@ -364,13 +366,11 @@ func (m *Manager) fenceTopic(c *state.Change) {
 }
 
 // ProvenDead says that an incarnation of a broker surely runs no more (its port refuses connections, it said goodbye): leaders
-// need not wait for its leases. asked is the Boot time from before whoever found it out began to. Proofs that the metadata holds are noticed without it.
-func (m *Manager) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch, asked time.Duration) {
-	now := m.deps.Clock.Boot()
+// need not wait for its leases. It never renews a lease. Proofs that the metadata holds are noticed without it.
+func (m *Manager) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch, _ time.Duration) {
 	for _, r := range m.all() {
 		r.mu.Lock()
 		if r.s.role == leading {
-			r.s.lead.right.Dead(lease.Member{Broker: b, Epoch: epoch}, asked, now)
 			if m.brokerEpoch(b) <= epoch {
 				r.s.lead.right.Gone(b)
 			}
@@ -380,24 +380,16 @@ func (m *Manager) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch, asked time.Dur
 	}
 }
 
-// WaitsFor returns the brokers whose death is worth a proof (ProvenDead): new leaders here wait for them before they answer; or leaders answer on
-// only as long as they know, since this broker has no lease.
+// WaitsFor returns the brokers whose death is worth a proof (ProvenDead): new leaders here wait for them before they answer.
 func (m *Manager) WaitsFor() []id.BrokerID {
 	seen := map[id.BrokerID]bool{}
 	var out []id.BrokerID
 	now := m.deps.Clock.Boot()
-	_, leased := m.deps.Lease().Held(now)
 	for _, r := range m.all() {
 		var of []id.BrokerID
 		r.mu.Lock()
-		switch {
-		case r.s.role != leading:
-		case r.s.lead.right.ServesFrom() > now:
+		if r.s.role == leading && r.s.lead.right.ServesFrom() > now {
 			of = r.s.lead.right.Waits()
-		case !leased:
-			for _, f := range r.membersLocked() {
-				of = append(of, f.Broker)
-			}
 		}
 		r.mu.Unlock()
 		for _, b := range of {

@@ -210,6 +210,8 @@ type LogInfo struct {
 	Size    int64  // bytes of its segments
 	Lag     int64  // records that the replica knows to be behind: a follower's end below the high watermark
 	TooFew  bool   // it leads, and fewer than min.insync.replicas are in sync
+	// FollowerLag is, on the leader, how many records its slowest live follower is behind the log end.
+	FollowerLag int64
 	// LogStart, HighWatermark and LogEnd as this replica knows them, for reports and metrics: no promise to a consumer.
 	LogStart, HighWatermark, LogEnd id.Offset
 	Failure                         error // why it stopped, or what it cannot serve; shows in JSON as its text
@@ -243,6 +245,11 @@ func (m *Manager) describe(r *replica) LogInfo {
 	if l := r.s.log; l != nil {
 		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), l.LogStart(), r.s.hw, l.LogEnd()
 		info.Lag = max(int64(r.s.hw-info.LogEnd), 0)
+		for b, f := range r.s.lead.followers {
+			if f.End >= 0 && m.isLive(b) {
+				info.FollowerLag = max(info.FollowerLag, int64(info.LogEnd-f.End))
+			}
+		}
 	}
 	switch {
 	case r.s.failure != nil:

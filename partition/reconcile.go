@@ -51,9 +51,11 @@ func (m *Manager) reconcile(ctx context.Context) {
 		if len(b.deleted) > 0 {
 			m.deleteTopics(b.deleted)
 		}
+		affected := m.affected(v, &b)
+		m.catchUpWithPredecessors(ctx, v, affected)
 		given := make(chan struct{})
 		m.given.Store(&given)
-		InParallel(m.affected(v, &b), m.cfg.Workers, func(tp id.TopicPartition) {
+		InParallel(affected, m.cfg.Workers, func(tp id.TopicPartition) {
 			if ctx.Err() == nil {
 				m.reconcilePartition(v, tp)
 			}
@@ -719,6 +721,7 @@ func (r *replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.m.counts.isrChanged(r.s.isr, row.ISR)
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = self, row.ISR, row.Eligible, row.Replicas
 	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), tookStart: r.s.log.LogStart(), right: lease.NewLeading(&r.s.followed, from, now), newest: newest}
+	r.s.lead.acked = r.s.lead.epochStart
 	if r.s.startAgreed < r.s.lead.tookStart {
 		r.s.lead.start = r.s.lead.tookStart // the last leader's deletion may not have reached all: this one ends it
 	}

@@ -107,6 +107,10 @@ type leadState struct {
 	right      *lease.Leading
 	severed    time.Duration // since when there is no right to serve; 0: there is
 	acks       []*ackWait    // ascending offsets
+	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1. acksOneEnd includes the writes that still wait.
+	acked, acksOneEnd id.Offset
+	// superseded: the next leader has made its final fetch (takeover.go), possibly before the election is applied here.
+	superseded bool
 	// resigning: leadership is being handed over, nothing is served any more.
 	resigning bool
 	// compare, unless nil: nobody knows yet whether this log is whole, and nothing is appended, shown or replicated.
@@ -122,7 +126,8 @@ func (r *replica) leaderLocked(now time.Duration) replication.Leader {
 		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: r.s.replicas, ISR: r.s.isr, Eligible: r.s.eligible, Followers: r.s.lead.followers,
 		Start: r.s.log.LogStart(), DeletesFrom: r.s.log.DeletesFrom(), End: r.s.log.LogEnd(), Synced: r.syncedEnd(r.s.log), Took: r.s.lead.epochStart,
 		Named: r.s.lead.start, Unagreed: r.unagreedLocked(),
-		MinISR: r.minISRLocked(), Lag: r.m.lag.at(now), LagMax: r.m.cfg.ReplicaLagMax, View: r.m.view(),
+		MinISR: r.minISRLocked(), Lag: r.m.lag.at(now), LagMax: r.m.lagLimit(), View: r.m.view(),
+		AcksOneEnd: r.s.lead.acksOneEnd, Stopping: r.m.leaving.Load(), ReadBelowMinISR: r.m.cfg.ReadBelowMinISR,
 	}
 	if p := r.s.lead.pending; p != nil {
 		l.Asked = p.isr
@@ -215,6 +220,7 @@ func (r *replica) advanceLocked() {
 		r.s.endWatch.wake()
 	}
 	r.noteSyncedLocked(leader.Synced)
+	r.releaseOnesLocked(&leader)
 	n := 0
 	for n < len(r.s.lead.acks) && r.s.lead.acks[n].need <= r.s.hw && (n > 0 || leader.Acknowledges()) {
 		r.s.lead.acks[n].settle(nil)

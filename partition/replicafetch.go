@@ -294,6 +294,7 @@ func (f *replicaFetch) arrive(it *replicaItem, now time.Duration) {
 		follower.Start = ask.start
 		r.startsChangedLocked()
 	}
+	follower.Stopping = f.m.isStopping(from)
 	follower.Leaving, follower.Unfit = ask.leave, ask.leave && !ask.fit
 	if _, diverged := divergence(r.s.log, ask); !diverged && ask.offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, ask) {
 		r.noteFetchLocked(from, ask.offset, f.stamp, f.stamped, now)

@@ -268,12 +268,18 @@ func (s *replicaSession) update(m *Manager, req *kmsg.FetchRequest) (named []*re
 // hear takes over what a fetch says of a partition.
 func (it *replicaItem) hear(part *kmsg.FetchRequestTopicPartition) {
 	it.hw, it.start = untold, untold
-	it.ask = replicaAsk{
+	it.ask = readAsk(part)
+}
+
+// readAsk is the inverse of replicaAsk.name.
+func readAsk(part *kmsg.FetchRequestTopicPartition) replicaAsk {
+	ask := replicaAsk{
 		epoch: id.LeaderEpoch(part.CurrentLeaderEpoch), offset: id.Offset(part.FetchOffset), last: id.LeaderEpoch(part.LastFetchedEpoch),
 		start: id.Offset(part.LogStartOffset), maxBytes: part.PartitionMaxBytes,
 		leave: hasTag(&part.UnknownTags, tagLeave), fit: hasTag(&part.UnknownTags, tagFit),
 	}
 	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {
-		it.ask.tail = log.Tail{End: it.ask.offset, Sum: uint32(sum)}
+		ask.tail = log.Tail{End: ask.offset, Sum: uint32(sum)}
 	}
+	return ask
 }

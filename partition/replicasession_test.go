@@ -161,7 +161,7 @@ func testLostRepliesAreToldAgain(t *testing.T) {
 	c.brokers[2].stop() // the test fetches in its place
 	produce := func(partition int32) {
 		t.Helper()
-		if res := b.produce("t", partition, 1, 0, batchOf(t, "a")); res.Err != nil {
+		if res := b.produce("t", partition, 0, 0, batchOf(t, "a")); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 		synctest.Wait() // for its sync

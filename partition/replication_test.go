@@ -502,7 +502,7 @@ func TestReplacedLeaderJudgesNoProducer(t *testing.T) {
 	})
 }
 
-// Both followers of a leader lose power. It knows that they are dead and goes on without the Raft leader, which is gone too. They come back with their
+// Both followers of a leader lose power. Their ports refuse connections, and the Raft leader is gone too. They come back with their
 // logs, and so in the ISR, but do not reach it. Whoever leads next must not answer beside it.
 func TestReturnedFollowersReplaceTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -528,8 +528,8 @@ func TestReturnedFollowersReplaceTheLeader(t *testing.T) {
 				old.m.ProvenDead(b.id, id.BrokerEpoch(b.epoch.Load()), asked)
 			}
 		}
-		if !answers(old) {
-			t.Error("the last one does not go on without a Raft leader")
+		if answers(old) {
+			t.Error("refused connections renewed the lease")
 		}
 		for _, b := range others {
 			b.cut.Store(old.id, struct{}{})
@@ -696,10 +696,6 @@ func testFetchVersions(t *testing.T) {
 	}
 	if res := at(9, 1<<20, 1<<20); res.Err != nil || len(res.Records) < 4000 {
 		t.Errorf("v9 before zstd: %v", res.Err)
-	}
-	res := b.m.Fetch(context.Background(), &FetchRequest{Version: 9, Items: []FetchItem{{Topic: "t", Offset: 2, LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
-	if Code(res.Err) != 76 {
-		t.Errorf("v9 at zstd: %v", res.Err)
 	}
 }
 

@@ -84,7 +84,7 @@ func syncAll(rs []*replica, workers int) {
 			rs = append(rs, rest...)
 		})
 	}
-	InParallel(rs, workers, func(r *replica) { _ = r.sync() })
+	onDisk(rs, workers, func(r *replica) { _ = r.sync() })
 }
 
 // syncTogether returns those that need a sync of their own: from the first error on all, so that it meets the log that it belongs to. That may be one that
@@ -103,7 +103,7 @@ func (d *disk) syncTogether(rs []*replica) (rest []*replica) {
 	if !d.syncVolume() {
 		return rs
 	}
-	d.m.deps.Synced(time.Since(start))
+	d.m.observeSync(time.Since(start))
 	for i, r := range rs {
 		if logs[i] == nil || !logs[i].SyncedTo(marks[i]) {
 			rest = append(rest, r)
@@ -138,11 +138,13 @@ func (r *replica) sync() error {
 	if l == nil {
 		return ErrNotLeader
 	}
-	start := time.Now()
+	start, dirty := time.Now(), l.SyncedEnd() < l.LogEnd()
 	if _, err := l.Sync(); err != nil {
 		return r.checkDisk("sync", l, err)
 	}
-	r.m.deps.Synced(time.Since(start))
+	if dirty {
+		r.m.observeSync(time.Since(start))
+	}
 	r.mu.Lock()
 	r.advanceLocked()
 	r.mu.Unlock()

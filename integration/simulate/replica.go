@@ -49,10 +49,9 @@ type leadership struct {
 	acks      []ack         // producers that wait, in the order of their offsets
 }
 
-// dead takes in proof that a broker is, which was asked for at that time.
-func (r *replica) dead(m lease.Member, asked time.Duration) {
+// dead takes in proof that a broker is.
+func (r *replica) dead(m lease.Member) {
 	if l := r.leads; l != nil {
-		l.right.Dead(m, asked, r.n.clock())
 		if row, ok := r.n.view.Broker(m.Broker); ok && row.Epoch <= m.Epoch {
 			l.right.Gone(m.Broker)
 		}

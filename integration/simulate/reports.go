@@ -63,9 +63,8 @@ func (n *node) proveWith(sender int, voted id.Term, done func()) {
 
 // doubt looks after brokers of whose death somebody here wants proof.
 func (n *node) doubt() {
-	_, leased := n.lease.Held(n.clock())
 	for _, b := range n.w.cluster {
-		if b != n && slices.ContainsFunc(n.replicas, func(r *replica) bool { return r.leads != nil && (!leased || r.leads.right.ServesFrom() > n.clock()) }) {
+		if b != n && slices.ContainsFunc(n.replicas, func(r *replica) bool { return r.leads != nil && r.leads.right.ServesFrom() > n.clock() }) {
 			n.suspect(b)
 		}
 	}
@@ -77,20 +76,20 @@ func (n *node) suspect(other *node) {
 	if !ok || row.Liveness != state.Live {
 		return
 	}
-	process, asked := n.process, n.clock()
+	process := n.process
 	n.w.after(n.w.between(0, 2*time.Millisecond), func() {
 		reached := n.w.links[n.number][other.number].cuts == 0 && n.w.links[other.number][n.number].cuts == 0
 		if other.up || !reached || !n.up || n.process != process {
 			return
 		}
-		n.run(func() { n.dead(row.ID, row.Epoch, asked) })
+		n.run(func() { n.dead(row.ID, row.Epoch) })
 	})
 }
 
 // dead takes in the proof.
-func (n *node) dead(b id.BrokerID, epoch id.BrokerEpoch, asked time.Duration) {
+func (n *node) dead(b id.BrokerID, epoch id.BrokerEpoch) {
 	for _, r := range n.replicas {
-		r.dead(lease.Member{Broker: b, Epoch: epoch}, asked)
+		r.dead(lease.Member{Broker: b, Epoch: epoch})
 	}
 	if n.term != nil && n.term.controller.Dead(b, epoch) {
 		n.term.hurry()

@@ -32,16 +32,21 @@ type Leader struct {
 	Lag    time.Duration // the time that followers are measured by
 	LagMax time.Duration // replica.lag.time.max.ms
 	View   *state.View
+
+	AcksOneEnd      id.Offset // end of the acks=1 writes that are acknowledged or waiting to be
+	Stopping        bool      // this broker is in a controlled shutdown
+	ReadBelowMinISR bool      // the high watermark advances with fewer than MinISR in sync, so no replica remains eligible
 }
 
 // Follower is what a leader knows of one (kafka.cluster.Replica).
 type Follower struct {
-	Epoch   id.BrokerEpoch // of its last fetch; 0 before the first
-	End     id.Offset      // what it has, synced; -1: unknown
-	Start   id.Offset      // of its log
-	Leaving bool           // it asked to be taken out of the ISR
-	Unfit   bool           // it is Leaving, and has not said that it may stay eligible (tagFit)
-	filled  bool           // it has had this leader's log from the start on, and compaction has waited for it since
+	Epoch    id.BrokerEpoch // of its last fetch; 0 before the first
+	End      id.Offset      // what it has, synced; -1: unknown
+	Start    id.Offset      // of its log
+	Leaving  bool           // it asked to be taken out of the ISR
+	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (tagFit)
+	Stopping bool           // it has announced a controlled shutdown
+	filled   bool           // it has had this leader's log from the start on, and compaction has waited for it since
 
 	caughtUp     time.Duration // when it last had all; valid if everCaughtUp
 	everCaughtUp bool
@@ -88,7 +93,7 @@ func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
 		return // not a replica, or a dead incarnation
 	}
 	if from.Epoch > f.Epoch && f.Epoch != 0 {
-		*f = Follower{End: -1, sent: f.sent, Start: f.Start} // a new incarnation: what its disk kept is not known
+		*f = Follower{End: -1, sent: f.sent, Start: f.Start, Stopping: f.Stopping} // a new incarnation: what its disk kept is not known
 	}
 	switch {
 	case offset < f.End: // it was cut: whatever it had, nobody waits for it
@@ -169,11 +174,11 @@ func (l *Leader) Counts(b id.BrokerID) bool {
 
 // GoesAlone says whether the partition has to go on without those who are eligible, or would be by leaving the ISR: enough are in the next one, or one
 // of them keeps this leader from showing what it took over, or from deleting what is below start. Or one is not what the metadata takes it for: it lacks
-// committed records, or says itself that it is unfit.
+// committed records, or says itself that it is unfit. Or electing one after a planned stop would lose acks=1 records.
 func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 	return slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
 		f := l.Followers[b]
-		return !slices.Contains(isr, b) && (len(isr) >= l.MinISR || f == nil || f.Unfit || f.HasFetched() && f.End < hw ||
+		return !slices.Contains(isr, b) && (len(isr) >= l.MinISR || l.ReadBelowMinISR || f == nil || f.Unfit || l.missesAcks(f, hw) || f.HasFetched() && f.End < hw ||
 			hw < l.Took && f.End < l.Took || f.Start < start && !l.willDelete(b, f))
 	})
 }
@@ -223,7 +228,7 @@ func (l *Leader) HighWatermark() id.Offset {
 			hw = f.End
 		}
 	}
-	if !l.Enough() {
+	if !l.Enough() && !l.ReadBelowMinISR {
 		hw = min(hw, l.Took)
 	}
 	return hw
@@ -279,7 +284,8 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	}
 	for _, b := range l.Replicas {
 		f := l.Followers[b]
-		if f == nil || f.Leaving || slices.Contains(l.ISR, b) || f.End < max(hw, l.Took) || f.Start < max(l.Start, l.Named) || l.Lacks(b) || !l.eligible(b, f.Epoch) || l.lagging(b, f) {
+		if f == nil || f.Leaving || slices.Contains(l.ISR, b) || f.End < max(hw, l.Took) || f.Start < max(l.Start, l.Named) ||
+			l.missesAcks(f, hw) || l.Lacks(b) || !l.eligible(b, f.Epoch) || l.lagging(b, f) {
 			continue
 		}
 		if !mayServe() {

@@ -1,0 +1,52 @@
+package replication
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// A leader normally acknowledges acks=1 before any follower has the record, and relies on the followers to fetch it next. Around a planned stop
+// they may not. The rules here ensure that a replica which can be elected after such a stop has every acknowledged record.
+
+// mayNotFetch reports whether replication to a follower may have ended without any failure: one of the two brokers is shutting down, or the follower
+// has not been seen in this leader epoch and may have shut down earlier.
+func (l *Leader) mayNotFetch(f *Follower) bool {
+	return l.Stopping || f.Stopping || !f.HasFetched()
+}
+
+// AckLimit is the offset below which acks=1 writes may be acknowledged.
+func (l *Leader) AckLimit(hw id.Offset) id.Offset {
+	limit := l.End
+	for b, f := range l.Followers {
+		if l.mayNotFetch(f) && l.Counts(b) {
+			limit = min(limit, max(f.End, hw))
+		}
+	}
+	return limit
+}
+
+// Behind reports whether a follower can be elected although it may lack records below an offset.
+func (l *Leader) Behind(b id.BrokerID, offset, hw id.Offset) bool {
+	f := l.Followers[b]
+	return f != nil && l.Counts(b) && max(f.End, hw) < offset
+}
+
+// missesAcks reports whether a follower lacks acks=1 records and may never fetch them. It must neither join the ISR nor remain eligible.
+func (l *Leader) missesAcks(f *Follower, hw id.Offset) bool {
+	return l.mayNotFetch(f) && max(f.End, hw) < l.AcksOneEnd
+}
+
+// Successors lists the live ISR members that can write and have the log up to an offset: longest log first, then in assignment order.
+func (l *Leader) Successors(offset id.Offset) (brokers []id.BrokerID) {
+	for _, b := range l.Replicas {
+		if f := l.Followers[b]; f != nil && f.HasFetched() && f.End >= offset && !f.Leaving && slices.Contains(l.ISR, b) {
+			if _, live := l.live(b); live {
+				brokers = append(brokers, b)
+			}
+		}
+	}
+	slices.SortStableFunc(brokers, func(a, b id.BrokerID) int { return cmp.Compare(l.Followers[b].End, l.Followers[a].End) })
+	return brokers
+}
