@@ -47,8 +47,8 @@ func TestWrongChoicesAreRefused(t *testing.T) {
 	for args, said := range map[string]string{
 		"-faults kill freeze":          `unexpected argument "freeze"`,
 		"-scenario S09 -time 1h":       "leave out TIME",
-		"-scenario S01,S13 -kafka":     "S13 cannot strike",
-		"-faults kill,kill,cut -kafka": "cut cannot strike",
+		"-scenario S01,S13 -kafka":     "S13 is not supported",
+		"-faults kill,kill,cut -kafka": "cut is not supported",
 	} {
 		endsWith(t, program(t, args), 2, said)
 	}
