@@ -11,6 +11,7 @@ ALL=(staticcheck govulncheck kafka-0.8.1.1 kafka-0.8.2.2 kafka-0.9.0.1 kafka-0.1
 staticcheck_version=v0.8.2 # release 2026.2.2
 govulncheck_version=v1.11.0
 helm_version=v4.3.3
+java8_package=openjdk=8
 librdkafka_package=@confluentinc/kafka-javascript@1.11.1 # has the source of librdkafka 2.16.0, with its tests
 
 say() { printf 'tools: %s\n' "$*"; }
@@ -83,6 +84,21 @@ get_venv() {
 	again "$dir/$1/bin/pip" install -q --disable-pip-version-check -r "$2"
 }
 
+# Java 8, for programs that run on no later version.
+get_java8() {
+	has micromamba micromamba
+	rm -rf "$dir/java-8"
+	again micromamba create -q -y -p "$dir/java-8" -c conda-forge "$java8_package"
+}
+
+# Debian's Burrow. The package is only unpacked, because installing it would start a service.
+get_burrow() {
+	has apt-get "Debian or Ubuntu"
+	rm -rf "$dir/burrow"
+	mkdir -p "$dir/burrow"
+	(cd "$dir/burrow" && again apt-get download -qq burrow && dpkg-deb -x burrow_*.deb . && rm burrow_*.deb)
+}
+
 get_node() {
 	has npm "Node.js with npm"
 	rm -rf "$dir/node"
@@ -148,9 +164,12 @@ if command -v flock >/dev/null 2>&1; then # one fetch at a time in one folder
 fi
 for step in "$@"; do
 	case $step in
-	kafka-* | zookeeper-* | curator-* | kerby-* | storm-* | spark-* | flink-*) once "$step" "$root/tools/maven/$step.xml" -- get_jars "$step" ;;
+	kafka-utils) once "$step" "$root/tools/$step.txt" -- get_venv "$step" "$root/tools/$step.txt" ;;
+	kafka-* | zookeeper-* | curator-* | kerby-* | storm-* | spark-* | flink-* | flume-*) once "$step" "$root/tools/maven/$step.xml" -- get_jars "$step" ;;
 	classes) once classes "$root"/integration/java/*.java -- get_classes ;;
 	modules) again go -C "$root" mod download; again go -C "$root/tools/dist" mod download ;; # those of go.mod
+	java-8) once java-8 <(printf '%s' "$java8_package") -- get_java8 ;;
+	burrow) [ -x "$dir/burrow/usr/bin/burrow" ] || get_burrow ;;
 	kcat | chromium) get_program "$step" ;;
 	cli_mt) [ -x /usr/lib/zookeeper/bin/cli_mt ] || install_package zookeeper-bin ;;
 	gssapi) compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || install_package libsasl2-modules-gssapi-mit ;;
