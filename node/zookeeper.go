@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/broker"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -23,6 +24,8 @@ func (n *node) zooKeeperConfig() (zkcompat.Config, error) {
 	}
 	return zkcompat.Config{Backend: n.zkState, Clock: n.clock, Chroots: cfg.ZooKeeperChroots, Self: n.selfID, Words: cfg.ZooKeeperWords,
 		Authorizer: n.authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: names(cfg.ZooKeeperTLS),
+		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL,
+		MinTimeout: cfg.ZooKeeperMinSession, MaxTimeout: cfg.ZooKeeperMaxSession, MemoryLimit: int64(memory.Resolve(cfg.MemoryLimit)),
 		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, Log: log}, nil
 }
 
@@ -82,7 +85,7 @@ func (n *node) serveAlone(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.log.Info("there is no quorum: read-only clients are shown what this node has", "zookeeper", n.cfg.ZooKeeperListen, "index", v.Index())
+	n.log.Info("no quorum: serving read-only ZooKeeper clients from local metadata", "zookeeper", n.cfg.ZooKeeperListen, "index", v.Index())
 	n.zkAlone.Store(server)
 	defer n.zkAlone.Store(nil)
 	return server.Serve(ctx, l)

@@ -23,7 +23,7 @@ import (
 // maxConnectFrame bounds the first frame: 45 bytes and a password of 16.
 const maxConnectFrame = 1024
 
-// conn is one client connection. Three activities: run reads frames; drain answers the queue, one request at a time,
+// conn is one client connection. Three activities: run reads frames; drain answers the queue in order,
 // and exists only while there is one; flush writes output and exists only while there is some. So an idle
 // connection is one goroutine.
 type conn struct {
@@ -315,7 +315,7 @@ func (c *conn) drain() {
 		for !c.closed && c.unsent > c.s.cfg.MaxOutput {
 			c.cond.Wait()
 		}
-		if c.closed || c.last || len(c.queue) == 0 {
+		if c.closed || c.last || len(c.queue) == 0 || c.ctx.Err() != nil {
 			c.draining = false
 			c.queue = nil
 			c.mu.Unlock()
@@ -325,29 +325,43 @@ func (c *conn) drain() {
 		c.ending = r.Op == jute.OpClose
 		c.mu.Unlock()
 
-		c.execute(r)
+		done := c.executePipelined()
+		if done == 0 {
+			c.execute(r)
+			done = 1
+		}
 		c.s.shed()
 		if c.large {
 			c.large = false
 			c.s.large.Unlock()
 		}
+		c.dequeue(done)
+	}
+}
 
-		took, now := c.s.cfg.Clock.Boot()-r.came, c.s.cfg.Clock.Now()
-		c.mu.Lock()
-		c.traffic.done(&r, took, now)
-		c.queue[0] = request{}
-		c.queue = c.queue[1:]
+// dequeue removes the first n requests, which have been answered.
+func (c *conn) dequeue(n int) {
+	boot, now := c.s.cfg.Clock.Boot(), c.s.cfg.Clock.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		n = 1 // end has cleared the others
+	}
+	for i := range n {
+		r := &c.queue[i]
+		c.traffic.done(r, boot-r.came, now)
 		c.queued -= r.size()
 		c.pendLocked(-r.size())
-		if c.borrowed > 0 {
-			c.borrowLocked(c.queued)
-		}
-		if c.unheard { // a large request waits for room: each answer before it renews the session
-			c.heard.Store(int64(r.came + took))
-		}
-		c.cond.Broadcast()
-		c.mu.Unlock()
 	}
+	clear(c.queue[:n])
+	c.queue = c.queue[n:]
+	if c.borrowed > 0 {
+		c.borrowLocked(c.queued)
+	}
+	if c.unheard { // a large request waits for room: each answer before it renews the session
+		c.heard.Store(int64(boot))
+	}
+	c.cond.Broadcast()
 }
 
 // awaitLarge waits until no other client is given a large answer. The turn ends with the request.

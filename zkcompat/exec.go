@@ -13,6 +13,10 @@ func (c *conn) execute(r request) {
 		c.unserved(r)
 		return
 	}
+	if c.lacksSASL() && r.Op != jute.OpSASL && r.Op != jute.OpAuth && r.Op != jute.OpClose {
+		c.demandSASL(r)
+		return
+	}
 	if c.readOnly && needsQuorum(r.Op) {
 		c.reply(r.Xid, jute.NotReadOnly)
 		return

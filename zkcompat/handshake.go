@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
@@ -27,7 +28,7 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	if req.ReadOnly && c.s.readOnly() {
 		return true, c.beginReadOnly(&req)
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.ConnectTimeout)
+	ctx, cancel := c.s.commitContext(c.ctx)
 	defer cancel()
 	c.attached = c.s.cfg.Clock.Boot()
 	session, err := c.attach(ctx, &req)
@@ -55,6 +56,25 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	}
 	c.s.stats.started.Add(1)
 	return true, nil
+}
+
+// slowCommitFactor is how many times ConnectTimeout a commit may take on slow disks.
+const slowCommitFactor = 4
+
+// commitContext bounds the wait for a change of a session. It ends after ConnectTimeout if this node is cut off from the Raft leader, so that the client can
+// try another node. If the leader responds, the commit is only slow, and would be as slow elsewhere.
+func (s *Server) commitContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, slowCommitFactor*s.cfg.ConnectTimeout)
+	halfway := s.cfg.Clock.Boot() + s.cfg.ConnectTimeout/2
+	check := time.AfterFunc(s.cfg.ConnectTimeout, func() {
+		if time.Duration(s.acked.Load()) < halfway {
+			cancel()
+		}
+	})
+	return ctx, func() {
+		check.Stop()
+		cancel()
+	}
 }
 
 // catchUp waits a moment for this node to see what the client has seen on another one.

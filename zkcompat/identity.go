@@ -184,5 +184,19 @@ func (c *conn) refuseLogin(r request) {
 	c.mu.Unlock()
 }
 
+// lacksSASL reports whether the client has yet to authenticate before it may send other requests.
+func (c *conn) lacksSASL() bool {
+	return c.s.cfg.RequireSASL && !slices.ContainsFunc(c.who.Load().proven, func(id jute.ACL) bool { return id.Scheme == "sasl" })
+}
+
+// demandSASL rejects a request and closes the connection, as ZooKeeper does with sessionRequireClientSASLAuth.
+func (c *conn) demandSASL(r request) {
+	c.warn("request rejected: SASL authentication is required", "op", r.Op)
+	c.reply(r.Xid, jute.SASLRequired)
+	c.mu.Lock()
+	c.finishLocked()
+	c.mu.Unlock()
+}
+
 // clip keeps a line of the log short.
 func clip(s string) string { return s[:min(len(s), 200)] }

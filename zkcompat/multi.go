@@ -51,23 +51,39 @@ func (m multi) write() {
 		c.unserved(m.r)
 		return
 	}
-	orders, ws := make([]order, len(parts)), make([]Write, len(parts))
-	for i, p := range parts {
-		p = asPart(p)
-		var code jute.Code
-		if orders[i], code = c.s.newOrder(p.Op, p.Record); code != jute.OK {
-			c.malformed(m.r, fmt.Errorf("part %d creates a node of an unknown kind", i))
-			return
-		}
+	orders, err := c.s.ordersOf(parts)
+	if err != nil {
+		c.malformed(m.r, err)
+		return
+	}
+	ws := make([]Write, len(orders))
+	for i := range orders {
 		ws[i] = orders[i].Write
 	}
 	if !c.syncIfDenied(m.r, ws...) {
 		return
 	}
-	results, ok := m.carryOut(ws)
-	if !ok {
-		return
+	if results, ok := m.carryOut(ws); ok {
+		m.respond(orders, results)
 	}
+}
+
+// ordersOf returns the writes of a transaction.
+func (s *Server) ordersOf(parts []jute.Part) ([]order, error) {
+	orders := make([]order, len(parts))
+	for i, p := range parts {
+		p = asPart(p)
+		var code jute.Code
+		if orders[i], code = s.newOrder(p.Op, p.Record); code != jute.OK {
+			return nil, fmt.Errorf("operation %d has an unknown create mode", i)
+		}
+	}
+	return orders, nil
+}
+
+// respond sends the results of a transaction that this node has applied.
+func (m multi) respond(orders []order, results []Result) {
+	c := m.c
 	last := outcome(results)
 	for i := range results {
 		if last.Code == jute.OK || results[i].Reason != "" {
@@ -81,7 +97,7 @@ func (m multi) write() {
 		return m.r.Xid, jute.OK
 	}, func(b []byte) []byte {
 		if last.Code != jute.OK {
-			return appendRefusal(b, len(parts), len(results)-1, last.Code)
+			return appendRefusal(b, len(orders), len(results)-1, last.Code)
 		}
 		for i := range results {
 			b = orders[i].append(jute.AppendMultiHeader(b, orders[i].op, jute.OK), &results[i])

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
@@ -37,11 +38,19 @@ func (c *conn) may(t Tree, want ztree.Access, path string) bool {
 // asker is the client to the lists of t.
 func (c *conn) asker(t Tree) ztree.Asker {
 	who := c.who.Load()
-	by := ztree.Asker{Client: who.Client, Means: who.means, Exempt: who.super || c.s.cfg.SkipACL}
+	by := ztree.Asker{Client: who.Client, Means: who.means, Exempt: who.super || c.s.cfg.SkipACL, Restricted: c.s.restricts(who)}
 	if a := c.s.cfg.Authorizer; a != nil {
 		by.Policy, by.Rules = &a.Policy, a.Rules(t.State())
 	}
 	return by
+}
+
+// restricts reports whether zookeeper.set.acl keeps a client from the znodes that it protects.
+func (s *Server) restricts(who *identity) bool {
+	if !s.cfg.SetACL || who.super {
+		return false
+	}
+	return who.Principal == authorizer.Anonymous || s.cfg.Admins != nil && !slices.Contains(s.cfg.Admins, who.Principal)
 }
 
 // visible leaves out the names below a path that the client may not know.
@@ -81,6 +90,9 @@ func (c *conn) deny(op jute.Op, path string) { c.denyAccess(op, accesses[op], pa
 func (c *conn) denyAccess(op jute.Op, want ztree.Access, path string) {
 	who := c.who.Load()
 	needs := ztree.New(c.s.published().State()).Needs(want, path)
+	if c.s.restricts(who) && ztree.Protected(want, path) {
+		needs = "authentication as an administrator: see zookeeper.set.acl and zookeeper.sasl.jaas.config"
+	}
 	c.s.say(slog.LevelWarn, fault{host: who.Host, why: "denied " + who.Principal + op.String()}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(),
 		"session", c.sessionName(), "op", op, "path", clip(path), "needs", clip(needs))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // Config is what a Server needs and its bounds. Zero values take the defaults named.
@@ -31,7 +32,7 @@ type Config struct {
 	AheadWait        time.Duration // 1 s: how long a client that saw more than this node may wait for it
 	HandshakeTimeout time.Duration // 10 s: from accept to a whole connect request
 	TakeTimeout      time.Duration // 10 s: how long a client may take nothing of its replies
-	ConnectTimeout   time.Duration // 2.5 s: from then until the session is attached; then it must try another node
+	ConnectTimeout   time.Duration // 2.5 s: from then until the session is attached; four times as long while the Raft leader responds
 	MaxQueuedBytes   int           // 4 MiB of requests of one connection that wait, some 30,000 small ones; then it borrows
 	MaxBorrowed      int           // 64 MiB of requests beyond that, of all connections, and half for one; then the sockets of those that want more are not read
 	MaxPending       int           // 128 MiB of whole requests that are not answered, of all connections; then those are closed that have most for longest
@@ -43,6 +44,9 @@ type Config struct {
 	ReadRate         int           // 5,000 reads a second of a group's member, once it has used up ReadBurst: old clients spin without a pause
 	ReadBurst        int           // 20,000
 
+	// MemoryLimit is the node's memory in bytes. It scales down the defaults of the bounds on all connections. 0: unlimited.
+	MemoryLimit int64
+
 	// Self is this broker's id; it may be absent.
 	Self func() id.BrokerID
 	// Words are the four-letter words that are answered, "*" for all; nil: all but wchc and wchp.
@@ -53,6 +57,12 @@ type Config struct {
 
 	// Authorizer decides what clients may do with Kafka's nodes. nil: everything.
 	Authorizer *authorizer.Authorizer
+	// SetACL is zookeeper.set.acl: only administrators may change Kafka's znodes outside /consumers, or read credentials.
+	SetACL bool
+	// Admins are the principals of those administrators. nil: every authenticated client.
+	Admins []string
+	// RequireSASL closes the connection of a client that sends a request before it has authenticated with SASL.
+	RequireSASL bool
 	// SkipACL: the lists of znodes are kept and shown, and keep nobody out.
 	SkipACL bool
 	// SuperDigest is of the one whom no list of a znode keeps out: user:base64(sha1(user:password)).
@@ -84,6 +94,7 @@ func (c Config) withDefaults() Config {
 			*n = v
 		}
 	}
+	size := func(p memory.Pool) int { return int(memory.Limit(c.MemoryLimit).Size(p)) }
 	def(&c.MinTimeout, 4*time.Second)
 	def(&c.MaxTimeout, 40*time.Second)
 	def(&c.AheadWait, time.Second)
@@ -91,13 +102,13 @@ func (c Config) withDefaults() Config {
 	def(&c.TakeTimeout, 10*time.Second)
 	def(&c.ConnectTimeout, 2500*time.Millisecond)
 	num(&c.MaxQueuedBytes, 4<<20)
-	num(&c.MaxBorrowed, 64<<20)
-	num(&c.MaxPending, 128<<20)
+	num(&c.MaxBorrowed, size(memory.ZKReadAhead))
+	num(&c.MaxPending, size(memory.ZKRequests))
 	num(&c.MaxOutput, 1<<20)
-	num(&c.MaxUnsent, 64<<20)
-	num(&c.MaxUnfinished, 128<<20)
+	num(&c.MaxUnsent, size(memory.ZKResponses))
+	num(&c.MaxUnfinished, size(memory.ZKPartialRequests))
 	num(&c.MaxWatches, 200_000)
-	num(&c.MaxWatchBytes, 256<<20)
+	num(&c.MaxWatchBytes, size(memory.ZKWatches))
 	num(&c.ReadRate, 5000)
 	num(&c.ReadBurst, 20_000)
 	if c.Clock == nil {

@@ -60,7 +60,7 @@ func (c *conn) holdsWithoutRight(t Tree) string {
 }
 
 func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ConnectTimeout)
+	ctx, cancel := s.commitContext(ctx)
 	defer cancel()
 	k, args := fault{host: hostOf(c.nc), why: "taken back"}, []any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "path", clip(path)}
 	res, err := s.cfg.Backend.CloseSession(ctx, c.caller)

@@ -115,10 +115,14 @@ func (c *conn) write(r request) {
 		return
 	}
 	res, err := c.carryOut(&o.Write)
-	if !c.settled(r, res, err) {
-		return
+	if c.settled(r, res, err) {
+		c.respondToWrite(r, &o, res)
 	}
-	c.noteWrite(&o, &res)
+}
+
+// respondToWrite sends the result of a write that this node has applied.
+func (c *conn) respondToWrite(r request, o *order, res Result) {
+	c.noteWrite(o, &res)
 	c.replyWith(func(t Tree) (int32, jute.Code) {
 		o.finish(t, c.observer(), &res)
 		return r.Xid, res.Code

@@ -80,7 +80,7 @@ func (c *Groups) desire(g *group) {
 	for _, r := range patterns {
 		means := selects(r)
 		c.View.Topics(func(t *state.Topic) bool {
-			if !topics[t.Name] && !state.InternalTopic(t.Name) && means(t.Name) {
+			if !topics[t.Name] && (!state.InternalTopic(t.Name) || c.View.HasZnodes(t.Name) && spellsOut(r, t.Name)) && means(t.Name) {
 				topics[t.Name] = true
 			}
 			return true
@@ -90,6 +90,11 @@ func (c *Groups) desire(g *group) {
 	w.placeholders = c.others.Placeholders(g.name)
 	g.want = w
 	g.want.digest = c.wantedDigest(g)
+}
+
+// spellsOut reports whether a filter is just a topic's name. The console consumer subscribes in that way.
+func spellsOut(r state.Registration, topic string) bool {
+	return len(r.Topics) == 1 && r.Topics[0].Topic == topic
 }
 
 // listTells reports whether each member with a pattern learns of the next generation by the list of topics: old consumers look whether it has

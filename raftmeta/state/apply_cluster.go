@@ -62,6 +62,11 @@ func (s *State) raiseLevel(c *statepb.RaiseLevel) *statepb.Result {
 		s.addServersNode(s.zxid())
 		s.beginQuotas()
 	}
+	if _, ok := s.topics.get(OffsetsTopic); ok && !hasZnodes(OffsetsTopic, old) && hasZnodes(OffsetsTopic, c.Level) {
+		zx := s.zxid()
+		s.bumpParent("/brokers/topics", 1, zx)
+		s.changed(Change{Kind: ZnodeCreated, ZXID: zx, Path: "/brokers/topics/" + OffsetsTopic})
+	}
 	return &statepb.Result{}
 }
 
@@ -116,7 +121,11 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 		b.MinISR = c.MinIsr
 	}
 	for _, p := range c.Endpoints {
-		b.Endpoints = append(b.Endpoints, endpoint(p))
+		e := endpoint(p)
+		if s.meta.Level >= Release02Level {
+			e.Protocol = p.GetProtocol()
+		}
+		b.Endpoints = append(b.Endpoints, e)
 	}
 	zx := s.zxid()
 	if old != nil {
@@ -160,7 +169,7 @@ func (s *State) newBrokerEpoch(all []*Broker) id.BrokerEpoch {
 // clients rebalance on every change there.
 func (s *State) showRegistered(old, b *Broker, zx id.ZXID) {
 	b.Visible = true
-	if old != nil && old.Visible && slices.Equal(old.Endpoints, b.Endpoints) {
+	if old != nil && old.Visible && slices.Equal(old.Endpoints, b.Endpoints) && (old.Rack == b.Rack || s.meta.Level < Release02Level) {
 		b.Stat = old.Stat
 		s.brokers.put(keyU32(uint32(b.ID)), b)
 		return

@@ -131,7 +131,8 @@ func (s *State) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, 
 	}
 	_, all := s.topics.collect("")
 	for _, t := range all {
-		if !InternalTopic(t.Name) {
+		// Consumers of 0.8.1 cannot exclude internal topics from a filter, so a group sees one only if a member names it.
+		if !InternalTopic(t.Name) || hasZnodes(t.Name, s.meta.Level) && slices.Contains(c.Topics, t.Name) {
 			g.All = append(g.All, t.Name)
 		}
 	}

@@ -4,6 +4,9 @@ import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 
 // multi carries out all parts of a transaction with one zxid, or none.
 func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
+	if len(c.Pipeline) > 0 && s.meta.Level >= Release02Level {
+		return s.pipeline(session, c.Pipeline)
+	}
 	for _, part := range c.Parts {
 		if r := s.misjudged(part.Judged); r != nil {
 			return r
@@ -102,7 +105,7 @@ func (s *State) version(path string) (int32, bool) {
 func (s *State) topicVersion(p Path) (int32, bool) {
 	t, ok := s.topics.get(p.Topic)
 	switch {
-	case !ok || InternalTopic(p.Topic):
+	case !ok || !hasZnodes(p.Topic, s.meta.Level):
 		return 0, false
 	case len(p.Rest) == 0:
 		return t.Stat.Version, true

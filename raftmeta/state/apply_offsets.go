@@ -1,10 +1,7 @@
 package state
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -46,6 +43,9 @@ func (s *State) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 				o.Metadata = old.Metadata
 			}
 			c.rows[i] = o
+		} else if stat, ok := s.takeNonNumeric(g, topic, o.Partition); ok {
+			o.Czxid, o.Ctime, o.Version = stat.Czxid, stat.Ctime, stat.Version+1
+			c.rows = slices.Insert(c.rows, i, o)
 		} else {
 			if kind = OffsetCreated; created == 0 {
 				s.ensureDirs(g, topic, zx)
@@ -63,6 +63,16 @@ func (s *State) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 }
 
 func (s *State) dropOffset(g, topic string, p int32, zx id.ZXID) bool {
+	if !s.deleteOffsetRow(g, topic, p) {
+		return false
+	}
+	s.bumpParent(GroupDir(g)+"/offsets/"+topic, -1, zx)
+	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: p})
+	return true
+}
+
+// deleteOffsetRow removes an offset from its chunk, and reports whether there was one.
+func (s *State) deleteOffsetRow(g, topic string, p int32) bool {
 	key := offsetsKey(g, topic, p)
 	old, ok := s.offsets.get(key)
 	if !ok {
@@ -77,8 +87,6 @@ func (s *State) dropOffset(g, topic string, p int32, zx id.ZXID) bool {
 	} else {
 		s.offsets.put(key, &offsets{rows: slices.Delete(slices.Clone(old.rows), i, i+1)})
 	}
-	s.bumpParent(GroupDir(g)+"/offsets/"+topic, -1, zx)
-	s.changed(Change{Kind: OffsetDeleted, ZXID: zx, Group: g, Topic: topic, Partition: p})
 	return true
 }
 
@@ -157,76 +165,5 @@ func (s *State) deleteOffsets(c *statepb.DeleteOffsets) *statepb.Result {
 	for _, k := range keys {
 		s.dropOffsets(c.Group, k[prefix:len(k)-5], zx)
 	}
-	return &statepb.Result{Zxid: int64(zx)}
-}
-
-func parseOffset(data []byte) (id.Offset, bool) {
-	n, err := strconv.ParseInt(string(data), 10, 64)
-	return id.Offset(n), err == nil
-}
-
-func offsetStat(o *Offset) *statepb.Stat {
-	return &statepb.Stat{
-		Czxid: int64(o.Czxid), Mzxid: int64(o.Mzxid), Pzxid: int64(o.Czxid), Ctime: o.Ctime, Mtime: o.Mtime, Version: o.Version,
-		DataLength: int32(len(strconv.FormatInt(int64(o.Offset), 10))),
-	}
-}
-
-func (s *State) createOffsetZnode(session int64, p Path, c *statepb.CreateZnode) *statepb.Result {
-	n, ok := parseOffset(c.Data)
-	if !ok || c.Ephemeral || c.Sequential {
-		return s.refuse(statepb.Code_INVALID, "%s holds an offset: a persistent node with a decimal number", c.Path)
-	}
-	return s.writeOffsetZnode(session, p, n, c.Path)
-}
-
-func (s *State) setOffsetZnode(session int64, p Path, c *statepb.SetZnode) *statepb.Result {
-	old, ok := s.offset(p.Group, p.Topic, p.Partition)
-	n, isNumber := parseOffset(c.Data)
-	switch {
-	case !ok:
-		return s.refuse(statepb.Code_NO_NODE, "%s does not exist", c.Path)
-	case c.Version != -1 && old.Version != c.Version:
-		return s.refuse(statepb.Code_BAD_VERSION, "%s is at version %d", c.Path, old.Version)
-	case !isNumber:
-		return s.refuse(statepb.Code_INVALID, "%s holds an offset: %q is no decimal number", c.Path, c.Data)
-	}
-	return s.writeOffsetZnode(session, p, n, c.Path)
-}
-
-// committer is how offsets name the consumer that has a session; "" is a tool.
-func (s *State) committer(session int64, group string) string {
-	member, _ := s.memberOf(session, group)
-	if s.meta.Level < CommitterLevel {
-		return member
-	}
-	return strings.Clone(ClientKey(member)) // it is a part of a key, which may be long
-}
-
-func (s *State) writeOffsetZnode(session int64, p Path, n id.Offset, path string) *statepb.Result {
-	by := s.committer(session, p.Group)
-	if old, late := s.lateWrite(session, by, p); late {
-		return &statepb.Result{Zxid: int64(s.meta.ZXID), Path: path, Stat: offsetStat(old),
-			Text: fmt.Sprintf("%s: %s has lost the partition and others have committed since: not applied", path, by)}
-	}
-	zx := s.zxid()
-	o := &Offset{Partition: p.Partition, Offset: n, LeaderEpoch: -1, RetentionMs: -1, Origin: FromZnode, By: by, Since: uint64(s.index)}
-	s.putOffset(p.Group, p.Topic, o, zx)
-	return &statepb.Result{Zxid: int64(zx), Path: path, Stat: offsetStat(o)}
-}
-
-func (s *State) deleteOffsetZnode(p Path, version int32) *statepb.Result {
-	old, ok := s.offset(p.Group, p.Topic, p.Partition)
-	switch {
-	case !ok:
-		return s.refuse(statepb.Code_NO_NODE, "no offset of %s for %s-%d", p.Group, p.Topic, p.Partition)
-	case version != -1 && old.Version != version:
-		return s.refuse(statepb.Code_BAD_VERSION, "the offset is at version %d", old.Version)
-	case s.hasClassicMembers(p):
-		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members that are no znodes: stop them before its offsets are deleted", p.Group)
-	}
-	zx := s.zxid()
-	s.dropOffset(p.Group, p.Topic, p.Partition, zx)
-	s.forgetStaged(p.Group, p.Topic, p.Partition)
 	return &statepb.Result{Zxid: int64(zx)}
 }

@@ -34,9 +34,15 @@ func ValidTopicName(name string) string {
 // OffsetsTopic is the topic that shows committed offsets and classic groups to readers of Kafka's own topic of that name.
 const OffsetsTopic = "__consumer_offsets"
 
-// InternalTopic reports whether a topic is written by the cluster alone. ZooKeeper clients do not see it: consumers of 0.8.1 cannot
-// exclude internal topics, and a mirror of all topics would feed it by reading it.
+// InternalTopic reports whether a topic is written by the cluster alone.
 func InternalTopic(name string) bool { return name == OffsetsTopic }
+
+// HasZnodes reports whether a topic of that name appears in /brokers/topics. Internal topics do from Release02Level on.
+func (v *View) HasZnodes(topic string) bool { return hasZnodes(topic, v.meta.Level) }
+
+func hasZnodes(topic string, level uint32) bool {
+	return level >= Release02Level || !InternalTopic(topic)
+}
 
 func (s *State) createTopic(c *statepb.CreateTopic) *statepb.Result {
 	if why := ValidTopicName(c.Name); why != "" {
@@ -65,7 +71,7 @@ func (s *State) createTopic(c *statepb.CreateTopic) *statepb.Result {
 	t.Stat = s.newStat(zx, 0)
 	t.Stat.Creates, t.Stat.Children, t.Stat.Pzxid = 1, 1, zx
 	s.addPartitions(t, c.Assignments, zx)
-	if !InternalTopic(t.Name) {
+	if hasZnodes(t.Name, s.meta.Level) {
 		s.bumpParent("/brokers/topics", 1, zx)
 	}
 	s.changed(Change{Kind: TopicCreated, ZXID: zx, Topic: t.Name, TopicID: t.ID})
@@ -149,7 +155,7 @@ func (s *State) deleteTopic(c *statepb.DeleteTopic) *statepb.Result {
 	s.dropInDirs(t.ID)
 	s.total -= int(t.Partitions)
 	s.rememberDeleted(t.ID, zx)
-	if !InternalTopic(t.Name) {
+	if hasZnodes(t.Name, s.meta.Level) {
 		s.bumpParent("/brokers/topics", -1, zx)
 	}
 	s.changed(Change{Kind: TopicDeleted, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: t.Partitions})

@@ -242,9 +242,9 @@ func (s *State) checkParent(path string) (*Znode, *statepb.Result) {
 	parent, _ := SplitPath(path)
 	z, ok := s.znodes.get(znodeKey(parent))
 	switch {
-	case ok:
+	case ok && !s.isNonNumeric(parent):
 		return z, nil
-	case s.isOffset(parent):
+	case ok, s.isOffset(parent):
 		return nil, s.refuse(statepb.Code_INVALID, "%s is a committed offset and has no children", parent)
 	}
 	return nil, s.refuse(statepb.Code_NO_NODE, "%s does not exist", parent)
@@ -343,7 +343,7 @@ func (s *State) deleteZnode(session int64, c *statepb.DeleteZnode) *statepb.Resu
 	if why := ValidPath(c.Path); why != "" || c.Path == "/" {
 		return s.refuse(statepb.Code_INVALID, "%q cannot be deleted", c.Path)
 	}
-	if p := ParsePath(c.Path); p.Kind == PathOffset {
+	if p := ParsePath(c.Path); p.Kind == PathOffset && !s.isNonNumeric(c.Path) {
 		return s.deleteOffsetZnode(p, c.Version)
 	}
 	if r := s.projected(c.Path); r != nil {

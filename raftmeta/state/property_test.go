@@ -69,18 +69,24 @@ func TestEqualLogsEqualStates(t *testing.T) {
 // Whatever directories sessions make of a group's paths, and whoever deletes them: what holds a child stays, and counts it.
 func TestDirectoriesOutliveTheirMakers(t *testing.T) {
 	paths := []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/ids/m", "/consumers/g/owners", "/consumers/g/owners/t", "/consumers/g/owners/t/0",
-		"/consumers/g/offsets", "/consumers/g/offsets/t", "/consumers/g/offsets/t/0", "/consumers/g/x", "/consumers/g/offsets/t/q"}
+		"/consumers/g/offsets", "/consumers/g/offsets/t", "/consumers/g/offsets/t/0", "/consumers/g/x", "/consumers/g/offsets/t/q", "/consumers/g/offsets/t/0/x"}
+	data := rapid.SampledFrom([]string{"1", "01", "", "x"})
 	rapid.Check(t, func(rt *rapid.T) {
 		f := newFold(t)
+		if rapid.Bool().Draw(rt, "non-numeric offsets") {
+			f.ok(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: Release02Level}}})
+		}
 		f.broker(1, "a")
 		f.ok(mkTopic("t", 1, []int32{1}))
 		ses := []int64{f.ok(session()).Value, f.ok(session()).Value}
 		for range rapid.IntRange(3, 25).Draw(rt, "steps") {
 			path, of := rapid.SampledFrom(paths).Draw(rt, "path"), rapid.SampledFrom(ses).Draw(rt, "session")
 			c := del(path, -1)
-			switch rapid.IntRange(0, 11).Draw(rt, "kind") {
+			switch rapid.IntRange(0, 13).Draw(rt, "kind") {
 			case 0, 1:
-				c = create(path, "1")
+				c = create(path, data.Draw(rt, "data"))
+			case 12, 13:
+				c = &pb.Command{Body: &pb.Command_SetZnode{SetZnode: &pb.SetZnode{Path: "/consumers/g/offsets/t/0", Data: []byte(data.Draw(rt, "data")), Version: -1}}}
 			case 2, 3:
 				c = ephemeral(of, 1, path)
 			case 4, 5:

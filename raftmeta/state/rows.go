@@ -169,12 +169,14 @@ type Endpoint struct {
 	Listener string
 	Host     string
 	Port     int32
+	Protocol string // empty below Release02Level; see SecurityProtocol
 }
 
 func (p *Endpoint) encode(e *enc) {
 	e.str(1, p.Listener)
 	e.str(2, p.Host)
 	e.i64(3, int64(p.Port))
+	e.str(4, p.Protocol)
 }
 
 func (p *Endpoint) decode(d *dec) {
@@ -186,6 +188,8 @@ func (p *Endpoint) decode(d *dec) {
 			p.Host = d.str()
 		case 3:
 			p.Port = d.i32()
+		case 4:
+			p.Protocol = d.str()
 		default:
 			d.unknown()
 		}
@@ -586,6 +590,7 @@ type Offset struct {
 	Czxid, Mzxid id.ZXID
 	Ctime, Mtime int64
 	Version      int32
+	spelling     string // the znode's data, if that is not the shortest form of Offset ("007")
 }
 
 func (o *Offset) encode(e *enc) {
@@ -603,6 +608,7 @@ func (o *Offset) encode(e *enc) {
 	e.i64(12, o.Ctime)
 	e.i64(13, o.Mtime)
 	e.i64(14, int64(o.Version))
+	e.str(15, o.spelling)
 }
 
 func (o *Offset) decode(d *dec) {
@@ -636,6 +642,8 @@ func (o *Offset) decode(d *dec) {
 			o.Mtime = d.i64()
 		case 14:
 			o.Version = d.i32()
+		case 15:
+			o.spelling = d.str()
 		default:
 			d.unknown()
 		}

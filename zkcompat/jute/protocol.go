@@ -84,6 +84,7 @@ const (
 	NotReadOnly             Code = -119
 	NoWatcher               Code = -121
 	ReconfigDisabled        Code = -123
+	SASLRequired            Code = -124
 	QuotaExceeded           Code = -125
 )
 
@@ -93,7 +94,7 @@ var codeNames = map[Code]string{
 	NoNode: "NONODE", NoAuth: "NOAUTH", BadVersion: "BADVERSION", NoChildrenForEphemerals: "NOCHILDRENFOREPHEMERALS",
 	NodeExists: "NODEEXISTS", NotEmpty: "NOTEMPTY", SessionExpired: "SESSIONEXPIRED", InvalidACL: "INVALIDACL",
 	AuthFailed: "AUTHFAILED", SessionMoved: "SESSIONMOVED", NotReadOnly: "NOTREADONLY", NoWatcher: "NOWATCHER",
-	ReconfigDisabled: "RECONFIGDISABLED", QuotaExceeded: "QUOTAEXCEEDED",
+	ReconfigDisabled: "RECONFIGDISABLED", SASLRequired: "SESSIONCLOSEDREQUIRESASLAUTH", QuotaExceeded: "QUOTAEXCEEDED",
 }
 
 func (c Code) String() string {

@@ -12,7 +12,7 @@ import (
 func Events(v *state.View, changes []state.Change, events []Event, sessions []id.SessionID) ([]Event, []id.SessionID) {
 	for i := range changes {
 		c := &changes[i]
-		if topicKind(c.Kind) && state.InternalTopic(c.Topic) {
+		if topicKind(c.Kind) && !v.HasZnodes(c.Topic) {
 			continue // hidden
 		}
 		switch c.Kind {

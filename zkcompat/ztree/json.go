@@ -47,58 +47,36 @@ func appendIDs[ID ~int32](b []byte, ids []ID) []byte {
 	return append(b, ']')
 }
 
-// brokerJSON is version 2, which every reader from 0.8 to 1.1 takes, 0.9.0.0 included (KAFKA-3100). host and port are
-// the first PLAINTEXT endpoint's, or null and -1: what old consumers read.
+// brokerJSON is the data of /brokers/ids/<id>, in a form that all clients from 0.8 on parse. Kafka 0.9.0.0 rejects versions above 2 (KAFKA-3100), and later
+// clients read rack and the protocol map in any version. Clients before 0.10.2 reject custom listener names, so the first listener of each security protocol
+// is published under the protocol's name. That is the one a client would choose from Kafka's full list.
 func brokerJSON(b *state.Broker) []byte {
-	out := append(make([]byte, 0, 192), `{"version":2,"host":`...)
-	host, port := "", int32(-1)
+	doc := struct {
+		Version   int               `json:"version"`
+		Host      *string           `json:"host"`
+		Port      int32             `json:"port"`
+		JMXPort   int               `json:"jmx_port"`
+		Timestamp int64             `json:"timestamp,string"`
+		Endpoints []string          `json:"endpoints"`
+		Protocols map[string]string `json:"listener_security_protocol_map"`
+		Rack      string            `json:"rack,omitempty"`
+	}{Version: 2, Port: -1, JMXPort: -1, Timestamp: b.Stat.Ctime, Endpoints: []string{}, Protocols: map[string]string{}, Rack: b.Rack}
+	if p, ok := b.PlaintextEndpoint(); ok {
+		doc.Host, doc.Port = &p.Host, p.Port
+	}
 	for _, p := range b.Endpoints {
-		if port < 0 && p.Listener == "PLAINTEXT" {
-			host, port = p.Host, p.Port
+		protocol, host := p.SecurityProtocol(), p.Host
+		if protocol == "" || doc.Protocols[protocol] != "" {
+			continue
 		}
-	}
-	if port < 0 {
-		out = append(out, "null"...)
-	} else {
-		out = appendString(out, host)
-	}
-	out = append(out, `,"port":`...)
-	out = strconv.AppendInt(out, int64(port), 10)
-	out = append(out, `,"jmx_port":-1,"timestamp":"`...)
-	out = strconv.AppendInt(out, b.Stat.Ctime, 10)
-	out = append(out, `","endpoints":[`...)
-	first := true
-	for _, p := range b.Endpoints {
-		if !securityProtocol(p.Listener) {
-			continue // version 2 has no map from listener names: readers would throw
+		if strings.Contains(host, ":") && !strings.HasPrefix(host, "[") {
+			host = "[" + host + "]"
 		}
-		if !first {
-			out = append(out, ',')
-		}
-		first = false
-		out = appendEndpoint(out, p)
+		doc.Protocols[protocol] = protocol
+		doc.Endpoints = append(doc.Endpoints, protocol+"://"+host+":"+strconv.Itoa(int(p.Port)))
 	}
-	return append(out, `]}`...)
-}
-
-func appendEndpoint(b []byte, p state.Endpoint) []byte {
-	host := p.Host
-	if strings.Contains(host, ":") && !strings.HasPrefix(host, "[") {
-		host = "[" + host + "]"
-	}
-	if !plain(host) {
-		return appendString(b, p.Listener+"://"+host+":"+strconv.Itoa(int(p.Port)))
-	}
-	b = append(append(append(append(b, '"'), p.Listener...), "://"...), host...)
-	return append(strconv.AppendInt(append(b, ':'), int64(p.Port), 10), '"')
-}
-
-func securityProtocol(name string) bool {
-	switch name {
-	case "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL":
-		return true
-	}
-	return false
+	data, _ := json.Marshal(&doc) // strings and integers always marshal
+	return data
 }
 
 // topicJSON is of the first partitions of a topic.

@@ -285,7 +285,7 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	}
 	t, exists := v.s.Topic(p.Topic)
 	switch {
-	case state.InternalTopic(p.Topic):
+	case state.InternalTopic(p.Topic) && !(w.Op == OpCreate && exists && v.s.HasZnodes(p.Topic)):
 		return refuse(statepb.Code_NO_AUTH, "topic %s is kept by barnabas", p.Topic)
 	case w.Op == OpCreate && exists:
 		return refuse(statepb.Code_NODE_EXISTS, "topic %s exists", p.Topic)

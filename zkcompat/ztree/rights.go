@@ -36,6 +36,20 @@ type Asker struct {
 	Rules  *acl.Rules
 	Means  func(ACL) bool // whether an entry of a node's own list is for him
 	Exempt bool           // no node's own list counts for him
+	// Restricted denies every access that is Protected.
+	Restricted bool
+}
+
+// Protected reports whether zookeeper.set.acl reserves an access for administrators. As in Kafka, /consumers stays open and only credentials are unreadable.
+func Protected(want Access, path string) bool {
+	under := func(dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
+	switch want {
+	case See, List:
+		return false
+	case Read, ReadACL:
+		return under("/config/users") || under("/config/brokers") || under("/delegation_token")
+	}
+	return Kafkas(path) && !under("/consumers")
 }
 
 // May says whether somebody may do something with a node, whether or not there is one. Only super users get an answer to what is no path.
@@ -44,6 +58,8 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		path = "/"
 	}
 	switch {
+	case a.Restricted && Protected(want, path):
+		return false
 	case a.Policy == nil:
 		return v.permits(a, want, path)
 	case a.Policy.Super(a.Client):

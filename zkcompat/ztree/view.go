@@ -157,7 +157,7 @@ func topicPath(rest string) (topic string, p int32, depth int) {
 
 func (v View) topic(rest string) (Node, bool) {
 	name, num, depth := topicPath(rest)
-	if depth < 0 || state.InternalTopic(name) {
+	if depth < 0 || !v.s.HasZnodes(name) {
 		return Node{}, false
 	}
 	t, ok := v.s.Topic(name)
@@ -245,7 +245,7 @@ func (v View) offset(path string) (Node, bool) {
 	if !ok {
 		return Node{}, false
 	}
-	data := decimal(int64(o.Offset))
+	data := o.ZnodeData()
 	return Node{Data: data, Stat: Stat{
 		Czxid: int64(o.Czxid), Mzxid: int64(o.Mzxid), Pzxid: int64(o.Czxid), Ctime: o.Ctime, Mtime: o.Mtime, Version: o.Version,
 		DataLength: int32(len(data)),
@@ -281,7 +281,7 @@ func (v View) Children(path string, o Observer, names []string) ([]string, Stat,
 		})
 	case path == "/brokers/topics":
 		v.s.Topics(func(t *state.Topic) bool {
-			if !state.InternalTopic(t.Name) {
+			if v.s.HasZnodes(t.Name) {
 				names = append(names, t.Name)
 			}
 			return true

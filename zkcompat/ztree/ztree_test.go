@@ -96,7 +96,7 @@ func TestDocuments(t *testing.T) {
 	for path, want := range map[string]string{
 		"/":                                    "",
 		"":                                     "",
-		"/brokers/ids/1":                       `{"version":2,"host":"h","port":9092,"jmx_port":-1,"timestamp":"1700000000000","endpoints":["PLAINTEXT://h:9092"]}`,
+		"/brokers/ids/1":                       `{"version":2,"host":"h","port":9092,"jmx_port":-1,"timestamp":"1700000000000","endpoints":["PLAINTEXT://h:9092"],"listener_security_protocol_map":{"PLAINTEXT":"PLAINTEXT"}}`,
 		"/brokers/topics/t":                    `{"version":1,"partitions":{"0":[1,2],"1":[2,1]}}`,
 		"/brokers/topics/t/partitions":         null,
 		"/brokers/topics/t/partitions/1":       null,

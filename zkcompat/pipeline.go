@@ -1,0 +1,189 @@
+package zkcompat
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
+)
+
+// Limits of one pipeline command. It must fit into a Raft entry, and nodes apply nothing else meanwhile.
+const (
+	maxPipelineWrites = 1000
+	maxPipelineBytes  = 768 << 10
+)
+
+// pipeline combines consecutive write requests of one session into one command, so that they share a disk sync. Each is authorized and planned in a
+// rehearsal of those before it. A request that needs more than that ends the pipeline and is executed alone.
+type pipeline struct {
+	backend  *StateBackend
+	caller   Caller
+	examiner *examiner
+	before   *state.View
+	stage    *state.Rehearsal
+
+	requests      []pipelined
+	steps         []*statepb.PipelineStep // one for each request
+	writes, bytes int
+}
+
+// pipelined is a single write or a transaction.
+type pipelined struct {
+	request
+	orders []order
+	plans  []ztree.Plan // one for each order
+}
+
+// executePipelined executes the writes at the head of the queue together. It returns how many requests it has dealt with; after 0 the caller executes the first.
+func (c *conn) executePipelined() int {
+	p := c.planPipeline()
+	if p == nil || len(p.requests) < 2 {
+		return 0
+	}
+	whole, results, err := p.propose(c.ctx)
+	if !c.settled(p.requests[0].request, whole, err) {
+		return len(p.requests)
+	}
+	for i, res := range results {
+		if r := &p.requests[i]; r.Op == jute.OpMulti {
+			multi{c, r.request}.respond(r.orders, res)
+		} else {
+			c.respondToWrite(r.request, &r.orders[0], res[0])
+		}
+	}
+	return len(results)
+}
+
+// planPipeline returns nil unless the queue starts with two writes and the cluster supports pipelines.
+func (c *conn) planPipeline() *pipeline {
+	b, ok := c.s.cfg.Backend.(*StateBackend)
+	if !ok || c.readOnly || c.lacksSASL() {
+		return nil
+	}
+	for i := range 2 {
+		if _, ok := c.queuedWrite(i); !ok {
+			return nil
+		}
+	}
+	before := b.view.Load()
+	if before.Level() < state.Release02Level {
+		return nil
+	}
+	c.asked.Store(true)
+	p := &pipeline{backend: b, caller: c.caller, examiner: c.examiner(ztree.New(before)), before: before, stage: before.Rehearse()}
+	for {
+		r, ok := c.queuedWrite(len(p.requests))
+		if !ok || !p.add(r, c.s.decodeWrites(r)) {
+			return p
+		}
+	}
+}
+
+// queuedWrite returns the request at position i of the queue, if it is a write.
+func (c *conn) queuedWrite(i int) (request, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || i >= len(c.queue) {
+		return request{}, false
+	}
+	switch r := c.queue[i]; r.Op {
+	case jute.OpCreate, jute.OpCreate2, jute.OpContainer, jute.OpCreateTTL, jute.OpDelete, jute.OpSetData, jute.OpSetACL:
+		return r, true
+	case jute.OpMulti:
+		return r, len(r.body) <= bulkBytes
+	}
+	return request{}, false
+}
+
+// decodeWrites returns the writes of a request, or nil if it is malformed.
+func (s *Server) decodeWrites(r request) []order {
+	if r.Op == jute.OpMulti {
+		var req jute.Multi
+		if req.Decode(r.body) != nil || len(req.Parts) == 0 || req.Parts[0].Reads() {
+			return nil
+		}
+		orders, _ := s.ordersOf(req.Parts) // the error is reported when the request is executed alone
+		return orders
+	}
+	rec := r.Op.Record()
+	if rec.Decode(r.body) != nil {
+		return nil
+	}
+	if o, code := s.newOrder(r.Op, rec); code == jute.OK {
+		return []order{o}
+	}
+	return nil
+}
+
+// add appends a request. After false the rehearsal may contain some of its writes, so nothing more can be added.
+func (p *pipeline) add(r request, orders []order) bool {
+	if p.writes += len(orders); len(orders) == 0 || p.writes > maxPipelineWrites {
+		return false
+	}
+	next, step := pipelined{request: r, orders: orders}, &statepb.PipelineStep{}
+	var commands []*statepb.Command
+	for i := range orders {
+		w := &orders[i].Write
+		plan, ok := p.plan(w)
+		if !ok {
+			return false
+		}
+		step.Expected = p.stage.Do(int64(p.caller.Session), plan.Command).Code
+		if r.Op == jute.OpMulti && step.Expected != statepb.Code_OK { // a rehearsal cannot roll back
+			return false
+		}
+		if w.Judged != nil {
+			step.Judged = append(step.Judged, p.before.Judged(w.Judged.Path))
+		}
+		next.plans, commands = append(next.plans, plan), append(commands, plan.Command)
+	}
+	step.Command = commands[0]
+	if r.Op == jute.OpMulti {
+		step.Command = &statepb.Command{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Parts: commands}}}
+	}
+	if p.bytes += proto.Size(step); p.bytes > maxPipelineBytes {
+		return false
+	}
+	p.requests, p.steps = append(p.requests, next), append(p.steps, step)
+	return true
+}
+
+// plan authorizes and plans a write. Denials are left to the single path, which catches up with the leader first. So are changes of Kafka's ACLs, because
+// they must apply to the next request.
+func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
+	now := ztree.New(p.stage.View())
+	if makesQuota(*w) || state.HoldsRights(w.Path) || !p.examiner.may(now, w.access(), w.named()) || p.examiner.examine(now, w) != jute.OK {
+		return ztree.Plan{}, false
+	}
+	plan := p.backend.plan(now, w)
+	return plan, !plan.Coordinator && state.Pipelinable(plan.Command)
+}
+
+// propose returns the outcome of the command, and the results of the requests that were applied. Those of a transaction end with the part that failed.
+func (p *pipeline) propose(ctx context.Context) (whole Result, results [][]Result, err error) {
+	all, err := p.backend.propose(ctx, &statepb.Command{Level: state.Release02Level, Origin: p.caller.origin(),
+		Body: &statepb.Command_Multi{Multi: &statepb.Multi{Pipeline: p.steps}}})
+	if err != nil {
+		return Result{}, nil, err
+	}
+	results = make([][]Result, len(all.Parts))
+	for i, r := range all.Parts {
+		switch plans := p.requests[i].plans; {
+		case p.requests[i].Op != jute.OpMulti:
+			p.backend.count(plans[0], r)
+			results[i] = []Result{result(plans[0], r)}
+		case r.Code != statepb.Code_OK:
+			results[i] = append(make([]Result, r.Value), result(plans[r.Value], r))
+		default:
+			for j, part := range r.Parts {
+				results[i] = append(results[i], result(plans[j], part))
+			}
+		}
+	}
+	return Result{Code: codeOf(all.Code), Index: id.Index(all.Index)}, results, nil
+}
