@@ -20,8 +20,8 @@ const machineBegins = "Machine: "
 const encrypted = `
 ## With TLS
 
-Clients and nodes speak TLS 1.3 with the same key (P-256) everywhere. Ratios are to Kafka with TLS, and to the same system that encrypts nothing, in the
-same round. ` + "`make bench BENCH=-tls`" + ` renews it.
+All connections use TLS 1.3 with one P-256 key. Ratios compare with Kafka over TLS and with the same system in plaintext.
+` + "`make bench BENCH=-tls`" + ` updates this table.
 
 `
 
@@ -29,8 +29,8 @@ same round. ` + "`make bench BENCH=-tls`" + ` renews it.
 var tables = []struct {
 	before, head string
 }{
-	{"", "| line | system | records/s, or p50 | ratio | CPU, or p99 | ratio | memory | measured |\n"},
-	{encrypted, "| line | system | records/s, or p50 | to Kafka | to plain text | CPU, or p99 | to Kafka | to plain text | memory | measured |\n"},
+	{"", "| Workload | System | Records/s or p50 | Ratio | CPU or p99 | Ratio | Memory | Build |\n"},
+	{encrypted, "| Workload | System | Records/s or p50 | To Kafka | To plaintext | CPU or p99 | To Kafka | To plaintext | Memory | Build |\n"},
 }
 
 // report prints the rows of a line, and renews them in the file of results if there is one.
@@ -39,7 +39,7 @@ func report(o options, all []system, l line, rounds, bases [][]result) error {
 	if err != nil {
 		return fmt.Errorf("%s version: %w", o.bin, err)
 	}
-	measured := time.Now().Format(time.DateOnly) + " " + strings.Fields(string(version) + " ? ?")[1]
+	measured := strings.Fields(string(version) + " ? ?")[1]
 	var rows [][]string
 	for i, s := range all {
 		to := [][]result{bases[i]}
@@ -148,8 +148,11 @@ func median(xs []float64) float64 {
 	return s[len(s)/2]
 }
 
-// ratio is that of each round: the median, and the smallest and largest.
+// ratio formats the median and range of the per-round ratios. The baseline itself has no range.
 func ratio(xs, base []float64) string {
+	if slices.Equal(xs, base) {
+		return "1"
+	}
 	var rs []float64
 	for i := range xs {
 		rs = append(rs, xs[i]/base[i])
