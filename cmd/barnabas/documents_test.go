@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/RELIABILITY.md", "docs/COMPATIBILITY.md", "docs/design/*.md"}
+var documents = []string{"README.md", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md", "docs/guide/*.md", "docs/*.md", "docs/design/*.md"}
 
 // written calls fn for each piece of code in the documents: a line that is indented by four, or what is between backticks.
 func written(t *testing.T, fn func(where, code string, line bool)) {
@@ -134,8 +134,11 @@ func TestKeysOfTheDocuments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(guide), "What is new beside Kafka's keys:")
-	table, _, _ = strings.Cut(table, "\n\n`")
+	_, table, found := strings.Cut(string(guide), "| Key | Default | Meaning |")
+	if !found {
+		t.Fatal("the configuration guide has no table of keys")
+	}
+	table, _, _ = strings.Cut(table, "\n\n")
 	for _, m := range row.FindAllStringSubmatch(table, -1) {
 		seen++
 		want := m[2]
