@@ -184,7 +184,7 @@ func TestStatusShowsLostRecords(t *testing.T) {
 	})
 }
 
-// A broker whose disk is full says so in /readyz. It takes records again by itself when there is room.
+// A broker whose disk is full says so in /readyz, and stays ready. It takes records again by itself when there is room.
 func TestFullDiskIsToldByReadyz(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("BARNABAS_BIN") != "" {
@@ -197,12 +197,10 @@ func TestFullDiskIsToldByReadyz(t *testing.T) {
 	p.AwaitAcks(t, 1)
 	one.Strike("disk=full")
 	testtool.Eventually(t, time.Minute, func() error {
-		if told := fmt.Sprint(ready(one)); !strings.Contains(told, "is full") {
-			return errors.New("/readyz: " + told)
-		}
-		return nil
+		return readyzReports(one, http.StatusOK, "is full")
 	})
+	awaitStatus(t, one, "/healthz", http.StatusServiceUnavailable)
 	one.Strike("")
-	awaitStatus(t, one, "/readyz", http.StatusOK)
+	awaitStatus(t, one, "/healthz", http.StatusOK)
 	p.AwaitAcks(t, p.Acked()+10)
 }

@@ -210,3 +210,14 @@ func TestNewLeadingWaits(t *testing.T) {
 		}
 	}
 }
+
+func TestSessionTimeoutOnlyDelaysFencing(t *testing.T) {
+	for timeout, want := range map[time.Duration]time.Duration{time.Second: FenceAfter, 9 * time.Second: 9 * time.Second} {
+		b := NewBook(time.Hour, 0, 1)
+		b.SessionTimeout = timeout
+		b.Heard(1, 1, time.Hour)
+		if got := b.SilentAt(1) - time.Hour; got != want {
+			t.Errorf("session timeout %v: fenced after %v, want %v", timeout, got, want)
+		}
+	}
+}
