@@ -256,7 +256,7 @@ func addressOf(nc net.Conn) netip.Addr {
 	return tcp.AddrPort().Addr() // also of nil
 }
 
-var errNotYet = errors.New("nobody here takes connections yet")
+var errNotYet = errors.New("not accepting connections yet")
 
 // greet reads the first byte and the hello, answers, and hands the connection to its user.
 func (c *Cluster) greet(raw net.Conn) {
@@ -267,7 +267,7 @@ func (c *Cluster) greet(raw net.Conn) {
 	accept := c.acceptor[kind]
 	c.mu.Unlock()
 	if err == nil && accept == nil && kind != kindRPC && kind != kindProbe && kind != kindJoin {
-		err = errors.New("nobody here takes such connections any more") // closed since the handshake
+		err = errors.New("no longer accepting connections of this type") // closed since the handshake
 	}
 	if err != nil || stopped {
 		if err != nil && !stopped {
@@ -361,7 +361,7 @@ func (c *Cluster) accepts(kind byte) bool {
 func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.DirectoryID) (net.Conn, Peer, error) {
 	keys := c.keys.Load()
 	if keys == nil && c.cfg.Closed {
-		return nil, Peer{}, unreachable(addr, errors.New("this node waits for its certificate"))
+		return nil, Peer{}, unreachable(addr, errors.New("this node is waiting for its certificate"))
 	}
 	nc, peer, err := c.dialAs(ctx, keys, kind, addr, want)
 	if errors.Is(err, errPlain) && keys.Plain == trust.PlainSpoken {
@@ -385,9 +385,9 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 	if err != nil {
 		raw.Close()
 		if ctx.Err() != nil {
-			err = fmt.Errorf("no answer to the handshake yet: %w", ctx.Err())
+			err = fmt.Errorf("no handshake response yet: %w", ctx.Err())
 		} else if errors.Is(err, os.ErrDeadlineExceeded) {
-			err = fmt.Errorf("no answer to the handshake within %v: %w", c.cfg.DialTimeout, context.DeadlineExceeded)
+			err = fmt.Errorf("no handshake response within %v: %w", c.cfg.DialTimeout, context.DeadlineExceeded)
 		}
 		return nil, Peer{}, unreachable(addr, err)
 	}
@@ -422,7 +422,7 @@ func (c *Cluster) introduce(ctx context.Context, nc net.Conn, keys *trust.Keys, 
 	}
 	if card != nil {
 		if status, why := c.judgeCard(nc, kind, card, identity); status != statusOK {
-			return nil, Peer{}, fmt.Errorf("%w: %s is not believed here: %s", ErrHandshake, identity.Directory, why)
+			return nil, Peer{}, fmt.Errorf("%w: %s is not trusted: %s", ErrHandshake, identity.Directory, why)
 		}
 	}
 	return nc, Peer{Identity: identity, Member: isMember(self, identity), Certified: card != nil, Expired: card != nil && card.Expired}, nil

@@ -79,7 +79,7 @@ func (c *Collector) current() (id.Term, Ledger, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ledger == nil {
-		return 0, nil, &Error{Code: CodeNotLeader, Message: "this node does not lead the metadata log"}
+		return 0, nil, &Error{Code: CodeNotLeader, Message: "this node is not the Raft leader"}
 	}
 	return c.term, c.ledger, nil
 }
@@ -95,11 +95,11 @@ func (c *Collector) HandleReport(ctx context.Context, peer Peer, payload []byte)
 		return nil, err
 	}
 	if !ledger.Heard(r) {
-		return nil, &Error{Code: CodeRefusedReport, Message: fmt.Sprintf("broker %d is not live at epoch %d, or its metadata stands still: catch up, and register again", r.Broker, r.Epoch)}
+		return nil, &Error{Code: CodeRefusedReport, Message: fmt.Sprintf("broker %d is fenced at epoch %d or its metadata is stalled: it must catch up and register again", r.Broker, r.Epoch)}
 	}
 	proven, err := c.cfg.Prove(ctx, peer.Directory, r.Voted)
 	if err != nil || proven != term {
-		return nil, &Error{Code: CodeNotLeader, Message: fmt.Sprintf("no proof of leadership in term %d: %v", term, err)}
+		return nil, &Error{Code: CodeNotLeader, Message: fmt.Sprintf("leadership in term %d is not confirmed: %v", term, err)}
 	}
 	reply := ReportReply{Term: term, ClockMs: c.cfg.ClockMs(), Granted: ledger.MayGrant(r), RegistrySeq: c.register(term, r)}
 	return reply.encode(), nil
@@ -111,7 +111,7 @@ const CodeRefusedReport Code = 7
 // HandleGoodbye is a HandlerFunc.
 func (c *Collector) HandleGoodbye(ctx context.Context, _ Peer, payload []byte) ([]byte, error) {
 	if len(payload) != 12 {
-		return nil, fmt.Errorf("goodbye of %d bytes", len(payload))
+		return nil, fmt.Errorf("malformed shutdown request of %d bytes", len(payload))
 	}
 	_, ledger, err := c.current()
 	if err != nil {

@@ -21,7 +21,7 @@ var (
 	// ErrStopped: this Cluster is stopping or was never started.
 	ErrStopped = errors.New("cluster port is stopped")
 	// ErrWrongPeer: another directory answers at the address; the call was not sent. It also is an ErrUnreachable.
-	ErrWrongPeer = errors.New("another node answers at this address")
+	ErrWrongPeer = errors.New("a different node is listening at this address")
 	// ErrHandshake: the peer refused the handshake (cluster id, protocol version, not a member); the call was not sent.
 	// It also is an ErrUnreachable.
 	ErrHandshake = errors.New("handshake refused")
@@ -30,7 +30,7 @@ var (
 	// ErrOtherCluster: both nodes belong to a cluster, and not to the same. It also is an ErrHandshake.
 	ErrOtherCluster = fmt.Errorf("%w: the node belongs to another cluster", ErrHandshake)
 	// ErrRemoved: another directory has taken this node's place in the cluster. It also is an ErrHandshake.
-	ErrRemoved = fmt.Errorf("%w: this node is no member any more", ErrHandshake)
+	ErrRemoved = fmt.Errorf("%w: this node is no longer a member", ErrHandshake)
 	// ErrUnregistered: this node was unregistered, and has not come back by a join token. It also is an ErrHandshake.
 	ErrUnregistered = fmt.Errorf("%w: this node was unregistered", ErrHandshake)
 	// ErrTooLarge: a payload above MaxPayload.

@@ -160,7 +160,7 @@ func (g *Gossip) run() {
 		seeds := g.missing()
 		if len(seeds) > 0 {
 			if _, err := g.m.Join(seeds); err != nil && g.ctx.Err() == nil {
-				g.log.Debug("cluster: some seeds did not answer", "error", err)
+				g.log.Debug("cluster: some seed nodes did not respond", "error", err)
 			}
 		}
 		if peers, _ := g.Peers(); len(peers) > 0 || len(seeds) == 0 {
@@ -176,7 +176,7 @@ func (g *Gossip) run() {
 		case <-g.update:
 			timer.Stop()
 			if err := g.m.UpdateNode(time.Second); err != nil && g.ctx.Err() == nil {
-				g.log.Debug("cluster: news of this node not gossiped yet", "error", err)
+				g.log.Debug("cluster: failed to gossip this node's update", "error", err)
 			}
 		case <-timer.C:
 		}

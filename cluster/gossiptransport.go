@@ -71,7 +71,7 @@ func (t *gossipTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	q := t.senders[addr]
 	if q == nil {
 		if len(t.senders) >= maxSenders {
-			return time.Time{}, fmt.Errorf("cluster: gossip with %d addresses already", maxSenders)
+			return time.Time{}, fmt.Errorf("cluster: gossip limit of %d addresses reached", maxSenders)
 		}
 		q = make(chan []byte, packetQueue)
 		t.senders[addr] = q

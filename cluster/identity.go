@@ -109,7 +109,7 @@ func readHello(r io.Reader) (want id.DirectoryID, peer Identity, refusal byte, e
 		return "", peer, 0, fmt.Errorf("not a barnabas node (first bytes %x)", head[:3])
 	}
 	if head[3] != protocolVersion {
-		return "", peer, statusProtocol, fmt.Errorf("cluster protocol version %d here, %d there: bring both nodes to one release",
+		return "", peer, statusProtocol, fmt.Errorf("cluster protocol version %d here, %d there: run the same release on both nodes",
 			protocolVersion, head[3])
 	}
 	n := int(binary.BigEndian.Uint16(head[4:]))
@@ -184,13 +184,13 @@ func readAnswer(r io.Reader) ([]byte, error) {
 }
 
 // errClosed is all that a node learns that is not believed.
-var errClosed = errors.New("closed without an answer, as by what is no node's cluster port (7946), or by a cluster that does not know this node: a node joins with a token (`barnabas cluster token`)")
+var errClosed = errors.New("connection closed without a response: the address is not a cluster port (default 7946), or this node needs a join token (`barnabas cluster token`)")
 
 // judge decides whether self serves a connection of that kind from peer.
 func judge(self Identity, kind byte, want id.DirectoryID, peer Identity) (status byte, why string) {
 	switch {
 	case want != "" && want != self.Directory:
-		return statusWrongPeer, fmt.Sprintf("directory %s lives here, not %s: the address is out of date", self.Directory, want)
+		return statusWrongPeer, fmt.Sprintf("this node has directory %s, not %s: the address is out of date", self.Directory, want)
 	case peer.Directory == self.Directory && peer.Incarnation == self.Incarnation:
 		return statusSelf, "the address is the dialer's own"
 	case peer.ClusterID != "" && self.ClusterID != "" && peer.ClusterID != self.ClusterID:

@@ -143,7 +143,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 				wg.Go(func() {
 					defer func() { <-out }()
 					if err := r.report(ctx, leader, b, epoch); err != nil && ctx.Err() == nil {
-						r.cfg.Log.Debug("report not answered", "leader", leader, "error", err)
+						r.cfg.Log.Debug("broker heartbeat failed", "leader", leader, "error", err)
 					}
 				})
 			default: // the leader is stuck; so many are enough to find out when it is not
@@ -247,7 +247,7 @@ func (r *Reporter) Leave(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			pause.Stop()
-			return fmt.Errorf("cluster: goodbye was not taken, the others wait for the lease to end: %w", errors.Join(err, ctx.Err()))
+			return fmt.Errorf("cluster: the controller did not acknowledge the shutdown and will wait for the lease to expire: %w", errors.Join(err, ctx.Err()))
 		case <-changed:
 		case <-pause.C:
 		}

@@ -181,13 +181,13 @@ func (c *Cluster) refusesPlain() bool {
 func (c *Cluster) Keys() *trust.Keys { return c.keys.Load() }
 
 // errLeft is the error of a dialer that is gone before the handshake ends.
-var errLeft = errors.New("the dialer has left")
+var errLeft = errors.New("the peer disconnected")
 
 // leaves says that the other end has closed the connection.
 func leaves(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
 
 // errPlain is the error of a dialed node that has no certificate.
-var errPlain = errors.New("the node there has no certificate: its cluster has none, or it belongs to no cluster yet")
+var errPlain = errors.New("the remote node has no certificate: its cluster does not use TLS, or it belongs to no cluster yet")
 
 // secure makes a dialed connection one with TLS, and reads who is there.
 func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys) (net.Conn, *trust.Card, error) {
@@ -219,10 +219,11 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 	keys := c.keys.Load()
 	if first[0] != tlsRecord {
 		if first[0] == kindJoin {
-			err = errors.New("it asks for a certificate in plain text")
+			err = errors.New("the peer requested a certificate without TLS")
 		}
 		if c.refusesPlain() {
-			err = errors.New("it speaks plain text, and the nodes of this cluster show certificates: if it is one of them, start it once with a join token (`barnabas cluster token --for` and its broker id)")
+			err = errors.New("the peer uses plaintext, but this cluster requires certificates: if it is a member, start it once with a join token " +
+				"(`barnabas cluster token --for` and its broker id)")
 		}
 		return nc, first[0], nil, err
 	}
@@ -253,7 +254,7 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 		return s, 0, nil, fmt.Errorf("no first byte: %w", err)
 	}
 	if keys != nil && first[0] != kindJoin {
-		return s, 0, nil, errors.New("it shows no certificate")
+		return s, 0, nil, errors.New("the peer presented no certificate")
 	}
 	return s, first[0], nil, nil
 }
@@ -267,14 +268,14 @@ func (c *Cluster) judgeCard(nc net.Conn, kind byte, card *trust.Card, peer Ident
 		return statusOK, ""
 	}
 	if card.Directory != "" && card.Directory != peer.Directory {
-		return statusNotMember, fmt.Sprintf("the certificate is that of %s, not of %s", card.Directory, peer.Directory)
+		return statusNotMember, fmt.Sprintf("the certificate belongs to %s, not to %s", card.Directory, peer.Directory)
 	}
 	standing := c.cfg.Standing(peer.Directory, card.Since)
 	switch standing {
 	case Removed:
-		return statusRemoved, "another data directory has taken the place of " + string(peer.Directory)
+		return statusRemoved, "another data directory has replaced " + string(peer.Directory)
 	case Unregistered:
-		return statusUnregistered, string(peer.Directory) + " comes back with a join token (`barnabas cluster token`)"
+		return statusUnregistered, string(peer.Directory) + " needs a join token to rejoin (`barnabas cluster token`)"
 	}
 	if card.Expired && standing == Member && card.Since == 0 { // else a token would count for ever
 		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)", peer.Directory)
@@ -326,7 +327,7 @@ func (c *Cluster) answerJoin(nc net.Conn) error {
 }
 
 // errTokenRefused is what it means when a node of the right cluster does not answer.
-var errTokenRefused = errors.New("closed without an answer, as when the join token is mistyped, or was made with --for for another node: the log there says why")
+var errTokenRefused = errors.New("connection closed without a response: the join token may be mistyped or created with --for for another node; see the remote node's log")
 
 // AskToJoin asks the node at an address for a certificate. The authority of its cluster has the fingerprint, or the question is not asked.
 func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, question []byte) (answer []byte, err error) {
@@ -354,10 +355,10 @@ func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, quest
 		_, err = keys.Read(shown, time.Now())
 	}
 	if !ok || err != nil {
-		return nil, unreachable(addr, fmt.Errorf("%w than the join token is for: its authority has another fingerprint. After `barnabas cluster certify` older tokens count no more", ErrOtherCluster))
+		return nil, unreachable(addr, fmt.Errorf("%w than the join token is for: the CA fingerprint differs. `barnabas cluster certify` invalidates older tokens", ErrOtherCluster))
 	}
 	if len(question) > maxHello {
-		return nil, fmt.Errorf("%w: question of %d bytes", ErrTooLarge, len(question))
+		return nil, fmt.Errorf("%w: request of %d bytes", ErrTooLarge, len(question))
 	}
 	if _, err := s.Write(append(binary.BigEndian.AppendUint16([]byte{kindJoin}, uint16(len(question))), question...)); err != nil {
 		return nil, unreachable(addr, err)

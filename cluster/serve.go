@@ -132,9 +132,9 @@ func (s *serverConn) request(f frame) error {
 	case !ok:
 		refusal = &Error{Code: CodeNoMethod, Message: "no method " + method + " here"}
 	case !h.open && !peer.Member:
-		refusal = &Error{Code: CodeStranger, Message: method + " serves members of the cluster only"}
+		refusal = &Error{Code: CodeStranger, Message: method + " is restricted to cluster members"}
 	case !h.late && peer.Expired:
-		refusal = &Error{Code: CodeStranger, Message: method + " serves nobody whose certificate has expired"}
+		refusal = &Error{Code: CodeStranger, Message: method + " is not available with an expired certificate"}
 	case len(s.running) >= s.c.cfg.MaxCalls || s.inflight+len(f.body) > maxInflight && s.inflight > 0:
 		refusal = &Error{Code: CodeBusy, Message: fmt.Sprintf("%d calls with %d bytes are running for this peer", len(s.running), s.inflight)}
 	case s.running[f.call] != nil:

@@ -47,9 +47,9 @@ func TestMistakesOfAJoiningNode(t *testing.T) {
 	}{
 		{"node.id", "1", "broker 1 is live with another data directory", true},
 		{"listeners", one.Property("listeners"), "address already in use", true},
-		{"cluster.advertised.listener", "127.0.0.1:1", "at 127.0.0.1:1, where the leader does not find it", false},
-		{"cluster.advertised.listener", one.Property("cluster.advertised.listener"), "where the leader does not find it", false},
-		{"barnabas.join", two.Property("cluster.advertised.listener"), "barnabas.join names no node but this one", false},
+		{"cluster.advertised.listener", "127.0.0.1:1", "leader cannot reach this node at its advertised address 127.0.0.1:1", false},
+		{"cluster.advertised.listener", one.Property("cluster.advertised.listener"), "leader cannot reach this node", false},
+		{"barnabas.join", two.Property("cluster.advertised.listener"), "barnabas.join lists only this node", false},
 	} {
 		right := two.Property(m.key)
 		two.Configure(map[string]string{m.key: m.wrong})
@@ -79,7 +79,7 @@ func TestMistakesOfAJoiningNode(t *testing.T) {
 	three.Start()
 	c.AwaitServing()
 	one.AwaitVoters(3)
-	if one.Logged("it speaks plain text") > 0 {
+	if one.Logged("the peer uses plaintext") > 0 {
 		t.Errorf("nodes that waited for their certificates were warned of:\n%s", one.Log(50))
 	}
 	one.Kill()
@@ -109,7 +109,7 @@ func TestMemberAtAWrongAddress(t *testing.T) {
 			return nil
 		})
 	}
-	says("at 127.0.0.1:1, where they do not find it")
+	says("other nodes cannot reach this node at its advertised address 127.0.0.1:1")
 	two.Kill()
 	three.Kill()
 	two.Start()
@@ -219,7 +219,7 @@ func TestMovedCluster(t *testing.T) {
 	other.Configure(map[string]string{"barnabas.join": at(1)})
 	other.Start()
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		if other.Logged("does not join "+at(1), "start with an empty log.dirs") == 0 {
+		if other.Logged("cannot join "+at(1), "start with an empty log.dirs") == 0 {
 			return fmt.Errorf("a node of another cluster says nothing:\n%s", other.Log(10))
 		}
 		return nil
@@ -322,10 +322,10 @@ func TestLostDirectoryOfAMember(t *testing.T) {
 	one.Stop()
 	one.Configure(map[string]string{"log.dirs": data + "-lost"})
 	one.Start()
-	says(one, "another data directory has taken the place of")
+	says(one, "another data directory has replaced")
 	testtool.Eventually(t, harness.StartLimit, func() error { // and nothing that only follows from it
 		out, _ := exec.CommandContext(t.Context(), harness.Binary(t, false), "cluster", "doctor", "-a", one.Admin).Output()
-		if strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "has taken the place of") {
+		if strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), "has replaced") {
 			return fmt.Errorf("the doctor says:\n%s", out)
 		}
 		return nil

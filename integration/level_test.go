@@ -35,7 +35,7 @@ func TestOneLevelOlderInTheQuorum(t *testing.T) {
 
 	raise := fmt.Sprintf("/v1/cluster/level?level=%d", next)
 	ask(t, c.Node(1), raise, http.StatusConflict, fmt.Sprintf("broker 3 serves levels 1 to %d", now))
-	ask(t, c.Node(3), raise, http.StatusConflict, fmt.Sprintf("serves feature levels 1 to %d", now))
+	ask(t, c.Node(3), raise, http.StatusConflict, fmt.Sprintf("supports feature levels 1 to %d", now))
 	ask(t, c.Node(1), "/v1/annotate?note=x", http.StatusConflict, fmt.Sprintf("needs feature level %d", next))
 	ask(t, c.Node(2), "/v1/cluster/level", http.StatusOK, fmt.Sprintf(`"level":%d`, now))
 	c.AwaitServing() // nobody was hurt by any of this

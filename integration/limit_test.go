@@ -209,7 +209,7 @@ func TestConnectionLimitOfAListener(t *testing.T) {
 	}
 	defer conn.Close()
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		if one.Logged("new connections wait", other) == 0 {
+		if one.Logged("new connections are waiting", other) == 0 {
 			return errors.New("the connection does not wait")
 		}
 		return nil

@@ -27,7 +27,7 @@ func TestEmptiedVoter(t *testing.T) {
 	wipe(one)
 	one.Start()
 	testtool.Eventually(t, harness.StartLimit, func() error { return ended(one) })
-	if log := one.Log(20); !strings.Contains(log, "put its old directory back") {
+	if log := one.Log(20); !strings.Contains(log, "restore its data directory") {
 		t.Errorf("node 1 does not say why it ended:\n%s", log)
 	}
 	harness.CreateTopic(t, []string{two.Kafka, three.Kafka}, "later", 1, 2, nil) // the others go on
@@ -40,7 +40,7 @@ func TestEmptiedVoter(t *testing.T) {
 	three.Start()
 	for _, n := range []*harness.Node{one, two} {
 		testtool.Eventually(t, harness.StartLimit, func() error {
-			if !strings.Contains(n.Log(50), "takes part once all other voters have said that it is new") {
+			if !strings.Contains(n.Log(50), "waiting for all other voters to confirm that this node is new") {
 				return fmt.Errorf("node %d does not say that it waits", n.ID)
 			}
 			return nil

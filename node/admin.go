@@ -130,8 +130,8 @@ func (n *node) lostData() string {
 	if !ok {
 		return ""
 	}
-	return fmt.Sprintf("cluster %s has a member at this address, whose data is not in %s: put its old directory back, or start this node with --join %s, "+
-		"which tells how to take its place; to begin another cluster here, stop the nodes of that one, then start this one again", p.ClusterID, n.dir.path, p.Addr)
+	return fmt.Sprintf("cluster %s has a member at this address, but its data is not in %s: restore its data directory, or start this node with "+
+		"--join %s for instructions on replacing it; to create a new cluster here, stop the old cluster's nodes and restart this one", p.ClusterID, n.dir.path, p.Addr)
 }
 
 // access is who may do what over the admin port; nil: nobody can show who he is, on any port.
@@ -176,10 +176,10 @@ func (n *node) await(ctx context.Context, event <-chan struct{}) error {
 // InitCluster founds a cluster whose first voter is this node, and waits until it serves clients. user is its first one, if there is to be any.
 func (n *node) InitCluster(ctx context.Context, user, password string) (string, error) {
 	if a := n.authorizer; user != "" && a != nil && !a.Super(acl.Client{Principal: "User:" + user}) {
-		return "", fmt.Errorf("user %s would have no rights: add User:%s to super.users of each node, and start this one again", user, user)
+		return "", fmt.Errorf("user %s would have no permissions: add User:%s to super.users on each node and restart this one", user, user)
 	}
 	if err := n.await(ctx, n.started); err != nil {
-		return "", fmt.Errorf("this node has not started yet, and its log says why: %w", err)
+		return "", fmt.Errorf("this node has not started yet (see its log): %w", err)
 	}
 	n.founding.Lock()
 	defer n.founding.Unlock()
@@ -195,7 +195,7 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	}
 	for _, seed := range n.cfg.Join { // one configuration for all nodes may name the first one too
 		if peer, err := n.cluster.Probe(ctx, cluster.ToAddr(seed)); err == nil && peer.ClusterID != "" {
-			return "", fmt.Errorf("this node was told to join %s (barnabas.join), which belongs to cluster %s already: init is for the first node of a cluster", seed, peer.ClusterID)
+			return "", fmt.Errorf("this node is configured to join %s (barnabas.join), which belongs to cluster %s already: init is for the first node of a cluster", seed, peer.ClusterID)
 		}
 	}
 	if n.cluster.Keys() == nil {
@@ -215,7 +215,7 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	n.cluster.SetClusterID(n.clusterID()) // others may join from now on
 	if user != "" {
 		if err := n.addUser(context.WithoutCancel(ctx), user, password); err != nil { // nobody could log in without him
-			return "", fmt.Errorf("cluster %s has begun, but has no user %s: %w", n.clusterID(), user, err)
+			return "", fmt.Errorf("cluster %s was created, but user %s was not: %w", n.clusterID(), user, err)
 		}
 	}
 	_ = n.await(ctx, n.served) // else Unready says why

@@ -45,7 +45,7 @@ func (d *dataDir) openDisk(path string, adopt bool, mountPoint func(string) stri
 		return nil, err
 	}
 	if before := d.mountOf(path); len(mountPoint(path)) < len(before) {
-		return nil, fmt.Errorf("nothing is mounted at %s: mount the disk and start this node again, or take the directory out of log.dirs", before)
+		return nil, fmt.Errorf("nothing is mounted at %s: mount the disk and restart this node, or remove the directory from log.dirs", before)
 	}
 	more, err := openDataDir(d.fs, path, identity{Home: d.Directory})
 	if err != nil {
@@ -57,7 +57,7 @@ func (d *dataDir) openDisk(path string, adopt bool, mountPoint func(string) stri
 	case more.Home == d.Directory:
 		return more, nil
 	case more.Home == "" && !unused && more.ClusterID == "":
-		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, as a start with this directory alone leaves it: delete what is in it, or %w", path, errNotOurs)
+		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, probably from a start with only this directory: delete its contents, or %w", path, errNotOurs)
 	case more.Home == "" && !unused:
 		err = fmt.Errorf("data directory %s has the metadata log of a node, and is not the first in log.dirs: %w", path, errNotOurs)
 	case more.Home != "" && !adopt:

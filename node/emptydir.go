@@ -77,8 +77,8 @@ func (n *node) mayVote(ctx context.Context) error {
 			switch answer {
 			case knowsNot:
 			case knows:
-				return fmt.Errorf("the data directory %s is empty, but this node (%s) has been a part of the cluster: what it stored and voted for is gone, "+
-					"so it may not come back as the same node, and the others go on without it: put its old directory back", n.dir.path, n.dir.Directory)
+				return fmt.Errorf("the data directory %s is empty, but this node (%s) was a cluster member: it cannot rejoin under the same identity without "+
+					"its log and votes: restore its data directory", n.dir.path, n.dir.Directory)
 			default:
 				left, waits = append(left, d), append(waits, fmt.Sprintf("%s: %v", d, why))
 			}
@@ -88,7 +88,7 @@ func (n *node) mayVote(ctx context.Context) error {
 		}
 		if !say.IsZero() && time.Now().After(say) {
 			say = time.Time{}
-			n.log.Warn("the data directory is empty: this node takes part once all other voters have said that it is new", "waits for", strings.Join(waits, "; "))
+			n.log.Warn("the data directory is empty: waiting for all other voters to confirm that this node is new", "waits for", strings.Join(waits, "; "))
 		}
 		select {
 		case <-ctx.Done():

@@ -30,7 +30,7 @@ func (n *node) discover(ctx context.Context) error {
 	n.gossip.Store(g)
 	defer func() {
 		if err := g.Stop(); err != nil {
-			n.log.Debug("discovery did not end cleanly", "error", err)
+			n.log.Debug("failed to stop discovery cleanly", "error", err)
 		}
 	}()
 	for {

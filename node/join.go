@@ -56,14 +56,14 @@ func (n *node) join(ctx context.Context) error {
 				n.log.Info("joined the cluster", "through", seed, "cluster", n.cluster.Self().ClusterID)
 				return nil
 			case cluster.CodeOf(err) == control.CodeNotTakenIn:
-				return fmt.Errorf("the cluster does not take this node in: %w", err)
+				return fmt.Errorf("the cluster rejected this node: %w", err)
 			case ctx.Err() != nil:
 				return nil
 			}
-			n.outside.note(fmt.Sprintf("not taken into the cluster yet, through %s: %v", seed, err))
+			n.outside.note(fmt.Sprintf("failed to join the cluster through %s: %v", seed, err))
 		}
 		if alone {
-			n.outside.note("barnabas.join names no node but this one: run `barnabas cluster init` here if it is the first of its cluster, or name another one")
+			n.outside.note("barnabas.join lists only this node: run `barnabas cluster init` here if it is the first of its cluster, or list another node")
 		}
 		select {
 		case <-ctx.Done():
@@ -84,7 +84,7 @@ func (n *node) votes() bool {
 func (n *node) findAstray(ctx context.Context) {
 	for _, seed := range n.cfg.Join {
 		if _, err := n.cluster.Probe(ctx, cluster.ToAddr(seed)); errors.Is(err, cluster.ErrOtherCluster) {
-			why := fmt.Sprintf("this node does not join %s: its data directory %s belongs to cluster %s, and that node to another one; to join it, start with an empty log.dirs",
+			why := fmt.Sprintf("cannot join %s: data directory %s belongs to cluster %s, and that node to another one; to join it, start with an empty log.dirs",
 				seed, n.dir.path, n.dir.ClusterID)
 			n.astray.note(why)
 			n.log.Warn(why)
@@ -104,7 +104,7 @@ func (n *node) joinThrough(ctx context.Context, seed string, me []byte) error {
 		return fmt.Errorf("%s belongs to no cluster yet: run `barnabas cluster init` there", seed)
 	}
 	if err := n.dial(ctx, peer.Directory, peer.Addr); err != nil {
-		return fmt.Errorf("%s tells other nodes to reach it at %s, where this one does not find it: %w: correct cluster.advertised.listener there (if it is not set, advertised.listeners), or the network in between",
+		return fmt.Errorf("%s is unreachable at its advertised address %s: %w: correct cluster.advertised.listener there (if it is not set, advertised.listeners) or check the network",
 			seed, peer.Addr, err)
 	}
 	n.cluster.SetClusterID(peer.ClusterID) // so that the leader's raft streams are let in
@@ -116,7 +116,7 @@ func (n *node) joinThrough(ctx context.Context, seed string, me []byte) error {
 func (n *node) handleJoin(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	switch lead := n.raft.Leader(); lead.ID {
 	case "":
-		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "no leader is known here, ask again"}
+		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "no Raft leader is known: retry"}
 	case n.dir.Directory:
 		reg := new(statepb.RegisterBroker)
 		if err := proto.Unmarshal(payload, reg); err != nil || reg.DirectoryId == "" {

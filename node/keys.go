@@ -73,7 +73,7 @@ func (n *node) openKeys() (*trust.Keys, error) {
 	if err == nil {
 		k, err := trust.Parse(text)
 		if err != nil {
-			return nil, fmt.Errorf("%s is damaged: %w: take it away, and start this node with a join token (`barnabas cluster token --for %s` on another one)", n.dir.keysFile(), err, n.dir.Directory)
+			return nil, fmt.Errorf("%s is corrupt: %w: remove it and start this node with a join token (`barnabas cluster token --for %s` on another node)", n.dir.keysFile(), err, n.dir.Directory)
 		}
 		return n.again(k)
 	}
@@ -210,14 +210,14 @@ func (n *node) certify(ctx context.Context) error {
 			switch {
 			case err == nil:
 				n.outside.note("")
-				n.log.Info("this node has a certificate of its cluster", "through", seed)
+				n.log.Info("received a cluster certificate", "through", seed)
 				return nil
 			case cluster.CodeOf(err) == control.CodeNotTakenIn:
-				return fmt.Errorf("the cluster does not take this node in: %w", err)
+				return fmt.Errorf("the cluster rejected this node: %w", err)
 			case ctx.Err() != nil:
 				return nil
 			}
-			n.outside.note(fmt.Sprintf("no certificate yet, through %s: %v", seed, err))
+			n.outside.note(fmt.Sprintf("failed to obtain a certificate through %s: %v", seed, err))
 		}
 		registered := n.registered
 		if token.Named() && !token.Expired(time.Now()) { // it may be the way out of a cluster that another one was recovered from
@@ -228,7 +228,7 @@ func (n *node) certify(ctx context.Context) error {
 			return nil
 		case <-registered:
 			n.outside.note("")
-			n.log.Info("the join token is not needed: the cluster takes the certificate that this node has")
+			n.log.Info("the join token is not needed: the cluster accepts this node's certificate")
 			return nil
 		case <-time.After(joinPause):
 		}
@@ -310,7 +310,7 @@ func (n *node) ask(ctx context.Context, send func(ctx context.Context, key []byt
 	n.keysMu.Lock()
 	defer n.keysMu.Unlock()
 	if n.cluster.Keys() != before {
-		return errors.New("the Raft leader has given it other keys meanwhile")
+		return errors.New("the Raft leader has replaced the keys concurrently")
 	}
 	return n.takeLocked(g, key)
 }
@@ -347,7 +347,7 @@ func (n *node) takeLocked(g grant, key crypto.Signer) error {
 		return nil
 	}
 	if next.Authorities == nil {
-		return errors.New("the grant names no authority")
+		return errors.New("the certificate response contains no CA")
 	}
 	return n.useKeys(next)
 }
@@ -356,7 +356,7 @@ func (n *node) takeLocked(g grant, key crypto.Signer) error {
 func (n *node) admit(ctx context.Context, question []byte) ([]byte, error) {
 	var w wish
 	if err := json.Unmarshal(question, &w); err != nil || w.Proof == "" {
-		return nil, errors.New("it shows no join token") // passed on, it would be this node's own question
+		return nil, errors.New("no join token was presented") // passed on, it would be this node's own question
 	}
 	if k := n.cluster.Keys(); k == nil || !k.Signs() {
 		answer, err := n.cluster.Call(ctx, cluster.ToDirectory(n.raft.Leader().ID), methodCertify, question)
@@ -371,7 +371,7 @@ func (n *node) admit(ctx context.Context, question []byte) ([]byte, error) {
 // handleCertify answers methodCertify.
 func (n *node) handleCertify(ctx context.Context, p cluster.Peer, question []byte) ([]byte, error) {
 	if !p.Certified {
-		return nil, errors.New("certificates are for those who have one, and for those with a join token")
+		return nil, errors.New("a certificate request needs an existing certificate or a join token")
 	}
 	return n.sign(ctx, p.Directory, question)
 }
@@ -380,11 +380,11 @@ func (n *node) handleCertify(ctx context.Context, p cluster.Peer, question []byt
 func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) ([]byte, error) {
 	var w wish
 	if err := json.Unmarshal(question, &w); err != nil {
-		return nil, fmt.Errorf("malformed question for a certificate: %w", err)
+		return nil, fmt.Errorf("malformed certificate request: %w", err)
 	}
 	public, err := x509.ParsePKIXPublicKey(w.Key)
 	if err != nil {
-		return nil, fmt.Errorf("malformed question for a certificate: %w", err)
+		return nil, fmt.Errorf("malformed certificate request: %w", err)
 	}
 	k := n.cluster.Keys()
 	if k == nil || !k.Signs() {
@@ -403,7 +403,7 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 		}
 		v := n.raft.View()
 		if !isMember(v, from) {
-			return nil, fmt.Errorf("%s is no member", from)
+			return nil, fmt.Errorf("%s is not a member", from)
 		}
 		return answer(from, v.Index())
 	}
@@ -420,21 +420,21 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 	if err != nil {
 		return nil, err
 	}
-	n.log.Info("a node without a certificate has got one by a join token", "directory", w.Directory)
+	n.log.Info("issued a certificate to a node with a join token", "directory", w.Directory)
 	return token.Seal(b), nil
 }
 
 // vacant refuses a token's owner the name of another node: he would be taken for that one.
 func (n *node) vacant(ctx context.Context, d id.DirectoryID, token trust.Token) error {
 	if d == "" {
-		return errors.New("it does not say which data directory it has")
+		return errors.New("the request has no data directory id")
 	}
 	if !token.Named() && n.taken(d) {
 		return &cluster.Error{Code: control.CodeNotTakenIn,
-			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: `barnabas cluster token --for %[1]s` makes one with which it comes back", d)}
+			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: create one for it with `barnabas cluster token --for %[1]s`", d)}
 	}
 	if p, err := n.cluster.Probe(ctx, cluster.ToDirectory(d)); d == n.dir.Directory || err == nil && p.Certified && !p.Expired {
-		return fmt.Errorf("%s runs, and has a certificate", d)
+		return fmt.Errorf("%s is running and has a certificate", d)
 	}
 	return nil
 }
@@ -478,7 +478,7 @@ func (n *node) keepKeys(ctx context.Context) error {
 		}
 		if why != told && ctx.Err() == nil {
 			if told = why; why != "" {
-				n.log.Warn("this node's certificate is not as it should be yet; trying again", "why", why)
+				n.log.Warn("failed to update this node's certificate; retrying", "why", why)
 			}
 		}
 		select {
@@ -495,7 +495,7 @@ func (n *node) tendKeys(ctx context.Context) error {
 	if k == nil {
 		if _, epoch := n.selfEpoch(); epoch != 0 {
 			n.plainOnce.Do(func() {
-				n.log.Warn("the nodes of this cluster talk in plain text, and believe whoever reaches their cluster port: `barnabas cluster certify` gives them certificates, while they run")
+				n.log.Warn("traffic between nodes is unencrypted and unauthenticated: run `barnabas cluster certify` to enable mutual TLS without a restart")
 			})
 		}
 		return nil
@@ -542,7 +542,7 @@ func (n *node) tendKeys(ctx context.Context) error {
 func (n *node) getSigner(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("no other voter gives this one the authority's key (if the last one that had it is lost, `barnabas cluster certify` makes a new authority): %w", err)
+			err = fmt.Errorf("cannot obtain the CA key from another voter (if all voters that had it are lost, `barnabas cluster certify` creates a new CA): %w", err)
 		}
 	}()
 	ctx, cancel := context.WithTimeout(ctx, keysLimit)
@@ -569,10 +569,10 @@ func (n *node) getSigner(ctx context.Context) (err error) {
 func (n *node) handleSigner(_ context.Context, p cluster.Peer, _ []byte) ([]byte, error) {
 	k := n.cluster.Keys()
 	if k == nil || !k.Signs() {
-		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "this node has not the authority's key yet"}
+		return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: "this node does not have the CA key yet"}
 	}
 	if !p.Certified || !slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == p.Directory }) {
-		return nil, fmt.Errorf("%s does not vote: the authority's key is for voters", p.Directory)
+		return nil, fmt.Errorf("%s is not a voter: only voters receive the CA key", p.Directory)
 	}
 	return k.Signer.Marshal(), nil
 }
@@ -614,7 +614,7 @@ func (n *node) keepSigner(a *trust.Authority) error {
 	}
 	next := *k
 	if next.Signer = a; !next.Signs() {
-		return errors.New("the authority is just changing")
+		return errors.New("a CA rotation is in progress")
 	}
 	return n.useKeys(&next)
 }
@@ -624,7 +624,7 @@ func (n *node) noSigner() string {
 	if lost := n.authorityLost(); lost != "" {
 		return lost
 	}
-	return "this node has not the authority's key yet, ask again"
+	return "this node does not have the CA key yet: retry"
 }
 
 // authorityLost says that nobody can give this node the authority's key: it alone votes, as after `cluster recover`, and had never voted before. "": it is
@@ -635,7 +635,7 @@ func (n *node) authorityLost() string {
 		slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID != n.dir.Directory }) {
 		return ""
 	}
-	return "the key that signs the nodes' certificates was lost with the nodes that voted, so that no other node can vote or join: run `barnabas cluster certify` on this node"
+	return "the CA key was lost with the former voters, so no other node can vote or join: run `barnabas cluster certify` on this node"
 }
 
 // JoinToken makes a token with which new nodes join, or the one member comes back that is named. It says through which address.
@@ -666,13 +666,13 @@ func (n *node) directoryOf(name string) (id.DirectoryID, error) {
 	if _, known := v.BrokerByDirectory(d); name == "" || known || n.taken(d) {
 		return d, nil
 	}
-	return "", fmt.Errorf("this node knows no broker or data directory %q: name the directory.id that is in meta.properties of the node that is to come back. A node that is no member needs no --for", name)
+	return "", fmt.Errorf("unknown broker or data directory %q: use the directory.id in meta.properties of the node that is rejoining. A new node needs no --for", name)
 }
 
 // handleToken answers methodToken.
 func (n *node) handleToken(_ context.Context, p cluster.Peer, of []byte) ([]byte, error) {
 	if !p.Certified || !isMember(n.raft.View(), p.Directory) {
-		return nil, errors.New("join tokens are for the members of the cluster")
+		return nil, errors.New("only cluster members can request join tokens")
 	}
 	k := n.cluster.Keys()
 	if k == nil || !k.Signs() {

@@ -70,11 +70,11 @@ func (n *node) decide(ctx context.Context, term id.Term, cmd *statepb.Command) b
 		res, err := n.raft.ProposeInTerm(ctx, term, cmd)
 		if err == nil && res.Code != statepb.Code_STALE_TERM {
 			if res.Code != statepb.Code_OK {
-				n.log.Error("a command of the leader was refused", "term", term, "command", cmd.Body, "why", res.Text)
+				n.log.Error("controller command was rejected", "term", term, "command", cmd.Body, "why", res.Text)
 			}
 			return true
 		}
-		n.log.Debug("a command of the leader is proposed again", "term", term, "error", err)
+		n.log.Debug("retrying a controller command", "term", term, "error", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(registerPause):

@@ -18,7 +18,7 @@ func (n *node) RaiseLevel(ctx context.Context, level uint32) (uint32, error) {
 		}
 	}
 	if level > state.MaxLevel {
-		return 0, fmt.Errorf("this build serves feature levels %d to %d, not %d: ask a newer node", state.MinLevel, state.MaxLevel, level)
+		return 0, fmt.Errorf("this build supports feature levels %d to %d, not %d: use a newer node", state.MinLevel, state.MaxLevel, level)
 	}
 	res, err := n.raft.Propose(ctx, &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
 	if err != nil {

@@ -42,7 +42,7 @@ func (n *node) kafkaConnections(ctx context.Context) (*connlimit.Limit, error) {
 	for host, most := range c.PerIPOverrides {
 		addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		if err != nil {
-			return nil, fmt.Errorf("max.connections.per.ip.overrides names a host without an address: %w", err)
+			return nil, fmt.Errorf("cannot resolve a host in max.connections.per.ip.overrides: %w", err)
 		}
 		for _, a := range addrs {
 			ips[a.Unmap()] = most

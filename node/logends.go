@@ -70,7 +70,7 @@ func (n *node) ownEnds(of []id.TopicPartition) []id.Offset {
 func (n *node) handleEnds(_ context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	var of []id.TopicPartition
 	if err := json.Unmarshal(payload, &of); err != nil {
-		return nil, fmt.Errorf("malformed question for the ends of logs: %w", err)
+		return nil, fmt.Errorf("malformed request for log end offsets: %w", err)
 	}
 	return json.Marshal(n.ownEnds(of))
 }

@@ -130,7 +130,7 @@ func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 		if err = n.run(ctx); !errors.Is(err, raftmeta.ErrStartAgain) || ctx.Err() != nil {
 			return err
 		}
-		log.Warn("this node starts anew", "why", err)
+		log.Warn("restarting the node in-process", "why", err)
 	}
 }
 
@@ -382,7 +382,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("readiness", n.sayUnready)
 	do("registration", n.register)
 	do("reports", n.reporter.Run)
-	do("proofs of death", n.deaths.Run)
+	do("failure detection", n.deaths.Run)
 	do("clients", n.serve)
 	do("history", func(ctx context.Context) error { n.history.Run(ctx, n.clock, n.measure); return nil })
 	do("guest book", n.keepGuests)

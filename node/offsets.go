@@ -83,7 +83,7 @@ func (l offsetsLog) Read(ctx context.Context, p int32, fn func(export.Record)) e
 		case at >= res.HighWatermark:
 			return nil
 		case len(res.Records) == 0:
-			return fmt.Errorf("nothing is read at offset %d, below the high watermark %d", at, res.HighWatermark)
+			return fmt.Errorf("empty read at offset %d, below the high watermark %d", at, res.HighWatermark)
 		}
 	}
 }

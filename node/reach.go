@@ -55,7 +55,7 @@ func (n *node) dial(ctx context.Context, d id.DirectoryID, addr string) error {
 		return err
 	}
 	if peer.Directory != d {
-		return fmt.Errorf("another node answers there (%s)", peer.Directory)
+		return fmt.Errorf("a different node is listening there (%s)", peer.Directory)
 	}
 	if known, _ := n.cluster.Address(d); known != addr {
 		if _, err := n.cluster.Probe(ctx, cluster.ToDirectory(d)); err != nil {
@@ -88,7 +88,7 @@ func (n *node) reach(ctx context.Context, others []raftmeta.Server) control.Reac
 func (n *node) handleReach(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	var others []raftmeta.Server
 	if err := json.Unmarshal(payload, &others); err != nil || len(others) > 1000 {
-		return nil, fmt.Errorf("malformed question for %d nodes: %w", len(others), err)
+		return nil, fmt.Errorf("malformed reachability request for %d nodes: %w", len(others), err)
 	}
 	return json.Marshal(n.reach(ctx, others))
 }
@@ -175,7 +175,8 @@ func (n *node) reached(ctx context.Context) (ok bool, why string) {
 		return asked == 0, ""
 	}
 	slices.Sort(whys)
-	return false, fmt.Sprintf("this node tells the others to reach it at %s, where they do not find it (%s): correct cluster.advertised.listener (if it is not set, advertised.listeners), or the network in between",
+	return false, fmt.Sprintf("other nodes cannot reach this node at its advertised address %s (%s): correct cluster.advertised.listener (if it is not set, "+
+		"advertised.listeners) or check the network",
 		me.Addr, strings.Join(whys, "; "))
 }
 

@@ -36,25 +36,24 @@ func (n *node) Unready() []console.Reason {
 	why = append(why, n.waits()...)
 	for _, d := range n.diskInfo() {
 		if d.Full != nil { // reads, deletions and retention changes still work
-			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is full, and its replicas take no records until there is room: " + d.Full.Error(), Serves: true})
+			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(), Serves: true})
 		}
 		if d.Lost != nil {
-			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is lost, and the replicas in it; this broker serves the others: " + d.Lost.Error(), Serves: true})
+			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is lost and its replicas are offline; other log directories are unaffected: " + d.Lost.Error(), Serves: true})
 		}
 	}
 	if n, first := n.parts.Failed(); n > 0 {
 		why = append(why, console.Reason{Name: "logs", Detail: fmt.Sprintf("%d replicas cannot use their logs, such as %v", n, first), Serves: true})
 	}
 	if waiting, brokers := n.parts.Awaited(); len(waiting) > 0 {
-		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and brokers %v are away: %d partitions, such as %s-%d, wait for their logs, which may be longer. "+
-			"Start them. If their disks are lost for good, do without them: kafka-leader-election.sh --election-type unclean --all-topic-partitions",
+		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost and brokers %v are offline: %d partitions, such as %s-%d, are waiting for their logs, which may be longer. "+
+			"Start them. If their disks are permanently lost, run kafka-leader-election.sh --election-type unclean --all-topic-partitions",
 			brokers, len(waiting), waiting[0].Topic, waiting[0].Partition), Serves: true})
 	}
 	if astray := n.parts.Astray(); len(astray) > 0 {
-		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. "+
-			"If they had moved, reassign them to the brokers whose /healthz?verbose names their directories. They may also be on a node that joined after the backup. "+
-			"If their topic was deleted, delete it again. "+
-			"Else they begin empty by kafka-leader-election.sh --election-type unclean", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
+		why = append(why, console.Reason{Name: "recovery", Detail: fmt.Sprintf("metadata was lost, and no replica has the records of %d partitions, such as %s-%d. If they had moved, reassign them to the "+
+			"brokers whose /healthz?verbose lists their directories. They may also be on a node that joined after the backup. If their "+
+			"topic was deleted, delete it again. Otherwise restart them empty with kafka-leader-election.sh --election-type unclean", len(astray), astray[0].Topic, astray[0].Partition), Serves: true})
 	}
 	return why
 }
@@ -93,7 +92,7 @@ func (n *node) waits() (why []console.Reason) {
 	case n.raft.Leader().ID == "":
 		say("raft", "no Raft leader is known: a majority of voters must run and reach each other%s", n.silent.text())
 	case epoch != 0 && reported && n.clock.Boot()-sent > leaseLate:
-		say("raft", "the Raft leader does not answer this broker%s", n.silent.text())
+		say("raft", "the Raft leader is not acknowledging this broker's heartbeats%s", n.silent.text())
 	}
 	if epoch == 0 {
 		say("registration", "this broker is not registered yet")
@@ -150,7 +149,7 @@ func (n *node) sayUnready(ctx context.Context) error {
 		if why == "" {
 			told, since = "", n.clock.Boot()
 		} else if why != told && n.clock.Boot()-since >= after {
-			n.log.Warn("this node does not serve clients", "why", why)
+			n.log.Warn("this node is not ready", "why", why)
 			told = why
 		}
 		select {
@@ -195,10 +194,10 @@ func (n *node) cutOff(ctx context.Context) string {
 	if gone != nil {
 		advice := "if they have moved, start this node with --join and the address of one of them"
 		if n.member && n.cluster.Keys() == nil { // it cannot tell whether they have certificates: they close its connections without a word
-			advice = fmt.Sprintf("this node has no cluster.pem: if they have one, start it once with --token and what `barnabas cluster token --for %s` prints there; if they have none, and %s",
+			advice = fmt.Sprintf("this node has no cluster.pem: if they use certificates, start it once with --token and the output of `barnabas cluster token --for %s` on one of them; otherwise, %s",
 				n.dir.Directory, advice)
 		}
-		return fmt.Sprintf("; of %d voters these do not answer: %s (%s)", voters, strings.Join(gone, ", "), advice)
+		return fmt.Sprintf("; of %d voters these are unreachable: %s (%s)", voters, strings.Join(gone, ", "), advice)
 	}
 	if found, why := n.reached(ctx); !found && why != "" {
 		return "; " + why
@@ -217,11 +216,11 @@ func (n *node) displaced(ctx context.Context) string {
 		}
 		answer, err := n.askKnows(ctx, m.ID)
 		if errors.Is(err, cluster.ErrUnregistered) {
-			return "this node was unregistered, and the others do not let it in any more: to take it in again, start it with a join token (`barnabas cluster token` on one of them)"
+			return "this node was unregistered: to rejoin, start it with a join token (`barnabas cluster token` on a cluster member)"
 		}
 		if answer == knowsNot || errors.Is(err, cluster.ErrRemoved) {
-			return fmt.Sprintf("another data directory has taken the place of %s in the cluster (--replace), or `cluster recover` went on with metadata from before this node joined: "+
-				"start this node with the other directory, or with an empty log.dirs. After a recovery keep %s: partitions that had moved here may have no other copy",
+			return fmt.Sprintf("another data directory has replaced %s (--replace), or `cluster recover` restored metadata from before this node joined: "+
+				"start this node with the other directory, or with an empty log.dirs. After a recovery keep %s: partitions that had moved here may have no other replica",
 				n.dir.path, n.dir.partitions())
 		}
 	}

@@ -34,11 +34,11 @@ func (n *node) Recertify(ctx context.Context) (away []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recertifyLimit)
 	defer cancel()
 	if n.cfg.Certificate != "" {
-		return nil, errors.New("the certificates between the nodes are your own (cluster.certificate): change those files")
+		return nil, errors.New("node certificates are managed externally (cluster.certificate): replace those files")
 	}
 	lead := n.raft.Leader().ID
 	if lead == "" {
-		return nil, errors.New("no Raft leader is known, ask again")
+		return nil, errors.New("no Raft leader is known: retry")
 	}
 	answer, err := n.cluster.Call(ctx, cluster.ToDirectory(lead), methodRecertify, nil)
 	if err = tooOld(err); err != nil {
@@ -49,7 +49,7 @@ func (n *node) Recertify(ctx context.Context) (away []string, err error) {
 
 func tooOld(err error) error {
 	if cluster.CodeOf(err) == cluster.CodeNoMethod {
-		return errors.New("its build is older than certificates between nodes: start all nodes with this one first")
+		return errors.New("its version does not support TLS between nodes: upgrade all nodes first")
 	}
 	return err
 }
@@ -57,7 +57,7 @@ func tooOld(err error) error {
 // handleRecertify answers methodRecertify.
 func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([]byte, error) {
 	if !n.changing.TryLock() {
-		return nil, errors.New("the certificates are being changed already")
+		return nil, errors.New("a certificate rotation is already in progress")
 	}
 	defer n.changing.Unlock()
 	// What has begun is better ended, whoever asked for it.
@@ -82,7 +82,7 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 	if old != nil {
 		plain = old.Plain
 		both = append(both, old.Authorities...) // several, when the last change was cut off
-		n.log.Info("the authority of the nodes' certificates changes: all nodes are to believe both")
+		n.log.Info("rotating the cluster CA: distributing the new CA certificate")
 		if err := n.each(ctx, members, func(ctx context.Context, m member) error {
 			return n.grant(ctx, m, grant{Authorities: append(raws(old.Authorities), next.Certificate.Raw), Plain: plain})
 		}); err != nil {
@@ -129,7 +129,7 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 	}); err != nil {
 		return nil, err
 	}
-	n.log.Info("all nodes have certificates of a new authority", "fingerprint", trust.Fingerprint(next.Certificate), "away", away)
+	n.log.Info("all nodes have certificates from the new CA", "fingerprint", trust.Fingerprint(next.Certificate), "away", away)
 	return json.Marshal(away)
 }
 
@@ -204,7 +204,7 @@ func (n *node) handlePrepare(_ context.Context, p cluster.Peer, _ []byte) ([]byt
 		return nil, err
 	}
 	if !p.Certified && n.cluster.Keys() != nil {
-		return nil, errors.New("it has a certificate already, and the Raft leader has none: restart that one, so that another node leads, and ask again")
+		return nil, errors.New("it has a certificate, but the Raft leader has none: restart the leader so that another node takes over, then retry")
 	}
 	key, err := trust.NewKey()
 	if err != nil {
@@ -233,7 +233,7 @@ func (n *node) handleGrant(_ context.Context, p cluster.Peer, payload []byte) ([
 // leads refuses who is not the Raft leader.
 func (n *node) leads(p cluster.Peer) error {
 	if n.cfg.Certificate != "" {
-		return errors.New("its certificates are your own (cluster.certificate), and those of the others are not")
+		return errors.New("its certificates are managed externally (cluster.certificate), unlike those of the other nodes")
 	}
 	if lead := n.raft.Leader().ID; lead != p.Directory {
 		return &cluster.Error{Code: cluster.CodeNotLeader, Message: fmt.Sprintf("the Raft leader is %s here, not %s", lead, p.Directory)}

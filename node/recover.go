@@ -32,7 +32,7 @@ type Remains struct {
 // OpenRemains opens the first directory of a node's log.dirs. With a backup, Recover goes on with that; the directory may be empty or missing then.
 func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 	if _, err := os.Stat((&dataDir{path: path}).metaFile()); err != nil && backup == "" {
-		return nil, fmt.Errorf("%s is no data directory: name the first of a node's log.dirs, or a backup: %w", path, err)
+		return nil, fmt.Errorf("%s is not a data directory: specify the first of a node's log.dirs, or a backup: %w", path, err)
 	}
 	owner := platform.Owner((&dataDir{path: path}).metaFile())
 	if owner < 0 {
@@ -105,7 +105,7 @@ func (r *Remains) Account() Account {
 // Recover makes this node the only voter of its cluster. known says that it was a node of the cluster before.
 func (r *Remains) Recover() (known bool, err error) {
 	if addr := r.runs(); addr != "" {
-		return false, fmt.Errorf("a node answers at %s: if most voters live, nothing has to be recovered; else stop all nodes first", addr)
+		return false, fmt.Errorf("a node is running at %s: no recovery is needed if a majority of voters is alive; otherwise stop all nodes first", addr)
 	}
 	cluster := r.log.View().ClusterID()
 	if _, known = r.log.View().BrokerByDirectory(r.dir.Directory); !known && !r.hasKeys() {

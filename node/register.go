@@ -51,7 +51,7 @@ func (n *node) register(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-n.raft.Fenced():
-			n.log.Warn("this broker was fenced and registers again", "broker", r.Broker, "epoch", r.Epoch)
+			n.log.Warn("this broker was fenced; registering again", "broker", r.Broker, "epoch", r.Epoch)
 			err = n.awaitReached(ctx)
 		}
 	}

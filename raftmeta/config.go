@@ -148,13 +148,13 @@ var (
 	ErrNotLeader = errors.New("raftmeta: not the leader of that term")
 	// ErrFenced says that this incarnation was fenced: register again and start a new sequence. The command was not and will
 	// not be applied, unless the error is ErrUnknown too.
-	ErrFenced = errors.New("raftmeta: this incarnation was fenced: the broker has to register again")
+	ErrFenced = errors.New("raftmeta: the broker was fenced and must register again")
 	// ErrNotRegistered says that the sequence was not started before the context ended; nothing was proposed.
 	ErrNotRegistered = errors.New("raftmeta: the broker is not registered yet")
 	// ErrTooLarge refuses a command that fits into no entry.
 	ErrTooLarge = state.ErrTooLarge
 	// ErrNotStarted says that Start has not returned yet.
-	ErrNotStarted = errors.New("this node is starting: ask again in a moment")
+	ErrNotStarted = errors.New("this node is starting: retry shortly")
 	// ErrStopped says that the node is stopping; nothing was proposed.
 	ErrStopped = errors.New("raftmeta: node is stopped")
 	// ErrNoProof says that no quorum of voters confirmed the term in time.

@@ -589,7 +589,7 @@ func TestWitnessComesLate(t *testing.T) {
 				c.start(late, nil)
 			}
 			<-n.Failed()
-			if !n.RolledBack() || !strings.Contains(n.Err().Error(), "start it again") {
+			if !n.RolledBack() || !strings.Contains(n.Err().Error(), "restart this node") {
 				t.Errorf("it ended because of: %v", n.Err())
 			}
 			c.check()

@@ -11,7 +11,7 @@
 //     shows that it conflicts, or where it is damaged and all other voters have been heard.
 //   - A node whose memory has a hole takes part in nothing until it is filled (recall.go).
 //
-// Stores: raft-wal keeps the log; term and vote (ballot) and snapshots (snapStore) are files of our own on internal/vfs.
+// Stores: raft-wal keeps the log; raft-boltdb keeps term and vote from feature level 6 (ballot); snapshots (snapStore) are files of our own on internal/vfs.
 // raft-wal was chosen over bolt as the log: an append costs one sync in place of bolt's two, and every fault of it that was met
 // is healed around it and tested. Two layers do that: walLog (walfix.go) for what raft-wal 0.4.0 does wrong by itself, healStore
 // (healstore.go) for what it and raft do wrong together around an InstallSnapshot, with a kill at every step of one.

@@ -112,7 +112,7 @@ func (f *fsm) publish(u Update) {
 // Snapshot implements raft.FSM.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.newer {
-		return nil, errors.New("raftmeta: no snapshot of a state that stopped before an entry of a newer build")
+		return nil, errors.New("raftmeta: cannot take a snapshot: the state stopped at an entry written by a newer version")
 	}
 	return &fsmSnapshot{f: f, snap: f.st.Snapshot(), bytes: f.bytes.Load(), entries: f.entries.Load()}, nil
 }

@@ -258,7 +258,7 @@ func (h *healStore) DeleteRange(lo, hi uint64) error {
 	}
 	if hi >= last && h.applied != nil && max(lo, first) <= h.applied() {
 		h.undone(max(lo, first))
-		return fmt.Errorf("raftmeta: entry %d was committed, and is not overwritten", max(lo, first))
+		return fmt.Errorf("raftmeta: refusing to overwrite committed entry %d", max(lo, first))
 	}
 	h.at("delete")
 	if hi >= last {

@@ -209,7 +209,7 @@ func (n *Node) RemoveServer(ctx context.Context, d id.DirectoryID) error {
 
 // DemoteVoter takes a member's vote; on the leader only.
 func (n *Node) DemoteVoter(ctx context.Context, d id.DirectoryID) error {
-	return n.member(ctx, n.inst.Load().r.DemoteVoter(raft.ServerID(d), 0, memberTimeout), "take the vote of "+string(d))
+	return n.member(ctx, n.inst.Load().r.DemoteVoter(raft.ServerID(d), 0, memberTimeout), "demote voter "+string(d))
 }
 
 func (n *Node) member(ctx context.Context, f raft.Future, what string) error {

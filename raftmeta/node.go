@@ -106,7 +106,7 @@ func (n *Node) Start() (err error) {
 	n.mu.Lock()
 	if n.started || n.ended {
 		n.mu.Unlock()
-		return errors.New("raftmeta: Start was called before")
+		return errors.New("raftmeta: already started")
 	}
 	n.started = true
 	n.mu.Unlock()
@@ -133,7 +133,7 @@ func (n *Node) Start() (err error) {
 		return errors.Join(err, n.stores.close())
 	}
 	if lost := n.stores.ballot.paper().Lost; lost != "" {
-		n.cfg.Logger.Error("this node has forgotten a part of the metadata log, and learns it from the others", "why", lost)
+		n.cfg.Logger.Error("part of the local metadata log is lost; recovering it from the other nodes", "why", lost)
 	}
 	n.tr = newTransport(raft.ServerID(n.cfg.ID), n.cfg.Stream, n.cfg.Addrs, n.cfg.Logger)
 	n.tr.pace = pace{clock: n.cfg.Clock, every: min(n.cfg.HeartbeatTimeout/4, n.cfg.Lease*2/5)}
@@ -258,9 +258,9 @@ func (n *Node) superviseRaft() {
 			return
 		case <-n.reopenC:
 		}
-		n.cfg.Logger.Info("opening raft again: its memory is not what the log should be")
+		n.cfg.Logger.Info("reopening Raft to reload its state from the log")
 		if err := n.inst.Load().shutdown(); err != nil {
-			n.cfg.Logger.Warn("raft shutdown before reopening", "error", err)
+			n.cfg.Logger.Warn("failed to shut down Raft before reopening it", "error", err)
 		}
 		if n.ctx.Err() != nil {
 			return
@@ -288,7 +288,7 @@ func (n *Node) fail(err error) {
 }
 
 // ErrStartAgain as the reason of Failed: nothing is lost, but the log on disk must be opened again, which takes a new Node.
-var ErrStartAgain = errors.New("the metadata log has to be opened again after its disk was full")
+var ErrStartAgain = errors.New("the metadata log must be reopened after its disk was full")
 
 // logRefused gives up after a write that has failed, but for want of room. After that raft-wal takes nothing before it is opened again, for which there
 // must be room.
@@ -316,7 +316,7 @@ func (n *Node) Full() string {
 		return ""
 	}
 	_, free := n.cfg.Disk(n.cfg.Dir)
-	return fmt.Sprintf("the metadata log's disk is full: %d MiB are free where %s is, and it goes on with %d", free>>20, n.cfg.Dir, n.needsFree()>>20)
+	return fmt.Sprintf("the metadata log's disk is full: %d MiB free at %s, %d MiB needed to resume", free>>20, n.cfg.Dir, n.needsFree()>>20)
 }
 
 // Failed is closed when the node can not go on; Err says why.
@@ -406,7 +406,7 @@ func (n *Node) HasState() (bool, error) {
 	}
 	has, err := raft.HasExistingState(n.stores.log, n.stores.ballot, n.stores.snaps)
 	if err != nil {
-		return false, fmt.Errorf("raftmeta: look for state: %w", err)
+		return false, fmt.Errorf("raftmeta: check for existing state: %w", err)
 	}
 	return has, nil
 }
@@ -482,7 +482,7 @@ func (n *Node) runSnapshots() {
 			continue
 		}
 		if err := n.snapshot(); err != nil {
-			n.cfg.Logger.Warn("snapshot not taken, trying again", "error", err)
+			n.cfg.Logger.Warn("failed to take a snapshot; retrying", "error", err)
 			again = time.After(snapshotRetry)
 		}
 	}

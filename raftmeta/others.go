@@ -31,9 +31,9 @@ func (r reach) lacks(o reach) string {
 	case o.Lives < r.Lives:
 		return ""
 	case o.Lives > r.Lives:
-		return "that a loss was accepted"
+		return "an accepted data loss"
 	case o.Starts > r.Starts || o.Starts == r.Starts && o.Run != r.Run:
-		return fmt.Sprintf("its start number %d", o.Starts)
+		return fmt.Sprintf("start number %d", o.Starts)
 	case o.Term > r.Term:
 		return fmt.Sprintf("term %d", o.Term)
 	case o.Index > r.Index:

@@ -145,7 +145,7 @@ func (n *Node) succeed(dead id.DirectoryID) {
 		c.lastTerm, c.lastIndex = f.lastTerm, f.lastIndex
 		if time.Since(fired) >= promiseHolds && n.promised(ctx, c) {
 			if n.inst.Load().p.timeoutNow(func() bool { return n.face().misses(c) }) {
-				n.cfg.Logger.Info("standing for election: the leader is dead and a quorum lets this node go first", "dead", dead, "term", c.term)
+				n.cfg.Logger.Info("starting an early election: the Raft leader refuses connections", "dead", dead, "term", c.term)
 				fired = time.Now()
 			}
 		}

@@ -177,7 +177,7 @@ func (n *Node) proposePieces(term id.Term, pieces []*statepb.Command, done func(
 // proposeParts is ProposeAllInTerm for an encoded command that is too large for one entry. An error means that done is not called.
 func (n *Node) proposeParts(term id.Term, raw []byte, done func([]state.Settled, error)) error {
 	if level := n.View().Level(); level < state.PartsLevel {
-		return fmt.Errorf("%w: %d bytes, at most %d at feature level %d: run `barnabas cluster level` when all brokers are of this build", ErrTooLarge, len(raw), entryMax, level)
+		return fmt.Errorf("%w: %d bytes, at most %d at feature level %d: run `barnabas cluster level` after upgrading all brokers", ErrTooLarge, len(raw), entryMax, level)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -337,7 +337,7 @@ func (n *Node) runSequence(l *sequence) {
 				l.accepted(b)
 				continue
 			}
-			n.cfg.Logger.Debug("commands not taken", "leader", lead.ID, "sequence", l.id, "first", b.first, "error", err)
+			n.cfg.Logger.Debug("failed to forward commands to the Raft leader", "leader", lead.ID, "sequence", l.id, "first", b.first, "error", err)
 			l.rewind()
 			wake, pause = nil, time.After(forwardPause)
 		}

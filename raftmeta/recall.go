@@ -42,7 +42,7 @@ const (
 	whole                    // everything
 )
 
-var errNotWhole = errors.New("raftmeta: this node does not take part: it asks the others whether it has forgotten anything")
+var errNotWhole = errors.New("raftmeta: this node is not participating until it has verified its Raft state with the other nodes")
 
 // memory is what two nodes tell each other, in question and answer alike.
 type memory struct {
@@ -106,14 +106,14 @@ func (r *recall) kick() {
 func (n *Node) alone() error {
 	paper := n.stores.ballot.paper()
 	if paper.Gone || paper.Back {
-		return fmt.Errorf("raftmeta: %s has lost a part of the metadata log, and no other voter has it (%s): put a copy of the data directory back, "+
-			"or make the empty file %s there, and this node goes on with what is left", n.cfg.Dir, paper.Lost, acceptLossFile)
+		return fmt.Errorf("raftmeta: %s has lost part of the metadata log, and no other voter has it (%s): restore the data directory from a copy, or "+
+			"create the empty file %s there to accept the loss", n.cfg.Dir, paper.Lost, acceptLossFile)
 	}
 	end, err := n.stores.log.reaches()
 	if err != nil {
 		return err
 	}
-	n.cfg.Logger.Warn("a file beside the metadata log was damaged; the log is whole", "why", paper.Lost)
+	n.cfg.Logger.Warn("a Raft state file was corrupt; the metadata log is intact", "why", paper.Lost)
 	if err := n.stores.ballot.update(func(p *ballotPaper) { p.Lost, p.Term = "", max(p.Term, end.term) }); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (n *Node) alone() error {
 
 // entryDamaged ends this node: a log entry that somebody was to get is not what was stored.
 func (n *Node) entryDamaged(err error) {
-	n.fail(errors.Join(fmt.Errorf("%w: start this node again, and it learns from the others what it has lost", err), n.stores.loses(err.Error(), true)))
+	n.fail(errors.Join(fmt.Errorf("%w: restart this node to recover the lost entries from the other nodes", err), n.stores.loses(err.Error(), true)))
 }
 
 // entryUndone ends this node: its state has an entry that the leader's log has not, so it would part from the others'. What they remember
@@ -132,14 +132,14 @@ func (n *Node) entryUndone(index uint64) {
 	if n.Err() != nil {
 		return // raft tries on
 	}
-	err := fmt.Errorf("raftmeta: the leader does not have entry %d, which was committed: disks of other nodes have gone back, and what was ordered since is "+
-		"lost to the cluster: start this node again, and it goes on with what the others have", index)
+	err := fmt.Errorf("raftmeta: the leader does not have entry %d, which was committed: the disks of other nodes were rolled back and later "+
+		"metadata changes are lost: restart this node to adopt the cluster's metadata", index)
 	n.fail(errors.Join(err, n.stores.ballot.update(func(p *ballotPaper) { p.Undone = true })))
 }
 
 // snapshotDamaged puts a snapshot aside that a follower was to get. This node's state is whole, so it takes another.
 func (n *Node) snapshotDamaged(name string) {
-	n.cfg.Logger.Error("a snapshot is damaged, another is taken in its place", "file", name, "error", n.stores.putAside([]string{name}))
+	n.cfg.Logger.Error("snapshot is corrupt; taking a new one", "file", name, "error", n.stores.putAside([]string{name}))
 	n.limit.Store(0)
 	select {
 	case n.full <- struct{}{}:
@@ -168,22 +168,21 @@ func (n *Node) holeText(lost string, newest config, asked []id.DirectoryID) stri
 	if len(voters) == 0 {
 		voters = asked
 	}
-	text := fmt.Sprintf("this node has forgotten a part of the metadata log (%s): it votes and leads again when it has heard from all other voters "+
-		"and has caught up with them", lost)
+	text := fmt.Sprintf("this node has lost part of the metadata log (%s): it can vote and lead again after it has contacted all other voters and caught up", lost)
 	var waits []string
 	for _, v := range voters {
 		if m, ok := r.heard[v]; v != n.cfg.ID && !ok {
-			waits = append(waits, fmt.Sprintf("%s (%s)", v, cmp.Or(r.failed[v], "not asked yet")))
+			waits = append(waits, fmt.Sprintf("%s (%s)", v, cmp.Or(r.failed[v], "not contacted yet")))
 		} else if v != n.cfg.ID && !m.Sound {
-			waits = append(waits, fmt.Sprintf("%s (it has forgotten something itself)", v))
+			waits = append(waits, fmt.Sprintf("%s (has also lost Raft state)", v))
 		}
 	}
 	if len(waits) == 0 {
 		return text
 	}
-	return text + "; it waits for " + strings.Join(waits, ", ") + ". Start them; where a machine is lost, its data directory on another one will do. " +
-		"If they are gone for good, so may be what only they and this node had: to go on without it, make the empty file " +
-		filepath.Join(n.cfg.Dir, acceptLossFile) + " and start this node again"
+	return text + "; waiting for " + strings.Join(waits, ", ") + ". Start them, moving a data directory to another machine if necessary. If they are permanently lost, entries stored only on " +
+		"them and this node may be lost too. To accept that, create the empty file " +
+		filepath.Join(n.cfg.Dir, acceptLossFile) + " and restart this node"
 }
 
 // RolledBack says that this node's data directory was found to be older than the node: it was put back from a copy, or emptied, and what
@@ -362,7 +361,7 @@ func (n *Node) ask(to id.DirectoryID) {
 		n.meetRival(to, answer)
 	}
 	if err == nil && n.outlasts(snapshot, answer) {
-		n.giveUp(to, answer, fmt.Sprintf("the leader %s has other metadata than this node, for the two have parted at a `cluster recover`", to))
+		n.giveUp(to, answer, fmt.Sprintf("the metadata of leader %s diverged from this node's at a `cluster recover`", to))
 	}
 	if err == nil && !heard { // first what it remembers, then what it is to remember: an answer may be lost
 		n.hearOfMyself(to, answer.Yours)
@@ -428,7 +427,7 @@ func (n *Node) handleRecall(_ context.Context, from id.DirectoryID, p []byte) ([
 func (n *Node) hear(from id.DirectoryID, m memory) {
 	n.hearOfMyself(from, m.Yours)
 	if _, err := n.stores.others.told(from, m.Mine); err != nil {
-		n.cfg.Logger.Warn("not remembered how far another node is", "node", from, "error", err)
+		n.cfg.Logger.Warn("failed to record another node's Raft progress", "node", from, "error", err)
 	}
 	n.recall.mu.Lock()
 	n.recall.heard[from] = m
@@ -447,8 +446,8 @@ func (n *Node) hearOfMyself(from id.DirectoryID, remembered reach) {
 	if err != nil || lacks == "" {
 		return
 	}
-	why := fmt.Sprintf("its data directory is older than the node: %s remembers %s", from, lacks)
-	n.cfg.Logger.Error("this node has been put back to an earlier state", "why", why)
+	why := fmt.Sprintf("the data directory was rolled back: node %s has a record of %s", from, lacks)
+	n.cfg.Logger.Error("this node's data directory was rolled back", "why", why)
 	if err := n.stores.ballot.update(func(p *ballotPaper) {
 		p.Lost, p.Back, p.Starts, p.Term = cmp.Or(p.Lost, why), true, max(p.Starts, remembered.Starts+1), max(p.Term, remembered.Term)
 	}); err != nil {
@@ -456,7 +455,7 @@ func (n *Node) hearOfMyself(from id.DirectoryID, remembered reach) {
 		return
 	}
 	if n.recall.is(whole) { // what it has done since cannot be taken back
-		n.fail(fmt.Errorf("raftmeta: %s: start it again, and it learns from the others what it has forgotten", why))
+		n.fail(fmt.Errorf("raftmeta: %s: restart this node to recover the lost state from the other nodes", why))
 	}
 }
 
@@ -535,7 +534,7 @@ func (n *Node) learn(bar entryRef) error {
 	if err := n.stores.ballot.update(func(p *ballotPaper) { p.Lost, p.Gone, p.Recovered = "", false, 0 }); err != nil {
 		return err
 	}
-	n.cfg.Logger.Info("this node has learnt what it had forgotten, and votes again", "entry", end.index, "term", end.term)
+	n.cfg.Logger.Info("recovered the lost Raft state; voting again", "entry", end.index, "term", end.term)
 	r.standing.Store(int32(whole))
 	return nil
 }

@@ -114,10 +114,10 @@ func (r *Remains) TakeBackup(file string) error {
 	s := &snapStore{fs: vfs.OS(), dir: filepath.Dir(file)}
 	st, members, err := s.restore(filepath.Base(file), false)
 	if err != nil {
-		return fmt.Errorf("%s is no whole backup of a metadata log: %w", file, err)
+		return fmt.Errorf("%s is not a complete metadata backup: %w", file, err)
 	}
 	if ours, theirs := r.state.View().ClusterID(), st.View().ClusterID(); ours != "" && ours != theirs {
-		return fmt.Errorf("%s is of cluster %s, and this node belongs to %s", file, theirs, ours)
+		return fmt.Errorf("%s belongs to cluster %s, but this node belongs to %s", file, theirs, ours)
 	}
 	st.Outdated()
 	r.state, r.members = st, members
@@ -192,7 +192,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	once, cancel := context.WithTimeout(ctx, backupWait)
 	defer cancel()
 	if _, err := n.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}); err != nil {
-		return fmt.Errorf("a backup needs a Raft leader; if most voters are lost, `barnabas cluster recover` goes on with what a stopped node has: %w", err)
+		return fmt.Errorf("a backup needs a Raft leader; if a majority of voters is lost, run `barnabas cluster recover` on a stopped node: %w", err)
 	}
 	if err := n.inst.Load().r.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return fmt.Errorf("raftmeta: snapshot: %w", err)

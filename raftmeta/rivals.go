@@ -77,7 +77,7 @@ func (n *Node) mayInstall(leader id.DirectoryID) error {
 	}
 	_, m, err := n.exchange(leader, false)
 	if err != nil {
-		return fmt.Errorf("raftmeta: ask the leader %s which recoveries its snapshot has gone through: %w", leader, err)
+		return fmt.Errorf("raftmeta: request the recovery history of leader %s: %w", leader, err)
 	}
 	n.meetRival(leader, m)
 	if mine.Rivals(m.Recoveries) {
@@ -86,7 +86,7 @@ func (n *Node) mayInstall(leader id.DirectoryID) error {
 	return nil
 }
 
-var errRival = errors.New("raftmeta: this node takes no snapshot that is of another `cluster recover` than its own metadata")
+var errRival = errors.New("raftmeta: rejected a snapshot from a different `cluster recover` history")
 
 // bygone reports whether a log that ends at an entry is from before a recovery that this node goes on with, as a voter. Lost voters that come back
 // learn the new term from any answer, and may elect a leader in the next one. So their term says nothing. A node that has not led yet gives way: see meetRival.
@@ -107,19 +107,17 @@ func (n *Node) refuses(request any) bool {
 			return false
 		}
 		n.recall.bygone.Store(&from)
-		n.cfg.Logger.Warn("voters that were lost are back, and have a leader with metadata from before `cluster recover`: this node does not follow it. "+
-			"They follow when the recovered cluster has a leader", "leader", from.ID, "term", from.Term)
+		n.cfg.Logger.Warn("ignoring a Raft leader whose metadata predates `cluster recover`; its voters will rejoin once the recovered cluster has a leader", "leader", from.ID, "term", from.Term)
 	}
 	return q.Term >= n.stores.ballot.paper().Term
 }
 
-var errBygone = errors.New("raftmeta: this node goes on after `cluster recover`, and follows no leader with metadata from before")
+var errBygone = errors.New("raftmeta: rejected a leader whose metadata predates `cluster recover`")
 
 // giveUp ends this node. At its next start it puts its log aside, and fetches that of the others.
 func (n *Node) giveUp(to id.DirectoryID, m memory, why string) {
 	_, err := n.stores.others.told(to, m.Mine)
-	n.fail(errors.Join(fmt.Errorf("raftmeta: %s: start this node again, and it gives its own metadata up and follows. "+
-		"To go on with its own, first stop all nodes and repeat `cluster recover` here", why),
+	n.fail(errors.Join(fmt.Errorf("raftmeta: %s: restart this node to discard its metadata and rejoin. To keep its metadata instead, first stop all nodes and repeat `cluster recover` here", why),
 		err, n.stores.ballot.update(func(p *ballotPaper) { p.GivenUp = true })))
 }
 
@@ -131,9 +129,9 @@ func (n *Node) yield(to id.DirectoryID, m memory) {
 }
 
 func errOvertaken(dir, by string) error {
-	return fmt.Errorf("raftmeta: `cluster recover` was run twice: node %s goes on with the later one, which knows nothing of what this node has decided since the earlier. "+
-		"Nothing is dropped yet. Choose one node whose metadata is to stay: stop all nodes, repeat `cluster recover` on that one, and start it. "+
-		"If that is done, make the empty file %s and start this node again: it gives its own metadata up and follows", by, filepath.Join(dir, acceptLossFile))
+	return fmt.Errorf("raftmeta: `cluster recover` was run twice: node %s uses the later recovery, which lacks this node's changes since the "+
+		"earlier one. Nothing has been discarded yet. Choose the node whose metadata to keep: stop all nodes, repeat `cluster "+
+		"recover` on that node, and start it. Then create the empty file %s and restart this node to discard its metadata and rejoin", by, filepath.Join(dir, acceptLossFile))
 }
 
 // settleOvertaken lets a node that has yielded start only when an operator gives its log up.
@@ -157,7 +155,7 @@ func (s *stores) dropGivenUp() error {
 	if !s.ballot.paper().GivenUp {
 		return nil
 	}
-	if err := s.loses("it gave its log up after `cluster recover`", true); err != nil {
+	if err := s.loses("the log was discarded after `cluster recover`", true); err != nil {
 		return err
 	}
 	if err := s.cut(); err != nil {

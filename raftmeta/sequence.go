@@ -85,7 +85,7 @@ func (l *sequence) propose(ctx context.Context, stopped <-chan struct{}, c *stat
 	case <-l.ended:
 		return nil, ErrFenced
 	case <-ctx.Done():
-		return nil, fmt.Errorf("raftmeta: not proposed, %d commands wait before it: %w", sequenceWindow, ctx.Err())
+		return nil, fmt.Errorf("raftmeta: not proposed, %d commands are queued: %w", sequenceWindow, ctx.Err())
 	case <-stopped:
 		return nil, ErrStopped
 	}

@@ -78,7 +78,7 @@ func describeState(body io.Reader) (level uint32, cluster string, err error) {
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return 0, "", fmt.Errorf("raftmeta: snapshot body's header is cut short: %w", err)
+		return 0, "", fmt.Errorf("raftmeta: snapshot body's header is truncated: %w", err)
 	}
 	for len(b) > 0 {
 		num, typ, n := protowire.ConsumeField(b)
@@ -475,7 +475,7 @@ func (s *snapStore) reap() {
 	}
 	for _, n := range names[snapKeep:] {
 		if err := s.fs.Remove(filepath.Join(s.dir, n)); err != nil {
-			s.log.Warn("old snapshot not removed", "file", n, "error", err)
+			s.log.Warn("failed to remove an old snapshot", "file", n, "error", err)
 		}
 	}
 }

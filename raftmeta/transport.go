@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	errReopening      = errors.New("raftmeta: raft is being opened again after an installed snapshot")
+	errReopening      = errors.New("raftmeta: Raft is reopening after installing a snapshot")
 	errTransportEnded = errors.New("raftmeta: the raft instance has ended")
 )
 
@@ -250,7 +250,7 @@ func (p *port) install(r raft.RPC, q *raft.InstallSnapshotRequest) (_ raft.RPC, 
 	}()
 	if applied := p.facts.Load().applied(); q.LastLogIndex <= applied {
 		term := p.facts.Load().term()
-		p.t.log.Info("received snapshot is not newer than the applied state, kept away", "snapshot", q.LastLogIndex,
+		p.t.log.Info("ignoring a received snapshot that is not newer than the applied state", "snapshot", q.LastLogIndex,
 			"applied", applied, "from", string(q.ID))
 		answer <- raft.RPCResponse{Response: &raft.InstallSnapshotResponse{
 			RPCHeader: p.t.header(), Term: term, Success: q.Term >= term,

@@ -109,7 +109,7 @@ type walLog struct {
 var _ raft.LogStore = (*walLog)(nil)
 
 // errEntryDamaged says that an entry is not what was stored.
-var errEntryDamaged = errors.New("raftmeta: log entry is damaged")
+var errEntryDamaged = errors.New("raftmeta: log entry is corrupt")
 
 func entrySum(e *raft.Log) []byte {
 	b := make([]byte, 0, 32)
@@ -331,7 +331,7 @@ func (s *lateSegment) make() error {
 	}
 	w, err := s.create()
 	if err != nil {
-		return fmt.Errorf("raftmeta: begin another file of the log: %w", err)
+		return fmt.Errorf("raftmeta: start a new log segment: %w", err)
 	}
 	s.file.Store(&w)
 	return nil
@@ -430,7 +430,7 @@ func finishRotation(dir string, meta types.MetaStore, filer types.SegmentFiler, 
 	if err = errors.Join(err, w.Close()); err != nil || !sealed {
 		return err
 	}
-	log.Info("completing the rotation of a log segment after a kill", "base", tail.BaseIndex, "last", last)
+	log.Info("completing an interrupted log segment rotation", "base", tail.BaseIndex, "last", last)
 	next := types.SegmentInfo{
 		ID: st.NextSegmentID, BaseIndex: tail.BaseIndex, MinIndex: tail.BaseIndex, SizeLimit: uint32(segmentBytes),
 		Codec: tail.Codec, CreateTime: time.Now(),

@@ -32,7 +32,7 @@ func renewWAL(dir string, segmentBytes int, log *slog.Logger) (err error) {
 	}
 	if exists(filepath.Join(dir, metadb.FileName)) {
 		if err := copyWAL(dir, fresh, segmentBytes, log); err != nil {
-			return fmt.Errorf("raftmeta: take over the log of an older build in %s: %w", dir, err)
+			return fmt.Errorf("raftmeta: migrate the log of an older version in %s: %w", dir, err)
 		}
 		if err := errors.Join(os.RemoveAll(old), fs.Rename(dir, old)); err != nil {
 			return err
@@ -68,7 +68,7 @@ func copyWAL(from, to string, segmentBytes int, log *slog.Logger) (err error) {
 	if err != nil || last == 0 {
 		return err
 	}
-	log.Info("writing the log of an older build anew, with checksums", "first", first, "last", last)
+	log.Info("migrating the metadata log to the checksummed format", "first", first, "last", last)
 	var batch []*raft.Log
 	for i := first; i <= last; i++ {
 		e := new(raft.Log)

@@ -52,7 +52,7 @@ func decodeBatch(p []byte) (b batch, err error) {
 		}
 		cmd, m := protowire.ConsumeBytes(rest[n:])
 		if m < 0 {
-			return b, fmt.Errorf("%w: command %d of sequence %d is cut", errBadRequest, seq, b.sequence)
+			return b, fmt.Errorf("%w: command %d of sequence %d is truncated", errBadRequest, seq, b.sequence)
 		}
 		if err := checkCommand(cmd, b.sequence, seq); err != nil {
 			return b, err

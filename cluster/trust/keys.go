@@ -105,7 +105,7 @@ func (a *Authority) Marshal() []byte { return append(a.key.Seed(), a.Certificate
 // ParseAuthority reads what Marshal wrote.
 func ParseAuthority(b []byte) (*Authority, error) {
 	if len(b) < ed25519.SeedSize {
-		return nil, errors.New("the authority's key is cut off")
+		return nil, errors.New("the CA key is truncated")
 	}
 	cert, err := x509.ParseCertificate(b[ed25519.SeedSize:])
 	if err != nil {
@@ -113,7 +113,7 @@ func ParseAuthority(b []byte) (*Authority, error) {
 	}
 	a := &Authority{cert, ed25519.NewKeyFromSeed(b[:ed25519.SeedSize])}
 	if !a.key.Public().(ed25519.PublicKey).Equal(cert.PublicKey) {
-		return nil, errors.New("the authority's key is not that of its certificate")
+		return nil, errors.New("the CA key does not match the CA certificate")
 	}
 	return a, nil
 }
@@ -145,7 +145,7 @@ func Parse(text []byte) (*Keys, error) {
 		case block.Type == "PRIVATE KEY":
 			k.Own.PrivateKey, err = x509.ParsePKCS8PrivateKey(block.Bytes)
 		case block.Type == "ENCRYPTED PRIVATE KEY":
-			err = errors.New("it has a password: write it without one, into a file that nobody else may read")
+			err = errors.New("the key is encrypted: store it without a password, in a file that only its owner can read")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", strings.ToLower(block.Type), err)
@@ -172,10 +172,10 @@ func (k *Keys) sort(certs []*x509.Certificate) error {
 		}
 	}
 	if k.Own.Leaf == nil {
-		return errors.New("there is no certificate of the private key")
+		return errors.New("no certificate matches the private key")
 	}
 	if k.Authorities == nil {
-		return errors.New("there is no certificate of an authority: add that by which the nodes' certificates are signed")
+		return errors.New("there is no CA certificate: add the one that signed the node certificates")
 	}
 	return nil
 }
@@ -189,15 +189,15 @@ type Card struct {
 
 // Errors of a certificate that no authority of the node has signed.
 var (
-	ErrUntrusted = errors.New("its certificate is not of an authority of this cluster")
+	ErrUntrusted = errors.New("its certificate is not signed by a CA of this cluster")
 	// ErrOtherAuthority: the cluster is the same. It also is an ErrUntrusted.
-	ErrOtherAuthority = fmt.Errorf("%w any more, or not yet: start the node that was away when the authority changed with a join token (`barnabas cluster token --for` and its broker id)", ErrUntrusted)
+	ErrOtherAuthority = fmt.Errorf("%w at present: if a node was offline when the CA changed, start it with a join token (`barnabas cluster token --for` and its broker id)", ErrUntrusted)
 )
 
 // Read checks who has signed a certificate, and reads it. Whether an expired one counts is for the caller to say.
 func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	if len(shown) == 0 {
-		return Card{}, errors.New("it shows no certificate")
+		return Card{}, errors.New("the peer presented no certificate")
 	}
 	own := shown[0]
 	at := now
@@ -224,7 +224,7 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	if s := own.Subject.SerialNumber; s != "" {
 		since, err := strconv.ParseUint(s, 10, 64)
 		if err != nil {
-			return c, fmt.Errorf("its certificate says %q where an index should be", s)
+			return c, fmt.Errorf("its certificate has the invalid log index %q", s)
 		}
 		c.Since = id.Index(since)
 	}

@@ -18,8 +18,8 @@ import (
 
 // Errors of tokens.
 var (
-	ErrToken        = errors.New("the join token is not one of this cluster")
-	ErrTokenExpired = errors.New("the join token has expired: `barnabas cluster token` on a node of the cluster makes a new one")
+	ErrToken        = errors.New("the join token is not valid for this cluster")
+	ErrTokenExpired = errors.New("the join token has expired: create a new one with `barnabas cluster token` on a cluster member")
 )
 
 // letters are letters and digits only, and go into a shell as they are.
@@ -154,7 +154,7 @@ func (t Token) Open(sealed []byte) ([]byte, error) {
 		return sealed, nil
 	}
 	if len(sealed) < secretSize || !hmac.Equal(sealed, t.Seal(sealed[secretSize:])) {
-		return nil, errors.New("who answers there does not know the join token: join through another node")
+		return nil, errors.New("the remote node does not recognize the join token: join through another node")
 	}
 	return sealed[secretSize:], nil
 }

@@ -211,10 +211,10 @@ func TestFileOfAnOperator(t *testing.T) {
 		t.Errorf("an authority that another one has signed, which the file has not: %v", err)
 	}
 	for want, text := range map[string]string{
-		"no private key":                    certs,
-		"no certificate of the private key": block("CERTIFICATE", root.cert.Raw) + block("EC PRIVATE KEY", key),
-		"no certificate of an authority":    block("CERTIFICATE", one.cert.Raw) + block("EC PRIVATE KEY", key),
-		"it has a password":                 certs + block("ENCRYPTED PRIVATE KEY", key),
+		"no private key":                         certs,
+		"no certificate matches the private key": block("CERTIFICATE", root.cert.Raw) + block("EC PRIVATE KEY", key),
+		"no CA certificate":                      block("CERTIFICATE", one.cert.Raw) + block("EC PRIVATE KEY", key),
+		"the key is encrypted":                   certs + block("ENCRYPTED PRIVATE KEY", key),
 	} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q: %v", want, err)

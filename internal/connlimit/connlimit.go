@@ -191,13 +191,13 @@ func (l *Limit) admit(nc net.Conn, from *listener) *conn {
 		case !full:
 			return c
 		case most >= 0:
-			l.say(from, c.ip, "address", now, "connection refused: its address has as many as it may have", "max", most)
+			l.say(from, c.ip, "address", now, "connection refused: per-address connection limit reached", "max", most)
 			return nil
 		case !l.cfg.Wait:
-			l.say(from, c.ip, "all", now, "connection refused: there are as many as there may be", "max", from.places())
+			l.say(from, c.ip, "all", now, "connection refused: connection limit reached", "max", from.places())
 			return nil
 		}
-		l.say(from, netip.Addr{}, "wait", now, "new connections wait: there are as many as there may be", "max", from.places())
+		l.say(from, netip.Addr{}, "wait", now, "new connections are waiting: connection limit reached", "max", from.places())
 		select {
 		case <-time.After(look):
 		case <-from.closed:

@@ -28,7 +28,7 @@ func ParseOverrides(list string) (map[netip.Addr]int, error) {
 		}
 		ip, err := netip.ParseAddr(host)
 		if err != nil {
-			return nil, fmt.Errorf("%q is no IP address: only the configuration file may have names", host)
+			return nil, fmt.Errorf("%q is not an IP address: host names are allowed only in the configuration file", host)
 		}
 		ips[ip.Unmap()] = most
 	}

@@ -144,7 +144,7 @@ func (d *Controller) Run(ctx context.Context, n id.Term) {
 		return &service{cfg: &d.cfg, term: t, controller: c, news: true, fenced: make(chan struct{})}
 	})
 	d.cfg.Collector.Begin(n, ledger{t})
-	d.cfg.Log.Info("controller starts", "term", n, "youngest proof of an older term", youngest)
+	d.cfg.Log.Info("controller starts", "term", n, "since_previous_term", youngest)
 	d.terms.Run(ctx, t)
 	d.cfg.Collector.End(n)
 	d.cfg.Log.Info("controller ends", "term", n)
@@ -157,7 +157,7 @@ func (d *Controller) prove(ctx context.Context, n id.Term) (youngest time.Durati
 		if err == nil && proven == n {
 			return since, true
 		}
-		d.cfg.Log.Debug("no proof of leadership yet", "term", n, "error", err)
+		d.cfg.Log.Debug("leadership is not confirmed yet", "term", n, "error", err)
 		sleep(ctx, retryPause)
 	}
 	return 0, false
@@ -224,7 +224,7 @@ func (s *service) pause(next time.Duration) time.Duration {
 // settled takes in what a decision came to, after a pause when that is unknown, or when it did not fit into the log: it is decided again then.
 func (s *service) settled(decision uint64, res *statepb.Result, now time.Duration) {
 	if res == nil || res.Code == statepb.Code_TOO_LARGE {
-		s.cfg.Log.Warn("a decision was not carried out, or that is unknown; deciding again", "term", s.term.Number, "why", res.GetText())
+		s.cfg.Log.Warn("controller command failed or its outcome is unknown; retrying", "term", s.term.Number, "why", res.GetText())
 		time.AfterFunc(retryPause, func() {
 			s.term.Post(func(s *service, now time.Duration) {
 				s.controller.Settled(decision, nil, now)
@@ -234,7 +234,7 @@ func (s *service) settled(decision uint64, res *statepb.Result, now time.Duratio
 		return
 	}
 	if res.Code != statepb.Code_OK {
-		s.cfg.Log.Info("a decision met a changed row; deciding again", "term", s.term.Number, "code", res.Code, "why", res.Text)
+		s.cfg.Log.Info("controller command conflicted with a metadata change; retrying", "term", s.term.Number, "code", res.Code, "why", res.Text)
 	}
 	s.controller.Settled(decision, res, now)
 	s.news = true

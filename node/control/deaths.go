@@ -132,7 +132,7 @@ func (d *Deaths) probe(ctx context.Context, b id.BrokerID) {
 		case err == nil:
 			return
 		case errors.Is(err, cluster.ErrRefused):
-			d.cfg.Log.Debug("a broker's port refuses connections: it is dead", "broker", b, "epoch", row.Epoch)
+			d.cfg.Log.Debug("broker refuses connections on its cluster port", "broker", b, "epoch", row.Epoch)
 			d.cfg.Dead(b, row.Epoch, asked)
 			return
 		}

@@ -137,18 +137,18 @@ func (q *Quorum) Look() {
 func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 	v := q.view()
 	if !q.leads.Load() || v.ClusterID() == "" {
-		return &cluster.Error{Code: cluster.CodeNotLeader, Message: "this node does not lead the cluster yet, ask again"}
+		return &cluster.Error{Code: cluster.CodeNotLeader, Message: "this node is not the active controller yet: retry"}
 	}
 	s := raftmeta.Server{ID: id.DirectoryID(c.DirectoryId), Addr: address(c.Cluster.GetHost(), c.Cluster.GetPort())}
 	if why := v.RefusesBroker(c); why != "" {
 		if b, ok := v.Broker(id.BrokerID(c.WantedId)); ok && b.Liveness == state.Live && b.Directory != s.ID && (c.Replace || q.succeeds(ctx, s, b)) {
-			return fmt.Errorf("broker %d is live, or was a moment ago, with data directory %s: its place is free when it has ended", b.ID, b.Directory)
+			return fmt.Errorf("broker %d is live, or was recently, with data directory %s: stop it before replacing it", b.ID, b.Directory)
 		}
 		return notTakenIn("%s", why)
 	}
 	if err := q.cfg.Dial(ctx, s); err != nil {
-		return fmt.Errorf("this node tells the others to reach it at %s, where the leader does not find it: %w: correct its cluster.advertised.listener (if it is not set, advertised.listeners), "+
-			"or the network in between", s.Addr, err)
+		return fmt.Errorf("the Raft leader cannot reach this node at its advertised address %s: %w: correct its cluster.advertised.listener (if it is "+
+			"not set, advertised.listeners) or check the network", s.Addr, err)
 	}
 	q.readdress(ctx, v)
 	for _, m := range q.cfg.Raft.Members() {
@@ -157,16 +157,16 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 		case m.ID == s.ID:
 			return nil
 		case m.Addr == s.Addr && known && b.Liveness == state.Live:
-			return fmt.Errorf("%s was that of broker %d a moment ago: ask again", s.Addr, b.ID)
+			return fmt.Errorf("%s was recently used by broker %d: retry", s.Addr, b.ID)
 		case m.Addr == s.Addr && known && b.Liveness == state.Fenced && !m.Voter && !c.Replace:
 			// It may come back elsewhere, and is heard only as a member. Raft lets no two members have one address.
-			q.cfg.Log.Warn("a new node has the address of a broker that is away", "broker", b.ID, "address", s.Addr, "new", s.ID)
+			q.cfg.Log.Warn("a new node has the address of an offline broker", "broker", b.ID, "address", s.Addr, "new", s.ID)
 			if err := q.cfg.Raft.AddNonvoter(ctx, raftmeta.Server{ID: m.ID, Addr: nowhere(m.ID)}); err != nil {
 				return err
 			}
 		case known && (c.Replace || b.Liveness == state.Unregistered) && int32(b.ID) == c.WantedId, m.Addr == s.Addr && (!m.Voter || c.Replace):
 			// Another directory is at its address, or its place is taken: it does not come back.
-			q.cfg.Log.Warn("a member's directory is lost, and another takes its place", "lost", m.ID, "new", s.ID, "voter", m.Voter)
+			q.cfg.Log.Warn("replacing a member's lost data directory", "lost", m.ID, "new", s.ID, "voter", m.Voter)
 			remove := func() error { return q.cfg.Raft.RemoveServer(ctx, m.ID) }
 			if m.Voter {
 				remove = func() error { return q.changeVoters(ctx, func() error { return q.cfg.Raft.RemoveServer(ctx, m.ID) }) }
@@ -179,8 +179,7 @@ func (q *Quorum) Join(ctx context.Context, c *statepb.RegisterBroker) error {
 			if known {
 				name, flags = fmt.Sprintf("broker %d, a voter", b.ID), fmt.Sprintf("--replace --node.id %d", b.ID)
 			}
-			return notTakenIn("%s is that of %s, with another data directory (%s): put that directory back; only if it is lost for good, "+
-				"start this node with %s, to take its place", s.Addr, name, m.ID, flags)
+			return notTakenIn("%s belongs to %s, which has another data directory (%s): restore that directory or, only if it is permanently lost, start this node with %s to replace it", s.Addr, name, m.ID, flags)
 		}
 	}
 	return q.cfg.Raft.AddNonvoter(ctx, s)
@@ -221,9 +220,9 @@ func (q *Quorum) demote(ctx context.Context, v *state.View) {
 		if b, ok := v.BrokerByDirectory(m.ID); !m.Voter || !ok || b.Liveness != state.Unregistered {
 			continue
 		}
-		q.cfg.Log.Info("a node was unregistered, and loses its vote", "directory", m.ID, "address", m.Addr)
+		q.cfg.Log.Info("demoting an unregistered voter", "directory", m.ID, "address", m.Addr)
 		if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, m.ID) }); err != nil && ctx.Err() == nil {
-			q.cfg.Log.Warn("an unregistered node still has its vote; trying again", "directory", m.ID, "error", err)
+			q.cfg.Log.Warn("failed to demote an unregistered voter; retrying", "directory", m.ID, "error", err)
 		}
 	}
 }
@@ -242,7 +241,7 @@ func (q *Quorum) dismiss(ctx context.Context, v *state.View) (done bool) {
 			done = false
 			continue
 		}
-		q.cfg.Log.Info("a node was unregistered, and gets the metadata log no more", "directory", m.ID, "address", m.Addr)
+		q.cfg.Log.Info("removing an unregistered node from the Raft configuration", "directory", m.ID, "address", m.Addr)
 	}
 	return done
 }
@@ -263,7 +262,7 @@ func (q *Quorum) readmit(ctx context.Context, v *state.View) (done bool) {
 			done = false
 			continue
 		}
-		q.cfg.Log.Info("a node that was unregistered is back, and gets the metadata log again", "directory", s.ID, "address", s.Addr)
+		q.cfg.Log.Info("adding a previously unregistered node back to the Raft configuration", "directory", s.ID, "address", s.Addr)
 	}
 	return done
 }
@@ -282,7 +281,7 @@ func (q *Quorum) forgetPredecessor(ctx context.Context, v *state.View) {
 			continue
 		}
 		if err := q.cfg.Raft.RemoveServer(ctx, m.ID); err != nil && ctx.Err() == nil {
-			q.cfg.Log.Warn("a lost directory is still a member", "directory", m.ID, "error", err)
+			q.cfg.Log.Warn("failed to remove a lost directory from the Raft configuration", "directory", m.ID, "error", err)
 		}
 	}
 }
@@ -314,10 +313,10 @@ func (q *Quorum) replace(ctx context.Context, seats []*seat) bool {
 	if lost == nil || len(able) == 0 || open(seats, q.view().Voters()) || ctx.Err() != nil {
 		return false
 	}
-	q.cfg.Log.Warn("a voter has been away for too long: another node gets its vote, and it follows without one when it comes back", "away", lost.ID, "address", lost.Addr,
-		"since", q.away[lost.ID].since, "answers while its metadata stands still", lost.answers, "next", able[0].ID)
+	q.cfg.Log.Warn("replacing a voter that has been unavailable for too long; it will rejoin as a non-voter", "away", lost.ID, "address", lost.Addr,
+		"since", q.away[lost.ID].since, "metadata_stalled", lost.answers, "next", able[0].ID)
 	if err := q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, lost.ID) }); err != nil {
-		q.cfg.Log.Warn("a voter that is away still has its vote; trying again", "directory", lost.ID, "error", err)
+		q.cfg.Log.Warn("failed to demote an unavailable voter; retrying", "directory", lost.ID, "error", err)
 		return false
 	}
 	delete(q.away, lost.ID)
@@ -374,7 +373,7 @@ func (q *Quorum) Run(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 		case vote != nil:
-			q.cfg.Log.Info("a node gets a vote", "directory", vote.ID, "address", vote.Addr)
+			q.cfg.Log.Info("promoting a node to voter", "directory", vote.ID, "address", vote.Addr)
 			err = q.changeVoters(ctx, func() error {
 				if err := q.cfg.Entrust(ctx, vote.ID); err != nil { // it may have died while this waited
 					return err
@@ -382,25 +381,25 @@ func (q *Quorum) Run(ctx context.Context) {
 				return q.cfg.Raft.AddVoter(ctx, vote.Server)
 			})
 		case spare != nil:
-			q.cfg.Log.Info("fewer nodes are to vote: one follows without a vote from now on", "directory", spare.ID, "address", spare.Addr)
+			q.cfg.Log.Info("demoting a voter to reach the configured voter count", "directory", spare.ID, "address", spare.Addr)
 			err = q.changeVoters(ctx, func() error { return q.cfg.Raft.DemoteVoter(ctx, spare.ID) })
 		case yield != nil && outvoted: // twice in a row: one survey may have met a busy machine
-			q.cfg.Log.Warn("the other voters do not reach this node, and reach another one, which is to lead: correct cluster.advertised.listener here, or the network",
-				"next", yield.ID, "why", unfound, "not reached from", unreaching(seats, q.cfg.Self))
+			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: correct cluster.advertised.listener or check the network",
+				"next", yield.ID, "why", unfound, "unreachable_from", unreaching(seats, q.cfg.Self))
 			err = q.cfg.Raft.TransferTo(ctx, yield.Server)
 		case relief != nil && time.Since(begun) >= openingMost:
-			q.cfg.Log.Info("this node leads, and still opens its logs: a voter that serves is to lead, so that groups need not wait", "next", relief.ID)
+			q.cfg.Log.Info("transferring Raft leadership to a ready voter because this node is still loading its logs", "next", relief.ID)
 			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
 		}
 		outvoted = yield != nil
 		if err != nil && ctx.Err() == nil {
-			q.cfg.Log.Warn("the Raft configuration was not changed; trying again", "error", err)
+			q.cfg.Log.Warn("failed to change the Raft configuration; retrying", "error", err)
 		} else if vote != nil || spare != nil {
 			continue // the next one may have waited for this
 		}
 		if why := unfit(seats, most); why != told && ctx.Err() == nil {
 			if told = why; why != "" {
-				q.cfg.Log.Warn("a node gets no vote: voters must reach each other", "why", why)
+				q.cfg.Log.Warn("cannot promote a node to voter: voters must be able to reach each other", "why", why)
 			}
 		}
 		pause = q.rest(ctx, pause, !outvoted && unfound == "" && dismissed && readmitted && settled(q.cfg.Self, seats, most))

@@ -218,16 +218,16 @@ func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3, Left: true}}})
 		}, "broker 2 is away, and has another data directory (d2)", true},
 		"a build of other levels":                               {func(_ *nodes, r *statepb.RegisterBroker) { r.MinLevel, r.MaxLevel = 2, 3 }, "the cluster is at feature level 1, this build serves 2 to 3", true},
-		"an address without answer":                             {func(s *nodes, r *statepb.RegisterBroker) { s.cut["d1>d9"] = true }, "at h:9, where the leader does not find it: no answer: correct its cluster.advertised.listener", false},
-		"the id and the address of a broker that has just died": {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Cluster.Port = 2, 2 }, "broker 2 is live, or was a moment ago", false},
-		"the place of a broker that has just died":              {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was a moment ago", false},
+		"an address without answer":                             {func(s *nodes, r *statepb.RegisterBroker) { s.cut["d1>d9"] = true }, "cannot reach this node at its advertised address h:9: no answer: correct its cluster.advertised.listener", false},
+		"the id and the address of a broker that has just died": {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Cluster.Port = 2, 2 }, "broker 2 is live, or was recently", false},
+		"the place of a broker that has just died":              {func(_ *nodes, r *statepb.RegisterBroker) { r.WantedId, r.Replace = 2, true }, "broker 2 is live, or was recently", false},
 		"an address for clients that another broker has": {func(s *nodes, r *statepb.RegisterBroker) {
 			r.Endpoints = []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: "k", Port: 9092}}
 			other := registration(2)
 			other.Nonce, other.Endpoints = "y", r.Endpoints
 			s.register(other)
 		}, "reach it at k:9092, as broker 2 does: correct its advertised.listeners", true},
-		"a voter's address": {func(_ *nodes, r *statepb.RegisterBroker) { r.Cluster.Port = 1 }, "that of broker 1 a moment ago", false},
+		"a voter's address": {func(_ *nodes, r *statepb.RegisterBroker) { r.Cluster.Port = 1 }, "recently used by broker 1", false},
 		"the address of a voter that is gone": {func(s *nodes, r *statepb.RegisterBroker) {
 			s.set(raftmeta.Server{ID: "d2", Addr: "h:2"}, true)
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3}}})

@@ -443,13 +443,13 @@ func fence(b *state.Broker, m *broker, book *lease.Book, now time.Duration) *sta
 	f := &statepb.FenceBroker{Broker: int32(b.ID), Epoch: uint64(b.Epoch)}
 	switch {
 	case m.left:
-		f.Left, f.Proven, f.Reason = true, true, "it said goodbye"
+		f.Left, f.Proven, f.Reason = true, true, "controlled shutdown"
 	case m.dead:
 		f.Proven, f.Reason = true, "its port refuses connections"
 	case book.Silent(b.ID, now):
-		f.Reason = "its lease ended without a report"
+		f.Reason = "its lease expired without a heartbeat"
 		if m.standsStill {
-			f.Reason = fmt.Sprintf("its metadata stands still at entry %d: see its log and its disk", m.applied)
+			f.Reason = fmt.Sprintf("its metadata is stalled at entry %d: check its log and its disk", m.applied)
 		}
 	default:
 		return nil
