@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/node/config"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -156,8 +155,8 @@ func (n *node) registration() (*statepb.RegisterBroker, error) {
 		Build: n.cfg.Version, Rack: n.cfg.Rack, KeepsLog: n.dir.keepsLog && !n.raft.RolledBack(), Replace: n.cfg.Replace,
 		MinIsr: int32(n.cfg.Topics.MinISR),
 	}
-	for _, l := range orderedListeners(n.cfg) {
-		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port)})
+	for _, l := range n.cfg.Advertised {
+		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
 	}
 	var err error
 	if r.Cluster, err = endpointOf(n.advertised(), ""); err != nil {
@@ -175,19 +174,6 @@ func (n *node) registration() (*statepb.RegisterBroker, error) {
 		}
 	}
 	return r, nil
-}
-
-// orderedListeners puts the inter-broker listener first: /brokers/ids shows the first PLAINTEXT endpoint's host and port.
-func orderedListeners(c config.Config) []config.Listener {
-	out := make([]config.Listener, 0, len(c.Advertised))
-	for _, l := range c.Advertised {
-		if l.Name == c.InterBrokerListener {
-			out = append([]config.Listener{l}, out...)
-		} else {
-			out = append(out, l)
-		}
-	}
-	return out
 }
 
 // endpointOf splits host:port; an address without a host of its own (it binds every interface) is advertised as host.
