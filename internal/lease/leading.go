@@ -122,16 +122,6 @@ func (l *Leading) Fetched(m Member, stamp time.Duration, stamped bool, now time.
 	}
 }
 
-// Dead notes proof, asked for at a time and obtained at now, that an incarnation of a follower is dead. It is as good as a fetch from
-// that time, and no better: the follower may come back, still in the ISR, and lead. And it counts only while the follower's last
-// fetch, or the last proof, still did: one that had stopped before may have learned of a newer epoch, led, and handed it on.
-func (l *Leading) Dead(m Member, asked, now time.Duration) {
-	f := l.fetchers[m.Broker]
-	if f != nil && f.epoch == m.Epoch && f.stamped && now < f.stamp+Duration {
-		f.stamp = max(f.stamp, asked)
-	}
-}
-
 // MayServe says whether the leader may answer at now, and until when this holds if nothing more happens. broker is its
 // broker's lease; others are the other members of the ISR as the leader must count it: a replica that it asked to add
 // from the moment of asking, one that it asked to remove until the answer.

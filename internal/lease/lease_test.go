@@ -119,19 +119,17 @@ func TestMayServe(t *testing.T) {
 		do     func(*Leading)
 		want   bool
 	}{
-		"lease":                        {lease: held, others: others, want: true},
-		"alone":                        {want: true},
-		"nobody fetches":               {others: others},
-		"one fetches":                  {others: others, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
-		"all fetch":                    {others: others, do: fetchAll(others, now-s, now), want: true},
-		"first fetches prove nothing":  {others: others, do: func(l *Leading) { l.Fetched(others[0], 0, false, now); l.Fetched(others[1], 0, false, now) }},
-		"stamps too old":               {others: others, do: fetchAll(others, now-Duration, now)},
-		"stamps from the future":       {others: others, do: fetchAll(others, now+1, now)},
-		"dead while its fetch counted": {others: others, do: func(l *Leading) { fetchAll(others, now-s, now)(l); l.Dead(others[0], now, now) }, want: true},
-		"dead without a fetch":         {others: others, do: func(l *Leading) { l.Fetched(others[1], now-s, true, now); l.Dead(others[0], now, now) }},
-		"new incarnation unseals a proof": {others: others, do: func(l *Leading) {
+		"lease":                            {lease: held, others: others, want: true},
+		"alone":                            {want: true},
+		"nobody fetches":                   {others: others},
+		"one fetches":                      {others: others, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
+		"all fetch":                        {others: others, do: fetchAll(others, now-s, now), want: true},
+		"first fetches prove nothing":      {others: others, do: func(l *Leading) { l.Fetched(others[0], 0, false, now); l.Fetched(others[1], 0, false, now) }},
+		"stamps too old":                   {others: others, do: fetchAll(others, now-Duration, now)},
+		"stamps from the future":           {others: others, do: fetchAll(others, now+1, now)},
+		"a refused connection is no fetch": {others: others, do: func(l *Leading) { fetchAll(others, now-Duration, now)(l); l.Gone(2); l.Gone(3) }},
+		"new incarnation without a stamp": {others: others, do: func(l *Leading) {
 			fetchAll(others, now-s, now)(l)
-			l.Dead(others[0], now, now)
 			l.Fetched(Member{2, 9}, 0, false, now)
 		}},
 		"fetch of a dead incarnation": {others: []Member{{2, 9}}, do: func(l *Leading) { l.Fetched(others[0], now-s, true, now) }},
@@ -150,25 +148,6 @@ func TestMayServe(t *testing.T) {
 		if may && until <= now {
 			t.Errorf("%s: until %v at %v", name, until, now)
 		}
-	}
-	// Proof that is obtained again and again keeps the right; the last one ends as a fetch does.
-	l := NewLeading(&Following{}, TakeoverFrom{}, now)
-	fetchAll(others[:1], now, now)(l)
-	for at := now; at < now+100*s; at += s {
-		l.Dead(others[0], at, at+Duration/10)
-		if _, may := l.MayServe(at+s, Lease{}, others[:1]); !may {
-			t.Fatal("the only other member is dead, at", at)
-		}
-	}
-	if _, may := l.MayServe(now+99*s+Duration, Lease{}, others[:1]); may {
-		t.Error("it may be back")
-	}
-	// One that came too late does not count.
-	l = NewLeading(&Following{}, TakeoverFrom{}, now)
-	fetchAll(others[:1], now, now)(l)
-	l.Dead(others[0], now+s, now+Duration)
-	if _, may := l.MayServe(now+Duration, Lease{}, others[:1]); may {
-		t.Error("the member may have led before it died")
 	}
 }
 

@@ -462,8 +462,7 @@ func (n *node) probeFor(p, b int) {
 			return
 		}
 		rep.leading.Gone(m.Broker)
-		rep.leading.Dead(m, asked, n.clock())
-		if n.w.plant.deadWithoutContinued {
+		if n.w.plant.refusalRenews {
 			rep.leading.fetchers[m.Broker] = &fetcher{epoch: m.Epoch, stamped: true, stamp: asked}
 		}
 	})

@@ -494,7 +494,7 @@ func TestModelCatchesPlantedFaults(t *testing.T) {
 		"a clock that stops with the process":  {plants{clockStops: true}, 1},
 		"lease for a broker that lags behind":  {plants{grantToUninformed: true}, 3},
 		"fetch counted from receipt":           {plants{fetchFromReceipt: true}, -1},
-		"late proof of death counts":           {plants{deadWithoutContinued: true}, 5},
+		"a refusal renews the lease":           {plants{refusalRenews: true}, 5},
 		"grace forgotten by the next election": {plants{graceForgotten: true}, 4},
 		"vote taken before the lease counts":   {plants{voteBeforeLease: true}, 6},
 		"vote of another term":                 {plants{voteOfAnotherTerm: true}, 6},

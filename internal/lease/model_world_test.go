@@ -18,21 +18,21 @@ import (
 
 // plants are faults planted into the model; each must be caught.
 type plants struct {
-	leaseFromReceipt     bool // a broker counts its lease from the answer's arrival
-	grantWithoutProof    bool // the Raft leader answers reports without a proof round
-	termActsAtOnce       bool // a new Raft leader calls brokers silent without counting the former leader's leases
-	leaderServesAtOnce   bool // a new partition leader does not wait for its predecessor's fetch lease
-	clockStops           bool // leases are measured on a clock that stands still while the process is stopped
-	grantToUninformed    bool // a lease for a broker that has not applied its own deposition
-	fetchFromReceipt     bool // a leader counts a fetch from its arrival, not from the stamp that it acknowledges
-	deadWithoutContinued bool // proof of a follower's death counts even if its fetches had stopped long before
-	graceForgotten       bool // an election with proof clears the grace that an earlier one left
-	voteBeforeLease      bool // a report's vote is taken before the moment from which the lease counts
-	voteOfAnotherTerm    bool // the Raft leader takes a vote for whatever term as one for its own
-	voteReplayed         bool // a report that is not answered is sent anew, with the vote that it had
-	voteForgotten        bool // neither sender nor leader remembers the vote of a report as a proof
-	nonvoterVotes        bool // a broker that is no voter votes too
-	votersInARow         bool // one change of the voters follows the other at once
+	leaseFromReceipt   bool // a broker counts its lease from the answer's arrival
+	grantWithoutProof  bool // the Raft leader answers reports without a proof round
+	termActsAtOnce     bool // a new Raft leader calls brokers silent without counting the former leader's leases
+	leaderServesAtOnce bool // a new partition leader does not wait for its predecessor's fetch lease
+	clockStops         bool // leases are measured on a clock that stands still while the process is stopped
+	grantToUninformed  bool // a lease for a broker that has not applied its own deposition
+	fetchFromReceipt   bool // a leader counts a fetch from its arrival, not from the stamp that it acknowledges
+	refusalRenews      bool // a refused connection to a follower counts as its fetch
+	graceForgotten     bool // an election with proof clears the grace that an earlier one left
+	voteBeforeLease    bool // a report's vote is taken before the moment from which the lease counts
+	voteOfAnotherTerm  bool // the Raft leader takes a vote for whatever term as one for its own
+	voteReplayed       bool // a report that is not answered is sent anew, with the vote that it had
+	voteForgotten      bool // neither sender nor leader remembers the vote of a report as a proof
+	nonvoterVotes      bool // a broker that is no voter votes too
+	votersInARow       bool // one change of the voters follows the other at once
 }
 
 type world struct {
