@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
@@ -21,6 +22,9 @@ func compile(ctx context.Context, name string, read func(name string) (string, e
 	var names atomic.Int64
 	open := func(name string) (io.ReadCloser, error) {
 		text, err := read(name)
+		if builtin, ok := builtinSource(name); ok && err != nil {
+			return io.NopCloser(strings.NewReader(builtin)), nil
+		}
 		if bytes, ok := namesOfProtobuf(text); !ok || names.Add(bytes) > mostNames {
 			return nil, errSchema
 		}
@@ -45,10 +49,11 @@ func decodeProtobuf(as protoreflect.MessageDescriptor, p []byte) ([]byte, error)
 	if unknown := m.GetUnknown(); len(unknown) > 0 { // JSON would hide them
 		return nil, fmt.Errorf("%d bytes are unknown fields of %s", len(unknown), as.Name())
 	}
-	if left := room(mostDecoded); !left.message(m) {
+	types := anyTypes{protoregistry.GlobalTypes, as.ParentFile()}
+	if left := room(mostDecoded); !left.message(m, types) {
 		return nil, errLarge
 	}
-	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
+	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true, Resolver: types}.Marshal(m)
 }
 
 var errNoMessage = errors.New("message index not found in the schema")

@@ -79,27 +79,30 @@ func (r *room) take(n int) bool {
 }
 
 // message counts fields that are not set too, since they are shown.
-func (r *room) message(m protoreflect.Message) bool {
+func (r *room) message(m protoreflect.Message, types anyTypes) bool {
+	if inner, size := types.unpack(m); inner != nil {
+		return r.take(size) && r.message(inner, types)
+	}
 	fields := m.Descriptor().Fields()
 	for i := 0; i < fields.Len() && r.take(len(fields.Get(i).TextName())); i++ {
 		f := fields.Get(i)
 		switch v := m.Get(f); {
 		case f.IsMap():
-			v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool { return r.value(f.MapValue(), v) })
+			v.Map().Range(func(_ protoreflect.MapKey, v protoreflect.Value) bool { return r.value(f.MapValue(), v, types) })
 		case f.IsList():
 			for j := range v.List().Len() {
-				r.value(f, v.List().Get(j))
+				r.value(f, v.List().Get(j), types)
 			}
 		case f.Message() == nil || m.Has(f):
-			r.value(f, v)
+			r.value(f, v, types)
 		}
 	}
 	return *r >= 0
 }
 
-func (r *room) value(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+func (r *room) value(f protoreflect.FieldDescriptor, v protoreflect.Value, types anyTypes) bool {
 	if f.Message() != nil {
-		return r.message(v.Message())
+		return r.message(v.Message(), types)
 	}
 	if f.Enum() != nil {
 		if known := f.Enum().Values().ByNumber(v.Enum()); known != nil {
