@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"time"
 
@@ -129,40 +127,6 @@ func group(use, short string, subs ...*cobra.Command) *cobra.Command {
 	}
 	cmd.Example = strings.Join(examples, "\n")
 	return cmd
-}
-
-func (a *app) versionCommand() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "Print the version and commit", Args: cobra.NoArgs,
-		Example: "  barnabas version -o json",
-		RunE: func(*cobra.Command, []string) error {
-			v := struct {
-				Version string `json:"version"`
-				Go      string `json:"go"`
-				OS      string `json:"os"`
-				Arch    string `json:"arch"`
-			}{BuildVersion(a.version), runtime.Version(), runtime.GOOS, runtime.GOARCH}
-			if a.output == "json" {
-				return a.json(v)
-			}
-			_, err := fmt.Fprintln(a.Out, a.versionLine())
-			return err
-		}}
-}
-
-func (a *app) versionLine() string {
-	return fmt.Sprintf("barnabas %s (%s, %s/%s)", BuildVersion(a.version), runtime.Version(), runtime.GOOS, runtime.GOARCH)
-}
-
-// BuildVersion is the version set by the linker, or else what the Go tool recorded.
-func BuildVersion(linked string) string {
-	if linked != "" {
-		return linked
-	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok || info.Main.Version == "" {
-		return "unknown"
-	}
-	return info.Main.Version
 }
 
 // json writes v as one indented document.

@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// Version is the version of this source tree.
+const Version = "0.2.0-dev"
+
+var (
+	// untagged matches what `git describe --always --dirty` prints for a commit without a tag.
+	untagged = regexp.MustCompile(`^(?:.*-\d+-g)?([0-9a-f]{7,40}(?:-dirty)?)$`)
+	// embeddedCommit finds the commit in the version of a package or in a Go pseudo-version.
+	embeddedCommit = regexp.MustCompile(`(?:\.g|\d{14}-)([0-9a-f]{12})`)
+)
+
+// BuildVersion returns the release version set by the linker. Without one it returns Version, followed by +commit if the commit is known.
+func BuildVersion(linked string) string {
+	version, _ := buildOf(linked, recordedCommit())
+	return version
+}
+
+// buildOf combines the linker's value, which is a release version or the output of git describe, with the commit recorded by the Go tool.
+func buildOf(linked, recorded string) (version, commit string) {
+	if commit = submatch(untagged, linked); commit == "" && linked != "" && linked != "unknown" {
+		return linked, cmp.Or(submatch(embeddedCommit, linked), recorded)
+	}
+	if commit = cmp.Or(commit, recorded); commit == "" {
+		return Version, ""
+	}
+	return Version + "+" + commit, commit
+}
+
+func recordedCommit() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return ""
+	}
+	commit, dirty := submatch(embeddedCommit, info.Main.Version), ""
+	for _, s := range info.Settings {
+		if s.Key == "vcs.revision" {
+			commit = s.Value[:min(len(s.Value), 12)]
+		} else if s.Key == "vcs.modified" && s.Value == "true" {
+			dirty = "-dirty"
+		}
+	}
+	return commit + dirty
+}
+
+func submatch(re *regexp.Regexp, s string) string {
+	if m := re.FindStringSubmatch(s); m != nil {
+		return m[1]
+	}
+	return ""
+}
+
+func (a *app) versionCommand() *cobra.Command {
+	return &cobra.Command{Use: "version", Short: "Print the version and commit", Args: cobra.NoArgs,
+		Example: "  barnabas version -o json",
+		RunE: func(*cobra.Command, []string) error {
+			if a.output != "json" {
+				_, err := fmt.Fprintln(a.Out, a.versionLine())
+				return err
+			}
+			version, commit := buildOf(a.version, recordedCommit())
+			return a.json(struct {
+				Version string `json:"version"`
+				Commit  string `json:"commit,omitempty"`
+				Go      string `json:"go"`
+				OS      string `json:"os"`
+				Arch    string `json:"arch"`
+			}{version, commit, runtime.Version(), runtime.GOOS, runtime.GOARCH})
+		}}
+}
+
+func (a *app) versionLine() string {
+	version, commit := buildOf(a.version, recordedCommit())
+	details := fmt.Sprintf("%s, %s/%s", runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	if !strings.Contains(version, commit) {
+		details += ", commit " + commit
+	}
+	return fmt.Sprintf("barnabas %s (%s)", version, details)
+}
