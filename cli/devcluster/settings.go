@@ -33,7 +33,7 @@ func CheckSettings(settings []string) error {
 }
 
 // environment is that of the nodes, with the settings of Config.Set: a password is seen neither in a log nor in a list of processes. The keys that are ours
-// are left out, and what is no key, such as BARNABAS_TOOLS.
+// are left out, and what is no key, such as BARNABAS_TOOLS. KAFKA_* variables are dropped too: they configure some other broker.
 func environment(env, settings []string) []string {
 	keys := map[string]bool{"BARNABAS_LOG_LEVEL": true, "BARNABAS_LOG_FORMAT": true}
 	for _, k := range config.Keys() {
@@ -41,7 +41,7 @@ func environment(env, settings []string) []string {
 	}
 	env = slices.DeleteFunc(env, func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
-		return strings.HasPrefix(name, config.EnvPrefix) && !keys[name]
+		return strings.HasPrefix(name, config.EnvPrefix) && !keys[name] || strings.HasPrefix(name, "KAFKA_")
 	})
 	for _, setting := range settings {
 		key, value, _ := strings.Cut(setting, "=")

@@ -11,3 +11,10 @@ func TestKeysWithCapitals(t *testing.T) {
 		t.Error("all nodes may get one id")
 	}
 }
+
+// Variables meant for a Kafka on the same host must not override the nodes' ports and directories.
+func TestKafkaVariablesAreNotInherited(t *testing.T) {
+	if got := environment([]string{"KAFKA_LOG_DIRS=/data", "HOME=/home/a"}, nil); len(got) != 1 || got[0] != "HOME=/home/a" {
+		t.Error(got)
+	}
+}
