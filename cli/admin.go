@@ -17,7 +17,10 @@ import (
 )
 
 // adminPort is the flags of verbs that ask the admin ports of nodes, which answer in JSON: what is asked, or {"error": ...}.
-type adminPort struct{ list, brokers, config string }
+type adminPort struct {
+	list, brokers, config string
+	work                  time.Duration // added to the timeout of get, for an endpoint that takes long
+}
 
 const whoMay = `
 
@@ -108,7 +111,7 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 		if i == len(all)-1 {
 			limit = 10 * time.Second
 		}
-		if err = who.askAdmin(ctx, limit, http.MethodGet, verb, admin, path, nil, answer); err == nil || ctx.Err() != nil {
+		if err = who.askAdmin(ctx, limit+p.work, http.MethodGet, verb, admin, path, nil, answer); err == nil || ctx.Err() != nil {
 			return err
 		}
 	}

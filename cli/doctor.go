@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,20 +26,24 @@ type finding struct {
 }
 
 func (a *app) clusterDoctor() *cobra.Command {
-	var admin adminPort
+	admin := adminPort{work: 10 * time.Second} // the node waits up to 8 s for its test write
 	cmd := &cobra.Command{Use: "doctor", Short: "Diagnose a cluster and suggest remedies", Long: doctorHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var got struct {
-				Brokers int       `json:"brokers"`
-				Topics  int       `json:"topics"`
-				Found   []finding `json:"found"`
+				Brokers       int       `json:"brokers"`
+				Topics        int       `json:"topics"`
+				MetadataWrite string    `json:"metadataWrite,omitempty"`
+				Found         []finding `json:"found"`
 			}
 			err := admin.get(cmd.Context(), "cluster doctor", "/v1/checkup", &got)
 			if errors.Is(err, errNotAdmin) {
 				return fmt.Errorf("%w Older versions and nodes with barnabas.console=false do not support this command", err)
 			} else if err != nil {
 				return err
+			}
+			if got.MetadataWrite == "" {
+				got.Found = append(got.Found, finding{"care", "Metadata", "Writes were not tested, because this node runs an older version. Run the command against an upgraded node."})
 			}
 			var wrong error
 			if slices.ContainsFunc(got.Found, func(f finding) bool { return f.Mood == "bad" }) {

@@ -172,15 +172,19 @@ func TestDoctor(t *testing.T) {
 	}))
 	defer srv.Close()
 	admin := strings.TrimPrefix(srv.URL, "http://")
-	answer = `{"brokers":3,"topics":1,"found":[]}`
+	answer = `{"brokers":3,"topics":1,"found":[]}` // of version 0.1.0
+	if got := ok(t, "", "cluster", "doctor", "-a", admin); !strings.HasPrefix(got, "WARN  Metadata: Writes were not tested") {
+		t.Errorf("%q", got)
+	}
+	answer = `{"brokers":3,"topics":1,"metadataWrite":"committed","found":[]}`
 	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "3 brokers, 1 topic: no problems found\n" {
 		t.Errorf("%q", got)
 	}
-	answer = `{"brokers":3,"topics":1,"found":[{"mood":"care","where":"Topics","what":"one"}]}`
+	answer = `{"brokers":3,"topics":1,"metadataWrite":"committed","found":[{"mood":"care","where":"Topics","what":"one"}]}`
 	if got := ok(t, "", "cluster", "doctor", "-a", admin); got != "WARN  Topics: one\n" {
 		t.Errorf("%q", got)
 	}
-	answer = `{"brokers":3,"topics":1,"found":[{"mood":"bad","where":"Broker 1","what":"gone"},{"mood":"note","where":"Clients","what":"old"}]}`
+	answer = `{"brokers":3,"topics":1,"metadataWrite":"committed","found":[{"mood":"bad","where":"Broker 1","what":"gone"},{"mood":"note","where":"Clients","what":"old"}]}`
 	if r := run(t, "", "cluster", "doctor", "-a", admin); r.failure == nil || r.out != "ERROR Broker 1: gone\nNOTE  Clients: old\n" {
 		t.Errorf("%+v", r)
 	}

@@ -17,7 +17,9 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/console/pages"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/reread"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Nodes ask each other for what the web console shows. A question of an operator goes to the broker that can answer it, as a request of Kafka's protocol, and that
@@ -46,7 +48,10 @@ type question struct {
 // seat is the node as the web console asks for it.
 type seat struct{ n *node }
 
-var _ pages.Node = seat{}
+var (
+	_ pages.Node           = seat{}
+	_ pages.MetadataProber = seat{}
+)
 
 func (s seat) View() *state.View { return s.n.raft.View() }
 func (s seat) Self() id.BrokerID { return s.n.selfID() }
@@ -101,7 +106,16 @@ func (n *node) handleAsk(ctx context.Context, _ cluster.Peer, payload []byte) ([
 	return resp.AppendTo(nil), nil
 }
 
-// Reports asks all live brokers at a time.
+// ProbeMetadata commits an empty Tick, which every feature level applies and which is safe to repeat.
+func (s seat) ProbeMetadata(ctx context.Context) error {
+	if len(s.n.raft.Members()) == 0 || s.n.removed() != "" {
+		return errors.New("it is not a member of a cluster")
+	}
+	_, err := s.n.raft.ProposeRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	return err
+}
+
+// Reports queries all live and fenced brokers concurrently.
 func (s seat) Reports(ctx context.Context) []pages.Report {
 	out := []pages.Report{s.n.health()}
 	for b, answer := range each[pages.Report](ctx, s, methodHealth, nil) {
@@ -178,8 +192,9 @@ func each[T any](ctx context.Context, s seat, method string, payload []byte) map
 	out := map[id.BrokerID]told[T]{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, b := range s.View().LiveBrokers() {
-		if b.ID == s.Self() {
+	for _, b := range s.View().RegisteredBrokers() {
+		asked := b.Liveness == state.Live || b.Liveness == state.Fenced && method == methodHealth // only a fenced broker itself knows which disk hangs
+		if b.ID == s.Self() || !asked {
 			continue
 		}
 		wg.Go(func() {
@@ -219,8 +234,8 @@ func (n *node) health() pages.Report {
 	unready := n.Unready()
 	r := pages.Report{Broker: n.selfID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, n.Unhealthy()...), Free: -1, History: n.history.Samples(pages.Subject{}), Clock: n.clock.Now().UnixMilli(), Files: openFiles(), Removed: n.removed(),
-		MaxMetadata: n.cfg.Topics.MaxMetadataBytes, MaxZnodes: n.cfg.ZooKeeperMaxBytes}
-	for _, d := range n.parts.Disks() {
+		MaxMetadata: n.cfg.Topics.MaxMetadataBytes, MaxZnodes: n.cfg.ZooKeeperMaxBytes, Warnings: slices.Concat(n.cfg.Unhonoured, reread.Failures())}
+	for _, d := range n.diskInfo() {
 		r.Disks = append(r.Disks, pages.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})
 		if d.Usable >= 0 {
 			r.Free = max(r.Free, 0) + d.Usable

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -18,31 +19,84 @@ import (
 // note is the mood of what may stay as it is.
 const note = "note"
 
-// checkup tells `barnabas cluster doctor` what the page of the cluster shows, and what could be better although nobody notices yet.
+// MetadataProber is implemented by a Node that can test the write path of the metadata log.
+type MetadataProber interface {
+	// ProbeMetadata returns once an entry that changes nothing is committed and applied on this node.
+	ProbeMetadata(ctx context.Context) error
+}
+
+// probeTimeout allows for several consecutive syncs of 2 s, which is slow but supported.
+const probeTimeout = 8 * time.Second
+
+// diagnosis is the response of /v1/checkup.
+type diagnosis struct {
+	Brokers       int       `json:"brokers"`
+	Topics        int       `json:"topics"`
+	MetadataWrite string    `json:"metadataWrite,omitempty"` // committed or failed; "": not tested
+	Found         []trouble `json:"found"`
+}
+
+// checkup serves `barnabas cluster doctor`: the problems on the cluster page, and risks that do not affect clients yet.
 func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), answerWait)
-	defer cancel()
-	v := p.visit(ctx, r)
-	begun := time.Now()
-	b, reports, err := examine(v)
-	code, answer := http.StatusOK, any(nil)
+	d, err := p.diagnose(r)
+	code, answer := http.StatusOK, any(d)
 	if f := (*fault)(nil); errors.As(err, &f) {
 		code, answer = f.code, map[string]string{"error": f.text}
-	} else if b.removed {
-		answer = map[string]any{"brokers": b.Size, "topics": b.Topics, "found": b.Troubles}
-	} else {
-		found := advice{view: v.view, self: v.node.Self(), begun: begun, ended: time.Now(), all: append([]trouble{}, b.Troubles...)}
-		found.brokers(reports)
-		found.versions()
-		found.topics()
-		clients, _ := v.node.Clients(v.Context())
-		found.clients(clients)
-		answer = map[string]any{"brokers": b.Size, "topics": b.Topics, "found": found.all}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(answer) // the client may be gone
+}
+
+func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
+	if v := p.visit(r.Context(), r); !v.mayDescribeCluster() {
+		return nil, forbidden(v, acl.OnCluster(acl.Describe))
+	}
+	// Write first: by the time that a write has timed out, the node with the hung disk has detected it.
+	d := p.probe(r.Context())
+	ctx, cancel := context.WithTimeout(r.Context(), answerWait)
+	defer cancel()
+	v, begun := p.visit(ctx, r), time.Now()
+	b, reports, err := examine(v)
+	if err != nil {
+		return nil, err
+	}
+	d.Brokers, d.Topics = b.Size, b.Topics
+	if b.removed {
+		d.Found = b.Troubles
+		return d, nil
+	}
+	found := advice{view: v.view, self: v.node.Self(), begun: begun, ended: time.Now(), all: append(d.Found, b.Troubles...)}
+	found.brokers(reports)
+	found.versions()
+	found.topics()
+	found.racks()
+	found.legacyEndpoints()
+	clients, _ := v.node.Clients(ctx)
+	found.clients(clients)
+	d.Found = found.all
+	return d, nil
+}
+
+// probe starts a diagnosis with the outcome of a metadata write.
+func (p *Pages) probe(ctx context.Context) *diagnosis {
+	prober, ok := p.node.(MetadataProber)
+	if !ok {
+		return &diagnosis{Found: []trouble{}}
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	err := prober.ProbeMetadata(ctx)
+	if err == nil {
+		return &diagnosis{MetadataWrite: "committed", Found: []trouble{}}
+	}
+	what := fmt.Sprintf("A test write through this node failed: %v.", err)
+	if errors.Is(err, context.DeadlineExceeded) {
+		what = fmt.Sprintf("A test write through this node did not complete within %s. Offset commits, rebalances and leader elections depend on such writes. "+
+			"Check the disks and network of this node and of the voters.", probeTimeout)
+	}
+	return &diagnosis{MetadataWrite: "failed", Found: []trouble{{bad, "Metadata", what}}}
 }
 
 // advice is what it would be better to change.
@@ -62,10 +116,13 @@ const (
 	enoughFiles    = 4096
 )
 
-// brokers looks at disks, clocks and limits.
+// brokers looks at configuration, disks, clocks and limits.
 func (a *advice) brokers(reports []Report) {
 	for _, r := range reports {
 		where := fmt.Sprintf("Broker %d", r.Broker)
+		for _, warning := range r.Warnings {
+			a.say(care, where, "configuration: %s.", strings.TrimSuffix(warning, "."))
+		}
 		for _, d := range r.Disks {
 			if d.Total > 0 && d.Free > 0 && d.Free < d.Total/10 {
 				a.say(care, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.", d.Dir, inBytes(d.Free), inBytes(d.Total))

@@ -25,10 +25,11 @@ const (
 	bad  = "bad"  // clients notice
 )
 
-// States of brokers that say nothing themselves.
+// States of brokers that are out of service.
 const (
 	stopped = "Stopped"
 	silent  = "Unreachable"
+	fenced  = "Fenced"
 )
 
 // clusterBody is what the page of the cluster shows.
@@ -164,8 +165,10 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.
 		switch {
 		case row.Liveness == state.Left:
 			r.Mood, r.State = care, stopped
-		case row.Liveness != state.Live || i < 0 || reports[i].Silent:
+		case i < 0 || reports[i].Silent:
 			r.Mood, r.State = bad, silent
+		case row.Liveness != state.Live:
+			r.Mood, r.State = bad, fenced
 		case !reports[i].Serves:
 			r.Mood, r.State = bad, "Not ready"
 		case len(reports[i].Reasons) > 0:
@@ -243,6 +246,8 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		switch r.State {
 		case stopped:
 			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered.")
+		case fenced:
+			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker is running, but the controller has fenced it, so it leads no partitions.")
 		case silent:
 			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker does not respond. Check its process, its disks and the network between the nodes.")
 		}

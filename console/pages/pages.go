@@ -34,7 +34,7 @@ type Node interface {
 	Self() id.BrokerID // id.NoBroker: this node is none yet
 	// Ask has a broker answer a request of Kafka's protocol, with the rights of the client.
 	Ask(ctx context.Context, at id.BrokerID, who acl.Client, req kmsg.Request) (kmsg.Response, error)
-	// Reports has this node and all live brokers say how they are.
+	// Reports returns the health of this node and of all live and fenced brokers.
 	Reports(ctx context.Context) []Report
 	// Histories are what each live broker remembers of a topic or a group.
 	Histories(ctx context.Context, of Subject) [][]Sample
@@ -69,6 +69,8 @@ type Report struct {
 	Clock   int64  // its wall clock when it said this, in milliseconds since 1970; 0: an older build, which does not say
 	Files   int    // that it may have open; 0: unknown
 	Removed string // why it is no member any more; "": it is one
+
+	Warnings []string // settings that are not in force, each with its remedy
 
 	MaxMetadata, MaxZnodes int // bytes that it lets clients make; 0: no limit, or unknown
 }

@@ -36,6 +36,14 @@ type fakeNode struct {
 	guests  []Guest
 	answer  func(kmsg.Request) kmsg.Response // nil: nobody answers
 	silent  []id.BrokerID                    // they answer nothing
+	probe   func() error                     // nil: metadata writes commit
+}
+
+func (n *fakeNode) ProbeMetadata(context.Context) error {
+	if n.probe == nil {
+		return nil
+	}
+	return n.probe()
 }
 
 func (n *fakeNode) View() *state.View                           { return n.state.View() }
