@@ -65,10 +65,10 @@ func TestJoinTokens(t *testing.T) {
 	theirs := other.Token(time.Now().Add(time.Hour), "").Text()
 	forged, _, _ := strings.Cut(theirs, ".")
 	for _, m := range []struct{ token, says string }{
-		{"", "a node joins with a token"},
+		{"", "this node needs a join token"},
 		{late, "the join token has expired"},
-		{theirs, "its authority has another fingerprint"},
-		{forged + "." + fingerprint, "the join token is mistyped"},
+		{theirs, "the CA fingerprint differs"},
+		{forged + "." + fingerprint, "the join token may be mistyped"},
 		{proof, "a join token has"},
 	} {
 		two.Configure(map[string]string{"barnabas.token": m.token})
@@ -203,12 +203,12 @@ func TestPlainClusterGetsCertificates(t *testing.T) {
 	p.AwaitAcks(t, 100) // the earlier build stops in a way at which new clients give up
 	for i, n := range c.Nodes {
 		if i == 2 {
-			ask(t, c.Node(1), "/v1/cluster/certify", http.StatusConflict, "its build is older than certificates between nodes")
+			ask(t, c.Node(1), "/v1/cluster/certify", http.StatusConflict, "does not support TLS between nodes")
 		}
 		n.Exchange(harness.Binary(t, false))
 		p.AwaitAcks(t, 100)
 	}
-	says(t, c.Node(1), "the nodes of this cluster talk in plain text")
+	says(t, c.Node(1), "traffic between nodes is unencrypted")
 	c.Node(1).AwaitVoters(3)
 	p.ResetStall()
 	ask(t, c.Node(1), "/v1/cluster/certify", http.StatusOK, `"away":[]`)
@@ -386,7 +386,7 @@ func TestRemovedNode(t *testing.T) {
 	rest[2].Start()
 	gone.Configure(map[string]string{"barnabas.token": ""})
 	gone.Start()
-	says(t, gone, "this node does not serve clients", "start it with a join token")
+	says(t, gone, "this node is not ready", "start it with a join token")
 	gone.Stop()
 	token, err := rest[0].Token()
 	if err != nil {

@@ -49,7 +49,7 @@ func TestOperatorsSeeTheQuorum(t *testing.T) {
 	seen(three, 3, 1, -1)
 	testtool.Eventually(t, harness.StartLimit, func() error {
 		err := ready(three)
-		if err == nil || !strings.Contains(err.Error(), "of 3 voters these do not answer: broker 1 at ") || !strings.Contains(err.Error(), ", broker 2 at ") {
+		if err == nil || !strings.Contains(err.Error(), "of 3 voters these are unreachable: broker 1 at ") || !strings.Contains(err.Error(), ", broker 2 at ") {
 			return fmt.Errorf("/readyz of a node without quorum: %w", err)
 		}
 		return nil

@@ -36,7 +36,7 @@ func TestGoesOnWithoutItsVoters(t *testing.T) {
 	(&load{Cluster: c, t: t, topic: "kept"}).awaitISR()
 	left.Kill()
 	// Most voters live: they would follow this one, and forget what is newer.
-	if out, err := exec.Command(harness.Binary(t, false), "cluster", "recover", data, "--yes").CombinedOutput(); err == nil || !strings.Contains(string(out), "a node answers at") {
+	if out, err := exec.Command(harness.Binary(t, false), "cluster", "recover", data, "--yes").CombinedOutput(); err == nil || !strings.Contains(string(out), "a node is running at") {
 		t.Errorf("while the others run: %v: %s", err, out)
 	}
 	for _, n := range append(lost, follower) {
@@ -170,7 +170,7 @@ func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
 	one.Start()
 	two.Start()
 	says(one, "no replica has the records")
-	says(two, "may have no other copy")
+	says(two, "may have no other replica")
 
 	two.Kill()
 	data := two.Property("log.dirs")
