@@ -54,6 +54,7 @@ func (a *app) verifyCommand() *cobra.Command {
 	f.Int32VarP(&o.Partitions, "partitions", "p", 6, "number of partitions per topic")
 	f.Int16VarP(&o.Replicas, "replication-factor", "r", 0, "replication factor; 0: three, or the number of brokers if there are fewer")
 	f.Uint64Var(&o.Seed, "seed", rand.Uint64()>>32, "random seed of the workload")
+	f.Lookup("seed").DefValue = "random"
 	return cmd
 }
 

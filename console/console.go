@@ -116,13 +116,12 @@ func toSeeGroup(r *http.Request) acl.Need {
 	return acl.Need{Operation: acl.Describe, Type: acl.Group, Name: r.PathValue("group")}
 }
 
-// Start binds the port and serves it.
-func (c *Console) Start() error {
-	ln, err := net.Listen("tcp", c.cfg.Listen)
-	if err != nil {
-		return fmt.Errorf("admin port: %w", err)
-	}
-	mux := http.NewServeMux()
+// router is the part of http.ServeMux that registers routes.
+type router interface {
+	HandleFunc(pattern string, handler func(http.ResponseWriter, *http.Request))
+}
+
+func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, map[string]bool{"alive": true}) })
 	mux.HandleFunc("GET /readyz", c.readyz)
 	mux.HandleFunc("GET /healthz", c.healthz)
@@ -143,7 +142,7 @@ func (c *Console) Start() error {
 		mux.HandleFunc(pattern, c.forThose(toChange, h))
 	}
 	if c.cfg.Pages != nil {
-		mux.Handle("GET /assets/", c.cfg.Pages.Files())
+		mux.HandleFunc("GET /assets/", c.cfg.Pages.Files().ServeHTTP)
 		for pattern, page := range c.cfg.Pages.Pages() {
 			mux.HandleFunc(pattern, c.forVisitors(page))
 		}
@@ -151,6 +150,16 @@ func (c *Console) Start() error {
 			mux.HandleFunc(pattern, c.forChangers(page))
 		}
 	}
+}
+
+// Start binds the port and serves it.
+func (c *Console) Start() error {
+	ln, err := net.Listen("tcp", c.cfg.Listen)
+	if err != nil {
+		return fmt.Errorf("admin port: %w", err)
+	}
+	mux := http.NewServeMux()
+	c.register(mux)
 	own := http.NewCrossOriginProtection() // a browser shows its user's login for any site that asks it to; forThose looks at GET
 	own.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.refuse(w, r, http.StatusForbidden, forAnotherSite)

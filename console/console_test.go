@@ -121,7 +121,7 @@ func TestConsole(t *testing.T) {
 	ask("POST", "/v1/cluster/level", 200, `"level":1`)
 	ask("POST", "/v1/cluster/level?level=2", 200, `"level":2`)
 	ask("POST", "/v1/cluster/level?level=9", 409, "broker 3")
-	ask("POST", "/v1/cluster/level?level=x", 400, "number")
+	ask("POST", "/v1/cluster/level?level=x", 400, "positive integer")
 	from = "10.0.0.1"
 	for _, path := range []string{"init", "token", "certify", "level"} {
 		ask("POST", "/v1/cluster/"+path, 403, "only local requests")

@@ -18,7 +18,7 @@ type ZooKeeper interface {
 // openCommands are for everybody, as health and metrics are.
 var openCommands = map[string]bool{"ruok": true, "is_read_only": true, "isro": true, "monitor": true, "mntr": true, "server_stats": true, "srvr": true}
 
-func (c *Console) serveCommands(mux *http.ServeMux) {
+func (c *Console) serveCommands(mux router) {
 	mux.HandleFunc("GET /commands", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		for _, name := range c.cfg.ZooKeeper.CommandNames() {

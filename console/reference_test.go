@@ -1,0 +1,97 @@
+package console_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/console/pages"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// In the texts of this file, ~ stands for a backtick.
+const apiIntroduction = `# Admin HTTP API
+
+Generated from the registered routes by ~make generate~. Do not edit.
+
+Every node serves this API on ~admin.port~ (default 8080). Responses are JSON unless noted; errors have the form ~{"error": "..."}~.
+A request whose ~Barnabas-Cluster~ header names another cluster ID fails with 409.
+
+    curl 'localhost:8080/healthz?verbose'
+    curl -u admin -X POST localhost:8080/v1/cluster/token
+
+## Authentication and authorization
+
+Clients authenticate with HTTP Basic or a TLS client certificate. Missing or invalid credentials return 401, a missing permission 403.
+A local request comes from a program on the node's host, without a proxy.
+
+| Access | No authentication | Authentication only | With an authorizer |
+|---|---|---|---|
+| public | anyone | anyone | anyone |
+| describe | anyone | authenticated users | Describe on the cluster |
+| alter | local requests | authenticated local requests | Alter on the cluster; anonymous requests must be local |
+| local | local requests | local requests | local requests |
+
+## Endpoints
+
+| Route | Access | Description |
+|---|---|---|
+`
+
+const apiPages = `
+## Web console
+
+These routes serve HTML and downloads with the permissions of the user. ~barnabas.console=false~ disables them and ~/v1/checkup~.
+The forms under ~/change/~ also accept POST, subject to ~barnabas.console.changes~.
+
+`
+
+var endpoints = []struct{ pattern, access, description string }{
+	{"GET /livez", "public", "Liveness probe. Always 200 with ~alive~."},
+	{"GET /readyz", "public", "Readiness probe: 200 if the node serves clients, otherwise 503. Returns ~ready~ and ~reasons~ (~name~, ~detail~). " +
+		"~?insync~ also requires all its replicas to be in sync, for rolling restarts."},
+	{"GET /healthz", "public", "200 if the node has no known problem, otherwise 503. Returns ~healthy~; ~?verbose~ adds ~reasons~."},
+	{"GET /metrics", "public", "Metrics in Prometheus format. Includes per-partition series up to ~barnabas.metrics.max.partitions~ partitions; " +
+		"~?partitions=true~ or ~false~ overrides that."},
+	{"GET /v1/status", "describe", "The node's view: ~clusterId~, ~directory~, ~broker~, ~epoch~, ~version~, ~controller~, ~raftLeader~, ~raftTerm~, ~appliedIndex~, ~level~, ~members~, ~brokers~, ~logs~."},
+	{"GET /v1/checkup", "describe", "Runs the checks of ~barnabas cluster doctor~, including a no-op metadata write; takes up to 13 s. Returns ~brokers~, ~topics~, " +
+		"~metadataWrite~ (~committed~ or ~failed~) and ~found~ (~where~, ~what~, ~mood~). ~mood~ is ~bad~ (error), ~care~ (warning) or ~note~. The status is 200 even with findings."},
+	{"GET /v1/groups/{group}/rebalances", "describe, on the group", "Returns ~group~, ~generation~ and the recent ~rebalances~ with their causes, oldest first. 404 for an unknown group."},
+	{"POST /v1/cluster/init", "local", "Initializes a cluster on an empty node. An optional JSON body with ~user~ and ~password~ creates the first SCRAM user. " +
+		"Returns ~clusterId~, ~join~, ~token~ and, if the node is not ready yet, ~unready~. 400 for an invalid body, 409 on failure."},
+	{"POST /v1/cluster/token", "alter", "Creates a join token that is valid for an hour. ~?for=~ takes the broker or directory ID of a rejoining node. Returns ~join~ (the address) and ~token~. 409 on failure."},
+	{"POST /v1/cluster/certify", "alter", "Rotates the certificate authority and all node certificates. Returns the offline nodes in ~away~. 409 on failure."},
+	{"POST /v1/cluster/level", "alter", "Irreversibly raises the feature level to ~?level=~, by default the highest that all live brokers support. Returns ~level~. 400 for an invalid number, 409 on failure."},
+	{"GET /v1/cluster/backup", "alter", "Downloads a binary metadata backup, which contains password hashes. 503 on failure."},
+	{"GET /commands", "public", "Lists the ZooKeeper AdminServer commands, as HTML."},
+	{"GET /commands/{name}", "describe", "Runs a ZooKeeper AdminServer command. ~ruok~, ~isro~, ~mntr~, ~srvr~ and their long names are public. Commands that reset statistics need alter."},
+	{"GET /debug/pprof/", "alter", "Go runtime profiles, such as ~heap~ and ~goroutine~, in pprof format."},
+	{"GET /debug/pprof/profile", "alter", "CPU profile over ~?seconds=~ (default 30), in pprof format."},
+	{"GET /assets/", "public", "Static files of the web console."},
+}
+
+func TestGeneratedReferenceAdminAPI(t *testing.T) {
+	web := pages.New(nil, false, nil)
+	routes := console.New(console.Config{Pages: web, ZooKeeper: struct{ console.ZooKeeper }{}}).Patterns()
+	page := apiIntroduction
+	for _, e := range endpoints {
+		i := slices.Index(routes, e.pattern)
+		if i < 0 {
+			t.Fatalf("%s is documented but not served", e.pattern)
+		}
+		routes = slices.Delete(routes, i, i+1)
+		page += fmt.Sprintf("| ~%s~ | %s | %s |\n", e.pattern, e.access, e.description)
+	}
+	page += apiPages
+	slices.Sort(routes)
+	for _, route := range routes {
+		if strings.Contains(route, " /v1/") || web.Pages()[route] == nil && web.Changes()[route] == nil {
+			t.Errorf("%s is served but not documented: add it to endpoints", route)
+		} else if path, ok := strings.CutPrefix(route, "GET "); ok {
+			page += fmt.Sprintf("- ~%s~\n", strings.TrimSuffix(path, "{$}"))
+		}
+	}
+	testtool.Generated(t, "docs/reference/admin-api.md", strings.ReplaceAll(page, "~", "`"))
+}
