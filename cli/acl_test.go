@@ -35,7 +35,7 @@ func TestACLs(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	for want, args := range map[string]string{
-		"write User:alice": "allow alice read topic orders", `unknown operation "rite"`: "allow User:alice rite topic orders", `unknown operation "any"`: "deny User:alice any topic orders",
+		"use User:alice": "allow alice read topic orders", `unknown operation "rite"`: "allow User:alice rite topic orders", `unknown operation "any"`: "deny User:alice any topic orders",
 		`"queue" is not one of`: "allow User:alice read queue orders", "the topic name is required": "delete User:alice read topic",
 	} {
 		if r := run(t, "", append(strings.Fields("acl "+args), "-b", b)...); !errors.Is(r.failure, ErrUsage) || !strings.Contains(r.failure.Error(), want) {

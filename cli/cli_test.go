@@ -163,7 +163,7 @@ func TestProduceConsume(t *testing.T) {
 	ok(t, "", "topic", "create", "lines", "-b", b, "-p", "1", "-r", "1", "--config", "max.message.bytes=4194304")
 	acks := filepath.Join(dir, "acks")
 	var sum produceSummary
-	got := ok(t, "", "produce", "-b", b, "-t", "lines", "-k", "number", "--max-message-bytes", "2000000", "--acks-file", acks, "-o", "json", one, two)
+	got := ok(t, "", "produce", "-b", b, "-t", "lines", "-k", "number", "--keep-cr", "--max-message-bytes", "2000000", "--acks-file", acks, "-o", "json", one, two)
 	if err := json.Unmarshal([]byte(got), &sum); err != nil || sum.Read != 6 || sum.Acked != 6 || sum.Failed != 0 {
 		t.Errorf("%s %v", got, err)
 	}
@@ -417,7 +417,7 @@ func TestClusterInit(t *testing.T) {
 		srv.Close()
 		switch name {
 		case "good":
-			if r.failure != nil || !strings.HasPrefix(r.out, "cluster abc has begun\n") || !strings.HasSuffix(r.out, "\n  barnabas server --join kafka1:7946 --token x.y\n") {
+			if r.failure != nil || !strings.HasPrefix(r.out, "cluster abc initialized\n") || !strings.HasSuffix(r.out, "\n  barnabas server --join kafka1:7946 --token x.y\n") {
 				t.Errorf("%+v", r)
 			}
 		case "good from afar":

@@ -20,6 +20,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cli/zkconsumer"
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
+	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
 const consumeHelp = `Consume records and print one per line.
@@ -30,7 +31,10 @@ follows leader changes, and commits no offsets.
 With --group it joins a consumer group and resumes from the group's committed offsets.
 
 With --zookeeper it runs as a ZooKeeper-based consumer like those of Kafka 0.8 to 1.1 (range assignment), and commits offsets
-to ZooKeeper. The group then defaults to "` + defaultGroup + `".`
+to ZooKeeper. The group then defaults to "` + defaultGroup + `".
+
+--format json adds keyBase64 or valueBase64 with the exact bytes where data is not valid UTF-8. A format string such as
+'%p %o %k %v\n' takes %t topic, %p partition, %o offset, %d timestamp, %k key, %v value, %v{hex} and %h{%k=%v } headers.`
 
 // defaultGroup is that of members by ZooKeeper that name none.
 const defaultGroup = "default"
@@ -38,13 +42,14 @@ const defaultGroup = "default"
 // consumeOptions are the flags of `consume`.
 type consumeOptions struct {
 	brokers
-	topic, offset, zookeeper, group, id, format string
-	partition                                   int32
-	count                                       int64
-	exitAtEnd, fromBeginning, noCommit          bool
-	streams                                     int
-	fetchMax                                    int32
-	commitEvery, sessionTimeout                 time.Duration
+	topics                                          topicList
+	isolation, offset, zookeeper, group, id, format string
+	partition                                       int32
+	count, last                                     int64
+	exitAtEnd, fromBeginning, noCommit              bool
+	streams                                         int
+	fetchMax                                        int32
+	commitEvery, sessionTimeout                     time.Duration
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -58,13 +63,15 @@ func (a *app) consumeCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.consume(cmd, o) }}
 	o.flag(cmd)
 	f := cmd.Flags()
-	f.StringVarP(&o.topic, "topic", "t", "", "topic to read")
-	f.StringVarP(&o.format, "format", "f", "value", "value, key-value, json, or digest (length and CRC32 of the value)")
+	f.VarP(&o.topics, "topic", "t", "topic to read; may be repeated")
+	f.StringVar(&o.isolation, "isolation-level", "", "read_committed or read_uncommitted (default: isolation.level in --command-config, or read_uncommitted)")
+	f.StringVarP(&o.format, "format", "f", "value", "value, key-value, json, digest (length and CRC32 of the value), or a format string")
 	f.Int64VarP(&o.count, "count", "n", 0, "exit after this many records; 0: no limit")
 	f.Int32Var(&o.fetchMax, "fetch-max-bytes", 1<<20, "maximum bytes per partition in a fetch")
 
 	f.Int32VarP(&o.partition, "partition", "p", -1, "without a group: partition to read; -1: all")
-	f.StringVar(&o.offset, "offset", "latest", "without a group: start at an offset, earliest, latest, or @time (RFC 3339 or milliseconds)")
+	f.StringVar(&o.offset, "offset", "latest", "without a group: start at an offset, earliest, latest, a time (RFC 3339 or @milliseconds), or a duration ago")
+	f.Int64Var(&o.last, "last", 0, "without a group: start this many offsets before the end of each partition")
 	f.BoolVarP(&o.exitAtEnd, "exit-at-end", "e", false, "without a group: exit at the end offsets found at startup")
 
 	f.StringVarP(&o.group, "group", "g", "", "consumer group to join")
@@ -75,9 +82,9 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.StringVarP(&o.zookeeper, "zookeeper", "z", "", "join a ZooKeeper-based group through these servers, host:port,...[/chroot]")
 	f.IntVar(&o.streams, "streams", 1, "with --zookeeper: number of consumer streams")
 	f.StringVar(&o.id, "consumer-id", "", "with --zookeeper: consumer ID (default: host, time and a random suffix)")
-	cmd.MarkFlagsMutuallyExclusive("from-beginning", "offset")
+	cmd.MarkFlagsMutuallyExclusive("from-beginning", "offset", "last")
 	for _, group := range []string{"group", "zookeeper"} {
-		for _, simple := range []string{"partition", "offset", "exit-at-end"} {
+		for _, simple := range []string{"partition", "offset", "last", "exit-at-end"} {
 			cmd.MarkFlagsMutuallyExclusive(group, simple)
 		}
 	}
@@ -85,12 +92,31 @@ func (a *app) consumeCommand() *cobra.Command {
 	return cmd
 }
 
+const readCommitted, readUncommitted = "read_committed", "read_uncommitted"
+
+func (o consumeOptions) isolationLevel() kgo.Opt {
+	if o.isolation == readCommitted {
+		return kgo.FetchIsolationLevel(kgo.ReadCommitted())
+	}
+	return kgo.FetchIsolationLevel(kgo.ReadUncommitted())
+}
+
 // errEnough ends a consumer that has read what it was asked for.
 var errEnough = errors.New("enough")
 
 func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
-	if o.topic == "" {
+	if len(o.topics) == 0 {
 		return usagef("--topic is required")
+	}
+	if o.last < 0 {
+		return usagef("--last %d: use 0 or more", o.last)
+	}
+	settings, err := a.clientSettings(o.config, "isolation.level")
+	if err != nil {
+		return err
+	}
+	if o.isolation = cmp.Or(o.isolation, settings["isolation.level"], readUncommitted); o.isolation != readCommitted && o.isolation != readUncommitted {
+		return usagef("isolation level %q: use %s or %s", o.isolation, readCommitted, readUncommitted)
 	}
 	if o.zookeeper == "" {
 		for _, flag := range []string{"streams", "consumer-id"} {
@@ -150,17 +176,21 @@ func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *p
 	if err != nil {
 		return err
 	}
+	streams := map[string]int{}
+	for _, topic := range o.topics {
+		streams[topic] = o.streams
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	cancel := func() { stop(nil) }
 	defer cancel()
 	c, err := zkconsumer.New(zkconsumer.Config{
-		Protocol: who.protocol, Security: secure,
+		Protocol: who.protocol, Security: append(secure, o.isolationLevel()),
 		Dial: who.dialZooKeeper(ctx, func(err error) {
 			if errors.Is(err, zkimport.ErrLogin) {
 				stop(err)
 			}
 		}),
-		ZooKeeper: o.zookeeper, Group: o.group, Topics: map[string]int{o.topic: o.streams}, ID: o.id,
+		ZooKeeper: o.zookeeper, Group: o.group, Topics: streams, ID: o.id,
 		SessionTimeout: cmp.Or(o.sessionTimeout, 6*time.Second), AutoCommitInterval: cmp.Or(o.commitEvery, time.Minute), DisableAutoCommit: o.noCommit,
 		FromStart: o.fromBeginning, FetchMaxBytes: o.fetchMax,
 		Handle: func(_ context.Context, _ int, r *kgo.Record) error {
@@ -197,8 +227,18 @@ func newPrinter(w io.Writer, format string, count int64) (*printer, error) {
 		"value": printValue, "key-value": printKeyValue, "json": printJSON, "digest": printDigest,
 	}
 	p := &printer{w: bufio.NewWriterSize(w, 64<<10), write: formats[format], left: count, stop: make(chan struct{})}
+	if strings.Contains(format, "%") {
+		layout, err := kgo.NewRecordFormatter(format)
+		if err != nil {
+			return nil, usagef("--format %q: %w", format, err)
+		}
+		p.write = func(w *bufio.Writer, r *kgo.Record) error {
+			_, err := w.Write(layout.AppendRecord(w.AvailableBuffer(), r))
+			return err
+		}
+	}
 	if p.write == nil {
-		return nil, usagef("--format %q: use value, key-value, json or digest", format)
+		return nil, usagef("--format %q: use value, key-value, json, digest or a format string", format)
 	}
 	if count < 0 {
 		return nil, usagef("--count %d: use 0 or more", count)
@@ -289,40 +329,6 @@ func printKeyValue(w *bufio.Writer, r *kgo.Record) error {
 	return printValue(w, r)
 }
 
-// printJSON writes key and value as strings; bytes that are not UTF-8 become U+FFFD. null is null.
-func printJSON(w *bufio.Writer, r *kgo.Record) error {
-	type header struct {
-		Key   string  `json:"key"`
-		Value *string `json:"value"`
-	}
-	v := struct {
-		Topic     string   `json:"topic"`
-		Partition int32    `json:"partition"`
-		Offset    int64    `json:"offset"`
-		Timestamp int64    `json:"timestamp"` // milliseconds
-		Key       *string  `json:"key"`
-		Value     *string  `json:"value"`
-		Headers   []header `json:"headers,omitempty"`
-	}{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli(), Key: text(r.Key), Value: text(r.Value)}
-	for _, h := range r.Headers {
-		v.Headers = append(v.Headers, header{h.Key, text(h.Value)})
-	}
-	line, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(append(line, '\n'))
-	return err
-}
-
-func text(b []byte) *string {
-	if b == nil {
-		return nil
-	}
-	s := string(b)
-	return &s
-}
-
 // printDigest writes what proves that a record arrived whole, without its value; a null value has length -1.
 func printDigest(w *bufio.Writer, r *kgo.Record) error {
 	key := []byte("null")
@@ -353,20 +359,11 @@ func parseOffset(v string) (startAt, error) {
 	case "latest", "largest", "end":
 		return startAt{kind: 'l'}, nil
 	}
-	if at, ok := strings.CutPrefix(v, "@"); ok {
-		if ms, err := strconv.ParseInt(at, 10, 64); err == nil {
-			return startAt{'t', ms}, nil
-		}
-		for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02"} {
-			if t, err := time.ParseInLocation(layout, at, time.Local); err == nil {
-				return startAt{'t', t.UnixMilli()}, nil
-			}
-		}
-		return startAt{}, usagef("--offset %q: the time is neither milliseconds nor RFC 3339 such as @2026-01-31T08:00:00Z", v)
+	if n, err := strconv.ParseUint(v, 10, 63); err == nil {
+		return startAt{'n', int64(n)}, nil
 	}
-	n, err := strconv.ParseInt(v, 10, 64)
-	if err != nil || n < 0 {
-		return startAt{}, usagef("--offset %q: use a number, earliest, latest or @time", v)
+	if ms, ok := request.ParseTime(v, time.Now()); ok {
+		return startAt{'t', ms}, nil
 	}
-	return startAt{'n', n}, nil
+	return startAt{}, usagef("--offset %q: use a number, earliest, latest, a time such as 2026-01-31T08:00:00Z or @milliseconds, or a duration such as 2h", v)
 }

@@ -362,86 +362,6 @@ func (a *app) groupDelete() *cobra.Command {
 	return cmd
 }
 
-func (a *app) groupReset() *cobra.Command {
-	var b brokers
-	var topics []string
-	var to string
-	var dry bool
-	cmd := &cobra.Command{
-		Use: "reset-offsets GROUP --topic TOPIC[:PARTITION,...] --to WHERE", Short: "Reset the committed offsets of an empty group", Args: cobra.ExactArgs(1),
-		Long: "Reset the committed offsets of a group that has no active members. WHERE is earliest, latest, an offset, a time such as\n" +
-			"2026-01-31T12:00:00Z or @1769860800000 (milliseconds), or a duration such as 2h for that long ago.",
-		Example: "  barnabas group reset-offsets billing --topic orders --to earliest\n" +
-			"  barnabas group reset-offsets billing --topic orders:0,3 --to 1500 --dry-run",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(topics) == 0 || to == "" {
-				return usagef("--topic and --to are required (see %s --help)", cmd.CommandPath())
-			}
-			adm, err := b.admin()
-			if err != nil {
-				return err
-			}
-			defer adm.Close()
-			return a.resetOffsets(cmd.Context(), adm, args[0], topics, to, dry)
-		},
-	}
-	b.flag(cmd)
-	f := cmd.Flags()
-	f.StringArrayVarP(&topics, "topic", "t", nil, "topic, or topic:partition,...; may be repeated")
-	f.StringVar(&to, "to", "", "earliest, latest, an offset, a time, or a duration ago")
-	f.BoolVar(&dry, "dry-run", false, "print the new offsets without committing them")
-	return cmd
-}
-
-func (a *app) resetOffsets(ctx context.Context, adm *kadm.Client, name string, topics []string, to string, dry bool) error {
-	at, err := parseTo(to)
-	if err != nil {
-		return err
-	}
-	wanted, err := partitionSets(topics)
-	if err != nil {
-		return err
-	}
-	described, err := adm.DescribeGroups(ctx, name)
-	if err != nil {
-		return fmt.Errorf("reset offsets: %w", err)
-	}
-	if g := described[name]; len(g.Members) > 0 {
-		return fmt.Errorf("reset offsets: group %s has %d members (%s): stop them first", name, len(g.Members), g.State)
-	}
-	where, err := place(ctx, adm, wanted, at)
-	if err != nil {
-		return fmt.Errorf("reset offsets: %w", err)
-	}
-	var offsets kadm.Offsets
-	moved := []offsetMoved{}
-	rows := [][]string{{"TOPIC", "PARTITION", "OFFSET"}}
-	for _, o := range where {
-		offsets.AddOffset(o.Topic, o.Partition, o.Offset, -1)
-		moved = append(moved, offsetMoved{o.Topic, o.Partition, o.Offset})
-		rows = append(rows, []string{o.Topic, strconv.Itoa(int(o.Partition)), strconv.FormatInt(o.Offset, 10)})
-	}
-	if !dry {
-		got, err := adm.CommitOffsets(ctx, name, offsets)
-		if err == nil {
-			err = got.Error()
-		}
-		if err != nil {
-			return fmt.Errorf("reset offsets of %s: %w", name, err)
-		}
-	}
-	if a.output == "json" {
-		return a.json(moved)
-	}
-	return a.table(rows)
-}
-
-type offsetMoved struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Offset    int64  `json:"offset"`
-}
-
 // partitionSet is what --topic asks for: no partitions mean all.
 type partitionSet map[string]map[int32]bool
 
@@ -518,6 +438,11 @@ func place(ctx context.Context, adm *kadm.Client, wanted partitionSet, to reques
 		o.Offset = to.In(start.Offset, end.Offset, o.Offset)
 		out = append(out, o)
 	})
+	for _, o := range out {
+		if err := to.Check(ends[o.Topic][o.Partition].Offset); err != nil {
+			return nil, usagef("--to %w", err)
+		}
+	}
 	sort.Slice(out, func(i, j int) bool {
 		return out[i].Topic < out[j].Topic || out[i].Topic == out[j].Topic && out[i].Partition < out[j].Partition
 	})

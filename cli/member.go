@@ -20,7 +20,7 @@ func (a *app) consumeByKafka(ctx context.Context, o consumeOptions, print *print
 	if o.fromBeginning {
 		unread = kgo.NewOffset().AtStart()
 	}
-	opts := []kgo.Opt{kgo.ConsumerGroup(o.group), kgo.ConsumeTopics(o.topic), kgo.ConsumeResetOffset(unread), kgo.FetchMaxPartitionBytes(o.fetchMax),
+	opts := []kgo.Opt{kgo.ConsumerGroup(o.group), kgo.ConsumeTopics(o.topics...), o.isolationLevel(), kgo.ConsumeResetOffset(unread), kgo.FetchMaxPartitionBytes(o.fetchMax),
 		kgo.FetchMaxWait(fetchWait), kgo.BlockRebalanceOnPoll(), kgo.Balancers(o.balancers(ctx)...),
 		kgo.SessionTimeout(cmp.Or(o.sessionTimeout, 45*time.Second))}
 	if o.noCommit {
@@ -42,7 +42,7 @@ func (a *app) consumeByKafka(ctx context.Context, o consumeOptions, print *print
 			}
 		}()
 	}
-	return a.poll(ctx, cl, o.topic, func(fetches kgo.Fetches) error {
+	return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error {
 		defer cl.AllowRebalance()
 		var printed []*kgo.Record
 		for it := fetches.RecordIter(); !it.Done() && !print.enough(); {

@@ -28,29 +28,42 @@ By default the producer is idempotent, uses acks=all and retries, so each line i
 status 1 if any line fails, and stops reading after an error that affects all lines, such as a deleted topic.
 
 --key number uses the line number as the key. --key split uses the text before the first separator.
+--format json reads the output of consume --format json. It keeps keys, values, headers and timestamps; partitions are chosen again.
 --acks-file writes a line "partition offset key" for each acknowledged record.`
 
 // produceOptions are the flags of `produce`.
 type produceOptions struct {
 	brokers
-	topic, key, separator, acks, compression, acksFile string
-	partition, first                                   int64
-	maxMessage, batch                                  int32
-	linger, timeout                                    time.Duration
+	line                               lineFormat
+	topic, acks, compression, acksFile string
+	partition                          int64
+	maxMessage, batch                  int32
+	linger, timeout                    time.Duration
 }
 
 func (a *app) produceCommand() *cobra.Command {
 	var o produceOptions
+	var topics topicList
 	cmd := &cobra.Command{Use: "produce --topic TOPIC [FILE...]", Short: "Produce lines as records", Long: produceHelp,
 		Example: "  echo hello | barnabas produce --topic greetings\n" +
 			"  barnabas produce --topic logs --key number --compression zstd /var/log/*.log",
-		RunE: func(cmd *cobra.Command, files []string) error { return a.produce(cmd.Context(), o, files) }}
+		RunE: func(cmd *cobra.Command, files []string) error {
+			if len(topics) != 1 {
+				return usagef("exactly one --topic is required")
+			}
+			o.topic = topics[0]
+			if err := o.line.resolve(cmd.Flags().Changed); err != nil {
+				return err
+			}
+			if _, err := a.clientSettings(o.config); err != nil {
+				return err
+			}
+			return a.produce(cmd.Context(), o, files)
+		}}
 	o.flag(cmd)
 	f := cmd.Flags()
-	f.StringVarP(&o.topic, "topic", "t", "", "topic to write to")
-	f.StringVarP(&o.key, "key", "k", "none", "source of record keys: none, number or split")
-	f.StringVar(&o.separator, "key-separator", "\t", "separator between key and value, with escapes such as \\t; implies --key split")
-	f.Int64Var(&o.first, "first-number", 1, "first key for --key number")
+	f.VarP(&topics, "topic", "t", "topic to write to")
+	o.line.flags(cmd)
 	f.Int64VarP(&o.partition, "partition", "p", -1, "partition to write to; -1: partition by key, or spread records without a key")
 	f.StringVar(&o.acks, "acks", "all", "all, 1 or 0; with 1 or 0, records can be lost or duplicated")
 	f.StringVar(&o.compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
@@ -66,9 +79,6 @@ func (a *app) produceCommand() *cobra.Command {
 
 // options turns the flags into the client's.
 func (o produceOptions) options() ([]kgo.Opt, error) {
-	if o.topic == "" {
-		return nil, usagef("--topic is required")
-	}
 	opts := []kgo.Opt{kgo.DefaultProduceTopic(o.topic), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(o.linger),
 		kgo.ProducerBatchMaxBytes(o.maxMessage), kgo.MaxBufferedRecords(int(max(o.batch, 1))), kgo.MaxBufferedBytes(256 << 20), kgo.MetadataMinAge(50 * time.Millisecond)}
 	switch o.acks {
@@ -93,14 +103,8 @@ func (o produceOptions) options() ([]kgo.Opt, error) {
 	if o.timeout > 0 {
 		opts = append(opts, kgo.RecordDeliveryTimeout(o.timeout))
 	}
-	switch o.key {
-	case "none", "number":
-	case "split":
-		if o.separator == "" {
-			return nil, usagef("--key-separator is empty")
-		}
-	default:
-		return nil, usagef("--key %q: use none, number or split", o.key)
+	if o.timeout > 0 && o.line.format == "json" {
+		return nil, usagef("--timeout counts from a record's timestamp, and conflicts with --format json")
 	}
 	return opts, nil
 }
@@ -145,6 +149,9 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	stop()
 	if cerr := acks.close(); err == nil {
 		err = cerr
+	}
+	if n := run.unsplit.Load(); n > 0 {
+		fmt.Fprintf(a.Err, "warning: %s without the separator %q got a null key\n", tell.Count(int(n), "line"), o.line.separator)
 	}
 	s := run.summary()
 	if a.output == "json" {
@@ -212,6 +219,7 @@ type producing struct {
 	begin  time.Time
 
 	read, bytes, acked, failed atomic.Int64
+	unsplit                    atomic.Int64 // lines without the key separator
 
 	mu       sync.Mutex
 	due      time.Time // when the first line after lastAck was read
@@ -275,7 +283,9 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 			break
 		}
 		for _, line := range batch {
-			p.send(send, line)
+			if !p.given() {
+				p.send(send, line)
+			}
 		}
 	}
 	if err := p.client.Flush(send); err != nil {
@@ -341,23 +351,22 @@ func (p *producing) send(ctx context.Context, line []byte) {
 	}
 	p.mu.Unlock()
 	p.bytes.Add(int64(len(line)) + 1)
-	r := &kgo.Record{Value: line, Timestamp: now}
-	switch p.o.key {
-	case "number":
-		r.Key = strconv.AppendInt(nil, p.o.first+n-1, 10)
-	case "split":
-		if key, value, ok := bytes.Cut(line, []byte(p.o.separator)); ok {
-			r.Key, r.Value = key, value
-		}
+	r, err := p.o.line.record(line, n)
+	if err != nil {
+		p.done(nil, now, err)
+		return
+	}
+	if p.o.line.key == "split" && r.Key == nil {
+		p.unsplit.Add(1)
 	}
 	if p.o.partition >= 0 {
 		r.Partition = int32(p.o.partition)
 	}
-	p.client.Produce(ctx, r, p.done)
+	p.client.Produce(ctx, r, func(r *kgo.Record, err error) { p.done(r, now, err) })
 }
 
-// done is called by the client for each record, one at a time.
-func (p *producing) done(r *kgo.Record, err error) {
+// done records the outcome of a line that was read at due. r is nil if the line could not be parsed.
+func (p *producing) done(r *kgo.Record, due time.Time, err error) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -375,7 +384,6 @@ func (p *producing) done(r *kgo.Record, err error) {
 		return
 	}
 	p.acked.Add(1)
-	due := r.Timestamp
 	if due.Before(p.lastAck) {
 		due = p.lastAck
 	}

@@ -16,41 +16,50 @@ import (
 // span is what a simple consumer reads of one partition: from from, and, when it is to stop at the end, until end.
 type span struct{ from, end int64 }
 
+type topicPartition struct {
+	topic     string
+	partition int32
+}
+
 // consumeSimple reads partitions directly. It returns errEnough when it has read what it was asked for.
 func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printer) error {
 	at, err := parseOffset(o.offset)
 	if err != nil {
 		return err
 	}
-	spans, err := o.spans(ctx, at)
-	if err != nil {
-		return err
-	}
-	from := map[int32]kgo.Offset{}
-	for p, s := range spans {
-		if o.exitAtEnd && s.from >= s.end {
-			delete(spans, p)
-			continue
+	spans, from := map[topicPartition]span{}, map[string]map[int32]kgo.Offset{}
+	for _, topic := range o.topics {
+		ofTopic, err := o.spans(ctx, topic, at)
+		if err != nil {
+			return err
 		}
-		from[p] = kgo.NewOffset().At(s.from)
+		offsets := map[int32]kgo.Offset{}
+		for p, s := range ofTopic {
+			if !o.exitAtEnd || s.from < s.end {
+				spans[topicPartition{topic, p}], offsets[p] = s, kgo.NewOffset().At(s.from)
+				from[topic] = offsets
+			}
+		}
 	}
 	if o.exitAtEnd && len(spans) == 0 {
 		return errEnough
 	}
-	cl, err := o.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{o.topic: from}), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+	cl, err := o.client(kgo.ConsumePartitions(from), o.isolationLevel(), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchMaxPartitionBytes(o.fetchMax), kgo.FetchMaxBytes(max(o.fetchMax, 50<<20)), kgo.KeepControlRecords(), kgo.DisableFetchSessions())
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	return a.poll(ctx, cl, o.topic, func(fetches kgo.Fetches) error { return o.take(fetches, spans, print) })
+	return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error { return o.take(fetches, spans, print) })
 }
 
 // poll gives take what is fetched, until that or ctx ends it, and says meanwhile why nothing comes.
-func (a *app) poll(ctx context.Context, cl *kgo.Client, topic string, take func(kgo.Fetches) error) error {
+func (a *app) poll(ctx context.Context, cl *kgo.Client, topics []string, take func(kgo.Fetches) error) error {
 	var last atomic.Int64 // when something came, in nanoseconds
 	last.Store(time.Now().UnixNano())
-	defer tellWaits(a.Err, cl, topic, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
+	for _, topic := range topics {
+		defer tellWaits(a.Err, cl, topic, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
+	}
 	for {
 		fetches := cl.PollFetches(ctx)
 		if fetches.NumRecords() > 0 {
@@ -69,14 +78,14 @@ func (a *app) poll(ctx context.Context, cl *kgo.Client, topic string, take func(
 }
 
 // take prints fetched records and ends with errEnough at the last one.
-func (o consumeOptions) take(fetches kgo.Fetches, spans map[int32]span, print *printer) error {
+func (o consumeOptions) take(fetches kgo.Fetches, spans map[topicPartition]span, print *printer) error {
 	for it := fetches.RecordIter(); !it.Done(); {
 		r := it.Next()
-		s, wanted := spans[r.Partition]
-		if !wanted || o.exitAtEnd && r.Offset >= s.end {
+		s, wanted := spans[topicPartition{r.Topic, r.Partition}]
+		if !wanted {
 			continue
 		}
-		if !r.Attrs.IsControl() {
+		if !r.Attrs.IsControl() && (!o.exitAtEnd || r.Offset < s.end) {
 			if err := print.record(r); err != nil {
 				return err
 			}
@@ -85,7 +94,7 @@ func (o consumeOptions) take(fetches kgo.Fetches, spans map[int32]span, print *p
 			}
 		}
 		if o.exitAtEnd && r.Offset+1 >= s.end {
-			delete(spans, r.Partition)
+			delete(spans, topicPartition{r.Topic, r.Partition})
 			if len(spans) == 0 {
 				return errEnough
 			}
@@ -113,50 +122,56 @@ func fatalFetch(fetches kgo.Fetches) error {
 }
 
 // spans asks for the bounds of the partitions and where to begin.
-func (o consumeOptions) spans(ctx context.Context, at startAt) (map[int32]span, error) {
+func (o consumeOptions) spans(ctx context.Context, topic string, at startAt) (map[int32]span, error) {
 	adm, err := o.admin()
 	if err != nil {
 		return nil, err
 	}
 	defer adm.Close()
-	begin, err := listed(adm.ListStartOffsets(ctx, o.topic))
+	begin, err := listed(adm.ListStartOffsets(ctx, topic))
 	if err != nil {
-		return nil, fmt.Errorf("offsets of topic %s: %w", o.topic, err)
+		return nil, fmt.Errorf("offsets of topic %s: %w", topic, err)
 	}
-	end, err := listed(adm.ListEndOffsets(ctx, o.topic))
+	end, err := listed(adm.ListEndOffsets(ctx, topic))
 	if err != nil {
-		return nil, fmt.Errorf("offsets of topic %s: %w", o.topic, err)
+		return nil, fmt.Errorf("offsets of topic %s: %w", topic, err)
+	}
+	readable := end
+	if o.isolation == readCommitted {
+		if readable, err = listed(adm.ListCommittedOffsets(ctx, topic)); err != nil {
+			return nil, fmt.Errorf("last stable offsets of topic %s: %w", topic, err)
+		}
 	}
 	var timed kadm.ListedOffsets
 	if at.kind == 't' {
-		if timed, err = listed(adm.ListOffsetsAfterMilli(ctx, at.value, o.topic)); err != nil {
-			return nil, fmt.Errorf("offsets of topic %s by time: %w", o.topic, err)
+		if timed, err = listed(adm.ListOffsetsAfterMilli(ctx, at.value, topic)); err != nil {
+			return nil, fmt.Errorf("offsets of topic %s by time: %w", topic, err)
 		}
 	}
 	out := map[int32]span{}
-	for p, b := range begin[o.topic] {
+	for p, b := range begin[topic] {
 		if o.partition >= 0 && p != o.partition {
 			continue
 		}
-		s := span{from: b.Offset, end: end[o.topic][p].Offset}
+		s := span{from: b.Offset, end: readable[topic][p].Offset}
 		switch at.kind {
 		case 'l':
-			s.from = s.end
+			s.from = max(s.end-o.last, b.Offset)
 		case 't':
 			s.from = s.end // nothing is as new
-			if t, ok := timed.Lookup(o.topic, p); ok && t.Offset >= 0 {
+			if t, ok := timed.Lookup(topic, p); ok && t.Offset >= 0 {
 				s.from = t.Offset
 			}
 		case 'n':
-			if at.value < b.Offset || at.value > s.end {
-				return nil, fmt.Errorf("partition %d of %s has offsets %d to %d: %d is out of range", p, o.topic, b.Offset, s.end, at.value)
+			if last := end[topic][p].Offset; at.value < b.Offset || at.value > last {
+				return nil, fmt.Errorf("partition %d of %s has offsets %d to %d: %d is out of range", p, topic, b.Offset, last, at.value)
 			}
 			s.from = at.value
 		}
 		out[p] = s
 	}
 	if len(out) == 0 {
-		return nil, fmt.Errorf("topic %s has no partition %d; it has %s", o.topic, o.partition, partitionRange(begin[o.topic]))
+		return nil, fmt.Errorf("topic %s has no partition %d; it has %s", topic, o.partition, partitionRange(begin[topic]))
 	}
 	return out, nil
 }

@@ -155,6 +155,8 @@ type partitionView struct {
 	Bytes       int64   `json:"bytes"`              // of the largest replica; -1: unknown
 	Eligible    []int32 `json:"eligible,omitempty"` // may lead too, when nobody in sync lives
 	Offline     []int32 `json:"offline,omitempty"`  // replicas that are away: their broker is, or their directory is lost
+	StartOffset int64   `json:"startOffset"`        // -1: unknown
+	EndOffset   int64   `json:"endOffset"`          // -1: unknown
 }
 
 func viewOf(t kadm.TopicDetail) topicView {
@@ -163,7 +165,7 @@ func viewOf(t kadm.TopicDetail) topicView {
 		v.ID = base64.RawURLEncoding.EncodeToString(t.ID[:]) // as Kafka writes it
 	}
 	for _, p := range t.Partitions.Sorted() {
-		v.Partitions = append(v.Partitions, partitionView{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, -1, nil, p.OfflineReplicas})
+		v.Partitions = append(v.Partitions, partitionView{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, -1, nil, p.OfflineReplicas, -1, -1})
 	}
 	return v
 }
@@ -217,7 +219,7 @@ func (a *app) topicList() *cobra.Command {
 
 func (a *app) topicDescribe() *cobra.Command {
 	var b brokers
-	cmd := &cobra.Command{Use: "describe TOPIC...", Short: "Show partitions, leaders, replicas and configuration", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{Use: "describe TOPIC...", Short: "Show partitions, leaders, replicas, sizes, offsets and configuration", Args: cobra.MinimumNArgs(1),
 		Example: "  barnabas topic describe orders",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			cl, err := b.client()
@@ -247,6 +249,7 @@ func (a *app) topicDescribe() *cobra.Command {
 				v.addEligible(cmd.Context(), cl)
 				views = append(views, v)
 			}
+			addOffsets(cmd.Context(), adm, names, views)
 			if a.output == "json" {
 				return a.json(views)
 			}
@@ -264,6 +267,34 @@ func (v topicView) addSizes(dirs kadm.DescribedAllLogDirs) {
 			}
 		}
 	})
+}
+
+// addOffsets fills in the offsets of the partitions whose leaders respond in time.
+func addOffsets(ctx context.Context, adm *kadm.Client, names []string, views []topicView) {
+	list := func(request func(context.Context, ...string) (kadm.ListedOffsets, error)) kadm.ListedOffsets {
+		ctx, cancel := context.WithTimeout(ctx, answerWait/2)
+		defer cancel()
+		offsets, _ := request(ctx, names...) // partial after an error
+		return offsets
+	}
+	starts, ends := list(adm.ListStartOffsets), list(adm.ListEndOffsets)
+	for _, v := range views {
+		for i, p := range v.Partitions {
+			if o, ok := starts.Lookup(v.Name, p.Partition); ok && o.Err == nil {
+				v.Partitions[i].StartOffset = o.Offset
+			}
+			if o, ok := ends.Lookup(v.Name, p.Partition); ok && o.Err == nil {
+				v.Partitions[i].EndOffset = o.Offset
+			}
+		}
+	}
+}
+
+func orUnknown(n int64) string {
+	if n < 0 {
+		return "unknown"
+	}
+	return strconv.FormatInt(n, 10)
 }
 
 // addEligible asks for the replicas that are eligible to lead (KIP-966). A broker that cannot tell leaves them out.
@@ -323,7 +354,7 @@ func (a *app) printTopics(views []topicView) error {
 		if len(configs) > 0 {
 			fmt.Fprintf(a.Out, "configuration: %s\n", strings.Join(configs, ", "))
 		}
-		rows := [][]string{{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "BYTES"}}
+		rows := [][]string{{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "BYTES", "START", "END"}}
 		eligible := slices.ContainsFunc(v.Partitions, func(p partitionView) bool { return len(p.Eligible) > 0 })
 		if eligible {
 			rows[0] = append(rows[0], "ELIGIBLE")
@@ -337,11 +368,8 @@ func (a *app) printTopics(views []topicView) error {
 			if p.Leader < 0 {
 				leader = "none"
 			}
-			bytes := strconv.FormatInt(p.Bytes, 10)
-			if p.Bytes < 0 {
-				bytes = "unknown"
-			}
-			rows = append(rows, []string{strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), joinInts(p.Replicas), joinInts(p.ISR), bytes})
+			rows = append(rows, []string{strconv.Itoa(int(p.Partition)), leader, strconv.Itoa(int(p.LeaderEpoch)), joinInts(p.Replicas), joinInts(p.ISR),
+				orUnknown(p.Bytes), orUnknown(p.StartOffset), orUnknown(p.EndOffset)})
 			if eligible {
 				rows[len(rows)-1] = append(rows[len(rows)-1], joinInts(p.Eligible))
 			}

@@ -85,7 +85,7 @@ func TestDescribeShowsSizes(t *testing.T) {
 	addr := fake(t)
 	ok(t, "", "topic", "create", "t", "-p", "2", "-r", "1", "-b", addr)
 	ok(t, "a\n", "produce", "-t", "t", "-p", "1", "-b", addr)
-	if got := ok(t, "", "topic", "describe", "t", "-b", addr); !regexp.MustCompile(`BYTES\n.* 0\n.* [1-9]\d+\n`).MatchString(got) {
+	if got := ok(t, "", "topic", "describe", "t", "-b", addr); !regexp.MustCompile(`BYTES +START +END\n.* 0 +\d+ +\d+\n.* [1-9]\d+ +\d+ +\d+\n`).MatchString(got) {
 		t.Error(got)
 	}
 }

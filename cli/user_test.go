@@ -19,7 +19,7 @@ func TestUsers(t *testing.T) {
 	if got := ok(t, "", "user", "delete", "alice", "-b", b); got != "deleted alice\n" {
 		t.Error(got)
 	}
-	for want, args := range map[string][]string{"no password": {"set", "alice"}, `no user "alice"`: {"delete", "alice"}} {
+	for want, args := range map[string][]string{"no password": {"set", "alice"}, `user "alice" does not exist`: {"delete", "alice"}} {
 		if r := run(t, "", append([]string{"user"}, append(args, "-b", b)...)...); r.failure == nil || !strings.Contains(r.failure.Error(), want) {
 			t.Errorf("%v: %+v", args, r)
 		}

@@ -282,7 +282,7 @@ func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err er
 	if err != nil {
 		return s, err
 	}
-	cmd := exec.Command(d.bin, "produce", "-b", d.kafka(), "--topic", topic, "--key", "number", "--max-message-bytes", "2097152",
+	cmd := exec.Command(d.bin, "produce", "-b", d.kafka(), "--topic", topic, "--key", "number", "--keep-cr", "--max-message-bytes", "2097152",
 		"--acks-file", "/dev/fd/3", "-o", "json")
 	cmd.ExtraFiles = []*os.File{acksW}
 	stdin, err := cmd.StdinPipe()

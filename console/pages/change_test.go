@@ -138,5 +138,5 @@ func TestResetIsShownFirst(t *testing.T) {
 		}
 		return whole(req)
 	}
-	has(t, "no answer", plan("2h"), 200, "cannot get offsets", "!New offset")
+	has(t, "no answer", plan("2h"), 200, "Cannot get offsets", "!New offset")
 }

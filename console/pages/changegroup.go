@@ -60,6 +60,9 @@ func planReset(v *visit, s said) (*plan, error) {
 		if !known || !ended || !found {
 			return nil, fmt.Errorf("cannot get offsets from the leader of partition %d: retry when it is available", tp.Partition)
 		}
+		if err := to.Check(int64(end)); err != nil {
+			return nil, err
+		}
 		if at < 0 { // nothing is that new
 			at = end
 		}

@@ -94,7 +94,7 @@ func TestRegistry(t *testing.T) {
 		for p, want := range map[string]string{
 			"\x00": "", "\x01\x02\x0e\x00\x00": `[{"n":7,"note":null}]`, "\x01\xfe\xff\xff\xff\x0f": "does not match",
 			"\x02\x00\x0a\x02\x08\x07": `{"item":{"n":7}}`, "\x02\x04\x02\x00\x0a\x01x": `{"its_name":"x"}`, "\x02\x02\x04": "index not found", "\x02": "index not found",
-			"\x03[1]": "[1]", "\x04": "cannot fetch schema 4", "\x05": "schema 5: 404",
+			"\x03[1]": "[1]", "\x04": "cannot fetch schema 4", "\x05": "schema 5 from the Schema Registry: 404",
 		} {
 			decodes(t, s, "t-value", "\x00\x00\x00\x00"+p, want)
 		}

@@ -4,6 +4,7 @@ package request
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -19,16 +20,32 @@ const (
 	Earliest = -2
 )
 
-// ParsePlace reads earliest, latest, an offset, a time like 2026-01-31T12:00:00Z, or a duration like 2h for that long ago.
+// ParseTime returns milliseconds since 1970. It reads RFC 3339, a local date or time after @, milliseconds after @, or a duration such as 2h for that long ago.
+func ParseTime(text string, now time.Time) (ms int64, ok bool) {
+	layouts := []string{time.RFC3339}
+	text, marked := strings.CutPrefix(text, "@")
+	if marked {
+		if ms, err := strconv.ParseUint(text, 10, 63); err == nil {
+			return int64(ms), true
+		}
+		layouts = append(layouts, "2006-01-02T15:04:05", time.DateTime, time.DateOnly)
+	}
+	for _, layout := range layouts {
+		if when, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return max(when.UnixMilli(), 0), true // negative times have other meanings in ListOffsets
+		}
+	}
+	ago, err := time.ParseDuration(text)
+	return max(now.Add(-ago).UnixMilli(), 0), err == nil && !strings.ContainsAny(text, "+-")
+}
+
+// ParsePlace reads earliest, latest, an offset, or a time as ParseTime does.
 func ParsePlace(text string, now time.Time) (Place, error) {
-	if offset, err := strconv.ParseInt(text, 10, 64); err == nil && offset >= 0 {
-		return Place{Earliest, offset}, nil
+	if offset, err := strconv.ParseUint(text, 10, 63); err == nil {
+		return Place{Earliest, int64(offset)}, nil
 	}
-	if when, err := time.Parse(time.RFC3339, text); err == nil {
-		return Place{when.UnixMilli(), -1}, nil
-	}
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
-		return Place{now.Add(-ago).UnixMilli(), -1}, nil
+	if ms, ok := ParseTime(text, now); ok {
+		return Place{ms, -1}, nil
 	}
 	switch text {
 	case "earliest":
@@ -37,6 +54,14 @@ func ParsePlace(text string, now time.Time) (Place, error) {
 		return Place{Latest, -1}, nil
 	}
 	return Place{}, fmt.Errorf("%q is not earliest, latest, an offset, a time like 2026-01-31T12:00:00Z or a duration like 2h", text)
+}
+
+// Check rejects an offset beyond a partition's end that has the 13 digits of a time in milliseconds. Moving to the end instead would skip records.
+func (p Place) Check(end int64) error {
+	if p.offset > end && p.offset >= 1e12 && p.offset < 1e13 {
+		return fmt.Errorf("%d is beyond the end offset %d: use @%[1]d for a time in milliseconds, or latest", p.offset, end)
+	}
+	return nil
 }
 
 // Above says whether it is an offset above another.

@@ -1,0 +1,226 @@
+package cli
+
+import (
+	"context"
+	"encoding/csv"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/barnabas-mq/barnabas/internal/request"
+)
+
+const resetHelp = `Reset the committed offsets of a group that has no active members.
+
+WHERE is earliest, latest, an offset, +N or -N to shift the committed offsets, a time such as 2026-01-31T12:00:00Z or
+@1769860800000 (milliseconds), or a duration such as 2h for that long ago. An offset outside a partition's range becomes
+its start or end offset.
+
+--export and --from-file use the CSV format of kafka-consumer-groups.sh: topic,partition,offset.`
+
+// resetOptions are the flags of `group reset-offsets`.
+type resetOptions struct {
+	brokers
+	topics           []string
+	to, file         string
+	all, dry, export bool
+}
+
+type offsetMoved struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+}
+
+func (a *app) groupReset() *cobra.Command {
+	var o resetOptions
+	cmd := &cobra.Command{
+		Use: "reset-offsets GROUP --topic TOPIC[:PARTITION,...] --to WHERE", Short: "Reset the committed offsets of an empty group", Long: resetHelp, Args: cobra.ExactArgs(1),
+		Example: "  barnabas group reset-offsets billing --topic orders --to earliest\n" +
+			"  barnabas group reset-offsets billing --topic orders:0,3 --to 1500 --dry-run\n" +
+			"  barnabas group reset-offsets billing --all-topics --to +0 --dry-run --export > offsets.csv\n" +
+			"  barnabas group reset-offsets billing --from-file offsets.csv",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if o.file == "" && (len(o.topics) == 0 && !o.all || o.to == "") {
+				return usagef("specify --to with --topic or --all-topics, or --from-file (see %s --help)", cmd.CommandPath())
+			}
+			if o.export && a.output == "json" {
+				return usagef("--export conflicts with -o json")
+			}
+			return a.resetOffsets(cmd.Context(), args[0], o)
+		},
+	}
+	o.flag(cmd)
+	f := cmd.Flags()
+	f.StringArrayVarP(&o.topics, "topic", "t", nil, "topic, or topic:partition,...; may be repeated")
+	f.BoolVar(&o.all, "all-topics", false, "reset all partitions for which the group has a committed offset")
+	f.StringVar(&o.to, "to", "", "earliest, latest, an offset, +N, -N, a time, or a duration ago")
+	f.StringVar(&o.file, "from-file", "", "read the new offsets from this CSV file")
+	f.BoolVar(&o.export, "export", false, "print the new offsets as CSV")
+	f.BoolVar(&o.dry, "dry-run", false, "print the new offsets without committing them")
+	cmd.MarkFlagsMutuallyExclusive("topic", "all-topics", "from-file")
+	cmd.MarkFlagsMutuallyExclusive("to", "from-file")
+	return cmd
+}
+
+func (a *app) resetOffsets(ctx context.Context, group string, o resetOptions) error {
+	adm, err := o.admin()
+	if err != nil {
+		return err
+	}
+	defer adm.Close()
+	where, err := o.plan(ctx, adm, group)
+	if err != nil {
+		return fmt.Errorf("reset offsets: %w", err)
+	}
+	described, err := adm.DescribeGroups(ctx, group)
+	if err != nil {
+		return fmt.Errorf("reset offsets: %w", err)
+	}
+	if g := described[group]; len(g.Members) > 0 {
+		return fmt.Errorf("reset offsets: group %s has %d members (%s): stop them first", group, len(g.Members), g.State)
+	}
+	var offsets kadm.Offsets
+	moved := []offsetMoved{}
+	rows := [][]string{{"TOPIC", "PARTITION", "OFFSET"}}
+	for _, p := range where {
+		offsets.AddOffset(p.Topic, p.Partition, p.Offset, -1)
+		moved = append(moved, offsetMoved{p.Topic, p.Partition, p.Offset})
+		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), strconv.FormatInt(p.Offset, 10)})
+	}
+	if !o.dry {
+		got, err := adm.CommitOffsets(ctx, group, offsets)
+		if err == nil {
+			err = got.Error()
+		}
+		if err != nil {
+			return fmt.Errorf("reset offsets of %s: %w", group, err)
+		}
+	}
+	switch {
+	case o.export:
+		return csv.NewWriter(a.Out).WriteAll(rows[1:])
+	case a.output == "json":
+		return a.json(moved)
+	}
+	return a.table(rows)
+}
+
+// plan computes the new offsets.
+func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string) ([]kadm.ListedOffset, error) {
+	if o.file != "" {
+		offsets, err := readOffsets(o.file)
+		if err != nil {
+			return nil, usagef("--from-file: %w", err)
+		}
+		return shifted(ctx, adm, partitionsIn(offsets), offsets, 0)
+	}
+	wanted, err := partitionSets(o.topics)
+	if err != nil {
+		return nil, err
+	}
+	var to request.Place
+	by, err := strconv.ParseInt(o.to, 10, 62) // the sum with an offset must not overflow
+	shift := err == nil && strings.ContainsAny(o.to, "+-")
+	if !shift {
+		if to, err = parseTo(o.to); err != nil {
+			return nil, err
+		}
+	}
+	var committed kadm.Offsets
+	if shift || o.all {
+		if committed, err = committedOffsets(ctx, adm, group); err != nil {
+			return nil, err
+		}
+	}
+	if o.all {
+		wanted = partitionsIn(committed)
+	}
+	if shift {
+		return shifted(ctx, adm, wanted, committed, by)
+	}
+	return place(ctx, adm, wanted, to)
+}
+
+func committedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm.Offsets, error) {
+	fetched, err := adm.FetchOffsets(ctx, group)
+	if err == nil {
+		err = fetched.Error()
+	}
+	if err != nil {
+		return nil, err
+	}
+	fetched.KeepFunc(func(o kadm.OffsetResponse) bool { return o.At >= 0 })
+	if len(fetched) == 0 {
+		return nil, fmt.Errorf("group %s has no committed offsets", group)
+	}
+	return fetched.Offsets(), nil
+}
+
+// shifted adds by to the base offsets of the wanted partitions, within their ranges.
+func shifted(ctx context.Context, adm *kadm.Client, wanted partitionSet, base kadm.Offsets, by int64) ([]kadm.ListedOffset, error) {
+	earliest, err := parseTo("earliest")
+	if err != nil {
+		return nil, err
+	}
+	out, err := place(ctx, adm, wanted, earliest)
+	if err != nil {
+		return nil, err
+	}
+	ends, err := offsetsOf(adm.ListEndOffsets(ctx, wanted.names()...))
+	if err != nil {
+		return nil, err
+	}
+	for i, start := range out {
+		from, ok := base.Lookup(start.Topic, start.Partition)
+		if !ok {
+			return nil, fmt.Errorf("%s-%d has no committed offset to shift: select partitions with --topic TOPIC:PARTITION,... or use --all-topics", start.Topic, start.Partition)
+		}
+		out[i].Offset = min(max(from.At+by, start.Offset), ends[start.Topic][start.Partition].Offset)
+	}
+	return out, nil
+}
+
+func partitionsIn(offsets kadm.Offsets) partitionSet {
+	set := partitionSet{}
+	for topic, partitions := range offsets {
+		set[topic] = map[int32]bool{}
+		for p := range partitions {
+			set[topic][p] = true
+		}
+	}
+	return set
+}
+
+func readOffsets(file string) (kadm.Offsets, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	r := csv.NewReader(strings.NewReader(strings.TrimPrefix(string(data), "\ufeff")))
+	r.FieldsPerRecord, r.TrimLeadingSpace = 3, true
+	var offsets kadm.Offsets
+	for {
+		row, err := r.Read()
+		if err == io.EOF && len(offsets) > 0 {
+			return offsets, nil
+		} else if err != nil {
+			return nil, fmt.Errorf("expected lines of topic,partition,offset: %w", err)
+		}
+		line, _ := r.FieldPos(0)
+		partition, badPartition := strconv.ParseUint(row[1], 10, 31)
+		offset, badOffset := strconv.ParseUint(row[2], 10, 63)
+		if row[0] == "" || badPartition != nil || badOffset != nil {
+			return nil, fmt.Errorf("line %d is not topic,partition,offset", line)
+		}
+		if _, twice := offsets.Lookup(row[0], int32(partition)); twice {
+			return nil, fmt.Errorf("line %d repeats %s-%d", line, row[0], partition)
+		}
+		offsets.AddOffset(row[0], int32(partition), int64(offset), -1)
+	}
+}

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// lineFormat holds the flags of `produce` that turn a line into a record.
+type lineFormat struct {
+	format, key, separator, fixedKey string
+	first                            int64
+	headers                          []string
+	keepCR, tombstones               bool
+}
+
+func (l *lineFormat) flags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVarP(&l.format, "format", "f", "value", "input format: value, or json as printed by consume")
+	f.StringVarP(&l.key, "key", "k", "none", "source of record keys: none, number or split")
+	f.StringVar(&l.separator, "key-separator", "\t", `separator between key and value, with escapes such as \t; implies --key split`)
+	f.Int64Var(&l.first, "first-number", 1, "first key; implies --key number")
+	f.StringVar(&l.fixedKey, "fixed-key", "", "use this key for every record")
+	f.StringArrayVarP(&l.headers, "header", "H", nil, "add the header name=value to every record; may be repeated")
+	f.BoolVar(&l.tombstones, "tombstone", false, "send empty values as null")
+	f.BoolVar(&l.keepCR, "keep-cr", false, "keep the carriage return of a CRLF line ending")
+}
+
+// resolve applies the flags that imply a key source, and rejects those that would have no effect.
+func (l *lineFormat) resolve(changed func(flag string) bool) error {
+	if l.key != "none" && l.key != "number" && l.key != "split" {
+		return usagef("--key %q: use none, number or split, or --fixed-key", l.key)
+	}
+	source := ""
+	if changed("key") {
+		source = "--key " + l.key
+	}
+	for _, implied := range []struct{ flag, key string }{{"key-separator", "split"}, {"first-number", "number"}, {"fixed-key", "fixed"}} {
+		if !changed(implied.flag) {
+			continue
+		}
+		if source != "" && l.key != implied.key {
+			return usagef("--%s conflicts with %s", implied.flag, source)
+		}
+		l.key, source = implied.key, "--"+implied.flag
+	}
+	if unescaped, err := strconv.Unquote(`"` + l.separator + `"`); err == nil { // otherwise it is literal, such as a lone backslash
+		l.separator = unescaped
+	}
+	switch {
+	case l.separator == "":
+		return usagef("--key-separator is empty")
+	case l.format != "value" && l.format != "json":
+		return usagef("--format %q: use value or json", l.format)
+	case l.format == "json" && source != "":
+		return usagef("--format json takes keys from the input, and conflicts with %s", source)
+	}
+	for _, h := range l.headers {
+		if !strings.Contains(h, "=") {
+			return usagef("--header %q is not name=value", h)
+		}
+	}
+	return nil
+}
+
+// record converts line number n, counted from 1.
+func (l *lineFormat) record(line []byte, n int64) (r *kgo.Record, err error) {
+	if !l.keepCR {
+		line = bytes.TrimSuffix(line, []byte("\r"))
+	}
+	if l.format != "json" {
+		r = &kgo.Record{Value: line}
+	} else if r, err = parseJSON(line); err != nil {
+		return nil, fmt.Errorf("line %d is not a record as printed by consume --format json: %w", n, err)
+	}
+	switch l.key {
+	case "number":
+		r.Key = strconv.AppendInt(nil, l.first+n-1, 10)
+	case "fixed":
+		r.Key = []byte(l.fixedKey)
+	case "split":
+		if key, value, ok := bytes.Cut(line, []byte(l.separator)); ok {
+			r.Key, r.Value = key, value
+		}
+	}
+	if l.tombstones && len(r.Value) == 0 {
+		r.Value = nil
+	}
+	for _, h := range l.headers {
+		name, value, _ := strings.Cut(h, "=")
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+	}
+	return r, nil
+}

@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func fileWith(t *testing.T, content string) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "input")
+	if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
+// against runs command lines, split at spaces, against one cluster.
+func against(t *testing.T, brokers string) func(stdin, line string, more ...string) string {
+	return func(stdin, line string, more ...string) string {
+		t.Helper()
+		return ok(t, stdin, slices.Concat(strings.Fields(line), more, []string{"-b", brokers})...)
+	}
+}
+
+func TestLinesBecomeRecords(t *testing.T) {
+	b := fake(t, kfake.SeedTopics(1, "t"))
+	do := against(t, b)
+	for _, c := range []struct{ flags, in, want string }{
+		{"", "a\rb\r\n", `"key":null,"value":"a\rb"}`},
+		{"--key-separator =", "k=v\n", `"key":"k","value":"v"}`},
+		{`--key split --key-separator \t`, "k\tv\n", `"key":"k","value":"v"}`},
+		{`--key-separator \`, `k\v`, `"key":"k","value":"v"}`},
+		{"--first-number 7", "v\n", `"key":"7","value":"v"}`},
+		{"--fixed-key k --tombstone -H a=b=c", "\r\n", `"key":"k","value":null,"headers":[{"key":"a","value":"b=c"}]}`},
+		{"", "\xff\n", `"valueBase64":"/w=="}`},
+	} {
+		do(c.in, "produce -t t "+c.flags)
+		if got := do("", "consume -t t --last 1 -e -f json"); !strings.HasSuffix(got, c.want+"\n") || strings.Count(got, "\n") != 1 {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+	r := run(t, "plain\n", "produce", "-b", b, "-t", "t", "-k", "split", "--command-config", fileWith(t, "acks=0\nsecurity.protocol=PLAINTEXT"))
+	if !strings.Contains(r.err, "1 line without the separator") || !strings.Contains(r.err, "ignoring acks;") {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestFlagsAreNotIgnored(t *testing.T) {
+	b := fake(t)
+	for _, line := range []string{"produce -t a -t b", "produce -t a -k number --key-separator =", "produce -t a -f json -k split", "produce -t a -H name",
+		"consume -t a --isolation-level committed", "consume -t a --offset +2", "consume -t a -g g --last 1", "topic trim a --to +2"} {
+		if r := run(t, "", append(strings.Fields(line), "-b", b)...); !errors.Is(r.failure, ErrUsage) {
+			t.Errorf("%s: %+v", line, r)
+		}
+	}
+}
+
+func TestJSONRoundTrip(t *testing.T) {
+	b := fake(t, kfake.SeedTopics(1, "from", "to"))
+	do := against(t, b)
+	do(`{"timestamp":1700000000000,"keyBase64":"/wo=","value":null,"headers":[{"key":"h","valueBase64":"gA=="},{"key":"","value":null}]}
+		{"timestamp":1700000000001,"key":"","value":"a\r\n"}`, "produce -t from -f json")
+	printed := do("", "consume -t from --from-beginning -e -f json")
+	do(printed, "produce -t to -f json")
+	if got := do("", "consume -t to --from-beginning -e -f json"); got != strings.ReplaceAll(printed, `"from"`, `"to"`) {
+		t.Errorf("%s\nbecame\n%s", printed, got)
+	}
+	if got := do("", "consume -t to --from-beginning -e -f %d|%k|%v|%h{%k=%v,};"); got != "1700000000000|\xff\n||h=\x80,=,;1700000000001||a\r\n|;" {
+		t.Errorf("%q", got)
+	}
+	for _, line := range []string{`{"order":1}`, `null`, `{"value":"a"} {}`, "{\"value\":\"\xff\"}"} {
+		if r := run(t, line, "produce", "-b", b, "-t", "to", "-f", "json"); r.failure == nil || !strings.Contains(r.failure.Error(), "line 1 is not a record") {
+			t.Errorf("%s: %+v", line, r)
+		}
+	}
+}
+
+func TestConsumeSeveralTopics(t *testing.T) {
+	do := against(t, fake(t, kfake.SeedTopics(1, "a", "b")))
+	do("1\n", "produce -t a")
+	do("2\n3\n", "produce -t b")
+	for _, mode := range []string{"-e", "-g g -n 3"} {
+		got := strings.Fields(do("", `consume -t a -t b --from-beginning -f %t%v\n `+mode))
+		if slices.Sort(got); !slices.Equal(got, []string{"a1", "b2", "b3"}) {
+			t.Errorf("%s: %q", mode, got)
+		}
+	}
+}
+
+func TestConsumeReadCommitted(t *testing.T) {
+	b := fake(t, kfake.SeedTopics(1, "t"))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(splitList(b)...), kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	for _, value := range []string{"aborted", "committed", "aborted", "open"} {
+		err := errors.Join(cl.BeginTransaction(), cl.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr())
+		if err == nil && value != "open" {
+			err = cl.EndTransaction(t.Context(), value == "committed")
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	config := fileWith(t, "isolation.level=read_committed\n")
+	for mode, want := range map[string]string{"-e": "committed\n", "-g g -n 1": "committed\n", "-e --isolation-level read_uncommitted": "aborted\ncommitted\naborted\nopen\n"} {
+		if got := against(t, b)("", "consume -t t --from-beginning "+mode, "--command-config", config); got != want {
+			t.Errorf("%s: %q", mode, got)
+		}
+	}
+}
+
+func TestResetByShiftTimeAndFile(t *testing.T) {
+	b := fake(t, kfake.SeedTopics(1, "t", "unread"))
+	do := against(t, b)
+	do(strings.Repeat("x\n", 10), "produce -t t")
+	do("", "consume -t t -g g --from-beginning -n 5")
+	for _, c := range []struct{ flags, want string }{{"-t t --to +2", "7"}, {"--all-topics --to -3", "4"}, {"-t t --to +99", "10"}, {"-t t --to @1700000000000", "0"}} {
+		if got := do("", "group reset-offsets g --export "+c.flags); got != "t,0,"+c.want+"\n" {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+	do("", "group reset-offsets g --from-file", fileWith(t, "\"t\",0,6\r\n"))
+	for want, flags := range map[string][]string{
+		"use @1700000000000":  {"-t", "t", "--to", "1700000000000"},
+		"no committed offset": {"-t", "t", "-t", "unread", "--to", "+1"},
+		"line 2 repeats":      {"--from-file", fileWith(t, "t,0,1\nt,0,2\n")},
+		"has no partition 4":  {"--from-file", fileWith(t, "t,0,1\nt,4,2\n")},
+		"expected lines":      {"--from-file", fileWith(t, "")},
+	} {
+		if r := run(t, "", append([]string{"group", "reset-offsets", "g", "-b", b}, flags...)...); r.failure == nil || !strings.Contains(r.failure.Error(), want) {
+			t.Errorf("%q: %+v", flags, r)
+		}
+	}
+	if got := do("", "consume -t t -g g -n 1 -f %o"); got != "6" {
+		t.Errorf("resumed at %s", got)
+	}
+	if got := do("", "topic describe t -o json"); !strings.Contains(got, `"startOffset": 0`) || !strings.Contains(got, `"endOffset": 10`) {
+		t.Error(got)
+	}
+}
