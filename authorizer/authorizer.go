@@ -36,7 +36,7 @@ func (a *Authorizer) Rules(v *state.View) *acl.Rules {
 	}
 	k := &knownRules{v.ACLs(), acl.FromZnodes(v)}
 	for _, f := range k.rules.Faults {
-		a.lines.Log(a.log, slog.LevelError, f, time.Now(), "authorizer: an access control list cannot be read, so it denies everything: write it again", "znode", f)
+		a.lines.Log(a.log, slog.LevelError, f, time.Now(), "an ACL cannot be parsed and denies all access to its resource; rewrite it", "znode", f)
 	}
 	a.known.Store(k)
 	return k.rules

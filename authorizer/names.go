@@ -24,7 +24,7 @@ func Certified(shown *x509.Certificate, rule NameRule) (string, error) {
 	}
 	short, ok := rule(name)
 	if !ok {
-		return "", fmt.Errorf("no rule of ssl.principal.mapping.rules is for %s", name)
+		return "", fmt.Errorf("no rule in ssl.principal.mapping.rules matches %s", name)
 	}
 	return short, nil
 }

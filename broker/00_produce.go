@@ -228,7 +228,7 @@ func (h *partitionHandlers) produced(c *call, req *kmsg.ProduceRequest, results 
 		return resp
 	}
 	if failed != nil {
-		c.hangUp = fmt.Sprintf("a produce with acks=0 failed: %v", failed)
+		c.hangUp = fmt.Sprintf("Produce request with acks=0 failed: %v", failed)
 	}
 	return nil
 }
@@ -264,7 +264,7 @@ func producedPartition(version int16, n int32, r *partition.AppendResult, blamed
 // times larger decoded than sent.
 const maxProduceParts = 100_000
 
-var errProduceShape = errors.New("cut off")
+var errProduceShape = errors.New("truncated request")
 
 // checkProduce walks a Produce body without allocating and counts its topics and partitions.
 func checkProduce(version int16, body []byte) error {

@@ -25,6 +25,7 @@ func (h *partitionHandlers) listOffsets(ctx context.Context, _ *call, req *kmsg.
 	for i := range req.Topics {
 		t := kmsg.NewListOffsetsResponseTopic()
 		t.Topic = req.Topics[i].Topic
+		h.awaitOffsetsTopic(ctx, t.Topic)
 		for j := range req.Topics[i].Partitions {
 			if ctx.Err() != nil { // a search by time may read much, and nobody waits for it
 				return resp

@@ -15,6 +15,12 @@ import (
 )
 
 var metadataAPI = once(register(3, 13, (*handlers).metadata).frames(listFrames), func(req *kmsg.MetadataRequest) {
+	for i := range req.Topics {
+		// A topic ID takes precedence over the name, which Java clients send empty. Responses before v12 cannot omit the name.
+		if t := &req.Topics[i]; req.Version >= 12 && t.TopicID != [16]byte{} {
+			t.Topic = nil
+		}
+	}
 	req.Topics = distinct(req.Topics, func(t *kmsg.MetadataRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
 })
 
@@ -129,7 +135,7 @@ func (h *topicHandlers) autoCreate(ctx context.Context, c *call, req *kmsg.Metad
 		}
 		f := h.autoCreateOne(ctx, c, v, wishes[i])
 		if f != nil && f.code == kerr.PolicyViolation.Code && full.CompareAndSwap(nil, f) {
-			h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "no room", c.api.key, c.version}, time.Now(), "broker: a topic that a client names is not made",
+			h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "no room", c.api.key, c.version}, time.Now(), "automatic topic creation failed",
 				"client", c.clientID, "address", c.addr, "error", f)
 		}
 		faults[i] = f

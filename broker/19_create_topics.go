@@ -30,7 +30,7 @@ func (h *topicHandlers) createTopics(ctx context.Context, c *call, req *kmsg.Cre
 		out.NumPartitions, out.ReplicationFactor = -1, -1
 		var f *fault
 		if twice[t.Topic] {
-			f = faultOf(kerr.InvalidRequest, "the topic is in the request more than once")
+			f = faultOf(kerr.InvalidRequest, "duplicate topic in the request")
 		} else if f = whole; f == nil {
 			f = h.createTopic(ctx, c, req, t, &out)
 		}
@@ -49,7 +49,7 @@ const maxTopics = 10_000
 // oneRequest refuses what is too much for one request.
 func oneRequest(topics, partitions int) *fault {
 	if topics > maxTopics || partitions > state.MaxPartitions {
-		return faultOf(kerr.PolicyViolation, fmt.Sprintf("a request is for at most %d topics and %d partitions, not %d and %d: make it several", maxTopics, state.MaxPartitions,
+		return faultOf(kerr.PolicyViolation, fmt.Sprintf("a request is limited to %d topics and %d partitions, but this one has %d and %d; split it into several requests", maxTopics, state.MaxPartitions,
 			topics, partitions))
 	}
 	return nil
@@ -71,12 +71,12 @@ func (h *topicHandlers) createTopic(ctx context.Context, c *call, req *kmsg.Crea
 			return faultOf(kerr.InvalidConfig, fmt.Sprintf("configuration %s has no value", clip(c.Name)))
 		}
 		if _, ok := w.configs[c.Name]; ok {
-			return faultOf(kerr.InvalidConfig, fmt.Sprintf("configuration %s is given twice", clip(c.Name)))
+			return faultOf(kerr.InvalidConfig, fmt.Sprintf("duplicate configuration %s in the request", clip(c.Name)))
 		}
 		w.configs[c.Name] = *c.Value
 	}
 	if state.InternalTopic(t.Topic) {
-		return faultOf(kerr.InvalidTopicException, t.Topic+" is made by the cluster, when a client asks for it")
+		return faultOf(kerr.InvalidTopicException, t.Topic+" is an internal topic and is created automatically")
 	}
 	plan, f := h.planTopic(h.deps.Views.View(), &w)
 	if f != nil {

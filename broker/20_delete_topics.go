@@ -46,7 +46,7 @@ func (h *topicHandlers) deleteTopic(ctx context.Context, c *call, req *kmsg.Dele
 	var t *state.Topic
 	switch {
 	case out.Topic != nil && byID:
-		return faultOf(kerr.InvalidRequest, "give the topic's name or its id, not both")
+		return faultOf(kerr.InvalidRequest, "specify either the topic name or the topic ID, not both")
 	case out.Topic == nil:
 		var ok bool
 		if t, ok = v.TopicByID(out.TopicID); !ok {

@@ -65,7 +65,7 @@ func (h *transactionHandlers) initTransactionalID(ctx context.Context, c *call, 
 		resp.ErrorCode = f.code
 		if r != nil && r.Code == statepb.Code_LEVEL {
 			h.lines.Log(h.log, slog.LevelWarn, lineKind{c.host, "transaction", c.api.key, c.version}, time.Now(),
-				"broker: a client wants transactions, and the cluster is at an older feature level: when all nodes are upgraded run `barnabas cluster level`",
+				"transactional producer rejected because the feature level is too low; upgrade all nodes, then run `barnabas cluster level`",
 				"client", c.clientID, "address", c.addr, "transactional.id", clip(name))
 		}
 		return

@@ -100,7 +100,7 @@ func (h *transactionHandlers) abort(ctx context.Context, t *state.Transaction) *
 		return f
 	}
 	if !h.awaitTransaction(ctx, t.ID, transactionWait, func(t *state.Transaction) bool { return !t.MarkersMissing() }) {
-		return faultOf(kerr.RequestTimedOut, "the transaction is aborted, and a partition without a leader lacks its marker")
+		return faultOf(kerr.RequestTimedOut, "the transaction is aborted, but its marker is not yet written to a partition that has no leader")
 	}
 	return nil
 }

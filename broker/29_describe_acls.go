@@ -40,7 +40,7 @@ func (h *securityHandlers) refuseFilter(f *acl.Filter) *fault {
 		return noAuthorizer()
 	}
 	if !f.Valid() {
-		return faultOf(kerr.InvalidRequest, "the filter has a type, pattern, operation or permission that is not known")
+		return faultOf(kerr.InvalidRequest, "the filter contains an unknown resource type, pattern type, operation or permission type")
 	}
 	return nil
 }

@@ -61,19 +61,19 @@ func (h *securityHandlers) refuseCreation(c *kmsg.CreateACLsRequestCreation) *fa
 	case h.cfg.Authorizer == nil:
 		return noAuthorizer()
 	case !acl.Known(c.ResourceType, c.Operation):
-		why = fmt.Sprintf("there are no rights to %s on %s", c.Operation, c.ResourceType)
+		why = fmt.Sprintf("invalid ACL operation %s or resource type %s", c.Operation, c.ResourceType)
 	case c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && c.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
-		why = fmt.Sprintf("a pattern is LITERAL or PREFIXED, not %s", c.ResourcePatternType)
+		why = fmt.Sprintf("the pattern type must be LITERAL or PREFIXED, not %s", c.ResourcePatternType)
 	case c.PermissionType != kmsg.ACLPermissionTypeAllow && c.PermissionType != kmsg.ACLPermissionTypeDeny:
-		why = fmt.Sprintf("a permission is ALLOW or DENY, not %s", c.PermissionType)
+		why = fmt.Sprintf("the permission type must be ALLOW or DENY, not %s", c.PermissionType)
 	case !typed || typ == "":
-		why = fmt.Sprintf("principal %q needs its type, as in User:alice", clip(c.Principal))
+		why = fmt.Sprintf("principal %q must include a type, as in User:alice", clip(c.Principal))
 	case c.Host == "":
-		why = "the host is empty; * is every host"
+		why = "the host must not be empty; use * for all hosts"
 	case c.ResourceType == acl.Cluster && c.ResourceName != acl.ClusterName:
-		why = "the cluster's name is " + acl.ClusterName
+		why = "the name of the cluster resource must be " + acl.ClusterName
 	case c.ResourceName == "":
-		why = "the resource has no name"
+		why = "the resource name must not be empty"
 	default:
 		why = state.ValidPath(p.Path())
 	}

@@ -3,14 +3,11 @@ package broker
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -40,15 +37,17 @@ func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.D
 		case typ == kmsg.ConfigResourceTypeTopic:
 			out.Configs, f = h.describeTopic(v, req, r)
 		case others > mostDescribed:
-			f = faultOf(kerr.InvalidRequest, "ask for it in another request")
+			f = faultOf(kerr.InvalidRequest, "too many resources in one request; split it into several requests")
 		case typ == kmsg.ConfigResourceTypeGroupConfig:
 			out.Configs, f = h.describeGroup(v, req, r)
 		case typ == kmsg.ConfigResourceTypeBroker:
 			out.Configs, f = h.describeBroker(v, req, r)
+		case typ == kmsg.ConfigResourceTypeBrokerLogger:
+			out.Configs, f = h.describeLoggers(req, r)
 		case typ == kmsg.ConfigResourceTypeClientMetrics:
 			out.Configs, f = h.describeSubscription(v, req, r)
 		default:
-			f = faultOf(kerr.InvalidRequest, fmt.Sprintf("configurations of resource type %d are not kept", r.ResourceType))
+			f = faultOf(kerr.InvalidRequest, fmt.Sprintf("this request does not support configuration resource type %d", r.ResourceType))
 		}
 		if f != nil {
 			out.ErrorCode, out.ErrorMessage = f.code, f.message()
@@ -61,9 +60,9 @@ func (h *configHandlers) describeConfigs(_ context.Context, _ *call, req *kmsg.D
 	return resp
 }
 
-// wants says whether a resource's request includes a name; null names mean all, unknown ones nothing.
+// wants says whether a resource's request includes a name; a null or empty list selects all names.
 func wants(r *kmsg.DescribeConfigsRequestResource, name string) bool {
-	return r.ConfigNames == nil || slices.Contains(r.ConfigNames, name)
+	return len(r.ConfigNames) == 0 || slices.Contains(r.ConfigNames, name)
 }
 
 func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
@@ -88,56 +87,9 @@ func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsR
 		for _, kv := range entries.Entries {
 			if _, known := topicSetting(kv.Name); !known && wants(r, kv.Name) {
 				in := []synonym{{kv.Name, kv.Value, kmsg.ConfigSourceDynamicTopicConfig}}
-				out = append(out, described(req, kv.Name, kmsg.ConfigTypeString, "not known to this version of barnabas", false, in))
+				out = append(out, described(req, kv.Name, kmsg.ConfigTypeString, "No effect. This version of barnabas does not recognize the key.", false, in))
 			}
 		}
-	}
-	return out, nil
-}
-
-func (h *configHandlers) describeBroker(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
-	if r.ResourceName != "" {
-		n, err := strconv.ParseInt(r.ResourceName, 10, 32)
-		if err != nil || id.BrokerID(n) != h.cfg.ID {
-			return nil, faultOf(kerr.InvalidRequest, fmt.Sprintf("ask broker %s itself; this is broker %d", clip(r.ResourceName), h.cfg.ID))
-		}
-	}
-	dynamic := map[string][]synonym{}
-	static := map[string]string{"default.replication.factor": strconv.Itoa(h.defaultReplication(v))}
-	maps.Copy(static, h.cfg.Static)
-	rows := brokerRows(v, h.cfg.ID)
-	if r.ResourceName == "" { // what is set for all brokers
-		static, rows = nil, rows[1:]
-	}
-	for _, row := range rows {
-		for _, kv := range row.entries {
-			if !state.SecretSetting(kv.Name) { // earlier builds kept them, without effect
-				dynamic[kv.Name] = append(dynamic[kv.Name], synonym{kv.Name, kv.Value, row.source})
-			}
-		}
-	}
-	names := sortedKeys(static)
-	for name := range dynamic {
-		if _, ok := static[name]; !ok {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, name := range names {
-		if !wants(r, name) {
-			continue
-		}
-		in := dynamic[name]
-		if value, ok := static[name]; ok {
-			in = append(in, synonym{name, value, kmsg.ConfigSourceStaticBrokerConfig})
-		}
-		typ, help := kmsg.ConfigTypeString, ""
-		def, changes := brokerSetting(name)
-		if changes {
-			typ, help = def.typ, def.help
-		}
-		out = append(out, described(req, name, typ, help, !changes, in))
 	}
 	return out, nil
 }

@@ -27,15 +27,18 @@ func (h *configHandlers) alterConfigs(ctx context.Context, _ *call, req *kmsg.Al
 			set := map[string]string{}
 			for _, c := range r.Configs {
 				if c.Value == nil {
-					return nil, faultOf(kerr.InvalidConfig, fmt.Sprintf("configuration %s has no value", clip(c.Name)))
+					return nil, faultOf(kerr.InvalidRequest, fmt.Sprintf("configuration %s has no value", clip(c.Name)))
 				}
 				set[c.Name] = *c.Value
 			}
-			return &statepb.SetConfig{Entries: protoEntries(set), Replace: true}, k.allowed(set, set)
+			if f := k.accept(set, set); f != nil {
+				return nil, f
+			}
+			return &statepb.SetConfig{Entries: protoEntries(set), Replace: true}, nil
 		}
 		var f *fault
 		if twice[resourceKey{r.ResourceType, r.ResourceName}] {
-			f = faultOf(kerr.InvalidRequest, "the resource is in the request more than once")
+			f = faultOf(kerr.InvalidRequest, "duplicate resource in the request")
 		} else {
 			f = h.alterResource(ctx, r.ResourceType, r.ResourceName, req.ValidateOnly, decide)
 		}

@@ -33,7 +33,7 @@ func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *k
 	if c.login == nil || c.login.mechanism == "" {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 	} else if answer, err := c.login.step(ctx, h.deps.Views.View(), req.SASLAuthBytes); err != nil {
-		refused = fmt.Sprintf("login by %s refused: %v", c.login.mechanism, err)
+		refused = fmt.Sprintf("authentication with %s failed: %v", c.login.mechanism, err)
 		silent = errors.Is(err, oauthbearer.ErrNoKeys) // clients try again when a connection just ends, and give up when they are refused
 		told := refused
 		if errors.As(err, new(tokenRefused)) {

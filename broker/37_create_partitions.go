@@ -29,7 +29,7 @@ func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg
 		out.Topic = t.Topic
 		var f *fault
 		if twice[t.Topic] {
-			f = faultOf(kerr.InvalidRequest, "the topic is in the request more than once")
+			f = faultOf(kerr.InvalidRequest, "duplicate topic in the request")
 		} else if f = whole; f == nil {
 			f = h.growTopic(ctx, c, req, t)
 		}
@@ -49,11 +49,11 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 	}
 	switch {
 	case state.InternalTopic(t.Name): // a group's records would be in another partition from then on
-		return faultOf(kerr.InvalidTopicException, t.Name+" keeps its number of partitions")
+		return faultOf(kerr.InvalidTopicException, t.Name+" is an internal topic, and its partition count cannot be changed")
 	case asked.Count <= t.Partitions:
-		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions; it can only grow, not become %d", t.Name, t.Partitions, asked.Count))
+		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions; the requested count, %d, must be higher", t.Name, t.Partitions, asked.Count))
 	case asked.Count > state.MaxPartitions:
-		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("a topic has at most %d partitions, not %d", state.MaxPartitions, asked.Count))
+		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("a topic is limited to %d partitions, but %d were requested", state.MaxPartitions, asked.Count))
 	}
 	more, f := morePartitions(v, t, asked)
 	if f != nil || req.ValidateOnly {
@@ -73,12 +73,12 @@ func morePartitions(v *state.View, t *state.Topic, asked *kmsg.CreatePartitionsR
 	rf := len(first.Target())
 	if asked.Assignment != nil {
 		if int32(len(asked.Assignment)) != n {
-			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("%d partitions are added, %d are assigned", n, len(asked.Assignment)))
+			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("the request adds %d partitions but contains %d replica assignments", n, len(asked.Assignment)))
 		}
 		byPartition := map[int32][]int32{}
 		for i, a := range asked.Assignment {
 			if len(a.Replicas) != rf {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("the topic has %d replicas per partition, not %d", rf, len(a.Replicas)))
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("the topic's replication factor is %d, but the assignment has %d replicas", rf, len(a.Replicas)))
 			}
 			byPartition[t.Partitions+int32(i)] = a.Replicas
 		}

@@ -118,7 +118,7 @@ func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb
 	case !unclean && row.Leader == first, unclean && all && row.Leader != id.NoBroker && !unsure:
 		return nil, faultOf(kerr.ElectionNotNeeded, "")
 	case !unclean && (!live(first) || !slices.Contains(row.ISR, first)):
-		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d is not live and in sync", first))
+		return nil, faultOf(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("the preferred leader, broker %d, is offline or out of sync", first))
 	case !unclean:
 		e.Leader = int32(first)
 		return e, nil
@@ -129,5 +129,5 @@ func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb
 			return e, nil
 		}
 	}
-	return nil, faultOf(kerr.EligibleLeadersNotAvailable, "no replica is live")
+	return nil, faultOf(kerr.EligibleLeadersNotAvailable, "all replicas are offline")
 }

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -31,7 +30,9 @@ func (h *configHandlers) incrementalAlterConfigs(ctx context.Context, _ *call, r
 		}
 		var f *fault
 		if twice[resourceKey{r.ResourceType, r.ResourceName}] {
-			f = faultOf(kerr.InvalidRequest, "the resource is in the request more than once")
+			f = faultOf(kerr.InvalidRequest, "duplicate resource in the request")
+		} else if r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger {
+			f = h.alterLoggers(r, req.ValidateOnly)
 		} else {
 			f = h.alterResource(ctx, r.ResourceType, r.ResourceName, req.ValidateOnly, decide)
 		}
@@ -51,7 +52,7 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 	decide func(*state.Config, *configKind) (*statepb.SetConfig, *fault)) *fault {
 	k, ok := configKinds[typ]
 	if !ok {
-		return faultOf(kerr.InvalidRequest, fmt.Sprintf("configurations of resource type %d are not kept", typ))
+		return faultOf(kerr.InvalidRequest, fmt.Sprintf("this request does not support configuration resource type %d", typ))
 	}
 	for range alterTries {
 		v := h.deps.Views.View()
@@ -68,7 +69,7 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 		}
 		cmd, f := decide(row, k)
 		if f == nil && entity != state.AllBrokers && slices.ContainsFunc(cmd.Entries, func(e *statepb.ConfigEntry) bool { return e.Name == state.VoterCount }) {
-			f = faultOf(kerr.InvalidRequest, state.VoterCount+" is one for the whole cluster: set it for all brokers")
+			f = faultOf(kerr.InvalidRequest, state.VoterCount+" is a cluster-wide setting; set it as the default for all brokers")
 		}
 		if f != nil || validateOnly {
 			return f
@@ -82,7 +83,7 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 			return settled(r, err)
 		}
 	}
-	return faultOf(kerr.InvalidRequest, "others keep changing these settings; try again")
+	return faultOf(kerr.InvalidRequest, "the configuration was modified concurrently; retry the request")
 }
 
 // increments turns the operations into what the row becomes.
@@ -93,7 +94,7 @@ func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterCon
 	for i := range ops {
 		name := ops[i].Name
 		if twice[name] {
-			return nil, faultOf(kerr.InvalidRequest, fmt.Sprintf("configuration %s is given twice", clip(name)))
+			return nil, faultOf(kerr.InvalidRequest, fmt.Sprintf("duplicate configuration %s in the request", clip(name)))
 		}
 		if ops[i].Op == kmsg.IncrementalAlterConfigOpDelete {
 			cmd.Entries = append(cmd.Entries, &statepb.ConfigEntry{Name: name, Remove: true})
@@ -112,8 +113,7 @@ func increments(row *state.Config, k *configKind, ops []kmsg.IncrementalAlterCon
 	for _, e := range cmd.Entries {
 		delete(all, e.Name)
 	}
-	maps.Copy(all, set)
-	if f := k.allowed(set, all); f != nil {
+	if f := k.accept(set, all); f != nil {
 		return nil, f
 	}
 	cmd.Entries = append(cmd.Entries, protoEntries(set)...)
@@ -125,24 +125,24 @@ const mostIncrements = 1000
 
 func increment(row *state.Config, k *configKind, op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, *fault) {
 	if op.Value == nil {
-		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("configuration %s has no value", clip(op.Name)))
+		return "", faultOf(kerr.InvalidRequest, fmt.Sprintf("configuration %s has no value", clip(op.Name)))
 	}
 	if op.Op == kmsg.IncrementalAlterConfigOpSet {
 		return *op.Value, nil
 	}
 	def, ok := k.setting(op.Name)
 	if !ok || def.typ != kmsg.ConfigTypeList || op.Op != kmsg.IncrementalAlterConfigOpAppend && op.Op != kmsg.IncrementalAlterConfigOpSubtract {
-		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d cannot be done on configuration %s", op.Op, clip(op.Name)))
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("operation %d is not valid for configuration %s; APPEND and SUBTRACT require a list", op.Op, clip(op.Name)))
 	}
 	if strings.Count(*op.Value, ",") >= mostIncrements {
-		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("one operation adds or takes at most %d items of configuration %s", mostIncrements, clip(op.Name)))
+		return "", faultOf(kerr.InvalidConfig, fmt.Sprintf("one operation can append or subtract at most %d items of configuration %s", mostIncrements, clip(op.Name)))
 	}
 	now, ok := row.Get(op.Name)
 	if !ok {
 		now = def.def
 	}
-	items := strings.FieldsFunc(now, func(r rune) bool { return r == ',' })
-	for item := range strings.SplitSeq(*op.Value, ",") {
+	items := listItems(now)
+	for _, item := range listItems(*op.Value) {
 		at := slices.Index(items, item)
 		switch {
 		case op.Op == kmsg.IncrementalAlterConfigOpAppend && at < 0:

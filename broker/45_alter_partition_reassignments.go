@@ -61,9 +61,9 @@ func reassignment(v *state.View, topic string, p kmsg.AlterPartitionAssignmentsR
 	case p.Replicas == nil && !row.Reassigned():
 		return nil, faultOf(kerr.NoReassignmentInProgress, "")
 	case p.Replicas != nil && len(p.Replicas) == 0:
-		return nil, faultOf(kerr.InvalidReplicaAssignment, "a partition needs a replica")
+		return nil, faultOf(kerr.InvalidReplicaAssignment, "the replica list must not be empty")
 	case p.Replicas != nil && !resize && len(p.Replicas) != len(row.Target()):
-		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("%s-%d has %d replicas, and the request does not allow another number", topic, p.Partition, len(row.Target())))
+		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("%s-%d has %d replicas, and the request does not allow changing the replication factor", topic, p.Partition, len(row.Target())))
 	}
 	return &statepb.Reassignment{TopicId: t.ID[:], Partition: p.Partition, Replicas: p.Replicas}, nil
 }

@@ -85,16 +85,16 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 	for _, c := range req.Components {
 		switch {
 		case part(&quota.Entity{}, c.EntityType) == nil:
-			return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("there are no quotas of type %s", clip(c.EntityType)))
+			return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("unsupported quota entity type %s", clip(c.EntityType)))
 		case seen[c.EntityType]:
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is in the filter twice", c.EntityType))
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf("duplicate entity type %s in the filter", c.EntityType))
 		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil) || c.MatchType > kmsg.QuotasMatchTypeAny || c.MatchType < 0:
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("match type %d and its name do not fit together", c.MatchType))
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf("match type %d is invalid; an exact match requires a name, and other match types must not have one", c.MatchType))
 		}
 		seen[c.EntityType] = true
 	}
 	if seen[quotaIP] && len(seen) > 1 {
-		return faultOf(kerr.InvalidRequest, "an address has no user and no client id")
+		return faultOf(kerr.InvalidRequest, "an ip entity cannot be combined with a user or client-id entity")
 	}
 	return nil
 }

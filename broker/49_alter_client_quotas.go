@@ -42,7 +42,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 		return f
 	}
 	if twice[e] {
-		return faultOf(kerr.InvalidRequest, "it is in the request more than once")
+		return faultOf(kerr.InvalidRequest, "duplicate quota entity in the request")
 	}
 	cmd := &statepb.SetConfig{ZnodeVersion: -1}
 	cmd.Type, cmd.Name = e.Row()
@@ -59,7 +59,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 	}
 	v := h.deps.Views.View()
 	if (cmd.Type == state.UserClientConfigs || cmd.Type == state.IPConfigs) && v.Level() < state.QuotasLevel {
-		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("quotas of a user's clients and of addresses need feature level %d: run `barnabas cluster level` when all nodes have this build",
+		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("ip quotas and combined user and client-id quotas require feature level %d; upgrade all nodes, then run `barnabas cluster level`",
 			state.QuotasLevel))
 	}
 	if validateOnly {
@@ -69,7 +69,7 @@ func (h *configHandlers) alterQuotas(ctx context.Context, c *call, asked *kmsg.A
 	if f := settled(r, err); f != nil {
 		return f
 	}
-	h.log.Info("broker: a quota has changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "of", clip(cmd.Type+"/"+cmd.Name), "to", clip(strings.Join(changes, " ")))
+	h.log.Info("client quota changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "entity", clip(cmd.Type+"/"+cmd.Name), "quotas", clip(strings.Join(changes, " ")))
 	return nil
 }
 
@@ -79,26 +79,26 @@ func quotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quota.Enti
 		to := part(&e, p.Type)
 		switch {
 		case to == nil:
-			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("there are no quotas of type %s", clip(p.Type)))
+			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("unsupported quota entity type %s", clip(p.Type)))
 		case *to != "":
-			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is given twice", p.Type))
+			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is specified more than once", p.Type))
 		case p.Name == nil:
 			*to = quota.Default
 		case *p.Name == "":
-			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("the %s has no name", p.Type))
+			return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("the %s name must not be empty", p.Type))
 		default:
 			*to = *p.Name
 		}
 	}
 	switch addr, err := netip.ParseAddr(e.IP); {
 	case e == quota.Entity{}:
-		return e, faultOf(kerr.InvalidRequest, "it is not said whom the quota is for")
+		return e, faultOf(kerr.InvalidRequest, "the quota entity must not be empty")
 	case e.IP == "":
 	case e.User != "" || e.Client != "":
-		return e, faultOf(kerr.InvalidRequest, "an address has no user and no client id")
+		return e, faultOf(kerr.InvalidRequest, "an ip entity cannot be combined with a user or client-id entity")
 	case e.IP == quota.Default:
 	case err != nil:
-		return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is no address", clip(e.IP)))
+		return e, faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not an IP address", clip(e.IP)))
 	default:
 		e.IP = addr.Unmap().String()
 	}

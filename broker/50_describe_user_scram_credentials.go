@@ -50,7 +50,7 @@ func (h *securityHandlers) describeUserScramCredentials(_ context.Context, _ *ca
 		d, f := describe(u.Name), (*fault)(nil)
 		switch {
 		case times > 1:
-			d.CredentialInfos, f = nil, faultOf(kerr.DuplicateResource, fmt.Sprintf("user %s is named twice", clip(u.Name)))
+			d.CredentialInfos, f = nil, faultOf(kerr.DuplicateResource, fmt.Sprintf("duplicate user %s in the request", clip(u.Name)))
 		case d.CredentialInfos == nil:
 			f = faultOf(kerr.ResourceNotFound, fmt.Sprintf("user %s has no SCRAM credentials", clip(u.Name)))
 		}

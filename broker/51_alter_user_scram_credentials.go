@@ -33,11 +33,11 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 		}
 		switch {
 		case again:
-			f = faultOf(kerr.DuplicateResource, fmt.Sprintf("user %s is in the request more than once", clip(user)))
+			f = faultOf(kerr.DuplicateResource, fmt.Sprintf("duplicate user %s in the request", clip(user)))
 		case user == "":
-			f = faultOf(kerr.UnacceptableCredential, "a user needs a name")
+			f = faultOf(kerr.UnacceptableCredential, "the user name must not be empty")
 		case !known:
-			f = faultOf(kerr.UnsupportedSaslMechanism, fmt.Sprintf("there is no SCRAM mechanism %d", mechanism))
+			f = faultOf(kerr.UnsupportedSaslMechanism, fmt.Sprintf("unknown SCRAM mechanism %d", mechanism))
 		}
 		e.Name = m.name
 		changes[user] = change{e, f}
@@ -46,7 +46,7 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 	for _, d := range req.Deletions {
 		var f *fault
 		if _, err := verifier(v, d.Name, scrams[d.Mechanism].name); err != nil {
-			f = faultOf(kerr.ResourceNotFound, fmt.Sprintf("user %s has no such credentials", clip(d.Name)))
+			f = faultOf(kerr.ResourceNotFound, fmt.Sprintf("user %s has no credentials for this mechanism", clip(d.Name)))
 		}
 		note(d.Name, d.Mechanism, &statepb.ConfigEntry{Remove: true}, f)
 	}
@@ -54,7 +54,7 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 		var f *fault
 		switch {
 		case u.Iterations < leastIterations || u.Iterations > mostIterations:
-			f = faultOf(kerr.UnacceptableCredential, fmt.Sprintf("%d iterations are not within %d to %d", u.Iterations, leastIterations, mostIterations))
+			f = faultOf(kerr.UnacceptableCredential, fmt.Sprintf("the iteration count is %d, but must be between %d and %d", u.Iterations, leastIterations, mostIterations))
 		case len(u.Salt) == 0 || len(u.SaltedPassword) == 0:
 			f = faultOf(kerr.UnacceptableCredential, "salt or password is missing")
 		}
@@ -71,7 +71,7 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 				Type: "users", Name: state.ConfigName(user), Entries: []*statepb.ConfigEntry{changes[user].entry}, ZnodeVersion: -1,
 			}}})
 			if f = settled(r, err); f == nil {
-				h.log.Info("broker: a user's password has changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "user", clip(user),
+				h.log.Info("SCRAM credentials changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "user", clip(user),
 					"mechanism", changes[user].entry.Name, "deleted", changes[user].entry.Remove)
 			}
 		}

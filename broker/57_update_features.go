@@ -34,7 +34,7 @@ func (h *clusterHandlers) raiseFeatures(ctx context.Context, req *kmsg.UpdateFea
 	level := v.Level()
 	for _, u := range req.FeatureUpdates {
 		if twice[u.Feature] {
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("feature %s is in the request more than once", clip(u.Feature)))
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf("duplicate feature %s in the request", clip(u.Feature)))
 		}
 		way := u.UpgradeType
 		if req.Version == 0 {
@@ -51,7 +51,7 @@ func (h *clusterHandlers) raiseFeatures(ctx context.Context, req *kmsg.UpdateFea
 	}
 	for _, b := range v.LiveBrokers() {
 		if b.MaxLevel < level {
-			return faultOf(kerr.InvalidUpdateVersion, fmt.Sprintf("this needs feature level %d, and broker %d serves up to %d: upgrade it first", level, b.ID, b.MaxLevel))
+			return faultOf(kerr.InvalidUpdateVersion, fmt.Sprintf("the update requires feature level %d, but broker %d supports only level %d; upgrade it first", level, b.ID, b.MaxLevel))
 		}
 	}
 	if req.ValidateOnly {

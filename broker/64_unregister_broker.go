@@ -25,9 +25,9 @@ func (h *clusterHandlers) unregisterBroker(ctx context.Context, _ *call, req *km
 func (h *clusterHandlers) unregister(ctx context.Context, b id.BrokerID, unknown *kerr.Error) *fault {
 	switch row, ok := h.deps.Views.View().Broker(b); {
 	case !ok || row.Liveness == state.Unregistered:
-		return faultOf(unknown, fmt.Sprintf("id %d is not registered", b))
+		return faultOf(unknown, fmt.Sprintf("node %d is not registered", b))
 	case row.Liveness == state.Live:
-		return faultOf(kerr.InvalidRequest, fmt.Sprintf("broker %d is live: stop it first", b))
+		return faultOf(kerr.InvalidRequest, fmt.Sprintf("broker %d is still running; stop it first", b))
 	}
 	return settled(h.propose(ctx, 0, &statepb.Command{Level: state.UnregisterLevel,
 		Body: &statepb.Command_UnregisterBroker{UnregisterBroker: &statepb.UnregisterBroker{Broker: int32(b)}}}))

@@ -13,17 +13,13 @@ import (
 
 var listConfigResourcesAPI = register(74, 1, (*handlers).listConfigResources)
 
-// configResources names what there is of each kind that can be asked for. Loggers of brokers have no settings here.
+// configResources names what there is of each kind that can be asked for.
 var configResources = map[kmsg.ConfigResourceType]func(v *state.View, name func(string)){
 	kmsg.ConfigResourceTypeTopic: func(v *state.View, name func(string)) {
 		v.Topics(func(t *state.Topic) bool { name(t.Name); return true })
 	},
-	kmsg.ConfigResourceTypeBroker: func(v *state.View, name func(string)) {
-		for _, b := range v.LiveBrokers() {
-			name(strconv.Itoa(int(b.ID)))
-		}
-	},
-	kmsg.ConfigResourceTypeBrokerLogger: func(*state.View, func(string)) {},
+	kmsg.ConfigResourceTypeBroker:       liveBrokerNames,
+	kmsg.ConfigResourceTypeBrokerLogger: liveBrokerNames,
 	kmsg.ConfigResourceTypeClientMetrics: func(v *state.View, name func(string)) {
 		v.Configs(state.ClientMetrics, func(c *state.Config) bool {
 			if len(c.Entries) > 0 {
@@ -35,6 +31,12 @@ var configResources = map[kmsg.ConfigResourceType]func(v *state.View, name func(
 	kmsg.ConfigResourceTypeGroupConfig: func(v *state.View, name func(string)) {
 		v.Configs(state.GroupConfigs, func(c *state.Config) bool { name(c.Name); return true })
 	},
+}
+
+func liveBrokerNames(v *state.View, name func(string)) {
+	for _, b := range v.LiveBrokers() {
+		name(strconv.Itoa(int(b.ID)))
+	}
 }
 
 // listConfigResources names what has settings: of the types asked for, or of all. v0 knows client metrics only.

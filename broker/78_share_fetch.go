@@ -58,7 +58,7 @@ func (h *shareHandlers) shareFetch(ctx context.Context, c *call, req *kmsg.Share
 		}
 		if e == kerr.ShareSessionLimitReached {
 			h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "share sessions"}, time.Now(),
-				"broker: a client is refused: there is no room for a share session, and others have to end first", "principal", shortened(c.principal), "address", c.addr, "group", shortened(a.who.group))
+				"share session rejected because the session limit is reached", "principal", shortened(c.principal), "address", c.addr, "group", shortened(a.who.group))
 		}
 	}
 	if a.fault != nil {

@@ -65,7 +65,7 @@ func (h *groupHandlers) createInternal(ctx context.Context, c *call, group strin
 	asker := h.asker(c)
 	each(len(problem.Create), func(i int) {
 		if asker.refusesNewTopic(problem.Create[i].Name) != 0 {
-			faults[i] = faultOf(kerr.TopicAuthorizationFailed, "the application has no right to create it")
+			faults[i] = faultOf(kerr.TopicAuthorizationFailed, "the application is not authorized to create the topic")
 			return
 		}
 		faults[i] = h.createFor(ctx, v, &problem.Create[i])

@@ -17,7 +17,7 @@ var unregisterControllerAPI = register(94, 0, (*handlers).unregisterController)
 func (h *clusterHandlers) unregisterController(ctx context.Context, _ *call, req *kmsg.UnregisterControllerRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.UnregisterControllerResponse)
 	votes := func(m QuorumMember) bool { return m.Votes && m.Broker == id.BrokerID(req.ControllerID) }
-	f := faultOf(kerr.ControllerIDNotRegistered, fmt.Sprintf("id %d does not vote", req.ControllerID))
+	f := faultOf(kerr.ControllerIDNotRegistered, fmt.Sprintf("node %d is not a voter", req.ControllerID))
 	if slices.ContainsFunc(h.deps.Quorum(ctx).Members, votes) {
 		f = h.unregister(ctx, id.BrokerID(req.ControllerID), kerr.ControllerIDNotRegistered)
 	}

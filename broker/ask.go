@@ -15,7 +15,7 @@ import (
 func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req kmsg.Request) (kmsg.Response, error) {
 	a, version := s.apis[req.Key()], req.GetVersion()
 	if a == nil || version < a.min || version > a.max {
-		return nil, fmt.Errorf("%s version %d is not served", kmsg.NameForKey(req.Key()), version)
+		return nil, fmt.Errorf("%s version %d is not supported", kmsg.NameForKey(req.Key()), version)
 	}
 	if a.once != nil {
 		a.once(req)

@@ -64,7 +64,7 @@ func (a *asker) refuses(all ...need) int16 {
 }
 
 func (a *asker) logRefusal(n need) {
-	a.lines.Log(a.log, slog.LevelWarn, lineKind{host: a.c.host, why: "denied " + a.who.Principal, key: a.c.api.key}, time.Now(), "broker: not authorized",
+	a.lines.Log(a.log, slog.LevelWarn, lineKind{host: a.c.host, why: "denied " + a.who.Principal, key: a.c.api.key}, time.Now(), "request not authorized",
 		"principal", a.who.Principal, "address", a.c.addr, "client", a.c.clientID, "api", a.c.api.name, "operation", n.op, "type", n.typ, "name", clip(n.name))
 }
 

@@ -250,7 +250,7 @@ func TestACLRequests(t *testing.T) {
 	if got, want := describe(kmsg.ACLResourceTypeAny, nil, kmsg.ACLResourcePatternTypeAny), []string{"PREFIXED pay User:ann WRITE", "LITERAL kafka-cluster " + anonymous + " ALTER", "LITERAL * User:ann DESCRIBE"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
-	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "an access control list has changed") || !strings.Contains(log, "principal="+anonymous) {
+	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "ACL changed") || !strings.Contains(log, "principal="+anonymous) {
 		t.Errorf("the log does not say who changed what: %s", log)
 	}
 }

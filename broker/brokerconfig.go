@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 
@@ -21,37 +20,36 @@ const fewestConnections = 5
 
 // ownSettings is in order of name. Those without effect are kept and shown, as those of topics are.
 var ownSettings = []setting{
-	{"background.threads", kmsg.ConfigTypeInt, "10", within(1, maxInt32), "without effect: threads are made as they are needed"},
-	{state.VoterCount, kmsg.ConfigTypeInt, "3", func(v string) error {
-		if v != "3" && v != "5" {
-			return errors.New("3 or 5 nodes vote")
-		}
-		return nil
-	}, "nodes that vote on the metadata; for all brokers only"},
-	{"follower.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "bytes a second that are copied to the replicas here that topics list"},
-	{"leader.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "bytes a second that are copied from the replicas here that topics list"},
-	{"log.cleaner.backoff.ms", kmsg.ConfigTypeLong, "15000", within(1, maxInt32), "how often logs are looked at to be compacted"},
-	{"log.cleaner.dedupe.buffer.size", kmsg.ConfigTypeLong, "134217728", within(1<<20, maxInt64), "memory for the keys of all compactions"},
-	{"log.cleaner.io.max.bytes.per.second", kmsg.ConfigTypeDouble, "", positive, "what compactions may read and write"},
-	{"log.cleaner.threads", kmsg.ConfigTypeInt, "1", within(1, 1000), "compactions at a time"},
-	{"max.connections", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "connections of Kafka clients, if open files allow so many; more wait"},
-	{"max.connections.per.ip", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "connections from one address; more are closed"},
-	{"max.connections.per.ip.overrides", kmsg.ConfigTypeString, "", func(v string) error {
-		_, err := connlimit.ParseOverrides(v)
-		return err
-	}, "address:number,... in its place for single addresses"},
-	{"num.io.threads", kmsg.ConfigTypeInt, "8", within(1, maxInt32), "without effect: threads are made as they are needed"},
-	{"num.network.threads", kmsg.ConfigTypeInt, "3", within(1, maxInt32), "without effect: threads are made as they are needed"},
-	{"num.recovery.threads.per.data.dir", kmsg.ConfigTypeInt, "2", within(1, maxInt32), "without effect: threads are made as they are needed"},
-	{"num.replica.fetchers", kmsg.ConfigTypeInt, "1", within(1, maxInt32), "without effect: threads are made as they are needed"},
-	{"producer.id.expiration.ms", kmsg.ConfigTypeInt, "86400000", within(1, maxInt32), "how long a partition knows a producer that writes nothing"},
-	{"replica.alter.log.dirs.io.max.bytes.per.second", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "bytes a second that are copied from one of log.dirs to another"},
-	{"sasl.kerberos.min.time.before.relogin", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), "without effect: a broker checks tickets by its keytab, and never logs in at the KDC"},
+	{"background.threads", kmsg.ConfigTypeInt, "10", within(1, maxInt32), noThreadPools},
+	{state.VoterCount, kmsg.ConfigTypeInt, "3", oneOf("3", "5"), "Number of voters in the metadata quorum. Can only be set cluster-wide."},
+	{"follower.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second that this broker fetches for throttled follower replicas."},
+	{"leader.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second that this broker sends from throttled leader replicas."},
+	{"log.cleaner.backoff.ms", kmsg.ConfigTypeLong, "15000", within(1, maxInt32), "Interval between checks for logs to compact."},
+	{"log.cleaner.dedupe.buffer.size", kmsg.ConfigTypeLong, "134217728", within(1<<20, maxInt64), "Total memory for key deduplication during compaction, in bytes."},
+	{"log.cleaner.io.max.bytes.per.second", kmsg.ConfigTypeDouble, "", positive, "Maximum bytes per second that compaction reads and writes."},
+	{"log.cleaner.threads", kmsg.ConfigTypeInt, "1", within(1, 1000), "Number of logs compacted concurrently."},
+	{"max.connections", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "Maximum number of Kafka client connections, also bounded by the open file limit. Further connections wait."},
+	{"max.connections.per.ip", kmsg.ConfigTypeInt, "2147483647", within(fewestConnections, maxInt32), "Maximum number of connections from one IP address. Further connections are closed."},
+	{"max.connections.per.ip.overrides", kmsg.ConfigTypeString, "", connectionOverrides, "Overrides of max.connections.per.ip, as a list of address:limit pairs."},
+	{"num.io.threads", kmsg.ConfigTypeInt, "8", within(1, maxInt32), noThreadPools},
+	{"num.network.threads", kmsg.ConfigTypeInt, "3", within(1, maxInt32), noThreadPools},
+	{"num.recovery.threads.per.data.dir", kmsg.ConfigTypeInt, "2", within(1, maxInt32), noThreadPools},
+	{"num.replica.fetchers", kmsg.ConfigTypeInt, "1", within(1, maxInt32), noThreadPools},
+	{"producer.id.expiration.ms", kmsg.ConfigTypeInt, "86400000", within(1, maxInt32), "How long a partition retains the state of an idle producer."},
+	{"replica.alter.log.dirs.io.max.bytes.per.second", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second for moving replicas between log directories."},
+	{"sasl.kerberos.min.time.before.relogin", kmsg.ConfigTypeLong, "60000", within(0, maxInt64), noEffect + "The broker validates tickets with its keytab and never contacts the KDC."},
+}
+
+const noThreadPools = noEffect + "Threads are managed by the Go runtime."
+
+func connectionOverrides(v string) error {
+	_, err := connlimit.ParseOverrides(v)
+	return err
 }
 
 func positive(v string) error {
 	if f, err := strconv.ParseFloat(v, 64); err != nil || !(f > 0) {
-		return fmt.Errorf("it is no number above 0")
+		return fmt.Errorf("expected a number greater than 0")
 	}
 	return nil
 }
@@ -62,11 +60,17 @@ func brokerSetting(name string) (*setting, bool) {
 		return own, true
 	}
 	for i := range topicSettings {
-		if def := &topicSettings[i]; state.BrokerSetting(def.name) == name {
+		if def := &topicSettings[i]; name != "" && state.BrokerSetting(def.name) == name {
 			return def, true
 		}
 	}
 	return nil, false
+}
+
+// IsDynamicSetting reports whether a broker configuration key can be changed without a restart.
+func IsDynamicSetting(key string) bool {
+	_, ok := brokerSetting(key)
+	return ok
 }
 
 var brokerConfigs = configKind{
@@ -83,10 +87,10 @@ var brokerConfigs = configKind{
 		}
 		n, err := strconv.ParseInt(name, 10, 32)
 		if err != nil || n < 0 {
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is no broker id", clip(name)))
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf("invalid broker ID %s", clip(name)))
 		}
 		if _, ok := v.Broker(id.BrokerID(n)); !ok {
-			return faultOf(kerr.InvalidRequest, fmt.Sprintf("there is no broker %d", n))
+			return faultOf(kerr.InvalidRequest, fmt.Sprintf("broker %d is not registered", n))
 		}
 		return nil
 	},
@@ -94,7 +98,7 @@ var brokerConfigs = configKind{
 	check: func(set map[string]string) *fault {
 		for _, name := range sortedKeys(set) {
 			if _, ok := brokerSetting(name); !ok {
-				return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s cannot be changed while a broker runs: it is in the broker's configuration file", clip(name)))
+				return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not a dynamic broker configuration; check the name, or set it in the configuration file and restart the broker", clip(name)))
 			}
 		}
 		return checkConfigs(set, brokerSetting, "broker")

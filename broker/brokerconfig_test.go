@@ -81,7 +81,7 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 	if set("1", "num.io.threads", "16") != 0 || describe(kmsg.ConfigResourceTypeBroker, "1", "num.io.threads") != "16 DYNAMIC_BROKER_CONFIG" {
 		t.Errorf("a setting without effect is not kept: %s", describe(kmsg.ConfigResourceTypeBroker, "1", "num.io.threads"))
 	}
-	if got := describe(kmsg.ConfigResourceTypeBroker, "1", "default.replication.factor"); got != "1 STATIC_BROKER_CONFIG" {
+	if got := describe(kmsg.ConfigResourceTypeBroker, "1", "default.replication.factor"); got != "1 DEFAULT_CONFIG" {
 		t.Errorf("default.replication.factor is %s", got)
 	}
 	if got := set("9", "log.retention.ms", "1"); got != 42 {

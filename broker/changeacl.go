@@ -23,7 +23,7 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 		if there {
 			var err error
 			if now, err = acl.Decode(z.Data); err != nil {
-				return faultOf(kerr.UnknownServerError, fmt.Sprintf("%s cannot be read, and stays as it is: %v", path, err))
+				return faultOf(kerr.UnknownServerError, fmt.Sprintf("the ACL at %s cannot be parsed and was left unchanged: %v", path, err))
 			}
 		}
 		next := change(slices.Clone(now))
@@ -50,13 +50,13 @@ func (h *securityHandlers) changeList(ctx context.Context, c *call, p acl.Patter
 		case r.Code != statepb.Code_BAD_VERSION && r.Code != statepb.Code_NO_NODE && r.Code != statepb.Code_NODE_EXISTS && r.Code != statepb.Code_NOT_EMPTY:
 			f := settled(r, nil)
 			if f == nil {
-				h.log.Info("broker: an access control list has changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "list", path,
+				h.log.Info("ACL changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "list", path,
 					"from", string(acl.Encode(now)), "to", string(acl.Encode(next)))
 			}
 			return f
 		}
 	}
-	return faultOf(kerr.UnknownServerError, "others keep changing "+path+"; try again")
+	return faultOf(kerr.UnknownServerError, "concurrent modification of "+path+"; retry the request")
 }
 
 // makeFolders creates what is missing above a znode.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -117,7 +118,9 @@ func TestAdminClient(t *testing.T) {
 		}
 	}
 	bc, err := adm.DescribeBrokerConfigs(ctx, 1)
-	if err != nil || len(bc) != 1 || bc[0].Err != nil || len(bc[0].Configs) != 3 {
+	if err != nil || len(bc) != 1 || bc[0].Err != nil || !slices.ContainsFunc(bc[0].Configs, func(c kadm.Config) bool {
+		return c.Key == "log.retention.ms" && c.MaybeValue() == "7200000" && c.Source == kmsg.ConfigSourceStaticBrokerConfig
+	}) {
 		t.Errorf("broker configs: %+v %v", bc, err)
 	}
 	alter := func(want error, configs ...kadm.AlterConfig) {

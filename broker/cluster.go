@@ -108,7 +108,7 @@ const (
 // propose puts a command into the log for a client that waits at most timeoutMs (0 or less: the default).
 func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Command) (*statepb.Result, error) {
 	if ctx.Err() != nil { // its client is gone, and nobody would wait for this command before the next
-		return nil, fmt.Errorf("not proposed: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("the metadata change was not submitted: %w", context.Cause(ctx))
 	}
 	if why := b.full(b.deps.Views.View(), cmd); why != "" {
 		return &statepb.Result{Code: statepb.Code_INVALID, Text: why}, nil
@@ -126,7 +126,7 @@ func (b *broker) propose(ctx context.Context, timeoutMs int32, cmd *statepb.Comm
 func (b *broker) full(v *state.View, cmd *statepb.Command) string {
 	why := v.Full(cmd, b.cfg.MaxMetadataBytes)
 	if why != "" {
-		b.lines.Log(b.log, slog.LevelWarn, lineKind{why: "metadata full"}, time.Now(), "broker: a client is refused: "+why)
+		b.lines.Log(b.log, slog.LevelWarn, lineKind{why: "metadata full"}, time.Now(), "request rejected: "+why)
 	}
 	return why
 }
@@ -195,9 +195,9 @@ var codes = map[statepb.Code]*kerr.Error{
 // REQUEST_TIMED_OUT, which it may retry, never that it failed.
 func settled(r *statepb.Result, err error) *fault {
 	if err != nil {
-		why := "the cluster did not answer in time; the change may still happen"
+		why := "the metadata change timed out and may still be applied"
 		if !errors.Is(err, context.DeadlineExceeded) {
-			why = "unknown whether the change happened: " + err.Error()
+			why = "the outcome of the metadata change is unknown: " + err.Error()
 		}
 		return &fault{kerr.RequestTimedOut.Code, why}
 	}

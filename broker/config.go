@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -33,6 +34,10 @@ type Config struct {
 	// Static are the broker's own settings under Kafka's names, as DescribeConfigs shows them; topic settings that a topic does
 	// not have come from here, then from Kafka's defaults.
 	Static map[string]string
+	// Keys describes the keys of the configuration file, set or not, for DescribeConfigs.
+	Keys map[string]Key
+	// MemoryLimit is the node's memory in bytes, from which the default sizes of the pools are derived. 0 means unlimited.
+	MemoryLimit int64
 
 	// MaxMetadataBytes is max.metadata.bytes: about what offsets, groups, transactional ids and settings may take of every node's memory. What would make more is
 	// refused. 0: any number.
@@ -57,14 +62,13 @@ type Config struct {
 	Quotas Quotas
 	// RequestMaxBytes is socket.request.max.bytes: the largest frame, and the largest Produce. Default 100 MiB.
 	RequestMaxBytes int
-	// QueuedMaxBytes bounds the frames above 64 KiB that all connections hold together. Default 4 * RequestMaxBytes.
+	// QueuedMaxBytes bounds the frames above 64 KiB that all connections hold together. Default: derived from MemoryLimit.
 	QueuedMaxBytes int64
 	// FetchMaxBytes bounds the records of one Fetch response (Kafka's fetch.max.bytes). Default 55 MiB.
 	FetchMaxBytes int
-	// UnsentMaxBytes bounds the responses above 64 KiB that clients have not taken yet, over all connections. Default 128 MiB, and not below
-	// RequestMaxBytes: a batch as large as may come in must also fit out.
+	// UnsentMaxBytes bounds the responses above 64 KiB that clients have not taken yet, over all connections. Default: derived from MemoryLimit.
 	UnsentMaxBytes int64
-	// UnansweredMaxBytes bounds the memory of decoded requests above 16 KiB, over all connections. Default 256 MiB.
+	// UnansweredMaxBytes bounds the memory of decoded requests above 16 KiB, over all connections. Default: derived from MemoryLimit.
 	UnansweredMaxBytes int64
 	// MaxInFlight is how many requests of one connection may be read ahead of the oldest unanswered one. Default 16.
 	MaxInFlight int
@@ -124,10 +128,11 @@ func (c Config) withDefaults() Config {
 	def(&c.OffsetsTopic.SegmentBytes, 100<<20)
 	def(&c.TransactionMaxTimeout, 15*time.Minute)
 	def(&c.RequestMaxBytes, 100<<20)
-	def(&c.QueuedMaxBytes, 4*int64(c.RequestMaxBytes))
+	limit := memory.Limit(c.MemoryLimit)
+	def(&c.QueuedMaxBytes, limit.Size(memory.Requests))
 	def(&c.FetchMaxBytes, 55<<20)
-	def(&c.UnsentMaxBytes, max(128<<20, int64(c.RequestMaxBytes)))
-	def(&c.UnansweredMaxBytes, 256<<20)
+	def(&c.UnsentMaxBytes, limit.Size(memory.Responses))
+	def(&c.UnansweredMaxBytes, limit.Size(memory.DecodedRequests))
 	def(&c.MaxInFlight, 16)
 	def(&c.IdleTimeout, 10*time.Minute)
 	def(&c.StallTimeout, 10*time.Second)
@@ -166,27 +171,29 @@ func (c Config) validate() error {
 		}
 	}
 	bad(c.ID >= 0, "broker id %d is negative", c.ID)
-	bad(c.NumPartitions > 0 && c.NumPartitions <= state.MaxPartitions, "NumPartitions %d is not within 1 to %d", c.NumPartitions, state.MaxPartitions)
-	bad(c.OffsetsTopic.Partitions > 0 && c.OffsetsTopic.Replication > 0 && c.OffsetsTopic.SegmentBytes >= 14, "OffsetsTopic %+v is not possible", c.OffsetsTopic)
+	bad(c.NumPartitions > 0 && c.NumPartitions <= state.MaxPartitions, "NumPartitions %d must be between 1 and %d", c.NumPartitions, state.MaxPartitions)
+	bad(c.OffsetsTopic.Partitions > 0 && c.OffsetsTopic.Replication > 0 && c.OffsetsTopic.SegmentBytes >= 14, "OffsetsTopic %+v is invalid", c.OffsetsTopic)
 	bad(c.ReplicationFactor >= 0, "ReplicationFactor %d is negative", c.ReplicationFactor)
 	bad(c.MinISR >= 0, "MinISR %d is negative", c.MinISR)
 	bad(c.RequestMaxBytes >= smallFrame, "RequestMaxBytes %d is below %d", c.RequestMaxBytes, smallFrame)
-	bad(c.QueuedMaxBytes >= int64(c.RequestMaxBytes), "QueuedMaxBytes %d is below RequestMaxBytes %d", c.QueuedMaxBytes, c.RequestMaxBytes)
-	bad(c.UnsentMaxBytes >= int64(c.RequestMaxBytes), "UnsentMaxBytes %d is below RequestMaxBytes %d", c.UnsentMaxBytes, c.RequestMaxBytes)
+	bad(c.QueuedMaxBytes >= smallFrame, "QueuedMaxBytes %d is below %d", c.QueuedMaxBytes, smallFrame)
+	bad(c.UnsentMaxBytes >= smallFrame, "UnsentMaxBytes %d is below %d", c.UnsentMaxBytes, smallFrame)
 	bad(c.FetchMaxBytes > 0, "FetchMaxBytes %d is not positive", c.FetchMaxBytes)
-	bad(c.Quotas.Window > 0 && c.Quotas.MutationWindow > 0, "a window of quotas is not positive")
-	bad(c.Delegation.MaxLifetime > 0 && c.Delegation.Expiry > 0, "a lifetime of delegation tokens is not positive")
+	bad(c.Quotas.Window > 0 && c.Quotas.MutationWindow > 0, "quota windows must be positive")
+	bad(c.Delegation.MaxLifetime > 0 && c.Delegation.Expiry > 0, "delegation token lifetimes must be positive")
 	bad(c.MaxInFlight > 0, "MaxInFlight %d is not positive", c.MaxInFlight)
-	bad(c.IdleTimeout > 0 && c.StallTimeout > 0 && c.FrameTimeout > 0 && c.LoginTimeout > 0 && c.RefusalDelay >= 0, "a timeout is not positive")
+	bad(c.IdleTimeout > 0 && c.StallTimeout > 0 && c.FrameTimeout > 0 && c.LoginTimeout > 0 && c.RefusalDelay >= 0, "timeouts must be positive")
 	return errors.Join(errs...)
 }
 
-// Deps are the rooms that a Server asks. All but ProveLeading and InTouch are required.
+// Deps are the rooms that a Server asks. All but ProveLeading, InTouch and Loggers are required.
 type Deps struct {
 	Views      Views
 	Proposer   Proposer
 	Partitions Partitions
 	Groups     Groups
+	// Loggers reads and changes log levels. If nil, the broker has no loggers.
+	Loggers Loggers
 	// ProveLeading returns nil when a quorum of voters has confirmed, in a round that began after the call, that this node is the
 	// Raft leader. nil: answers that must be fresh are not proved (tests).
 	ProveLeading func(ctx context.Context) error

@@ -16,7 +16,7 @@ import (
 func (h *securityHandlers) refusesTokens(c *call) int16 {
 	switch {
 	case !c.delegates:
-		h.logTokenRefusal(c, "the client has not shown who it is, or only by a delegation token")
+		h.logTokenRefusal(c, "the client is unauthenticated, or authenticated with a delegation token")
 		return kerr.DelegationTokenRequestNotAllowed.Code
 	case h.cfg.Delegation.Key == "":
 		return kerr.DelegationTokenAuthDisabled.Code
@@ -25,8 +25,8 @@ func (h *securityHandlers) refusesTokens(c *call) int16 {
 }
 
 func (h *securityHandlers) logTokenRefusal(c *call, why string) {
-	h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "denied " + c.principal, key: c.api.key}, time.Now(), "broker: not authorized",
-		"principal", c.principal, "address", c.addr, "client", c.clientID, "api", c.api.name, "why", why)
+	h.lines.Log(h.log, slog.LevelWarn, lineKind{host: c.host, why: "denied " + c.principal, key: c.api.key}, time.Now(), "request not authorized",
+		"principal", c.principal, "address", c.addr, "client", c.clientID, "api", c.api.name, "reason", why)
 }
 
 // provenToken finds a token by its proof.
@@ -80,7 +80,7 @@ func (h *securityHandlers) changeToken(ctx context.Context, c *call, proof []byt
 		if f := settled(r, err); f != nil {
 			return -1, f.code
 		}
-		h.log.Info("broker: a delegation token expires at another time", "principal", c.principal, "address", c.addr, "client", c.clientID, "token", t.ID, "owner", t.Owner,
+		h.log.Info("delegation token expiry changed", "principal", c.principal, "address", c.addr, "client", c.clientID, "token", t.ID, "owner", t.Owner,
 			"expires", time.UnixMilli(t.Expires))
 		return t.Expires, 0
 	}

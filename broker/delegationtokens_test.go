@@ -146,7 +146,7 @@ func TestLoginByDelegationToken(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	refused("an expired token", token)
-	if log := strings.Join(f.lines.take(), "\n"); strings.Contains(log, proof) || strings.Contains(log, "the key of") || !strings.Contains(log, "a delegation token was made") {
+	if log := strings.Join(f.lines.take(), "\n"); strings.Contains(log, proof) || strings.Contains(log, "the key of") || !strings.Contains(log, "delegation token created") {
 		t.Errorf("the log has a secret, or not who made the token: %s", log)
 	}
 }

@@ -89,18 +89,18 @@ func featureLevel(now uint32, name string, version int16, way int8) (uint32, *fa
 		has := f.at(now)
 		switch {
 		case version < f.min || version > f.max:
-			return refuse("this broker serves versions %d to %d", f.min, f.max)
+			return refuse("this broker supports versions %d to %d", f.min, f.max)
 		case way < upgradeFeature || way > unsafeDowngrade:
-			return refuse("there is no way %d to change it", way)
+			return refuse("unknown upgrade type %d", way)
 		case version < has:
-			return refuse("it is at %d, and never goes back", has)
+			return refuse("the current version is %d, and downgrades are not supported", has)
 		}
 		for level := now; level <= state.MaxLevel; level++ {
 			if f.at(level) >= version {
 				return level, nil
 			}
 		}
-		return refuse("this build of barnabas has it at no feature level")
+		return refuse("no feature level of this release enables that version")
 	}
-	return refuse("there is no such feature")
+	return refuse("unknown feature")
 }

@@ -21,8 +21,15 @@ type configKind struct {
 	fits    func(map[string]string) *fault // of all that the resource then has; nil: each may have any valid value
 }
 
-// allowed checks what is set, and then with it all that the resource has.
-func (k *configKind) allowed(set, all map[string]string) *fault {
+// accept rewrites the values being set to their canonical form, in both maps, and validates them: first individually, then together
+// with the resource's other settings in all.
+func (k *configKind) accept(set, all map[string]string) *fault {
+	for name, value := range set {
+		if def, ok := k.setting(name); ok {
+			set[name] = def.canonical(value)
+		}
+		all[name] = set[name]
+	}
 	if f := k.check(set); f != nil || k.fits == nil {
 		return f
 	}
@@ -52,22 +59,31 @@ var configKinds = map[kmsg.ConfigResourceType]*configKind{
 
 // groupSettings is every configuration of a group that is accepted, in order of name.
 var groupSettings = []setting{
-	{state.GroupHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "how often members of the consumer group (KIP-848) ask"},
-	{state.GroupSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "how long a member of the consumer group may be silent"},
-	{state.GatesOff, kmsg.ConfigTypeList, "", gates, "gates that are off for the group's ZooKeeper consumers, or all: plain ZooKeeper behaviour"},
-	{state.ShareReset, kmsg.ConfigTypeString, "latest", shareReset, "where the share group begins in a partition: latest, earliest, or by_duration:<ISO 8601>"},
-	{state.ShareDeliveries, kmsg.ConfigTypeInt, "5", within(2, 10), "how often a record is given to members of the share group"},
-	{state.ShareHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "how often members of the share group (KIP-932) ask"},
-	{state.ShareIsolation, kmsg.ConfigTypeString, "read_uncommitted", oneOf("read_committed", "read_uncommitted"), "whether the share group is given records of transactions that are not committed"},
-	{state.ShareLocks, kmsg.ConfigTypeInt, "2000", within(100, 10_000), "records of a partition that members of the share group may have at a time"},
-	{state.ShareLock, kmsg.ConfigTypeInt, "30000", within(1000, 3_600_000), "how long a member of the share group may have a record"},
-	{state.ShareRenew, kmsg.ConfigTypeBoolean, "true", boolean, "whether members of the share group may keep records for longer"},
-	{state.ShareSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "how long a member of the share group may be silent"},
-	{state.StreamsHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "how often members of the streams group (KIP-1071) ask"},
-	{state.StreamsDelay, kmsg.ConfigTypeInt, "0", within(0, maxInt32), "how long the streams group waits for more members before it is assigned for the first time"},
-	{state.StreamsStandbys, kmsg.ConfigTypeInt, "0", within(0, maxStandbys), "copies of the state of each task of the streams group, on other instances"},
-	{state.StreamsSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "how long a member of the streams group may be silent"},
+	{"consumer.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
+	{state.GroupHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "Heartbeat interval of consumer group members (KIP-848)."},
+	{state.GroupSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a consumer group member is removed."},
+	{"errors.deadletterqueue.copy.record.enable", kmsg.ConfigTypeBoolean, "false", boolean, noEffect + "Share groups have no dead-letter queues."},
+	{"errors.deadletterqueue.topic.name", kmsg.ConfigTypeString, "", only("", "dead-letter queues are not supported"), noEffect + "Share groups have no dead-letter queues."},
+	{state.GatesOff, kmsg.ConfigTypeList, "", gates, "Rebalance safeguards (gates) to disable for the group's ZooKeeper-based consumers. The value all gives plain ZooKeeper behaviour."},
+	{"share.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
+	{state.ShareReset, kmsg.ConfigTypeString, "latest", shareReset, "Where a share group starts reading a partition for which it has no offset."},
+	{state.ShareDeliveries, kmsg.ConfigTypeInt, "5", within(2, 10), "Maximum number of delivery attempts for a record in a share group."},
+	{state.ShareHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "Heartbeat interval of share group members (KIP-932)."},
+	{state.ShareIsolation, kmsg.ConfigTypeString, "read_uncommitted", oneOf("read_committed", "read_uncommitted"), "Whether a share group receives records of open and aborted transactions."},
+	{state.ShareLocks, kmsg.ConfigTypeInt, "2000", within(100, 10_000), "Maximum number of records per partition that a share group can have in flight."},
+	{state.ShareLock, kmsg.ConfigTypeInt, "30000", within(1000, 3_600_000), "Time a share group member has to acknowledge a record before it is redelivered."},
+	{state.ShareRenew, kmsg.ConfigTypeBoolean, "true", boolean, "Allow share group members to renew their record locks."},
+	{state.ShareSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a share group member is removed."},
+	{"streams.assignment.interval.ms", kmsg.ConfigTypeInt, "0", within(0, maxInt32), noAssignmentInterval},
+	{"streams.assignor.name", kmsg.ConfigTypeString, "sticky", only("sticky", "there is no other assignor"), "Task assignor of a streams group."},
+	{state.StreamsHeartbeat, kmsg.ConfigTypeInt, "1000", within(1, maxInt32), "Heartbeat interval of streams group members (KIP-1071)."},
+	{state.StreamsDelay, kmsg.ConfigTypeInt, "0", within(0, maxInt32), "Time a new streams group waits for more members before its first assignment."},
+	{state.StreamsStandbys, kmsg.ConfigTypeInt, "0", within(0, maxStandbys), "Number of standby replicas for each stateful task of a streams group."},
+	{"streams.rack.aware.assignment.tags", kmsg.ConfigTypeList, "", anything, noEffect + "The sticky assignor does not use client tags."},
+	{state.StreamsSession, kmsg.ConfigTypeInt, "45000", within(1, maxInt32), "Time without a heartbeat after which a streams group member is removed."},
 }
+
+const noAssignmentInterval = noEffect + "There is no configurable interval between assignments."
 
 // maxStandbys is group.streams.max.standby.replicas.
 const maxStandbys = 2
@@ -87,7 +103,7 @@ func groupConfigsFit(all map[string]string) *fault {
 	}
 	for _, of := range [][2]string{{state.GroupHeartbeat, state.GroupSession}, {state.ShareHeartbeat, state.ShareSession}, {state.StreamsHeartbeat, state.StreamsSession}} {
 		if ms(of[0]) >= ms(of[1]) {
-			return faultOf(kerr.InvalidConfig, fmt.Sprintf("%s is not below %s", of[0], of[1]))
+			return faultOf(kerr.InvalidConfig, fmt.Sprintf("%s must be less than %s", of[0], of[1]))
 		}
 	}
 	return nil
@@ -95,9 +111,6 @@ func groupConfigsFit(all map[string]string) *fault {
 
 // gates is a list of gates, or all, or nothing.
 func gates(v string) error {
-	if v == "" {
-		return nil
-	}
 	words := []string{"all"}
 	for _, g := range state.Gates {
 		words = append(words, string(g))
@@ -123,7 +136,7 @@ func (h *configHandlers) describeGroup(v *state.View, req *kmsg.DescribeConfigsR
 			}
 		}
 		broker := cmp.Or(state.BrokerSetting(def.name), def.name)
-		if value, ok := h.cfg.Static[broker]; ok && value != def.def {
+		if value, ok := h.cfg.Static[broker]; ok {
 			in = append(in, synonym{broker, value, kmsg.ConfigSourceStaticBrokerConfig})
 		}
 		in = append(in, synonym{broker, def.def, kmsg.ConfigSourceDefaultConfig})

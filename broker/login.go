@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/sha512"
-	"crypto/subtle"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -93,12 +92,12 @@ func (l *login) unasked(key int16) bool {
 // mostStarts of SCRAM are answered without an end: each may cost a password's hash.
 const mostStarts = 3
 
-var errLogin = errors.New("user or password is wrong")
+var errLogin = errors.New("invalid username or password")
 
 // step takes what the client says, and returns the answer.
 func (l *login) step(ctx context.Context, v *state.View, token []byte) (answer []byte, err error) {
 	if l.by != "" && l.by != l.mechanism {
-		return nil, fmt.Errorf("the client first logged in by %s, and has to do so again", l.by)
+		return nil, fmt.Errorf("re-authentication must use the original mechanism, %s", l.by)
 	}
 	answer, who, err := l.ask(ctx, v, token)
 	switch {
@@ -107,7 +106,7 @@ func (l *login) step(ctx context.Context, v *state.View, token []byte) (answer [
 	case who.user == "": // there is more to say
 		return answer, nil
 	case l.user != "" && l.user != who.user:
-		return nil, fmt.Errorf("the connection is that of %s, and cannot become that of %s", clip(l.user), clip(who.user))
+		return nil, fmt.Errorf("re-authentication cannot change the principal from %s to %s", clip(l.user), clip(who.user))
 	}
 	if d := l.sasl.Lifetimes[l.mechanism]; d > 0 {
 		if end := time.Now().Add(d); who.until.IsZero() || end.Before(who.until) {
@@ -145,7 +144,7 @@ func (c *call) lateForLogin() bool {
 	if c.api.early || !c.login.over() {
 		return false
 	}
-	c.hangUp = "the login has expired, and the client did not log in again: see connections.max.reauth.ms"
+	c.hangUp = "the SASL session expired and the client did not re-authenticate; see connections.max.reauth.ms"
 	return true
 }
 
@@ -172,7 +171,7 @@ func (w *loginWatch) missed() bool {
 	}
 	client, _ := c.who()
 	c.srv.cfg.Metrics.Refused("login")
-	c.logClosed("login late", fmt.Sprintf("the client has not logged in within %s", c.srv.cfg.LoginTimeout), client.ID, saslAuthenticateKey, 0)
+	c.logClosed("login late", fmt.Sprintf("the client did not authenticate within %s", c.srv.cfg.LoginTimeout), client.ID, saslAuthenticateKey, 0)
 	return true
 }
 
@@ -222,14 +221,14 @@ func (l *login) refuses(a *api) error {
 		return l.denied
 	case l.user == "":
 		if a.key != apiVersionsKey && a.key != saslHandshakeKey && a.key != saslAuthenticateKey {
-			return refuse("login", "%s before the client has logged in: it needs security.protocol=SASL_PLAINTEXT or SASL_SSL", a.name)
+			return refuse("login", "received %s before authentication; set security.protocol=SASL_PLAINTEXT or SASL_SSL on the client", a.name)
 		}
 	case l.mechanism != "":
 		if a.key != saslAuthenticateKey {
-			return refuse("login", "%s while the client logs in again", a.name)
+			return refuse("login", "received %s during re-authentication", a.name)
 		}
 	case a.key != saslHandshakeKey && !l.until.IsZero() && time.Now().After(l.until):
-		return refuse(loginExpired, "the login of %s has expired, and the client did not log in again: see connections.max.reauth.ms", clip(l.user))
+		return refuse(loginExpired, "the SASL session of %s expired and the client did not re-authenticate; see connections.max.reauth.ms", clip(l.user))
 	}
 	return nil
 }
@@ -245,7 +244,7 @@ func (l *login) plain(token []byte) (string, error) {
 	if known {
 		l.tried = user
 	}
-	if same := subtle.ConstantTimeCompare([]byte(want), parts[2]) == 1; !known || !same {
+	if same := samePassword(want, parts[2]); !known || !same {
 		return "", errLogin
 	}
 	return user, nil
@@ -264,7 +263,7 @@ func verifier(v *state.View, user, mechanism string) (c credentials, err error) 
 		return c, errLogin
 	}
 	if c, ok = readVerifier(text); !ok {
-		return c, fmt.Errorf("the %s of user %s cannot be read", mechanism, user)
+		return c, fmt.Errorf("the stored %s credentials of user %s cannot be parsed", mechanism, user)
 	}
 	return c, nil
 }
@@ -296,7 +295,7 @@ func (c *conn) logRefusal(client string, version int16) {
 	if c.login.tried != "" {
 		msg += ", for user " + clip(c.login.tried)
 	} else if s := c.login.scram; s != nil && s.madeUp {
-		msg += ": there is no such user with a password for " + c.login.mechanism
+		msg += ": the user has no credentials for " + c.login.mechanism
 	}
 	c.logClosed("login refused", msg, client, saslAuthenticateKey, version)
 }
@@ -313,7 +312,7 @@ func (c *conn) readBare(ctx context.Context, in io.Reader) error {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > smallFrame {
-		return refuse("login", "a SASL token of %d bytes", n)
+		return refuse("login", "invalid SASL token size of %d bytes", n)
 	}
 	token := make([]byte, n)
 	if _, err := io.ReadFull(in, token); err != nil {
@@ -330,7 +329,7 @@ func (c *conn) readBare(ctx context.Context, in io.Reader) error {
 func (c *conn) takeBare(ctx context.Context, token []byte) (slot, error) {
 	answer, err := c.login.step(ctx, c.srv.deps.Views.View(), token)
 	if err != nil {
-		c.login.refusal = fmt.Sprintf("login refused: %v", err)
+		c.login.refusal = fmt.Sprintf("authentication failed: %v", err)
 		c.logRefusal("", 0)
 		c.srv.afterRefusal(ctx)
 		return slot{}, refuse("login", "%s", c.login.refusal) // such clients take the end for an answer

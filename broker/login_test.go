@@ -78,7 +78,7 @@ func TestNothingBeforeTheLogin(t *testing.T) {
 			c.write(binary.BigEndian.AppendUint32(nil, 100))
 			c.write(append([]byte{0, byte(a.key), 0, byte(a.min)}, make([]byte, 96)...))
 			ended(t, c)
-			if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "before the client has logged in") && !strings.Contains(got, "more such lines") && got != "" {
+			if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "before authentication") && !strings.Contains(got, "more such lines") && got != "" {
 				t.Errorf("%s: %s", a.name, got)
 			}
 		}
@@ -320,7 +320,7 @@ func testFetchesEndWithTheLogin(t *testing.T, next kmsg.Request) {
 	if answers > 1 {
 		t.Errorf("%d fetches were answered; only the first began in time", answers)
 	}
-	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "has expired, and the client did not log in again") {
+	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "expired and the client did not re-authenticate") {
 		t.Error(got)
 	}
 }
@@ -414,7 +414,7 @@ func TestLoginsHaveToEnd(t *testing.T) {
 				}
 				time.Sleep(25 * time.Second)
 			}
-			if got := strings.Join(f.lines.take(), "\n"); f.Connections() != 0 || !strings.Contains(got, "has not logged in within 1m0s") {
+			if got := strings.Join(f.lines.take(), "\n"); f.Connections() != 0 || !strings.Contains(got, "did not authenticate within 1m0s") {
 				t.Errorf("%d connections; %s", f.Connections(), got)
 			}
 		})
@@ -529,7 +529,7 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 		}
 	}
 	told := map[string]bool{}
-	for name, why := range map[string]string{"ann": "for user ann", "s3cret": "there is no such user"} {
+	for name, why := range map[string]string{"ann": "for user ann", "s3cret": "the user has no credentials"} {
 		f := node("ours", "salt")
 		c, nonce, _, _ := begin(f, name)
 		got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("c=biws,"+nonce+",p="+base64.StdEncoding.EncodeToString(make([]byte, sha256.Size))))

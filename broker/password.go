@@ -8,10 +8,20 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
+
+// samePassword also accepts the form that Java clients send after reading a UTF-8 properties file as Latin-1.
+func samePassword(want string, got []byte) bool {
+	var latin1 []byte
+	for _, b := range []byte(want) {
+		latin1 = utf8.AppendRune(latin1, rune(b))
+	}
+	return subtle.ConstantTimeCompare([]byte(want), got)|subtle.ConstantTimeCompare(latin1, got) == 1
+}
 
 // RightPassword says whether clients of one of the listeners could log in with a name and a password, for ports whose clients send both at once.
 // Where no listener has logins, users of SCRAM count.
@@ -21,7 +31,7 @@ func RightPassword(v *state.View, listeners []*SASL, user, password string) bool
 	}
 	tried := map[string]bool{}
 	for _, l := range listeners {
-		if want, known := l.Passwords[user]; known && slices.Contains(l.Mechanisms, "PLAIN") && subtle.ConstantTimeCompare([]byte(want), []byte(password)) == 1 {
+		if want, known := l.Passwords[user]; known && slices.Contains(l.Mechanisms, "PLAIN") && samePassword(want, []byte(password)) {
 			return true
 		}
 		for _, m := range scrams {

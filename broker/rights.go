@@ -661,7 +661,7 @@ func produceRight(ctx context.Context, a *asker, request kmsg.Request) (func(kms
 	req.Topics = left
 	return func(resp kmsg.Response) {
 		if req.Acks == 0 { // there is no answer, so the end of the connection is all that the producer can notice
-			a.c.hangUp = "a produce with acks=0 is refused: the client has no right to it, or the topic is unknown"
+			a.c.hangUp = "Produce request with acks=0 rejected: the client is not authorized, or the topic does not exist"
 			return
 		}
 		for i := range refused {
@@ -779,7 +779,7 @@ func showConsumerGroups(a *asker, resp *kmsg.ConsumerGroupDescribeResponse) {
 			assigned := slices.Concat(m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions)
 			return slices.ContainsFunc(m.SubscribedTopics, hidden) || slices.ContainsFunc(assigned, func(t kmsg.AssignmentTopicPartition) bool { return hidden(t.Topic) })
 		}) {
-			f := faultOf(kerr.TopicAuthorizationFailed, "the group reads topics that the client may not describe")
+			f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
 			g.ErrorCode, g.ErrorMessage, g.Members = f.code, f.message(), nil
 		}
 	}
@@ -797,7 +797,7 @@ func showShareGroups(a *asker, resp *kmsg.ShareGroupDescribeResponse) {
 					return hidden(t.Topic)
 				})
 		}) {
-			f := faultOf(kerr.TopicAuthorizationFailed, "the group reads topics that the client may not describe")
+			f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
 			g.ErrorCode, g.ErrorMessage, g.Members = f.code, f.message(), nil
 		}
 	}
@@ -869,7 +869,7 @@ func showStreamsGroups(a *asker, resp *kmsg.StreamsGroupDescribeResponse) {
 				names = append(names, internal.Topic)
 			}
 			if slices.ContainsFunc(names, func(t string) bool { return !a.can(need{acl.Describe, acl.Topic, t}) }) {
-				f := faultOf(kerr.TopicAuthorizationFailed, "the group reads topics that the client may not describe")
+				f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
 				g.ErrorCode, g.ErrorMessage, g.Members, g.Topology, g.TopologyDescription = f.code, f.message(), nil, nil, nil
 				break
 			}

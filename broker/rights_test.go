@@ -276,7 +276,7 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 		}
 	}
 	lines := strings.Join(f.lines.take(), "\n")
-	if n := strings.Count(lines, "broker: not authorized"); n == 0 || n > 20*len(wanted) || !strings.Contains(lines, "principal="+anonymous) {
+	if n := strings.Count(lines, "request not authorized"); n == 0 || n > 20*len(wanted) || !strings.Contains(lines, "principal="+anonymous) {
 		t.Errorf("%d lines in the log say who is refused", n)
 	}
 }

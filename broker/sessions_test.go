@@ -102,7 +102,7 @@ func TestShareSessionsAreLeftForOthers(t *testing.T) {
 		if same, other := begins(c.same, "same"), begins(c.other, "other"); n != 2000 || same || !other {
 			t.Errorf("%v has %d sessions. He gets one more: %t. Another gets one: %t", c.greedy, n, same, other)
 		}
-		if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "no room for a share session") || !strings.Contains(log, c.greedy.Principal) {
+		if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, "share session rejected") || !strings.Contains(log, c.greedy.Principal) {
 			t.Errorf("the log does not say who is refused, and why: %s", log)
 		}
 		askAs[kmsg.Response](t, f, c.greedy, shareFetchOf("0", lastShareEpoch, 0, 0))

@@ -35,11 +35,11 @@ type saidOfPartition struct {
 func (h *shareHandlers) shareAsk(c *call, group, member *string) *shareAsk {
 	a := &shareAsk{h: h, c: c, asker: h.asker(c)}
 	if group == nil || *group == "" || member == nil || *member == "" {
-		a.fault = faultOf(kerr.InvalidRequest, "A share group and its member must be named.")
+		a.fault = faultOf(kerr.InvalidRequest, "The group ID and member ID must not be empty.")
 		return a
 	}
 	if len(*group) > state.MaxText || len(*member) > state.MaxText { // its session keeps both
-		a.fault = faultOf(kerr.InvalidRequest, "The name of the share group or of its member is too long.")
+		a.fault = faultOf(kerr.InvalidRequest, "The group ID or member ID is too long.")
 		return a
 	}
 	a.who, a.settings = shareMember{*group, *member}, h.shareSettings(*group)
@@ -52,7 +52,7 @@ func (h *shareHandlers) shareAsk(c *call, group, member *string) *shareAsk {
 }
 
 func needsLevel(what string, level int) string {
-	return fmt.Sprintf("%s need feature level %d: run `barnabas cluster level` when all nodes have this build", what, level)
+	return fmt.Sprintf("%s require feature level %d; upgrade all nodes, then run `barnabas cluster level`", what, level)
 }
 
 // refusesTopic leaves it to others to answer for a topic that is not there.
@@ -76,12 +76,12 @@ func (a *shareAsk) says(at sharedPartition, n int, batch func(i int) (first, las
 		case first == end:
 			said.fault = faultOf(kerr.InvalidRecordState, "A record is acknowledged twice.")
 		case len(types) != 1 && int64(len(types)) != last-first+1:
-			said.fault = faultOf(kerr.InvalidRequest, "An acknowledgement batch has not one type for each record, nor one for all.")
+			said.fault = faultOf(kerr.InvalidRequest, "An acknowledgement batch must have either one type or one type per record.")
 		}
 		for _, t := range types {
 			v := inflight.Verdict(t)
 			if v < inflight.Gap || v > inflight.Renew || v == inflight.Renew && !a.renews {
-				said.fault = faultOf(kerr.InvalidRequest, fmt.Sprintf("Acknowledge type %d is not known.", t))
+				said.fault = faultOf(kerr.InvalidRequest, fmt.Sprintf("Unknown acknowledge type %d.", t))
 			}
 			ack.Verdicts = append(ack.Verdicts, v)
 		}

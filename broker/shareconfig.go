@@ -63,17 +63,17 @@ func parseReset(v string) (r sharepartition.Reset, err error) {
 		r.Earliest = true
 	case isDuration:
 		if r.Since, err = parseISODuration(of); err == nil && r.Since <= 0 {
-			err = errors.New("it is no duration above 0")
+			err = errors.New("expected a positive duration")
 		}
 	default:
-		err = errors.New("it is none of earliest, latest, by_duration:<ISO 8601>")
+		err = errors.New("expected earliest, latest, or by_duration: followed by an ISO 8601 duration")
 	}
 	return r, err
 }
 
 // parseISODuration reads what java.time.Duration does: PnDTnHnMn.nS. A day has 24 hours.
 func parseISODuration(v string) (d time.Duration, err error) {
-	wrong := errors.New("it is no ISO 8601 duration, such as PT1H30M")
+	wrong := errors.New("expected an ISO 8601 duration, such as PT1H30M")
 	rest, ok := strings.CutPrefix(strings.ToUpper(v), "P")
 	days, clock, timed := strings.Cut(rest, "T")
 	if !ok || rest == "" || timed && clock == "" {

@@ -14,18 +14,18 @@ import (
 var subscriptionConfigs = configKind{state.ClientMetrics, nil, func(v *state.View, name string) *fault {
 	switch {
 	case name == "":
-		return faultOf(kerr.InvalidRequest, "a subscription to client metrics has a name")
+		return faultOf(kerr.InvalidRequest, "the name of a client metrics subscription must not be empty")
 	case v.Level() < state.ClientMetricsLevel:
-		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("client metrics need feature level %d: run `barnabas cluster level` when all nodes have this build", state.ClientMetricsLevel))
+		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("client metrics require feature level %d; upgrade all nodes, then run `barnabas cluster level`", state.ClientMetricsLevel))
 	}
 	return nil
 }, subscriptionSetting, func(set map[string]string) *fault { return checkConfigs(set, subscriptionSetting, "client metrics") }, nil}
 
 // subscriptionSettings is every setting of a subscription, in order of name.
 var subscriptionSettings = []setting{
-	{telemetry.Interval, kmsg.ConfigTypeInt, fmt.Sprint(telemetry.DefaultInterval.Milliseconds()), within(100, 3_600_000), "how often clients push"},
-	{telemetry.Match, kmsg.ConfigTypeList, "", telemetry.CheckMatch, "which clients push: attribute=expression, all of them, such as client_id=orders-.*; default: every client"},
-	{telemetry.Metrics, kmsg.ConfigTypeList, "", anything, "what they push: beginnings of names, or * for all"},
+	{telemetry.Interval, kmsg.ConfigTypeInt, fmt.Sprint(telemetry.DefaultInterval.Milliseconds()), within(100, 3_600_000), "Interval at which clients push metrics."},
+	{telemetry.Match, kmsg.ConfigTypeList, "", telemetry.CheckMatch, "List of attribute=regex conditions that a client must all match, such as client_id=orders-.*. An empty list matches every client."},
+	{telemetry.Metrics, kmsg.ConfigTypeList, "", anything, "Name prefixes of the metrics that clients push, or * for all metrics."},
 }
 
 func subscriptionSetting(name string) (*setting, bool) {

@@ -216,8 +216,8 @@ func (c *conn) enter(ctx context.Context) error {
 	if ok {
 		return nil
 	}
-	refused := refuse("connection rate", "address %s makes more new connections than its quota", c.host)
-	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.why}, time.Now(), "broker: connection closed: "+refused.msg, "address", c.addr, "listener", c.listener)
+	refused := refuse("connection rate", "address %s exceeded its connection creation rate quota", c.host)
+	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.why}, time.Now(), "connection closed: "+refused.msg, "address", c.addr, "listener", c.listener)
 	select { // so that the client does not try again at once
 	case <-time.After(rest):
 	case <-ctx.Done():

@@ -31,7 +31,7 @@ func TestChangesOfQuotasAreInTheLog(t *testing.T) {
 	f := start(t, nil)
 	setQuota(f.dial(t), quotaClient, "greedy", quota.Produced, 1000)
 	log := strings.Join(f.lines.take(), "\n")
-	for _, want := range []string{"a quota has changed", "address=127.0.0.1:", "clients/greedy", "producer_byte_rate=1000"} {
+	for _, want := range []string{"client quota changed", "address=127.0.0.1:", "clients/greedy", "producer_byte_rate=1000"} {
 		if !strings.Contains(log, want) {
 			t.Errorf("the log does not say %q: %s", want, log)
 		}
@@ -212,7 +212,7 @@ func TestConnectionsOverTheQuota(t *testing.T) {
 	if answered == 0 || closed == 0 {
 		t.Errorf("of 8 connections %d were answered and %d closed", answered, closed)
 	}
-	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, guest+" makes more new connections than its quota") {
+	if log := strings.Join(f.lines.take(), "\n"); !strings.Contains(log, guest+" exceeded its connection creation rate quota") {
 		t.Errorf("the log does not say why: %s", log)
 	}
 	ask[*kmsg.ApiVersionsResponse](f.dial(t), kmsg.NewPtrApiVersionsRequest())

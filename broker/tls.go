@@ -47,9 +47,9 @@ func (c *conn) handshake(ctx context.Context) error {
 	}
 	why := err.Error()
 	if notTLS := (tls.RecordHeaderError{}); errors.As(err, &notTLS) {
-		why = "the client speaks no TLS: it needs security.protocol=SSL"
+		why = "the client is not using TLS; set security.protocol=SSL or SASL_SSL on the client"
 	}
-	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: "tls"}, time.Now(), "broker: TLS handshake failed", "error", why, "address", c.addr, "listener", c.listener)
+	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: "tls"}, time.Now(), "TLS handshake failed", "error", why, "address", c.addr, "listener", c.listener)
 	return refuse("tls", "%s", why)
 }
 

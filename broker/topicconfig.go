@@ -3,9 +3,7 @@ package broker
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,62 +13,54 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// setting is one configuration of a topic or a group that Kafka knows (org.apache.kafka.common.config.TopicConfig), or one of ours.
-type setting struct {
-	name  string
-	typ   kmsg.ConfigType
-	def   string // Kafka's default, but for file.delete.delay.ms: no reader here needs a delay
-	check func(string) error
-	help  string
-}
+const noTieredStorage = noEffect + "Tiered storage is not supported."
 
-const (
-	maxInt32 = 1<<31 - 1
-	maxInt64 = 1<<63 - 1
-)
-
-// topicSettings is every topic configuration that is accepted, in order of name. Those without effect are kept and shown, and their
-// documentation says so: a topic that was moved here keeps what its operator decided.
+// topicSettings lists every accepted topic configuration, sorted by name. Those without effect are stored and described, so that
+// topic definitions from Kafka can be used unchanged.
 var topicSettings = []setting{
-	{"cleanup.policy", kmsg.ConfigTypeList, "delete", listOf("compact", "delete"), "delete, compact, or both"},
-	{"compression.type", kmsg.ConfigTypeString, "producer", oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"), "without effect: batches keep the producer's codec"},
-	{"delete.retention.ms", kmsg.ConfigTypeLong, "86400000", within(0, maxInt64), "how long deletes of a compacted topic stay readable"},
-	{"file.delete.delay.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "how long the file of a segment that retention has deleted stays on the disk"},
-	{"flush.messages", kmsg.ConfigTypeLong, "9223372036854775807", within(1, maxInt64), "without effect: acks=all is synced in any case"},
-	{"flush.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "without effect: acks=all is synced in any case"},
-	{"follower.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "replicas that are copied at follower.replication.throttled.rate while they are not in sync: partition:broker, or *"},
-	{"index.interval.bytes", kmsg.ConfigTypeInt, "4096", within(0, maxInt32), "bytes of log per index entry"},
-	{"leader.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "replicas from which others are copied at leader.replication.throttled.rate: partition:broker, or *"},
-	{"max.compaction.lag.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(1, maxInt64), "longest time before a record is compacted"},
-	{"max.message.bytes", kmsg.ConfigTypeInt, "1048588", within(0, partition.MaxBatchBytes), "largest batch accepted"},
-	{"message.downconversion.enable", kmsg.ConfigTypeBoolean, "true", boolean, "without effect: old clients are always served"},
-	{"message.format.version", kmsg.ConfigTypeString, "3.0-IV1", anything, "without effect: batches are stored in format 2"},
-	{"message.timestamp.after.max.ms", kmsg.ConfigTypeLong, "3600000", within(0, maxInt64), "how far in the future a timestamp may be"},
-	{"message.timestamp.before.max.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "how far in the past a timestamp may be"},
-	{"message.timestamp.difference.max.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "how far from now a timestamp may be"},
-	{"message.timestamp.type", kmsg.ConfigTypeString, "CreateTime", oneOf("CreateTime", "LogAppendTime"), "who stamps records"},
-	{"min.cleanable.dirty.ratio", kmsg.ConfigTypeDouble, "0.5", fraction, "share of uncompacted bytes that starts compaction"},
-	{"min.compaction.lag.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "shortest time before a record is compacted"},
-	{"min.insync.replicas", kmsg.ConfigTypeInt, "", within(1, maxInt32), "replicas that must have a record before acks=all; default (replicas+1)/2"},
-	{"preallocate", kmsg.ConfigTypeBoolean, "false", boolean, "without effect: segments grow as they are written"},
-	{"retention.bytes", kmsg.ConfigTypeLong, "-1", within(-1, maxInt64), "size at which old segments are deleted"},
-	{"retention.ms", kmsg.ConfigTypeLong, "604800000", within(-1, maxInt64), "age at which segments are deleted"},
-	{"segment.bytes", kmsg.ConfigTypeInt, "1073741824", within(14, maxInt32), "size at which a segment is closed"},
-	{"segment.index.bytes", kmsg.ConfigTypeInt, "10485760", within(4, maxInt32), "without effect: an index grows with its segment"},
-	{"segment.jitter.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "random part of segment.ms"},
-	{"segment.ms", kmsg.ConfigTypeLong, "604800000", within(1, maxInt64), "age at which a segment is closed"},
-	{"unclean.leader.election.enable", kmsg.ConfigTypeBoolean, "false", boolean, "let a replica lead that may lack committed records, when no in-sync one lives"},
+	{"cleanup.policy", kmsg.ConfigTypeList, "delete", listOf("compact", "delete"), "Whether old records are deleted, compacted or both. An empty list retains all records."},
+	{"compression.gzip.level", kmsg.ConfigTypeInt, "-1", gzipLevel, "Compression level used when compression.type is gzip. -1 selects the codec's default."},
+	{"compression.lz4.level", kmsg.ConfigTypeInt, "9", within(1, 17), "Compression level used when compression.type is lz4. 9 selects the fast compressor."},
+	{"compression.type", kmsg.ConfigTypeString, "producer", oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"), "Codec of stored batches. The leader recompresses batches that arrive with another codec, unless the value is producer."},
+	{"compression.zstd.level", kmsg.ConfigTypeInt, "3", within(-131072, 22), "Compression level used when compression.type is zstd."},
+	{"delete.retention.ms", kmsg.ConfigTypeLong, "86400000", within(0, maxInt64), "How long a compacted topic retains tombstones."},
+	{"errors.deadletterqueue.group.enable", kmsg.ConfigTypeBoolean, "false", boolean, noEffect + "Share groups have no dead-letter queues."},
+	{"file.delete.delay.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "Delay before the file of an expired segment is removed from disk."},
+	{"flush.messages", kmsg.ConfigTypeLong, "9223372036854775807", within(1, maxInt64), noEffect + "Writes with acks=all are flushed before they are acknowledged."},
+	{"flush.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), noEffect + "Writes with acks=all are flushed before they are acknowledged."},
+	{"follower.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "Followers that are limited to follower.replication.throttled.rate while out of sync."},
+	{"index.interval.bytes", kmsg.ConfigTypeInt, "4096", within(0, maxInt32), "Amount of log data between index entries."},
+	{"leader.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "Leaders that serve out-of-sync followers at no more than leader.replication.throttled.rate."},
+	{"local.retention.bytes", kmsg.ConfigTypeLong, "-2", within(-2, maxInt64), noTieredStorage},
+	{"local.retention.ms", kmsg.ConfigTypeLong, "-2", within(-2, maxInt64), noTieredStorage},
+	{"max.compaction.lag.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(1, maxInt64), "Maximum time before a record becomes eligible for compaction."},
+	{"max.decompressed.message.bytes", kmsg.ConfigTypeInt, "2147483639", within(1, 2147483639), "Maximum size of one record in a compressed batch, after decompression."},
+	{"max.message.bytes", kmsg.ConfigTypeInt, "1048588", within(0, partition.MaxBatchBytes), "Maximum size of a record batch, both as produced and after recompression."},
+	{"message.downconversion.enable", kmsg.ConfigTypeBoolean, "true", boolean, noEffect + "Records are always down-converted for old consumers."},
+	{"message.format.version", kmsg.ConfigTypeString, "3.0-IV1", anything, noEffect + "Batches are always stored in message format 2."},
+	{"message.timestamp.after.max.ms", kmsg.ConfigTypeLong, "3600000", within(0, maxInt64), "How far a record's timestamp may be ahead of the broker's clock."},
+	{"message.timestamp.before.max.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "How far a record's timestamp may be behind the broker's clock."},
+	{"message.timestamp.difference.max.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "How far a record's timestamp may differ from the broker's clock. The before and after limits take precedence."},
+	{"message.timestamp.type", kmsg.ConfigTypeString, "CreateTime", oneOf("CreateTime", "LogAppendTime"), "Whether records carry the producer's timestamp or the broker's append time."},
+	{"min.cleanable.dirty.ratio", kmsg.ConfigTypeDouble, "0.5", fraction, "Fraction of uncompacted bytes at which a log is compacted."},
+	{"min.compaction.lag.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "Minimum time before a record can be compacted."},
+	{"min.insync.replicas", kmsg.ConfigTypeInt, "", within(1, maxInt32), "Minimum number of in-sync replicas for a write with acks=all. If unset, each topic requires half its replication factor, rounded up."},
+	{"preallocate", kmsg.ConfigTypeBoolean, "false", boolean, noEffect + "Segment files grow as they are written."},
+	{"remote.copy.lag.bytes", kmsg.ConfigTypeLong, "-1", within(-1, maxInt64), noTieredStorage},
+	{"remote.copy.lag.ms", kmsg.ConfigTypeLong, "0", within(-1, maxInt64), noTieredStorage},
+	{"remote.log.copy.disable", kmsg.ConfigTypeBoolean, "false", boolean, noTieredStorage},
+	{"remote.log.delete.on.disable", kmsg.ConfigTypeBoolean, "false", boolean, noTieredStorage},
+	{"remote.storage.enable", kmsg.ConfigTypeBoolean, "false", only("false", "tiered storage is not supported"), noTieredStorage},
+	{"retention.bytes", kmsg.ConfigTypeLong, "-1", within(-1, maxInt64), "Partition size above which the oldest segments are deleted. -1 means no limit."},
+	{"retention.ms", kmsg.ConfigTypeLong, "604800000", within(-1, maxInt64), "Age after which segments are deleted. -1 means no limit."},
+	{"segment.bytes", kmsg.ConfigTypeInt, "1073741824", within(14, maxInt32), "Size at which a new segment is rolled."},
+	{"segment.index.bytes", kmsg.ConfigTypeInt, "10485760", within(4, maxInt32), noEffect + "An index grows with its segment."},
+	{"segment.jitter.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "Maximum random time subtracted from segment.ms."},
+	{"segment.ms", kmsg.ConfigTypeLong, "604800000", within(1, maxInt64), "Age at which a new segment is rolled."},
+	{"unclean.leader.election.enable", kmsg.ConfigTypeBoolean, "false", boolean, "Allow an out-of-sync replica to become leader when no in-sync replica is available. This can lose committed records."},
 }
 
 func topicSetting(name string) (*setting, bool) { return findSetting(topicSettings, name) }
-
-func findSetting(settings []setting, name string) (*setting, bool) {
-	i, ok := slices.BinarySearchFunc(settings, name, func(s setting, n string) int { return strings.Compare(s.name, n) })
-	if !ok {
-		return nil, false
-	}
-	return &settings[i], true
-}
 
 // topicConfigsFit checks a topic's settings against each other, as Kafka does.
 func topicConfigsFit(all map[string]string) *fault {
@@ -80,32 +70,7 @@ func topicConfigsFit(all map[string]string) *fault {
 		return n
 	}
 	if least, most := number("min.compaction.lag.ms"), number("max.compaction.lag.ms"); least > most {
-		return faultOf(kerr.InvalidConfig, fmt.Sprintf("min.compaction.lag.ms is %d, and may not be above max.compaction.lag.ms, %d", least, most))
-	}
-	return nil
-}
-
-// checkConfigs refuses unknown names and wrong values, all of them at once.
-func checkConfigs(configs map[string]string, find func(string) (*setting, bool), kind string) *fault {
-	var faults []string
-	for _, name := range sortedKeys(configs) {
-		if err := checkConfig(name, configs[name], find, kind); err != nil {
-			faults = append(faults, err.Error())
-		}
-	}
-	if faults != nil {
-		return faultOf(kerr.InvalidConfig, strings.Join(faults, "; "))
-	}
-	return nil
-}
-
-func checkConfig(name, value string, find func(string) (*setting, bool), kind string) error {
-	def, ok := find(name)
-	if !ok {
-		return fmt.Errorf("unknown %s config name: %s", kind, name)
-	}
-	if err := def.check(value); err != nil {
-		return fmt.Errorf("invalid value %s for configuration %s: %w", clip(value), name, err)
+		return faultOf(kerr.InvalidConfig, fmt.Sprintf("min.compaction.lag.ms (%d) must not exceed max.compaction.lag.ms (%d)", least, most))
 	}
 	return nil
 }
@@ -118,79 +83,6 @@ func CheckTopicSetting(name, value string) error {
 	}
 	return checkConfig(name, value, topicSetting, "topic")
 }
-
-// clip keeps a client's text in an answer short.
-func clip(s string) string {
-	if len(s) > 100 {
-		return s[:100] + "..."
-	}
-	return s
-}
-
-func within(lo, hi int64) func(string) error {
-	return func(v string) error {
-		n, err := strconv.ParseInt(v, 10, 64)
-		if err != nil {
-			return fmt.Errorf("it is no whole number within %d to %d", lo, hi)
-		}
-		if n < lo || n > hi {
-			return fmt.Errorf("it is not within %d to %d", lo, hi)
-		}
-		return nil
-	}
-}
-
-func boolean(v string) error {
-	if !strings.EqualFold(v, "true") && !strings.EqualFold(v, "false") {
-		return fmt.Errorf("it is neither true nor false")
-	}
-	return nil
-}
-
-func oneOf(words ...string) func(string) error {
-	return func(v string) error {
-		if !slices.Contains(words, v) {
-			return fmt.Errorf("it is none of %s", strings.Join(words, ", "))
-		}
-		return nil
-	}
-}
-
-func listOf(words ...string) func(string) error {
-	one := oneOf(words...)
-	return func(v string) error {
-		for item := range strings.SplitSeq(v, ",") {
-			if err := one(strings.TrimSpace(item)); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-func fraction(v string) error {
-	f, err := strconv.ParseFloat(v, 64)
-	if err != nil || !(f >= 0 && f <= 1) {
-		return fmt.Errorf("it is no number within 0 to 1")
-	}
-	return nil
-}
-
-// throttled is a list of partition:broker, or *, or empty (kafka.server.ThrottledReplicaListValidator).
-func throttled(v string) error {
-	if v == "" || v == "*" {
-		return nil
-	}
-	for item := range strings.SplitSeq(v, ",") {
-		p, b, _ := strings.Cut(strings.TrimSpace(item), ":")
-		if within(0, maxInt32)(p) != nil || within(0, maxInt32)(b) != nil {
-			return fmt.Errorf("it is no list of partition:broker")
-		}
-	}
-	return nil
-}
-
-func anything(string) error { return nil }
 
 // synonym is one place that gives a setting its value, most specific first.
 type synonym struct {
@@ -212,7 +104,7 @@ func (b *broker) topicSynonyms(v *state.View, def *setting, entries *state.Confi
 		return append(out, synonym{def.name, def.def, kmsg.ConfigSourceDefaultConfig})
 	}
 	out = append(out, b.dynamic(v, broker)...)
-	if v, ok := b.cfg.Static[broker]; ok && v != def.def {
+	if v, ok := b.cfg.Static[broker]; ok {
 		out = append(out, synonym{broker, v, kmsg.ConfigSourceStaticBrokerConfig})
 	}
 	value := def.def

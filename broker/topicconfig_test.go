@@ -24,7 +24,7 @@ func TestSettingsWithoutEffectSaySo(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s := range topicSettings {
-		if read := strings.Contains(string(source)+string(state), `"`+s.name+`"`); read == strings.HasPrefix(s.help, "without effect: ") {
+		if read := strings.Contains(string(source)+string(state), `"`+s.name+`"`); read == strings.HasPrefix(s.help, noEffect) {
 			t.Errorf("%s: read by partition %t, and its help says %q", s.name, read, s.help)
 		}
 	}
@@ -76,7 +76,7 @@ func TestDescribedGroupsAreBounded(t *testing.T) {
 	f.meta.must(t, createT())
 	req := &kmsg.DescribeConfigsRequest{Version: 4}
 	for i := range mostDescribed + 1 {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: strconv.Itoa(i), ConfigNames: []string{}})
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: strconv.Itoa(i), ConfigNames: []string{"none"}})
 	}
 	req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"})
 	got := ask[*kmsg.DescribeConfigsResponse](f.dial(t), req).Resources[mostDescribed-1:]

@@ -53,14 +53,14 @@ func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
 	if _, ok := v.Topic(w.name); ok {
 		return nil, faultOf(kerr.TopicAlreadyExists, fmt.Sprintf("Topic '%s' already exists.", w.name))
 	}
-	if f := configKinds[kmsg.ConfigResourceTypeTopic].allowed(w.configs, w.configs); f != nil {
+	if f := configKinds[kmsg.ConfigResourceTypeTopic].accept(w.configs, w.configs); f != nil {
 		return nil, f
 	}
 	p := &topicPlan{name: w.name, configs: w.configs}
 	_, _ = rand.Read(p.id[:]) // never fails (crypto/rand)
 	if len(w.assignments) > 0 {
 		if w.partitions != -1 || w.replication != -1 {
-			return nil, faultOf(kerr.InvalidRequest, "give replica assignments, or numbers of partitions and replicas, not both")
+			return nil, faultOf(kerr.InvalidRequest, "specify either replica assignments or a partition count and replication factor, not both")
 		}
 		var f *fault
 		p.assignments, f = given(v, w.assignments, 0)
@@ -71,7 +71,7 @@ func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
 		n = b.cfg.NumPartitions
 	}
 	if n < 1 || n > state.MaxPartitions {
-		return nil, faultOf(kerr.InvalidPartitions, fmt.Sprintf("a topic has 1 to %d partitions, not %d", state.MaxPartitions, n))
+		return nil, faultOf(kerr.InvalidPartitions, fmt.Sprintf("the partition count must be between 1 and %d, not %d", state.MaxPartitions, n))
 	}
 	rf := int(w.replication)
 	if rf == -1 {
@@ -90,14 +90,14 @@ func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
 // have the most replicas fill up: a topic that is made while a broker restarts is like any other. Then each partition has every live broker.
 func homes(v *state.View, rf int) ([]*state.Broker, *fault) {
 	if rf < 1 {
-		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("a replication factor of %d is below 1", rf))
+		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("the replication factor must be at least 1, not %d", rf))
 	}
 	brokers, all := v.LiveBrokers(), v.RegisteredBrokers()
 	if rf <= len(brokers) {
 		return brokers, nil
 	}
 	if rf > len(all) {
-		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("a replication factor of %d is more than the %d brokers that the cluster has", rf, len(all)))
+		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("replication factor %d exceeds the number of registered brokers (%d)", rf, len(all)))
 	}
 	replicas := map[id.BrokerID]int{}
 	v.Topics(func(t *state.Topic) bool {
@@ -137,17 +137,17 @@ func given(v *state.View, byPartition map[int32][]int32, from int32) ([]*statepb
 		n := from + int32(i)
 		replicas, ok := byPartition[n]
 		if !ok {
-			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("partitions must be assigned one after the other from %d; %d is missing", from, n))
+			return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("partition numbers must be consecutive from %d; partition %d is missing", from, n))
 		}
 		if len(replicas) == 0 || len(replicas) != len(byPartition[from]) {
 			return nil, faultOf(kerr.InvalidReplicaAssignment, "all partitions must have the same number of replicas, at least one")
 		}
 		for j, r := range replicas {
 			if _, ok := v.Broker(id.BrokerID(r)); !ok {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d is not known", r))
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d is not registered", r))
 			}
 			if slices.Contains(replicas[:j], r) {
-				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d is twice in one partition", r))
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d appears more than once in a partition's replica list", r))
 			}
 		}
 		out[i] = &statepb.Assignment{Replicas: replicas}

@@ -83,7 +83,7 @@ func TestClientsThatLogIn(t *testing.T) {
 			t.Errorf("barnabas topic list by %s: %v\n%s", m, err, out)
 		}
 	}
-	if one.Logged("login by", "refused") == 0 || one.Logged("wonderland") > 0 {
+	if one.Logged("authentication with", "failed") == 0 || one.Logged("wonderland") > 0 {
 		t.Errorf("the log has no refusal, or a password: %s", one.Log(20))
 	}
 }

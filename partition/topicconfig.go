@@ -52,31 +52,39 @@ func (m *Manager) topicConfig(v *state.View, topic string, tid id.TopicID) *topi
 	}
 	self, _ := m.deps.Self()
 	row := v.TopicSettings(topic, self)
-	number := func(key string, low, high int64, set func(int64)) {
-		text, ok := row.Get(key)
+	orStatic := func(key string) (string, bool) { // for settings whose default has no field in Config
+		if text, ok := row.Get(key); ok {
+			return text, true
+		}
+		text, ok := m.cfg.BrokerDefaults[state.BrokerSetting(key)]
+		return text, ok
+	}
+	numberFrom := func(get func(string) (string, bool), key string, low, high int64, set func(int64)) {
+		text, ok := get(key)
 		if !ok {
 			return
 		}
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < low || n > high {
-			m.log.Warn("topic configuration ignored", slog.String("topic", topic), slog.String("key", key), slog.String("value", text))
+			m.log.Warn("ignoring invalid topic configuration value", slog.String("topic", topic), slog.String("key", key), slog.String("value", text))
 			return
 		}
 		set(n)
 	}
+	number := func(key string, low, high int64, set func(int64)) { numberFrom(row.Get, key, low, high, set) }
 	number("max.message.bytes", 0, math.MaxInt32, func(n int64) { c.maxMessageBytes = int(min(n, MaxBatchBytes)) }) // earlier builds took more
-	number("max.decompressed.message.bytes", 1, math.MaxInt32, func(n int64) { c.maxRecordBytes = int(n) })
-	if text, ok := row.Get("compression.type"); ok {
+	numberFrom(orStatic, "max.decompressed.message.bytes", 1, math.MaxInt32, func(n int64) { c.maxRecordBytes = int(n) })
+	if text, ok := orStatic("compression.type"); ok {
 		c.compression, _ = record.ParseCompression(text) // an invalid value keeps the producer's codec
 	}
 	setLevel := func(n int64) { c.compression.Level = int(n) }
 	switch c.compression.Codec {
 	case record.Gzip:
-		number("compression.gzip.level", -1, 9, setLevel)
+		numberFrom(orStatic, "compression.gzip.level", -1, 9, setLevel)
 	case record.LZ4:
-		number("compression.lz4.level", 1, 17, setLevel)
+		numberFrom(orStatic, "compression.lz4.level", 1, 17, setLevel)
 	case record.Zstd:
-		number("compression.zstd.level", -131072, 22, setLevel)
+		numberFrom(orStatic, "compression.zstd.level", -131072, 22, setLevel)
 	}
 	number("min.insync.replicas", 1, math.MaxInt16, func(n int64) { c.minISR = int(n) })
 	number("segment.bytes", 14, math.MaxInt32, func(n int64) { c.log.SegmentBytes = n })
@@ -106,7 +114,7 @@ func (m *Manager) topicConfig(v *state.View, topic string, tid id.TopicID) *topi
 	if text, ok := row.Get("leader.replication.throttled.replicas"); ok {
 		c.throttledOut = readThrottled(text, self)
 	}
-	if p, ok := row.Get("cleanup.policy"); ok {
+	if p, ok := orStatic("cleanup.policy"); ok { // Config.CleanupPolicy cannot express the empty list
 		c.deletes, c.compacts = strings.Contains(p, "delete"), strings.Contains(p, "compact")
 	}
 	if t, ok := row.Get("message.timestamp.type"); ok {

@@ -204,7 +204,7 @@ func OnCluster(op kmsg.ACLOperation) Need { return Need{op, Cluster, ClusterName
 
 func (n Need) String() string {
 	if n == (Need{}) {
-		return "to be one of super.users"
+		return "membership in super.users"
 	}
 	return strings.TrimRight(operationNames[n.Operation]+" on "+typeNames[n.Type]+" "+n.Name, " ")
 }

@@ -127,13 +127,13 @@ func Decode(data []byte) ([]Entry, error) {
 		return nil, err
 	}
 	if l.Version != 1 {
-		return nil, fmt.Errorf("version %d of an access control list is not known", l.Version)
+		return nil, fmt.Errorf("unsupported ACL format version %d", l.Version)
 	}
 	var out []Entry
 	for _, in := range l.ACLs {
 		op, known := operations[in.Operation]
 		if !known || in.Permission != "Allow" && in.Permission != "Deny" {
-			return nil, fmt.Errorf("%s %s is not known", in.Permission, in.Operation)
+			return nil, fmt.Errorf("unknown permission type or operation: %s %s", in.Permission, in.Operation)
 		}
 		out = append(out, Entry{Principal: in.Principal, Host: in.Host, Operation: op, Allow: in.Permission == "Allow"})
 	}

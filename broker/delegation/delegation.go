@@ -79,7 +79,7 @@ func Decode(data []byte) (t Token, err error) {
 	names := append([]string{r.Owner, r.Requester}, r.Renewers...)
 	for i, name := range names {
 		if names[i], err = url.QueryUnescape(name); err != nil || name == "" {
-			return t, fmt.Errorf("%q names nobody", name)
+			return t, fmt.Errorf("invalid principal %q", name)
 		}
 	}
 	return Token{ID: r.ID, Owner: names[0], Requester: names[1], Renewers: names[2:], Issued: r.Issued, Expires: r.Expires, Ends: r.Ends}, nil

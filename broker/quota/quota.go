@@ -37,12 +37,12 @@ func Check(e Entity, kind Kind, rate float64, remove bool) string {
 	k, ok := kinds[kind]
 	switch {
 	case !ok || k.address != (e.IP != ""):
-		return fmt.Sprintf("there is no quota %.100q for it", string(kind))
+		return fmt.Sprintf("quota key %.100q is not valid for this entity type", string(kind))
 	case remove:
 	case k.whole && rate != math.Trunc(rate):
-		return fmt.Sprintf("%s is a whole number, not %v", kind, rate)
+		return fmt.Sprintf("%s must be an integer, not %v", kind, rate)
 	case !(rate > 0) || math.IsInf(rate, 1):
-		return fmt.Sprintf("%s must be above 0, not %v", kind, rate)
+		return fmt.Sprintf("%s must be greater than 0, not %v", kind, rate)
 	}
 	return ""
 }

@@ -117,11 +117,11 @@ func parseMatch(v string) (all []pattern, err error) {
 		name, value, ok := strings.Cut(item, "=")
 		of := attributes[strings.TrimSpace(name)]
 		if value = strings.TrimSpace(value); !ok || of == nil || value == "" || strings.Contains(value, "=") {
-			return nil, fmt.Errorf("%.100q is not attribute=expression, with one of client_id, client_instance_id, client_software_name, client_software_version, client_source_address, client_source_port", item)
+			return nil, fmt.Errorf("%.100q must have the form attribute=regex, where attribute is client_id, client_instance_id, client_software_name, client_software_version, client_source_address or client_source_port", item)
 		}
 		re, err := regexp.Compile("^(?:" + value + ")$")
 		if err != nil {
-			return nil, fmt.Errorf("%.100q is no regular expression that Go knows: %w", value, err)
+			return nil, fmt.Errorf("%.100q is not a valid RE2 regular expression: %w", value, err)
 		}
 		all = append(all, pattern{of, re})
 	}

@@ -79,7 +79,7 @@ func Next(run []byte) (b Batch, rest []byte, err error) {
 		return nil, nil, corruptf("batch of %d bytes is shorter than its header", size)
 	}
 	if size > int64(len(run)) {
-		return nil, nil, corruptf("batch of %d bytes is cut off after %d", size, len(run))
+		return nil, nil, corruptf("batch of %d bytes is truncated after %d", size, len(run))
 	}
 	return Batch(run[:size:size]), run[size:], nil
 }

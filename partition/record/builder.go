@@ -30,7 +30,7 @@ func PlainHeader() BatchHeader {
 // at least one. Errors: ErrTooLarge when the batch would pass 2 GiB, ErrInvalidRecord for offsets that do not rise.
 func (c *Codecs) Build(dst []byte, h BatchHeader, records []Record) ([]byte, error) {
 	if len(records) == 0 {
-		return nil, invalidf("a batch needs a record")
+		return nil, invalidf("a batch must contain at least one record")
 	}
 	base := records[0].Offset
 	baseTS, maxTS := records[0].Timestamp, records[0].Timestamp

@@ -117,7 +117,7 @@ func (c *Codecs) decompress(codec Codec, magic int8, src []byte) (out []byte, er
 		return nil, fmt.Errorf("%w: %v", ErrUnsupportedCompression, codec)
 	}
 	if err == nil && len(out) > c.maxUnpacked {
-		err = fmt.Errorf("%w: unpacks to more than %d bytes", ErrTooLarge, c.maxUnpacked)
+		err = fmt.Errorf("%w: decompressed size exceeds %d bytes", ErrTooLarge, c.maxUnpacked)
 	}
 	if err == nil {
 		c.unpacked = out
@@ -125,7 +125,7 @@ func (c *Codecs) decompress(codec Codec, magic int8, src []byte) (out []byte, er
 	}
 	c.gzipReader = nil // its state after an error is nobody's promise
 	if _, ours := Code(err); !ours {
-		err = fmt.Errorf("%w: %v does not unpack: %w", ErrCorrupt, codec, err)
+		err = fmt.Errorf("%w: %v decompression failed: %w", ErrCorrupt, codec, err)
 	}
 	return nil, err
 }
@@ -224,7 +224,7 @@ func (c *Codecs) unzstd(src []byte) (out []byte, err error) {
 	}
 	out, err = c.zstdReader.DecodeAll(src, c.unpacked[:0])
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded) {
-		return nil, fmt.Errorf("%w: unpacks to more than %d bytes", ErrTooLarge, c.maxUnpacked)
+		return nil, fmt.Errorf("%w: decompressed size exceeds %d bytes", ErrTooLarge, c.maxUnpacked)
 	}
 	return out, err
 }

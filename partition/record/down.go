@@ -37,7 +37,7 @@ type Down struct {
 // messages as fit. Errors: ErrCorrupt, ErrInvalidRecord, ErrTooLarge (unpacks beyond the cap), ErrUnsupportedFormat.
 func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
 	if r.Magic < 0 || r.Magic > 1 {
-		return Down{}, fmt.Errorf("%w: cannot convert down to magic %d", ErrUnsupportedFormat, r.Magic)
+		return Down{}, fmt.Errorf("%w: cannot down-convert to magic %d", ErrUnsupportedFormat, r.Magic)
 	}
 	w := downWriter{c: c, r: r, out: dst, start: len(dst), next: r.From}
 	for len(batches) > 0 && !w.full && (w.unpacked < convertedAtOnce || len(w.out) == w.start) {

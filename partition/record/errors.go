@@ -26,7 +26,7 @@ var (
 	ErrCorrupt                = &Error{2, "corrupt message"}
 	ErrTooLarge               = &Error{10, "message too large"}
 	ErrInvalidTimestamp       = &Error{32, "invalid timestamp"}
-	ErrUnsupportedFormat      = &Error{43, "message format not supported here"}
+	ErrUnsupportedFormat      = &Error{43, "unsupported message format"}
 	ErrUnsupportedCompression = &Error{76, "compression type not supported"}
 	ErrInvalidRecord          = &Error{87, "invalid record"}
 )
@@ -51,7 +51,7 @@ type RecordsError struct {
 }
 
 func (e *RecordsError) Error() string {
-	return fmt.Sprintf("%v (record %d of the batch, and %d more are wrong)", e.Why, e.Indexes[0], len(e.Indexes)-1)
+	return fmt.Sprintf("%v (record %d of the batch; %d more are invalid)", e.Why, e.Indexes[0], len(e.Indexes)-1)
 }
 
 func (e *RecordsError) Unwrap() error { return e.Why }

@@ -63,7 +63,7 @@ func nextMessage(set []byte) (m message, rest []byte, err error) {
 		return m, nil, fmt.Errorf("%w: magic %d where magic 0 or 1 was expected", ErrUnsupportedFormat, magic)
 	}
 	if size > int64(len(set)) {
-		return m, nil, corruptf("message of %d bytes is cut off after %d", size, len(set))
+		return m, nil, corruptf("message of %d bytes is truncated after %d", size, len(set))
 	}
 	if size < int64(msgOverhead(magic)) {
 		return m, nil, corruptf("message of %d bytes is shorter than its header", size)
@@ -86,7 +86,7 @@ func nextMessage(set []byte) (m message, rest []byte, err error) {
 		m.value, body, ok = takeBytes32(body)
 	}
 	if !ok || len(body) != 0 {
-		return m, nil, corruptf("message: key and value do not fill its %d bytes", size)
+		return m, nil, corruptf("key and value lengths do not match the message size of %d bytes", size)
 	}
 	return m, set[size:], nil
 }
@@ -167,7 +167,7 @@ func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error)
 // offset outside (KIP-31).
 func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error) error {
 	if outer.value == nil {
-		return invalidf("packed message with a null value")
+		return invalidf("compressed message has a null value")
 	}
 	inner, err := c.decompress(outer.codec, outer.magic, outer.value)
 	if err != nil {
@@ -182,7 +182,7 @@ func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error) e
 		shift = outer.offset - last
 	}
 	if len(inner) == 0 {
-		return invalidf("packed message with nothing inside")
+		return invalidf("compressed message contains no messages")
 	}
 	for len(inner) > 0 {
 		m, rest, err := nextMessage(inner)
@@ -191,7 +191,7 @@ func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error) e
 		}
 		inner = rest
 		if m.codec != None || m.magic != outer.magic {
-			return invalidf("magic %d, %v inside a packed message of magic %d", m.magic, m.codec, outer.magic)
+			return invalidf("magic %d, %v inside a compressed message of magic %d", m.magic, m.codec, outer.magic)
 		}
 		rec := Record{Offset: id.Offset(m.offset + shift), Timestamp: m.timestamp, Key: m.key, Value: m.value}
 		if outer.tsType == LogAppendTime {
@@ -212,7 +212,7 @@ func lastInnerOffset(set []byte) (last int64, err error) {
 			return 0, err
 		}
 		if size > int64(len(set)) {
-			return 0, corruptf("message of %d bytes is cut off after %d", size, len(set))
+			return 0, corruptf("message of %d bytes is truncated after %d", size, len(set))
 		}
 		last = int64(binary.BigEndian.Uint64(set))
 		set = set[size:]

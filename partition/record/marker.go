@@ -27,7 +27,7 @@ const (
 // AppendMarker appends the marker's control batch to dst, at offset 0.
 func AppendMarker(dst []byte, m Marker) ([]byte, error) {
 	if m.ProducerID < 0 || m.ProducerEpoch < 0 {
-		return dst, invalidf("a marker for producer id %d with epoch %d", m.ProducerID, m.ProducerEpoch)
+		return dst, invalidf("transaction marker has invalid producer ID %d or epoch %d", m.ProducerID, m.ProducerEpoch)
 	}
 	var key [markerKeySize]byte
 	var value [markerValueSize]byte

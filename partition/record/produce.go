@@ -56,22 +56,22 @@ func (c *Codecs) PrepareProduce(payload []byte, r ProduceRules) (Prepared, error
 		}
 	}
 	if len(payload) == 0 {
-		return Prepared{}, invalidf("Produce v%d needs one batch, there is none", r.Version)
+		return Prepared{}, invalidf("Produce v%d requires one batch, but the payload is empty", r.Version)
 	}
 	if _, magic, err := Peek(payload); err != nil {
 		return Prepared{}, err
 	} else if magic != 2 {
-		return Prepared{}, invalidf("Produce v%d needs magic 2, not %d", r.Version, magic)
+		return Prepared{}, invalidf("Produce v%d requires magic 2, not %d", r.Version, magic)
 	}
 	b, rest, err := Next(payload)
 	if err != nil {
 		return Prepared{}, err
 	}
 	if len(rest) > 0 {
-		return Prepared{}, invalidf("Produce v%d takes exactly one batch, %d bytes follow it", r.Version, len(rest))
+		return Prepared{}, invalidf("Produce v%d requires exactly one batch, but %d bytes follow it", r.Version, len(rest))
 	}
 	if b.BaseOffset() != 0 {
-		return Prepared{}, invalidf("the base offset of a client's batch is 0, not %d", b.BaseOffset())
+		return Prepared{}, invalidf("the base offset of a produced batch must be 0, not %d", b.BaseOffset())
 	}
 	if len(b) > r.MaxBatchBytes {
 		return Prepared{}, tooLarge(len(b), r.MaxBatchBytes)
@@ -105,7 +105,7 @@ func (c *Codecs) validateHeader(b Batch, r ProduceRules) error {
 	case codec > Zstd, codec == Zstd && r.Version < 7:
 		return fmt.Errorf("%w: %v in Produce v%d", ErrUnsupportedCompression, codec, r.Version)
 	case b.TimestampType() == LogAppendTime:
-		return fmt.Errorf("%w: a client may not send LogAppendTime", ErrInvalidTimestamp)
+		return fmt.Errorf("%w: producers must not set the timestamp type to LogAppendTime", ErrInvalidTimestamp)
 	case b.ProducerID() >= 0 && (b.BaseSequence() < 0 || b.ProducerEpoch() < 0):
 		return invalidf("producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 	case b.ProducerID() < 0 && b.IsTransactional(): // a sequence alone is nothing to mind: franz-go sends one when it is not idempotent
@@ -212,7 +212,7 @@ func (r *ProduceRules) checkDecompressedSize(size int) error {
 
 func (r *ProduceRules) checkKey(rec *Record) error {
 	if r.NeedKeys && rec.Key == nil {
-		return invalidf("a record without a key, and the topic is compacted: only the newest record of each key is kept")
+		return invalidf("a compacted topic cannot accept a record without a key")
 	}
 	return nil
 }
@@ -226,9 +226,9 @@ func (r *ProduceRules) checkTimestamp(ts int64) error {
 	}
 	switch {
 	case r.MaxBefore > 0 && r.Now-ts > r.MaxBefore:
-		return fmt.Errorf("%w: %d is more than %d ms before now, %d", ErrInvalidTimestamp, ts, r.MaxBefore, r.Now)
+		return fmt.Errorf("%w: %d is more than %d ms before the broker's time, %d", ErrInvalidTimestamp, ts, r.MaxBefore, r.Now)
 	case r.MaxAfter > 0 && ts-r.Now > r.MaxAfter:
-		return fmt.Errorf("%w: %d is more than %d ms after now, %d", ErrInvalidTimestamp, ts, r.MaxAfter, r.Now)
+		return fmt.Errorf("%w: %d is more than %d ms after the broker's time, %d", ErrInvalidTimestamp, ts, r.MaxAfter, r.Now)
 	}
 	return nil
 }
@@ -269,7 +269,7 @@ func outerCodec(set []byte, r ProduceRules) (codec Codec, err error) {
 		case magic < 0 || magic > 1:
 			return 0, fmt.Errorf("%w: magic %d in Produce v%d", ErrUnsupportedFormat, magic, r.Version)
 		case size > int64(len(set)) || size < int64(msgOverhead(magic)):
-			return 0, corruptf("message of %d bytes, %d are there", size, len(set))
+			return 0, corruptf("invalid message size %d with %d bytes remaining", size, len(set))
 		case size > int64(r.MaxBatchBytes):
 			return 0, tooLarge(int(size), r.MaxBatchBytes)
 		}
@@ -300,7 +300,7 @@ type legacyRecord struct {
 
 func (in *legacyInput) add(outer *message, rec *Record) error {
 	if outer.tsType == LogAppendTime {
-		return fmt.Errorf("%w: a client may not send LogAppendTime", ErrInvalidTimestamp)
+		return fmt.Errorf("%w: producers must not set the timestamp type to LogAppendTime", ErrInvalidTimestamp)
 	}
 	if err := in.rules.checkTimestamp(rec.Timestamp); err != nil {
 		return err

@@ -1,0 +1,127 @@
+package broker
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Key describes a broker configuration key. Its value, if one was given, is in Config.Static.
+type Key struct {
+	Type      kmsg.ConfigType
+	Default   string // empty if there is none
+	Given     bool   // set in the static configuration, even if Config.Static omits the value as sensitive
+	Sensitive bool   // the value is never described
+	Help      string
+}
+
+// requireSelf rejects a resource name other than this broker's ID.
+func (b *broker) requireSelf(name string) *fault {
+	if name != strconv.Itoa(int(b.cfg.ID)) {
+		return faultOf(kerr.InvalidRequest, fmt.Sprintf("the request for broker %q reached broker %d; send it to the broker that it names", clip(name), b.cfg.ID))
+	}
+	return nil
+}
+
+// brokerKeys returns the keys of the configuration file and those that can be set at run time.
+func (b *broker) brokerKeys(v *state.View) map[string]Key {
+	keys := map[string]Key{}
+	maps.Copy(keys, b.cfg.Keys)
+	add := func(name string, s setting) {
+		k := keys[name]
+		k.Type, k.Default, k.Help = s.typ, cmp.Or(k.Default, s.def), cmp.Or(k.Help, s.help)
+		keys[name] = k
+	}
+	for _, s := range ownSettings {
+		add(s.name, s)
+	}
+	for _, s := range topicSettings {
+		if name := state.BrokerSetting(s.name); name != "" {
+			add(name, s)
+		}
+	}
+	// Health checks compare these defaults with the number of brokers or with a topic's replication factor.
+	for name, n := range map[string]int{
+		"default.replication.factor":       b.defaultReplication(v),
+		"offsets.topic.replication.factor": min(int(b.cfg.OffsetsTopic.Replication), max(1, len(v.RegisteredBrokers()))),
+		"min.insync.replicas":              1, // the lower bound: each topic derives its default from its replication factor
+	} {
+		k := keys[name]
+		k.Type, k.Default = cmp.Or(k.Type, kmsg.ConfigTypeInt), strconv.Itoa(n)
+		keys[name] = k
+	}
+	return keys
+}
+
+// brokerSynonyms returns the sources of each key, in order of precedence. With clusterWide, only the dynamic defaults of all brokers count.
+func (b *broker) brokerSynonyms(v *state.View, keys map[string]Key, clusterWide bool) map[string][]synonym {
+	sources := map[string][]synonym{}
+	add := func(name, value string, source kmsg.ConfigSource) {
+		sources[name] = append(sources[name], synonym{name, value, source})
+	}
+	rows := brokerRows(v, b.cfg.ID)
+	if clusterWide {
+		rows = rows[1:]
+	}
+	for _, row := range rows {
+		for _, kv := range row.entries {
+			if !state.SecretSetting(kv.Name) { // old tools may have stored them; they have no effect
+				add(kv.Name, kv.Value, row.source)
+			}
+		}
+	}
+	if clusterWide {
+		return sources
+	}
+	static := map[string]string{}
+	maps.Copy(static, b.cfg.Static)
+	self := strconv.Itoa(int(b.cfg.ID)) // the cluster may have assigned it
+	static["node.id"], static["broker.id"] = self, self
+	for name, value := range static {
+		add(name, value, kmsg.ConfigSourceStaticBrokerConfig)
+	}
+	for name, k := range keys {
+		if _, ok := static[name]; k.Given && !ok {
+			add(name, "", kmsg.ConfigSourceStaticBrokerConfig)
+		}
+		if k.Default != "" || sources[name] == nil {
+			add(name, k.Default, kmsg.ConfigSourceDefaultConfig)
+		}
+	}
+	return sources
+}
+
+func (h *configHandlers) describeBroker(v *state.View, req *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, *fault) {
+	clusterWide := r.ResourceName == ""
+	if f := h.requireSelf(r.ResourceName); f != nil && !clusterWide {
+		return nil, f
+	}
+	keys := h.brokerKeys(v)
+	sources := h.brokerSynonyms(v, keys, clusterWide)
+	var out []kmsg.DescribeConfigsResponseResourceConfig
+	for _, name := range slices.Sorted(maps.Keys(sources)) {
+		if !wants(r, name) {
+			continue
+		}
+		k := keys[name]
+		c := described(req, name, cmp.Or(k.Type, kmsg.ConfigTypeString), k.Help, !IsDynamicSetting(name), sources[name])
+		if c.IsDefault && k.Default == "" {
+			c.Value, c.ConfigSynonyms = nil, c.ConfigSynonyms[:0]
+		}
+		if k.Sensitive {
+			c.Value, c.IsSensitive = nil, true
+			for i := range c.ConfigSynonyms {
+				c.ConfigSynonyms[i].Value = nil
+			}
+		}
+		out = append(out, c)
+	}
+	return out, nil
+}
