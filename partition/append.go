@@ -188,7 +188,7 @@ func (r *replica) appendAsLeader(batches []byte, item *AppendItem, acks int16, a
 	err := r.leadsLocked(-1)
 	all := acks != 0 && acks != 1
 	if err == nil && all && len(r.s.isr) < r.minISRLocked() {
-		err = fmt.Errorf("%w: %s has %d of %d", ErrNotEnoughReplicas, r, len(r.s.isr), r.minISRLocked())
+		err = fmt.Errorf("%w: %s has %d in sync, %d required", ErrNotEnoughReplicas, r, len(r.s.isr), r.minISRLocked())
 	}
 	if err == nil && !all {
 		err = r.admitOneLocked()
@@ -245,7 +245,7 @@ func (r *replica) checkRepeated(l *log.Log, at id.Offset) error {
 	if corrupt := (*log.CorruptError)(nil); !errors.As(err, &corrupt) {
 		return nil // it may be deleted
 	}
-	return r.checkDisk("check a batch that is repeated", l, err)
+	return r.checkDisk("verify a duplicate batch", l, err)
 }
 
 // checkDiskOfAppend is checkDisk for errors that may be the client's. What the disk refused, after which the log is as it was, is answered;
@@ -276,14 +276,14 @@ const verdictWait = time.Second // for the metadata to say who leads
 // judge makes it. A broker that is behind the metadata has none to give.
 func (a *Appending) judge(r *replica, epoch id.LeaderEpoch, err error, behind bool) error {
 	if behind {
-		return r.doubt(errors.New("it does not know what is newest"), err)
+		return r.doubt(errors.New("this broker's metadata may be stale"), err)
 	}
 	a.judges = true
 	return &verdict{err, r, epoch}
 }
 
 func (r *replica) doubt(why, verdict error) error {
-	return fmt.Errorf("%w: %s may not judge a producer now, for %w: %v", ErrNotLeader, r, why, verdict)
+	return fmt.Errorf("%w: %s cannot validate producer state: %w: %v", ErrNotLeader, r, why, verdict)
 }
 
 // deliver gives the verdicts that stand. What is applied here after it was proposed comes after all elections before.
@@ -301,7 +301,7 @@ func (a *Appending) deliver(ctx context.Context) {
 		if why == nil {
 			v.r.mu.Lock()
 			if why = v.r.leadsLocked(-1); why == nil && v.r.s.epoch != v.epoch {
-				why = errors.New("it has led anew since")
+				why = errors.New("leader epoch changed")
 			}
 			v.r.mu.Unlock()
 		}
@@ -406,7 +406,7 @@ func (a *Appending) wait(ctx context.Context, timeout time.Duration) {
 	case <-timer.C:
 		late = func(r *replica) error {
 			if !a.one && len(r.s.isr) < r.minISRLocked() && r.s.role == leading {
-				return fmt.Errorf("%w: %s has %d of %d", ErrNotEnoughReplicasAfterAppend, r, len(r.s.isr), r.minISRLocked())
+				return fmt.Errorf("%w: %s has %d in sync, %d required", ErrNotEnoughReplicasAfterAppend, r, len(r.s.isr), r.minISRLocked())
 			}
 			return fmt.Errorf("%w: %s was not replicated within %v", ErrRequestTimedOut, r, timeout)
 		}

@@ -118,7 +118,7 @@ func (m *Manager) dirtiest(except map[*replica]bool) (best *replica, upTo id.Off
 		}
 		if conf.maxLagMs != math.MaxInt64 {
 			if err := l.RollOlder(now-conf.maxLagMs, m.logNow()); err != nil {
-				r.logger.Error("segment cannot be closed to be compacted", slog.Any("error", r.checkDisk("close a segment", l, err)))
+				r.logger.Error("failed to roll the active segment for compaction", slog.Any("error", r.checkDisk("roll a segment", l, err)))
 				continue
 			}
 		}
@@ -154,7 +154,7 @@ func (r *replica) compact(ctx context.Context, upTo id.Offset, memory int64, p *
 	switch {
 	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
 	case err != nil:
-		r.logger.Error("log cannot be compacted", slog.Any("error", r.checkDisk("compact", l, err)))
+		r.logger.Error("log compaction failed", slog.Any("error", r.checkDisk("compact", l, err)))
 	case done.To > done.From:
 		r.logger.Info("log compacted", slog.Int64("from", int64(done.From)), slog.Int64("to", int64(done.To)),
 			slog.Int64("bytes", done.Before), slog.Int64("left", done.After))

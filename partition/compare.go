@@ -169,12 +169,12 @@ func (r *replica) compareLocked() {
 		r.beginLocked()
 	case lost && len(awaited) == 0 && !r.s.lead.compare.told:
 		r.s.lead.compare.told = true
-		r.logger.Error("this replica is the last in the ISR and has lost records: it does not lead before all other replicas have shown their logs. "+
-			"Put its directory back, start the other brokers, or accept the loss: kafka-leader-election.sh --election-type unclean",
+		r.logger.Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
+			"Restore its directory, start the other brokers, or accept the data loss with kafka-leader-election.sh --election-type unclean",
 			slog.Int64("end", int64(own.end)), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
 	case len(awaited) > 0 && !r.s.lead.compare.awaits:
 		r.s.lead.compare.awaits = true
-		r.logger.Warn("metadata was lost: this replica does not lead before all brokers that may have a longer log are back, or an operator does without them: "+
+		r.logger.Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
 			"kafka-leader-election.sh --election-type unclean", slog.Any("brokers", awaited))
 	}
 }
@@ -185,8 +185,8 @@ func (r *replica) astrayLocked(empty bool) bool {
 	c := r.s.lead.compare
 	astray := empty && r.row.Load().MetadataLost
 	if astray && !c.astray {
-		r.logger.Error("metadata was lost, and no replica has the records of this partition. If it had moved, reassign it to the brokers that have them. " +
-			"If it was deleted, delete it again. Else it begins empty by kafka-leader-election.sh --election-type unclean")
+		r.logger.Error("partition is offline after metadata recovery: no assigned replica has its records. If it was reassigned, reassign it to the brokers that have them. " +
+			"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
 	}
 	c.astray = astray
 	return astray
@@ -194,7 +194,7 @@ func (r *replica) astrayLocked(empty bool) bool {
 
 // yieldLocked hands over to a replica with a longer log.
 func (r *replica) yieldLocked(to id.BrokerID, own, longest reach) {
-	r.logger.Warn("another replica has a longer log and is to lead", slog.Int("broker", int(to)),
+	r.logger.Warn("transferring leadership to a replica with a longer log", slog.Int("broker", int(to)),
 		slog.Int64("end", int64(own.end)), slog.Int64("longest", int64(longest.end)))
 	r.s.lead.resigning = true
 	r.m.resign(r, r.s.epoch, to)
@@ -203,7 +203,7 @@ func (r *replica) yieldLocked(to id.BrokerID, own, longest reach) {
 // beginLocked: this replica leads from here on.
 func (r *replica) beginLocked() {
 	if r.s.lostBelow > 0 {
-		r.logger.Warn("leads with what is left of its log", slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)))
+		r.logger.Warn("becoming leader with an incomplete log", slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)))
 	}
 	r.s.lead.compare = nil
 	r.wholeLocked()

@@ -119,27 +119,27 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	var errs []error
 	if len(c.Dirs) == 0 || c.Dirs[0].Path == "" || c.Dirs[0].Lost != nil || c.EndsDir == "" {
-		errs = append(errs, errors.New("the first data directory, or that of the log ends, is not named, or lost"))
+		errs = append(errs, errors.New("the first log directory and the log end checkpoint directory must be set and online"))
 	}
 	for name, v := range map[string]int{
 		"MaxMessageBytes": c.MaxMessageBytes, "ReplicaFetchBytes": c.ReplicaFetchBytes, "ReplicaReplyBytes": c.ReplicaReplyBytes,
 		"FetchBytes": c.FetchBytes, "Workers": c.Workers, "OpenFiles": c.OpenFiles,
 	} {
 		if v < 1 {
-			errs = append(errs, fmt.Errorf("%s is %d, allowed is 1 and more", name, v))
+			errs = append(errs, fmt.Errorf("%s is %d, must be at least 1", name, v))
 		}
 	}
 	if c.MaxMessageBytes > MaxBatchBytes {
-		errs = append(errs, fmt.Errorf("MaxMessageBytes is %d, allowed is up to %d", c.MaxMessageBytes, MaxBatchBytes))
+		errs = append(errs, fmt.Errorf("MaxMessageBytes is %d, must be at most %d", c.MaxMessageBytes, MaxBatchBytes))
 	}
 	if c.MinISR < 0 {
-		errs = append(errs, fmt.Errorf("MinISR is %d, allowed is 0 and more", c.MinISR))
+		errs = append(errs, fmt.Errorf("MinISR is %d, must not be negative", c.MinISR))
 	}
 	if c.ReplicaLagMax < 0 || c.RetryFailed < 0 || c.ProducerExpiry < 0 {
 		errs = append(errs, fmt.Errorf("ReplicaLagMax %v, RetryFailed %v and ProducerExpiry %v must be positive", c.ReplicaLagMax, c.RetryFailed, c.ProducerExpiry))
 	}
 	if c.ReplicaFetchWait < 0 || c.ReplicaFetchWait > maxReplicaWait {
-		errs = append(errs, fmt.Errorf("ReplicaFetchWait is %v, allowed is up to %v", c.ReplicaFetchWait, maxReplicaWait))
+		errs = append(errs, fmt.Errorf("ReplicaFetchWait is %v, must be between 0 and %v", c.ReplicaFetchWait, maxReplicaWait))
 	}
 	return errors.Join(errs...)
 }
@@ -165,7 +165,7 @@ type Peers interface {
 }
 
 // ErrNoMethod is what Peers returns when the other broker's build does not know a method.
-var ErrNoMethod = errors.New("the broker does not know the method")
+var ErrNoMethod = errors.New("the broker does not support the method")
 
 // MethodFetch is the name of the replica fetch on the cluster port.
 const MethodFetch = "replica.fetch"

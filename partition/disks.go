@@ -58,16 +58,16 @@ type lostDisk struct {
 }
 
 // errLost is in the error of each replica in a lost directory.
-var errLost = errors.New("its directory is lost")
+var errLost = errors.New("log directory is offline")
 
 // open makes the directory and ends interrupted deletions.
 func (d *disk) open() error {
 	if err := vfs.EnsureDir(d.m.deps.FS, d.path); err != nil {
 		return err
 	}
-	d.finishDeletes("its deletion was under way when the broker stopped")
+	d.finishDeletes("deletion was interrupted by a broker restart")
 	if err := log.ForgetMoves(d.m.deps.FS, d.path); err != nil {
-		d.m.log.Warn("copies of replicas that were being moved stay on disk", slog.String("directory", d.path), slog.Any("error", err))
+		d.m.log.Warn("failed to remove partial copies left by replica moves", slog.String("directory", d.path), slog.Any("error", err))
 	}
 	var err error
 	if d.volume, err = vfs.OpenVolume(d.m.deps.FS, d.path); err != nil && !errors.Is(err, vfs.ErrNoVolume) {
@@ -92,7 +92,7 @@ func (d *disk) keep() bool {
 		err := d.volume.Sync()
 		d.synced.Store(err == nil)
 		if err != nil {
-			d.m.log.Warn("the file system could not be synced as a whole", slog.String("directory", d.path), slog.Any("error", err))
+			d.m.log.Warn("file system sync failed", slog.String("directory", d.path), slog.Any("error", err))
 		}
 	})
 	return d.synced.Load()
@@ -121,10 +121,10 @@ func (d *disk) lose(why error, final bool) {
 		return
 	}
 	d.apart.Store(true)
-	d.m.log.Error("a directory is lost, and with it the replicas in it; this broker serves the others", slog.String("directory", d.path), slog.Any("error", why))
+	d.m.log.Error("log directory and its replicas are offline; the other directories remain in service", slog.String("directory", d.path), slog.Any("error", why))
 	for _, r := range d.m.all() {
 		if r.disk == d {
-			r.fail("use its directory", why)
+			r.fail("access the log directory", why)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (d *disk) look(now time.Duration) {
 			d.lost.Store(&lostDisk{why: lost.why, tried: now})
 			return
 		}
-		d.m.log.Info("a lost directory works again", slog.String("directory", d.path))
+		d.m.log.Info("log directory is back online", slog.String("directory", d.path))
 		d.lost.Store(nil)
 	case d.check.Swap(false) || d.usable() != nil:
 		if err := d.try(); err != nil && !isFull(err) {
@@ -233,7 +233,7 @@ func (m *Manager) longest(have []*disk, tp id.TopicPartition, topic id.TopicID, 
 	for _, d := range have {
 		l, _, err := log.Open(m.deps.FS, filepath.Join(d.path, dirName(tp)), conf.log, m.logNow())
 		if err != nil {
-			m.log.Error("one of several copies of a replica cannot be opened", slog.String("directory", d.path), slog.Any("error", err))
+			m.log.Error("failed to open a duplicate replica directory", slog.String("directory", d.path), slog.Any("error", err))
 			continue
 		}
 		if reach := reachOf(l); most.less(reach) {
@@ -247,10 +247,10 @@ func (m *Manager) longest(have []*disk, tp id.TopicPartition, topic id.TopicID, 
 		}
 		to, err := log.SetAside(m.deps.FS, filepath.Join(d.path, dirName(tp)), encodeID(topic))
 		if err != nil {
-			m.log.Error("a shorter copy of a replica cannot be set aside", slog.String("directory", d.path), slog.Any("error", err))
+			m.log.Error("failed to rename the shorter duplicate of a replica directory", slog.String("directory", d.path), slog.Any("error", err))
 			continue
 		}
-		m.log.Warn("a shorter copy of a replica was set aside", slog.String("to", to), slog.String("kept", best.path))
+		m.log.Warn("renamed the shorter duplicate of a replica directory", slog.String("to", to), slog.String("kept", best.path))
 	}
 	return best
 }

@@ -21,27 +21,27 @@ func (e *Error) Error() string { return e.msg }
 var (
 	ErrOffsetOutOfRange             = &Error{1, "offset out of range"}
 	ErrUnknownTopicOrPartition      = &Error{3, "unknown topic or partition"}
-	ErrNotLeader                    = &Error{6, "this broker does not lead the partition"}
+	ErrNotLeader                    = &Error{6, "this broker is not the partition leader"}
 	ErrRequestTimedOut              = &Error{7, "request timed out"}
-	ErrReplicaNotAvailable          = &Error{9, "the replica is not here"}
+	ErrReplicaNotAvailable          = &Error{9, "replica is not available on this broker"}
 	ErrNotEnoughReplicas            = &Error{19, "fewer in-sync replicas than min.insync.replicas"}
 	ErrNotEnoughReplicasAfterAppend = &Error{20, "appended, but fewer in-sync replicas than min.insync.replicas"}
 	ErrInvalidRequest               = &Error{42, "invalid request"}
-	ErrPolicyViolation              = &Error{44, "the topic's policy forbids it"}
+	ErrPolicyViolation              = &Error{44, "request violates the topic's policy"}
 	ErrOutOfOrderSequence           = &Error{45, "out of order sequence number"}
 	ErrInvalidProducerEpoch         = &Error{47, "producer epoch is fenced"}
 	// ErrTransactionState: the transaction that a record belongs to is not open, or has not this partition.
 	ErrTransactionState = &Error{48, "invalid transaction state"}
-	ErrUnknownProducer  = &Error{49, "the producer does not have its transactional id any more"}
+	ErrUnknownProducer  = &Error{49, "producer ID does not match the transactional ID"}
 	// ErrStorage: the partition's disk failed or is full (KAFKA_STORAGE_ERROR).
 	ErrStorage             = &Error{56, "disk error"}
-	ErrLogDirNotFound      = &Error{57, "no directory of log.dirs has this name"}
+	ErrLogDirNotFound      = &Error{57, "directory is not listed in log.dirs"}
 	ErrFencedLeaderEpoch   = &Error{74, "leader epoch is older than the leader's"}
 	ErrUnknownLeaderEpoch  = &Error{75, "leader epoch is newer than the leader's"}
 	ErrStaleBrokerEpoch    = &Error{77, "stale broker epoch"}
-	ErrOffsetNotAvailable  = &Error{78, "a new leader cannot show its marks yet"}
-	ErrUnknownTopicID      = &Error{100, "no topic has this id"}
-	ErrUnsupportedForFetch = &Error{76, "zstd needs Fetch v10"}
+	ErrOffsetNotAvailable  = &Error{78, "offsets are not yet available after a leader change"}
+	ErrUnknownTopicID      = &Error{100, "unknown topic ID"}
+	ErrUnsupportedForFetch = &Error{76, "zstd requires Fetch v10 or later"}
 	// ErrStopped: the Manager is not running any more.
 	ErrStopped = errors.New("partition manager is stopped")
 )

@@ -411,7 +411,7 @@ func (f *fetcher) call(ctx context.Context, req *kmsg.FetchRequest) (*kmsg.Fetch
 		return nil, err
 	}
 	if len(reply) < 2 || int16(binary.BigEndian.Uint16(reply)) != replicaFetchVersion {
-		return nil, fmt.Errorf("reply of %d bytes that is not of version %d", len(reply), replicaFetchVersion)
+		return nil, fmt.Errorf("invalid response of %d bytes, expected version %d", len(reply), replicaFetchVersion)
 	}
 	res := kmsg.NewPtrFetchResponse()
 	res.Version = replicaFetchVersion
@@ -475,7 +475,7 @@ func (f *fetcher) handle(res *kmsg.FetchResponse) (told []*followed) {
 			continue
 		}
 		p.rest()
-		p.r.logger.Debug("replica fetch refused", slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.asked.epoch)), slog.Any("error", it.err))
+		p.r.logger.Debug("replica fetch rejected", slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.asked.epoch)), slog.Any("error", it.err))
 	}
 	if len(dirty) > 0 && !f.m.cfg.UnsyncedAcks {
 		syncAll(dirty, f.m.cfg.Workers)
@@ -495,7 +495,7 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 			r.m.detach(r) // the leader has begun, and counts on it no more
 			return false, nil
 		}
-		return false, errors.New("asked to leave the ISR") // again after a pause
+		return false, errors.New("waiting for removal from the ISR") // again after a pause
 	}
 	if stale {
 		return false, nil
@@ -506,7 +506,7 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 		return false, r.askForRenewal(&renewal{keep: true, why: whyOnlyCopy})
 	case part.ErrorCode == ErrOffsetOutOfRange.Code && (id.Offset(part.LogStartOffset) > l.LogEnd() || l.LogStart() == l.LogEnd()):
 		// Below the leader's log, or, without a record that could tell where the two part, above it.
-		r.logger.Warn("the leader does not have the offset; starting anew", slog.Int64("end", int64(l.LogEnd())), slog.Int64("leaderStart", part.LogStartOffset))
+		r.logger.Warn("fetch offset is out of range; resetting the replica to the leader's log start offset", slog.Int64("end", int64(l.LogEnd())), slog.Int64("leaderStart", part.LogStartOffset))
 		if err := r.startAnew(l, id.Offset(part.LogStartOffset)); err != nil {
 			return false, err
 		}
@@ -517,7 +517,7 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 		return false, r.truncate(l, id.LeaderEpoch(part.DivergingEpoch.Epoch), id.Offset(part.DivergingEpoch.EndOffset), id.Offset(part.LogStartOffset),
 			id.Offset(readNumber(&part.UnknownTags, tagDeletesFrom)))
 	case len(part.RecordBatches) > 0 && l.LogEnd() != a.offset:
-		return false, fmt.Errorf("the log ends at %d, asked was for %d", l.LogEnd(), a.offset) // else there would be a hole
+		return false, fmt.Errorf("log end offset is %d, but the fetch offset was %d", l.LogEnd(), a.offset) // else there would be a hole
 	case len(part.RecordBatches) > 0:
 		if err = r.disk.admit(len(part.RecordBatches)); err != nil {
 			break // what the leader deletes goes here too
@@ -533,11 +533,11 @@ func (r *replica) takeIn(a asked, part *kmsg.FetchResponseTopicPartition) (wrote
 		wrote = l.LogEnd() > before
 		if last := l.LogEnd() - 1; l.Failed() == nil && errors.Is(err, log.ErrStaleEpoch) && !wrote && last >= l.LogStart() {
 			// The leader's epochs never fall. So the disk has changed that of the last batch here, which no checksum covers.
-			r.noteDamage("append what was fetched", l, &log.CorruptError{Dir: r.dir, Segment: l.BaseOf(last), Offset: last, Cause: err})
+			r.noteDamage("append fetched records", l, &log.CorruptError{Dir: r.dir, Segment: l.BaseOf(last), Offset: last, Cause: err})
 		} else if l.Failed() == nil && (errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous) || errors.Is(err, log.ErrStaleEpoch)) {
-			r.logger.Error("batch from the leader refused", slog.Any("error", err))
+			r.logger.Error("rejected an invalid batch from the leader", slog.Any("error", err))
 		} else if err != nil {
-			if err = r.checkDisk("append what was fetched", l, err); l.Failed() == nil && Code(err) == ErrStorage.Code {
+			if err = r.checkDisk("append fetched records", l, err); l.Failed() == nil && Code(err) == ErrStorage.Code {
 				r.refusedByDisk(err)
 			}
 		} else {
@@ -555,7 +555,7 @@ func (r *replica) learnEpochBefore(l *log.Log, part *kmsg.FetchResponseTopicPart
 	if epoch < 0 {
 		return nil
 	}
-	return r.checkDisk("note a leader epoch", l, l.SetEpochBefore(id.Offset(part.LogStartOffset), id.LeaderEpoch(epoch)))
+	return r.checkDisk("checkpoint a leader epoch", l, l.SetEpochBefore(id.Offset(part.LogStartOffset), id.LeaderEpoch(epoch)))
 }
 
 // beginWithin lets an empty log begin with the first batch that it gets: the leader's log start may lie within it. appendMu is held.
@@ -581,7 +581,7 @@ func (r *replica) fillFromCompacted(l *log.Log, part *kmsg.FetchResponseTopicPar
 
 // startAnew empties a log, and lets it begin at an offset. appendMu is held.
 func (r *replica) startAnew(l *log.Log, at id.Offset) error {
-	return r.checkDisk("start anew", l, r.cut(at, func() error { return l.TruncateFullyAndStartAt(at, r.m.logNow()) }))
+	return r.checkDisk("reset the log", l, r.cut(at, func() error { return l.TruncateFullyAndStartAt(at, r.m.logNow()) }))
 }
 
 // followMarks takes over the leader's marks as far as the log reaches. matches: it has nothing that the leader does not have.
@@ -607,7 +607,7 @@ func (r *replica) followMarks(l *log.Log, part *kmsg.FetchResponseTopicPartition
 	if start <= l.LogStart() || start > l.LogEnd() {
 		return nil
 	}
-	err := r.checkDisk("raise the log start", l, r.setLogStart(l, start, "the leader deletes them"))
+	err := r.checkDisk("advance the log start offset", l, r.setLogStart(l, start, "the leader advanced its log start offset"))
 	refused := l.LogStart() < start
 	r.mu.Lock()
 	r.s.startRefused = refused

@@ -72,7 +72,7 @@ func (d *disk) lend() func(n int) error {
 		}
 		unseen = 0
 		if _, left := d.m.deps.Disk(d.path); left >= 0 && left < least {
-			return fmt.Errorf("%w: %d MiB were free where %s is, too little for the new segment", ErrStorage, usable>>20, d.path)
+			return fmt.Errorf("%w: not enough space for the compacted segment: %d MiB were free in %s", ErrStorage, usable>>20, d.path)
 		}
 		return nil
 	}
@@ -91,7 +91,7 @@ func (d *disk) lacks(more int64) error {
 	kept := kept(total)
 	d.left.Store((usable - kept) / 2) // others write there too
 	if usable < kept*(1+more) {
-		return fmt.Errorf("%w: %d MiB are free where %s is, and %d MiB are kept for metadata", ErrStorage, usable>>20, d.path, kept>>20)
+		return fmt.Errorf("%w: %d MiB are free in %s, and %d MiB are reserved for metadata", ErrStorage, usable>>20, d.path, kept>>20)
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (d *disk) fill(why error) {
 	if !d.full.CompareAndSwap(nil, &fullDisk{why, d.m.deps.Clock.Boot()}) {
 		return
 	}
-	d.m.log.Error("the disk is full: its replicas take no records until there is room, and in-sync replicas that can write are to lead",
+	d.m.log.Error("the disk is full; rejecting writes and transferring leadership to other in-sync replicas until space is freed",
 		slog.String("directory", d.path), slog.Any("error", why))
 	d.m.kickFetchers() // leaders hear of it now
 	kick(d.m.refused)
@@ -149,7 +149,7 @@ func (m *Manager) relieveDisks(ctx context.Context) {
 		again = nil
 		if slices.ContainsFunc(m.disks, (*disk).refuses) {
 			pause := m.cfg.checkEvery()
-			if _, more := m.giveAway(ctx, "the disk takes no records", (*replica).cannotWrite); more {
+			if _, more := m.giveAway(ctx, "disk is full or rejects writes", (*replica).cannotWrite); more {
 				pause = min(pause, proposePause) // some elections were refused: their partitions had just changed
 			}
 			again = time.After(pause)
@@ -171,7 +171,7 @@ func (d *disk) weigh(now time.Duration) {
 		d.short = now
 	}
 	if now-d.short >= d.m.cfg.RetryFailed {
-		d.m.log.Info("the disk has room again: its replicas take records", slog.String("directory", d.path))
+		d.m.log.Info("disk space is available again; accepting writes", slog.String("directory", d.path))
 		d.full.Store(nil)
 		d.m.kickFetchers()
 	}

@@ -42,7 +42,7 @@ func (m *Manager) giveAway(ctx context.Context, why string, chosen func(*replica
 	}
 	given = m.elect(ctx, elections...)
 	if given > 0 {
-		m.log.Info("leaderships given to replicas that can write", slog.Int("partitions", given), slog.Int("left", len(elections)-given), slog.String("why", why))
+		m.log.Info("transferred partition leadership", slog.Int("partitions", given), slog.Int("remaining", len(elections)-given), slog.String("reason", why))
 	}
 	return given, again || given < len(elections)
 }

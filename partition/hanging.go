@@ -76,7 +76,7 @@ func (m *Manager) endHanging(ctx context.Context) {
 		for tp := range in {
 			if r := m.find(tp); r != nil && ctx.Err() == nil {
 				if err := r.abortHanging(); err != nil {
-					r.logger.Debug("hanging transactions are left to the next leader", slog.Any("error", err))
+					r.logger.Debug("failed to abort hanging transactions; the next leader will retry", slog.Any("error", err))
 				}
 			}
 		}
@@ -101,7 +101,7 @@ func (m *Manager) AbortHanging(ctx context.Context, in []id.TopicPartition) []er
 		case err != nil:
 			out[i] = err
 		case behind != nil:
-			out[i] = fmt.Errorf("%w: %s: what is open is not known now: %w", ErrNotLeader, r, behind)
+			out[i] = fmt.Errorf("%w: %s: cannot determine the open transactions: %w", ErrNotLeader, r, behind)
 		default:
 			out[i] = r.abortHanging()
 		}
@@ -120,8 +120,8 @@ func (r *replica) abortHanging() error {
 			if ending(state.ProducerEpoch{ID: t.ProducerID, Epoch: t.Epoch}) {
 				continue
 			}
-			r.logger.Warn("a transaction is aborted that was open in this log and nowhere else: its marker was lost, by an unclean election or with a disk",
-				slog.Int64("producer", t.ProducerID), slog.Int("epoch", int(t.Epoch)), slog.Int64("first offset", int64(t.First)))
+			r.logger.Warn("aborting a hanging transaction whose marker was lost in an unclean election or a disk failure",
+				slog.Int64("producer", t.ProducerID), slog.Int("epoch", int(t.Epoch)), slog.Int64("firstOffset", int64(t.First)))
 			due = append(due, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch})
 		}
 		return due

@@ -149,7 +149,7 @@ func (m *Manager) proposeOnce(ctx context.Context, r *replica, epoch id.LeaderEp
 	if res.Code == statepb.Code_OK {
 		r.logger.Info("ISR changed", slog.Any("from", was), slog.Any("to", c.isr), slog.Uint64("partitionEpoch", res.Epoch))
 	} else {
-		r.logger.Info("ISR change refused", slog.Any("from", was), slog.Any("to", c.isr), slog.String("code", res.Code.String()), slog.String("why", res.Text))
+		r.logger.Info("ISR change rejected", slog.Any("from", was), slog.Any("to", c.isr), slog.String("code", res.Code.String()), slog.String("reason", res.Text))
 	}
 	// Answered: an earlier attempt of unknown outcome is either this one (the sequence) or older than what the view shows now.
 	r.mu.Lock()

@@ -226,7 +226,7 @@ func (r *replica) cut(to id.Offset, cut func() error) error {
 	if had := r.m.ends.of(r.key()); !lost && had.end > to {
 		had.start, had.end = min(had.start, to), to
 		if err := r.noteSpan(had); err != nil {
-			return fmt.Errorf("%w: note the new end of %s: %w", ErrStorage, r, err)
+			return fmt.Errorf("%w: checkpoint the log end offset of %s: %w", ErrStorage, r, err)
 		}
 	}
 	return cut()
@@ -241,7 +241,7 @@ func (r *replica) noteLoss(start, end id.Offset) error {
 	}
 	had = span{start, max(had.end, end), true}
 	if err := r.noteSpan(had); err != nil {
-		return fmt.Errorf("%w: note that %s lost records: %w", ErrStorage, r, err)
+		return fmt.Errorf("%w: checkpoint the data loss of %s: %w", ErrStorage, r, err)
 	}
 	return nil
 }
@@ -278,7 +278,7 @@ func (m *Manager) keepEnds(ctx context.Context) {
 		}
 		err := m.noteEnds(m.all())
 		if err != nil && !failing {
-			m.log.Warn("how far the logs reach cannot be written down; should a replica's directory be lost now, fewer of its records would be missed",
+			m.log.Warn("failed to checkpoint log end offsets; a loss of recent records from disk may go undetected",
 				slog.String("file", m.ends.path), slog.Any("error", err))
 		}
 		failing = err != nil

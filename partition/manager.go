@@ -133,7 +133,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	close(m.silent)
 	m.closeLogs()
 	if err := errors.Join(m.noteEnds(m.all()), m.ends.close()); err != nil {
-		m.log.Warn("how far the logs reach was not written down", slog.Any("error", err))
+		m.log.Warn("failed to checkpoint log end offsets at shutdown", slog.Any("error", err))
 	}
 	for _, d := range m.disks {
 		d.closed.Close() // if there was no first round
@@ -197,7 +197,7 @@ func (m *Manager) closeLogs() {
 	})
 	for d, c := range closing {
 		if err := c.End(); err != nil {
-			m.log.Warn("the logs were not closed cleanly, and the next start scans them", slog.String("directory", d.path), slog.Any("error", err))
+			m.log.Warn("failed to record a clean shutdown; the logs will be scanned at the next start", slog.String("directory", d.path), slog.Any("error", err))
 		}
 	}
 	m.mu.Lock()
@@ -249,7 +249,7 @@ func (m *Manager) replica(topic string, partition int32) (*replica, error) {
 		return r, nil
 	}
 	if _, ok := m.view().Partition(topic, partition); ok {
-		return nil, fmt.Errorf("%w: %s-%d has no open replica here", ErrNotLeader, topic, partition)
+		return nil, fmt.Errorf("%w: %s-%d has no open replica on this broker", ErrNotLeader, topic, partition)
 	}
 	return nil, fmt.Errorf("%w: %s-%d", ErrUnknownTopicOrPartition, topic, partition)
 }
@@ -265,7 +265,7 @@ func (m *Manager) replicaByID(topic string, tid id.TopicID, partition int32) (*r
 	}
 	r, err := m.replica(topic, partition)
 	if err == nil && r.topicID != tid {
-		return nil, fmt.Errorf("%w: %s, and %s has %s", ErrUnknownTopicID, tid, topic, r.topicID)
+		return nil, fmt.Errorf("%w: %s (topic %s has ID %s)", ErrUnknownTopicID, tid, topic, r.topicID)
 	}
 	return r, err
 }

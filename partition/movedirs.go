@@ -145,7 +145,7 @@ func (m *Manager) moveReplicas(ctx context.Context) {
 			if err := m.copyAhead(ctx, r, w); err != nil {
 				if ctx.Err() == nil && !errors.Is(err, errMoveOver) {
 					m.moves.drop(r.tp)
-					r.logger.Error("the replica stays in its directory", slog.String("directory", r.disk.path), slog.String("wanted", w.to.path), slog.Any("error", err))
+					r.logger.Error("failed to move the replica; it remains in its current log directory", slog.String("directory", r.disk.path), slog.String("wanted", w.to.path), slog.Any("error", err))
 				}
 				continue
 			}
@@ -155,7 +155,7 @@ func (m *Manager) moveReplicas(ctx context.Context) {
 	}
 }
 
-var errMoveOver = errors.New("the replica is to be elsewhere by now")
+var errMoveOver = errors.New("the move was cancelled or its destination changed")
 
 // moveRate is how many bytes a second may be copied between directories.
 func (m *Manager) moveRate() float64 {
@@ -178,7 +178,7 @@ func (m *Manager) copyAhead(ctx context.Context, r *replica, w *move) (err error
 	l, whole := r.s.log, r.s.damagedAt < 0
 	r.mu.Unlock()
 	if l == nil || !whole {
-		return fmt.Errorf("%w: its log is damaged, or not open", ErrStorage)
+		return fmt.Errorf("%w: the log is corrupt or not open", ErrStorage)
 	}
 	copied, err := log.BeginMove(m.deps.FS, r.dir, w.to.path, encodeID(r.topicID))
 	if err != nil {
@@ -238,13 +238,13 @@ func (m *Manager) finishMove(r *replica) bool {
 		err = errors.Join(err, w.copied.GiveUp())
 	}
 	if err != nil {
-		r.logger.Error("the move of a replica to another directory did not end in order", slog.String("from", r.disk.path), slog.String("to", w.to.path), slog.Any("error", err))
+		r.logger.Error("failed to complete a replica move between log directories", slog.String("from", r.disk.path), slog.String("to", w.to.path), slog.Any("error", err))
 		return true
 	}
 	r.disk.replicas.Add(-1)
 	w.to.replicas.Add(1)
 	r.logger.Info("replica moved to another directory", slog.String("from", r.disk.path), slog.String("to", w.to.path), slog.Int64("bytes", w.copied.Bytes()))
-	m.spawn(func(context.Context) { r.disk.finishDeletes("it has moved to another directory") })
+	m.spawn(func(context.Context) { r.disk.finishDeletes("replica was moved to another log directory") })
 	return true
 }
 

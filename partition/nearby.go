@@ -28,7 +28,7 @@ func (r *replica) readableLocked(req *FetchRequest, epoch id.LeaderEpoch) error 
 	self, _ := r.m.deps.Self()
 	_, leased := r.m.deps.Lease().Held(r.m.deps.Clock.Boot())
 	if row := r.row.Load(); row.LeaderEpoch != r.s.epoch || !slices.Contains(row.ISR, self) || !leased || !r.s.marked || r.s.damagedAt >= 0 {
-		return fmt.Errorf("%w: %s follows broker %d and may lack something", ErrNotLeader, r, row.Leader)
+		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync", ErrNotLeader, r, row.Leader)
 	}
 	return nil
 }

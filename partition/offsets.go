@@ -60,7 +60,7 @@ func (s *shown) mayAnswer() error {
 		return err
 	}
 	if s.r.s.epoch != s.epoch {
-		return fmt.Errorf("%w: %s changed hands", ErrNotLeader, s.r)
+		return fmt.Errorf("%w: the leader of %s changed", ErrNotLeader, s.r)
 	}
 	_, err := s.r.shownLocked(s.hw)
 	return err
@@ -118,7 +118,7 @@ func (s *shown) byTime(ts int64, end id.Offset) (TimedOffset, error) {
 		t, found, err = s.log.OffsetForTime(ts)
 	}
 	if err != nil {
-		return none, s.r.checkDisk("search by time", s.log, err)
+		return none, s.r.checkDisk("look up an offset by timestamp", s.log, err)
 	}
 	if !found || t.Offset >= end || t.Timestamp == record.NoTimestamp {
 		return none, nil

@@ -69,7 +69,7 @@ func (m *Manager) reconcile(ctx context.Context) {
 					d.started()
 				}
 				if err := m.noteEnds(m.all()); err != nil { // which logs lost records must be known before anybody counts on them
-					m.log.Warn("how far the logs should reach was not written down", slog.Any("error", err))
+					m.log.Warn("failed to checkpoint log end offsets at startup", slog.Any("error", err))
 				}
 				close(m.ready)
 			}
@@ -233,7 +233,7 @@ func (r *replica) open(conf *topicConfig) {
 	defer r.mu.Unlock()
 	if err != nil {
 		if !errors.Is(err, errLost) && (r.s.role != failed || r.s.failure == nil || r.s.failure.Error() != err.Error()) {
-			r.logger.Error("log cannot be opened", slog.Any("error", err), slog.Duration("retry", r.m.cfg.RetryFailed))
+			r.logger.Error("failed to open log", slog.Any("error", err), slog.Duration("retry", r.m.cfg.RetryFailed))
 		}
 		r.failLocked(err)
 		return
@@ -247,9 +247,9 @@ func (r *replica) open(conf *topicConfig) {
 	}
 	r.s.whole, r.s.lostBelow = false, lost
 	if missing {
-		r.logger.Warn("the recovered metadata names this broker as a replica, and it has no such log; it fetches one from the others")
+		r.logger.Warn("the log of an assigned replica is missing after metadata recovery; fetching it from the other replicas")
 	} else if lost > 0 {
-		r.logger.Error("records that this replica had acknowledged are gone from its disk; it fetches them from the others", slog.Int64("end", int64(l.LogEnd())),
+		r.logger.Error("acknowledged records are missing from this replica's disk; fetching them from the other replicas", slog.Int64("end", int64(l.LogEnd())),
 			slog.String("below", lostText(r.s.lostBelow)))
 	}
 }
@@ -295,7 +295,7 @@ func (r *replica) reopenIfDue(conf *topicConfig) {
 	}
 	r.open(conf)
 	if r.s.log != nil {
-		r.logger.Info("log opened again after a disk error", slog.Int64("end", int64(r.s.log.LogEnd())))
+		r.logger.Info("log reopened after a disk error", slog.Int64("end", int64(r.s.log.LogEnd())))
 	}
 }
 
@@ -305,7 +305,7 @@ func (r *replica) configure(conf *topicConfig) {
 		return
 	}
 	if err := r.s.log.SetConfig(conf.log); err != nil {
-		r.logger.Warn("log keeps its configuration", slog.Any("error", err))
+		r.logger.Warn("failed to apply the new log configuration; keeping the previous one", slog.Any("error", err))
 	}
 	r.mu.Lock()
 	r.advanceLocked() // min.insync.replicas may be lower now
@@ -374,14 +374,14 @@ func (m *Manager) deleteLeft() {
 			err = log.Discard(m.deps.FS, dir, encodeID(r.topicID))
 		}
 		if err != nil {
-			m.log.Error("the log of a replica that has moved to other brokers stays on disk", slog.String("directory", dir), slog.Any("error", err))
+			m.log.Error("failed to delete the log of a reassigned replica", slog.String("directory", dir), slog.Any("error", err))
 			continue
 		}
 		r.disk.replicas.Add(-1)
 		used[r.disk] = true
 	}
 	for d := range used {
-		m.spawn(func(context.Context) { d.finishDeletes("it has moved to other brokers") })
+		m.spawn(func(context.Context) { d.finishDeletes("replica was reassigned to another broker") })
 	}
 }
 
@@ -398,13 +398,13 @@ func (m *Manager) deleteTopics(deleted []deletedTopic) {
 		}
 	}
 	if err := m.ends.forget(func(k partitionKey) bool { _, gone := ids[k.topic]; return gone }); err != nil {
-		m.log.Warn("deleted topics stay in the file of log ends", slog.Any("error", err))
+		m.log.Warn("failed to remove deleted topics from the log end checkpoint", slog.Any("error", err))
 	}
 	for _, d := range m.disks {
 		if d.lost.Load() != nil {
 			m.deleteLater(deleted...)
 		} else if err := d.deleteTopics(ids, names); err != nil {
-			m.log.Error("deleted topics stay on disk for now", slog.String("directory", d.path), slog.Any("error", err))
+			m.log.Error("failed to remove the logs of deleted topics; will retry", slog.String("directory", d.path), slog.Any("error", err))
 			m.deleteLater(deleted...)
 		}
 	}
@@ -432,7 +432,7 @@ func (d *disk) deleteTopics(ids map[id.TopicID]deletedTopic, names map[string]bo
 			d.replicas.Add(-1)
 		}
 	}
-	d.m.spawn(func(context.Context) { d.finishDeletes("its topic was deleted") })
+	d.m.spawn(func(context.Context) { d.finishDeletes("topic was deleted") })
 	return errors.Join(errs...)
 }
 
@@ -443,10 +443,10 @@ func (d *disk) finishDeletes(why string) {
 	defer d.deleting.Unlock()
 	removed, err := log.FinishDeletes(d.m.deps.FS, d.path)
 	for _, r := range removed {
-		d.m.log.Info("partition deleted", slog.String("directory", r.Name), slog.Int64("bytes", r.Bytes), slog.String("why", why))
+		d.m.log.Info("partition deleted", slog.String("directory", r.Name), slog.Int64("bytes", r.Bytes), slog.String("reason", why))
 	}
 	if err != nil {
-		d.m.log.Error("deleted partitions stay on disk for now", slog.String("directory", d.path), slog.Any("error", err))
+		d.m.log.Error("failed to remove deleted partition directories; will retry", slog.String("directory", d.path), slog.Any("error", err))
 		d.m.deleteLater(deletedTopic{}) // of no topic: what was discarded before is tried again with it
 	}
 }
@@ -469,7 +469,7 @@ func (r *replica) claimDir() (unsure bool, err error) {
 		return false, nil
 	}
 	if other, ok := m.view().TopicByID(got); err == nil && ok && other.Name != r.tp.Topic && strings.EqualFold(other.Name, r.tp.Topic) {
-		return false, fmt.Errorf("%w: %s has the records of topic %s: this file system takes the two names for one; use one that does not, or give the topic another name", ErrStorage, r.dir, other.Name)
+		return false, fmt.Errorf("%w: %s belongs to topic %s, because the file system is case-insensitive; use a case-sensitive file system or another topic name", ErrStorage, r.dir, other.Name)
 	}
 	gone := errors.Is(err, vfs.ErrNotExist)
 	unsure = gone || errors.Is(err, log.ErrNoTopicID)
@@ -483,7 +483,7 @@ func (r *replica) claimDir() (unsure bool, err error) {
 		}
 	}
 	if unused || m.ends.of(r.key()).end > 0 && (unsure || !m.ends.knows(got)) {
-		r.logger.Warn("partition.metadata was damaged and is written anew")
+		r.logger.Warn("rewriting corrupt partition.metadata")
 		return false, log.WriteMetadata(m.deps.FS, r.dir, r.topicID)
 	}
 	if unsure {
@@ -493,7 +493,7 @@ func (r *replica) claimDir() (unsure bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	r.logger.Warn("directory of another topic of this name set aside", slog.String("to", to), slog.Bool("unsure", unsure))
+	r.logger.Warn("renamed a partition directory whose topic ID does not match", slog.String("to", to), slog.Bool("topicIdUnreadable", unsure))
 	m.mu.Lock()
 	m.unknown = append(m.unknown, UnknownDirectory{to, whyAside})
 	m.mu.Unlock()
@@ -532,7 +532,7 @@ func (m *Manager) reportUnknown(v *state.View) {
 		}
 		names, err := m.deps.FS.ReadDir(d.path)
 		if err != nil {
-			m.log.Error("data directory cannot be listed", slog.Any("error", err))
+			m.log.Error("failed to list log directory", slog.Any("error", err))
 			continue
 		}
 		for _, name := range names {
@@ -554,7 +554,7 @@ func (m *Manager) reportUnknown(v *state.View) {
 			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == dirName(tp) && remembers(v, tp, t) {
 				m.noteLeft(leftLog{tp, t, d})
 			} else if !slices.Contains(m.unknown, u) { // only this goroutine writes it
-				m.log.Warn("unknown directory is left alone", slog.String("directory", u.Path), slog.String("why", u.Why))
+				m.log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
 			}
 		}
 	}
@@ -574,7 +574,7 @@ func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
 	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)
 }
 
-const whyAside = "of an earlier topic of this name, or a copy of a replica that is shorter or differs"
+const whyAside = "left by an earlier topic of the same name, or a shorter or divergent duplicate of a replica"
 
 func (m *Manager) whyUnknown(v *state.View, name string) string {
 	topic, partition, ok := parseDir(name)
@@ -590,7 +590,7 @@ func (m *Manager) whyUnknown(v *state.View, name string) string {
 	if _, ok := v.Topic(topic); !ok {
 		return "no such topic"
 	}
-	return "this broker is no replica"
+	return "the partition is not assigned to this broker"
 }
 
 // brokersChanged takes proofs from the metadata: a broker that registered anew, or said goodbye, does not lead by an older row.
@@ -665,17 +665,17 @@ func (r *replica) mayLead(v *state.View, row *state.Partition, self id.BrokerID,
 	why := ""
 	switch {
 	case r.s.role == failed:
-		why = "its disk failed"
+		why = "disk failure"
 	case row.LeaderEpoch <= r.s.overEpoch:
-		why = "this process has led the epoch before"
+		why = "this process was already leader in this epoch"
 	case r.s.log.LatestEpoch() >= row.LeaderEpoch:
-		why = fmt.Sprintf("the log has epoch %d", r.s.log.LatestEpoch())
+		why = fmt.Sprintf("the log already contains epoch %d", r.s.log.LatestEpoch())
 	default:
 		return true
 	}
 	if r.s.refused != row.LeaderEpoch {
 		r.s.refused, r.s.overEpoch = row.LeaderEpoch, max(r.s.overEpoch, row.LeaderEpoch)
-		r.logger.Error("leadership refused", slog.Int("epoch", int(row.LeaderEpoch)), slog.String("why", why))
+		r.logger.Error("cannot become leader", slog.Int("epoch", int(row.LeaderEpoch)), slog.String("reason", why))
 		r.m.resign(r, row.LeaderEpoch, id.NoBroker)
 	}
 	return false
@@ -716,7 +716,7 @@ func (r *replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 		}
 	}
 	r.mu.Lock()
-	r.leaveRoleLocked(fmt.Errorf("%w: %s begins epoch %d", ErrNotLeader, r, row.LeaderEpoch))
+	r.leaveRoleLocked(fmt.Errorf("%w: %s is starting leader epoch %d", ErrNotLeader, r, row.LeaderEpoch))
 	r.s.role, r.s.epoch, r.s.rowEpoch = leading, row.LeaderEpoch, row.Epoch
 	r.m.counts.isrChanged(r.s.isr, row.ISR)
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = self, row.ISR, row.Eligible, row.Replicas
@@ -749,7 +749,7 @@ func (r *replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	if dirty {
 		r.m.syncs.mark(r)
 	}
-	r.logger.Debug("leads", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int64("end", int64(r.s.lead.epochStart)), slog.Any("isr", row.ISR))
+	r.logger.Debug("became leader", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int64("end", int64(r.s.lead.epochStart)), slog.Any("isr", row.ISR))
 }
 
 func (r *replica) becomeFollower(row *state.Partition) {
@@ -761,5 +761,5 @@ func (r *replica) becomeFollower(row *state.Partition) {
 	r.mu.Unlock()
 	r.beginRepair()
 	r.m.attach(r, row.Leader)
-	r.logger.Debug("follows", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int("leader", int(row.Leader)))
+	r.logger.Debug("became follower", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int("leader", int(row.Leader)))
 }

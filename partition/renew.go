@@ -23,7 +23,7 @@ type renewal struct {
 	from, to id.Offset // the range that the leader does not have, if known
 }
 
-var errRenewal = errors.New("the log waits for a new directory")
+var errRenewal = errors.New("the replica is waiting to be rebuilt")
 
 // renewalInsteadOfCut says why a log is not to be cut at an offset; nil: it is. A replica that may be elected keeps its directory.
 func (r *replica) renewalInsteadOfCut(l *log.Log, to, leaderStart id.Offset) *renewal {
@@ -33,12 +33,12 @@ func (r *replica) renewalInsteadOfCut(l *log.Log, to, leaderStart id.Offset) *re
 	case to < l.LogEnd() && r.mayBeOnlyCopy(l):
 		return &renewal{keep: true, why: whyOnlyCopy}
 	case leaderStart < to && to < l.ReplacedBy():
-		return &renewal{why: "compaction has dropped records for the sake of some that the leader does not have"}
+		return &renewal{why: "compaction removed records that were superseded by records the leader does not have"}
 	}
 	return nil
 }
 
-const whyOnlyCopy = "it is from before metadata was lost, and may have the only copy of acknowledged records"
+const whyOnlyCopy = "the log predates a metadata recovery and may hold the only copy of acknowledged records"
 
 // mayBeOnlyCopy reports whether a reassignment has found a log here whose records are from before metadata was lost.
 func (r *replica) mayBeOnlyCopy(l *log.Log) bool {
@@ -69,13 +69,13 @@ func (m *Manager) renew(r *replica, row *state.Partition) bool {
 	m.moves.drop(r.tp)
 	m.release(r, (*log.Log).Close)
 	if err := m.takeAway(r, w); err != nil {
-		r.logger.Error("a log that has left its leader's cannot be taken away; trying again", slog.Any("error", err))
+		r.logger.Error("failed to remove a divergent log; will retry", slog.Any("error", err))
 		return true
 	}
 	r.reportTruncation(w.from, w.to)
 	r.disk.replicas.Add(-1)
 	if err := m.ends.forget(func(k partitionKey) bool { return k == r.key() }); err != nil { // the new log counts as one that has lost records then
-		r.logger.Warn("a log that was taken away stays in the file of log ends", slog.Any("error", err))
+		r.logger.Warn("failed to remove a discarded log from the log end checkpoint", slog.Any("error", err))
 	}
 	return true
 }
@@ -86,7 +86,7 @@ func (m *Manager) takeAway(r *replica, w *renewal) error {
 		if err := log.Discard(m.deps.FS, r.dir, unique); err != nil {
 			return err
 		}
-		r.logger.Warn("log emptied, to be filled anew from the leader's", slog.String("why", w.why))
+		r.logger.Warn("discarded the log; rebuilding the replica from the leader", slog.String("reason", w.why))
 		m.spawn(func(context.Context) { r.disk.finishDeletes(w.why) })
 		return nil
 	}
@@ -94,7 +94,7 @@ func (m *Manager) takeAway(r *replica, w *renewal) error {
 	if err != nil {
 		return err
 	}
-	r.logger.Warn("a log that differs from the leader's was set aside; barnabas log dump reads it", slog.String("to", to), slog.String("why", w.why))
+	r.logger.Warn("renamed a log that diverges from the leader's; inspect it with barnabas log dump", slog.String("to", to), slog.String("reason", w.why))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.unknown = append(m.unknown, UnknownDirectory{to, whyAside})

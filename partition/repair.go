@@ -36,7 +36,7 @@ func (m *Manager) HandleCheck(payload []byte) ([]byte, error) {
 	var req checkRequest
 	n, err := binary.Decode(payload, binary.BigEndian, &req)
 	if err != nil {
-		return nil, fmt.Errorf("%w: a check of %d bytes", ErrInvalidRequest, len(payload))
+		return nil, fmt.Errorf("%w: malformed log check request of %d bytes", ErrInvalidRequest, len(payload))
 	}
 	topic, ok := m.view().TopicByID(req.Topic)
 	if !ok {
@@ -64,14 +64,14 @@ func (r *replica) check(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.Of
 	if len(patch) > 0 {
 		n, err := l.Patch(at, patch)
 		if err != nil {
-			return at, r.checkDisk("patch damaged bytes", l, err)
+			return at, r.checkDisk("repair corrupt batches", l, err)
 		}
 		if n > 0 {
-			r.logger.Warn("damaged bytes replaced by a follower's", slog.Int64("offset", int64(at)), slog.Int("bytes", n))
+			r.logger.Warn("repaired corrupt batches with data from a follower", slog.Int64("offset", int64(at)), slog.Int("bytes", n))
 		}
 	}
 	data, err := readToCheck(l, at)
-	switch told := r.checkDisk("check records for a damaged follower", l, err); {
+	switch told := r.checkDisk("verify records for a corrupt follower", l, err); {
 	case errors.Is(err, record.ErrCorrupt):
 		return at, nil
 	case err != nil:
@@ -144,7 +144,7 @@ func (r *replica) awaitCheck(ctx context.Context, due repair) bool {
 	first := max(due.log.BaseOf(due.from), due.log.LogStart())
 	for at := first; at < due.from && ctx.Err() == nil; {
 		own, err := readToCheck(due.log, at)
-		if r.checkDisk("check records before the damage", due.log, err) != nil || len(own) == 0 {
+		if r.checkDisk("verify records before the corruption", due.log, err) != nil || len(own) == 0 {
 			break
 		}
 		at = offsetBehind(own)
@@ -169,7 +169,7 @@ func (r *replica) awaitCheck(ctx context.Context, due repair) bool {
 			continue
 		case err == nil && told != at:
 			told = at
-			r.logger.Error("this damaged log is kept as it is, since the leader has damage that it cannot mend; /healthz?verbose of the leader says what to do",
+			r.logger.Error("postponing the repair of this corrupt log because the leader's log is also corrupt; see /healthz?verbose on the leader",
 				slog.Int("leader", int(due.leader)), slog.Int64("offset", int64(at)))
 		}
 		select {
@@ -201,7 +201,7 @@ func (r *replica) cutDamage(due repair) {
 		end, err = due.log.TruncateTo(due.from)
 	}
 	if err != nil {
-		r.fail("cut damaged bytes off", err)
+		r.fail("truncate corrupt batches", err)
 		return
 	}
 	r.mu.Lock()
@@ -209,6 +209,6 @@ func (r *replica) cutDamage(due repair) {
 	r.s.whole, r.s.lostBelow = false, max(r.s.lostBelow, lost)
 	r.s.hw = min(r.s.hw, end)
 	r.mu.Unlock()
-	r.logger.Warn("damaged bytes cut off; they are fetched from the leader", slog.Int64("from", int64(end)))
+	r.logger.Warn("truncated corrupt batches; fetching them from the leader", slog.Int64("from", int64(end)))
 	r.m.kickFetchers()
 }

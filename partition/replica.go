@@ -149,7 +149,7 @@ func (r *replica) leadsLocked(epoch id.LeaderEpoch) error {
 		return err
 	}
 	if r.s.lead.compare != nil {
-		return fmt.Errorf("%w: %s compares its log with the other replicas' first", ErrNotLeader, r)
+		return fmt.Errorf("%w: %s is comparing its log with the other replicas", ErrNotLeader, r)
 	}
 	return nil
 }
@@ -173,9 +173,9 @@ func (r *replica) epochLocked(epoch id.LeaderEpoch) error {
 	case row == deletedRow || r.s.role == gone:
 		return fmt.Errorf("%w: %s is deleted or closed", r.goneLocked(), r)
 	case epoch >= 0 && epoch > known:
-		return fmt.Errorf("%w: %s is at %d, asked for %d", ErrUnknownLeaderEpoch, r, known, epoch)
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", ErrUnknownLeaderEpoch, r, known, epoch)
 	case epoch >= 0 && epoch < known:
-		return fmt.Errorf("%w: %s is at %d, asked for %d", ErrFencedLeaderEpoch, r, known, epoch)
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", ErrFencedLeaderEpoch, r, known, epoch)
 	}
 	return nil
 }
@@ -239,10 +239,10 @@ func (r *replica) shownLocked(hw id.Offset) (wait time.Duration, err error) {
 		return wait, err
 	}
 	if hw < r.s.lead.epochStart {
-		return parkedForEvent, fmt.Errorf("%w: the high watermark of %s was %d, epoch %d began at %d", ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
+		return parkedForEvent, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d", ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
 	}
 	if r.unagreedLocked() > 0 {
-		return parkedForEvent, fmt.Errorf("%w: %s begins at %d, and a replica that may lead next may still begin lower", ErrOffsetNotAvailable, r, r.s.lead.tookStart)
+		return parkedForEvent, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", ErrOffsetNotAvailable, r, r.s.lead.tookStart)
 	}
 	return 0, nil
 }
@@ -258,13 +258,13 @@ func (r *replica) unagreedLocked() id.Offset {
 // rightLocked is the right to serve (docs/design/leases.md).
 func (r *replica) rightLocked(now time.Duration) (wait time.Duration, err error) {
 	if r.s.lead.resigning || r.s.lead.compare != nil {
-		return 0, fmt.Errorf("%w: %s hands its leadership over, or has not begun", ErrNotLeader, r)
+		return 0, fmt.Errorf("%w: a leader change is in progress for %s", ErrNotLeader, r)
 	}
 	if from := r.s.lead.right.ServesFrom(); now < from {
-		return from - now, fmt.Errorf("%w: %s waits for the lease of an earlier leader to end", ErrOffsetNotAvailable, r)
+		return from - now, fmt.Errorf("%w: %s is waiting for the previous leader's lease to expire", ErrOffsetNotAvailable, r)
 	}
 	if _, may := r.s.lead.right.MayServe(now, r.m.deps.Lease(), r.membersLocked()); !may {
-		return 0, fmt.Errorf("%w: %s: neither the broker's lease nor its followers' fetches are recent", ErrNotLeader, r)
+		return 0, fmt.Errorf("%w: %s: the broker lease has expired and followers have not fetched recently", ErrNotLeader, r)
 	}
 	return 0, nil
 }
@@ -297,7 +297,7 @@ func (r *replica) noteRightLocked(now time.Duration) {
 		if time.Since(w.of.begun) < waitsAtLeast {
 			return false
 		}
-		w.settle(fmt.Errorf("%w: %s reaches neither the Raft leader nor its followers", ErrNotLeader, r))
+		w.settle(fmt.Errorf("%w: %s cannot reach the controller or its followers", ErrNotLeader, r))
 		return true
 	})
 }
@@ -334,8 +334,8 @@ func (r *replica) fail(what string, cause error) {
 		return
 	}
 	if !errors.Is(cause, errLost) { // which has a line for all
-		r.logger.Error("replica stopped after a disk error", slog.String("doing", what), slog.Any("error", cause),
-			slog.String("was", r.s.role.String()), slog.Duration("retry", r.m.cfg.RetryFailed))
+		r.logger.Error("replica is offline after a disk error", slog.String("operation", what), slog.Any("error", cause),
+			slog.String("role", r.s.role.String()), slog.Duration("retry", r.m.cfg.RetryFailed))
 	}
 	led, epoch := r.s.role == leading, r.s.epoch
 	r.failLocked(cause)
@@ -367,7 +367,7 @@ func (r *replica) refusedByDisk(err error) {
 	role := r.s.role
 	r.mu.Unlock()
 	if !logged {
-		r.logger.Error("write refused by the disk; nothing is lost", slog.String("role", role.String()), slog.Any("error", err))
+		r.logger.Error("disk write failed; existing records are intact", slog.String("role", role.String()), slog.Any("error", err))
 	}
 	if r.disk.refusesUntil.Store(int64(now + r.m.cfg.RetryFailed)); !known {
 		kick(r.m.refused)
@@ -397,7 +397,7 @@ func (r *replica) askOut() {
 
 func (r *replica) failLocked(cause error) {
 	r.disk.check.Store(true)
-	r.leaveRoleLocked(fmt.Errorf("%w: %s stopped: %w", ErrNotLeader, r, cause))
+	r.leaveRoleLocked(fmt.Errorf("%w: %s is offline: %w", ErrNotLeader, r, cause))
 	r.s.role, r.s.failure = failed, cause
 	r.s.retryAt = r.m.deps.Clock.Boot() + r.m.cfg.RetryFailed
 }
@@ -444,7 +444,7 @@ func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError)
 	r.mu.Unlock()
 	if first || led && further {
 		if err := l.Roll(r.m.logNow()); l.Failed() != nil { // after a kill the newest segment may be cut where it is damaged, and this may be the only copy
-			r.fail("seal a damaged segment", err)
+			r.fail("roll a corrupt segment", err)
 		}
 	}
 	if led && further { // before it resigns: as a follower it cuts this log
@@ -466,15 +466,15 @@ func (r *replica) noteDamage(what string, l *log.Log, corrupt *log.CorruptError)
 		case r.m.damaged <- struct{}{}:
 		default:
 		}
-		r.logger.Error("damaged bytes in the log, they are not served", slog.String("doing", what), slog.Any("error", corrupt))
+		r.logger.Error("log corruption detected; the affected records are not served", slog.String("operation", what), slog.Any("error", corrupt))
 	}
 }
 
 // damageLocked tells an operator of damage, and of the way past it where no other replica is in sync.
 func (r *replica) damageLocked() string {
-	text := fmt.Sprintf("damaged from offset %d on", r.s.damagedAt)
+	text := fmt.Sprintf("corrupt from offset %d", r.s.damagedAt)
 	if r.s.role == leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.damagedAt, r.s.log.LogStart()) {
-		text += fmt.Sprintf("; no reader or replica gets past it. Start the other brokers that have these records, or give them up with ALL OLDER ones: "+
+		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records, or delete them and ALL OLDER records: "+
 			"barnabas topic trim %s:%d --to %d", r.tp.Topic, r.tp.Partition, r.s.soundFrom)
 	}
 	return text

@@ -146,7 +146,7 @@ type replicaFetch struct {
 // bytes that are no such fetch, errOvertaken; those of a partition are in the reply, as Kafka's codes.
 func (m *Manager) HandleReplicaFetch(ctx context.Context, from id.BrokerID, fromEpoch id.BrokerEpoch, payload []byte) (net.Buffers, error) {
 	if newest := m.brokerEpoch(from); fromEpoch < newest {
-		return nil, fmt.Errorf("%w: broker %d fetches at epoch %d, it registered again at %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
+		return nil, fmt.Errorf("%w: broker %d fetched at epoch %d, current epoch is %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
 	}
 	f := &replicaFetch{m: m}
 	if err := f.decode(payload); err != nil {
@@ -221,12 +221,12 @@ func (f *replicaFetch) overtaken() error {
 	if f.m.sessions.newest(f.s, f.sent) {
 		return nil
 	}
-	return fmt.Errorf("%w: of broker %d", errOvertaken, f.s.from.Broker)
+	return fmt.Errorf("%w: broker %d", errOvertaken, f.s.from.Broker)
 }
 
 func (f *replicaFetch) decode(payload []byte) error {
 	if len(payload) < 2 || int16(binary.BigEndian.Uint16(payload)) != replicaFetchVersion {
-		return fmt.Errorf("%w: a replica fetch of %d bytes that is not of version %d", ErrInvalidRequest, len(payload), replicaFetchVersion)
+		return fmt.Errorf("%w: malformed replica fetch of %d bytes, expected version %d", ErrInvalidRequest, len(payload), replicaFetchVersion)
 	}
 	f.req = kmsg.NewPtrFetchRequest()
 	f.req.Version = replicaFetchVersion
@@ -440,7 +440,7 @@ func (f *replicaFetch) readItem(it *replicaItem, out *kmsg.FetchResponseTopicPar
 		setNumber(&out.UnknownTags, tagEpochBefore, int64(l.EpochAt(start-1)))
 	}
 	if outside {
-		return false, fmt.Errorf("%w: %s has %d to %d, asked for %d", ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), ask.offset)
+		return false, fmt.Errorf("%w: %s has offsets %d to %d, requested %d", ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), ask.offset)
 	}
 	slowed := r.conf.Load().throttledOut.has(r.tp.Partition) && !r.row.Load().HasCommitted(f.s.from.Broker)
 	if slowed {

@@ -30,7 +30,7 @@ const (
 )
 
 // errOvertaken: the follower has given this fetch up, and a later one is here.
-var errOvertaken = errors.New("a later fetch of the same follower is here")
+var errOvertaken = errors.New("superseded by a later fetch from the same follower")
 
 // errNoReplicaSession: the follower is to name everything again.
 var errNoReplicaSession = errors.New("no such fetch session")
@@ -142,7 +142,7 @@ func (ss *replicaSessions) find(from lease.Member, req *kmsg.FetchRequest, sent 
 	var err error
 	switch {
 	case s != nil && (from.Epoch < s.from.Epoch || from.Epoch == s.from.Epoch && sent <= s.sent):
-		err = fmt.Errorf("%w: of broker %d", errOvertaken, from.Broker)
+		err = fmt.Errorf("%w: broker %d", errOvertaken, from.Broker)
 	case req.SessionEpoch == beginReplicaSession:
 		fresh.id = 1 + rand.Int32N(math.MaxInt32)
 		ss.of[from.Broker] = fresh

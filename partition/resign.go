@@ -58,7 +58,7 @@ func (m *Manager) resignOnce(ctx context.Context, r *replica, epoch id.LeaderEpo
 	if m.elect(ctx, e) == 0 {
 		return true
 	}
-	r.logger.Info("resigned", slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Any("isr", isr))
+	r.logger.Info("resigned as leader", slog.Int("epoch", int(epoch)), slog.Int("to", int(to)), slog.Any("isr", isr))
 	return false
 }
 

@@ -33,7 +33,7 @@ func (m *Manager) retain(ctx context.Context) {
 				return
 			}
 			if err := r.deleteOld(m.wall.at(m.deps.Clock.Boot())); err != nil {
-				r.logger.Error("old segments cannot be deleted", slog.Any("error", err))
+				r.logger.Error("failed to delete expired segments", slog.Any("error", err))
 			}
 		}
 	}
@@ -85,9 +85,9 @@ func (r *replica) deleteOld(now int64) error {
 // future, counts by when the file was last written. Old producers write such records, perhaps long after another one wrote the newest timestamp.
 func (c *topicConfig) tooOld(l *log.Log, s log.SegmentInfo, now int64) string {
 	past := func(ms int64) bool { return c.retentionMs >= 0 && now-ms > c.retentionMs }
-	newest, what := s.MaxTimestamp, "its newest record is of"
+	newest, what := s.MaxTimestamp, "the segment's newest timestamp is"
 	if newest == record.NoTimestamp || newest > now || past(newest) && !past(s.ModTime) && l.HasUntimed(s.Base) {
-		newest, what = s.ModTime, "it was last written at"
+		newest, what = s.ModTime, "the segment was last modified at"
 	}
 	if !past(newest) {
 		return ""
@@ -153,7 +153,7 @@ func (r *replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 		r.removeDeleted(l, l.FirstBase())
 	}
 	if err == nil {
-		r.logger.Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)), slog.Int64("bytes", size-l.Size()), slog.String("why", why))
+		r.logger.Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)), slog.Int64("bytes", size-l.Size()), slog.String("reason", why))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -179,7 +179,7 @@ func (r *replica) removeDeleted(l *log.Log, below id.Offset) {
 			}
 		}
 		if err := l.RemoveDeleted(below); err != nil {
-			r.logger.Error("the files of deleted segments stay on disk for now", slog.Any("error", err))
+			r.logger.Error("failed to remove the files of deleted segments; will retry", slog.Any("error", err))
 		}
 	})
 }
@@ -210,10 +210,10 @@ func (w *wall) watch(now int64, boot time.Duration, logger *slog.Logger) {
 		w.jumped = nil
 	case w.jumped == nil || apart(w.jumped):
 		w.jumped = &reading{now, boot}
-		logger.Warn("the clock has jumped: old records are deleted by its new time if it keeps to that; set it right before, if it is wrong",
+		logger.Warn("system clock jumped; retention will use the new time if it remains stable, so correct the clock if it is wrong",
 			slog.Duration("by", off(own)), slog.Duration("in", jumpCounts))
 	case boot-w.jumped.boot >= jumpCounts:
-		logger.Info("old records are deleted by the clock's new time", slog.Duration("jumpedBy", off(own)))
+		logger.Info("retention now uses the changed system clock", slog.Duration("jumpedBy", off(own)))
 		w.own.Store(&reading{now, boot})
 		w.jumped = nil
 	}
@@ -288,7 +288,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, items []DeleteItem, timeout
 			case start >= items[i].Offset:
 				out[i], waits[i] = DeleteResult{start, nil}, nil
 			case p.over:
-				out[i] = DeleteResult{-1, fmt.Errorf("%w: %s still begins at %d: a live replica has not deleted more", ErrRequestTimedOut, r, start)}
+				out[i] = DeleteResult{-1, fmt.Errorf("%w: the low watermark of %s is still %d: a live replica has not completed the deletion", ErrRequestTimedOut, r, start)}
 			default:
 				left++
 			}
@@ -316,10 +316,10 @@ func (r *replica) deleteBelow(offset id.Offset) (id.Offset, error) {
 	case offset == -1:
 		offset = hw
 	case offset < 0 || offset > hw:
-		return 0, fmt.Errorf("%w: %s can be deleted up to %d, not %d", ErrOffsetOutOfRange, r, hw, offset)
+		return 0, fmt.Errorf("%w: the high watermark of %s is %d, cannot delete up to offset %d", ErrOffsetOutOfRange, r, hw, offset)
 	}
 	if offset > l.LogStart() {
-		return offset, r.raiseLogStart(offset, "a client asked for it")
+		return offset, r.raiseLogStart(offset, "DeleteRecords request")
 	}
 	return offset, nil
 }

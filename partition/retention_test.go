@@ -248,10 +248,10 @@ func TestDeletionsAreTold(t *testing.T) {
 			said := map[string]slog.Value{}
 			r.Attrs(func(a slog.Attr) bool { said[a.Key] = a.Value; return true })
 			switch {
-			case r.Message == "partition deleted" && said["bytes"].Int64() > 0 && said["why"].String() != "":
+			case r.Message == "partition deleted" && said["bytes"].Int64() > 0 && said["reason"].String() != "":
 				gone = append(gone, said["directory"].String())
 			case r.Message != "old records deleted":
-			case said["from"].Int64() != start[by] || said["why"].String() == "":
+			case said["from"].Int64() != start[by] || said["reason"].String() == "":
 				faults = append(faults, fmt.Sprintf("broker %d: %v, after %d", by, said, start[by]))
 			default:
 				start[by] = said["to"].Int64()

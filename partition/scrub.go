@@ -120,7 +120,7 @@ func (s *scrubber) note() {
 		}
 	}
 	if err := vfs.WriteFileAtomic(s.m.deps.FS, s.name, []byte(next.String())); err != nil {
-		s.m.log.Debug("how far the logs were checked is not written down", slog.Any("error", err))
+		s.m.log.Debug("failed to checkpoint log scrub progress", slog.Any("error", err))
 	}
 }
 
@@ -159,10 +159,10 @@ func (s *scrubber) mend(ctx context.Context, r *replica) {
 	}
 	n, err := l.MendAborted(func() error { return s.pace.wait(ctx, scrubChunk) })
 	if n > 0 {
-		r.logger.Error("aborted transactions were missing in files that seem to be older copies, and were shown as committed; the files are written anew", slog.Int("files", n))
+		r.logger.Error("rebuilt outdated transaction indexes; consumers may have read aborted records as committed", slog.Int("files", n))
 	}
 	if err != nil && ctx.Err() == nil {
-		_ = r.checkDisk("check aborted transactions", l, err)
+		_ = r.checkDisk("verify transaction indexes", l, err)
 	}
 }
 
@@ -179,7 +179,7 @@ func (s *scrubber) read(ctx context.Context, r *replica) {
 			continue // deleted meanwhile
 		}
 		if err != nil {
-			_ = r.checkDisk("check all records", l, err) // which has told it
+			_ = r.checkDisk("scrub the log", l, err) // which has told it
 			return
 		}
 		if len(data) == 0 {

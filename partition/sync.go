@@ -125,7 +125,7 @@ func (d *disk) syncVolume() bool {
 	err := d.volume.Sync()
 	if err != nil {
 		d.apart.Store(true)
-		d.m.log.Warn("the file system could not be synced as a whole; from now on each log is synced by itself", slog.String("directory", d.path), slog.Any("error", err))
+		d.m.log.Warn("file system sync failed; syncing each log separately from now on", slog.String("directory", d.path), slog.Any("error", err))
 	}
 	return err == nil
 }

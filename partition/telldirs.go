@@ -45,7 +45,7 @@ func (m *Manager) assign(ctx context.Context, cmd *statepb.AssignReplicasToDirs)
 		Version: state.CommandVersion, Level: state.DirsLevel, Body: &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd},
 	})
 	if err == nil && res.Code != statepb.Code_OK {
-		m.log.Info("the metadata refuses where replicas lie", slog.String("code", res.Code.String()), slog.String("why", res.Text))
+		m.log.Info("log directory assignment rejected", slog.String("code", res.Code.String()), slog.String("reason", res.Text))
 	}
 	return err == nil && res.Code == statepb.Code_OK
 }

@@ -41,10 +41,10 @@ func (r *replica) inTransaction(l *log.Log, batches []byte, transactionalID stri
 		return nil // what is wrong with it the log says
 	}
 	if b.IsControl() {
-		return fmt.Errorf("%w: %s: only the broker writes markers", record.ErrInvalidRecord, r)
+		return fmt.Errorf("%w: %s: clients cannot write control batches", record.ErrInvalidRecord, r)
 	}
 	if transactionalID == "" {
-		return fmt.Errorf("%w: %s: a transactional batch without a transactional id: nothing would end it", ErrTransactionState, r)
+		return fmt.Errorf("%w: %s: a transactional batch requires a transactional ID", ErrTransactionState, r)
 	}
 	p := state.ProducerEpoch{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}
 	t, ok := r.m.view().Transaction(transactionalID)
@@ -58,7 +58,7 @@ func (r *replica) inTransaction(l *log.Log, batches []byte, transactionalID stri
 	}
 	if epoch, _, open := l.OpenTransaction(p.ID); open && epoch < p.Epoch { // its marker was lost, and it would end as this one does
 		r.m.hanging.add(r.tp)
-		return fmt.Errorf("%w: %s aborts an earlier transaction of %q first", ErrNotLeader, r, transactionalID)
+		return fmt.Errorf("%w: %s is still aborting an earlier transaction of %q", ErrNotLeader, r, transactionalID)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (m *Manager) writeMarkersOf(ctx context.Context, tp id.TopicPartition, tran
 		if !leads {
 			return
 		}
-		r.logger.Debug("markers are not written yet", slog.Int("transactions", len(transactionalIDs)), slog.Any("error", err))
+		r.logger.Debug("failed to write transaction markers; will retry", slog.Int("transactions", len(transactionalIDs)), slog.Any("error", err))
 		select {
 		case <-ctx.Done():
 		case <-time.After(proposePause):
@@ -234,7 +234,7 @@ func (m *Manager) tellMarkers(ctx context.Context) {
 				written = written[n:]
 				continue
 			}
-			m.log.Debug("written markers are told again", slog.Any("error", err), slog.String("code", res.GetCode().String()))
+			m.log.Debug("failed to report written transaction markers; will retry", slog.Any("error", err), slog.String("code", res.GetCode().String()))
 			select {
 			case <-ctx.Done():
 			case <-time.After(proposePause):
@@ -287,10 +287,10 @@ func (r *replica) aborted(l *log.Log, from, end id.Offset, res *FetchResult) ([]
 	}
 	found, err := l.Aborted(from, end)
 	if err != nil {
-		return nil, r.checkDisk("read which transactions were aborted", l, err)
+		return nil, r.checkDisk("read aborted transactions", l, err)
 	}
 	if start := l.LogStart(); from < start { // deleted since they were read, and the list with them
-		return nil, fmt.Errorf("%w: %s begins at %d, asked for %d", ErrOffsetOutOfRange, r, start, from)
+		return nil, fmt.Errorf("%w: %s has log start offset %d, requested %d", ErrOffsetOutOfRange, r, start, from)
 	}
 	return found, nil
 }

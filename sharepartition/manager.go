@@ -75,7 +75,7 @@ func New(deps Deps) *Manager {
 func (m *Manager) now() time.Duration { return time.Since(m.begun) }
 
 // ErrUnknownGroup: there is no such share group.
-var ErrUnknownGroup = errors.New("there is no such share group")
+var ErrUnknownGroup = errors.New("share group not found")
 
 // sharePartition is the memory of one. What is saved of it is the row of the metadata.
 type sharePartition struct {
@@ -104,10 +104,10 @@ func (p *sharePartition) wakeLocked() {
 }
 
 // errBegins: the group has not begun with the partition.
-var errBegins = errors.New("the group has no row for the partition")
+var errBegins = errors.New("the share group has no state for the partition")
 
 // errFull: the metadata has no room for another row.
-var errFull = errors.New("the group cannot begin with the partition")
+var errFull = errors.New("failed to initialize the share partition")
 
 // open returns a partition that this broker leads, locked, with its records as they are now. A group that comes first begins there.
 func (m *Manager) open(ctx context.Context, k Key) (*sharePartition, error) {
@@ -254,7 +254,7 @@ func (m *Manager) save(ctx context.Context, p *sharePartition, records *inflight
 	p.mu.Lock()
 	if p.records != records {
 		p.mu.Unlock()
-		return fmt.Errorf("%w: it did not all the time", partition.ErrNotLeader)
+		return fmt.Errorf("%w: leadership changed during the request", partition.ErrNotLeader)
 	}
 	if p.saved >= changes {
 		p.mu.Unlock()
@@ -288,7 +288,7 @@ func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition)
 	}
 	res, err := m.deps.Proposer.Propose(ctx, cmd)
 	if err != nil {
-		return fmt.Errorf("%w: unknown whether the state of group %s was written: %w", partition.ErrNotLeader, row.Group, err)
+		return fmt.Errorf("%w: the state update of share group %s was not confirmed: %w", partition.ErrNotLeader, row.Group, err)
 	}
 	switch res.Code {
 	case statepb.Code_OK:

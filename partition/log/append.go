@@ -177,7 +177,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 	}
 	if _, err := a.log.WriteAt(batches, a.size); err != nil {
 		if cutErr := a.log.Truncate(a.size); cutErr != nil {
-			return l.fail("cut off a failed write", fmt.Errorf("%w (after %w)", cutErr, err))
+			return l.fail("truncate a failed write", fmt.Errorf("%w (after %w)", cutErr, err))
 		}
 		return fmt.Errorf("append to %s: %w", a.log.Name(), err)
 	}
@@ -329,7 +329,7 @@ func (l *Log) begin(base id.Offset, now int64) (active, error) {
 		left = l.fs.SyncDir(l.dir)
 	}
 	if left != nil {
-		return a, l.fail("remove a segment that could not be begun", errors.Join(err, left))
+		return a, l.fail("remove a partially created segment", errors.Join(err, left))
 	}
 	return a, err
 }

@@ -127,7 +127,7 @@ func checkTopic(fsys vfs.FS, dir string, want id.TopicID) error {
 		return err
 	}
 	if got != want {
-		return fmt.Errorf("%w: %s is of topic id %v, not %v", ErrTopicMismatch, dir, got, want)
+		return fmt.Errorf("%w: %s has topic ID %v, expected %v", ErrTopicMismatch, dir, got, want)
 	}
 	return nil
 }

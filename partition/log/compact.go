@@ -142,7 +142,7 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 }
 
 // errCut says that segments that were to be compacted are no more, though the log does not begin behind them.
-var errCut = errors.New("cut off meanwhile")
+var errCut = errors.New("log was truncated during compaction")
 
 type compactor struct {
 	l        *Log
@@ -480,7 +480,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	l.replacing.Lock()
 	defer l.replacing.Unlock()
 	if err := l.settleSwap(ready, a.base, next); err != nil {
-		return nil, l.fail("put a compacted segment in its place", err)
+		return nil, l.fail("swap in a compacted segment", err)
 	}
 	f, err := l.fs.OpenRW(segmentPath(l.dir, a.base, logSuffix))
 	if err == nil {
@@ -491,7 +491,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 		err = writeAborted(l.fs, l.dir, a.base, a.aborted)
 	}
 	if err != nil {
-		return nil, l.fail("put a compacted segment in its place", err)
+		return nil, l.fail("swap in a compacted segment", err)
 	}
 	changed, compacted := *v, a.seal(next)
 	changed.gen++

@@ -41,7 +41,7 @@ func SetAside(fsys vfs.FS, dir, unique string) (to string, err error) {
 		err = fsys.SyncDir(filepath.Dir(dir))
 	}
 	if err != nil {
-		return to, fmt.Errorf("set log %s aside: %w", dir, err)
+		return to, fmt.Errorf("rename log %s: %w", dir, err)
 	}
 	return to, nil
 }

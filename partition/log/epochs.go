@@ -211,7 +211,7 @@ func (l *Log) writeEpochs(epochs []EpochStart) error {
 
 func sumOfEpochs(epochs []EpochStart) uint32 { return crc32.Checksum(encodeEpochs(epochs), castagnoli) }
 
-var errBadEpochs = errors.New(epochsFile + " is damaged")
+var errBadEpochs = errors.New(epochsFile + " is corrupt")
 
 // readEpochs returns errBadEpochs for content that cannot be trusted, and vfs.ErrNotExist.
 func readEpochs(fsys vfs.FS, dir string) ([]EpochStart, error) {

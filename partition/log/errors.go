@@ -29,11 +29,11 @@ var (
 	// ErrStaleEpoch: a leader epoch older than one in the log.
 	ErrStaleEpoch = errors.New("stale leader epoch")
 	// ErrNotContiguous: replicated batches do not begin at the log end.
-	ErrNotContiguous = errors.New("batches do not continue the log")
+	ErrNotContiguous = errors.New("batches are not contiguous with the log")
 	// ErrTopicMismatch: the directory belongs to another topic id.
 	ErrTopicMismatch = errors.New("directory belongs to another topic")
 	// ErrNoTopicID: partition.metadata names no topic.
-	ErrNoTopicID = errors.New("the file holds no topic id")
+	ErrNoTopicID = errors.New("the file contains no topic ID")
 )
 
 // CorruptError says that stored bytes are not what was written: bit rot, or a cut file. It never comes with bytes. It is a
@@ -47,7 +47,7 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s: segment %d is damaged at byte %d (offset %d): %v", e.Dir, e.Segment, e.Position, e.Offset, e.Cause)
+	return fmt.Sprintf("%s: segment %d is corrupt at byte %d (offset %d): %v", e.Dir, e.Segment, e.Position, e.Offset, e.Cause)
 }
 
 // Unwrap returns the cause.

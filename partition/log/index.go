@@ -71,7 +71,7 @@ func decodeTimes(p []byte) []timeEntry {
 	return out
 }
 
-var errBadIndex = errors.New("index file is damaged")
+var errBadIndex = errors.New("index file is corrupt")
 
 // loadIndexes reads and checks both index files of a segment with size bytes of log. errBadIndex (or not found) asks for a rebuild.
 func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEntry, []timeEntry, error) {
@@ -84,17 +84,17 @@ func loadIndexes(fsys vfs.FS, dir string, base id.Offset, size int64) ([]indexEn
 		return nil, nil, err
 	}
 	if len(raw)%indexEntrySize != 0 || len(rawTimes)%timeEntrySize != 0 {
-		return nil, nil, fmt.Errorf("%w: %d and %d bytes are not whole entries", errBadIndex, len(raw), len(rawTimes))
+		return nil, nil, fmt.Errorf("%w: sizes of %d and %d bytes are not multiples of the entry sizes", errBadIndex, len(raw), len(rawTimes))
 	}
 	index, times := decodeIndex(raw), decodeTimes(rawTimes)
 	for i, e := range index {
 		if int64(e.position) >= size || i > 0 && (e.offset <= index[i-1].offset || e.position <= index[i-1].position) {
-			return nil, nil, fmt.Errorf("%w: entry %d does not rise, or points past the log", errBadIndex, i)
+			return nil, nil, fmt.Errorf("%w: entry %d is out of order or points past the end of the segment", errBadIndex, i)
 		}
 	}
 	for i, e := range times {
 		if i > 0 && (e.timestamp <= times[i-1].timestamp || e.offset < times[i-1].offset) {
-			return nil, nil, fmt.Errorf("%w: time entry %d does not rise", errBadIndex, i)
+			return nil, nil, fmt.Errorf("%w: time index entry %d is out of order", errBadIndex, i)
 		}
 	}
 	return index, times, nil
@@ -160,7 +160,7 @@ func whole(n int, want int64, err error) error {
 	if int64(n) == want {
 		return nil
 	}
-	return fmt.Errorf("%w: the file has %d bytes where there were %d", record.ErrCorrupt, n, want)
+	return fmt.Errorf("%w: read %d bytes, expected %d", record.ErrCorrupt, n, want)
 }
 
 // seek walks headers from pos, without CRCs, to the first batch that match likes; it gets small control batches whole. found is false if there is
@@ -172,7 +172,7 @@ func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int6
 		if len(have) < record.HeaderSize {
 			want := min(headerWindow, size-pos)
 			if want < record.HeaderSize {
-				return pos, 0, false, fmt.Errorf("%w: %d bytes are too few for a batch", record.ErrCorrupt, want)
+				return pos, 0, false, fmt.Errorf("%w: incomplete batch header of %d bytes", record.ErrCorrupt, want)
 			}
 			n, err := f.ReadAt(buf[:want], pos)
 			if err = whole(n, want, err); err != nil {
@@ -182,7 +182,7 @@ func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int6
 		}
 		total, magic, err := record.Peek(have)
 		if err == nil && (magic != 2 || total < record.HeaderSize || total > size-pos) {
-			err = fmt.Errorf("%w: magic %d, %d bytes where %d are left", record.ErrCorrupt, magic, total, size-pos)
+			err = fmt.Errorf("%w: invalid batch header: magic %d, length %d, %d bytes remaining", record.ErrCorrupt, magic, total, size-pos)
 		}
 		if err != nil {
 			return pos, 0, false, err

@@ -41,13 +41,13 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 	files := segmentFiles(names)
 	bases := slices.Sorted(maps.Keys(files))
 	if len(bases) == 0 {
-		return out, fmt.Errorf("%s holds no segment of a log", dir)
+		return out, fmt.Errorf("%s contains no log segment", dir)
 	}
 	out.Start, out.End = max(cp.start, bases[0]), bases[0]
 	if known && bases[0] > cp.start {
 		out.Start = cp.start
 		out.Damaged = append(out.Damaged, &CorruptError{Dir: dir, Segment: cp.start, Offset: cp.start,
-			Cause: fmt.Errorf("%w: the log begins at offset %d, its first segment at %d", record.ErrCorrupt, cp.start, bases[0])})
+			Cause: fmt.Errorf("%w: the log start offset is %d, but the first segment starts at %d", record.ErrCorrupt, cp.start, bases[0])})
 	}
 	durable := max(cp.recovery, endWhenClosed(fsys, dir))
 	for i, base := range bases {
@@ -59,7 +59,7 @@ func Inspect(fsys vfs.FS, dir string, fn func(segment id.Offset, position int64,
 		switch {
 		case end.cause != nil || l.loose.Load():
 		case newest && end.next < durable:
-			end.cause = fmt.Errorf("%w: the log ends at offset %d, and was known to reach %d", record.ErrCorrupt, end.next, durable)
+			end.cause = fmt.Errorf("%w: the log ends at offset %d, but was synced up to %d", record.ErrCorrupt, end.next, durable)
 		case !newest && end.next != bases[i+1]:
 			end.cause = endsEarly(end.next, bases[i+1])
 		}
@@ -110,5 +110,8 @@ func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.O
 		}
 		return fn(base, at, b)
 	})
+	if err == nil && end.cause != nil {
+		err = rejectLegacyAt(f, end.position, size)
+	}
 	return end, end.cause != nil && !goodBehind(f, size, end), err
 }

@@ -78,13 +78,13 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	var errs []error
 	if c.SegmentBytes < 14 || c.SegmentBytes > math.MaxInt32 {
-		errs = append(errs, fmt.Errorf("segment.bytes is %d, allowed are 14 to %d", c.SegmentBytes, math.MaxInt32))
+		errs = append(errs, fmt.Errorf("segment.bytes is %d, must be between 14 and %d", c.SegmentBytes, math.MaxInt32))
 	}
 	if c.SegmentMs < 1 {
-		errs = append(errs, fmt.Errorf("segment.ms is %d, allowed is 1 and more", c.SegmentMs))
+		errs = append(errs, fmt.Errorf("segment.ms is %d, must be at least 1", c.SegmentMs))
 	}
 	if c.IndexIntervalBytes < 0 || c.IndexIntervalBytes > math.MaxInt32 {
-		errs = append(errs, fmt.Errorf("index.interval.bytes is %d, allowed are 1 to %d", c.IndexIntervalBytes, math.MaxInt32))
+		errs = append(errs, fmt.Errorf("index.interval.bytes is %d, must be between 1 and %d", c.IndexIntervalBytes, math.MaxInt32))
 	}
 	return errors.Join(errs...)
 }

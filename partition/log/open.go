@@ -38,7 +38,7 @@ type Recovery struct {
 
 // Open opens a log, or makes an empty one, and repairs what a crash left: it cuts a torn tail off the newest segment and makes its
 // indexes, epochs and producer state anew. Everything that is there afterwards is durable. now is in milliseconds, as for appends: it is
-// when producers found by the scan count as seen. Errors: ErrTopicMismatch, a bad Config, the disk's. The caller sees to it that no
+// when producers found by the scan count as seen. Errors: ErrTopicMismatch, ErrLegacyFormat, a bad Config, the disk's. The caller sees to it that no
 // two processes open one directory.
 func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error) {
 	cfg = cfg.withDefaults()
@@ -82,15 +82,20 @@ func (o *opener) open() (err error) {
 	if err := vfs.EnsureDir(l.fs, l.dir); err != nil {
 		return err
 	}
-	if err := checkTopic(l.fs, l.dir, l.writer.cfg.TopicID); err != nil {
-		return err
-	}
 	var known bool
 	if o.cp, known, err = readCheckpoint(l.fs, l.dir); err != nil {
 		return err
 	}
 	o.cp.start = max(o.cp.start, l.writer.cfg.StartsAt)
 	o.known = known || durable > 0
+	if !o.known { // Kafka may have written this directory
+		if err := rejectLegacySegments(l.fs, l.dir); err != nil {
+			return err
+		}
+	}
+	if err := checkTopic(l.fs, l.dir, l.writer.cfg.TopicID); err != nil {
+		return err
+	}
 	bases, err := o.segments()
 	if err != nil {
 		return err
@@ -406,6 +411,9 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	end, err := scan(a.log, from, size, next, l.holes.Load(), func(b record.Batch, _ int64) error { add(b); return nil })
 	l.writer.bytesSince = since
 	o.report.ScannedBytes += end.position - from
+	if err == nil && end.cause != nil {
+		err = rejectLegacyAt(a.log, end.position, size)
+	}
 	return end, err
 }
 
@@ -508,7 +516,7 @@ func (o *opener) misplaced(a *active, end scanEnd) (scanEnd, error) {
 		return end, err
 	}
 	if end, err = o.scan(a, at, true); err == nil && end.cause == nil {
-		end.cause = fmt.Errorf("%w: the log was known to end at offset %d, and no batch does", record.ErrCorrupt, durable)
+		end.cause = fmt.Errorf("%w: no batch ends at the checkpointed log end offset %d", record.ErrCorrupt, durable)
 	}
 	return end, err
 }
@@ -521,7 +529,7 @@ func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) 
 		o.report.Rot = true
 		name := segmentPath(o.l.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
 		if err := copyTail(o.l.fs, name, a.log, end.position, size); err != nil {
-			return fmt.Errorf("keep what is cut off: %w", err)
+			return fmt.Errorf("save the truncated bytes: %w", err)
 		}
 	}
 	return a.log.Truncate(end.position)
@@ -629,12 +637,12 @@ func (o *opener) loadEpochs() error {
 func (o *opener) log() {
 	r, logger := &o.report, o.l.writer.cfg.Logger.With("dir", o.l.dir, "log_end", o.l.LogEnd())
 	for _, d := range r.Damaged {
-		logger.Error("log segment is damaged; the replica must be repaired from another", "offset", d.Offset, "error", d.Error())
+		logger.Error("log segment is corrupt and must be restored from another replica", "offset", d.Offset, "error", d.Error())
 	}
 	if r.LostBelow > 0 {
-		logger.Error("records that were durable are gone", "lost_below", r.LostBelow)
+		logger.Error("synced records are missing from the log", "lost_below", r.LostBelow)
 	}
 	if r.CutBytes > 0 {
-		logger.Warn("cut a torn tail off the log", "bytes", r.CutBytes, "offset", r.CutAt, "bit_rot", r.Rot, "cause", r.CutCause.Error())
+		logger.Warn("truncated an incomplete or corrupt batch at the end of the log", "bytes", r.CutBytes, "offset", r.CutAt, "bit_rot", r.Rot, "cause", r.CutCause.Error())
 	}
 }

@@ -33,7 +33,7 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 		return 0, err
 	}
 	if err := r.log.Sync(); err != nil {
-		return 0, l.fail("sync a patch", err)
+		return 0, l.fail("sync repaired batches", err)
 	}
 	return n, nil
 }

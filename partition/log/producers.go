@@ -50,10 +50,10 @@ func (ps producers) judge(b record.Batch) (*producerBatch, error) {
 	case p == nil || old != nil || err != nil:
 		return old, err
 	case p.open != nil && !b.IsTransactional():
-		return nil, fmt.Errorf("%w: producer %d has one open since offset %d and sent records outside of it", ErrTransactionState, b.ProducerID(), p.open.first)
+		return nil, fmt.Errorf("%w: producer %d has an open transaction since offset %d and sent non-transactional records", ErrTransactionState, b.ProducerID(), p.open.first)
 	}
 	if m, ok := b.Marker(); ok && m.CoordinatorEpoch < p.coordinator {
-		return nil, fmt.Errorf("%w: producer %d has a marker of coordinator epoch %d, this is %d", ErrCoordinatorFenced, b.ProducerID(), p.coordinator,
+		return nil, fmt.Errorf("%w: producer %d is at coordinator epoch %d, received %d", ErrCoordinatorFenced, b.ProducerID(), p.coordinator,
 			m.CoordinatorEpoch)
 	}
 	return nil, nil
@@ -86,13 +86,13 @@ func (p *producer) judgeSequence(b record.Batch) (*producerBatch, error) {
 	if b.BaseSequence() == expected {
 		return nil, nil
 	}
-	return nil, fmt.Errorf("%w: producer %d epoch %d sent %d to %d, expected is %d", ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
+	return nil, fmt.Errorf("%w: producer %d epoch %d sent sequences %d to %d, expected %d", ErrOutOfOrderSequence, b.ProducerID(), b.ProducerEpoch(),
 		b.BaseSequence(), b.LastSequence(), expected)
 }
 
 func (p *producer) fenced(b record.Batch) error {
 	if p != nil && b.ProducerEpoch() < p.epoch {
-		return fmt.Errorf("%w: producer %d has epoch %d, this is %d", ErrProducerFenced, b.ProducerID(), p.epoch, b.ProducerEpoch())
+		return fmt.Errorf("%w: producer %d is at epoch %d, received %d", ErrProducerFenced, b.ProducerID(), p.epoch, b.ProducerEpoch())
 	}
 	return nil
 }

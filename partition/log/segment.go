@@ -171,7 +171,7 @@ func scan(f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b re
 		if int64(len(have)) < need {
 			want := min(max(need, scanChunk), size-end.position)
 			if want < need {
-				end.cause = fmt.Errorf("%w: batch of %d bytes is cut off after %d", record.ErrCorrupt, need, want)
+				end.cause = fmt.Errorf("%w: batch of %d bytes is truncated after %d", record.ErrCorrupt, need, want)
 				return end, nil
 			}
 			if int64(cap(buf)) < want {

@@ -43,7 +43,7 @@ func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 	}
 	l.writer.marks = append(l.writer.marks, start)
 	if err := l.fs.SyncDir(l.dir); err != nil {
-		return nil, l.fail("mark the log start", err)
+		return nil, l.fail("persist the log start offset", err)
 	}
 	next := v.from(n, start)
 	l.publish(next)

@@ -43,7 +43,7 @@ func (l *Log) judgeAfterAbort(v *view, b record.Batch, old *producerBatch, wrong
 		case !slices.ContainsFunc(gone, func(a aborted) bool { return a.ProducerID == b.ProducerID() && a.First <= had.base }):
 			return old, wrong
 		case p.open != nil && b.BaseSequence() != next:
-			return nil, fmt.Errorf("%w: producer %d sent %d to %d after later ones of the same transaction", ErrOutOfOrderSequence, b.ProducerID(),
+			return nil, fmt.Errorf("%w: producer %d sent sequences %d to %d after later ones in the same transaction", ErrOutOfOrderSequence, b.ProducerID(),
 				b.BaseSequence(), b.LastSequence())
 		}
 		return nil, nil

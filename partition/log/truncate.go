@@ -291,7 +291,7 @@ func (l *Log) restartAt(v *view, offset id.Offset, now int64) error {
 		return fmt.Errorf("%w: a log cannot start at %d", ErrOffsetOutOfRange, offset)
 	}
 	if err := l.restart(v, offset, now); err != nil {
-		return l.fail(fmt.Sprintf("start anew at %d", offset), err)
+		return l.fail(fmt.Sprintf("reset the log to offset %d", offset), err)
 	}
 	return nil
 }

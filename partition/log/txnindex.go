@@ -62,7 +62,7 @@ func readAborted(fsys vfs.FS, dir string, base id.Offset) ([]aborted, error) {
 	}
 	n := len(data) - len(data)%abortedSize
 	if sum := binary.BigEndian.AppendUint32(nil, crc32.Checksum(data[:n], castagnoli)); !bytes.Equal(data[n:], sum) {
-		return nil, fmt.Errorf("%w: the list of aborted transactions has another checksum", errBadIndex)
+		return nil, fmt.Errorf("%w: transaction index checksum mismatch", errBadIndex)
 	}
 	return decodeAllAborted(data[:n], base)
 }
@@ -72,7 +72,7 @@ func decodeAllAborted(data []byte, base id.Offset) ([]aborted, error) {
 	for i := range out {
 		var ok bool
 		if out[i], ok = decodeAborted(data[i*abortedSize:]); !ok || out[i].marker < base || i > 0 && out[i].marker <= out[i-1].marker {
-			return nil, fmt.Errorf("%w: entry %d of aborted transactions", errBadIndex, i)
+			return nil, fmt.Errorf("%w: transaction index entry %d", errBadIndex, i)
 		}
 	}
 	return out, nil
@@ -200,7 +200,7 @@ func (l *Log) abortedInFile(s *segment, from id.Offset, add func(aborted) bool) 
 		}
 	}
 	if errors.Is(err, errBadIndex) || errors.Is(err, io.EOF) {
-		err = &CorruptError{Dir: l.dir, Segment: s.base, Offset: s.base, Cause: fmt.Errorf("%w: its list of aborted transactions: %w", record.ErrCorrupt, err)}
+		err = &CorruptError{Dir: l.dir, Segment: s.base, Offset: s.base, Cause: fmt.Errorf("%w: transaction index: %w", record.ErrCorrupt, err)}
 	}
 	return more, err
 }

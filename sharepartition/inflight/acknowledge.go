@@ -29,9 +29,9 @@ type Acknowledgement struct {
 // Errors of Acknowledge.
 var (
 	// ErrNotAcquired refuses what a member says of records that it does not have, or has had for too long.
-	ErrNotAcquired = errors.New("the member does not have the record")
+	ErrNotAcquired = errors.New("the record is not acquired by this member")
 	// ErrNeverGiven refuses what a member says of records that nobody has had.
-	ErrNeverGiven = errors.New("no member has had the record")
+	ErrNeverGiven = errors.New("the record has not been delivered to any member")
 )
 
 // Acknowledge carries out what a member says, all or nothing. given reports whether records came back that others may have.

@@ -15,7 +15,7 @@ type Saved struct {
 	Done    int64 // how many of Records the group is done with
 }
 
-var errSaved = errors.New("the saved state of a share group's records is damaged")
+var errSaved = errors.New("stored share partition state is corrupt")
 
 // Save returns what the next leader has to know.
 func (r *Records) Save() Saved {

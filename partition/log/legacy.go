@@ -1,0 +1,81 @@
+package log
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// ErrLegacyFormat is returned by Open and Inspect for a segment with valid messages of format v0 or v1, as Kafka wrote them before 0.11
+// or with an older log.message.format.version. Such a segment is not corrupt, so recovery must not truncate it.
+var ErrLegacyFormat = errors.New("unsupported on-disk message format")
+
+// A legacy message begins with its offset, length, CRC-32 and magic byte. The CRC covers everything from the magic byte on.
+const (
+	legacyMagicAt = record.PrefixSize + 4
+	legacyMinSize = 26
+)
+
+// rejectLegacyAt returns ErrLegacyFormat if a complete v0 or v1 message with a valid checksum starts at a position.
+func rejectLegacyAt(f vfs.File, position, size int64) error {
+	var header [legacyMinSize]byte
+	if size-position < legacyMinSize {
+		return nil
+	}
+	if n, err := f.ReadAt(header[:], position); n < len(header) {
+		return err
+	}
+	total, magic, malformed := record.Peek(header[:])
+	if malformed != nil || magic < 0 || magic > 1 || total < legacyMinSize || total > size-position {
+		return nil
+	}
+	sum := crc32.NewIEEE()
+	if _, err := io.Copy(sum, io.NewSectionReader(f, position+legacyMagicAt, total-legacyMagicAt)); err != nil {
+		return err
+	}
+	if sum.Sum32() != binary.BigEndian.Uint32(header[record.PrefixSize:]) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s contains message format v%d at byte %d, and only v2 is supported; the file is unchanged. "+
+		"Serve it with Kafka and copy the records with a client such as MirrorMaker", ErrLegacyFormat, f.Name(), magic, position)
+}
+
+// rejectLegacySegments walks the batch headers of all segments in a directory, without writing to it.
+func rejectLegacySegments(fsys vfs.FS, dir string) error {
+	names, err := fsys.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if _, ok := parseSegmentName(name, logSuffix); !ok {
+			continue
+		}
+		if err := rejectLegacySegment(fsys, filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func rejectLegacySegment(fsys vfs.FS, path string) error {
+	f, err := fsys.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	at, _, _, err := seek(f, 0, size, func(record.Batch) bool { return false })
+	if errors.Is(err, record.ErrCorrupt) {
+		return rejectLegacyAt(f, at, size)
+	}
+	return err
+}
