@@ -121,13 +121,13 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 			if !cluster.NotSent(err) {
 				req.Repeat = true
 			}
-			c.cfg.Log.Debug("group request is repeated", "coordinator", leader, "error", err)
+			c.cfg.Log.Debug("retrying group request", "coordinator", leader, "error", err)
 		}
 		if lost.IsZero() {
 			lost = time.Now()
 		}
 		if req.Kafka != nil && time.Since(lost) > patience {
-			return nil, fmt.Errorf("group request: no coordinator answered for %s", patience)
+			return nil, fmt.Errorf("group request: no coordinator responded within %s", patience)
 		}
 		pause := time.NewTimer(retryPause)
 		select {
@@ -178,7 +178,7 @@ func (c *Client) call(ctx context.Context, leader id.DirectoryID, req *core.Requ
 	}
 	re, err := decodeReply(req, b)
 	if err != nil {
-		return nil, fmt.Errorf("group answer: %w", err)
+		return nil, fmt.Errorf("invalid group response: %w", err)
 	}
 	return re, nil
 }

@@ -41,7 +41,7 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 	d.cfg.Proposer.ProposeAllInTerm(t.Number, []*statepb.Command{{Body: &statepb.Command_CommitOffsets{CommitOffsets: cmd}}},
 		func(_, _ int, rs []state.Settled, err error) {
 			if err != nil {
-				d.cfg.Log.Debug("a commit's outcome is unknown, or it was not taken", "term", t.Number, "group", group, "error", err)
+				d.cfg.Log.Debug("offset commit failed or its outcome is unknown", "term", t.Number, "group", group, "error", err)
 				done <- outcome{err: err}
 				return
 			}

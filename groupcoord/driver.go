@@ -132,12 +132,12 @@ func (d *Driver) Run(ctx context.Context, n id.Term) {
 		first = v
 		return &service{d: d, term: t, start: now, coordinator: d.cfg.NewCoordinator(), view: v, open: map[core.RequestID]*request{}}
 	})
-	d.cfg.Log.Info("group coordinator starts", "term", n)
+	d.cfg.Log.Info("group coordinator started", "term", n)
 	var beside sync.WaitGroup
 	beside.Go(func() { learnGroups(ctx, first, d.cfg.Sees) })
 	defer beside.Wait()
 	d.terms.Run(ctx, t)
-	d.cfg.Log.Info("group coordinator ends", "term", n)
+	d.cfg.Log.Info("group coordinator stopped", "term", n)
 }
 
 // Applied feeds an applied entry to the coordinator; called by the node for each, in order. It does not wait.

@@ -30,7 +30,7 @@ const (
 
 const headLength = 1 + 4
 
-var errShort = errors.New("cut short")
+var errShort = errors.New("truncated message")
 
 func encodeRequest(r *core.Request) ([]byte, error) {
 	b := binary.BigEndian.AppendUint32([]byte{0}, uint32(min(r.Waited.Milliseconds(), math.MaxUint32)))
@@ -51,7 +51,7 @@ func encodeRequest(r *core.Request) ([]byte, error) {
 	}
 	for _, s := range parts {
 		if len(s) > math.MaxUint16 { // its beginning would pass for the whole, and may be another's name
-			return nil, fmt.Errorf("groupcoord: a client's name of %d bytes is too long for the coordinator", len(s))
+			return nil, fmt.Errorf("groupcoord: a client ID or principal of %d bytes is too long for the coordinator", len(s))
 		}
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(s))), s...)
 	}
@@ -90,7 +90,7 @@ func decodeKafka(b []byte, principal bool) (*core.KafkaRequest, error) {
 	}
 	req := kmsg.RequestForKey(key)
 	if req == nil || version < 0 || version > req.MaxVersion() {
-		return nil, fmt.Errorf("key %d version %d is no request", key, version)
+		return nil, fmt.Errorf("unsupported API key %d version %d", key, version)
 	}
 	req.SetVersion(version)
 	if err := req.ReadFrom(b); err != nil {

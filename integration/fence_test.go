@@ -119,7 +119,7 @@ func frozenOldMember(t *testing.T, to target, d dialect, topic, beside string, l
 	if to.cluster != nil {
 		for p := range groupPartitions {
 			if slices.ContainsFunc(to.cluster.Nodes, func(n *harness.Node) bool { // one that is slow to be cut off is told of again
-				return n.Logged("get no more records of a partition that others claim", "group="+topic+" ", fmt.Sprintf("partition=%d", p)) > 0
+				return n.Logged("fencing an expired member's connections", "group="+topic+" ", fmt.Sprintf("partition=%d", p)) > 0
 			}) {
 				cut++
 			}

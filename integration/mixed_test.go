@@ -506,7 +506,7 @@ func (g *mixedGroup) again() string {
 			}
 		}
 	}
-	gone := regexp.MustCompile(`\(client (\S+) at [^)]*\) was not heard from|the session of ` + regexp.QuoteMeta(g.id) + `_(\w+)\S* expired`)
+	gone := regexp.MustCompile(`\(client (\S+) at [^)]*\) sent no heartbeat|the session of ` + regexp.QuoteMeta(g.id) + `_(\w+)\S* expired`)
 	for _, found := range gone.FindAllStringSubmatch(g.explained(), -1) {
 		excuse(found[1]+found[2], found[0])
 	}

@@ -69,7 +69,7 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 		c.Park(g, r, m, req)
 		what := "changed its subscription"
 		if m.ID == g.Current().Leader && sameProtocols(old, m) {
-			what = "asked for a rebalance as leader"
+			what = "requested a rebalance as group leader"
 		}
 		c.Prepare(g, "rejoin", fmt.Sprintf("%s %s%s", group.MemberText(m), what, group.ReasonText(req.Reason)))
 	}
@@ -177,7 +177,7 @@ func (c *Protocol) replaceStatic(g *group.Group, r core.Request, old, m *state.M
 	d.Requests = append(d.Requests, r)
 	if g.Rebalance != nil || g.Row.State != state.GroupStable || chosen != d.Row.Protocol {
 		c.Park(g, r, m, req)
-		c.Prepare(g, "join", fmt.Sprintf("%s took the place of %s%s", group.MemberText(m), old.ID, group.ReasonText(req.Reason)))
+		c.Prepare(g, "join", fmt.Sprintf("%s replaced %s%s", group.MemberText(m), old.ID, group.ReasonText(req.Reason)))
 		return
 	}
 	resp := Joined(&d.Row, m.ID, req.Version)

@@ -16,7 +16,7 @@ import (
 // Resume goes on with what the row says of a rebalance or a generation that an earlier coordinator had begun.
 func (c *Protocol) Resume(g *group.Group) {
 	if g.Rebalance == nil && g.Row != nil && g.Row.State == state.GroupPreparing {
-		c.Prepare(g, "failover", "an earlier coordinator had begun a rebalance")
+		c.Prepare(g, "failover", "resuming a rebalance started by the previous coordinator")
 	}
 }
 
@@ -81,7 +81,7 @@ func (c *Protocol) Complete(g *group.Group) {
 		if g.Joins[m.ID] == nil && m.Instance == "" { // static members keep their place until their session ends
 			c.drop(g, m.ID, kerr.UnknownMemberID)
 			g.Edit().Remove(m.ID)
-			r.Last = m.ID + ", in vain"
+			r.Last = m.ID + " (timed out)"
 		}
 	}
 	members, arrived := g.Everyone(), g.Arrived()
@@ -193,12 +193,12 @@ func (c *Protocol) Expire(g *group.Group) {
 			delete(g.Sessions, id)
 			continue
 		}
-		c.Remove(g, m, "session", fmt.Sprintf("%s was not heard from for %s", group.MemberText(m), group.Milliseconds(m.SessionMs)))
+		c.Remove(g, m, "session", fmt.Sprintf("%s sent no heartbeat for %s", group.MemberText(m), group.Milliseconds(m.SessionMs)))
 	}
 	if c.Now >= g.SyncBy {
 		g.SyncBy = core.Never
 		for _, m := range g.Unsynced() {
-			c.Remove(g, m, "sync", fmt.Sprintf("%s did not ask for its assignment within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "sync", fmt.Sprintf("%s did not send SyncGroup within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 	}
 }

@@ -312,13 +312,13 @@ func (c *Protocol) Expire(g *group.Group) {
 				delete(g.Sessions, id)
 			}
 		case c.Now >= s.Ends:
-			c.Remove(g, m, "session", fmt.Sprintf("%s was not heard from for %s", group.MemberText(m), s.Timeout))
+			c.Remove(g, m, "session", fmt.Sprintf("%s sent no heartbeat for %s", group.MemberText(m), s.Timeout))
 		case c.Now >= s.RevokeBy:
-			c.Remove(g, m, "revoke", fmt.Sprintf("%s did not give up its partitions within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "revoke", fmt.Sprintf("%s did not revoke its partitions within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		case c.Now >= s.JoinBy:
-			c.Remove(g, m, "rejoin", fmt.Sprintf("%s did not join again within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "rejoin", fmt.Sprintf("%s did not rejoin within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		case c.Now >= s.SyncBy:
-			c.Remove(g, m, "sync", fmt.Sprintf("%s did not ask for its assignment within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "sync", fmt.Sprintf("%s did not send SyncGroup within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 		if !g.IsConsumer() { // it is empty or classic now
 			return
@@ -331,7 +331,7 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	_, classic := t.Request.Kafka.Body.(*kmsg.JoinGroupRequest)
 	if m == nil || classic != (len(m.Protocols) > 0) {
-		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was taken out, or replaced by another one, meanwhile")
+		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed or replaced while its request was pending")
 		return
 	}
 	m = c.advance(g, m, t.Owned, t.Heard)

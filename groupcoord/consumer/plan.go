@@ -158,7 +158,7 @@ func (c *Protocol) RightsMoved(g *group.Group) {
 	partitions, seats := c.seats(g)
 	targets := assign.Partitions(row.Protocol, seats, partitions)
 	if slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !targets[m.ID].Equal(m.Consumer.Target) }) {
-		g.NewEpoch("topics", "its members may see other topics now")
+		g.NewEpoch("topics", "the set of topics that members are authorized to describe changed")
 	}
 }
 

@@ -110,12 +110,12 @@ func checkEpoch(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, 
 	case epoch == 0 || epoch == m.Epoch:
 		return ""
 	case epoch > m.Epoch:
-		return "the member epoch is ahead of the one that the coordinator knows: give up all partitions and join again"
+		return "the member epoch is ahead of the coordinator's: abandon all partitions and rejoin"
 	}
 	subset := known
 	owned.Each(func(p state.TopicIDPartition, _ int32) { subset = subset && m.Assigned.Has(p) })
 	if epoch == m.Previous && subset {
 		return ""
 	}
-	return "the member epoch is behind the one that the coordinator knows: give up all partitions and join again"
+	return "the member epoch is behind the coordinator's: abandon all partitions and rejoin"
 }

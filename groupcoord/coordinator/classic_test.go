@@ -553,7 +553,7 @@ func TestMembersThatTellTooMuch(t *testing.T) {
 	if row := s.row(); len(row.Members) != 2 || row.State != state.GroupStable {
 		t.Errorf("%d members, %v", len(row.Members), row.State)
 	}
-	if all := s.row().Rebalances; !slices.ContainsFunc(all, func(r *state.Rebalance) bool { return strings.Contains(r.Text, "of themselves would be") }) {
+	if all := s.row().Rebalances; !slices.ContainsFunc(all, func(r *state.Rebalance) bool { return strings.Contains(r.Text, "member metadata would take") }) {
 		t.Errorf("not explained: %+v", all)
 	}
 }

@@ -109,7 +109,7 @@ func (c *Coordinator) Request(v *state.View, r core.Request, now time.Duration) 
 		}
 	case *statepb.Command_DeleteOffsets:
 	default:
-		return []core.Action{{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_INVALID, Text: "not a request of groups"}}}
+		return []core.Action{{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_INVALID, Text: "not a group request"}}}
 	}
 	c.open[r.ID] = true
 	return []core.Action{{Request: r.ID, Propose: r.Command}}

@@ -91,7 +91,7 @@ func TestFamiliesMeetInOneGroup(t *testing.T) {
 			}
 			s.release()
 			s.advance(2 * time.Minute)
-			if row := s.row(); len(s.open) > 0 || row != nil && len(row.Members) > 0 || strings.Contains(s.out.String(), "change was refused") {
+			if row := s.row(); len(s.open) > 0 || row != nil && len(row.Members) > 0 || strings.Contains(s.out.String(), "group update rejected") {
 				t.Fatalf("%s: %d requests wait, the group is %+v\n%s", what, len(s.open), row, s.out.String())
 			}
 		}

@@ -38,7 +38,7 @@ func subscription(m *state.Member, protocol string) (*kmsg.ConsumerMemberMetadat
 		texts = append(slices.Clone(texts), *meta.Rack)
 	}
 	if slices.ContainsFunc(texts, func(s string) bool { return !utf8.ValidString(s) }) {
-		return nil, fmt.Errorf("member %s: its subscription is no text", state.Clip(m.ID))
+		return nil, fmt.Errorf("member %s: its subscription is not valid UTF-8", state.Clip(m.ID))
 	}
 	return &meta, nil
 }
@@ -79,7 +79,7 @@ func (c *migration) ownedAside(g *group.Group) (why string) {
 		c.assigned(m).Each(func(p state.TopicIDPartition, _ int32) {
 			topic := c.TopicName(p.Topic)
 			if why == "" && c.View.Holding(g.Name, topic, p.Partition).Owner != nil {
-				why = fmt.Sprintf("the znode %s/owners/%s/%d says that the partition has an owner: delete it if it has none", state.GroupDir(g.Name), topic, p.Partition)
+				why = fmt.Sprintf("the znode %s/owners/%s/%d marks the partition as owned: delete the znode if it is stale", state.GroupDir(g.Name), topic, p.Partition)
 			}
 		})
 	}
@@ -107,7 +107,7 @@ func (c *migration) Upgrade(g *group.Group, because string) {
 		d.Row.Members[i] = &n
 	}
 	if len(d.Row.Members) > 0 {
-		c.Do(core.Action{Note: core.NewNote("a classic group becomes a consumer group", "group", g.Name, "members", len(d.Row.Members), "because", because)})
+		c.Do(core.Action{Note: core.NewNote("converting classic group to consumer group", "group", g.Name, "members", len(d.Row.Members), "reason", because)})
 	}
 }
 
@@ -204,8 +204,8 @@ func (c *migration) Downgrade(g *group.Group, cause, text string) {
 	}
 	d.NewEpoch, d.Replies, d.Gone, d.KindChanged = nil, nil, nil, true
 	g.Converging = nil
-	c.Do(core.Action{Note: core.NewNote("a consumer group becomes a classic group", "group", g.Name, "members", len(row.Members), "because", text)})
-	c.classic.Prepare(g, cause, text+": the group is a classic one again")
+	c.Do(core.Action{Note: core.NewNote("converting consumer group to classic group", "group", g.Name, "members", len(row.Members), "reason", text)})
+	c.classic.Prepare(g, cause, text+": the group reverted to the classic protocol")
 }
 
 // assignment tells a classic member partitions, in the version of its subscription.
@@ -285,7 +285,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	g.PutMember(m)
 	c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	if c.Downgrades(g) { // it took the place of the last consumer member
-		c.Downgrade(g, "join", group.MemberText(m)+" took the place of a consumer member")
+		c.Downgrade(g, "join", group.MemberText(m)+" replaced a consumer protocol member")
 		c.classic.Park(g, r, g.Current().Member(m.ID), req)
 		g.Draft.Requests = append(g.Draft.Requests, r)
 		return

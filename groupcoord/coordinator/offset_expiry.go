@@ -144,7 +144,7 @@ func (c *Coordinator) settledExpiry(id core.RequestID, res *statepb.Result) bool
 		return true
 	}
 	if res.Value > 0 {
-		c.Do(core.Action{Note: core.NewNote("offsets have expired", "group", group, "offsets", res.Value)})
+		c.Do(core.Action{Note: core.NewNote("removed expired offsets", "group", group, "offsets", res.Value)})
 	}
 	c.WatchUnused(c.Get(group)) // these may have been its last
 	return true

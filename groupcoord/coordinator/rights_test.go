@@ -210,7 +210,7 @@ func TestHistoryNamesNoHiddenTopic(t *testing.T) {
 		w.pass(500 * time.Millisecond)
 	}
 	row, _ := w.s.View().Group("g")
-	if why := row.Rebalances[0].WaitedFor; !strings.Contains(why, "nobody claimed") || strings.Contains(why, "secret") {
+	if why := row.Rebalances[0].WaitedFor; !strings.Contains(why, "were not claimed") || strings.Contains(why, "secret") {
 		t.Errorf("it has waited for: %s", why)
 	}
 }

@@ -169,7 +169,7 @@ func (m *plan) compute(c *sharing, group string) {
 	case err != nil:
 		m.why, _, _ = strings.Cut(err.Error(), "\n")
 	case m.key.off && len(raw) > 0:
-		m.why = fmt.Sprintf("the group's gate %q is off: its consumers by ZooKeeper cannot be shown placeholders", state.GateGenerations)
+		m.why = fmt.Sprintf("the group's gate %q is off, and mixed groups require it: remove it from legacy.gates.off", state.GateGenerations)
 	}
 }
 
@@ -226,7 +226,7 @@ func (m *plan) computeNow(c *sharing, group string, names []string) error {
 		m.assignors, fits = predict.AssignorsOf(row).Learn(members, counts, waiting)
 	}
 	if !fits {
-		err = fmt.Errorf("what its consumers by ZooKeeper claim is neither range nor roundrobin, of any release, over one list of members")
+		err = fmt.Errorf("the assignment of its ZooKeeper-based consumers matches neither range nor roundrobin")
 	}
 	m.published = predict.LayoutOf(m.assignors, group, members, counts)
 	return err
@@ -379,7 +379,7 @@ func (c *sharing) Refuse(group, memberID string, reg state.Registration) string 
 	})
 	_, err := predict.MembersOf(all, nil)
 	if err = cmp.Or(err, c.tooCostly(all)); err != nil {
-		return "the group has members by Kafka's protocol, and " + err.Error()
+		return "the group has Kafka-protocol members, and " + err.Error()
 	}
 	g = c.Get(group)
 	switch {
@@ -387,11 +387,11 @@ func (c *sharing) Refuse(group, memberID string, reg state.Registration) string 
 		return ""
 	case g.IsConsumer():
 		if !c.View.GateOn(group, state.GateGenerations) {
-			return fmt.Sprintf("the group has members by Kafka's protocol, and its gate %q is off", state.GateGenerations)
+			return fmt.Sprintf("the group has Kafka-protocol members, and its gate %q is off", state.GateGenerations)
 		}
 		return ""
 	case g.ProtocolType() != "consumer":
-		return fmt.Sprintf("the group has members of the protocol %q", state.Clip(g.ProtocolType()))
+		return fmt.Sprintf("the group has members with protocol type %q", state.Clip(g.ProtocolType()))
 	}
 	if e, why := c.migration.RefuseUpgrade(g); e != nil {
 		return why
@@ -455,7 +455,7 @@ func (c *sharing) turn(group string) {
 		delete(c.counted, group)
 		c.zookeeper.LookAgain(group) // whether generations are shown may rest on it
 		if ok && row.Consumer && len(row.Members) > 0 {
-			c.Replan(group, "legacy", "the last consumer by ZooKeeper has gone")
+			c.Replan(group, "legacy", "the last ZooKeeper-based consumer left")
 		}
 		return
 	}
@@ -481,7 +481,7 @@ func (c *sharing) turn(group string) {
 		}
 	}
 	if row.Consumer && len(row.Members) > 0 {
-		c.Replan(group, "legacy", "the share of the consumers by ZooKeeper changes")
+		c.Replan(group, "legacy", "the assignment of the ZooKeeper-based consumers changed")
 	}
 }
 
@@ -497,13 +497,13 @@ func textOf(m *plan, members int) string {
 	placeholders := m.placeholders
 	switch {
 	case m.idle != "":
-		return "the consumers by ZooKeeper keep all partitions of their topics: " + m.idle
+		return "the ZooKeeper-based consumers keep all partitions of their topics: " + m.idle
 	case len(placeholders) == 0:
-		return "no topic is read by members of both kinds any more"
+		return "ZooKeeper-based and Kafka-protocol members no longer share a topic"
 	case members == 1 && len(placeholders) == 1:
-		return "the member by Kafka's protocol counts as a thread"
+		return "the Kafka-protocol member counts as one consumer thread"
 	}
-	return fmt.Sprintf("members by Kafka's protocol: %d, which count as %d threads", members, len(placeholders))
+	return fmt.Sprintf("Kafka-protocol members: %d, counted as %d consumer threads", members, len(placeholders))
 }
 
 // takeOver makes a group whose leader assigns one that the coordinator assigns, for a consumer by ZooKeeper has come.
@@ -513,11 +513,11 @@ func (c *sharing) takeOver(group string) {
 		return // it is looked at again when the put stands
 	}
 	if e, why := c.migration.RefuseUpgrade(g); e != nil { // it was let in before the others came
-		c.ExplainRefusal(group, "a consumer by ZooKeeper", why)
+		c.ExplainRefusal(group, "a ZooKeeper-based consumer", why)
 		return
 	}
-	c.migration.Upgrade(g, "a consumer by ZooKeeper joined")
-	g.NewEpoch("legacy", "a consumer by ZooKeeper joined: the coordinator assigns the group's partitions")
+	c.migration.Upgrade(g, "a ZooKeeper-based consumer joined")
+	g.NewEpoch("legacy", "a ZooKeeper-based consumer joined: the coordinator assigns the group's partitions")
 	c.step(g)
 	c.markAll(g)
 }

@@ -182,8 +182,8 @@ func TestMixedRefusesWhoCannotAgree(t *testing.T) {
 		first, second func(*mixedGroup)
 		want          string
 	}{
-		{"pykafka first", pykafka, modern, "client M1 at h was refused: member p is of the dialect pykafka, whose shares depend on where partition leaders are"},
-		{"pykafka second", modern, pykafka, "p was refused: the group has members by Kafka's protocol, and member p is of the dialect pykafka, whose shares depend on where partition leaders are"},
+		{"pykafka first", pykafka, modern, "client M1 at h was refused: member p uses pykafka, whose assignment depends on partition leadership"},
+		{"pykafka second", modern, pykafka, "p was refused: the group has Kafka-protocol members, and member p uses pykafka, whose assignment depends on partition leadership"},
 		{"a pattern that is Java's own", pattern, modern, "client M1 at h was refused: the pattern of member g_x"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -210,7 +210,7 @@ func TestMixedRefusesWhoCannotAgree(t *testing.T) {
 		w.pass(time.Second)
 		w.add("g_a", state.DialectJVM, "t:1").start()
 		w.pass(12 * time.Second)
-		if got := w.refusals(); len(got) == 0 || got[0] != `g_a was refused: the group has members of the protocol "connect"` {
+		if got := w.refusals(); len(got) == 0 || got[0] != `g_a was refused: the group has members with protocol type "connect"` {
 			t.Errorf("%q\n%s", got, w.out.String())
 		}
 	})

@@ -174,8 +174,8 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 		}
 		g.Queue = append(p.Requests, g.Queue...)
 	default:
-		c.Do(core.Action{Note: core.NewNote("a group's change was refused: the group stays as it is, and those who asked for the change are told",
-			"group", g.Name, "code", res.Code.String(), "why", res.Text)})
+		c.Do(core.Action{Note: core.NewNote("group update rejected; failing its pending requests",
+			"group", g.Name, "code", res.Code.String(), "reason", res.Text)})
 		again, e := kerr.CoordinatorNotAvailable, kerr.CoordinatorNotAvailable
 		if tooLarge {
 			e = kerr.GroupMaxSizeReached

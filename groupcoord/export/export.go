@@ -87,7 +87,7 @@ func (c Config) validate() error {
 		return errors.New("export: Self and Log are required")
 	}
 	if c.Format != Format1 && c.Format != Format3 {
-		return fmt.Errorf("export: there is no format %d, only %d and %d", c.Format, Format1, Format3)
+		return fmt.Errorf("export: unsupported format %d: use %d or %d", c.Format, Format1, Format3)
 	}
 	if c.Linger < 0 || c.Retry < 0 || c.MaxRecord < 0 {
 		return fmt.Errorf("export: Linger %v, Retry %v and MaxRecord %d must not be negative", c.Linger, c.Retry, c.MaxRecord)
@@ -231,7 +231,7 @@ func (e *Exporter) Run(ctx context.Context, v *state.View) {
 		if again == e.cfg.Retry { // the first of several
 			level = slog.LevelInfo
 		}
-		e.cfg.Logger.Log(ctx, level, "export of offsets is begun anew", "partitions", len(f), "again", again, "error", f[0])
+		e.cfg.Logger.Log(ctx, level, "offset export failed; restarting it", "partitions", len(f), "again", again, "error", f[0])
 		e.poke()
 		if !pause(ctx, again) {
 			return
@@ -289,7 +289,7 @@ func (e *Exporter) round(ctx context.Context) (failures []error) {
 }
 
 // errBehind: the log is ahead of this node's view.
-var errBehind = errors.New("this node's view is behind what was exported")
+var errBehind = errors.New("local metadata is older than the exported offsets")
 
 // compare reads a partition and writes what its log and the view do not have in common.
 func (e *Exporter) compare(ctx context.Context, w *writer, no, n int32) error {
@@ -396,7 +396,7 @@ func (w *writer) write(no int32, k key) {
 
 func (w *writer) add(no int32, k key, b []byte) {
 	if len(b) > w.e.cfg.MaxRecord {
-		w.e.cfg.Logger.Warn("a group is too large to be exported", "group", k.group, "bytes", len(b), "most", w.e.cfg.MaxRecord)
+		w.e.cfg.Logger.Warn("group metadata is too large to export", "group", k.group, "bytes", len(b), "limit", w.e.cfg.MaxRecord)
 		return
 	}
 	w.byPartition[no] = append(w.byPartition[no], Record{Key: k.encode(), Value: b, Index: w.v.Index()})

@@ -40,7 +40,7 @@ func Listed(ids []string, id string) []string {
 
 // RebalanceNote tells of a rebalance in the log.
 func RebalanceNote(group string, r *statepb.Rebalance) *core.Note {
-	return core.NewNote("group rebalanced", "group", group, "generation", r.Generation, "cause", r.Cause, "why", r.Text, "before", r.Before,
+	return core.NewNote("group rebalanced", "group", group, "generation", r.Generation, "cause", r.Cause, "reason", r.Text, "before", r.Before,
 		"after", r.After, "joined", r.Joined, "left", r.Left, "waited_ms", r.WaitedMs, "waited_for", r.WaitedFor)
 }
 
@@ -61,7 +61,7 @@ func RebalanceCount(g *Group, r *statepb.Rebalance) *core.Count {
 // Explain begins the explanation of the new epoch that the coordinator assigns in a draft. It is told to its end when all members have come to it.
 func (c *Groups) Explain(g *Group) {
 	if old := g.Converging; old != nil {
-		old.WaitedMs, old.WaitedFor = (c.Now - g.ConvergingSince).Milliseconds(), "another change came before all were there"
+		old.WaitedMs, old.WaitedFor = (c.Now - g.ConvergingSince).Milliseconds(), "interrupted by another rebalance"
 		c.Do(core.Action{Note: RebalanceNote(g.Name, old), Count: RebalanceCount(g, old)})
 	}
 	g.Draft.Record = planned(g, g.Draft)

@@ -167,18 +167,18 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 			grows -= o.Told()
 		}
 	}
-	told, whose, most, hint := all+grows, "the group's members tell of themselves", mostTold, ""
+	told, whose, most, hint := all+grows, "the group's member metadata", mostTold, ""
 	if c.View.Level() < state.PartsLevel {
-		most, hint = mostToldBefore, "; more do from feature level 2 on: run `barnabas cluster level` when all brokers are of this build"
+		most, hint = mostToldBefore, "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
 		if all > most && g.IsConsumer() && (g.Draft == nil || !g.Draft.KindChanged) { // an earlier build let it grow, and its members must be able to restart
-			told, whose = m.Told(), "the member tells of itself"
+			told, whose = m.Told(), "the member's metadata"
 		}
 	}
 	switch {
 	case grows <= 0:
 		return ""
 	case told > most:
-		return fmt.Sprintf("what %s would be %d bytes, and %d fit%s", whose, told, most, hint)
+		return fmt.Sprintf("%s would take %d bytes, over the limit of %d%s", whose, told, most, hint)
 	}
 	return c.View.FullForMembers(c.Config.MaxMetadata)
 }
@@ -188,7 +188,7 @@ func (c *Groups) Crowded(g *Group, r core.Request, m *state.Member) bool {
 	why := c.NoRoom(g, m)
 	if why != "" {
 		c.ExplainRefusal(g.Name, ClientText(m.Client, m.Host), why)
-		c.Refuse(r, kerr.GroupMaxSizeReached, "There is no room for the member: "+why+".")
+		c.Refuse(r, kerr.GroupMaxSizeReached, "The member exceeds a size limit: "+why+".")
 	}
 	return why != ""
 }

@@ -14,11 +14,11 @@ import (
 func memberFrom(id string, reg state.Registration, topics []string) (Member, error) {
 	m := Member{ID: id, Streams: map[string]int{}, KafkaNode: reg.Dialect == state.DialectKafkaNode}
 	if reg.Dialect != state.DialectJVM && !m.KafkaNode {
-		return m, fmt.Errorf("member %s is of the dialect %s, whose shares depend on where partition leaders are", state.Clip(id), reg.Dialect)
+		return m, fmt.Errorf("member %s uses %s, whose assignment depends on partition leadership", state.Clip(id), reg.Dialect)
 	}
 	pattern := reg.Pattern == "white_list" || reg.Pattern == "black_list"
 	if pattern && len(reg.Topics) > 1 {
-		return m, fmt.Errorf("member %s has %d patterns, of which each client reads another one", state.Clip(id), len(reg.Topics))
+		return m, fmt.Errorf("member %s has %d patterns, and clients disagree on which one applies", state.Clip(id), len(reg.Topics))
 	}
 	for _, t := range reg.Topics {
 		switch {
@@ -57,11 +57,11 @@ const usualID = 256
 func javaPattern(raw string) (func(topic string) bool, error) {
 	p := topicfilter.Old(raw)
 	if strings.Contains(p, "&&") || nestedClass(p) {
-		return nil, fmt.Errorf("the set operations of %q are Java's own", state.Clip(raw))
+		return nil, fmt.Errorf("%q uses character class operations that only Java supports", state.Clip(raw))
 	}
 	re, err := topicfilter.Compile(p)
 	if err != nil {
-		return nil, fmt.Errorf("%q is not understood here: %w", state.Clip(raw), err)
+		return nil, fmt.Errorf("%q is not a supported regular expression: %w", state.Clip(raw), err)
 	}
 	return re.Match, nil
 }
@@ -71,7 +71,7 @@ func TooCostly(members []Consumer) error {
 	for _, m := range members {
 		if reg := m.Registration; reg.Pattern != "static" && len(reg.Topics) == 1 {
 			if err := topicfilter.Check(topicfilter.Old(reg.Topics[0].Topic), topicfilter.All); err != nil {
-				return fmt.Errorf("the pattern of member %s: %q is not understood here: %w", state.Clip(m.ID), state.Clip(reg.Topics[0].Topic), err)
+				return fmt.Errorf("the pattern of member %s: %q is not a supported regular expression: %w", state.Clip(m.ID), state.Clip(reg.Topics[0].Topic), err)
 			}
 		}
 	}
@@ -119,10 +119,10 @@ func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 			all += n * (1 + len(m.ID)/usualID)
 		}
 		if all > maxAllStreams {
-			return nil, fmt.Errorf("the group's members ask for more than %d streams in all", maxAllStreams)
+			return nil, fmt.Errorf("the group's members request more than %d streams in total", maxAllStreams)
 		}
 		if len(out) > 0 && out[0].KafkaNode != m.KafkaNode {
-			return nil, fmt.Errorf("members %s and %s are of different dialects and compute different shares", state.Clip(out[0].ID), state.Clip(m.ID))
+			return nil, fmt.Errorf("members %s and %s use client libraries with incompatible assignment algorithms", state.Clip(out[0].ID), state.Clip(m.ID))
 		}
 		out = append(out, m)
 	}

@@ -83,7 +83,7 @@ func sizesFor(s Assignor, consumers []Member, partitions map[string][]int32, rea
 		case readers[topic] > 0:
 			sizes[topic] = size
 		case s == RoundRobin011 && Even(consumers):
-			return nil, fmt.Errorf("%s deals all topics of a group to the same members: no member by Kafka's protocols reads %s", s, topic)
+			return nil, fmt.Errorf("%s requires identical subscriptions, but no Kafka-protocol member subscribes to %s", s, topic)
 		}
 	}
 	return sizes, nil

@@ -191,7 +191,7 @@ func dealt(s Assignor, topics map[string][]string, partitions map[string][]int32
 	next := 0
 	for i, p := range all {
 		if i > 0 && all[i-1].hash == p.hash { // then the order is that of a Scala map
-			return nil, fmt.Errorf("partitions %s-%d and %s-%d have the same hash: the order in which %s deals them is not defined",
+			return nil, fmt.Errorf("partitions %s-%d and %s-%d have the same hash: their order under %s is undefined",
 				all[i-1].topic, all[i-1].partition, p.topic, p.partition, s)
 		}
 		for !subscribed[p.topic][circle[next]] {

@@ -95,7 +95,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	case old == nil:
 		g.NewEpoch("join", group.MemberText(m)+" joined")
 	case changed:
-		g.NewEpoch("member", group.MemberText(m)+" is another one than it was")
+		g.NewEpoch("member", group.MemberText(m)+" changed its subscription or metadata")
 	}
 	if s := g.Sessions[m.ID]; s == nil || s.Pending {
 		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
@@ -168,7 +168,7 @@ func (c *Protocol) Expire(g *group.Group) {
 		case m == nil: // its change did not come about
 			delete(g.Sessions, id)
 		default:
-			c.remove(g, m, "session", fmt.Sprintf("%s was not heard from for %s", group.MemberText(m), s.Timeout))
+			c.remove(g, m, "session", fmt.Sprintf("%s sent no heartbeat for %s", group.MemberText(m), s.Timeout))
 		}
 	}
 }
@@ -253,7 +253,7 @@ func ReadsAny(row *state.Group, topics []string) bool {
 func (c *Protocol) tell(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	if m == nil {
-		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was taken out meanwhile")
+		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed while its request was pending")
 		return
 	}
 	a := core.Action{Request: t.Request.ID, Answer: c.answer(g, m, t.Request.Kafka.Body.(*heartbeat))}

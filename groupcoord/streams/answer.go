@@ -28,7 +28,7 @@ const describeAgain = 30 * time.Second
 func (c *Protocol) tell(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	if m == nil {
-		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was taken out, or replaced by another one, meanwhile")
+		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed or replaced while its request was pending")
 		return
 	}
 	req := t.Request.Kafka.Body.(*heartbeat)

@@ -31,11 +31,11 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 	told := description{TopologyDescription: req.TopologyDescription}
 	b := told.AppendTo(nil)
 	if len(b) > maxDescription {
-		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, fmt.Sprintf("The description has %d bytes, at most %d are kept.", len(b), maxDescription))
+		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, fmt.Sprintf("The description has %d bytes; the limit is %d.", len(b), maxDescription))
 		return
 	}
 	if why := c.View.FullForMembers(c.Config.MaxMetadata); why != "" && len(b) > len(g.Current().Streams.Description) {
-		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, "There is no room for the description: "+why+".")
+		c.Refuse(r, kerr.StreamsTopologyDescriptionUpdateFailed, "The description cannot be stored: "+why+".")
 		return
 	}
 	d := g.Edit()

@@ -44,7 +44,7 @@ func Validate(req *heartbeat) (*kerr.Error, string) {
 	case empty(req.RackID):
 		why = "RackId can't be empty."
 	case tagsSize(req) > maxTags:
-		why = fmt.Sprintf("The client tags have %d bytes, at most %d are kept.", tagsSize(req), maxTags)
+		why = fmt.Sprintf("The client tags have %d bytes; the limit is %d.", tagsSize(req), maxTags)
 	case joins && req.RebalanceTimeoutMillis == -1:
 		why = "RebalanceTimeoutMs must be provided in first request."
 	case joins && len(req.ActiveTasks) > 0:
@@ -94,7 +94,7 @@ func validateTopology(t *kmsg.StreamsGroupHeartbeatRequestTopology) (*kerr.Error
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		if ids[s.SubtopologyID] {
-			return kerr.StreamsInvalidTopology, fmt.Sprintf("Subtopology %s is there twice.", state.Clip(s.SubtopologyID))
+			return kerr.StreamsInvalidTopology, fmt.Sprintf("Subtopology %s is defined twice.", state.Clip(s.SubtopologyID))
 		}
 		ids[s.SubtopologyID] = true
 		for _, c := range s.StateChangelogTopics {
@@ -104,7 +104,7 @@ func validateTopology(t *kmsg.StreamsGroupHeartbeatRequestTopology) (*kerr.Error
 		}
 		for _, c := range s.CopartitionGroups {
 			if outside(c.SourceTopics, len(s.SourceTopics)) || outside(c.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
-				return kerr.StreamsInvalidTopology, fmt.Sprintf("A copartition group of subtopology %s names a topic that is not there.", state.Clip(s.SubtopologyID))
+				return kerr.StreamsInvalidTopology, fmt.Sprintf("A copartition group of subtopology %s refers to an undefined topic.", state.Clip(s.SubtopologyID))
 			}
 		}
 		size += 4 * len(s.CopartitionGroups)
@@ -112,7 +112,7 @@ func validateTopology(t *kmsg.StreamsGroupHeartbeatRequestTopology) (*kerr.Error
 		topics += len(s.SourceTopics) + len(s.RepartitionSinkTopics) + len(s.RepartitionSourceTopics) + len(s.StateChangelogTopics)
 	}
 	if size > maxTopology || topics > maxTopics {
-		return kerr.StreamsInvalidTopology, fmt.Sprintf("The topology has %d subtopologies and topics in %d bytes, at most %d and %d are kept.", topics, size, maxTopics, maxTopology)
+		return kerr.StreamsInvalidTopology, fmt.Sprintf("The topology has %d subtopologies and topics in %d bytes; the limits are %d and %d.", topics, size, maxTopics, maxTopology)
 	}
 	return nil, ""
 }
@@ -187,7 +187,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	case old == nil || old.ID != m.ID:
 		g.NewEpoch("join", group.MemberText(m)+" joined")
 	case changed:
-		g.NewEpoch("member", group.MemberText(m)+" is another one than it was")
+		g.NewEpoch("member", group.MemberText(m)+" changed its subscription or metadata")
 	case g.Current().Streams.Standbys != c.standbys(g.Name):
 		g.NewEpoch("settings", state.StreamsStandbys+" has changed")
 	}
@@ -254,7 +254,7 @@ func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr
 	case req.MemberEpoch != 0 || cur.Member(req.MemberID) != nil || req.InstanceID != nil && cur.Instance(*req.InstanceID) != nil:
 		return nil, ""
 	case c.View.HasConsumers(g.Name):
-		why := "it has consumers by ZooKeeper, with whom a Streams application cannot share its topics"
+		why := "it has ZooKeeper-based consumers, which cannot share a group with a Streams application"
 		c.ExplainRefusal(g.Name, group.ClientText(r.Kafka.ClientID, r.Kafka.Host), why)
 		return kerr.GroupIDNotFound, "Group " + g.Name + " is not a streams group: " + why + "."
 	case len(g.Members()) >= c.Config.StreamsMaxSize:
@@ -404,9 +404,9 @@ func (c *Protocol) Expire(g *group.Group) {
 				delete(g.Sessions, id)
 			}
 		case c.Now >= s.Ends:
-			c.Remove(g, m, "session", fmt.Sprintf("%s was not heard from for %s", group.MemberText(m), s.Timeout))
+			c.Remove(g, m, "session", fmt.Sprintf("%s sent no heartbeat for %s", group.MemberText(m), s.Timeout))
 		case c.Now >= s.RevokeBy:
-			c.Remove(g, m, "revoke", fmt.Sprintf("%s did not give up its tasks within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
+			c.Remove(g, m, "revoke", fmt.Sprintf("%s did not revoke its tasks within %s", group.MemberText(m), group.Milliseconds(m.RebalanceMs)))
 		}
 	}
 	if g.IsStreams() && g.Draft == nil && c.Now >= g.AssignAt && g.Current().Streams.Assigned < g.Current().Generation {

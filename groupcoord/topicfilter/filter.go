@@ -83,7 +83,7 @@ var wide = regexp.MustCompile(`\\[pP]|-\\x\{|-[^\x00-\x7f]`)
 
 func compile(text string) (*Filter, error) {
 	if len(wide.FindAllStringIndex(text, maxWide+1)) > maxWide {
-		return nil, fmt.Errorf("it is too complex: it has more than %d classes or ranges of Unicode", maxWide)
+		return nil, fmt.Errorf("it is too complex: it has more than %d Unicode classes or ranges", maxWide)
 	}
 	if _, err := syntax.Parse(text, syntax.Perl); err != nil { // by itself: "a)(b" is none
 		return nil, err
@@ -93,7 +93,7 @@ func compile(text string) (*Filter, error) {
 		return nil, err
 	}
 	if n := places(re); n > maxProgram/placeSize {
-		return nil, fmt.Errorf("it is too complex: with its repetitions written out it has %d parts", n)
+		return nil, fmt.Errorf("it is too complex: its repetitions expand to %d terms", n)
 	}
 	prog, err := syntax.Compile(re.Simplify())
 	if err != nil {

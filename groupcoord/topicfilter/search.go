@@ -33,7 +33,7 @@ func (s *Search) Match(name string) bool { return s.left >= 0 && s.filter.run(na
 // Err tells that not all names could be matched.
 func (s *Search) Err() error {
 	if s.left < 0 {
-		return errors.New("it is too complex for so many names")
+		return errors.New("it is too complex to match against this many names")
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 		return l, p
 	}
 	if tasks > maxTasks {
-		return nil, &Problem{Status: WronglyPartitioned, Text: fmt.Sprintf("The application has %d tasks, at most %d are assigned.", tasks, maxTasks)}
+		return nil, &Problem{Status: WronglyPartitioned, Text: fmt.Sprintf("The application has %d tasks; the limit is %d.", tasks, maxTasks)}
 	}
 	return l, nil
 }
@@ -164,7 +164,7 @@ func (d *decision) repartitions() (why string) {
 	}
 	for len(open) > 0 {
 		if !d.follow(open, true) && !d.follow(open, false) { // round a loop, what is known of it counts
-			return fmt.Sprintf("Nothing tells how many partitions the topics %s are to have.", strings.Join(slices.Sorted(maps.Keys(open)), ", "))
+			return fmt.Sprintf("Cannot determine the number of partitions for topics %s.", strings.Join(slices.Sorted(maps.Keys(open)), ", "))
 		}
 	}
 	for i := range d.t.Subtopologies {

@@ -156,7 +156,7 @@ func (c *Groups) turnCompletion(g *group) {
 	switch {
 	case len(g.missing) == 0:
 	case g.gone && c.Now >= g.claimedAt+completeDeaths:
-		why = "a member that died, left or registered anew, or whose pattern is not understood here"
+		why = "a member that failed, left, re-registered or has an unsupported pattern"
 	case waited >= CompleteWithin:
 		why = c.firstMissing(g)
 	default:
@@ -178,10 +178,10 @@ func (c *Groups) turnCompletion(g *group) {
 // firstMissing names what was still not claimed when the cap passed.
 func (c *Groups) firstMissing(g *group) string {
 	if c.cfg.Sees != nil && g.row.AllTopics { // whoever may describe the group reads it
-		return "nobody claimed some partitions, perhaps of topics that the members may not see"
+		return "some partitions were not claimed; members may not be authorized for their topics"
 	}
 	topic, partition, of := g.missing.First()
-	return fmt.Sprintf("nobody claimed %s-%d, nor %d more", topic, partition, of-1)
+	return fmt.Sprintf("%s-%d and %d more partitions were not claimed", topic, partition, of-1)
 }
 
 // holds sums up the gates that a generation used.

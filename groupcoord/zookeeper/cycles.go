@@ -76,7 +76,7 @@ func (c *Groups) waitsFor(h *parked) []id.SessionID {
 func (c *Groups) breakCycle(h *parked) {
 	g := c.groups[h.group]
 	if h.gate == state.GateClaim {
-		c.refuseClaim(g, h, "the owner of the partition waits for a partition of the claimer")
+		c.refuseClaim(g, h, "deadlock: the partition's owner is waiting for a partition that this member holds")
 		return
 	}
 	if i := slices.Index(g.reads, h); i >= 0 {

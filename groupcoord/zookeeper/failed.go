@@ -45,7 +45,7 @@ func (c *Groups) turnFailed(g *group) {
 		f := g.failed[s]
 		ses, alive := c.View.Session(s)
 		_, registered := c.View.MemberOf(s, g.name)
-		why := "a member gave up and owns nothing"
+		why := "a member gave up rebalancing and owns no partitions"
 		if f.unregistered {
 			why = "a member whose registration was deleted keeps its partitions"
 		}
@@ -71,7 +71,7 @@ func (c *Groups) turnFailed(g *group) {
 
 func (c *Groups) expireFailed(g *group, s id.SessionID, f *failedMember, ses *state.Session, why string) {
 	delete(g.failed, s)
-	c.Do(core.Action{Note: core.NewNote("group: "+why+": its session is expired so that it joins anew",
+	c.Do(core.Action{Note: core.NewNote("group: "+why+": expiring its session so that it rejoins",
 		"group", g.name, "member", f.memberID, "session", fmt.Sprintf("0x%x", uint64(s)))})
 	c.Do(core.Action{Count: &core.Count{Gate: string(state.GateGaveUp)}})
 	c.Propose(&statepb.Command{Body: &statepb.Command_ExpireSessions{ExpireSessions: &statepb.ExpireSessions{

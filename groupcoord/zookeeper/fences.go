@@ -80,7 +80,7 @@ func (c *Groups) turnFence(g *group, f *reservedFetch, tp id.TopicPartition, cla
 	if len(cut.Fetches) > 0 {
 		f.asked = c.Now
 		c.fence(cut)
-		c.Do(core.Action{Count: &core.Count{Gate: string(state.GateFence)}, Note: core.NewNote("group: connections of an expired member get no more records of a partition that others claim",
+		c.Do(core.Action{Count: &core.Count{Gate: string(state.GateFence)}, Note: core.NewNote("group: fencing an expired member's connections from a reassigned partition",
 			"group", g.name, "member", f.member, "topic", tp.Topic, "partition", tp.Partition)})
 	}
 }

@@ -218,7 +218,7 @@ func (c *Groups) Request(r core.Request) bool {
 	}
 	p := state.ParsePath(path)
 	if p.Kind != state.PathMember {
-		c.Do(core.Action{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_INVALID, Text: path + " is no member of a group", Index: uint64(c.View.Index())}})
+		c.Do(core.Action{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_INVALID, Text: path + " is not a group member registration", Index: uint64(c.View.Index())}})
 		return true
 	}
 	h.group, h.memberID, h.until = p.Group, p.Name, h.since+JoinBound
@@ -247,7 +247,7 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 			g.retryAt = c.Now + core.RetryAfter
 		case statepb.Code_TOO_LARGE:
 			g.retryAt = c.Now + tooLargePause
-			c.Do(core.Action{Note: core.NewNote("a change of a group of znode consumers was refused; trying again later", "group", g.name, "why", res.Text)})
+			c.Do(core.Action{Note: core.NewNote("update of ZooKeeper-based group rejected; will retry", "group", g.name, "reason", res.Text)})
 		}
 		c.turn(g)
 		return true

@@ -121,7 +121,7 @@ func (c *Groups) disagrees(g *group, h *parked) string {
 		}
 	}
 	if other {
-		return "the group has members of another library, which assign partitions otherwise"
+		return "the group has members from another library with an incompatible assignment algorithm"
 	}
 	return ""
 }

@@ -114,7 +114,7 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 	if g.row != nil {
 		real := slices.DeleteFunc(slices.Clone(g.row.Members), func(m *state.Shown) bool { return m.Placeholder })
 		if !slices.EqualFunc(g.want.members, real, func(id string, m *state.Shown) bool { return id == m.ID }) {
-			r.Cause, r.Text = "failover", "members came or went while there was no coordinator"
+			r.Cause, r.Text = "failover", "members joined or left while there was no coordinator"
 		}
 	}
 	var texts []string
@@ -131,7 +131,7 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 		r.Text += "; and more"
 	}
 	if withdraw {
-		r.Cause, r.Text = "gate", "the barrier was switched off: members see the raw tree"
+		r.Cause, r.Text = "gate", "the barrier gate was disabled: members see znode changes immediately"
 	} else if g.since != core.Never {
 		r.WaitedMs = (c.Now - g.since).Milliseconds()
 	}
@@ -174,6 +174,6 @@ func (c *Groups) publishedNote(g *group) *core.Note {
 	if r == nil {
 		return nil
 	}
-	return core.NewNote("group: rebalance of znode consumers", "group", g.name, "generation", r.Generation, "cause", r.Cause, "why", r.Text,
+	return core.NewNote("ZooKeeper-based group rebalanced", "group", g.name, "generation", r.Generation, "cause", r.Cause, "reason", r.Text,
 		"before", r.Before, "after", r.After, "settled", time.Duration(r.WaitedMs)*time.Millisecond, "joins", len(g.joins))
 }

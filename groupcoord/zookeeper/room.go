@@ -25,7 +25,7 @@ func (c *Groups) noRoom(g *group, h *parked) string {
 		f.size, f.sizeAt = c.View.FilterSize(), c.View.Index()
 	}
 	if why := c.View.FullForMembersBeside((len(f.promised)+1)*f.size, c.cfg.MaxMetadata); why != "" {
-		return "there is no room for a topic filter: " + why
+		return "cannot register a topic filter: " + why
 	}
 	return ""
 }
