@@ -74,7 +74,7 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 	for _, n := range in.running() {
 		dirs, _ := filepath.Glob(in.replicaDir(n.ID, "verify", "*")) // the pattern is sound
 		kept := func(dir string) bool {
-			return wanted[dir] || in.recovered && n.Logged(dir+" ", "this broker is no replica") > 0
+			return wanted[dir] || in.recovered && n.Logged(dir+" ", "the partition is not assigned to this broker") > 0
 		}
 		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
 			return fmt.Errorf("stray replica directories remain on disk: %v", dirs)
