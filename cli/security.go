@@ -7,14 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/jcmturner/gokrb5/v8/client"
 	"github.com/jcmturner/gokrb5/v8/config"
 	"github.com/jcmturner/gokrb5/v8/credentials"
 	"github.com/jcmturner/gokrb5/v8/keytab"
-	"github.com/magiconair/properties"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/kerberos"
@@ -22,11 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
-
-// jaasOption is what a login module is told: username="...", for one.
-var jaasOption = regexp.MustCompile(`\b(username|password|tokenauth|keyTab|principal|ticketCache)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
 
 // account is who a client is, and how it connects.
 type account struct {
@@ -43,13 +39,9 @@ func readAccount(name string) (who account, err error) {
 	if name == "" {
 		return who, nil
 	}
-	file, err := (&properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}).LoadFile(name)
+	set, err := readClientSettings(name)
 	if err != nil {
 		return who, usagef("--command-config: %v", err)
-	}
-	set := file.Map()
-	for key, value := range set {
-		set[key] = strings.TrimSpace(value)
 	}
 	who.settings = set
 	who.protocol = strings.ToUpper(cmp.Or(set["security.protocol"], "PLAINTEXT"))
@@ -62,7 +54,7 @@ func readAccount(name string) (who account, err error) {
 		user := jaasOptions(set)
 		who.user, who.password, who.mechanism = user["username"], user["password"], set["sasl.mechanism"]
 	default:
-		return who, usagef("--command-config: there is no security.protocol=%s", who.protocol)
+		return who, usagef("--command-config: security.protocol=%s is not one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL", who.protocol)
 	}
 	if !strings.HasSuffix(who.protocol, "SSL") {
 		return who, nil
@@ -103,7 +95,7 @@ func login(set map[string]string) (sasl.Mechanism, error) {
 	if mechanism == "OAUTHBEARER" {
 		token, ok := strings.CutPrefix(set["sasl.oauthbearer.token.endpoint.url"], "file://")
 		if !ok {
-			return nil, usagef("--command-config: sasl.oauthbearer.token.endpoint.url needs to be a file:///... with a token")
+			return nil, usagef("--command-config: sasl.oauthbearer.token.endpoint.url needs to be a file:///... URL of a file that contains the token")
 		}
 		return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
 			text, err := os.ReadFile(token)
@@ -115,7 +107,7 @@ func login(set map[string]string) (sasl.Mechanism, error) {
 	}
 	user := jaasOptions(set)
 	if user["username"] == "" || user["password"] == "" {
-		return nil, usagef(`--command-config: sasl.jaas.config needs username="..." and password="..."`)
+		return nil, usagef(`--command-config: sasl.jaas.config needs username="..." and password="...", or KAFKA_OPTS must name a JAAS file with a KafkaClient section`)
 	}
 	by := scram.Auth{User: user["username"], Pass: user["password"], IsToken: strings.EqualFold(user["tokenauth"], "true")}
 	switch mechanism {
@@ -126,25 +118,25 @@ func login(set map[string]string) (sasl.Mechanism, error) {
 	case "SCRAM-SHA-512":
 		return by.AsSha512Mechanism(), nil
 	}
-	return nil, usagef("--command-config: sasl.mechanism=%s is not built: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", mechanism)
+	return nil, usagef("--command-config: sasl.mechanism=%s is not supported: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI", mechanism)
 }
 
 // tickets has a client log in by Kerberos, as Java's Krb5LoginModule does: with a keytab, or with what kinit has left.
 func tickets(set map[string]string) (sasl.Mechanism, error) {
 	wrong := func(err error) (sasl.Mechanism, error) { return nil, Usage(fmt.Errorf("--command-config: %w", err)) }
-	service := set["sasl.kerberos.service.name"]
+	options := jaasOptions(set)
+	service := cmp.Or(set["sasl.kerberos.service.name"], options["serviceName"])
 	if service == "" {
-		return wrong(errors.New("sasl.kerberos.service.name is missing: kafka, where the brokers are kafka/host@REALM"))
+		return wrong(errors.New("sasl.kerberos.service.name is missing: set it to kafka for brokers named kafka/host@REALM, or set sasl.mechanism, which defaults to GSSAPI"))
 	}
-	conf, err := config.Load(cmp.Or(os.Getenv("KRB5_CONFIG"), "/etc/krb5.conf"))
+	conf, err := config.Load(cmp.Or(os.Getenv("KRB5_CONFIG"), javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))["java.security.krb5.conf"], "/etc/krb5.conf"))
 	if err != nil {
 		return wrong(fmt.Errorf("krb5.conf: %w", err))
 	}
-	options := jaasOptions(set)
 	if file := options["keyTab"]; file != "" {
 		keys, err := keytab.Load(file)
 		if err != nil {
-			return wrong(fmt.Errorf("%s cannot be read, or is no keytab", file)) // the error may have the keys in it
+			return wrong(fmt.Errorf("%s cannot be read, or is not a keytab", file)) // the error may have the keys in it
 		}
 		user, realm, _ := strings.Cut(options["principal"], "@")
 		return kerberos.Auth{Client: client.NewWithKeytab(user, cmp.Or(realm, conf.LibDefaults.DefaultRealm), keys, conf), Service: service}.AsMechanismWithClose(), nil
@@ -152,7 +144,7 @@ func tickets(set map[string]string) (sasl.Mechanism, error) {
 	file := cmp.Or(options["ticketCache"], strings.TrimPrefix(os.Getenv("KRB5CCNAME"), "FILE:"), fmt.Sprintf("/tmp/krb5cc_%d", os.Getuid()))
 	cache, err := credentials.LoadCCache(file)
 	if err != nil {
-		return wrong(fmt.Errorf(`sasl.jaas.config names no keyTab="...", and kinit has left no ticket: %w`, err))
+		return wrong(fmt.Errorf(`sasl.jaas.config names no keyTab="...", and there is no ticket cache (run kinit): %w`, err))
 	}
 	by, err := client.NewFromCCache(cache, conf)
 	if err != nil {
@@ -161,10 +153,11 @@ func tickets(set map[string]string) (sasl.Mechanism, error) {
 	return kerberos.Auth{Client: by, Service: service}.AsMechanismWithClose(), nil
 }
 
+// jaasOptions returns the options of the login module, or else their librdkafka equivalents.
 func jaasOptions(set map[string]string) map[string]string {
-	out := map[string]string{}
-	for _, m := range jaasOption.FindAllStringSubmatch(set["sasl.jaas.config"], -1) {
-		out[m[1]] = strings.ReplaceAll(strings.ReplaceAll(m[2], `\"`, `"`), `\\`, `\`) + m[3] + m[4]
+	options, _ := javaconf.Options(set["sasl.jaas.config"])
+	for option, key := range map[string]string{"username": "sasl.username", "password": "sasl.password", "keyTab": "sasl.kerberos.keytab", "principal": "sasl.kerberos.principal"} {
+		options[option] = cmp.Or(options[option], set[key])
 	}
-	return out
+	return options
 }

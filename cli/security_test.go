@@ -24,8 +24,8 @@ func TestCommandConfig(t *testing.T) {
 		"sasl.jaas.config=" + module + " username=\"id\" password=\"hmac\" tokenauth=\"true\";":    "",
 		"sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:///token":            "",
 		"sasl.mechanism=GSSAPI":                                   "sasl.kerberos.service.name is missing",
-		"sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka": "kinit has left no ticket",
-		"sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka\nsasl.jaas.config=Krb5LoginModule required keyTab=\"/dev/null\" principal=\"alice@R\";": "/dev/null cannot be read, or is no keytab",
+		"sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka": "no ticket cache",
+		"sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka\nsasl.jaas.config=Krb5LoginModule required keyTab=\"/dev/null\" principal=\"alice@R\";": "/dev/null cannot be read, or is not a keytab",
 		"sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=https://id/token":                                                               "needs to be a file",
 	} {
 		file := filepath.Join(t.TempDir(), "client.properties")
@@ -36,5 +36,34 @@ func TestCommandConfig(t *testing.T) {
 		if want == "" && (err != nil || len(opts) != 1) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s\n%v, want %q", text, err, want)
 		}
+	}
+}
+
+func TestClientFileForms(t *testing.T) {
+	write := func(text string) string {
+		file := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return file
+	}
+	t.Setenv("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config="+write(`KafkaClient { a.PlainLoginModule required username="jaas" password="pw"; };`))
+	const sasl = "\ufeffsecurity.protocol=SASL_PLAINTEXT\r\n"
+	for user, text := range map[string]string{
+		"jaas": "sasl.mechanism=PLAIN",
+		"crlf": "sasl.mechanism=PLAIN\r\nsasl.jaas.config=M required \\\r\n username=crlf \\\r\n password=\"pw\";\r\n",
+		"kcat": "sasl.mechanisms=PLAIN\nsasl.username=kcat\nsasl.password=pw",
+	} {
+		if who, err := readAccount(write(sasl + text)); err != nil || who.user != user || who.password != "pw" || who.login.Name() != "PLAIN" {
+			t.Errorf("%s: %+v, %v", user, who, err)
+		}
+	}
+	t.Setenv("KRB5_CONFIG", write("[libdefaults]\ndefault_realm = R\n"))
+	if _, err := readAccount(write(sasl + `sasl.jaas.config=M required serviceName=kafka ticketCache="/no/cache";`)); err == nil || !strings.Contains(err.Error(), "/no/cache") {
+		t.Errorf("GSSAPI by default, with serviceName: %v", err)
+	}
+	set, err := readClientSettings(write("ssl.ca.location=/ca\nssl.key.location=" + write("key") + "\nssl.certificate.location=" + write("chain")))
+	if err != nil || set["ssl.truststore.location"] != "/ca" || set["ssl.keystore.key"] != "key" || set["ssl.keystore.certificate.chain"] != "chain" {
+		t.Errorf("librdkafka's TLS keys: %v, %v", set, err)
 	}
 }

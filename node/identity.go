@@ -24,6 +24,7 @@ type identity struct {
 	Address   string         // where the last run was dialled by other nodes
 	Mounts    string         // where the disks of the other log.dirs were mounted in the last run, comma-separated
 	Home      id.DirectoryID // of such a directory: the node's first
+	Strict    bool           // created after version 0.1.0, and never run by it: that version drops the field
 }
 
 // dataDir is an opened data directory: locked, with its identity.
@@ -64,6 +65,16 @@ func openDataDir(fsys vfs.FS, path string, want identity) (*dataDir, error) {
 	return d, nil
 }
 
+// InspectDataDir reports whether path is a node's data directory, and whether version 0.1.0 has run it. It takes no lock and writes nothing.
+func InspectDataDir(path string) (exists, upgraded bool) {
+	meta, err := (&dataDir{fs: vfs.OS(), path: path}).readMeta()
+	if err != nil {
+		return false, false
+	}
+	i, err := parseMeta(meta)
+	return err == nil, err == nil && !i.Strict
+}
+
 func (d *dataDir) close() error {
 	err := d.lock.Close()
 	for _, m := range d.more {
@@ -84,7 +95,7 @@ func (d *dataDir) load(want identity) error {
 		return fmt.Errorf("%s: %w", d.metaFile(), err)
 	}
 	if d.Home != "" && want.Home == "" {
-		return fmt.Errorf("data directory %s holds only replicas of the node whose own directory has the id %s: name that one first in log.dirs", d.path, d.Home)
+		return fmt.Errorf("data directory %s holds only replicas: list the primary directory, whose ID is %s, first in log.dirs", d.path, d.Home)
 	}
 	if want.Directory != "" && want.Directory != d.Directory {
 		return fmt.Errorf("data directory %s is %s, the configuration expects %s: it belongs to another node", d.path, d.Directory, want.Directory)
@@ -140,7 +151,7 @@ func (d *dataDir) create(want identity) error {
 			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): use an empty directory", d.path, n)
 		}
 	}
-	d.Directory, d.Home = want.Directory, want.Home
+	d.Directory, d.Home, d.Strict = want.Directory, want.Home, true
 	if d.Directory == "" {
 		d.Directory = id.DirectoryID(newUUID())
 	}
@@ -211,6 +222,9 @@ func (d *dataDir) meta() []byte {
 	if d.Home != "" {
 		fmt.Fprintf(&b, "home.directory=%s\n", d.Home)
 	}
+	if d.Strict {
+		b.WriteString("config.strict=true\n")
+	}
 	return sealed(b.Bytes())
 }
 
@@ -233,6 +247,8 @@ func parseMeta(b []byte) (identity, error) {
 			i.Mounts = value
 		case "home.directory":
 			i.Home = id.DirectoryID(value)
+		case "config.strict":
+			i.Strict = value == "true"
 		case "version":
 			version = value
 		case "broker.id", "node.id":

@@ -19,7 +19,7 @@ import (
 // serve opens the client ports once the node is registered, and closes them when ctx ends.
 func (n *node) serve(ctx context.Context) error {
 	if err := n.serveAlone(ctx); err != nil {
-		n.log.Warn("read-only clients are not served before there is a quorum", "error", err)
+		n.log.Warn("cannot serve read-only ZooKeeper clients while waiting for a quorum", "error", err)
 	}
 	select {
 	case <-ctx.Done():

@@ -22,8 +22,8 @@ func TestLargestBatchFitsEverywhere(t *testing.T) {
 		if err := broker.CheckTopicSetting("max.message.bytes", value); (err == nil) != ok {
 			t.Errorf("max.message.bytes=%s: %v", value, err)
 		}
-		if _, err := config.Parse(map[string]string{"message.max.bytes": value, "socket.request.max.bytes": "2147483647"}, "box"); (err == nil) != ok {
-			t.Errorf("message.max.bytes=%s: %v", value, err)
+		if c, err := config.Parse(map[string]string{"message.max.bytes": value, "socket.request.max.bytes": "2147483647"}, "box"); err != nil || c.Log.MessageMaxBytes != partition.MaxBatchBytes || (len(c.Notes) == 0) != ok {
+			t.Errorf("message.max.bytes=%s: %d, %v, %v", value, c.Log.MessageMaxBytes, c.Notes, err)
 		}
 	}
 }

@@ -1,29 +1,25 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 
-	"github.com/go-viper/encoding/javaproperties"
-	"github.com/spf13/cast"
 	"github.com/spf13/pflag"
 	"github.com/spf13/viper"
 
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // noDelimiter keeps viper and its codec from taking dots apart: with ".", broker.id is lost beside
 // broker.id.generation.enable.
 const noDelimiter = "\x00"
-
-// processEnv are BARNABAS_ variables that are not configuration keys.
-var processEnv = map[string]bool{"BARNABAS_CONFIG": true, "BARNABAS_LOG_LEVEL": true, "BARNABAS_LOG_FORMAT": true, "BARNABAS_TOOLS": true}
-
-// serviceLink matches what Kubernetes sets in every pod when a service is called barnabas.
-var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)`)
 
 // addKeyFlags gives every configuration key a flag of its name. Only the common ones are shown by --help.
 func addKeyFlags(f *pflag.FlagSet) {
@@ -35,126 +31,134 @@ func addKeyFlags(f *pflag.FlagSet) {
 			_ = f.MarkHidden(k.Name) // the flag was added in the line above
 		}
 	}
-	f.String("join", "", "cluster address (host:7946) of a node to join through; barnabas.join")
-	f.String("token", "", `join token that "barnabas cluster token" has printed; barnabas.token`)
-	f.Bool("replace", false, "take the place of the broker with this node.id, whose data directory is lost for good; barnabas.replace")
+	f.String("join", "", "Cluster address (host:7946) of a node to join through (barnabas.join).")
+	f.String("token", "", `Join token printed by "barnabas cluster token" (barnabas.token).`)
+	f.Bool("replace", false, "Replace the broker with this node.id, whose data directory is permanently lost (barnabas.replace).")
 }
 
-// load gathers the values of file, environment and flags; the later wins.
-func load(file string, environ []string, flags *pflag.FlagSet, overrides []string) (map[string]string, error) {
-	values := map[string]string{}
-	if file != "" {
-		var err error
-		if values, err = loadFile(file); err != nil {
+// sources are where the configuration of a node comes from.
+type sources struct {
+	file      string
+	environ   []string
+	flags     *pflag.FlagSet
+	overrides []string
+}
+
+// gathered is the merged, unvalidated content of the sources.
+type gathered struct {
+	values     map[string]string
+	notes      []config.Note
+	system     map[string]string // Java system properties, from KAFKA_OPTS
+	fromZooCfg []string          // the translations of zoo.cfg keys, to explain errors
+}
+
+// configure reads and validates the configuration and the files that it names.
+func (s sources) configure() (config.Config, error) {
+	g, err := s.gather()
+	exists, upgraded := false, false
+	if err == nil {
+		if exists, upgraded = node.InspectDataDir(g.dataDir()); g.strict() || exists && !upgraded {
+			return g.parse(false)
+		}
+	}
+	if c, ok := s.configureUpgraded(); ok {
+		return c, nil
+	}
+	if err != nil {
+		return config.Config{}, err
+	}
+	return g.parse(upgraded)
+}
+
+// gather merges the sources. In rising precedence: zoo.cfg, the file, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
+func (s sources) gather() (*gathered, error) {
+	g := &gathered{values: map[string]string{}}
+	if s.file != "" {
+		if err := g.readFile(s.file); err != nil {
 			return nil, err
 		}
 	}
+	explicit, err := s.explicit()
+	if err != nil {
+		return nil, err
+	}
+	if err := g.readEnvironment(s.environ, explicit); err != nil {
+		return nil, err
+	}
+	return g, g.readZooCfg()
+}
+
+// explicit returns the values of flags, and of the BARNABAS_ variables of declared keys.
+func (s sources) explicit() (map[string]string, error) {
 	v := viper.NewWithOptions(viper.KeyDelimiter(noDelimiter))
-	known := map[string]string{}
 	for _, k := range config.Keys() {
-		known[k.Env] = k.Name
-		if isServiceLink(k.Env, os.Getenv(k.Env)) {
-			continue
-		}
-		if err := v.BindEnv(k.Name, k.Env); err != nil {
+		if err := v.BindPFlag(k.Name, s.flags.Lookup(k.Name)); err != nil {
 			return nil, err
 		}
-		if err := v.BindPFlag(k.Name, flags.Lookup(k.Name)); err != nil {
-			return nil, err
+		if !isServiceLink(k.Env, os.Getenv(k.Env)) {
+			v.MustBindEnv(k.Name, k.Env)
 		}
 	}
+	values := map[string]string{}
 	for _, k := range v.AllKeys() {
 		if v.IsSet(k) {
 			values[k] = v.GetString(k)
 		}
 	}
-	for _, kv := range environ {
-		name, value, _ := strings.Cut(kv, "=")
-		_, is := known[name]
-		if strings.HasPrefix(name, config.EnvPrefix) && !is && !processEnv[name] && !isServiceLink(name, value) {
-			values[name] = value // unknown: config names it in the warning
-		}
-	}
-	for _, kv := range overrides {
+	for _, kv := range s.overrides {
 		key, value, ok := strings.Cut(kv, "=")
 		if !ok {
 			return nil, fmt.Errorf("--override %q is not key=value", kv)
 		}
 		values[strings.ToLower(strings.TrimSpace(key))] = value
 	}
-	if join, err := flags.GetString("join"); err == nil && join != "" {
-		values["barnabas.join"] = join
-	}
-	if token, err := flags.GetString("token"); err == nil && token != "" {
-		values["barnabas.token"] = token
-	}
-	if replace, err := flags.GetBool("replace"); err == nil && replace {
-		values["barnabas.replace"] = "true"
+	for _, name := range []string{"join", "token", "replace"} {
+		if f := s.flags.Lookup(name); f.Value.String() != f.DefValue {
+			values["barnabas."+name] = f.Value.String()
+		}
 	}
 	return values, nil
 }
 
-func isServiceLink(name, value string) bool {
-	return serviceLink.MatchString(name) || strings.HasPrefix(value, "tcp://")
+func (g *gathered) note(key, why string) { g.notes = append(g.notes, config.Note{Key: key, Why: why}) }
+
+// get returns a value that is needed before validation, which reports references that cannot be resolved.
+func (g *gathered) get(key string) string {
+	value, _ := g.resolve(g.values[key])
+	return strings.TrimSpace(value)
 }
 
-// loadFile reads .yaml and .yml as YAML and everything else as Java properties.
-func loadFile(file string) (map[string]string, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the configuration: %w", err)
-	}
-	kind := "properties"
-	switch strings.ToLower(filepath.Ext(file)) {
-	case ".yaml", ".yml":
-		kind = "yaml"
-	default:
-		if err := config.CheckText(string(text)); err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
-		}
-	}
-	codecs := viper.NewCodecRegistry()
-	if err := codecs.RegisterCodec("properties", &javaproperties.Codec{KeyDelimiter: noDelimiter}); err != nil {
-		return nil, err
-	}
-	v := viper.NewWithOptions(viper.KeyDelimiter(noDelimiter), viper.WithCodecRegistry(codecs))
-	v.SetConfigType(kind)
-	if err := v.ReadConfig(strings.NewReader(string(text))); err != nil {
-		return nil, fmt.Errorf("%s is not valid %s: %w", file, kind, err)
-	}
-	values := map[string]string{}
-	if err := flatten(values, "", v.AllSettings()); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	return values, nil
+func (g *gathered) strict() bool { return strings.EqualFold(g.get(strictKey), "true") }
+
+// dataDir is the first of log.dirs.
+func (g *gathered) dataDir() string {
+	first, _, _ := strings.Cut(strings.TrimLeft(cmp.Or(g.get("log.dirs"), g.get("log.dir"), config.DefaultDataDir), ", "), ",")
+	return strings.TrimSpace(first)
 }
 
-// flatten joins the names of nested maps with dots and the items of lists with commas: `log: {dirs: [/a]}` is log.dirs=/a.
-func flatten(into map[string]string, prefix string, node map[string]any) error {
-	for k, v := range node {
-		key := prefix + k
-		switch v := v.(type) {
-		case map[string]any:
-			if err := flatten(into, key+".", v); err != nil {
-				return err
-			}
-		case []any:
-			items := make([]string, len(v))
-			for i, item := range v {
-				text, err := cast.ToStringE(item)
-				if err != nil {
-					return fmt.Errorf("%s: item %d is not a plain value", key, i+1)
-				}
-				items[i] = text
-			}
-			into[key] = strings.Join(items, ",")
-		default:
-			text, err := cast.ToStringE(v)
-			if err != nil {
-				return fmt.Errorf("%s is not a plain value", key)
-			}
-			into[key] = text
+func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
+	o := config.Options{Upgraded: upgraded, Resolve: g.resolve, CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) }}
+	if o.Hostname, err = os.Hostname(); err != nil {
+		o.Hostname = "localhost"
+	}
+	if file := g.get(javaconf.JAASProperty); file != "" {
+		if o.JAAS, err = javaconf.ReadJAAS(file, g.system); err != nil {
+			return c, fmt.Errorf("%s: %w", javaconf.JAASProperty, err)
 		}
 	}
-	return nil
+	if c, err = config.ParseWith(g.values, o); err != nil {
+		if g.fromZooCfg != nil {
+			err = fmt.Errorf("%w\nkeys of zoo.cfg were read as follows: %s", err, strings.Join(g.fromZooCfg, ", "))
+		}
+		return c, err
+	}
+	// Kafka does not open a key store that no listener uses, so a leftover one must not stop the start.
+	if files := cmp.Or(c.AdminTLS, c.ZooKeeperTLS); files != nil && !slices.ContainsFunc(c.Listeners, func(l config.Listener) bool { return l.TLS != nil }) {
+		if err := files.Check(); errors.Is(err, os.ErrNotExist) {
+			c.AdminTLS, c.ZooKeeperTLS = nil, nil
+			g.note("ssl.keystore.location", "no listener uses TLS, and the ZooKeeper and admin ports will not accept it: "+err.Error())
+		}
+	}
+	c.Notes = slices.Concat(g.notes, c.Notes)
+	return c, c.CheckCertificates()
 }

@@ -6,18 +6,36 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/barnabas-mq/barnabas/node/config"
 )
+
+func writeFile(t *testing.T, name, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
 
 func loadText(t *testing.T, name, text string, env []string, args ...string) (map[string]string, error) {
 	t.Helper()
+	g, err := sourcesOf(t, name, text, env, args...).gather()
+	if err != nil {
+		return nil, err
+	}
+	return g.values, nil
+}
+
+func sourcesOf(t *testing.T, name, text string, env []string, args ...string) sources {
+	t.Helper()
 	file := ""
 	if name != "" {
-		file = filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		file = writeFile(t, name, text)
 	}
 	for _, kv := range env {
 		k, v, _ := strings.Cut(kv, "=")
@@ -28,7 +46,7 @@ func loadText(t *testing.T, name, text string, env []string, args ...string) (ma
 	if err := f.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	return load(file, env, f, nil)
+	return sources{file: file, environ: env, flags: f}
 }
 
 func TestPropertiesKeepDotsAndPrefixes(t *testing.T) {
@@ -43,10 +61,10 @@ func TestPropertiesKeepDotsAndPrefixes(t *testing.T) {
 
 func TestYAML(t *testing.T) {
 	got, err := loadText(t, "b.yaml", "node.id: 3\nlog:\n  dirs: [/a, /b]\n  retention: {ms: 500ms, bytes: 1073741824}\nlisteners: \"PLAINTEXT://:9092\"\n"+
-		"auto.create.topics.enable: false\nempty:\n", nil)
+		"auto.create.topics.enable: false\nssl.key.password: 012345\nnum.partitions: 1_000\nlistener.name.a: &a {x: 1, y: 1}\nlistener.name.b: {<<: *a, y: 2}\n", nil)
 	want := map[string]string{"node.id": "3", "log.dirs": "/a,/b", "log.retention.ms": "500ms", "log.retention.bytes": "1073741824",
-		"listeners": "PLAINTEXT://:9092", "auto.create.topics.enable": "false"}
-	delete(got, "empty")
+		"listeners": "PLAINTEXT://:9092", "auto.create.topics.enable": "false", "ssl.key.password": "012345", "num.partitions": "1000",
+		"listener.name.a.x": "1", "listener.name.a.y": "1", "listener.name.b.x": "1", "listener.name.b.y": "2"}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v %v", got, err)
 	}
@@ -57,7 +75,7 @@ func TestPrecedence(t *testing.T) {
 		[]string{"BARNABAS_NUM_PARTITIONS=2", "BARNABAS_LOG_DIRS=/env", "BARNABAS_NO_SUCH=1", "BARNABAS_PORT=tcp://10.0.0.1:9092",
 			"BARNABAS_SERVICE_HOST=10.0.0.1", "BARNABAS_PORT_9092_TCP_ADDR=10.0.0.1", "BARNABAS_LOG_LEVEL=debug", "OTHER=1"},
 		"--log.dirs", "/flag", "--join", "h:7946")
-	want := map[string]string{"num.partitions": "2", "log.dirs": "/flag", "port": "1", "BARNABAS_NO_SUCH": "1", "barnabas.join": "h:7946"}
+	want := map[string]string{"num.partitions": "2", "log.dirs": "/flag", "port": "1", "barnabas.join": "h:7946"}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%v %v", got, err)
 	}
@@ -85,15 +103,143 @@ func TestEmptyValues(t *testing.T) {
 
 func TestBadFiles(t *testing.T) {
 	for name, c := range map[string][2]string{
-		"a.properties": {"log.dirs=${HOME}/x\n", "line 1: ${...} is not expanded"},
-		"b.yaml":       {"a: [", "is not valid yaml"},
-		"c.yaml":       {"a: [{b: 1}]", "item 1 is not a plain value"},
+		"a.properties":      {"log.dirs=${HOME}/x\n", "log.dirs: ${...} is not expanded"},
+		"b.yaml":            {"a: [", "is not valid YAML"},
+		"empty.yaml":        {"port: 1\nlog.retention.hours:\n", "line 2: log.retention.hours has no value"},
+		"twice.yaml":        {"log.retention.hours: 1\nlog:\n  Retention.hours: 720\n", "line 3: log.retention.hours is set twice"},
+		"two.yaml":          {"port: 1\n---\nlog.retention.hours: -1\n", "more than one"},
+		"loop.yaml":         {"a: &a {b: *a}", "is not valid YAML"},
+		"plugin.properties": {"listener.name.plaintext.principal.builder.class=x.Y", "ssl.principal.mapping.rules"},
+		"keytab.properties": {`zookeeper.sasl.jaas.config=Krb5LoginModule required keyTab="/no/keytab" principal="zookeeper/h@R";`, "/no/keytab"},
+		"zoo.cfg":           {"tickTime=2000\nsessionRequireClientSASLAuth=true", "sessionRequireClientSASLAuth as zookeeper.sasl.required"},
+		"tls.cfg":           {"tickTime=2000\nsecureClientPort=2281", "secureClientPort"},
+		"c.yaml":            {"a: [{b: 1}]", "item 1 is not a plain value"},
 	} {
-		if _, err := loadText(t, name, c[0], nil); err == nil || !strings.Contains(err.Error(), c[1]) {
+		if _, err := sourcesOf(t, name, c[0], nil).configure(); err == nil || !strings.Contains(err.Error(), c[1]) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := load("/no/such/file", nil, pflag.NewFlagSet("", pflag.ContinueOnError), nil); err == nil {
+	if _, err := (sources{file: "/no/such/file"}).configure(); err == nil {
 		t.Error("a missing file was accepted")
+	}
+}
+
+func configure(t *testing.T, text string, env ...string) config.Config {
+	t.Helper()
+	c, err := sourcesOf(t, "server.properties", text, env).configure()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestImageVariables(t *testing.T) {
+	const listeners = "SASL_SSL://:1,A://:2,A_SSL://:3,IN-1://:4"
+	g, err := sourcesOf(t, "s.properties", "num.partitions=1\nlog.retention.hours=1", []string{
+		"KAFKA_LOG_RETENTION_HOURS=-1", "KAFKA_CFG_NUM_PARTITIONS=3", "KAFKA_NUM_PARTITIONS=2", "BARNABAS_BROKER_RACK=ours", "KAFKA_CFG_BROKER_RACK=theirs",
+		"KAFKA_LISTENER_NAME_SASL_SSL_SCRAM___SHA___256_SASL_JAAS_CONFIG=a", "KAFKA_LISTENER_NAME_SASL__SSL_SCRAM_SHA_512_SASL_JAAS_CONFIG=b",
+		"BARNABAS_LISTENER_NAME_A_SSL_CLIENT_AUTH=c", "BARNABAS_LISTENER_NAME_A_SSL_SSL_CLIENT_AUTH=d", "KAFKA_CFG_LISTENER_NAME_IN_1_MAX_CONNECTIONS=5",
+		"KAFKA_LISTENERS=" + listeners, "KAFKA_SSL_KEYSTORE_FILENAME=k.jks", "KAFKA_SSL_KEY_CREDENTIALS=" + writeFile(t, "creds", "pw\n"), "KAFKA_TLS_CLIENT_AUTH=required",
+		"KAFKA_PORT=tcp://127.0.0.1:9092", "KAFKA_SERVICE_PORT=9092", "KAFKA_PORT_9092_TCP_PORT=9092", "KAFKA_HEAP_OPTS=-Xmx1g", "KAFKA_LOG_DIRS=",
+		"KAFKA_LOG_RETENSION_MS=1", "BARNABAS_NO_SUCH=1",
+	}).gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]string{
+		"log.retention.hours": "-1", "num.partitions": "3", "broker.rack": "ours", "listeners": listeners,
+		"listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config": "a", "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config": "b",
+		"listener.name.a.ssl.client.auth": "c", "listener.name.a_ssl.ssl.client.auth": "d", "listener.name.in-1.max.connections": "5",
+		"ssl.keystore.location": "/etc/kafka/secrets/k.jks", "ssl.key.password": "pw\n", "ssl.client.auth": "required",
+	}
+	if !reflect.DeepEqual(g.values, want) || len(g.notes) != 2 || g.notes[0].Key != "KAFKA_LOG_RETENSION_MS" || g.notes[1].Key != "BARNABAS_NO_SUCH" {
+		t.Errorf("%v\n%v", g.values, g.notes)
+	}
+}
+
+func TestConfigProviders(t *testing.T) {
+	file, dir := writeFile(t, "secrets", "Rack=r${1}\n"), filepath.Dir(writeFile(t, "count", "7\n"))
+	providers := "config.providers=env, File,dir\nconfig.providers.env.class=" + providerPackage + "EnvVarConfigProvider\nconfig.providers.File.class=" + providerPackage +
+		"FileConfigProvider\nconfig.providers.dir.class=" + providerPackage + "DirectoryConfigProvider\n"
+	c := configure(t, providers+"log.retention.hours=${env:KEEP}${env::KEEP}\nbroker.rack=${File:"+file+":Rack}\nnum.partitions=${dir:"+dir+":count}", "KEEP=5")
+	if c.Log.RetentionTime != 55*time.Hour || c.Rack != "r${1}" || c.Topics.Partitions != 7 || len(c.Notes) > 0 {
+		t.Errorf("%v %q %d %v", c.Log.RetentionTime, c.Rack, c.Topics.Partitions, c.Notes)
+	}
+	for _, s := range c.Settings {
+		if s.Value == c.Rack {
+			t.Errorf("text from a provider is exposed: %+v", s)
+		}
+	}
+	for value, want := range map[string]string{
+		"${env:NOT_SET}":                              "NOT_SET is not set",
+		"${vault:a:b}":                                "not listed in config.providers",
+		"${File:" + file + ":rack}":                   "has no key rack",
+		"${dir:" + dir + ":../count}":                 "not a file name",
+		"${env:KEEP}\nconfig.providers.env.class=x.Y": `"x.Y" is not supported`,
+		"${env:KEEP}\nconfig.providers.env.param.allowlist.pattern=KE":                "allowlist.pattern",
+		"${File:" + file + ":Rack}\nconfig.providers.File.param.allowed.paths=" + dir: "allowed.paths",
+	} {
+		if _, err := sourcesOf(t, "s", providers+"broker.rack="+value, nil).configure(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", value, err)
+		}
+	}
+}
+
+func TestJAASFile(t *testing.T) {
+	file := writeFile(t, "jaas.conf", `KafkaServer { a.PlainLoginModule required user_u="all"; }; b.KafkaServer { a.PlainLoginModule required user_u="section"; };
+		Client { a.DigestLoginModule required username="kafka" password="zk"; };`)
+	const text = "listeners=A://:1,B://:2,C://:3\nlistener.security.protocol.map=A:SASL_PLAINTEXT,B:SASL_PLAINTEXT,C:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\n" +
+		"listener.name.c.plain.sasl.jaas.config=M required user_u=key;\nzookeeper.set.acl=true\n"
+	for _, c := range []config.Config{configure(t, text, "KAFKA_OPTS=-Djava.security.auth.login.config="+file), configure(t, text+"java.security.auth.login.config="+file)} {
+		for i, want := range []string{"all", "section", "key"} {
+			if got := c.Listeners[i].SASL.Passwords["u"]; got != want {
+				t.Errorf("listener %d: %q, want %q", i, got, want)
+			}
+		}
+		if c.ZooKeeperUsers["kafka"] != "zk" || strings.Join(c.ZooKeeperAdmins, " ") != "User:kafka User:super" || len(c.Notes) > 0 {
+			t.Errorf("%v %v %v", c.ZooKeeperUsers, c.ZooKeeperAdmins, c.Notes)
+		}
+	}
+}
+
+func TestZooCfg(t *testing.T) {
+	const zoo = "tickTime=3000\ndataDir=/zk\nclientPort=2182\nclientPortAddress=127.0.0.1\nmaxClientCnxns=60\nmaxSessionTimeout=180000\nsessionRequireClientSASLAuth=true\n"
+	const users = "zookeeper.sasl.jaas.config=M required user_a=b;\n"
+	named := users + "zookeeper.config.file=" + writeFile(t, "zoo.cfg", zoo+"ssl.keyStore.location=/zk.jks")
+	for text, address := range map[string]string{users + zoo: "127.0.0.1:2182", named: "127.0.0.1:2182", named + "\nzookeeper.port=7": "127.0.0.1:7"} {
+		c := configure(t, text)
+		if c.ZooKeeperListen != address || c.Network.ZooKeeperPerIP != 60 || c.ZooKeeperMinSession != 6*time.Second || c.ZooKeeperMaxSession != 3*time.Minute ||
+			!c.ZooKeeperRequireSASL || len(c.Notes) != 2 {
+			t.Errorf("%s\n%s %v %v %v", text, c.ZooKeeperListen, c.ZooKeeperMinSession, c.ZooKeeperMaxSession, c.Notes)
+		}
+	}
+}
+
+// Whatever version 0.1.0 ran on a data directory still starts there, with a warning. Strict mode refuses or applies it.
+func TestUpgradedDataDirectory(t *testing.T) {
+	dir := filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\n"))
+	for _, c := range []struct{ file, text, env, warning string }{
+		{"s", "create.topic.policy.class.name=x.Y", "", "create.topic.policy.class.name"},
+		{"s", "compression.type=brotli", "", "compression.type"},
+		{"s", "listeners=SASL_PLAINTEXT://:1\nsasl.enabled.mechanisms=SCRAM-SHA-512", "", "zookeeper.set.acl=true"},
+		{"s", "\ufeffnode.id=7", "", "another ID"},
+		{"s", "", "KAFKA_LOG_DIRS=/elsewhere", "KAFKA_LOG_DIRS"},
+		{"s", "", "KAFKA_OPTS=-Djava.security.auth.login.config=/gone", "KAFKA_OPTS"},
+		{"s.yaml", "log.retention.hours:", "", "has no value"},
+	} {
+		t.Run(c.warning, func(t *testing.T) {
+			s := sourcesOf(t, c.file, c.text+"\nlog.dirs: "+dir, strings.Fields(c.env))
+			asBefore := func(c config.Config) bool { return c.DataDirs[0] == dir && c.NodeID != 7 && !c.ZooKeeperSetACL }
+			if got, err := s.configure(); err != nil || !asBefore(got) || len(got.Unhonoured) != 1 || !strings.Contains(got.Unhonoured[0], c.warning) {
+				t.Errorf("%q, %v", got.Unhonoured, err)
+			}
+			s.overrides = []string{strictKey + "=true"}
+			if got, err := s.configure(); err == nil && asBefore(got) {
+				t.Error("strict mode neither refused nor applied the setting")
+			}
+		})
+	}
+	if c := configure(t, "zookeeper.set.acl=true\r\nlog.cleanup.policy=delete,\\\r\n compact\r\nlog.dirs="+dir); !c.ZooKeeperSetACL || c.Log.CleanupPolicy != "delete,compact" {
+		t.Errorf("what can be honoured is not: %v %s", c.ZooKeeperSetACL, c.Log.CleanupPolicy)
 	}
 }

@@ -20,12 +20,14 @@ import (
 
 const serverHelp = `Run one broker until SIGINT or SIGTERM.
 
-The configuration is Kafka's: a server.properties (or the same keys as YAML) is accepted unchanged. Every key is also an
-environment variable (log.dirs is BARNABAS_LOG_DIRS) and a flag (--log.dirs); a flag wins over the environment, which
-wins over the file. Durations may be written 500ms or 2h. Keys that cannot be honoured are named in one warning; wrong
-values stop the start, all of them listed.
+FILE is a Kafka server.properties, or the same keys in YAML. Every key can also be set by an environment variable
+(log.dirs is KAFKA_LOG_DIRS, KAFKA_CFG_LOG_DIRS or BARNABAS_LOG_DIRS) or a flag (--log.dirs); each overrides those before it.
+Durations accept a unit, such as 500ms or 2h. A JAAS file is read from -Djava.security.auth.login.config in KAFKA_OPTS.
 
-A first node is made ready with ` + "`barnabas cluster init`" + `, others join it with the line that this prints.`
+Invalid values, and unsupported settings that affect security or retention, stop the start. Every other ignored or
+clamped key gets a warning.
+
+Initialize the first node with ` + "`barnabas cluster init`" + `, which prints the command for other nodes to join.`
 
 // serverOptions are the flags of `server` that are not configuration keys.
 type serverOptions struct {
@@ -56,14 +58,14 @@ func serverCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVarP(&o.file, "config", "c", os.Getenv("BARNABAS_CONFIG"), "configuration file (.properties or .yaml), as FILE is")
-	f.StringArrayVar(&o.overrides, "override", nil, "key=value, as kafka-server-start takes it; may be repeated")
-	f.Var(f.Lookup("override").Value, "set", "the same as --override")
+	f.StringVarP(&o.file, "config", "c", os.Getenv("BARNABAS_CONFIG"), "configuration file (.properties or .yaml); an alternative to FILE")
+	f.StringArrayVar(&o.overrides, "override", nil, "set key=value, as with kafka-server-start; may be repeated")
+	f.Var(f.Lookup("override").Value, "set", "alias of --override")
 	f.BoolVar(&o.check, "check", false, "check the configuration and exit")
 	f.BoolVar(&o.listKeys, "list-keys", false, "print every key with its default and environment variable, and exit")
-	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "stop when standard input ends too: then the process that started this one is gone")
-	f.StringVar(&o.logLevel, "log-level", envOr("BARNABAS_LOG_LEVEL", "info"), "debug, info, warn or error")
-	f.StringVar(&o.logFormat, "log-format", envOr("BARNABAS_LOG_FORMAT", "text"), "text or json")
+	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "also stop when standard input closes, so that the broker exits with its parent")
+	f.StringVar(&o.logLevel, "log-level", envOr("BARNABAS_LOG_LEVEL", "info"), "log level: debug, info, warn or error")
+	f.StringVar(&o.logFormat, "log-format", envOr("BARNABAS_LOG_FORMAT", "text"), "log format: text or json")
 	addKeyFlags(f)
 	return cmd
 }
@@ -90,28 +92,16 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	if err != nil {
 		return err
 	}
-	values, err := load(o.file, os.Environ(), cmd.Flags(), o.overrides)
+	c, err := sources{o.file, os.Environ(), cmd.Flags(), o.overrides}.configure()
 	if err != nil {
-		return cli.Usage(err)
-	}
-	hostname, err := os.Hostname()
-	if err != nil {
-		hostname = "localhost"
-	}
-	c, err := config.Parse(values, hostname)
-	if err != nil {
-		return cli.Usage(err)
-	}
-	if err := c.CheckCertificates(); err != nil {
 		return cli.Usage(err)
 	}
 	c.Version = cli.BuildVersion(version)
-	if len(c.Notes) > 0 {
-		notes := make([]string, len(c.Notes))
-		for i, n := range c.Notes {
-			notes[i] = n.Key + " (" + n.Why + ")"
-		}
-		log.Warn("configuration keys without effect", "keys", strings.Join(notes, "; "))
+	for _, n := range c.Notes {
+		log.Warn("configuration warning", "key", n.Key, "reason", n.Why)
+	}
+	for _, problem := range c.Unhonoured {
+		log.Warn("SETTING NOT IN FORCE: tolerated only because the data directory is from version 0.1.0", "problem", problem)
 	}
 	if o.check {
 		fmt.Fprintln(cmd.OutOrStdout(), "the configuration is valid")
@@ -121,7 +111,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		return devcluster.ErrNoBrokers
 	}
 	if err := devcluster.Announce(o.file, os.Getpid()); err != nil {
-		log.Warn("the local cluster's description was not updated", "error", err)
+		log.Warn("failed to update the description of the development cluster", "error", err)
 	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)

@@ -58,8 +58,8 @@ func TestLogLinesAreShort(t *testing.T) {
 
 func TestServerTellsOfKeys(t *testing.T) {
 	for want, args := range map[string][]string{
-		`(?m)^zookeeper\.port +BARNABAS_ZOOKEEPER_PORT +2181 `:         {"--list-keys"},
-		`WARN.*without effect.*no\.such\.key \(.+\); nor\.this \(.+\)`: {"--check", "--log.dirs", "/d", "--override", "no.such.key=1", "--override", "nor.this=1"},
+		`(?m)^zookeeper\.port +BARNABAS_ZOOKEEPER_PORT +2181 `: {"--list-keys"},
+		`WARN.*no\.such\.key.*unknown key"\n.*WARN.*nor\.this`: {"--check", "--log.dirs", "/d", "--override", "no.such.key=1", "--override", "nor.this=1"},
 	} {
 		var out bytes.Buffer
 		cmd := serverCommand()

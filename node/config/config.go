@@ -1,8 +1,8 @@
 // Package config turns the keys of Kafka's server.properties into the typed configuration of one barnabas node.
 //
-// It is pure: it reads no file, no environment and no clock. cmd/barnabas gathers the values (file, environment, flags, in
-// rising precedence) into one map; Parse checks all of them and reports every fault at once. A key that is unknown, or known
-// and not honoured, is never an error: it is returned as a Note, and the caller names all of them in one warning.
+// Parsing is pure: it reads no file, no environment and no clock. cmd/barnabas gathers the values (file, environment, flags, in
+// rising precedence) into one map; Parse checks all of them and reports every fault at once. An unsupported setting that affects
+// security or retention is a fault too. Any other key that is ignored or clamped is returned as a Note.
 package config
 
 import (
@@ -62,7 +62,7 @@ type Config struct {
 	// Listeners are the Kafka listeners, Advertised what clients are told, in the same order. At least one.
 	Listeners  []Listener
 	Advertised []Listener
-	// InterBrokerListener names the listener of Advertised that /brokers/ids shows first.
+	// InterBrokerListener is inter.broker.listener.name, or else the name of the first of Advertised.
 	InterBrokerListener string
 	// ClusterListen and ClusterAdvertise are host:port of the port between nodes.
 	ClusterListen, ClusterAdvertise string
@@ -118,7 +118,7 @@ type Config struct {
 	Transactions Transactions
 	Delegation   Delegation
 
-	// Notes are the keys that were given and are not honoured, sorted by key.
+	// Notes are the warnings about given keys, one for each, sorted by key.
 	Notes []Note
 	// Unhonoured are the security and retention settings that are not in force, each with its remedy. Only a data directory of version 0.1.0 starts with any.
 	Unhonoured []string
@@ -171,7 +171,7 @@ type Tokens struct {
 	ScopeClaim, SubClaim         string         // scope.claim.name, sub.claim.name
 }
 
-// CheckCertificates reads the files of all listeners with TLS, so that a wrong one stops the start and not the first client.
+// CheckCertificates reads all key stores, trust stores and keytabs, so that a wrong one stops the start and not the first client.
 func (c Config) CheckCertificates() error {
 	var faults Faults
 	check := func(whose string, files *tlsfiles.Config) {
@@ -182,9 +182,21 @@ func (c Config) CheckCertificates() error {
 			faults = append(faults, whose+": "+err.Error())
 		}
 	}
+	checkKeytab := func(whose string, k *kerberos.Config) {
+		if k == nil {
+			return
+		}
+		if err := k.Check(); err != nil {
+			faults = append(faults, whose+": "+err.Error())
+		}
+	}
 	for _, l := range c.Listeners {
 		check("listener "+l.Name, l.TLS)
+		if l.SASL != nil {
+			checkKeytab("listener "+l.Name, l.SASL.Kerberos)
+		}
 	}
+	checkKeytab("ZooKeeper port", c.ZooKeeperKerberos)
 	check("ZooKeeper port", c.ZooKeeperTLS)
 	check("admin port", c.AdminTLS)
 	if faults == nil {
@@ -323,7 +335,7 @@ type Delegation struct {
 	MaxLifetime, Expiry, Delete time.Duration
 }
 
-// Note names a key that has no effect, and why.
+// Note is a warning about a key that is ignored, clamped or unsafe.
 type Note struct{ Key, Why string }
 
 // Faults is the error of Parse: everything that is wrong, one line each, sorted.
@@ -333,13 +345,14 @@ func (f Faults) Error() string {
 	if len(f) == 1 {
 		return "configuration: " + f[0]
 	}
-	return strconv.Itoa(len(f)) + " faults in the configuration:\n  " + strings.Join(f, "\n  ")
+	return strconv.Itoa(len(f)) + " errors in the configuration:\n  " + strings.Join(f, "\n  ")
 }
 
 // Key describes one key that Parse knows.
 type Key struct {
 	Name    string // as in server.properties
 	Env     string // its environment variable
+	Type    string // as in Setting
 	Default string // for people; empty: none
 	Help    string // one line; empty for keys that are known and not honoured
 }
@@ -357,7 +370,7 @@ func EnvName(key string) string {
 func Keys() []Key {
 	out := make([]Key, 0, len(specs))
 	for _, s := range specs {
-		out = append(out, Key{Name: s.name, Env: EnvName(s.name), Default: s.def, Help: s.help})
+		out = append(out, Key{Name: s.name, Env: EnvName(s.name), Type: s.typeName(), Default: s.def, Help: s.help})
 	}
 	sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })
 	return out
@@ -380,4 +393,4 @@ func CheckText(text string) error {
 	return nil
 }
 
-const noExpansion = "${...} is not expanded: write the value itself, or set the key through its BARNABAS_ environment variable"
+const noExpansion = "${...} is not expanded: write the value itself, or declare a provider in config.providers"

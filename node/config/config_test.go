@@ -50,7 +50,8 @@ func TestNothingGiven(t *testing.T) {
 		Advertised:          []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "box", Port: 9092}},
 		InterBrokerListener: "PLAINTEXT",
 		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 64 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
-		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20, AdminListen: ":8080", Console: true,
+		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
+		ZooKeeperMinSession: 4 * time.Second, ZooKeeperMaxSession: 40 * time.Second, AdminListen: ":8080", Console: true,
 		Topics:               Topics{Partitions: 1, MaxPartitions: 20000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
 		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second},
 		Log: Log{SegmentBytes: 1 << 30, RollAfter: 168 * time.Hour, IndexIntervalBytes: 4096, MessageMaxBytes: 1048588,
@@ -104,8 +105,8 @@ func TestShippedFilesAreAccepted(t *testing.T) {
 func TestEveryFaultAtOnce(t *testing.T) {
 	_, err := Parse(values("num.partitions=many", "min.insync.replicas=0", "auto.create.topics.enable=yes", "log.roll.ms=soon",
 		"listeners=SECRET://:9093", "node.id=1", "broker.id=2", "process.roles=controller", "log.dirs=,",
-		"barnabas.cluster.id=short", "zookeeper.listener=nowhere", "log.retention.hours=${HOURS}", "log.retention.bytes=-2",
-		"message.max.bytes=200000000"), "box")
+		"barnabas.cluster.id=short", "zookeeper.listener=nowhere", "log.retention.hours=${HOURS}", "log.retention.bytes=1G",
+		"message.max.bytes=-1"), "box")
 	var faults Faults
 	if !errors.As(err, &faults) {
 		t.Fatalf("error is %T: %v", err, err)
@@ -180,12 +181,12 @@ func TestListeners(t *testing.T) {
 		"listeners=9092":                                       "is not NAME://host:port",
 		"listeners=PLAINTEXT://:99999":                         "no port within",
 		"listeners=PLAINTEXT://:1,PLAINTEXT://:2":              "named twice",
-		"listeners=PLAINTEXT://:2181":                          "port 2181 is also that of listeners",
-		"advertised.listeners=PLAINTEXT://:9092":               "needs a host that clients can reach",
+		"listeners=PLAINTEXT://:2181":                          "port 2181 is already used by listeners",
+		"advertised.listeners=PLAINTEXT://0.0.0.0:9092":        "needs a host that clients can reach",
 		"advertised.listeners=SASL_PLAINTEXT://h:9092":         "is not in listeners",
 		"inter.broker.listener.name=NOWHERE":                   "not among the advertised listeners",
 		"listener.security.protocol.map=A":                     "is not NAME:PROTOCOL",
-		"cluster.port=9092":                                    "port 9092 is also that of listeners",
+		"cluster.port=9092":                                    "port 9092 is already used by listeners",
 		"barnabas.replace=true":                                "needs the node.id",
 		"barnabas.join=host":                                   "is not host:port",
 		"barnabas.join=:7946":                                  "needs a host and a port",
@@ -198,12 +199,11 @@ func TestListeners(t *testing.T) {
 		"log.retention.ms=${env:RETENTION}":                    "not expanded",
 		"listeners=SASL_PLAINTEXT://h:1":                       "sasl.enabled.mechanisms: is missing",
 		"listeners=SSL://h:1":                                  "ssl.keystore.location: is missing",
-		"listener.security.protocol.map=PLAINTEXT:SSL":         "PLAINTEXT cannot be SSL",
+		"listener.security.protocol.map=PLAINTEXT:SSL":         "ssl.keystore.location: is missing",
 		"process.roles=broker,wizard":                          "neither broker nor controller",
 		"barnabas.directory.id=" + strings.Repeat("x", 65):     "1 to 64 characters",
 		"barnabas.cluster.secret=" + strings.Repeat("x", 21):   "fewer than 22 characters",
 		"advertised.listeners=PLAINTEXT://a:1,PLAINTEXT://b:2": "named twice",
-		"socket.request.max.bytes=1048576":                     "could not arrive",
 	} {
 		_, err := Parse(values(bad), "box")
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -311,10 +311,10 @@ func TestListenersWithKerberos(t *testing.T) {
 		t.Errorf("%v", c.Notes)
 	}
 	for _, bad := range [][]string{
-		{"does not say who the server is", listener, "sasl.enabled.mechanisms=GSSAPI"},
-		{"does not say who the server is", listener, key + module + `keyTab="/k" principal="kafka";`},
-		{"does not say who the server is", zk + module + `principal="zookeeper/h@R";`},
-		{"clients that ask for kafka1", listener, key + module + kafka, "sasl.kerberos.service.name=kafka1"},
+		{"needs a keytab and a service principal", listener, "sasl.enabled.mechanisms=GSSAPI"},
+		{"needs a keytab and a service principal", listener, key + module + `keyTab="/k" principal="kafka";`},
+		{"needs a keytab and a service principal", zk + module + `principal="zookeeper/h@R";`},
+		{"kafka1 does not match", listener, key + module + kafka, "sasl.kerberos.service.name=kafka1"},
 		{"is not a valid rule", listener, key + module + kafka, "sasl.kerberos.principal.to.local.rules=default"},
 	} {
 		if _, err := Parse(values(bad[1:]...), "box"); err == nil || !strings.Contains(err.Error(), bad[0]) {
@@ -359,12 +359,12 @@ func TestListenersWithTokens(t *testing.T) {
 		t.Errorf("%+v %v", c.Listeners[0].SASL.Tokens, c.Notes)
 	}
 	for wrong, says := range map[string]string{
-		"sasl.oauthbearer.jwks.endpoint.url=":                      "those that nobody signed are not taken",
+		"sasl.oauthbearer.jwks.endpoint.url=":                      "unsigned tokens are not accepted",
 		"sasl.oauthbearer.jwks.endpoint.url=/etc/keys":             "is neither file:///path nor",
 		"sasl.oauthbearer.jwks.endpoint.url=htps://a:secret@id/":   "url: is neither file:///path nor",
-		"sasl.oauthbearer.expected.audience=":                      "say for whom the tokens are",
-		"sasl.oauthbearer.expected.issuer=":                        "say who signs the tokens",
-		of + "sasl.server.callback.handler.class=com.example.Mine": "com.example.Mine is not built",
+		"sasl.oauthbearer.expected.audience=":                      "list the accepted audiences",
+		"sasl.oauthbearer.expected.issuer=":                        "name the token issuer",
+		of + "sasl.server.callback.handler.class=com.example.Mine": "com.example.Mine is not supported",
 	} {
 		if _, err := Parse(values(append(slices.Clone(base), wrong)...), "box"); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", wrong, err)
@@ -543,5 +543,56 @@ func TestConnectionsOfOneListener(t *testing.T) {
 	}
 	if len(c.Notes) != 1 || c.Notes[0].Key != "listener.name.none.max.connections" {
 		t.Errorf("%v", c.Notes)
+	}
+}
+
+func TestSettings(t *testing.T) {
+	c := parse(t, "log.retention.ms=2h", "message.max.bytes=2147483647", "delete.topic.enable=FALSE", "listener.name.plaintext.ssl.key.password=secret", "num.io.threads=3")
+	for _, want := range []Setting{
+		{Name: "log.retention.ms", Value: "7200000", Given: true, Type: "LONG"},
+		{Name: "log.retention.hours", Value: "168", Default: "168", Type: "INT"},
+		{Name: "message.max.bytes", Value: "104857600", Default: "1048588", Given: true, Type: "INT"},
+		{Name: "delete.topic.enable", Value: "false", Default: "true", Given: true, Type: "BOOLEAN"},
+		{Name: "min.insync.replicas", Type: "INT"},
+		{Name: "listener.name.plaintext.ssl.key.password", Given: true, Type: "PASSWORD", Sensitive: true},
+	} {
+		got := setting(c, want.Name)
+		if got.Help = ""; got != want {
+			t.Errorf("%+v, want %+v", got, want)
+		}
+	}
+	if got := setting(c, "num.io.threads"); got.Name != "" {
+		t.Errorf("an ignored key is listed: %+v", got)
+	}
+}
+
+func TestEachWarningNamesItsKey(t *testing.T) {
+	for given, key := range map[string]string{
+		"socket.request.max.bytes=1048576":                           "message.max.bytes",
+		"default.replication.factor=1 min.insync.replicas=2":         "min.insync.replicas",
+		"ssl.cipher.suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,NO": "ssl.cipher.suites",
+		"ssl.enabled.protocols=TLSv1.2,TLSv1":                        "ssl.enabled.protocols",
+		"listener.name.misspelt.ssl.client.auth=required":            "listener.name.misspelt.ssl.client.auth",
+		"ssl.client.auth=required zookeeper.set.acl=false":           "zookeeper.set.acl",
+	} {
+		if c := parse(t, strings.Fields("listeners=SSL://:1 ssl.keystore.location=/k "+given)...); !slices.Equal(notes(c), []string{key}) {
+			t.Errorf("%s: %v", given, c.Notes)
+		}
+	}
+}
+
+func TestSetACLDefault(t *testing.T) {
+	for given, want := range map[string]bool{
+		"listeners=SASL_PLAINTEXT://:1":                                  true,
+		"listeners=SASL_PLAINTEXT://:1 zookeeper.set.acl=false":          false,
+		"listeners=SASL_PLAINTEXT://:1,PLAINTEXT://:2":                   false,
+		"listeners=SSL://:1 ssl.client.auth=required":                    true,
+		"listeners=SSL://:1 ssl.client.auth=requested":                   false,
+		"port=1 listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT": true,
+		"zookeeper.set.acl=true":                                         true,
+	} {
+		if c := parse(t, strings.Fields("ssl.keystore.location=/k sasl.enabled.mechanisms=SCRAM-SHA-512 "+given)...); c.ZooKeeperSetACL != want {
+			t.Errorf("%s: want %v", given, want)
+		}
 	}
 }

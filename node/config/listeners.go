@@ -40,9 +40,10 @@ func (p *parser) kafkaListeners(c *Config, hostname string) {
 // bound reads the addresses to bind.
 func (p *parser) bound(byName map[string]string, controllers map[string]bool) []Listener {
 	if !p.has("listeners") && (p.has("host.name") || p.has("port")) {
-		return []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: p.given["host.name"], Port: int(p.ints["port"])}}
+		p.lists["listeners"] = []string{Listener{Name: "PLAINTEXT", Host: strings.Trim(p.given["host.name"], "[]"), Port: int(p.ints["port"])}.String()}
+	} else {
+		p.unused("with listeners", "host.name", "port")
 	}
-	p.unused("with listeners", "host.name", "port")
 	out := p.parseListeners("listeners", p.lists["listeners"], byName, controllers)
 	if len(out) == 0 && len(p.faults) == 0 {
 		p.fault("listeners", "names no listener for clients")
@@ -65,12 +66,9 @@ func (p *parser) protocolMap() map[string]string {
 	}
 	for _, item := range p.lists["listener.security.protocol.map"] {
 		name, proto, ok := strings.Cut(strings.ToUpper(item), ":")
+		name, proto = strings.TrimSpace(name), strings.TrimSpace(proto)
 		if _, known := protocols[proto]; !ok || !known {
 			p.fault("listener.security.protocol.map", "%q is not NAME:PROTOCOL with one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL", item)
-			continue
-		}
-		if _, own := protocols[name]; own && name != proto {
-			p.fault("listener.security.protocol.map", "%s cannot be %s: clients that find brokers by ZooKeeper's paths take the name for the protocol", name, proto)
 			continue
 		}
 		m[name] = proto
@@ -86,14 +84,7 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 		}
 		return p.given[key]
 	}
-	list := func(key string) (out []string) {
-		for item := range strings.SplitSeq(get(key), ",") {
-			if item = strings.TrimSpace(item); item != "" {
-				out = append(out, item)
-			}
-		}
-		return out
-	}
+	list := func(key string) []string { return splitList(get(key)) }
 	c := &tlsfiles.Config{
 		KeyStore:    tlsfiles.Store{Type: get("ssl.keystore.type"), Location: get("ssl.keystore.location"), Password: get("ssl.keystore.password")},
 		TrustStore:  tlsfiles.Store{Type: get("ssl.truststore.type"), Location: get("ssl.truststore.location"), Password: get("ssl.truststore.password"), PEM: get("ssl.truststore.certificates")},
@@ -107,7 +98,13 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 		p.fault("ssl.principal.mapping.rules", "%v", err)
 	}
 	if c.KeyStore.Location == "" && c.KeyStore.PEM == "" {
-		p.fault("ssl.keystore.location", "is missing: clients of %s want to see a certificate", listener)
+		p.fault("ssl.keystore.location", "is missing: listener %s uses TLS and needs a certificate", listener)
+	}
+	versions, ciphers := c.Unsupported()
+	for key, skipped := range map[string][]string{"ssl.enabled.protocols": versions, "ssl.cipher.suites": ciphers} {
+		if len(skipped) > 0 {
+			p.note(p.givenFor(listener, "", key), "skipping unsupported or insecure entries: "+strings.Join(skipped, ", "))
+		}
 	}
 	return c
 }
@@ -122,7 +119,7 @@ func (p *parser) authorizer(c *Config) {
 		return
 	}
 	if !slices.Contains(authorizers, p.given[key]) {
-		p.fault(key, "%s is not built; there are %s", p.given[key], strings.Join(authorizers, ", "))
+		p.fault(key, "%s is not supported: express its rules as ACLs, and use one of %s", p.given[key], strings.Join(authorizers, ", "))
 	}
 	c.Authorizer = &Authorizer{Open: p.ints["allow.everyone.if.no.acl.found"] == 1}
 	for user := range strings.SplitSeq(p.given["super.users"], ";") {
@@ -130,13 +127,13 @@ func (p *parser) authorizer(c *Config) {
 			continue
 		}
 		if typ, _, ok := strings.Cut(user, ":"); !ok || typ == "" {
-			p.fault("super.users", "%q is not User:name; several are separated by semicolons", user)
+			p.fault("super.users", "%q is not User:name; separate principals with semicolons", user)
 		}
 		c.Authorizer.SuperUsers = append(c.Authorizer.SuperUsers, user)
 	}
 }
 
-func ofListener(name string) string { return "listener.name." + strings.ToLower(name) + "." }
+func ofListener(name string) string { return listenerPrefix + strings.ToLower(name) + "." }
 
 // parseListeners reads NAME://host:port items; those of controllers are left out.
 func (p *parser) parseListeners(key string, items []string, byName map[string]string, controllers map[string]bool) []Listener {
@@ -151,6 +148,9 @@ func (p *parser) parseListeners(key string, items []string, byName map[string]st
 		}
 		if controllers[name] {
 			continue
+		}
+		if i := strings.LastIndex(addr, ":"); i > 0 && addr[0] != '[' && net.ParseIP(addr[:i]) != nil { // Kafka accepts IPv6 without brackets
+			addr = net.JoinHostPort(addr[:i], addr[i+1:])
 		}
 		host, port, err := splitHostPort(addr)
 		if err != nil {
@@ -210,7 +210,7 @@ func (p *parser) match(bind, adv []Listener, hostname string) []Listener {
 			continue
 		}
 		if isWildcard(a.Host) {
-			if p.has("advertised.listeners") {
+			if p.has("advertised.listeners") && a.Host != "" {
 				p.fault("advertised.listeners", "%s needs a host that clients can reach", a)
 				continue
 			}
@@ -275,7 +275,7 @@ func (p *parser) otherListeners(c *Config) {
 	}
 	c.Schemas, c.SchemaRegistry = p.given["barnabas.console.schemas"], p.given["barnabas.console.schema.registry"]
 	if u, err := url.Parse(c.SchemaRegistry); c.SchemaRegistry != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https") {
-		p.fault("barnabas.console.schema.registry", "is no http or https URL") // it may have a password, and is not repeated
+		p.fault("barnabas.console.schema.registry", "is not an http or https URL") // it may have a password, and is not repeated
 	}
 	c.ClusterAdvertise = p.given["cluster.advertised.listener"]
 	if c.ClusterAdvertise == "" {
@@ -291,7 +291,7 @@ func (p *parser) otherListeners(c *Config) {
 	}
 	p.zooKeeperLogins(c)
 	if c.ZooKeeperKerberos == nil && !slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL != nil && l.SASL.Kerberos != nil }) {
-		p.unused("while nobody logs in by GSSAPI", kerberosNames, kerberosService)
+		p.unused("without a listener that uses GSSAPI", kerberosNames, kerberosService)
 	}
 	p.chroots(c)
 	p.distinctPorts(c)
@@ -319,23 +319,6 @@ func (p *parser) otherTLS(c *Config) {
 	}
 	if c.ZooKeeperListen != "" {
 		c.ZooKeeperTLS = files()
-	}
-}
-
-// zooKeeperLogins reads the section Server of a ZooKeeper's JAAS file.
-func (p *parser) zooKeeperLogins(c *Config) {
-	const key = "zookeeper.sasl.jaas.config"
-	switch {
-	case !p.has(key):
-	case c.ZooKeeperListen == "":
-		p.unused("without a ZooKeeper port", key)
-	default:
-		if strings.Contains(p.given[key], "Krb5LoginModule") {
-			c.ZooKeeperKerberos = p.kerberos(key, "")
-		}
-		if c.ZooKeeperUsers = p.users(key); len(c.ZooKeeperUsers) == 0 && c.ZooKeeperKerberos == nil {
-			p.fault(key, `names no user: it needs them as user_alice="password"`)
-		}
 	}
 }
 
@@ -376,7 +359,7 @@ func (p *parser) distinctPorts(c *Config) {
 		}
 		for _, u := range used[port] {
 			if u.host == host || isWildcard(u.host) || isWildcard(host) {
-				p.fault(key, "port %d is also that of %s", port, u.key)
+				p.fault(key, "port %d is already used by %s: choose another", port, u.key)
 			}
 		}
 		used[port] = append(used[port], use{host, key})
@@ -391,21 +374,13 @@ func (p *parser) distinctPorts(c *Config) {
 
 // listenerConnections reads listener.name.<name>.max.connections.
 func (p *parser) listenerConnections(listeners []Listener) (byName map[string]int) {
-	const key = "max.connections"
-	for given := range p.given {
-		most, read := p.ints[given]
-		if !read || !strings.HasSuffix(given, "."+key) {
-			continue
+	for _, l := range listeners {
+		if most, ok := p.ints[ofListener(l.Name)+"max.connections"]; ok {
+			if byName == nil {
+				byName = map[string]int{}
+			}
+			byName[l.Name] = int(most)
 		}
-		i := slices.IndexFunc(listeners, func(l Listener) bool { return given == ofListener(l.Name)+key })
-		if i < 0 {
-			p.note(given, "names no listener for clients; write its name in lower case")
-			continue
-		}
-		if byName == nil {
-			byName = map[string]int{}
-		}
-		byName[listeners[i].Name] = int(most)
 	}
 	return byName
 }

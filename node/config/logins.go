@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 )
@@ -19,16 +20,29 @@ const (
 // mechanisms of SASL that are served.
 var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", oauthBearer, gssapi}
 
-// jaasOption is an option of a login module: user_alice="secret". Or it is a comment, which names nothing.
-var jaasOption = regexp.MustCompile(`(?s:/\*.*?(?:\*/|$))|//.*|("[^"=]+"|[^=\s;"']+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^\s;"']+))`)
+// login is a JAAS configuration, with its source for error messages.
+type login struct{ source, modules string }
 
-// jaasOptions are the options of a JAAS configuration.
-func jaasOptions(config string) map[string]string {
-	out := map[string]string{}
-	for _, m := range jaasOption.FindAllStringSubmatch(config, -1) {
-		out[strings.Trim(m[1], `"`)] = strings.ReplaceAll(strings.ReplaceAll(m[2], `\"`, `"`), `\\`, `\`) + m[3] + m[4]
+// login returns the value of a key, or else the modules of a section of the JAAS file.
+func (p *parser) login(key, section, modules string) login {
+	if p.has(key) || p.JAAS[section] == nil {
+		return login{key, p.given[key]}
 	}
-	return out
+	return login{"section " + section + " of the JAAS file", modules}
+}
+
+// listenerLogin returns the JAAS configuration of a listener's mechanism, with Kafka's precedence.
+func (p *parser) listenerLogin(listener, mechanism string) login {
+	section := strings.ToLower(listener) + ".KafkaServer"
+	if p.JAAS[section] == nil {
+		section = "KafkaServer"
+	}
+	return p.login(ofMechanism(listener, mechanism)+"sasl.jaas.config", section, javaconf.JAAS(p.JAAS).Module(section, mechanism))
+}
+
+func jaasOptions(modules string) map[string]string {
+	options, _ := javaconf.Options(modules)
+	return options
 }
 
 // jaasUsers are the users that a JAAS configuration names, with their passwords. An empty one lets nobody in, as in Kafka.
@@ -42,12 +56,18 @@ func jaasUsers(config string) map[string]string {
 	return out
 }
 
-// users are those of a key. A quote that belongs to no option has cut a password short, or made one of the next name.
-func (p *parser) users(key string) map[string]string {
-	if strings.ContainsAny(jaasOption.ReplaceAllString(p.given[key], ""), `"'`) {
-		p.fault(key, `has a quote too many or too few: write each user as user_alice="password", and a backslash before a quote in the password`)
+const noUsers = `names no user: add user_alice="password" to the login module, in the key or in the JAAS file (java.security.auth.login.config)`
+
+func (p *parser) users(l login) map[string]string {
+	if _, balanced := javaconf.Options(l.modules); !balanced {
+		p.fault(l.source, `has unbalanced quotes: write each user as user_alice="password", and escape a quote in a password with a backslash`)
 	}
-	return jaasUsers(p.given[key])
+	return jaasUsers(l.modules)
+}
+
+// builtInHandlers are Kafka's default callback handlers for PLAIN, SCRAM and GSSAPI.
+var builtInHandlers = []string{
+	kafkaSecurity + "plain.internals.PlainServerCallbackHandler", kafkaSecurity + "scram.internals.ScramServerCallbackHandler", kafkaSecurity + "authenticator.SaslServerCallbackHandler",
 }
 
 // sasl reads who may log in to a listener, and how.
@@ -58,14 +78,14 @@ func (p *parser) sasl(listener string) *SASL {
 	if !ok {
 		named = p.given[key]
 	}
-	if named == "" && p.has(ofMechanism(listener, gssapi)+jaas) {
+	if named == "" && p.listenerLogin(listener, gssapi).modules != "" {
 		named = gssapi // which Kafka takes for granted
 	}
 	for m := range strings.SplitSeq(named, ",") {
 		switch m = strings.ToUpper(strings.TrimSpace(m)); {
 		case m == "":
 		case !slices.Contains(mechanisms, m):
-			p.fault(key, "%s is not built; there are %s", m, strings.Join(mechanisms, ", "))
+			p.fault(key, "%s is not supported: use %s", m, strings.Join(mechanisms, ", "))
 		default:
 			s.Mechanisms = append(s.Mechanisms, m)
 		}
@@ -73,7 +93,8 @@ func (p *parser) sasl(listener string) *SASL {
 	if named == "" {
 		p.fault(key, "is missing: %s needs one or more of %s", listener, strings.Join(mechanisms, ", "))
 	}
-	s.Passwords = p.users(ofMechanism(listener, "PLAIN") + jaas)
+	plain := p.listenerLogin(listener, "PLAIN")
+	s.Passwords = p.users(plain)
 	for _, m := range mechanisms {
 		of := ofMechanism(listener, m)
 		switch {
@@ -83,14 +104,16 @@ func (p *parser) sasl(listener string) *SASL {
 		case m == oauthBearer:
 			s.Tokens = p.tokens(listener)
 		case m == gssapi:
-			s.Kerberos = p.kerberos(of+jaas, listener)
+			s.Kerberos = p.kerberos(p.listenerLogin(listener, m), listener)
+		case m == "PLAIN" && plain.modules == "" && len(s.Mechanisms) > 1:
+			p.note(p.givenFor(listener, "", key), "PLAIN has no PlainLoginModule with users, so no client of "+listener+" can use it")
 		case m == "PLAIN" && len(s.Passwords) == 0:
-			p.fault(of+jaas, `names no user: PLAIN needs them as user_alice="password"`)
+			p.fault(plain.source, noUsers)
 		case m != "PLAIN":
-			p.unused("here: users of SCRAM are in the metadata log, and "+whyNodes, of+jaas)
+			p.unused("because SCRAM credentials are stored in the metadata log, and "+whyNodes, of+jaas)
 		}
-		if m != oauthBearer {
-			p.unused("here: there are no plug-ins", of+handler)
+		if class := p.given[of+handler]; m != oauthBearer && class != "" && !slices.Contains(builtInHandlers, class) {
+			p.refuse(of+handler, "%q is not supported: move its users to SCRAM, OAUTHBEARER or user_NAME options of PlainLoginModule, then remove this key", class)
 		}
 		if d := p.ints[p.givenFor(listener, m, "connections.max.reauth.ms")]; d > 0 {
 			if s.Lifetimes == nil {
@@ -126,23 +149,23 @@ func (p *parser) tokens(listener string) *Tokens {
 	}
 	for _, key := range []string{ofMechanism(listener, oauthBearer) + "sasl.server.callback.handler.class", name("sasl.oauthbearer.jwt.validator.class")} {
 		if class := p.given[key]; class != "" && !slices.Contains(validators, class) {
-			p.fault(key, "%s is not built: tokens are signed, and their signatures are checked; leave this key out, or name %s", class, validators[0])
+			p.fault(key, "%s is not supported: tokens are verified against a JWKS; remove this key, or set it to %s", class, validators[0])
 		}
 	}
 	u, err := url.Parse(t.Keys)
 	switch {
 	case t.Keys == "":
-		p.fault("sasl.oauthbearer.jwks.endpoint.url", "is missing: OAUTHBEARER needs the public keys of who signs the tokens; those that nobody signed are not taken")
+		p.fault("sasl.oauthbearer.jwks.endpoint.url", "is missing: OAUTHBEARER needs the identity provider's public keys; unsigned tokens are not accepted")
 	case err != nil || !(u.Scheme == "file" && u.Path != "" || (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""):
 		p.fault(name("sasl.oauthbearer.jwks.endpoint.url"), "is neither file:///path nor an http or https URL") // it may have a password, and is not repeated
 	}
 	if t.Audiences == nil && number("allow.unverified.audience") == 0 {
-		p.fault("sasl.oauthbearer.expected.audience", "is missing: say for whom the tokens are, or set sasl.oauthbearer.allow.unverified.audience=true")
+		p.fault("sasl.oauthbearer.expected.audience", "is missing: list the accepted audiences, or set sasl.oauthbearer.allow.unverified.audience=true")
 	}
 	if t.Issuer == "" && number("allow.unverified.issuer") == 0 {
-		p.fault("sasl.oauthbearer.expected.issuer", "is missing: say who signs the tokens, or set sasl.oauthbearer.allow.unverified.issuer=true")
+		p.fault("sasl.oauthbearer.expected.issuer", "is missing: name the token issuer, or set sasl.oauthbearer.allow.unverified.issuer=true")
 	}
-	options := jaasOptions(p.given[ofMechanism(listener, oauthBearer)+"sasl.jaas.config"])
+	options := jaasOptions(p.listenerLogin(listener, oauthBearer).modules)
 	t.Trust = tlsfiles.Store{Type: options["ssl.truststore.type"], Location: options["ssl.truststore.location"], Password: options["ssl.truststore.password"]}
 	return t
 }
@@ -156,18 +179,18 @@ const (
 )
 
 // kerberos reads who a server is, for clients of a listener or of the ZooKeeper port, and how it calls them.
-func (p *parser) kerberos(jaas, listener string) *kerberos.Config {
-	options := jaasOptions(p.given[jaas])
+func (p *parser) kerberos(jaas login, listener string) *kerberos.Config {
+	options := jaasOptions(jaas.modules)
 	c := &kerberos.Config{Keytab: options["keyTab"], Principal: options["principal"]}
 	if c.Keytab == "" || !serverPrincipal.MatchString(c.Principal) {
-		p.fault(jaas, `does not say who the server is: com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/etc/krb5.keytab" principal="service/host@REALM";`)
+		p.fault(jaas.source, `needs a keytab and a service principal: com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/etc/krb5.keytab" principal="service/host@REALM";`)
 	}
 	var err error
 	if c.Names, err = kerberos.ParseNames(p.lists[p.givenFor(listener, gssapi, kerberosNames)]); err != nil {
 		p.fault(kerberosNames, "%v", err)
 	}
 	if asked := p.given[p.givenFor(listener, gssapi, kerberosService)]; listener != "" && asked != "" && !strings.HasPrefix(c.Principal, asked+"/") {
-		p.fault(kerberosService, "clients that ask for %s find no such server: it is %s", asked, c.Principal)
+		p.fault(kerberosService, "%s does not match the service principal %s", asked, c.Principal)
 	}
 	return c
 }

@@ -18,213 +18,92 @@ import (
 
 // parser collects faults and notes while the values are read.
 type parser struct {
-	given   map[string]string // as given, keys lower-cased and trimmed
-	faults  Faults
-	notes   []Note
-	numbers map[string]float64 // kNumber
-	ints    map[string]int64   // kInt, kBool (0 or 1), and durations in nanoseconds (Unlimited stays -1)
-	lists   map[string][]string
+	Options
+	provided   map[string]bool // keys whose value came from a config provider
+	unhonoured []string
+	given      map[string]string // as given, keys lower-cased and trimmed
+	faults     Faults
+	notes      []Note
+	numbers    map[string]float64 // kNumber
+	ints       map[string]int64   // kInt, kBool (0 or 1), and durations in nanoseconds (Unlimited stays -1)
+	lists      map[string][]string
 }
 
-// Parse checks the values and builds the configuration. values maps keys (any case) to their text; an absent key takes its
-// default. An empty value counts as absent where nothing is a value too (spec.filled). hostname is advertised when no listener names a host.
-// The error is a Faults with every fault.
+// Options is what ParseWith needs besides the values.
+type Options struct {
+	// Hostname is advertised when a listener names no host.
+	Hostname string
+	// JAAS maps each section of the JAAS file to its login modules. Keys ending in sasl.jaas.config override it.
+	JAAS map[string][]string
+	// Resolve replaces the ${...} references to config providers in a value. If it is nil, references are refused.
+	Resolve func(value string) (string, error)
+	// Upgraded is set for a data directory of version 0.1.0, which must still start: what that version ignored is reported in Config.Unhonoured.
+	Upgraded bool
+	// CleanerMemory returns the default of log.cleaner.dedupe.buffer.size for barnabas.memory.limit.bytes. It may be nil.
+	CleanerMemory func(limit int64) int64
+}
+
+// Parse is ParseWith for a new data directory, without a JAAS file or config providers.
 func Parse(values map[string]string, hostname string) (Config, error) {
-	p := &parser{given: map[string]string{}, ints: map[string]int64{}, numbers: map[string]float64{}, lists: map[string][]string{}}
-	for k, v := range values {
-		k = strings.ToLower(strings.TrimSpace(k))
-		if v = strings.TrimSpace(v); v != "" {
-			p.given[k] = v
-		} else if slices.ContainsFunc(specs, func(s spec) bool { return s.name == k && s.filled() }) {
-			p.fault(k, "has no value: write one, or leave the key out for the default")
-		}
+	return ParseWith(values, Options{Hostname: hostname})
+}
+
+// ParseWith validates the values and builds the configuration. values maps keys, in any case, to their text; an absent key takes its default.
+// An empty value counts as absent only for text and list keys that have no default. The error is a Faults with every problem.
+func ParseWith(values map[string]string, o Options) (Config, error) {
+	p := &parser{Options: o, given: map[string]string{}, provided: map[string]bool{}, ints: map[string]int64{}, numbers: map[string]float64{}, lists: map[string][]string{}}
+	for key, value := range values {
+		p.accept(strings.ToLower(strings.TrimSpace(key)), value)
 	}
 	p.readAll()
 	c := Config{}
 	p.identity(&c)
-	p.kafkaListeners(&c, hostname)
+	p.kafkaListeners(&c, o.Hostname)
 	p.otherListeners(&c)
 	p.authorizer(&c)
+	p.zooKeeperAccess(&c)
 	p.delegation(&c)
+	p.reconcile()
 	p.defaults(&c)
+	p.unusedListenerKeys(&c)
 	if len(p.faults) > 0 {
 		sort.Strings(p.faults)
-		return Config{}, p.faults
+		return Config{}, slices.Compact(p.faults)
 	}
 	sort.Slice(p.notes, func(i, j int) bool { return p.notes[i].Key < p.notes[j].Key })
-	c.Notes, c.Settings = p.notes, p.settings()
+	sort.Strings(p.unhonoured)
+	c.Notes, c.Unhonoured, c.Settings = p.notes, p.unhonoured, p.settings()
 	return c, nil
 }
 
+// fault records an invalid value.
 func (p *parser) fault(key, format string, args ...any) {
+	if known[key].added {
+		p.refuse(key, format, args...)
+		delete(p.given, key)
+		return
+	}
 	p.faults = append(p.faults, key+": "+fmt.Sprintf(format, args...))
 }
 
-func (p *parser) note(key, why string) { p.notes = append(p.notes, Note{Key: key, Why: why}) }
+// refuse is fault for a setting that version 0.1.0 started with.
+func (p *parser) refuse(key, format string, args ...any) {
+	text := key + ": " + fmt.Sprintf(format, args...)
+	if p.Upgraded {
+		p.unhonoured = append(p.unhonoured, text)
+	} else {
+		p.faults = append(p.faults, text)
+	}
+}
+
+// note records the first warning about a key.
+func (p *parser) note(key, why string) {
+	if !slices.ContainsFunc(p.notes, func(n Note) bool { return n.Key == key }) {
+		p.notes = append(p.notes, Note{Key: key, Why: why})
+	}
+}
 
 func (p *parser) has(key string) bool { _, ok := p.given[key]; return ok }
-
-// readAll reads every given value by its kind, and notes keys without effect.
-func (p *parser) readAll() {
-	for _, s := range specs {
-		v, ok := p.given[s.name]
-		if !ok {
-			if s.fixedDefault() != "" {
-				p.readOne(s, s.def)
-			}
-			continue
-		}
-		p.readOne(s, v)
-		if s.unmet != "" {
-			p.note(s.name, s.unmet)
-		}
-	}
-	for k, v := range p.given {
-		if _, ok := known[k]; ok {
-			continue
-		}
-		s, ok := ofOneListener(k)
-		if !ok {
-			p.note(k, familyOf(k))
-			continue
-		}
-		s.name = k
-		p.readOne(s, v)
-	}
-}
-
-// ofOneListener finds what a key is that is read for the listener that it names, or for one mechanism of it.
-func ofOneListener(key string) (spec, bool) {
-	named, ok := strings.CutPrefix(key, "listener.name.")
-	_, rest, _ := strings.Cut(named, ".")
-	if !ok {
-		return spec{}, false
-	}
-	for _, m := range mechanisms {
-		if of, ok := strings.CutPrefix(rest, strings.ToLower(m)+"."); ok {
-			s := known[of]
-			return s, s.perMechanism
-		}
-	}
-	s := known[rest]
-	return s, s.unmet == "" && (s.perMechanism || s.name == "max.connections" || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
-}
-
-func familyOf(key string) string {
-	for _, f := range families {
-		if strings.HasPrefix(key, f.prefix) {
-			return f.why
-		}
-	}
-	return "unknown key"
-}
-
-func (p *parser) readOne(s spec, v string) {
-	if strings.Contains(v, "${") {
-		p.fault(s.name, "%s", noExpansion)
-		return
-	}
-	switch s.kind {
-	case kText:
-		if s.oneOf != nil && !slices.Contains(s.oneOf, v) {
-			p.fault(s.name, "%q is not one of %s", v, strings.Join(s.oneOf, ", "))
-		}
-	case kBool:
-		switch strings.ToLower(v) {
-		case "true":
-			p.ints[s.name] = 1
-		case "false":
-			p.ints[s.name] = 0
-		default:
-			p.fault(s.name, "%q is neither true nor false", v)
-		}
-	case kInt:
-		n, err := strconv.ParseInt(v, 10, 64)
-		if err != nil {
-			p.fault(s.name, "%q is not a whole number", v)
-		} else if n < s.min || n > s.max {
-			p.fault(s.name, "%d is not within %d to %d", n, s.min, s.max)
-		} else {
-			p.ints[s.name] = n
-		}
-	case kNumber:
-		n, err := strconv.ParseFloat(v, 64)
-		if err != nil || !(n >= 0) || s.max > 0 && n > float64(s.max) {
-			p.fault(s.name, "%q is not a number from 0 on that is allowed", v)
-			return
-		}
-		p.numbers[s.name] = n
-	case kMillis:
-		p.duration(s, v, time.Millisecond)
-	case kMinutes:
-		p.duration(s, v, time.Minute)
-	case kHours:
-		p.duration(s, v, time.Hour)
-	case kList:
-		for _, item := range strings.Split(v, ",") {
-			if item = strings.TrimSpace(item); item != "" {
-				p.lists[s.name] = append(p.lists[s.name], item)
-			}
-		}
-	case kHostPort:
-		if _, _, err := splitHostPort(v); err != nil {
-			p.fault(s.name, "%v", err)
-		}
-	}
-}
-
-// duration reads a bare number in the key's own unit, or a number with a unit (ms, s, m, h, d).
-func (p *parser) duration(s spec, v string, unit time.Duration) {
-	var d time.Duration
-	if n, err := strconv.ParseInt(v, 10, 64); err == nil {
-		if n < s.min || n > s.max {
-			p.fault(s.name, "%d is not within %d to %d", n, s.min, s.max)
-			return
-		}
-		if n == Unlimited {
-			p.ints[s.name] = Unlimited
-			return
-		}
-		if n > int64(1<<63-1)/int64(unit) { // longer than 292 years: as good as for ever
-			d = 1<<63 - 1
-		} else {
-			d = time.Duration(n) * unit
-		}
-	} else if d, err = parseDuration(v); err != nil {
-		p.fault(s.name, "%q is not a duration: write a number of %s, or one with a unit such as 500ms or 2h", v, unitName(unit))
-		return
-	} else if d < time.Duration(max(s.min, 0))*unit {
-		p.fault(s.name, "%s is shorter than %s", v, time.Duration(max(s.min, 0))*unit)
-		return
-	}
-	p.ints[s.name] = int64(d)
-}
-
-func unitName(unit time.Duration) string {
-	switch unit {
-	case time.Minute:
-		return "minutes"
-	case time.Hour:
-		return "hours"
-	}
-	return "milliseconds"
-}
-
-// parseDuration is time.ParseDuration with days.
-func parseDuration(v string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(v, "d"); ok {
-		n, err := strconv.ParseFloat(days, 64)
-		if err != nil || n < 0 || n > 100000 {
-			return 0, fmt.Errorf("%q is not a number of days", v)
-		}
-		return time.Duration(n * float64(24*time.Hour)), nil
-	}
-	d, err := time.ParseDuration(v)
-	if err == nil && d < 0 {
-		err = fmt.Errorf("%q is negative", v)
-	}
-	return d, err
-}
 
 var (
 	clusterIDForm   = regexp.MustCompile(`^[A-Za-z0-9_-]{22}$`)
@@ -239,7 +118,7 @@ func (p *parser) identity(c *Config) {
 	}
 	if n, ok := p.ints["node.id"]; ok {
 		if old, both := p.ints["broker.id"]; both && old != n {
-			p.fault("node.id", "%d and broker.id %d differ: give one of them", n, old)
+			p.fault("node.id", "%d and broker.id %d differ: set only one of them", n, old)
 		}
 		c.NodeID = id.BrokerID(n)
 	}
@@ -255,18 +134,18 @@ func (p *parser) identity(c *Config) {
 		p.fault("barnabas.directory.id", "%q is not 1 to 64 characters of A-Z a-z 0-9 _ -", c.DirectoryID)
 	}
 	if c.Replace = p.ints["barnabas.replace"] == 1; c.Replace && c.NodeID == id.NoBroker {
-		p.fault("barnabas.replace", "needs the node.id of the lost data directory, whose place this node is to take")
+		p.fault("barnabas.replace", "needs the node.id of the lost broker that this node replaces")
 	}
 	c.Token, c.Secret, c.Certificate = p.given["barnabas.token"], p.given["barnabas.cluster.secret"], p.given["cluster.certificate"]
 	if c.Secret != "" && len(c.Secret) < shortestSecret {
-		p.fault("barnabas.cluster.secret", "has fewer than %d characters, and whoever reaches the cluster port can try secrets at home: take what `openssl rand -hex 16` prints. "+
-			"If the cluster has begun with this one, leave the key out, and run `barnabas cluster certify`", shortestSecret)
+		p.fault("barnabas.cluster.secret", "has fewer than %d characters, so anyone who reaches the cluster port could guess it offline: use the output of `openssl rand -hex 16`. "+
+			"If the cluster was created with this secret, remove the key and run `barnabas cluster certify`", shortestSecret)
 	}
 	c.Rack = p.given["broker.rack"]
 	p.quorum(c)
 	dirs := p.lists["log.dirs"]
 	if !p.has("log.dirs") && p.has("log.dir") {
-		dirs = []string{p.given["log.dir"]}
+		dirs = p.lists["log.dir"]
 	}
 	if len(dirs) == 0 {
 		p.fault("log.dirs", "names no directory")
@@ -295,7 +174,7 @@ func (p *parser) roles(roles []string) {
 		}
 	}
 	if !broker {
-		p.fault("process.roles", "must include broker: barnabas has no nodes that are only controllers")
+		p.fault("process.roles", "must include broker: the brokers form the Raft quorum, so controller-only nodes are not needed")
 	}
 }
 
@@ -325,7 +204,7 @@ func (p *parser) quorum(c *Config) {
 		return
 	}
 	if len(c.Voters)%2 == 0 {
-		p.fault("barnabas.voters", "%d voters: give an odd number", len(c.Voters))
+		p.fault("barnabas.voters", "%d voters: list an odd number", len(c.Voters))
 	}
 	if len(c.Join) > 0 {
 		p.fault("barnabas.join", "cannot be used with barnabas.voters: a node either bootstraps or joins")
@@ -373,7 +252,7 @@ func (p *parser) migration() string {
 	case both, "upgrade", "downgrade", "disabled":
 		return v
 	}
-	p.fault(key, "%q is none of bidirectional, upgrade, downgrade and disabled", v)
+	p.fault(key, "%q is not one of bidirectional, upgrade, downgrade, disabled", v)
 	return both
 }
 
@@ -382,7 +261,7 @@ func (p *parser) readNearby() bool {
 	const key, nearby = "replica.selector.class", "RackAwareReplicaSelector"
 	name := strings.TrimPrefix(strings.TrimSpace(p.given[key]), "org.apache.kafka.common.replica.")
 	if name != "" && name != nearby && name != "LeaderSelector" {
-		p.fault(key, "%q is not built; there are LeaderSelector and %s", p.given[key], nearby)
+		p.note(key, "custom classes are not supported, so consumers fetch from the leader; "+nearby+" is built in")
 	}
 	return name == nearby
 }
@@ -397,12 +276,12 @@ func (p *parser) defaults(c *Config) {
 		ReplicaLagMax: time.Duration(n("replica.lag.time.max.ms")), ReadBelowMinISR: n("strict.min.isr.enable") == 0,
 	}
 	if rf := c.Topics.Replication; rf > 0 && c.Topics.MinISR > rf {
-		p.fault("min.insync.replicas", "%d is above default.replication.factor %d: no write could be acked", c.Topics.MinISR, rf)
+		p.note("min.insync.replicas", fmt.Sprintf("%d is above default.replication.factor %d: topics with the default replication factor cannot have that many in-sync replicas", c.Topics.MinISR, rf))
 	}
 	c.Log = Log{
 		SegmentBytes: int(n("log.segment.bytes")), IndexIntervalBytes: int(n("log.index.interval.bytes")),
 		MessageMaxBytes: int(n("message.max.bytes")), RetentionBytes: n("log.retention.bytes"),
-		FlushOnAck: n("flush.on.ack") == 1, ReadNearby: p.readNearby(), LogAppendTime: p.logAppendTime(),
+		FlushOnAck: n("flush.on.ack") == 1, ReadNearby: p.readNearby(), LogAppendTime: p.given["log.message.timestamp.type"] == "LogAppendTime",
 		RollAfter:     p.firstDuration("log.roll.ms", "log.roll.hours"),
 		RetentionTime: p.firstDuration("log.retention.ms", "log.retention.minutes", "log.retention.hours"),
 		CleanupPolicy: p.policy(),
@@ -437,7 +316,7 @@ func (p *parser) defaults(c *Config) {
 		Producer: n("quota.producer.default"), Consumer: n("quota.consumer.default"),
 	}
 	if c.Network.MaxConnectionsPerIP == 0 && c.Network.PerIPOverrides == nil {
-		p.fault("max.connections.per.ip", "0 lets nobody in: name those who may connect in max.connections.per.ip.overrides")
+		p.fault("max.connections.per.ip", "0 rejects every client: list the allowed hosts in max.connections.per.ip.overrides")
 	}
 	d := func(key string) time.Duration { return time.Duration(n(key)) }
 	c.Failover = Failover{
@@ -484,11 +363,27 @@ func (p *parser) defaults(c *Config) {
 		p.fault("group.share.heartbeat.interval.ms", "%s is not below group.share.session.timeout.ms %s", c.Groups.ShareHeartbeat, c.Groups.ShareSession)
 	}
 	if c.Groups.OffsetsTopicFormat == 2 {
-		p.fault("barnabas.offsets.topic.format", "there is no format 2: 1 or 3")
+		p.fault("barnabas.offsets.topic.format", "must be 1 or 3")
 	}
 	if c.Log.MessageMaxBytes > c.Network.RequestMaxBytes {
-		p.fault("message.max.bytes", "%d is above socket.request.max.bytes %d: such a batch could not arrive",
-			c.Log.MessageMaxBytes, c.Network.RequestMaxBytes)
+		p.note("message.max.bytes", fmt.Sprintf("batches are limited to %d bytes by socket.request.max.bytes", c.Network.RequestMaxBytes))
+	}
+}
+
+// reconcile sets the values that depend on other keys.
+func (p *parser) reconcile() {
+	const difference, dedupe, gzip = "log.message.timestamp.difference.max.ms", "log.cleaner.dedupe.buffer.size", "compression.gzip.level"
+	for _, key := range []string{"log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"} {
+		if p.has(difference) && !p.has(key) {
+			p.given[key], p.ints[key] = p.given[difference], p.ints[difference]
+		}
+	}
+	if !p.has(dedupe) && p.CleanerMemory != nil {
+		p.ints[dedupe] = p.CleanerMemory(p.ints["barnabas.memory.limit.bytes"])
+	}
+	if p.ints[gzip] == 0 {
+		p.fault(gzip, "0 is not a gzip level: use 1 to 9, or -1 for the default")
+		p.ints[gzip] = -1
 	}
 }
 
@@ -511,21 +406,16 @@ func (p *parser) perIP() map[string]int {
 }
 
 func (p *parser) policy() string {
-	for _, w := range p.lists["log.cleanup.policy"] {
-		if w != "delete" && w != "compact" {
-			p.fault("log.cleanup.policy", "%q is neither delete nor compact", w)
+	const key = "log.cleanup.policy"
+	if len(p.lists[key]) == 0 {
+		p.refuse(key, "is empty: to keep all records, set it to delete with log.retention.ms=-1")
+	}
+	for i, w := range p.lists[key] {
+		if p.lists[key][i] = strings.ToLower(w); !strings.EqualFold(w, "delete") && !strings.EqualFold(w, "compact") {
+			p.fault(key, "%q is neither delete nor compact", w)
 		}
 	}
-	return strings.Join(p.lists["log.cleanup.policy"], ",")
-}
-
-func (p *parser) logAppendTime() bool {
-	const key = "log.message.timestamp.type"
-	v, ok := p.given[key]
-	if v = strings.TrimSpace(v); ok && v != "CreateTime" && v != "LogAppendTime" {
-		p.fault(key, "%q is neither CreateTime nor LogAppendTime", v)
-	}
-	return v == "LogAppendTime"
+	return strings.Join(p.lists[key], ",")
 }
 
 // firstDuration is the given key of the finest unit, else the default of the coarsest (as in Kafka).

@@ -14,7 +14,7 @@ type Setting struct {
 	Value     string // in Kafka's form: a duration is a plain number in the key's unit. Empty if there is none, or if Sensitive
 	Default   string // empty if there is none, or if it depends on the cluster
 	Given     bool   // set by the file, the environment or a flag
-	Type      string // BOOLEAN, STRING, INT, SHORT, LONG, DOUBLE, LIST, CLASS or PASSWORD
+	Type      string // BOOLEAN, STRING, INT, SHORT, LONG, DOUBLE, LIST or PASSWORD
 	Sensitive bool
 	Help      string
 }
@@ -59,7 +59,7 @@ func (s spec) fixedDefault() string {
 
 // settings lists every key that has an effect, and the per-listener keys that were given.
 func (p *parser) settings() []Setting {
-	all := map[string]spec{}
+	all := make(map[string]spec, len(specs))
 	for _, s := range specs {
 		if s.unmet == "" {
 			all[s.name] = s
@@ -71,23 +71,30 @@ func (p *parser) settings() []Setting {
 			all[key] = s
 		}
 	}
-	var out []Setting
+	out := make([]Setting, 0, len(all))
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		s := all[key]
-		out = append(out, Setting{Name: key, Value: p.effective(s), Default: s.fixedDefault(), Given: p.has(key), Type: s.typeName(), Sensitive: sensitive(key), Help: s.help})
+		out = append(out, Setting{Name: key, Value: p.effective(s), Default: s.fixedDefault(), Given: p.has(key), Type: s.typeName(), Sensitive: p.hidden(s), Help: s.help})
 	}
 	return out
 }
 
+// hidden also covers free text from a config provider, which usually holds secrets.
+func (p *parser) hidden(s spec) bool {
+	return sensitive(s.name) || p.provided[s.name] && s.kind == kText && s.oneOf == nil
+}
+
 func (p *parser) effective(s spec) string {
-	n := p.ints[s.name]
+	n, numeric := p.ints[s.name]
 	switch {
-	case sensitive(s.name):
+	case p.hidden(s):
 		return ""
-	case !p.has(s.name):
+	case !p.has(s.name) && (!numeric || n == maxInt64):
 		return s.fixedDefault()
 	case s.kind == kBool:
 		return strconv.FormatBool(n == 1)
+	case s.kind == kNumber:
+		return strconv.FormatFloat(p.numbers[s.name], 'g', -1, 64)
 	case s.kind == kList:
 		return strings.Join(p.lists[s.name], ",")
 	case s.kind == kInt || n == Unlimited:

@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+)
+
+// readClientSettings reads the properties of a Java or librdkafka client, and returns them under Java's keys.
+func readClientSettings(name string) (map[string]string, error) {
+	data, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	properties, err := javaconf.Properties(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	set := map[string]string{}
+	for _, p := range properties {
+		set[p.Key] = strings.TrimSpace(p.Value)
+	}
+	if ca := set["ssl.ca.location"]; ca != "" && ca != "probe" && set["ssl.truststore.location"] == "" {
+		set["ssl.truststore.location"] = ca
+	}
+	for key, javaKey := range map[string]string{"ssl.key.location": "ssl.keystore.key", "ssl.certificate.location": "ssl.keystore.certificate.chain"} {
+		if set[key] != "" && set[javaKey] == "" && set["ssl.keystore.location"] == "" {
+			pem, err := os.ReadFile(set[key])
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", key, err)
+			}
+			set[javaKey] = string(pem)
+		}
+	}
+	if !strings.HasPrefix(strings.ToUpper(set["security.protocol"]), "SASL_") {
+		return set, nil
+	}
+	set["sasl.mechanism"] = cmp.Or(set["sasl.mechanism"], set["sasl.mechanisms"], "GSSAPI")
+	system := javaconf.SystemProperties(os.Getenv("KAFKA_OPTS"))
+	if file := system[javaconf.JAASProperty]; file != "" && set["sasl.jaas.config"] == "" && set["sasl.username"] == "" {
+		jaas, err := javaconf.ReadJAAS(file, system)
+		if err != nil {
+			return nil, fmt.Errorf("KAFKA_OPTS: %w", err)
+		}
+		set["sasl.jaas.config"] = cmp.Or(jaas.Module("KafkaClient", set["sasl.mechanism"]), strings.Join(jaas["KafkaClient"], " "))
+	}
+	return set, nil
+}

@@ -1,0 +1,114 @@
+package config
+
+import (
+	"cmp"
+	"crypto/sha1"
+	"encoding/base64"
+	"slices"
+	"strings"
+	"time"
+)
+
+const superDigestKey = "zookeeper.digestauthenticationprovider.superdigest"
+
+// skipACL takes ZooKeeper's yes, and the true of all other keys.
+func (p *parser) skipACL() bool {
+	const key = "zookeeper.skipacl"
+	switch strings.ToLower(p.given[key]) {
+	case "yes", "true":
+		return true
+	case "", "no", "false":
+	default:
+		p.fault(key, "%q is neither yes nor no", p.given[key])
+	}
+	return false
+}
+
+// superDigest does not repeat a wrong value: it may be the password itself.
+func (p *parser) superDigest() string {
+	digest := p.given[superDigestKey]
+	_, encoded, _ := strings.Cut(digest, ":")
+	if sum, err := base64.StdEncoding.DecodeString(encoded); digest != "" && (err != nil || len(sum) != sha1.Size) {
+		p.fault(superDigestKey, "is not a digest: write the user name, a colon, and the output of `printf user:password | openssl sha1 -binary | base64`")
+	}
+	return digest
+}
+
+const (
+	zooKeeperJAAS = "zookeeper.sasl.jaas.config"
+	setACL        = "zookeeper.set.acl"
+)
+
+// zooKeeperLogins reads who can authenticate on the ZooKeeper port.
+func (p *parser) zooKeeperLogins(c *Config) {
+	switch login := p.login(zooKeeperJAAS, "Server", strings.Join(p.JAAS["Server"], " ")); {
+	case login.modules == "":
+	case c.ZooKeeperListen == "":
+		p.unused("without a ZooKeeper port", zooKeeperJAAS)
+	default:
+		if strings.Contains(login.modules, "Krb5LoginModule") {
+			c.ZooKeeperKerberos = p.kerberos(login, "")
+		}
+		if c.ZooKeeperUsers = p.users(login); len(c.ZooKeeperUsers) == 0 && c.ZooKeeperKerberos == nil {
+			p.fault(login.source, noUsers)
+		}
+	}
+}
+
+// zooKeeperAccess reads what clients of the ZooKeeper port may do.
+func (p *parser) zooKeeperAccess(c *Config) {
+	const shortest, longest, required = "zookeeper.min.session.timeout.ms", "zookeeper.max.session.timeout.ms", "zookeeper.sasl.required"
+	c.ZooKeeperMinSession, c.ZooKeeperMaxSession = time.Duration(p.ints[shortest]), time.Duration(p.ints[longest])
+	if c.ZooKeeperMinSession > c.ZooKeeperMaxSession {
+		p.fault(shortest, "%s is above %s %s", c.ZooKeeperMinSession, longest, c.ZooKeeperMaxSession)
+	}
+	if c.ZooKeeperListen == "" {
+		p.unused("without a ZooKeeper port", setACL, required, shortest, longest)
+		return
+	}
+	c.ZooKeeperRequireSASL = p.ints[required] == 1
+	if c.ZooKeeperSetACL = p.protectsZnodes(c); c.ZooKeeperSetACL || c.ZooKeeperRequireSASL {
+		p.brokerIdentity(c)
+	}
+	certificates := c.ZooKeeperTLS != nil && c.ZooKeeperTLS.ClientAuth != "none"
+	switch {
+	case len(c.ZooKeeperUsers) > 0 || c.ZooKeeperKerberos != nil:
+	case c.ZooKeeperRequireSASL:
+		p.fault(required, "no ZooKeeper client could authenticate: add users in %s, or in the Server section of the JAAS file", zooKeeperJAAS)
+	case c.ZooKeeperSetACL && p.has(setACL) && !certificates && !p.has(superDigestKey):
+		p.note(setACL, "is enforced, but no ZooKeeper client can authenticate: to administer the cluster through that port, add users in "+zooKeeperJAAS)
+	}
+}
+
+// protectsZnodes returns the effective zookeeper.set.acl.
+func (p *parser) protectsZnodes(c *Config) bool {
+	const risk = "every Kafka listener requires authentication, but unauthenticated ZooKeeper clients can create SCRAM users and delete topics: set zookeeper.set.acl=true"
+	anonymous := slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL == nil && (l.TLS == nil || l.TLS.ClientAuth != "required") })
+	on := p.ints[setACL] == 1 || !p.has(setACL) && !anonymous && !p.Upgraded
+	p.ints[setACL] = 0
+	switch {
+	case on:
+		p.ints[setACL] = 1
+	case anonymous || c.ZooKeeperRequireSASL || c.Authorizer != nil && !c.Authorizer.Open:
+	case p.has(setACL):
+		p.note(setACL, risk)
+	default:
+		p.refuse(setACL, risk)
+	}
+	return on
+}
+
+// brokerIdentity reads the Client section of the JAAS file. Kafka grants its znodes to that identity alone, so administrative tools use it too.
+func (p *parser) brokerIdentity(c *Config) {
+	options := jaasOptions(strings.Join(p.JAAS["Client"], " "))
+	if len(c.ZooKeeperUsers) == 0 && options["username"] != "" && options["password"] != "" {
+		c.ZooKeeperUsers = map[string]string{options["username"]: options["password"]}
+	}
+	service, _, _ := strings.Cut(strings.ReplaceAll(options["principal"], "@", "/"), "/")
+	if user := cmp.Or(options["username"], service); user != "" && p.has(setACL) {
+		c.ZooKeeperAdmins = []string{"User:" + user, "User:super"} // super is ZooKeeper's SASL superuser
+		if c.Authorizer != nil {
+			c.ZooKeeperAdmins = append(c.ZooKeeperAdmins, c.Authorizer.SuperUsers...)
+		}
+	}
+}
