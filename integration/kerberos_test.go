@@ -132,7 +132,7 @@ func TestClientsWithTickets(t *testing.T) {
 		t.Fatal(err)
 	}
 	write("kafka.keytab", string(data))
-	if out := list("alice"); !strings.Contains(out, "SaslAuthenticationException") || one.Logged("login by GSSAPI refused", "invalid Kerberos ticket") == 0 {
+	if out := list("alice"); !strings.Contains(out, "SaslAuthenticationException") || one.Logged("authentication with GSSAPI failed", "invalid Kerberos ticket") == 0 {
 		t.Errorf("with a ticket for another key: %s\n%s", out, one.Log(20))
 	}
 }
