@@ -74,6 +74,7 @@ var families = []struct{ prefix, why string }{
 	{"replication.quota.", "replication throttles use no sampling window"},
 	{"alter.log.dirs.", whyNoNeed},
 	{"remote.", whyTiered},
+	{"confluent.tier.", whyTiered},
 	{"log.remote.", whyTiered},
 	{"log.local.", whyTiered},
 	{"follower.fetch.", whyTiered},
