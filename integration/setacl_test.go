@@ -1,11 +1,15 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -36,17 +40,21 @@ func TestJAASFileAndProtectedZnodes(t *testing.T) {
 			}
 			return nil
 		})
-		if out, err := verb(t, "", "zk", "get", "/brokers/ids/1", "-z", one.ZooKeeper); err != nil {
-			t.Errorf("an unauthenticated client cannot read the broker's registration: %s", out)
+		anonymous, _, err := zk.Connect([]string{one.ZooKeeper}, 30*time.Second, zk.WithLogInfo(false))
+		if err != nil {
+			t.Fatal(err)
 		}
-		for _, request := range []string{"get /config/users/" + user, "create /config/users/new-" + user + ` {"version":1,"config":{}}`} {
-			args := strings.Fields("zk " + request + " -z " + one.ZooKeeper)
-			if _, err := verb(t, "", args...); err == nil {
-				t.Errorf("%s succeeded without authentication", request)
+		for path, want := range map[string]error{"/brokers/ids/1": nil, "/config/users/" + user: zk.ErrNoAuth} {
+			if _, _, err := anonymous.Get(path); !errors.Is(err, want) {
+				t.Errorf("unauthenticated read of %s: %v, want %v", path, err, want)
 			}
-			if out, err := verb(t, "", append(args, "--command-config", client)...); err != nil {
-				t.Errorf("%s failed for the administrator: %s", request, out)
-			}
+		}
+		if _, err := anonymous.Create("/config/users/new", []byte(`{"version":1,"config":{}}`), 0, zk.WorldACL(zk.PermAll)); !errors.Is(err, zk.ErrNoAuth) {
+			t.Errorf("unauthenticated creation of a user: %v", err)
+		}
+		anonymous.Close()
+		if out, _ := verb(t, "", "zk", "get", "/config/users/"+user, "-z", one.ZooKeeper, "--command-config", client); !strings.Contains(out, "stored_key") {
+			t.Errorf("the administrator cannot read credentials: %s", out)
 		}
 		one.Stop()
 	}

@@ -23,7 +23,7 @@ type piece struct {
 // Compile refuses patterns that only Java can read.
 func Compile(pattern, replacement string) (*Replacement, error) {
 	if strings.Contains(pattern, "&&") {
-		return nil, fmt.Errorf("%q: && is Java's alone", pattern)
+		return nil, fmt.Errorf("%q: Java's && in character classes is not supported", pattern)
 	}
 	r := &Replacement{}
 	var err error
@@ -63,7 +63,7 @@ func pieces(s string, pattern *regexp.Regexp) (out []piece, err error) {
 				digits++
 			}
 			if digits == 0 && (rest == "" || rest[0] < '0' || rest[0] > '9') {
-				return nil, fmt.Errorf(`%q: a $ is followed by the number of a group, or has a \ before it`, s)
+				return nil, fmt.Errorf(`%q: $ must be followed by a group number, or escaped with a backslash`, s)
 			}
 			if digits == 0 { // no such group: it is a text
 				out = append(out, piece{text: "$", group: -1})
