@@ -185,7 +185,7 @@ func (r *replica) astrayLocked(empty bool) bool {
 	c := r.s.lead.compare
 	astray := empty && r.row.Load().MetadataLost
 	if astray && !c.astray {
-		r.logger.Error("partition is offline after metadata recovery: no assigned replica has its records. If it was reassigned, reassign it to the brokers that have them. " +
+		r.logger.Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
 			"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
 	}
 	c.astray = astray

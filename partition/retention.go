@@ -311,7 +311,7 @@ func (r *replica) deleteBelow(offset id.Offset) (id.Offset, error) {
 	switch {
 	case err != nil:
 		return 0, err
-	case !r.conf.Load().deletes:
+	case r.conf.Load().compacts && !r.conf.Load().deletes:
 		return 0, fmt.Errorf("%w: cleanup.policy of %s is compact", ErrPolicyViolation, r.tp.Topic)
 	case offset == -1:
 		offset = hw

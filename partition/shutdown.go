@@ -29,8 +29,8 @@ const (
 )
 
 // shutdownTimeout is long enough for a stalled follower to be removed from the ISR, and shorter than the packaged service's stop timeout.
-func (c Config) shutdownTimeout() time.Duration {
-	return min(c.ReplicaLagMax+5*time.Second, time.Minute)
+func (m *Manager) shutdownTimeout() time.Duration {
+	return min(m.lagLimit()+5*time.Second, time.Minute)
 }
 
 // HandOver performs a controlled shutdown and returns how many leaderships it transferred. It waits until stopping this broker cannot lose an
@@ -40,7 +40,7 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 	if _, epoch := m.deps.Self(); epoch == 0 {
 		return 0 // never registered: it has neither led nor fetched
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.shutdownTimeout())
+	ctx, cancel := context.WithTimeout(ctx, m.shutdownTimeout())
 	defer cancel()
 	applied := m.view().Index()
 	for {

@@ -250,3 +250,22 @@ func TestSlowSyncsKeepTheISR(t *testing.T) {
 		}
 	})
 }
+
+// On slow disks a follower stays in the ISR for longer, so a shutdown must wait for it for longer too.
+func TestShutdownWaitsForSlowFollowers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tenRecords(t, Config{})
+		c.away(3)
+		old := c.leader("t", 0)
+		c.brokers[2].cut.Store(old.id, true)
+		must(t, old.produce("t", 0, 1, time.Second, batchOf(t, "last")).Err)
+		synctest.Wait()
+		old.m.observeSync(2 * time.Second)
+		time.AfterFunc(25*time.Second, c.brokers[2].cut.Clear)
+		old.m.HandOver(t.Context())
+		c.away(1)
+		if got, err := c.leader("t", 0).read("t", 0, 10); got[10] != "last" {
+			t.Errorf("the successor has %v, %v", got, err)
+		}
+	})
+}
