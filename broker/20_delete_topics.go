@@ -47,6 +47,8 @@ func (h *topicHandlers) deleteTopic(ctx context.Context, c *call, req *kmsg.Dele
 	switch {
 	case out.Topic != nil && byID:
 		return faultOf(kerr.InvalidRequest, "specify either the topic name or the topic ID, not both")
+	case out.Topic == nil && !byID:
+		return faultOf(kerr.InvalidRequest, "specify the topic name or the topic ID")
 	case out.Topic == nil:
 		var ok bool
 		if t, ok = v.TopicByID(out.TopicID); !ok {

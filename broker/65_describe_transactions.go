@@ -23,6 +23,9 @@ func (h *transactionHandlers) describeTransactions(_ context.Context, _ *call, r
 		t, ok := v.Transaction(text(name))
 		if !ok {
 			out.ErrorCode = kerr.TransactionalIDNotFound.Code
+			if name == "" {
+				out.ErrorCode = kerr.InvalidRequest.Code
+			}
 			resp.TransactionStates = append(resp.TransactionStates, out)
 			continue
 		}

@@ -101,7 +101,7 @@ var brokerConfigs = configKind{
 				return faultOf(kerr.InvalidRequest, fmt.Sprintf("%s is not a dynamic broker configuration; check the name, or set it in the configuration file and restart the broker", clip(name)))
 			}
 		}
-		return checkConfigs(set, brokerSetting, "broker")
+		return checkConfigs(set, brokerSetting, "broker", kerr.InvalidRequest)
 	},
 }
 

@@ -65,7 +65,7 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 		describe(kmsg.ConfigResourceTypeBroker, "1", "log.retention.ms") != "77 DYNAMIC_DEFAULT_BROKER_CONFIG" {
 		t.Errorf("all: %s, broker 1: %s", describe(kmsg.ConfigResourceTypeBroker, "", "log.retention.ms"), describe(kmsg.ConfigResourceTypeBroker, "1", "log.retention.ms"))
 	}
-	for name, code := range map[string]int16{"log.dirs": 42, "no.such.thing": 42, "log.retention.bytes": 40,
+	for name, code := range map[string]int16{"log.dirs": 42, "no.such.thing": 42, "log.retention.bytes": 42,
 		"listeners": 42, "advertised.listeners": 42, "ssl.key.password": 42, "listener.name.plaintext.ssl.keystore.location": 42, "sasl.jaas.config": 42} {
 		if got := set("1", name, "word"); got != code {
 			t.Errorf("%s: error %d, want %d", name, got, code)
@@ -73,8 +73,8 @@ func TestBrokersSettingsTakeEffect(t *testing.T) {
 	}
 	for _, name := range []string{"max.connections", "max.connections.per.ip"} { // nobody could connect to take it back
 		for _, few := range []string{"0", "1", "4"} {
-			if got := set("", name, few); got != 40 {
-				t.Errorf("%s=%s: error %d, want 40", name, few, got)
+			if got := set("", name, few); got != 42 {
+				t.Errorf("%s=%s: error %d, want 42", name, few, got)
 			}
 		}
 	}

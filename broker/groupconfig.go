@@ -47,14 +47,18 @@ var configKinds = map[kmsg.ConfigResourceType]*configKind{
 			return faultOf(kerr.UnknownTopicOrPartition, "")
 		}
 		return nil
-	}, topicSetting, func(set map[string]string) *fault { return checkConfigs(set, topicSetting, "topic") }, topicConfigsFit},
+	}, topicSetting, func(set map[string]string) *fault {
+		return checkConfigs(set, topicSetting, "topic", kerr.InvalidConfig)
+	}, topicConfigsFit},
 	// A group may be configured before it has members (KIP-848).
 	kmsg.ConfigResourceTypeGroupConfig: {state.GroupConfigs, nil, func(_ *state.View, name string) *fault {
 		if why := state.ValidGroupID(name); why != "" {
-			return faultOf(kerr.InvalidGroupID, why)
+			return faultOf(kerr.InvalidRequest, why)
 		}
 		return nil
-	}, groupSetting, func(set map[string]string) *fault { return checkConfigs(set, groupSetting, "group") }, groupConfigsFit},
+	}, groupSetting, func(set map[string]string) *fault {
+		return checkConfigs(set, groupSetting, "group", kerr.InvalidConfig)
+	}, groupConfigsFit},
 }
 
 // groupSettings is every configuration of a group that is accepted, in order of name.

@@ -34,7 +34,7 @@ func (s *setting) canonical(value string) string {
 	case kmsg.ConfigTypeBoolean:
 		return strings.ToLower(value)
 	case kmsg.ConfigTypeList:
-		return strings.Join(listItems(value), ",")
+		return strings.Join(distinct(listItems(value), itself), ",")
 	case kmsg.ConfigTypeInt, kmsg.ConfigTypeLong:
 		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
 			if s.name == "retention.bytes" { // Kafka treats every negative value as unlimited
@@ -66,8 +66,8 @@ func findSetting(settings []setting, name string) (*setting, bool) {
 	return &settings[i], true
 }
 
-// checkConfigs refuses unknown names and wrong values, all of them at once.
-func checkConfigs(configs map[string]string, find func(string) (*setting, bool), kind string) *fault {
+// checkConfigs refuses unknown names and wrong values, all of them at once. Kafka's error code depends on the kind of resource.
+func checkConfigs(configs map[string]string, find func(string) (*setting, bool), kind string, code *kerr.Error) *fault {
 	var faults []string
 	for _, name := range sortedKeys(configs) {
 		if err := checkConfig(name, configs[name], find, kind); err != nil {
@@ -75,7 +75,7 @@ func checkConfigs(configs map[string]string, find func(string) (*setting, bool),
 		}
 	}
 	if faults != nil {
-		return faultOf(kerr.InvalidConfig, strings.Join(faults, "; "))
+		return faultOf(code, strings.Join(faults, "; "))
 	}
 	return nil
 }

@@ -19,7 +19,16 @@ var subscriptionConfigs = configKind{state.ClientMetrics, nil, func(v *state.Vie
 		return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("client metrics require feature level %d; upgrade all nodes, then run `barnabas cluster level`", state.ClientMetricsLevel))
 	}
 	return nil
-}, subscriptionSetting, func(set map[string]string) *fault { return checkConfigs(set, subscriptionSetting, "client metrics") }, nil}
+}, subscriptionSetting, checkSubscription, nil}
+
+// checkSubscription uses Kafka's error codes: INVALID_CONFIG for an invalid match, and INVALID_REQUEST otherwise.
+func checkSubscription(set map[string]string) *fault {
+	code := kerr.InvalidRequest
+	if match, ok := set[telemetry.Match]; ok && telemetry.CheckMatch(match) != nil {
+		code = kerr.InvalidConfig
+	}
+	return checkConfigs(set, subscriptionSetting, "client metrics", code)
+}
 
 // subscriptionSettings is every setting of a subscription, in order of name.
 var subscriptionSettings = []setting{

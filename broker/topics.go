@@ -53,6 +53,9 @@ func (b *broker) planTopic(v *state.View, w *topicWish) (*topicPlan, *fault) {
 	if _, ok := v.Topic(w.name); ok {
 		return nil, faultOf(kerr.TopicAlreadyExists, fmt.Sprintf("Topic '%s' already exists.", w.name))
 	}
+	if w.name == metadataTopic {
+		return nil, faultOf(kerr.InvalidRequest, "the topic name "+metadataTopic+" is reserved for the metadata log")
+	}
 	if f := configKinds[kmsg.ConfigResourceTypeTopic].accept(w.configs, w.configs); f != nil {
 		return nil, f
 	}

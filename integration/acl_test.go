@@ -80,7 +80,7 @@ func TestAccessControlLists(t *testing.T) {
 		t.Errorf("the list, by the ZooKeeper port, after its end: %s", got)
 	}
 	check("alice reads no more", read("alice"), forbidden)
-	for _, line := range [][]string{{"not authorized", "User:alice", "orders"}, {"ACL changed", "User:ANONYMOUS"}, {"zookeeper: an access control list has changed", "/kafka-acl/Group/readers"}} {
+	for _, line := range [][]string{{"not authorized", "User:alice", "orders"}, {"ACL changed", "User:ANONYMOUS"}, {"zookeeper: Kafka ACL changed", "/kafka-acl/Group/readers"}} {
 		if one.Logged(line...) == 0 {
 			t.Errorf("the log does not say %q: %s", line, one.Log(20))
 		}

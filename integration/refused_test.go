@@ -169,7 +169,7 @@ func TestClientsHearWhyTheyAreRefused(t *testing.T) {
 	franz("<nil>", "serving clients", byCertificate, showing("good"))
 	franz("tls: bad certificate", "certificate has expired", byCertificate, showing("expired"))
 	franz("tls: bad certificate", "signed by unknown authority", byCertificate, showing("foreign"))
-	franz("SASL_AUTHENTICATION_FAILED", "login by SCRAM-SHA-512 refused", byPassword, showing("good"), kgo.SASL(scram.Auth{User: "alice", Pass: "wrong"}.AsSha512Mechanism()))
+	franz("SASL_AUTHENTICATION_FAILED", "authentication with SCRAM-SHA-512 failed", byPassword, showing("good"), kgo.SASL(scram.Auth{User: "alice", Pass: "wrong"}.AsSha512Mechanism()))
 
 	script := func(want, library, addr, mechanism, secret string) {
 		t.Helper()

@@ -41,3 +41,18 @@ func TestStaticShowsEachDefaultOfTopics(t *testing.T) {
 		}
 	}
 }
+
+func TestStaticShowsListenersAndExplicitDefaultsButNoSecrets(t *testing.T) {
+	c, err := config.Parse(map[string]string{"port": "9000", "advertised.host.name": "kafka1", "message.max.bytes": "1048588", "compression.type": "lz4",
+		"delegation.token.secret.key": "a long enough secret for tokens"}, "localhost")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := static(c)
+	for key, want := range map[string]string{"listeners": "PLAINTEXT://:9000", "advertised.listeners": "PLAINTEXT://kafka1:9000",
+		"message.max.bytes": "1048588", "compression.type": "lz4", "delegation.token.secret.key": ""} {
+		if got[key] != want {
+			t.Errorf("%s is %q, want %q", key, got[key], want)
+		}
+	}
+}

@@ -17,7 +17,7 @@ const root = "root"
 
 var levelByName = map[string]slog.Level{
 	"TRACE": slog.LevelDebug - 4, "DEBUG": slog.LevelDebug, "INFO": slog.LevelInfo,
-	"WARN": slog.LevelWarn, "ERROR": slog.LevelError, "FATAL": slog.LevelError + 4, "OFF": slog.LevelError + 8,
+	"WARN": slog.LevelWarn, "ERROR": slog.LevelError, "FATAL": slog.LevelError + 4,
 }
 
 // Registry holds the level of each logger. It is safe for concurrent use.
@@ -30,7 +30,7 @@ type Registry struct {
 // Wrap returns a logger that writes to log's handler and filters by the registry's levels. The root level starts at log's. A component
 // becomes a logger when With("component", name) is first called.
 func Wrap(log *slog.Logger) (*slog.Logger, *Registry) {
-	r := &Registry{configured: map[string]string{root: "OFF"}, effective: map[string]*slog.LevelVar{}}
+	r := &Registry{configured: map[string]string{root: "FATAL"}, effective: map[string]*slog.LevelVar{}}
 	for name, level := range levelByName {
 		if level < levelByName[r.configured[root]] && log.Enabled(context.Background(), level) {
 			r.configured[root] = name
@@ -78,7 +78,7 @@ func (r *Registry) Alter(set map[string]string, reset []string, validateOnly boo
 	}
 	for _, level := range set {
 		if _, ok := levelByName[level]; !ok {
-			return fmt.Errorf("unknown log level %.100q; use TRACE, DEBUG, INFO, WARN, ERROR, FATAL or OFF", level)
+			return fmt.Errorf("unknown log level %.100q; use TRACE, DEBUG, INFO, WARN, ERROR or FATAL", level)
 		}
 	}
 	if validateOnly {
