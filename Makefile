@@ -18,6 +18,8 @@ UNIT = $(shell $(GO) list ./... | grep -v /integration)
 # A history has one thread, and the race detector would make it ten times slower.
 SIMULATOR := ./integration/simulate
 CLUSTERS = $(shell $(GO) list ./integration/... | grep -v /simulate)
+# Packages with tests that run third-party programs or compare with a live Kafka.
+COMPAT := ./node/config ./integration/zktree ./integration/javaclient ./integration/suites
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
@@ -88,8 +90,8 @@ scenarios: tools ## run the full-length fault scenarios for groups, transactions
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
 		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils
-	$(GO) vet -tags compat ./integration/suites
-	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') ./integration/suites
+	$(GO) vet -tags compat $(COMPAT)
+	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
 
 fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)
