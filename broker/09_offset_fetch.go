@@ -96,7 +96,8 @@ func (h *groupHandlers) fetchGroup(v *state.View, version, proof int16, stable b
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group, out.Topics = g.Group, []kmsg.OffsetFetchResponseGroupTopic{}
 	whole := h.refuseGroup(v, g.Group, version)
-	if whole == 0 {
+	// Java consumers before 2.2 fetch offsets with an empty group ID when group.id is unset. That group has no offsets.
+	if whole == 0 || g.Group == "" {
 		whole = proof
 	}
 	if row, ok := v.Group(g.Group); whole == 0 && ok && version >= 9 {

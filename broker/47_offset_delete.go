@@ -52,7 +52,7 @@ func (h *groupHandlers) offsetDelete(ctx context.Context, _ *call, req *kmsg.Off
 func decideOffsetDelete(v *state.View, req *kmsg.OffsetDeleteRequest) (*statepb.DeleteOffsets, []kmsg.OffsetDeleteResponseTopic, int16) {
 	g, ok := v.Group(req.Group)
 	switch {
-	case !ok:
+	case !ok || g.Share:
 		return nil, nil, kerr.GroupIDNotFound.Code
 	case len(g.Members) > 0 && g.ProtocolType != "consumer" && g.Streams == nil:
 		return nil, nil, kerr.NonEmptyGroup.Code
@@ -67,10 +67,14 @@ func decideOffsetDelete(v *state.View, req *kmsg.OffsetDeleteRequest) (*statepb.
 		for _, p := range t.Partitions {
 			o := kmsg.NewOffsetDeleteResponseTopicPartition()
 			o.Partition = p.Partition
+			_, exists := v.Partition(t.Topic, p.Partition)
+			committed := hasOffset(v, req.Group, t.Topic, p.Partition) // znodes can hold offsets of unknown partitions
 			switch {
+			case !exists && !committed:
+				o.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			case all || topics[t.Topic]:
 				o.ErrorCode = kerr.GroupSubscribedToTopic.Code
-			case hasOffset(v, req.Group, t.Topic, p.Partition):
+			case committed:
 				cmd.Items = append(cmd.Items, &statepb.OffsetItem{Topic: t.Topic, Partition: p.Partition})
 			}
 			out.Partitions = append(out.Partitions, o)

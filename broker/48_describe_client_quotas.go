@@ -84,6 +84,8 @@ func checkQuotaFilter(req *kmsg.DescribeClientQuotasRequest) *fault {
 	seen := map[string]bool{}
 	for _, c := range req.Components {
 		switch {
+		case c.EntityType == "":
+			return faultOf(kerr.InvalidRequest, "the quota entity type must not be empty")
 		case part(&quota.Entity{}, c.EntityType) == nil:
 			return faultOf(kerr.UnsupportedVersion, fmt.Sprintf("unsupported quota entity type %s", clip(c.EntityType)))
 		case seen[c.EntityType]:

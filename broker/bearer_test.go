@@ -102,7 +102,7 @@ func TestLoginByToken(t *testing.T) {
 		var log string
 		waitFor(t, func() bool {
 			log += strings.Join(f.lines.take(), "\n")
-			return strings.Contains(log, "OAUTHBEARER refused")
+			return strings.Contains(log, "OAUTHBEARER failed")
 		})
 		if !strings.Contains(log, "expired") || strings.Contains(log, old) {
 			t.Errorf("the log does not say why, or has the token: %s", log)

@@ -19,6 +19,7 @@ type feature struct {
 
 // features are all of them, in order of name.
 var features = []feature{
+	{"eligible.leader.replicas.version", 0, 1, eligibleVersion},   // KIP-966
 	{"group.version", 0, 1, always1},                              // consumer groups (KIP-848)
 	{"metadata.version", 7, 30, func(uint32) int16 { return 30 }}, // 4.3: consoles know no higher one
 	{"share.version", 0, 1, shareVersion},                         // share groups (KIP-932)
@@ -27,6 +28,13 @@ var features = []feature{
 }
 
 func always1(uint32) int16 { return 1 }
+
+func eligibleVersion(level uint32) int16 {
+	if level < state.EligibleLevel {
+		return 0
+	}
+	return 1
+}
 
 func shareVersion(level uint32) int16 {
 	if level < state.ShareLevel {

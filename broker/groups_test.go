@@ -221,6 +221,9 @@ func TestDeletingGroupsAndOffsets(t *testing.T) {
 	if whole, part := deleteOffset(c, "g", "t"); whole != 0 || part != kerr.GroupSubscribedToTopic.Code {
 		t.Errorf("offset of a topic that is read: %d, %d", whole, part)
 	}
+	if whole, part := deleteOffset(c, "g", "missing"); whole != 0 || part != kerr.UnknownTopicOrPartition.Code {
+		t.Errorf("offset of a missing topic: %d, %d", whole, part)
+	}
 	if whole, part := deleteOffset(c, "g", "u"); whole != 0 || part != 0 {
 		t.Errorf("offset of another topic: %d, %d", whole, part)
 	}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -60,7 +61,8 @@ func TestGroupConfigs(t *testing.T) {
 	if got.ErrorCode != 0 || len(got.Configs) != len(groupSettings) {
 		t.Fatalf("%+v", got)
 	}
-	for i, want := range []string{"46000", "60000", "claim"} {
+	for name, want := range map[string]string{"consumer.heartbeat.interval.ms": "46000", "consumer.session.timeout.ms": "60000", "legacy.gates.off": "claim"} {
+		i := slices.IndexFunc(got.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool { return c.Name == name })
 		if o := got.Configs[i]; *o.Value != want || o.Source != kmsg.ConfigSourceGroupConfig {
 			t.Errorf("%+v, want %s", o, want)
 		}

@@ -256,7 +256,7 @@ func TestLoginExpires(t *testing.T) {
 	}
 	c.send(kmsg.NewPtrMetadataRequest())
 	ended(t, c)
-	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "the login of ann has expired") {
+	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "the SASL session of ann expired") {
 		t.Error(got)
 	}
 }

@@ -87,3 +87,19 @@ func TestDecompressedRecordLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestOldMessageFormatsGetTheTopicCodec(t *testing.T) {
+	c := NewCodecs(0)
+	for magic := range int8(2) {
+		old, err := c.DownConvert(nil, compressibleBatch(t, c, Snappy), DownRules{Magic: magic, MaxBytes: 1 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for to := None; to <= Zstd; to++ {
+			got, err := c.PrepareProduce(old.Set, ProduceRules{Version: 2, MaxBatchBytes: 1 << 20, Compression: Compression{Enforced: true, Codec: to}})
+			if err != nil || got.Records != 20 || Batch(got.Batches).Codec() != to {
+				t.Errorf("magic %d to %v: wrong codec or count (%d records, error %v)", magic, to, got.Records, err)
+			}
+		}
+	}
+}
