@@ -845,7 +845,7 @@ func testNamesThatDifferByCase(t *testing.T) {
 	if _, err := b.m.Marks("t", 0); err == nil {
 		t.Error("the second topic is served")
 	}
-	if _, why := b.m.Failed(); why == nil || !strings.Contains(why.Error(), "case-insensitive") {
+	if _, why := b.m.Failed(); why == nil || !strings.Contains(why.Error(), "belongs to topic T") {
 		t.Errorf("what is said of it: %v", why)
 	}
 	if got := b.dirs(); !slices.Equal(got, []string{"T-0", "t-0"}) {

@@ -269,3 +269,31 @@ func TestShutdownWaitsForSlowFollowers(t *testing.T) {
 		}
 	})
 }
+
+// Without a quorum a stopped follower stays in the ISR, and is elected if it starts before its leader.
+func TestStoppingFollowerCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, Config{ReplicaFetchBytes: 1})
+		c.latency = 100 * time.Millisecond
+		c.createTopic("t", 1, []int32{1, 2})
+		leader, follower := c.leader("t", 0), c.brokers[2]
+		for range 10 {
+			must(t, leader.produce("t", 0, 1, time.Second, batchOf(t, "v")).Err)
+		}
+		c.noQuorum.Store(true)
+		follower.m.HandOver(t.Context())
+		follower.keeps = true
+		follower.stop()
+		if err := leader.produce("t", 0, 1, time.Minute, batchOf(t, "v")).Err; !errors.Is(err, ErrNotLeader) {
+			t.Errorf("acks=1 after the follower stopped: %v", err)
+		}
+		leader.m.HandOver(t.Context())
+		leader.stop()
+		c.noQuorum.Store(false)
+		follower.start()
+		c.fence(leader.id, true)
+		if got, err := c.leader("t", 0).read("t", 0, 0); len(got) != 10 {
+			t.Errorf("%d of 10 records remain: %v", len(got), err)
+		}
+	})
+}
