@@ -23,7 +23,7 @@ const (
 // FetchRequest is a consumer's Fetch.
 type FetchRequest struct {
 	// Version is that of the request. It decides the format of the records (0 and 1: magic 0; 2 and 3: magic 1; from 4 on as
-	// stored, magic 2; zstd from 10 on) and whether the first batch is returned though it is over the limits (from 3 on, KIP-74).
+	// stored, magic 2) and whether the first batch is returned though it is over the limits (from 3 on, KIP-74).
 	Version  int16
 	MinBytes int           // 0: answer at once
 	MaxWait  time.Duration // how long to wait for MinBytes; 0: answer at once
@@ -38,6 +38,9 @@ type FetchRequest struct {
 	Memory Memory
 	// Files: what is much may be answered as a part of a file (from version 10 on).
 	Files bool
+	// Cursor is the partition at which a Fetch before v3 starts to read if not everything fits. Fetch updates it, and the caller keeps it
+	// for the connection's next request. nil: the first item.
+	Cursor *id.TopicPartition
 	// Waited is how long Fetch waited for records, when it has returned.
 	Waited time.Duration
 }
@@ -197,11 +200,23 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 	left = req.Memory.Some(asked)
 	again = parkedForEvent
 	out = make([]FetchResult, len(req.Items))
-	for i := range req.Items {
+	start, share := 0, noShare
+	var cursor *id.TopicPartition // nil once it has been moved
+	if req.Version < 3 {
+		start, share = m.planOldFetch(req, left)
+		cursor = req.Cursor
+	}
+	for n := range req.Items {
 		if ctx.Err() != nil {
 			return failedResults(req, context.Cause(ctx)), 0, again, true
 		}
-		res, wait := m.fetchItem(ctx, req, &req.Items[i], left, total == 0)
+		i := (start + n) % len(req.Items)
+		item := &req.Items[i]
+		res, wait := m.fetchItem(ctx, req, item, left, share, total == 0)
+		if cursor != nil && total > 0 && left < item.MaxBytes && res.size() == 0 && item.Offset < res.HighWatermark {
+			*cursor = item.topicPartition()
+			cursor, atOnce = nil, true // the response is full
+		}
 		out[i] = res
 		total += res.size()
 		left -= res.size()
@@ -216,7 +231,7 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 }
 
 // fetchItem reads one partition. first says that nothing has been read yet, so that one batch may pass the limits.
-func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchItem, left int, first bool) (res FetchResult, wait time.Duration) {
+func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchItem, left, share int, first bool) (res FetchResult, wait time.Duration) {
 	r, err := m.replicaByID(item.Topic, item.TopicID, item.Partition)
 	if err != nil {
 		return failedResult(err), 0
@@ -224,7 +239,7 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	r.mu.Lock()
 	err = r.readableLocked(req, item.LeaderEpoch)
 	if err == nil && r.s.role == following && item.bound.goesBack {
-		err = fmt.Errorf("%w: a consumer by ZooKeeper at %s owns %s, and reads from the leader", ErrNotLeader, req.Client.Host, r)
+		err = fmt.Errorf("%w: a ZooKeeper-based consumer at %s owns %s and must fetch from the leader", ErrNotLeader, req.Client.Host, r)
 	}
 	l, hw, epoch := r.s.log, r.s.hw, r.s.epoch
 	nearby := r.nearbyLocked(req, item)
@@ -238,7 +253,10 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		end = res.LastStable
 	}
 	if item.Offset < res.LogStart || item.Offset > l.LogEnd() {
-		err = fmt.Errorf("%w: %s has %d to %d, asked for %d", ErrOffsetOutOfRange, r, res.LogStart, l.LogEnd(), item.Offset)
+		err = fmt.Errorf("%w: %s has offsets %d to %d, requested %d", ErrOffsetOutOfRange, r, res.LogStart, l.LogEnd(), item.Offset)
+	} else if req.Version >= 4 && req.Version < 10 && r.conf.Load().compression.Codec == record.Zstd {
+		// As in Kafka, only the topic's setting counts, not a batch's codec. Before v4, conversion decompresses zstd.
+		err = fmt.Errorf("%w: %s has compression.type=zstd", ErrUnsupportedForFetch, r)
 	} else if item.Offset < end && (left > 0 || first) && nearby == nil {
 		limit := min(left, item.MaxBytes)
 		if req.Files && req.Version >= 10 {
@@ -247,7 +265,7 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		if res.File != nil {
 			req.Memory.Hold(res.File)
 		} else {
-			res.Records, err = r.readFor(ctx, req, item, l, end, limit, first)
+			res.Records, err = r.readShare(ctx, req, item, l, end, limit, share, first)
 		}
 		if err == nil && req.Isolation == ReadCommitted {
 			res.Aborted, err = r.aborted(l, item.Offset, end, &res)
@@ -257,7 +275,7 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now := r.readableLocked(req, -1); now != nil || r.s.epoch != epoch {
-		return failedResult(fmt.Errorf("%w: %s changed hands", ErrNotLeader, r)), 0
+		return failedResult(fmt.Errorf("%w: the leader of %s changed", ErrNotLeader, r)), 0
 	}
 	if r.s.role == leading {
 		if wait, no := r.shownLocked(hw); no != nil {
@@ -312,27 +330,6 @@ func (r *replica) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw 
 	data, err := l.Read(log.Fetch{Offset: item.Offset, MaxBytes: limit, UpTo: hw, MinOneBatch: atLeast, Buffer: req.Memory.Buffer})
 	if err != nil {
 		return nil, r.checkDisk("fetch", l, err)
-	}
-	if req.Version < 10 {
-		return withoutZstd(data)
-	}
-	return data, nil
-}
-
-// withoutZstd cuts a run of batches before the first with zstd, which clients before Fetch v10 do not know (KIP-110).
-func withoutZstd(data []byte) ([]byte, error) {
-	for rest := data; len(rest) > 0; {
-		b, after, err := record.Next(rest)
-		if err != nil {
-			return nil, err
-		}
-		if b.Codec() == record.Zstd {
-			if n := len(data) - len(rest); n > 0 {
-				return data[:n], nil
-			}
-			return nil, fmt.Errorf("%w: batch at offset %d", ErrUnsupportedForFetch, b.BaseOffset())
-		}
-		rest = after
 	}
 	return data, nil
 }
