@@ -37,8 +37,8 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 	full := req.SessionEpoch <= beginSession
 	session, code := h.sessions.begin(c.who(), req, h.deps.Views.View().Level(), time.Now())
 	if n := weightOf(req.Topics); session != nil && !full && n > lightRequest { // what it has named before was not counted with it
-		if h.unanswered.take(c.host, n) {
-			defer h.unanswered.give(c.host, n)
+		if h.unanswered.TryAcquire(c.host, n) {
+			defer h.unanswered.Release(c.host, n)
 		} else {
 			code = kerr.FetchSessionIDNotFound.Code // the client begins anew
 		}
@@ -65,6 +65,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
 	}
 	fr.Memory, fr.Files, fr.Rack, fr.Listener = &c.lent, c.files, req.Rack, c.listener
+	fr.Cursor = c.fetchCursor
 	if c.limited {
 		fr.MaxBytes = h.throttle.mostConsumed(c, fr.MaxBytes)
 	}

@@ -91,23 +91,23 @@ func TestBrokenFramesCloseWithOneLine(t *testing.T) {
 	}{
 		{"two gigabytes announced", append(head(1<<31-1, 0, 7), client...), false, "at most 104857600"},
 		{"a large admin frame", append(head(64<<20, 19, 5), client...), false, "at most 4194304"},
-		{"negative size", head(1<<31, 0, 7), false, "no Kafka request"},
-		{"tiny size", head(7, 0, 7), false, "no Kafka request"},
-		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: kafka\r\n\r\n"), false, "API key 12064 is not served"},
+		{"negative size", head(1<<31, 0, 7), false, "invalid request size"},
+		{"tiny size", head(7, 0, 7), false, "invalid request size"},
+		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: kafka\r\n\r\n"), false, "API key 12064 is not supported"},
 		{"TLS hello", append([]byte{0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3}, make([]byte, 500)...), false, "security.protocol=PLAINTEXT"},
-		{"unknown key", append(head(13, 999, 0), client...), false, "API key 999 is not served"},
-		{"negative key", append(head(13, -5, 0), client...), false, "API key -5 is not served"},
-		{"unknown version", append(head(13, 0, 99), client...), false, "Produce version 99 is not served; 0 to 13 are"},
-		{"negative version", append(head(13, 3, -1), client...), false, "Metadata version -1 is not served"},
-		{"truncated", whole[:len(whole)-3], true, "middle of a frame"},
-		{"truncated head", head(100, 0, 7)[:6], true, "middle of a frame"},
+		{"unknown key", append(head(13, 999, 0), client...), false, "API key 999 is not supported"},
+		{"negative key", append(head(13, -5, 0), client...), false, "API key -5 is not supported"},
+		{"unknown version", append(head(13, 0, 99), client...), false, "Produce version 99 is not supported; use 0 to 13"},
+		{"negative version", append(head(13, 3, -1), client...), false, "Metadata version -1 is not supported"},
+		{"truncated", whole[:len(whole)-3], true, "middle of a request"},
+		{"truncated head", head(100, 0, 7)[:6], true, "middle of a request"},
 		{"cut-off body", func() []byte {
 			b := bytes.Clone(whole[:len(whole)-4])
 			binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 			return b
-		}(), false, "cannot be decoded: cut off"},
+		}(), false, "cannot be decoded: truncated request"},
 		{"client id longer than the frame", append(head(10, 3, 1), 0x7f, 0xff), false, "cannot be decoded"},
-		{"array of two billion", append(append(head(17, 3, 1), client...), 0x7f, 0xff, 0xff, 0xff), false, "cannot be decoded: it ends"},
+		{"array of two billion", append(append(head(17, 3, 1), client...), 0x7f, 0xff, 0xff, 0xff), false, "cannot be decoded: truncated field"},
 		{"header tags without end", append(append(head(18, 3, 9), client...), 0xff, 0xff, 0xff, 0xff, 0x0f), false, "cannot be decoded"},
 	}
 	f := start(t, nil)
@@ -282,7 +282,7 @@ func TestBadContentIsAnsweredWithKafkasErrors(t *testing.T) {
 		}
 	}
 	for value, name := range map[string]string{
-		"soon": "retention.ms", "-2": "retention.bytes", "maybe": "preallocate", "shred": "cleanup.policy", "2": "min.cleanable.dirty.ratio",
+		"soon": "retention.ms", "-2": "retention.ms", "maybe": "preallocate", "shred": "cleanup.policy", "2": "min.cleanable.dirty.ratio",
 		"1": "no.such.config", "NaN": "min.cleanable.dirty.ratio", "99999999999": "segment.bytes",
 	} {
 		got := createTopic(c, 5, "bad", 1, 1, map[string]string{name: value})
@@ -352,7 +352,7 @@ func TestSlowSenderIsCutOff(t *testing.T) {
 		c.write(head(1000, 0, 7)[:n])
 		c.closed()
 		f.alive(t)
-		if got := f.lines.take(); len(got) != 1 || !strings.Contains(got[0], "did not end in time") {
+		if got := f.lines.take(); len(got) != 1 || !strings.Contains(got[0], "timed out reading") {
 			t.Errorf("after %d bytes, log: %q", n, got)
 		}
 	}
@@ -403,9 +403,7 @@ func TestBudgetIsGivenBack(t *testing.T) {
 	}
 	waitFor(t, func() bool { return f.Connections() == 1 })
 	waitFor(t, func() bool { // the last response may arrive before its frame's budget is given back
-		f.budget.mu.Lock()
-		defer f.budget.mu.Unlock()
-		return f.budget.free == 2<<20 && f.budget.waiters.Len() == 0
+		return f.budget.Used() == 0 && f.budget.Waiting() == 0
 	})
 }
 
@@ -447,9 +445,7 @@ func TestLargeRequestsMakeRoom(t *testing.T) {
 				f.parts.mu.Lock()
 				defer f.parts.mu.Unlock()
 				l, err := f.parts.log("t", 0)
-				f.budget.mu.Lock()
-				defer f.budget.mu.Unlock()
-				return err == nil && l.end == 12 || f.budget.free < most/2
+				return err == nil && l.end == 12 || f.budget.Size()-f.budget.Used() < most/2
 			})
 			if got := produced1(f.dial(t), produceOne(7, 1, "t", 0, large)); got.ErrorCode != 0 {
 				t.Errorf("%+v", got)

@@ -19,6 +19,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/broker/quota"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/partition"
 )
@@ -33,7 +35,7 @@ const (
 	aheadBytes = 8 << 20
 )
 
-var errPeerGone = errors.New("the client is gone")
+var errPeerGone = errors.New("client disconnected")
 
 // conn is one client's connection. Its reader (the goroutine of serve) decodes and starts requests; its writer answers them in
 // order. slots is what the reader hands to the writer.
@@ -63,8 +65,10 @@ type conn struct {
 	restUntil atomic.Int64 // of a client over its quota: when it is read again, from begun
 	unparked  time.Time    // when the last request was answered that wanted to wait; only the writer uses it
 
+	fetchCursor id.TopicPartition // only the writer uses it
+
 	// sending is the response on its way, if it takes memory of the bound.
-	sending atomic.Pointer[transfer]
+	sending atomic.Pointer[memory.Transfer]
 }
 
 // software is what a client says that it is (KIP-511).
@@ -146,7 +150,7 @@ func (c *conn) serve(ctx context.Context) {
 	cancel(errPeerGone)
 	_ = c.wire.Close()
 	<-written
-	c.srv.unanswered.give(c.host, c.held.Swap(0))
+	c.srv.unanswered.Release(c.host, c.held.Swap(0))
 	c.srv.deps.Partitions.ConnectionClosed(c.id)
 	c.srv.handlers.connectionClosed(c.id)
 }
@@ -193,7 +197,7 @@ func (c *conn) endOf(ctx context.Context, f *frame, err error) error {
 		return err // see logRefusal
 	}
 	if c.login != nil && c.login.denied != nil { // the client may have gone away instead of confirming it
-		f, err = &frame{key: saslAuthenticateKey}, refuse("login", "login by OAUTHBEARER refused: %v", c.login.denied)
+		f, err = &frame{key: saslAuthenticateKey}, refuse("login", "authentication with OAUTHBEARER failed: %v", c.login.denied)
 	}
 	c.logEnd(ctx, f, err)
 	return err
@@ -246,10 +250,10 @@ func (c *conn) limit(key, version int16) (int, error) {
 	}
 	a, ok := c.srv.apis[key]
 	if !ok {
-		return 0, refuse(unknownAPI, "API key %d is not served (unknown, or not built yet)", key)
+		return 0, refuse(unknownAPI, "API key %d is not supported", key)
 	}
 	if (version < a.min || version > a.max) && key != apiVersionsKey {
-		return 0, refuse(unknownVersion, "%s version %d is not served; %d to %d are", a.name, version, a.min, a.max)
+		return 0, refuse(unknownVersion, "%s version %d is not supported; use %d to %d", a.name, version, a.min, a.max)
 	}
 	if c.login != nil {
 		if err := c.login.refuses(a); err != nil {
@@ -278,6 +282,7 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 		api: a, version: f.version, corr: f.corr, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.raw != nil, arrived: time.Now(),
 		lent: loan{of: c.srv.unsent, host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.user != ""), // who has not logged in is nobody yet
 	}
+	cl.fetchCursor = &c.fetchCursor
 	sl := slot{call: cl, bytes: int64(len(f.body))}
 	if f.version < 0 || f.version > a.max { // only ApiVersions gets here
 		cl.version = 0
@@ -343,8 +348,8 @@ func (c *conn) admit(ctx context.Context, f *frame, sl *slot) (kmsg.Request, err
 		return nil, refuse("undecodable", "the request cannot be decoded: %v", err)
 	}
 	if cl.weight > lightRequest {
-		if !c.srv.unanswered.take(c.host, cl.weight) {
-			return nil, refuse("no room", "the request takes %d bytes of memory, and those that wait for their answers have all there is", cl.weight)
+		if !c.srv.unanswered.TryAcquire(c.host, cl.weight) {
+			return nil, refuse("no room", "the request needs %d bytes, but the decoded request memory pool is full (see barnabas.memory.limit.bytes)", cl.weight)
 		}
 		sl.held = cl.weight
 		c.held.Add(sl.held)
@@ -371,11 +376,11 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 		body, cl.weight = bytes.Clone(body), int64(len(body))
 	}
 	if req.ReadFrom(body) != nil { // kmsg knows one error, whose text speaks of a response
-		return nil, errors.New("it ends in the middle of a field, or a length in it is wrong")
+		return nil, errors.New("truncated field or invalid length")
 	}
 	has := a.shape.shed(reflect.ValueOf(req))
 	if cl.weight += has.bytes + int64(len(client)); has.repeated > mostRepeated {
-		return nil, errors.New("it has a very long name, and many partitions or other items below it")
+		return nil, errors.New("a name is too long for the number of items listed under it")
 	}
 	if a.once != nil {
 		a.once(req)
@@ -491,7 +496,7 @@ func (c *conn) next(out *outbox, watch *loginWatch) (slot, bool) {
 
 func (c *conn) done(sl slot) {
 	c.held.Add(-sl.held)
-	c.srv.unanswered.give(c.host, sl.held)
+	c.srv.unanswered.Release(c.host, sl.held)
 	c.light.Add(-sl.light)
 	c.ahead.Add(-sl.bytes)
 	select {

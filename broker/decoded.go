@@ -3,7 +3,6 @@ package broker
 import (
 	"reflect"
 	"strings"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -105,37 +104,3 @@ const (
 	// decoders is how many large frames are decoded at a time. What they take is known only afterwards.
 	decoders = 2
 )
-
-// unanswered bounds the memory of decoded requests, over all connections. When most is taken, an address gets a 64th of that, up to as much again for
-// all of them. So a client is served beside a stranger's crowd.
-type unanswered struct {
-	most int64
-
-	mu     sync.Mutex
-	all    int64
-	byHost map[string]int64
-}
-
-// take says whether there is room. Nobody waits for it: his request would be in memory meanwhile.
-func (u *unanswered) take(host string, n int64) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.all+n > 2*u.most || u.all+n > u.most && u.byHost[host]+n > u.most/64 {
-		return false
-	}
-	u.all += n
-	u.byHost[host] += n
-	return true
-}
-
-func (u *unanswered) give(host string, n int64) {
-	if n == 0 {
-		return
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.all -= n
-	if u.byHost[host] -= n; u.byHost[host] == 0 {
-		delete(u.byHost, host)
-	}
-}

@@ -82,12 +82,6 @@ func TestRefusedRecordsAreNotKept(t *testing.T) {
 	}
 }
 
-func (u *unanswered) taken() int64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.all
-}
-
 // Requests count by what they take when they are decoded, as long as they wait.
 func TestUnansweredRequestsAreBounded(t *testing.T) {
 	const most = 1 << 20
@@ -97,34 +91,20 @@ func TestUnansweredRequestsAreBounded(t *testing.T) {
 	heavy.ForgottenTopics = make([]kmsg.FetchRequestForgottenTopic, most*2/3/reflect.TypeFor[kmsg.FetchRequestForgottenTopic]().Size())
 	first, second := f.dial(t), f.dial(t)
 	first.send(heavy)
-	waitFor(t, func() bool { return f.unanswered.taken() > most/2 })
+	waitFor(t, func() bool { return f.unanswered.Used() > most/2 })
 	second.send(heavy)
 	ended(t, second)
 	if got := produced1(f.dial(t), produceOne(7, 1, "t", 0, batch(t, "x"))); got.ErrorCode != 0 {
 		t.Fatalf("%+v", got)
 	}
 	first.receive(heavy)
-	waitFor(t, func() bool { return f.unanswered.taken() == 0 })
+	waitFor(t, func() bool { return f.unanswered.Used() == 0 })
 
 	first.send(fetchOne(12, "t", 1, 3_600_000, 1)) // what waits behind it never has its turn
 	first.send(heavy)
-	waitFor(t, func() bool { return f.unanswered.taken() > 0 })
+	waitFor(t, func() bool { return f.unanswered.Used() > 0 })
 	_ = first.c.Close()
-	waitFor(t, func() bool { return f.unanswered.taken() == 0 })
-}
-
-func TestOtherAddressesHaveRoomForRequests(t *testing.T) {
-	u := unanswered{most: 6400, byHost: map[string]int64{}}
-	if !u.take("stranger", 6400) || u.take("stranger", 1) || u.take("client", 101) {
-		t.Error("the bound does not hold")
-	}
-	others := 0
-	for others < 100 && u.take(strings.Repeat("c", others), 100) {
-		others++
-	}
-	if others != 64 {
-		t.Errorf("%d other addresses had room", others)
-	}
+	waitFor(t, func() bool { return f.unanswered.Used() == 0 })
 }
 
 // A large frame that may not be read ahead yet takes nothing of the budget: a hundred such would stop all producers of large batches.
@@ -136,7 +116,7 @@ func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 	c := f.dial(t)
 	c.send(long)
 	c.send(long)
-	waitFor(t, func() bool { return f.unanswered.taken() > int64(2*len(long.Rack)) })
+	waitFor(t, func() bool { return f.unanswered.Used() > int64(2*len(long.Rack)) })
 	third := frameOf(long, 3)
 	go func() { _, _ = c.c.Write(third) }() // ends with the connection
 	other, large := f.dial(t), batch(t, strings.Repeat("x", 2*smallFrame))
@@ -145,7 +125,7 @@ func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 	}
-	if f.unanswered.taken() > int64(3*len(long.Rack)) {
+	if f.unanswered.Used() > int64(3*len(long.Rack)) {
 		t.Error("the third frame was decoded")
 	}
 }
@@ -216,7 +196,7 @@ func TestPartitionsOfSessionsCountWhileTheyWait(t *testing.T) {
 	if got := ask[*kmsg.FetchResponse](c, next); got.ErrorCode != 0 || got.SessionID == 0 {
 		t.Fatalf("error %d, session %d", got.ErrorCode, got.SessionID)
 	}
-	if n := f.unanswered.taken(); n != 0 || !f.unanswered.take("127.0.0.1", partitions*200) { // as by the same session's request before
+	if n := f.unanswered.Used(); n != 0 || !f.unanswered.TryAcquire("127.0.0.1", partitions*200) { // as by the same session's request before
 		t.Fatalf("%d bytes are still taken", n)
 	}
 	next.SessionEpoch++
@@ -231,7 +211,7 @@ func TestClientIDsCountWhileTheyWait(t *testing.T) {
 	f.meta.must(t, createT())
 	id := strings.Repeat("c", 2*lightRequest-1)
 	f.dial(t).write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(id)).AppendRequest(nil, fetchOne(12, "t", 0, 3_600_000, 1), 1))
-	waitFor(t, func() bool { return f.unanswered.taken() >= int64(len(id)) })
+	waitFor(t, func() bool { return f.unanswered.Used() >= int64(len(id)) })
 }
 
 // A connection reads only so many light requests ahead. The others are read when those are answered.

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -18,7 +19,6 @@ import (
 // client that gets no session goes on naming everything. A session belongs to no connection, but to a principal at an address: for others it is not there.
 const (
 	maxFetchSessions = 1000            // max.incremental.fetch.session.cache.slots
-	maxSessionBytes  = 64 << 20        // of memory, for all of them
 	sessionRest      = 2 * time.Minute // unused for so long, a session makes room for a new one
 )
 
@@ -29,9 +29,19 @@ const (
 )
 
 type fetchSessions struct {
+	limit memory.Limit // of the node
+
 	mu   sync.Mutex
 	all  map[int32]*fetchSession
 	held int // bytes of memory
+}
+
+func (fs *fetchSessions) maxBytes() int { return int(fs.limit.Size(memory.FetchSessions)) }
+
+func (fs *fetchSessions) usage() memory.Usage {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return memory.Usage{Pool: memory.FetchSessions, Used: int64(fs.held), Size: int64(fs.maxBytes())}
 }
 
 // fetchSession is guarded by the mutex of all: it is held shortly, before and after a Fetch.
@@ -110,7 +120,7 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 	case len(s.parts) == 0:
 		fs.dropLocked(s)
 		return nil, 0
-	case fs.held > maxSessionBytes: // the client begins anew, with a session or without
+	case fs.held > fs.maxBytes(): // the client begins anew, with a session or without
 		fs.dropLocked(s)
 		return nil, kerr.FetchSessionIDNotFound.Code
 	}
@@ -120,14 +130,14 @@ func (fs *fetchSessions) begin(who acl.Client, req *kmsg.FetchRequest, level uin
 
 // roomLocked says whether one more session of a size has room; those that have rested long enough go for it.
 func (fs *fetchSessions) roomLocked(size int, now time.Time) bool {
-	for len(fs.all) >= maxFetchSessions || fs.held+size > maxSessionBytes {
+	for len(fs.all) >= maxFetchSessions || fs.held+size > fs.maxBytes() {
 		var oldest *fetchSession
 		for _, s := range fs.all {
 			if oldest == nil || s.used.Before(oldest.used) {
 				oldest = s
 			}
 		}
-		if size > maxSessionBytes || now.Sub(oldest.used) < sessionRest {
+		if size > fs.maxBytes() || now.Sub(oldest.used) < sessionRest {
 			return false
 		}
 		fs.dropLocked(oldest)

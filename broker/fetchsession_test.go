@@ -199,8 +199,8 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 				held += p.size()
 			}
 		}
-		if held != fs.held || held > maxSessionBytes {
-			t.Fatalf("%d bytes in %d sessions, counted as %d; allowed are %d", held, len(fs.all), fs.held, maxSessionBytes)
+		if held != fs.held || held > fs.maxBytes() {
+			t.Fatalf("%d bytes in %d sessions, counted as %d; allowed are %d", held, len(fs.all), fs.held, fs.maxBytes())
 		}
 		return s, code
 	}
@@ -211,13 +211,13 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 		t.Fatal("no session though there is room")
 	}
 	code := int16(0)
-	for epoch := int32(1); code == 0 && int(epoch) <= maxSessionBytes/len(long)/100+1; epoch++ {
+	for epoch := int32(1); code == 0 && int(epoch) <= fs.maxBytes()/len(long)/100+1; epoch++ {
 		_, code = fetch(grown.id, epoch, long, int(epoch)*100, 100)
 	}
 	if code != kerr.FetchSessionIDNotFound.Code {
 		t.Errorf("a session that outgrew the memory: error %d", code)
 	}
-	if s, code := fetch(0, 0, long, 0, maxSessionBytes/len(long)+1); s != nil || code != 0 {
+	if s, code := fetch(0, 0, long, 0, fs.maxBytes()/len(long)+1); s != nil || code != 0 {
 		t.Errorf("a session larger than the memory: %v, error %d", s, code)
 	}
 	if s, code := fetch(small.id, 1, "small", 0, 1); s == nil || code != 0 {
@@ -225,7 +225,7 @@ func TestFetchSessionsMemoryIsBounded(t *testing.T) {
 	}
 	for range 3 { // each takes more than half
 		now = now.Add(sessionRest)
-		if s, _ := fetch(0, 0, long, 0, maxSessionBytes/len(long)*6/10); s == nil {
+		if s, _ := fetch(0, 0, long, 0, fs.maxBytes()/len(long)*6/10); s == nil {
 			t.Error("a session that rested made no room")
 		}
 	}

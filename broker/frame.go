@@ -9,6 +9,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // headSize is what every request begins with: API key, version, correlation id.
@@ -49,7 +51,7 @@ type frameReader struct {
 	deadline func(time.Time) error
 	idle     time.Duration
 	timeout  time.Duration
-	budget   *budget
+	budget   *memory.Semaphore
 	host     string // of the client
 	// most is the largest size of any frame, 0 for no such limit: what is larger is refused without waiting for more of it.
 	most int
@@ -68,10 +70,10 @@ type frameReader struct {
 // done gives back what the last frame took. Its body is not used any more.
 func (r *frameReader) done() {
 	if r.large != nil {
-		giveBack(r.large)
+		large.Put(r.large)
 		r.large = nil
 	}
-	r.budget.give(r.held)
+	r.budget.Release(r.held)
 	r.held = 0
 }
 
@@ -100,11 +102,11 @@ func (r *frameReader) next(ctx context.Context) (frame, error) {
 	}
 	size := int(int32(binary.BigEndian.Uint32(head[:])))
 	if size < headSize {
-		return frame{}, refuse("frame size", "a frame of %d bytes is no Kafka request (garbage, or another protocol)", size)
+		return frame{}, refuse("frame size", "invalid request size %d: the client may be using another protocol", size)
 	}
 	tooLarge := r.most > 0 && size > r.most
 	if tooLarge && head[0] == 22 && head[1] == 3 { // what TLS begins with
-		return frame{}, refuse("tls", "the client speaks TLS, and this listener does not: it needs security.protocol=PLAINTEXT or SASL_PLAINTEXT")
+		return frame{}, refuse("tls", "TLS handshake on a plaintext listener: set security.protocol=PLAINTEXT or SASL_PLAINTEXT on the client")
 	}
 	wait := r.timeout
 	if tooLarge {
@@ -117,7 +119,7 @@ func (r *frameReader) next(ctx context.Context) (frame, error) {
 	}
 	if _, err := io.ReadFull(r.in, head[4:]); err != nil {
 		if tooLarge {
-			return frame{}, refuse("frame size", "a frame of %d bytes; at most %d are accepted (garbage, or another protocol)", size, r.most)
+			return frame{}, refuse("frame size", "request of %d bytes is too large: socket.request.max.bytes allows at most %d; the client may be using another protocol", size, r.most)
 		}
 		return frame{}, cutOff(err)
 	}
@@ -134,7 +136,7 @@ func (r *frameReader) next(ctx context.Context) (frame, error) {
 	}
 	if size > limit {
 		f.body = r.peek(size - headSize)
-		return f, refuse("frame size", "a frame of %d bytes; at most %d are accepted for this request", size, limit)
+		return f, refuse("frame size", "request of %d bytes is too large: at most %d are allowed for this API", size, limit)
 	}
 	err = r.body(ctx, &f, size-headSize)
 	return f, err
@@ -156,7 +158,7 @@ func (r *frameReader) body(ctx context.Context, f *frame, n int) error {
 		_, err := io.ReadFull(r.in, f.body)
 		return cutOff(err)
 	}
-	r.large = usedBuffer(min(n, smallFrame))
+	r.large = large.Get(min(n, smallFrame))
 	b := (*r.large)[:min(n, smallFrame)]
 	if _, err := io.ReadFull(r.in, b); err != nil {
 		return cutOff(err)
@@ -170,19 +172,22 @@ func (r *frameReader) body(ctx context.Context, f *frame, n int) error {
 			return err
 		}
 	}
-	if err := r.budget.take(ctx, r.host, int64(n)); err != nil {
+	want := min(int64(n), r.budget.Size()) // a request above the pool's size is received alone
+	if err := r.budget.Acquire(ctx, r.host, want); err != nil {
 		return err
 	}
-	r.held = int64(n)
-	all, until := r.budget.transfer(n), time.Now().Add(r.timeout+time.Duration(n>>20)*time.Second)
+	r.held = want
+	all, until := r.budget.Transfer(n), time.Now().Add(r.timeout+time.Duration(n>>20)*time.Second)
 	for have := len(b); have < n; have = len(b) {
 		if cap(b) < n {
 			size := min(2*have, n)
 			if 8*have >= n {
 				size = n // an eighth has come: the peer means it
 			}
-			*r.large = make([]byte, size)
-			copy(*r.large, b)
+			grown := large.Get(size)
+			copy(*grown, b)
+			large.Put(r.large)
+			r.large = grown
 		}
 		b = (*r.large)[:min(cap(*r.large), n)]
 		if err := r.fill(b[have:], all, until); err != nil {
@@ -194,12 +199,12 @@ func (r *frameReader) body(ctx context.Context, f *frame, n int) error {
 }
 
 // fill reads a part of a large frame.
-func (r *frameReader) fill(b []byte, all *transfer, until time.Time) error {
+func (r *frameReader) fill(b []byte, all *memory.Transfer, until time.Time) error {
 	for len(b) > 0 {
-		if all.tooSlow() {
-			return refuse("slow", "a large frame comes slowly or not at all, and others wait for the memory")
+		if all.TooSlow() {
+			return refuse("slow", "the client sends a large request too slowly while the request memory pool is full")
 		}
-		look := time.Now().Add(transferLook)
+		look := time.Now().Add(memory.ProgressInterval)
 		if until.Before(look) {
 			look = until
 		}
@@ -208,7 +213,7 @@ func (r *frameReader) fill(b []byte, all *transfer, until time.Time) error {
 		}
 		n, err := io.ReadFull(r.in, b)
 		b = b[n:]
-		all.move(n)
+		all.Advance(n)
 		if err != nil && (!errors.Is(err, os.ErrDeadlineExceeded) || !time.Now().Before(until)) {
 			return cutOff(err)
 		}
@@ -222,9 +227,9 @@ func cutOff(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return refuse("truncated", "a frame began and did not end in time")
+		return refuse("truncated", "timed out reading a request")
 	}
-	return refuse("truncated", "the connection ended in the middle of a frame")
+	return refuse("truncated", "the client disconnected in the middle of a request")
 }
 
 // parseHeader reads the rest of a request's header: client id and, if flexible, tags, which are ignored.
@@ -261,7 +266,7 @@ func parseHeader(body []byte, flexible bool) (clientID string, rest []byte, err 
 	return clientID, rest, nil
 }
 
-var errHeader = errors.New("the request's header is cut off")
+var errHeader = errors.New("truncated request header")
 
 func uvarint(b []byte) (uint32, []byte, bool) {
 	v, n := binary.Uvarint(b)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -66,10 +67,8 @@ func FuzzConnection(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		newConn(s, &tape{in: bytes.NewReader(data)}, Listener{Name: "PLAINTEXT"}).serve(context.Background())
-		s.budget.mu.Lock()
-		defer s.budget.mu.Unlock()
-		if s.budget.free != s.cfg.QueuedMaxBytes {
-			t.Fatalf("%d bytes of budget are not given back", s.cfg.QueuedMaxBytes-s.budget.free)
+		if s.budget.Used() != 0 {
+			t.Fatalf("%d bytes of budget are not given back", s.budget.Used())
 		}
 	})
 }
@@ -99,7 +98,7 @@ func FuzzFrames(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte, cut uint8) {
 		framed := append(head(uint32(headSize+len(body)), 3, 1), body...)
 		fr := frameReader{
-			in: bufio.NewReader(&chunks{b: framed, n: int(cut)%7 + 1}), deadline: func(time.Time) error { return nil }, budget: newBudget(1 << 30),
+			in: bufio.NewReader(&chunks{b: framed, n: int(cut)%7 + 1}), deadline: func(time.Time) error { return nil }, budget: memory.NewSemaphore(1 << 30),
 			limit: func(int16, int16) (int, error) { return 1 << 30, nil },
 		}
 		got, err := fr.next(context.Background())
@@ -119,7 +118,7 @@ func TestFrameDeadlines(t *testing.T) {
 	for n, want := range map[int]int{len(framed): 1, len(framed) - 1: 2, len(framed) - 8: 2, 4: 2, 3: 3, 1: 3} {
 		set := 0
 		fr := frameReader{
-			in: bufio.NewReader(&chunks{b: bytes.Clone(framed), n: n}), deadline: func(time.Time) error { set++; return nil }, budget: newBudget(1 << 30),
+			in: bufio.NewReader(&chunks{b: bytes.Clone(framed), n: n}), deadline: func(time.Time) error { set++; return nil }, budget: memory.NewSemaphore(1 << 30),
 			limit: func(int16, int16) (int, error) { return 1 << 30, nil },
 		}
 		if _, err := fr.next(context.Background()); err != nil || set != want {

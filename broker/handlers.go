@@ -7,6 +7,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/broker/telemetry"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/sharepartition"
 )
@@ -19,7 +20,7 @@ type broker struct {
 	lines    loglimit.Limit[lineKind]
 	throttle *throttle
 
-	unanswered unanswered // memory of requests
+	unanswered *memory.Quota // memory of requests
 }
 
 // handlers has the handler of each API key. Each part answers for one subject, and knows of the others only what it has a field for.

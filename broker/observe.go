@@ -15,6 +15,12 @@ type spent struct {
 	followers time.Duration // after that, until they had the records too
 }
 
+// QueueMetrics is an optional extension of Metrics.
+type QueueMetrics interface {
+	// Queued reports how long a request waited to be handled.
+	Queued(api string, waited time.Duration)
+}
+
 // observe tells the metrics of a request that was answered, and the log if it was slow. It allocates nothing for a quick one without errors.
 func (c *conn) observe(cl *call, resp kmsg.Response, took time.Duration) {
 	cfg := &c.srv.cfg
@@ -30,9 +36,17 @@ func (c *conn) observe(cl *call, resp kmsg.Response, took time.Duration) {
 	if cl.spent.parked > 0 {
 		c.unparked = cl.arrived.Add(took)
 	}
+	if m, ok := cfg.Metrics.(QueueMetrics); ok {
+		m.Queued(cl.api.name, max(cl.queueTime(took)-behind, 0))
+	}
 	if cfg.SlowRequest > 0 && took-cl.spent.parked-behind >= cfg.SlowRequest {
 		c.logSlow(cl, took)
 	}
+}
+
+// queueTime is the part of a request's total time in which it was neither handled nor waiting for its own result.
+func (c *call) queueTime(total time.Duration) time.Duration {
+	return max(total-max(c.took, c.spent.parked+c.spent.disk+c.spent.followers), 0)
 }
 
 // logSlow writes parts that add up. A Produce may wait for its turn and for its acks at a time: that counts for the acks.
@@ -40,7 +54,7 @@ func (c *conn) logSlow(cl *call, took time.Duration) {
 	ms := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	s := cl.spent
 	rest := max(took-s.parked-s.disk-s.followers, 0)
-	queue := min(took-cl.took, rest)
+	queue := cl.queueTime(took)
 	c.srv.lines.Log(c.srv.log, slog.LevelInfo, lineKind{why: "slow", key: cl.api.key}, cl.arrived.Add(took), "broker: slow request",
 		"api", cl.api.name, "version", cl.version, "client", shortened(cl.clientID), "address", c.addr,
 		"took", ms(took-s.parked), "queue", ms(queue), "disk", ms(s.disk), "followers", ms(s.followers), "other", ms(rest-queue))

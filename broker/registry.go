@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 // api is one API key as it is served: versions min to max.
@@ -69,6 +71,8 @@ type call struct {
 	rest    atomic.Int64  // how long the client must rest
 	took    time.Duration // what was done so far; see worked
 	waited  atomic.Int64  // of that, for others
+
+	fetchCursor *id.TopicPartition // of its connection: see partition.FetchRequest.Cursor
 }
 
 // Frame caps. Only Produce carries much; the others are lists of names and numbers, for which this is tens of thousands.

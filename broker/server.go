@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // Server answers Kafka clients on any number of listeners. New starts nothing; Serve runs one listener; Stop ends all.
@@ -19,8 +20,8 @@ type Server struct {
 	*broker
 	handlers *handlers
 	apis     map[int16]*api
-	budget   *budget // of requests
-	unsent   *budget // of responses
+	budget   *memory.Semaphore // of requests
+	unsent   *memory.Semaphore // of responses
 
 	decoding chan struct{} // has a place for each of the decoders
 
@@ -46,8 +47,8 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	}
 	s := &Server{
 		broker: &broker{cfg: cfg, deps: timed(deps), log: cfg.Logger, throttle: newThrottle(deps.Views, cfg.Quotas),
-			unanswered: unanswered{most: cfg.UnansweredMaxBytes, byHost: map[string]int64{}}},
-		apis: map[int16]*api{}, budget: newBudget(cfg.QueuedMaxBytes), unsent: newBudget(cfg.UnsentMaxBytes),
+			unanswered: memory.NewQuota(cfg.UnansweredMaxBytes)},
+		apis: map[int16]*api{}, budget: memory.NewSemaphore(cfg.QueuedMaxBytes), unsent: memory.NewSemaphore(cfg.UnsentMaxBytes),
 		decoding:  make(chan struct{}, decoders),
 		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{},
 	}
@@ -59,6 +60,8 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		s.apis[apis[i].key] = &apis[i]
 	}
 	s.handlers = newHandlers(s.broker, apis)
+	limit := memory.Limit(cfg.MemoryLimit)
+	s.handlers.partitionHandlers.sessions.limit, s.handlers.shareHandlers.sessions.limit = limit, limit
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	return s, nil
 }
@@ -102,7 +105,7 @@ func (s *Server) Serve(ln net.Listener, as Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("broker: listener %s at %s: %w", as.Name, ln.Addr(), err)
 		case err != nil: // out of file descriptors, a client that is gone already: it passes
-			s.log.Warn("broker: accept failed; trying again", "listener", as.Name, "error", err, "in", backoff)
+			s.log.Warn("broker: accept failed; retrying", "listener", as.Name, "error", err, "in", backoff)
 			select {
 			case <-time.After(backoff):
 			case <-s.ctx.Done():

@@ -9,17 +9,15 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // Share sessions (KIP-932): this broker remembers which partitions a member of a share group fetches from it. What a member has of them is given to others
 // when its session ends, which it does with the connection that began it.
 //
-// All sessions together have these bounds. A holder gets no more of each than stays free, so that he leaves some for others. Alone he gets 2000 sessions, which
+// All sessions together are limited in number and in memory. A holder gets no more of each than stays free, so that some is left for others. Alone it gets 2000 sessions, which
 // is Kafka's group.share.max.share.sessions.
-const (
-	maxShareSessions = 4000
-	maxShareBytes    = 64 << 20
-)
+const maxShareSessions = 4000
 
 // lastShareEpoch ends a session.
 const lastShareEpoch = -1
@@ -34,10 +32,20 @@ type sharedPartition struct {
 const sharedPartitionBytes = 20
 
 type shareSessions struct {
+	limit memory.Limit // of the node
+
 	mu       sync.Mutex
 	all      map[shareMember]*shareSession
 	bytes    int
 	byHolder map[acl.Client]shareHolding
+}
+
+func (ss *shareSessions) maxBytes() int { return int(ss.limit.Size(memory.ShareSessions)) }
+
+func (ss *shareSessions) usage() memory.Usage {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return memory.Usage{Pool: memory.ShareSessions, Used: int64(ss.bytes), Size: int64(ss.maxBytes())}
 }
 
 // shareHolding is what one holder has.
@@ -85,7 +93,7 @@ func (ss *shareSessions) begin(who shareMember, by acl.Client, conn uint64, epoc
 	s.update(adds, gives)
 	grown := s.size(who) - before
 	has := ss.countLocked(s, 0, grown)
-	if begins && has.sessions > maxShareSessions-len(ss.all) || (begins || grown > 0) && has.bytes > maxShareBytes-ss.bytes {
+	if begins && has.sessions > maxShareSessions-len(ss.all) || (begins || grown > 0) && has.bytes > ss.maxBytes()-ss.bytes {
 		ss.dropLocked(who)
 		return nil, kerr.ShareSessionLimitReached
 	}

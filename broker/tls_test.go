@@ -65,7 +65,7 @@ func TestTLSClients(t *testing.T) {
 		t.Helper()
 		waitFor(t, func() bool { log += strings.Join(f.lines.take(), "\n"); return strings.Contains(log, what) })
 	}
-	logged("takes nothing")
+	logged("has not read its responses")
 	if _, err := tls.Dial("tcp", f.addr, &tls.Config{InsecureSkipVerify: true}); err == nil {
 		t.Error("a plain listener speaks TLS")
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -29,12 +30,9 @@ type outbox struct {
 	last    *call // whose response is in buf
 }
 
-// keepBuffer is the largest buffer that is used again for other responses.
-const keepBuffer = 4 << 20
-
 var (
 	buffers = sync.Pool{New: func() any { return new([]byte) }}
-	large   = sync.Pool{New: func() any { return new([]byte) }} // for records on their way, either way
+	large   memory.Buffers // for records on their way, either way
 )
 
 func (o *outbox) size() int {
@@ -68,7 +66,7 @@ func (o *outbox) add(c *call, resp kmsg.Response) {
 		n += int64(len(p.Records))
 	}
 	if n > smallFrame && n > c.lent.held { // it was expected to be smaller
-		o.c.srv.unsent.force(n - c.lent.held)
+		o.c.srv.unsent.Force(n - c.lent.held)
 		c.lent.held = n
 	}
 	o.last = c
@@ -80,7 +78,7 @@ func (o *outbox) flush() bool {
 		return true
 	}
 	if o.held > 0 {
-		o.c.sending.Store(o.c.srv.unsent.transfer(o.size()))
+		o.c.sending.Store(o.c.srv.unsent.Transfer(o.size()))
 		defer o.c.sending.Store(nil)
 	}
 	err := o.write()
@@ -114,7 +112,7 @@ func (o *outbox) write() error {
 
 // drop forgets what was gathered.
 func (o *outbox) drop() {
-	if o.buf != nil && cap(*o.buf) <= keepBuffer {
+	if o.buf != nil && cap(*o.buf) <= memory.MaxRecycled {
 		*o.buf = (*o.buf)[:0]
 		buffers.Put(o.buf)
 	}
@@ -123,13 +121,13 @@ func (o *outbox) drop() {
 	clear(o.files)
 	clear(o.pieces)
 	o.buf, o.pieces, o.records, o.read, o.files = nil, o.pieces[:0], 0, o.read[:0], o.files[:0]
-	o.c.srv.unsent.give(o.held)
+	o.c.srv.unsent.Release(o.held)
 	o.held = 0
 }
 
 // loan is what the response to one request holds of the bound; it is the partition.Memory of a Fetch.
 type loan struct {
-	of    *budget
+	of    *memory.Semaphore
 	host  string // of the client
 	held  int64
 	read  []*[]byte
@@ -175,24 +173,9 @@ func (l *loan) Buffer(n int) []byte {
 	if n <= smallFrame {
 		return make([]byte, n)
 	}
-	b := usedBuffer(n)
+	b := large.Get(n)
 	l.read = append(l.read, b)
 	return (*b)[:n]
-}
-
-// usedBuffer returns a buffer of at least n bytes, with whatever is in it.
-func usedBuffer(n int) *[]byte {
-	b := large.Get().(*[]byte)
-	if cap(*b) < n {
-		*b = make([]byte, n)
-	}
-	return b
-}
-
-func giveBack(b *[]byte) {
-	if cap(*b) <= keepBuffer {
-		large.Put(b)
-	}
 }
 
 // release gives back what an answer was made of.
@@ -201,7 +184,7 @@ func release(read []*[]byte, files []*partition.Stretch) {
 		s.Close()
 	}
 	for _, b := range read {
-		giveBack(b)
+		large.Put(b)
 	}
 }
 
@@ -210,18 +193,18 @@ func (l *loan) Some(n int) int {
 	if n <= smallFrame {
 		return n
 	}
-	l.held = l.of.share(int64(n))
+	l.held = l.of.AcquireUpTo(int64(n))
 	return max(int(l.held), smallFrame)
 }
 
 // Whole waits for n bytes. What was lent goes back first: those who wait must not hold what others wait for.
 func (l *loan) Whole(ctx context.Context, n int) bool {
 	l.Drop()
-	want := min(int64(n), l.of.all)
+	want := min(int64(n), l.of.Size())
 	if n <= smallFrame {
 		return true
 	}
-	if l.of.take(ctx, l.host, want) != nil {
+	if l.of.Acquire(ctx, l.host, want) != nil {
 		return false
 	}
 	l.held = want
@@ -238,7 +221,7 @@ func (l *loan) Drop() {
 // Keep gives back what the records of the response do not take.
 func (l *loan) Keep(n int) {
 	if spare := l.held - int64(n); spare > 0 {
-		l.of.give(spare)
+		l.of.Release(spare)
 		l.held -= spare
 	}
 }
@@ -273,11 +256,11 @@ func (c *conn) send(write func() (int, error)) error {
 }
 
 func (c *conn) sendPatiently(write func() (int, error)) error {
-	all, taken, look := c.sending.Load(), time.Now(), min(transferLook, c.srv.cfg.StallTimeout)
-	for !all.tooSlow() {
+	all, taken, look := c.sending.Load(), time.Now(), min(memory.ProgressInterval, c.srv.cfg.StallTimeout)
+	for !all.TooSlow() {
 		_ = c.wire.SetWriteDeadline(time.Now().Add(look))
 		n, err := write()
-		all.move(n)
+		all.Advance(n)
 		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return err
 		}
@@ -286,8 +269,8 @@ func (c *conn) sendPatiently(write func() (int, error)) error {
 			taken = now
 		}
 		if waited := now.Sub(taken); waited >= c.srv.cfg.StallTimeout {
-			return refuse("takes nothing", "the client takes nothing of its responses for %v", waited.Round(time.Second/10))
+			return refuse("takes nothing", "the client has not read its responses for %v", waited.Round(time.Second/10))
 		}
 	}
-	return refuse("takes little", "the client takes its responses slowly or not at all, and others wait for the memory")
+	return refuse("takes little", "the client reads its responses too slowly while the response memory pool is full")
 }

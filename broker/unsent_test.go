@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // fill writes n batches of about a megabyte to the topic t.
@@ -32,9 +34,7 @@ func fetchAll() *kmsg.FetchRequest {
 }
 
 func (f *fixture) unsentIsFree() bool {
-	f.unsent.mu.Lock()
-	defer f.unsent.mu.Unlock()
-	return f.unsent.free == f.unsent.all && f.unsent.waiters.Len() == 0
+	return f.unsent.Used() == 0 && f.unsent.Waiting() == 0
 }
 
 // TestClientsThatNeverRead: what they ask for shares one bound of memory, others are served beside them, and they are cut off.
@@ -50,9 +50,7 @@ func TestClientsThatNeverRead(t *testing.T) {
 	}
 	least, most := int64(bound), int64(0)
 	look := func() {
-		f.unsent.mu.Lock()
-		least = min(least, f.unsent.free)
-		f.unsent.mu.Unlock()
+		least = min(least, f.unsent.Size()-f.unsent.Used())
 		most = max(most, int64(heap())-int64(before))
 	}
 	waitFor(t, func() bool { look(); return least < bound*3/4 })
@@ -68,7 +66,7 @@ func TestClientsThatNeverRead(t *testing.T) {
 		t.Errorf("40 clients that never read hold %d MiB, of the bound of %d MiB %d bytes are left", most>>20, bound>>20, least)
 	}
 	waitFor(t, f.unsentIsFree) // those whose little fits into the sockets may stay
-	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "takes nothing") || !strings.Contains(got, "client=cli") {
+	if got := strings.Join(f.lines.take(), "\n"); !strings.Contains(got, "has not read its responses") || !strings.Contains(got, "client=cli") {
 		t.Errorf("the log does not say who was cut off, and why: %q", got)
 	}
 }
@@ -92,22 +90,22 @@ func TestSlowReadersMakeRoom(t *testing.T) {
 			waitFor(t, func() bool { return !f.unsentIsFree() })
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if err := f.unsent.take(ctx, "", f.unsent.all); err != nil {
+			if err := f.unsent.Acquire(ctx, "", f.unsent.Size()); err != nil {
 				t.Fatalf("a slow client keeps the memory from others: %v", err)
 			}
-			f.unsent.give(f.unsent.all)
+			f.unsent.Release(f.unsent.Size())
 		})
 	}
 }
 
 // TestShareKeepsAReserve: however many have a share of the memory, nobody waits long for a batch that is larger than what is left to share.
 func TestShareKeepsAReserve(t *testing.T) {
-	b := newBudget(128 << 20)
+	b := memory.NewSemaphore(128 << 20)
 	for range 1000 {
-		b.share(1 << 30)
+		b.AcquireUpTo(1 << 30)
 	}
-	if want := b.all / 4; b.free < want {
-		t.Errorf("%d bytes are left of %d, want %d", b.free, b.all, want)
+	if want := b.Size() / 4; b.Size()-b.Used() < want {
+		t.Errorf("%d bytes are left of %d, want %d", b.Size()-b.Used(), b.Size(), want)
 	}
 }
 
@@ -125,20 +123,18 @@ func TestMuchWaitsForMemory(t *testing.T) {
 	one := kmsg.NewPtrMetadataRequest()
 	one.Version, one.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("t0")}}
 	ask[*kmsg.MetadataResponse](f.dial(t), all) // so it is known how much that is
-	held := f.unsent.all - smallFrame
-	f.unsent.force(held)
+	held := f.unsent.Size() - smallFrame
+	f.unsent.Force(held)
 	answered := make(chan int)
 	waits := f.dial(t)
 	go func() { answered <- len(ask[*kmsg.MetadataResponse](waits, all).Topics) }()
 	waitFor(t, func() bool {
-		f.unsent.mu.Lock()
-		defer f.unsent.mu.Unlock()
-		return f.unsent.waiters.Len() == 1
+		return f.unsent.Waiting() == 1 && f.QueuedRequests() == 1
 	})
 	if got := ask[*kmsg.MetadataResponse](f.dial(t), one); len(got.Topics) != 1 {
 		t.Errorf("%+v", got)
 	}
-	f.unsent.give(held)
+	f.unsent.Release(held)
 	if n := <-answered; n != 300 {
 		t.Errorf("%d topics", n)
 	}
@@ -147,7 +143,7 @@ func TestMuchWaitsForMemory(t *testing.T) {
 
 // TestLargeBatchesTakeTurns: answers that each need most of the memory wait for each other, and never for ever.
 func TestLargeBatchesTakeTurns(t *testing.T) {
-	b := newBudget(1 << 20)
+	b := memory.NewSemaphore(1 << 20)
 	done := make(chan bool)
 	for range 20 {
 		go func() {
@@ -155,7 +151,7 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 			l.Some(1 << 20)
 			ok := l.Whole(t.Context(), 2<<20) // more than there is at all: then all of it
 			l.Keep(2 << 20)
-			b.give(l.held)
+			b.Release(l.held)
 			done <- ok
 		}()
 	}
@@ -169,9 +165,19 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 			t.Fatal("they wait for each other")
 		}
 	}
-	if b.free != b.all {
-		t.Errorf("%d bytes of %d are back", b.free, b.all)
+	if b.Used() != 0 {
+		t.Errorf("%d bytes of %d are back", b.Size()-b.Used(), b.Size())
 	}
+}
+
+// A small memory limit does not lower the largest request or batch.
+func TestRequestsLargerThanTheirPools(t *testing.T) {
+	f := start(t, func(c *Config) { c.QueuedMaxBytes, c.UnsentMaxBytes = 2*smallFrame, 2*smallFrame })
+	f.fill(t, 3)
+	if got := ask[*kmsg.FetchResponse](f.dial(t), fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) < 1<<20-200 {
+		t.Error("the batch was not returned")
+	}
+	waitFor(t, func() bool { return f.unsentIsFree() && f.budget.Used() == 0 })
 }
 
 // TestSlowReaderLives: a client that goes on taking something gets it all, however long that takes.

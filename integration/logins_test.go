@@ -114,7 +114,7 @@ func TestLoginsAreRenewed(t *testing.T) {
 		}
 	}
 	// A client that is held up for half a second may come too late once.
-	if one := c.Nodes[0]; one.Logged("has expired") > 2 {
+	if one := c.Nodes[0]; one.Logged("did not re-authenticate") > 2 {
 		t.Errorf("clients are cut off: %s", one.Log(20))
 	}
 }
@@ -188,7 +188,7 @@ func TestClientsWithTokens(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), python, "-c", kafkaPythonToken, addr, good).CombinedOutput(); err != nil || !strings.Contains(string(out), "'t'") {
 		t.Errorf("kafka-python: %v %s", err, out)
 	}
-	if one := c.Nodes[0]; one.Logged("login by OAUTHBEARER refused", "aud") == 0 || one.Logged(bad) > 0 {
+	if one := c.Nodes[0]; one.Logged("authentication with OAUTHBEARER failed", "aud") == 0 || one.Logged(bad) > 0 {
 		t.Errorf("the log does not say why a token was refused, or has it: %s", one.Log(20))
 	}
 }

@@ -5,18 +5,27 @@ import (
 	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // What a leader has just appended is wanted at once: by each follower, and by the consumers at the log's end. So it stays in memory for
-// them, as it was checked when it came, in two chunks of a few appends each. All logs together keep at most recentMost; what finds no
+// them, as it was checked when it came, in two chunks of a few appends each. All logs share the pool memory.LogTail; what finds no
 // room there is read from the file, as what is older.
-const (
-	recentChunk = 256 << 10 // of one chunk
-	recentMost  = 32 << 20
+const recentChunk = 256 << 10 // of one chunk
+
+var (
+	recentBytes atomic.Int64 // of chunks that somebody may still read
+	memoryLimit atomic.Int64 // of the process
 )
 
-var recentBytes atomic.Int64 // of chunks that somebody may still read
+// SetMemoryLimit sizes the cache of recent batches, which all logs of the process share.
+func SetMemoryLimit(l memory.Limit) { memoryLimit.Store(int64(l)) }
+
+// MemoryUsage returns the state of the cache of recent batches.
+func MemoryUsage() memory.Usage {
+	return memory.Usage{Pool: memory.LogTail, Used: recentBytes.Load(), Size: memory.Limit(memoryLimit.Load()).Size(memory.LogTail)}
+}
 
 // recent is a run of batches at the end of a segment. Bytes once written do not change: readers keep slices of them.
 type recent struct {
@@ -45,7 +54,7 @@ func (a *active) remember(batches []byte) {
 // newRecent makes a chunk that begins with so many bytes; nil: there is no room for it.
 func newRecent(first int) []byte {
 	size := int64(min(4*first, recentChunk))
-	if size < int64(first) || recentBytes.Load()+size > recentMost {
+	if pool := MemoryUsage(); size < int64(first) || pool.Used+size > pool.Size {
 		return nil
 	}
 	b := make([]byte, 0, size)
