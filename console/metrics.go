@@ -3,7 +3,9 @@ package console
 import (
 	"context"
 	"maps"
+	"net"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,21 +18,25 @@ import (
 
 // The metrics that follow from the metadata state; names are kafka_exporter's where it has one.
 var (
-	descBrokers    = desc("kafka_brokers", "Live brokers.")
-	descPartitions = desc("kafka_topic_partitions", "Partitions of a topic.", "topic")
-	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader has not begun since `cluster recover`.")
-	descLacking    = desc("barnabas_partitions_under_replicated", "Partitions that have a leader, and a replica that is not in sync.")
-	descMembers    = desc("kafka_consumergroup_members", "Members of a group, of all kinds. Shown by the coordinator's node.", "consumergroup")
-	descLagSum     = desc("kafka_consumergroup_lag_sum", "Lag of a group in all partitions of a topic. Shown by the coordinator's node.", "consumergroup", "topic")
-	descRebalances = desc("barnabas_group_rebalances_total", "Rebalances that this node's coordinator carried out.", "reason", "kind")
-	descGates      = desc("barnabas_gate_hold_seconds", "Requests of znode consumers that a gate has answered later, or otherwise, than ZooKeeper would.", "gate")
-	descSessions   = desc("barnabas_zk_sessions", "Living ZooKeeper sessions in the cluster.")
-	descZnodes     = desc("barnabas_zk_znodes", "Nodes that ZooKeeper clients see.")
-	descEphemerals = desc("barnabas_zk_ephemerals", "Znodes that end with a session.")
-	descZnodeBytes = desc("barnabas_zk_data_bytes", "About what znodes take of each node's memory: zookeeper.max.bytes bounds it.")
-	descMetadata   = desc("barnabas_metadata_bytes", "About what offsets, groups, transactional ids and settings take of each node's memory: max.metadata.bytes bounds it.")
-	descIndex      = desc("barnabas_raft_applied_index", "Last Raft entry that this node has applied.")
-	descTerm       = desc("barnabas_raft_term", "Term of that entry.")
+	descBrokers    = desc("kafka_brokers", "Number of live brokers. Exported by the controller.")
+	descBrokerInfo = desc("kafka_broker_info", "1 for each live broker, with its first advertised address. Exported by the controller.", "id", "address")
+	descOffsetSum  = desc("kafka_consumergroup_current_offset_sum", "Committed offsets of a group summed over a topic's partitions. Exported by the controller.", "consumergroup", "topic")
+	descImbalance  = desc("barnabas_partitions_not_preferred_leader", "Partitions led by a replica other than the preferred one. Exported by the controller.")
+	descController = desc("barnabas_active_controller", "1 if this node is the controller, otherwise 0.")
+	descPartitions = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
+	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader is still waiting after `cluster recover`. Exported by the controller.")
+	descLacking    = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
+	descMembers    = desc("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
+	descLagSum     = desc("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
+	descRebalances = desc("barnabas_group_rebalances_total", "Rebalances completed by this node's group coordinator.", "reason", "kind")
+	descGates      = desc("barnabas_gate_hold_seconds", "Time for which a rebalance gate delayed requests of ZooKeeper-based consumers. The count includes responses that it changed.", "gate")
+	descSessions   = desc("barnabas_zk_sessions", "Live ZooKeeper sessions in the cluster. Exported by the controller.")
+	descZnodes     = desc("barnabas_zk_znodes", "Znodes visible to ZooKeeper clients. Exported by the controller.")
+	descEphemerals = desc("barnabas_zk_ephemerals", "Ephemeral znodes. Exported by the controller.")
+	descZnodeBytes = desc("barnabas_zk_data_bytes", "Estimated memory used by znodes on each node, limited by zookeeper.max.bytes. Exported by the controller.")
+	descMetadata   = desc("barnabas_metadata_bytes", "Estimated memory used by offsets, groups, transactional IDs and configuration on each node, limited by max.metadata.bytes. Exported by the controller.")
+	descIndex      = desc("barnabas_raft_applied_index", "Index of the last Raft entry applied on this node.")
+	descTerm       = desc("barnabas_raft_term", "Term of the last Raft entry applied on this node.")
 )
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -46,6 +52,13 @@ func gaugesTo(ch chan<- prometheus.Metric) gaugeFunc {
 	}
 }
 
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
 // StateMetrics shows the metadata state of a node, and what its coordinator did. The functions are called at each scrape. What all nodes know alike
 // comes from the controller alone: sums over the nodes are true. Without Controls (nil) all is shown that the state has.
 type StateMetrics struct {
@@ -59,7 +72,7 @@ var _ prometheus.Collector = StateMetrics{}
 
 // Describe lists the metrics.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descBrokers, descPartitions, descOffline, descLacking,
+	for _, d := range []*prometheus.Desc{descBrokers, descBrokerInfo, descOffsetSum, descImbalance, descController, descPartitions, descOffline, descLacking,
 		descMembers, descLagSum, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
@@ -71,9 +84,11 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge := gaugesTo(ch)
 	gauge(descIndex, float64(v.Index()))
 	gauge(descTerm, float64(v.Term()))
-	if m.Controls == nil || m.Controls() {
-		m.groups(v, gauge)
+	controls := m.Controls == nil || m.Controls()
+	gauge(descController, oneIf(controls))
+	if controls {
 		wholeCluster(v, gauge)
+		m.groups(v, gauge)
 		transactions(v, time.Now(), gauge)
 	}
 	if m.Counts == nil {
@@ -91,12 +106,20 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 // wholeCluster shows what all nodes know alike.
 func wholeCluster(v *state.View, gauge gaugeFunc) {
 	gauge(descBrokers, float64(len(v.LiveBrokers())))
+	for _, b := range v.LiveBrokers() {
+		address := ""
+		if len(b.Endpoints) > 0 {
+			address = net.JoinHostPort(b.Endpoints[0].Host, strconv.Itoa(int(b.Endpoints[0].Port)))
+		}
+		gauge(descBrokerInfo, 1, strconv.Itoa(int(b.ID)), address)
+	}
 	gauge(descSessions, float64(v.SessionCount()))
 	gauge(descZnodes, float64(v.Nodes()))
 	gauge(descEphemerals, float64(v.EphemeralCount()))
 	gauge(descZnodeBytes, float64(v.ZnodeBytes()))
 	gauge(descMetadata, float64(v.ClientBytes()))
 	var all tell.Partitions
+	imbalance := 0.0
 	v.Topics(func(t *state.Topic) bool {
 		gauge(descPartitions, float64(t.Partitions), t.Name)
 		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
@@ -104,11 +127,13 @@ func wholeCluster(v *state.View, gauge gaugeFunc) {
 			if p.MetadataLost { // its leader waits for brokers, or for an operator
 				leader = id.NoBroker
 			}
+			imbalance += oneIf(p.Leader != id.NoBroker && p.Leader != p.Replicas[0])
 			tell.Add(&all, leader, p.Replicas, p.ISR)
 			return true
 		})
 		return true
 	})
+	gauge(descImbalance, imbalance)
 	gauge(descOffline, float64(all.Offline))
 	gauge(descLacking, float64(all.UnderReplicated))
 }
@@ -120,13 +145,17 @@ func (m StateMetrics) groups(v *state.View, gauge gaugeFunc) {
 		members := len(g.Members)
 		v.Members(g.Name, func(string, *state.Znode) bool { members++; return true })
 		gauge(descMembers, float64(members), g.Name)
-		lags, unknown := map[string]int64{}, map[string]bool{}
+		offsets, lags, unknown := map[string]float64{}, map[string]int64{}, map[string]bool{}
 		v.Positions(g.Name, func(p state.Position) {
+			offsets[p.Topic] += float64(p.At)
 			if end, ok := ends[p.TopicPartition]; ok {
 				lags[p.Topic] += p.Behind(end)
 				unknown[p.Topic] = unknown[p.Topic] || end < 0
 			}
 		})
+		for topic, sum := range offsets {
+			gauge(descOffsetSum, sum, g.Name, topic)
+		}
 		for topic, lag := range lags {
 			if !unknown[topic] {
 				gauge(descLagSum, float64(lag), g.Name, topic)

@@ -84,6 +84,7 @@ func TestGroupMetrics(t *testing.T) {
 			`kafka_consumergroup_current_offset{consumergroup="g",partition="0",topic="t"} 5`,
 			`kafka_consumergroup_lag{consumergroup="g",partition="0",topic="t"} 2`, `kafka_consumergroup_lag{consumergroup="g",partition="1",topic="t"} 0`,
 			`kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 9`, `kafka_topic_partition_leader{partition="0",topic="t"} 1`, `kafka_topic_partition_oldest_offset{partition="0",topic="t"} 2`,
+			`kafka_consumergroup_current_offset_sum{consumergroup="g",topic="t"} 17`, `kafka_topic_partition_leader_is_preferred{partition="2",topic="t"} 1`,
 			`barnabas_group_rebalances_total{kind="legacy",reason="join"} 3`, `barnabas_gate_hold_seconds_sum{gate="claim"} 3`,
 		}},
 		2: {map[id.TopicPartition]LogMarks{tp(2): {0, 10}}, []string{

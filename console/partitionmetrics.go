@@ -10,20 +10,22 @@ import (
 )
 
 var (
-	descLeader    = desc("kafka_topic_partition_leader", "Broker that leads a partition, -1 for none.", "topic", "partition")
-	descReplicas  = desc("kafka_topic_partition_replicas", "Replicas of a partition.", "topic", "partition")
-	descISR       = desc("kafka_topic_partition_in_sync_replica", "Replicas of a partition that are in sync.", "topic", "partition")
-	descUnder     = desc("kafka_topic_partition_under_replicated_partition", "1 when a partition lacks replicas in sync.", "topic", "partition")
-	descEnd       = desc("kafka_topic_partition_current_offset", "High watermark. Shown by the partition's leader.", "topic", "partition")
-	descStart     = desc("kafka_topic_partition_oldest_offset", "Log start. Shown by the partition's leader.", "topic", "partition")
-	descCommitted = desc("kafka_consumergroup_current_offset", "Committed offset.", "consumergroup", "topic", "partition")
-	descLag       = desc("kafka_consumergroup_lag", "Records between a committed offset and the end. Shown by the partition's leader.", "consumergroup", "topic", "partition")
+	descLeader    = desc("kafka_topic_partition_leader", "Broker ID of the partition leader, or -1. Exported by the controller.", "topic", "partition")
+	descPreferred = desc("kafka_topic_partition_leader_is_preferred", "1 if the preferred replica leads the partition. Exported by the controller.", "topic", "partition")
+	descZKLag     = desc("kafka_consumergroupzookeeper_lag_zookeeper", "Lag of a group whose offset was committed through ZooKeeper. Exported by the partition leader.", "consumergroup", "topic", "partition")
+	descReplicas  = desc("kafka_topic_partition_replicas", "Number of replicas of a partition. Exported by the controller.", "topic", "partition")
+	descISR       = desc("kafka_topic_partition_in_sync_replica", "Number of in-sync replicas of a partition. Exported by the controller.", "topic", "partition")
+	descUnder     = desc("kafka_topic_partition_under_replicated_partition", "1 if a partition is under-replicated or offline. Exported by the controller.", "topic", "partition")
+	descEnd       = desc("kafka_topic_partition_current_offset", "High watermark of a partition. Exported by the partition leader.", "topic", "partition")
+	descStart     = desc("kafka_topic_partition_oldest_offset", "Log start offset of a partition. Exported by the partition leader.", "topic", "partition")
+	descCommitted = desc("kafka_consumergroup_current_offset", "Committed offset of a group. Exported by the partition leader, or by the controller if there is none.", "consumergroup", "topic", "partition")
+	descLag       = desc("kafka_consumergroup_lag", "Records between a group's committed offset and the high watermark. Exported by the partition leader.", "consumergroup", "topic", "partition")
 )
 
 // LogMarks are the ends of a partition that this node leads.
 type LogMarks struct{ Start, HighWatermark id.Offset }
 
-// PartitionMetrics are kafka_exporter's series of each partition. They are many, so a scrape has to ask for them. Ends and offsets come from the
+// PartitionMetrics are kafka_exporter's series of each partition. Ends and offsets come from the
 // partition's leader alone, and replicas from the controller.
 type PartitionMetrics struct {
 	View     func() *state.View
@@ -33,7 +35,7 @@ type PartitionMetrics struct {
 
 // Describe lists the metrics.
 func (PartitionMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descLeader, descReplicas, descISR, descUnder, descEnd, descStart, descCommitted, descLag} {
+	for _, d := range []*prometheus.Desc{descLeader, descPreferred, descZKLag, descReplicas, descISR, descUnder, descEnd, descStart, descCommitted, descLag} {
 		ch <- d
 	}
 }
@@ -56,7 +58,11 @@ func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
 				gauge(descCommitted, float64(p.At), g.Name, p.Topic, no)
 			}
 			if leads {
-				gauge(descLag, float64(p.Behind(marks.HighWatermark)), g.Name, p.Topic, no)
+				lag := float64(p.Behind(marks.HighWatermark))
+				gauge(descLag, lag, g.Name, p.Topic, no)
+				if o, ok := v.Offset(g.Name, p.Topic, p.Partition); ok && o.Origin == state.FromZnode {
+					gauge(descZKLag, lag, g.Name, p.Topic, no)
+				}
 			}
 		})
 		return true
@@ -70,11 +76,8 @@ func replicas(v *state.View, gauge gaugeFunc) {
 			gauge(descLeader, float64(p.Leader), t.Name, no)
 			gauge(descReplicas, float64(len(p.Replicas)), t.Name, no)
 			gauge(descISR, float64(len(p.ISR)), t.Name, no)
-			under := 0.0
-			if len(p.ISR) < len(p.Replicas) || p.Leader == id.NoBroker {
-				under = 1
-			}
-			gauge(descUnder, under, t.Name, no)
+			gauge(descUnder, oneIf(len(p.ISR) < len(p.Replicas) || p.Leader == id.NoBroker), t.Name, no)
+			gauge(descPreferred, oneIf(p.Leader == p.Replicas[0]), t.Name, no)
 			return true
 		})
 		return true

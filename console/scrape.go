@@ -35,7 +35,7 @@ func (s *scrapes) serve(w http.ResponseWriter, r *http.Request) {
 		text, err = gzip.NewReader(text)
 	}
 	if err != nil {
-		http.Error(w, "the metrics cannot be gathered: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "failed to collect metrics: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))

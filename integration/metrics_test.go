@@ -14,7 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
@@ -65,13 +67,10 @@ func TestSumsOfMetrics(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	whole := map[string]float64{"kafka_brokers": 3, "kafka_topic_partitions": 6, "kafka_topic_partition_in_sync_replica": 18, "kafka_topic_partition_current_offset": 60,
-		"barnabas_partitions_under_replicated": 0, "barnabas_partitions_under_min_isr": 0, "kafka_consumergroup_lag_sum": 42}
+		"barnabas_partitions_under_replicated": 0, "barnabas_partitions_under_min_isr": 0, "kafka_consumergroup_lag_sum": 42,
+		"kafka_consumergroup_current_offset_sum": 18, "kafka_broker_info": 3, "barnabas_active_controller": 1, "barnabas_replicas": 18, "barnabas_leaders": 6}
 	awaitSums(t, c.Nodes, whole)
-	for _, n := range c.Nodes {
-		if text := adminText(t, n.Admin, "/metrics"); strings.Contains(text, `partition="`) {
-			t.Errorf("node %d shows partitions unasked:\n%s", n.ID, text)
-		}
-	}
+	awaitSums(t, c.Nodes, map[string]float64{"barnabas_topic_written_records_total": 60})
 
 	dead := c.Node(harness.Controller(t, c.Brokers()))
 	others := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == dead })
@@ -87,6 +86,50 @@ func TestSumsOfMetrics(t *testing.T) {
 	}
 }
 
+func TestPartitionMetricsAreServedUpToALimit(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Properties: map[string]string{"barnabas.metrics.max.partitions": "6"}})
+	expect := func(path string, want bool) {
+		t.Helper()
+		if got := strings.Contains(adminText(t, c.Nodes[0].Admin, path), `partition="`); got != want {
+			t.Errorf("%s has per-partition series: %t, want %t", path, got, want)
+		}
+	}
+	harness.CreateTopic(t, c.Brokers(), "orders", 6, 1, nil)
+	expect("/metrics", true)
+	expect("/metrics?partitions=false", false)
+	harness.CreateTopic(t, c.Brokers(), "more", 1, 1, nil)
+	expect("/metrics", false)
+	expect("/metrics?partitions=true", true)
+}
+
+func TestElectionMetrics(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Nodes: 3})
+	harness.CreateTopic(t, c.Brokers(), "orders", 6, 2, map[string]*string{"min.insync.replicas": new("1")})
+	fill(t, c.Brokers(), "orders", 0, 1)
+	controller := c.Node(harness.Controller(t, c.Brokers()))
+	stopped := c.Node(controller.ID%3 + 1)
+	running := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == stopped })
+	stopped.Stop()
+	awaitSums(t, running, map[string]float64{"barnabas_leaders": 6, "barnabas_unclean_leader_elections_total": 0})
+	if got := summed(t, running, "barnabas_leader_elections_total"); got < 2 {
+		t.Errorf("%v elections after the leader of two partitions stopped", got)
+	}
+
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.ElectionType, req.Topics = 1, []kmsg.ElectLeadersRequestTopic{{Topic: "orders", Partitions: []int32{0}}} // unclean
+	client := harness.Client(t, []string{controller.Kafka})
+	within(t, func(ctx context.Context) error {
+		resp, err := req.RequestWith(ctx, client)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	})
+	awaitSums(t, running, map[string]float64{"barnabas_unclean_leader_elections_total": 1})
+}
+
 // TestMetricsOfTheDocuments: a broker shows every metric that the board, the alarms and the guide name.
 func TestMetricsOfTheDocuments(t *testing.T) {
 	t.Parallel()
@@ -100,6 +143,27 @@ func TestMetricsOfTheDocuments(t *testing.T) {
 	openTransaction(t, c, "copier", "orders")
 	if _, err := verb(t, "", "topic", "create", "orders", "-b", c.Bootstrap()); err == nil {
 		t.Fatal("no request has failed")
+	}
+
+	commit := kmsg.NewPtrOffsetCommitRequest() // v0 commits to ZooKeeper
+	commit.Group = "legacy"
+	commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: 1, Offset: 4}}}}
+	v0 := kversion.V0_10_2()
+	v0.SetMaxKeyVersion(commit.Key(), 0)
+	legacy := harness.Client(t, c.Brokers(), kgo.MaxVersions(v0))
+	within(t, func(ctx context.Context) error { _, err := commit.RequestWith(ctx, legacy); return err })
+	if got := scrapeAll(t, c.Nodes, "kafka_consumergroupzookeeper_lag_zookeeper"); len(got) != 1 || !strings.Contains(got[0], `"legacy"`) {
+		t.Errorf("lag of ZooKeeper-based groups: %q", got)
+	}
+
+	reference, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/reference/metrics.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile(`# TYPE ((?:barnabas|kafka)_\w+) (\w+)`).FindAllStringSubmatch(adminText(t, c.Nodes[0].Admin, "/metrics"), -1) {
+		if !strings.Contains(string(reference), fmt.Sprintf("| `%s` | %s |", m[1], m[2])) {
+			t.Errorf("the reference does not list %s as a %s", m[1], m[2])
+		}
 	}
 
 	names := regexp.MustCompile(`\b(barnabas|kafka)_\w+`)

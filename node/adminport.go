@@ -1,7 +1,6 @@
 package node
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/barnabas-mq/barnabas/console"
@@ -10,18 +9,22 @@ import (
 )
 
 // assembleMetrics builds the registries of node-level and per-partition metrics.
-func (n *node) assembleMetrics() (registry, ofPartitions *prometheus.Registry) {
-	registry, ofPartitions = prometheus.NewRegistry(), prometheus.NewRegistry()
+func (n *node) assembleMetrics() (registry, ofPartitions metricsRegistry) {
+	registry, ofPartitions = newMetricsRegistry(), newMetricsRegistry()
 	ofPartitions.MustRegister(console.PartitionMetrics{View: n.raft.View, Controls: n.controls, Logs: n.marks})
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		console.StateMetrics{View: n.raft.View, Controls: n.controls, Ends: n.logEnds, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
-	n.metrics = newMetrics(registry)
-	n.metrics.watch(registry, func() int { return len(n.Unready()) + len(n.Unhealthy()) })
+	n.metrics = newMetrics(registry.Registry)
+	n.metrics.general, n.metrics.perPartition = registry, ofPartitions
+	n.registerGauges(registry)
+	n.countElections(registry)
+	limitMemory(n.cfg.MemoryLimit, n.log)
+	registry.MustRegister(memoryMetrics{n}, stallMetrics{n.diskStalls})
 	return registry, ofPartitions
 }
 
 // assembleAdminPort builds the HTTP server for health checks, metrics and the web console.
-func (n *node) assembleAdminPort(registry, ofPartitions *prometheus.Registry) error {
+func (n *node) assembleAdminPort(registry, ofPartitions metricsRegistry) error {
 	cfg, log := n.cfg, n.log
 	if cfg.AdminListen != "" {
 		adminTLS, err := secure(cfg.AdminTLS, log.With("component", "node", "port", "admin"))
@@ -30,6 +33,7 @@ func (n *node) assembleAdminPort(registry, ofPartitions *prometheus.Registry) er
 		}
 		consoleLog := log.With("component", "console")
 		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: zkCommands{n.zkAtPort}, Metrics: registry, Partitions: ofPartitions, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
+		c.PartitionsByDefault = n.partitionMetricsByDefault
 		if cfg.Console {
 			n.schemas = schemas.New(schemas.Config{Folder: cfg.Schemas, Registry: cfg.SchemaRegistry, FS: n.dir.fs, Clock: n.clock})
 			c.Pages = pages.New(seat{n}, !n.changesByConsole(c.Access), consoleLog)

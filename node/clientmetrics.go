@@ -7,9 +7,9 @@ import (
 )
 
 var (
-	descClientMetric = prometheus.NewDesc("barnabas_client_metric", "What a client pushed last (KIP-714); of what it counts, the sum since it came. See `barnabas config set client-metrics`.",
+	descClientMetric = prometheus.NewDesc("barnabas_client_metric", "Latest value of a metric pushed by a client (KIP-714); counters are cumulative. Subscribe with `barnabas config set client-metrics`.",
 		[]string{"metric", "client_id", "client_address", "client_instance_id"}, nil)
-	descClientDropped = prometheus.NewDesc("barnabas_client_metrics_dropped_total", "Numbers that clients pushed and that are not shown: there were too many, or nobody asked for them.", nil, nil)
+	descClientDropped = prometheus.NewDesc("barnabas_client_metrics_dropped_total", "Values pushed by clients that were dropped because they exceeded a limit or matched no subscription.", nil, nil)
 )
 
 // clientMetrics shows what clients push. One name serves for all their metrics: theirs are of their making, and could be ours.

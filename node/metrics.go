@@ -13,6 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/broker"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/reread"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // maxLegacySeries bounds the series of old clients: client ids are of the clients' making. Those beyond are counted as "other".
@@ -23,7 +25,10 @@ const maxClientID = 200
 
 // metrics is what this node counts by itself; what follows from the state is console.StateMetrics.
 type metrics struct {
+	general, perPartition metricsRegistry
+
 	requests *prometheus.HistogramVec
+	queued   *prometheus.HistogramVec
 	failed   *prometheus.CounterVec
 	legacy   *prometheus.CounterVec
 	flushes  prometheus.Histogram
@@ -46,24 +51,29 @@ type legacySeries struct {
 	client string
 }
 
-var _ broker.Metrics = (*metrics)(nil)
+var (
+	_ broker.Metrics      = (*metrics)(nil)
+	_ broker.QueueMetrics = (*metrics)(nil)
+)
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "barnabas_request_seconds",
-			Help: "Time from a request's last byte to its response.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9)}, []string{"api", "version"}),
+			Help: "Time from receiving a Kafka request until its response is ready, including long polls.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9)}, []string{"api", "version"}),
+		queued: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "barnabas_request_queue_seconds",
+			Help: "Time a received Kafka request waited to be handled, excluding time behind a long poll on its connection.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9)}, []string{"api"}),
 		failed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "barnabas_request_errors_total",
-			Help: "Responses with errors, by the first of them."}, []string{"api", "error"}),
+			Help: "Kafka responses that contain an error, by the first error."}, []string{"api", "error"}),
 		legacy: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "barnabas_legacy_requests_total",
-			Help: "Requests of versions that Apache Kafka 4 does not serve."}, []string{"api", "version", "client"}),
+			Help: "Requests with API versions that Apache Kafka 4 no longer supports."}, []string{"api", "version", "client"}),
 		flushes: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "barnabas_log_flush_seconds",
-			Help: "Time of a sync of a partition's log.", Buckets: prometheus.ExponentialBuckets(0.0001, 4, 9)}),
-		open: prometheus.NewGauge(prometheus.GaugeOpts{Name: "barnabas_kafka_connections", Help: "Open connections of Kafka clients."}),
+			Help: "Duration of syncing partition logs to disk.", Buckets: prometheus.ExponentialBuckets(0.0001, 4, 9)}),
+		open: prometheus.NewGauge(prometheus.GaugeOpts{Name: "barnabas_kafka_connections", Help: "Open Kafka client connections."}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "barnabas_refused_connections_total",
-			Help: "Connections closed for what the client sent."}, []string{"why"}),
-		rested: prometheus.NewCounter(prometheus.CounterOpts{Name: "barnabas_throttled_seconds_total", Help: "How long clients over their quotas had to rest."}),
+			Help: "Kafka connections closed by the broker because it rejected a request or a handshake."}, []string{"why"}),
+		rested: prometheus.NewCounter(prometheus.CounterOpts{Name: "barnabas_throttled_seconds_total", Help: "Throttle time imposed on clients that exceeded a quota."}),
 	}
-	reg.MustRegister(m.requests, m.failed, m.legacy, m.flushes, m.open, m.refused, m.rested)
+	reg.MustRegister(m.requests, m.queued, m.failed, m.legacy, m.flushes, m.open, m.refused, m.rested)
 	return m
 }
 
@@ -90,6 +100,11 @@ func (m *metrics) Request(api string, version int16, client string, took time.Du
 	c.(prometheus.Counter).Inc()
 }
 
+// Queued implements broker.QueueMetrics.
+func (m *metrics) Queued(api string, waited time.Duration) {
+	m.queued.WithLabelValues(api).Observe(waited.Seconds())
+}
+
 // Failed implements broker.Metrics.
 func (m *metrics) Failed(api string, code int16) {
 	m.failed.WithLabelValues(api, kerr.TypedErrorForCode(code).Message).Inc()
@@ -106,10 +121,34 @@ func (m *metrics) Refused(why string) { m.refused.WithLabelValues(why).Inc() }
 
 func (m *metrics) synced(took time.Duration) { m.flushes.Observe(took.Seconds()) }
 
-// watch adds what others count when they are asked.
-func (m *metrics) watch(reg prometheus.Registerer, unhealthy func() int) {
-	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "barnabas_unhealthy_reasons", Help: "Reasons that /healthz lists."},
-		func() float64 { return float64(unhealthy()) }))
+// registerGauges adds the gauges that are computed at each scrape.
+func (n *node) registerGauges(reg metricsRegistry) {
+	reg.MustRegister(
+		newComputedGauge("barnabas_unhealthy_reasons", "Number of problems reported by /healthz.", func() int { return len(n.Unready()) + len(n.Unhealthy()) }),
+		newComputedGauge("barnabas_failed_reloads", "Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.", func() int { return len(reread.Failures()) }),
+		newComputedGauge("barnabas_request_queue_size", "Kafka requests waiting for memory or behind an earlier request on their connection.", func() int {
+			if kafka := n.kafka.Load(); kafka != nil {
+				return kafka.QueuedRequests()
+			}
+			return 0
+		}),
+		newComputedGauge("barnabas_partition_metrics_by_default", "1 if /metrics includes per-partition series by default, 0 if the cluster exceeds barnabas.metrics.max.partitions.", func() int {
+			if n.partitionMetricsByDefault() {
+				return 1
+			}
+			return 0
+		}),
+	)
+}
+
+// partitionMetricsByDefault counts the partitions of the whole cluster, so that all nodes agree and sums over them stay complete.
+func (n *node) partitionMetricsByDefault() bool {
+	left := n.cfg.MetricsMaxPartitions
+	n.raft.View().Topics(func(t *state.Topic) bool {
+		left -= int(t.Partitions)
+		return left >= 0
+	})
+	return left >= 0
 }
 
 // controls asks Raft and not the view, in which a controller that was cut off still finds itself.

@@ -3,9 +3,36 @@ package node
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
+
+func TestScrapeOmitsABlockedCollector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg, disk, calls := newMetricsRegistry(), make(chan int), make(chan struct{}, 10)
+		reg.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "healthy"}),
+			newComputedGauge("blocked", "", func() int { calls <- struct{}{}; return <-disk }))
+		for range 3 {
+			if got, err := reg.Gather(); err != nil || len(got) != 1 || len(calls) != 1 {
+				t.Errorf("while blocked: %v, %v, %d blocked calls", got, err, len(calls))
+			}
+		}
+		close(disk)
+		synctest.Wait()
+		if got, err := reg.Gather(); err != nil || len(got) != 2 {
+			t.Errorf("after recovery: %v, %v", got, err)
+		}
+	})
+}
+
+func TestCollectorPanicFailsOnlyTheScrape(t *testing.T) {
+	reg := newMetricsRegistry()
+	reg.MustRegister(newComputedGauge("broken", "", func() int { panic("bad label") }))
+	if _, err := reg.Gather(); err == nil || !strings.Contains(err.Error(), "bad label") {
+		t.Errorf("got %v", err)
+	}
+}
 
 // Client ids are of the clients' making, and everybody who reads the metrics gets them.
 func TestLongClientIDsAreCutInMetrics(t *testing.T) {

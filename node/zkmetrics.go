@@ -7,12 +7,12 @@ import (
 )
 
 var (
-	descZKConnections = prometheus.NewDesc("barnabas_zk_connections", "Connections to the ZooKeeper port of this node.", nil, nil)
-	descZKWatches     = prometheus.NewDesc("barnabas_zk_watches", "Watches of ZooKeeper clients at this node.", nil, nil)
-	descZKOutstanding = prometheus.NewDesc("barnabas_zk_outstanding_requests", "Requests of ZooKeeper clients that wait for their answer.", nil, nil)
-	descZKReceived    = prometheus.NewDesc("barnabas_zk_packets_received_total", "Packets from ZooKeeper clients.", nil, nil)
-	descZKSent        = prometheus.NewDesc("barnabas_zk_packets_sent_total", "Packets to ZooKeeper clients.", nil, nil)
-	descZKLatency     = prometheus.NewDesc("barnabas_zk_latency_seconds", "How long their requests took, since the start or the last srst: min, avg and max.", []string{"stat"}, nil)
+	descZKConnections = prometheus.NewDesc("barnabas_zk_connections", "Open connections to this node's ZooKeeper port.", nil, nil)
+	descZKWatches     = prometheus.NewDesc("barnabas_zk_watches", "ZooKeeper watches registered on this node.", nil, nil)
+	descZKOutstanding = prometheus.NewDesc("barnabas_zk_outstanding_requests", "ZooKeeper requests awaiting a response.", nil, nil)
+	descZKReceived    = prometheus.NewDesc("barnabas_zk_packets_received_total", "Packets received from ZooKeeper clients.", nil, nil)
+	descZKSent        = prometheus.NewDesc("barnabas_zk_packets_sent_total", "Packets sent to ZooKeeper clients.", nil, nil)
+	descZKLatency     = prometheus.NewDesc("barnabas_zk_latency_seconds", "Minimum, average and maximum ZooKeeper request latency since startup or the last srst command.", []string{"stat"}, nil)
 )
 
 // zkMetrics shows what `mntr` tells of this node.

@@ -1,4 +1,4 @@
-# Alarm rules for Prometheus. One job scrapes all nodes of one cluster. Only the first rule needs its name.
+# Prometheus alert rules. They assume one scrape job per cluster. Only the first rule depends on the job name.
 groups:
   - name: barnabas
     rules:
@@ -7,80 +7,80 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
-          description: "Is its process running? Its log says why it has stopped."
+          summary: "{{ $labels.instance }} cannot be scraped."
+          description: "Check that the process is running, and look in its log for the reason it stopped."
 
       - alert: BarnabasNoController
         expr: count by (job) (barnabas_raft_term) unless count by (job) (kafka_brokers)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node is the controller. No topic, group or leader can change."
-          description: "More than half of the voters must run and reach each other."
+          summary: "The cluster has no controller: topics, groups and partition leaders cannot change."
+          description: "A majority of the Raft voters must be running and able to reach each other."
 
       - alert: BarnabasPartitionsOffline
         expr: sum by (job) (barnabas_partitions_offline) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions have no leader that serves. Nobody can read or write them."
-          description: "Bring back a broker that has all of their records."
+          summary: "{{ $value }} partitions are offline and cannot be read or written."
+          description: "Start a broker that has an in-sync replica of them."
 
       - alert: BarnabasTooFewInSync
         expr: sum by (job) (barnabas_partitions_under_min_isr) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions refuse producers with acks=all."
-          description: "`barnabas cluster status` says which brokers are missing."
+          summary: "{{ $value }} partitions are below min.insync.replicas and reject acks=all writes."
+          description: "Run `barnabas cluster status` to find the missing brokers."
 
       - alert: BarnabasUnderReplicated
         expr: sum by (job) (barnabas_partitions_under_replicated) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions lack a copy."
-          description: "A broker is away, or still copies records."
+          summary: "{{ $value }} partitions are under-replicated."
+          description: "A broker is down or still catching up."
 
       - alert: BarnabasReplicasFlap
         expr: sum by (job) (increase(barnabas_isr_shrinks_total[5m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Replicas fall out of sync again and again."
-          description: "Look for a slow disk or network."
+          summary: "Replicas keep dropping out of the ISR."
+          description: "Check disk and network latency."
 
       - alert: BarnabasUnhealthy
         expr: barnabas_unhealthy_reasons > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} needs attention."
-          description: "`barnabas cluster doctor` says why."
+          summary: "{{ $labels.instance }} fails its health check."
+          description: "Run `barnabas cluster doctor` for the cause."
 
       - alert: BarnabasMetadataStandsStill
         expr: changes(barnabas_raft_applied_index[5m]) == 0 and barnabas_raft_applied_index < on (job) group_left max by (job) (barnabas_raft_applied_index)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not follow the metadata log."
-          description: "Do the other nodes reach its cluster port?"
+          summary: "{{ $labels.instance }} has stopped applying the metadata log."
+          description: "Check its disk, and that the other nodes can reach its cluster port."
 
       - alert: BarnabasDiskFillsUp
         expr: barnabas_disk_free_bytes / barnabas_disk_size_bytes < 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.dir }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
-          description: "Shorten the retention, or add a disk or a broker."
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space."
+          description: "Reduce retention, or add a disk or a broker."
 
       - alert: BarnabasSlowDisk
         expr: histogram_quantile(0.99, rate(barnabas_log_flush_seconds_bucket[5m])) > 0.5
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Syncs take {{ $value | humanizeDuration }} on {{ $labels.instance }}."
-          description: "Producers with acks=all wait for them."
+          summary: "The p99 sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: "Slow syncs delay acks=all producers. Check the disk."
 
       - alert: BarnabasRequestsFail
         expr: sum by (job, api) (rate(barnabas_request_errors_total{api=~"Produce|Fetch"}[5m])) / sum by (job, api) (rate(barnabas_request_seconds_count[5m])) > 0.05
@@ -88,20 +88,67 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.api }} requests fail."
-          description: "The board shows with which errors."
+          description: "The dashboard shows the error codes."
 
       - alert: BarnabasGroupFallsBehind
         expr: min_over_time(deriv(sum by (job, consumergroup) (kafka_consumergroup_lag_sum)[10m:1m])[20m:1m]) > 0 and sum by (job, consumergroup) (kafka_consumergroup_lag_sum) > 10000
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The lag of {{ $labels.consumergroup }} grows and grows."
-          description: "`barnabas group describe` says who reads what."
+          summary: "The lag of consumer group {{ $labels.consumergroup }} keeps growing."
+          description: "Run `barnabas group describe` for its members and their lag."
 
       - alert: BarnabasTransactionStaysOpen
         expr: barnabas_transaction_open_seconds > 900
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Readers of committed records wait for {{ $labels.transactional_id }}."
-          description: "The web console shows where, and can abort it."
+          summary: "Transaction {{ $labels.transactional_id }} is blocking read_committed consumers."
+          description: "The web console lists its partitions and can abort it."
+
+      - alert: BarnabasDiskStalled
+        expr: barnabas_disk_stalled_seconds > 7
+        labels: {severity: critical}
+        annotations:
+          summary: "An I/O operation in {{ $labels.dir }} on {{ $labels.instance }} has been pending for {{ $value | humanizeDuration }}."
+          description: "Check the device and the kernel log. Keep this threshold equal to disk.stall.timeout.ms."
+
+      - alert: BarnabasLogDirOffline
+        expr: barnabas_log_dirs_offline > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} offline log directories."
+          description: "Run `barnabas cluster doctor`, then remount or replace the disk."
+
+      - alert: BarnabasRecordsTruncated
+        # The second term catches an increase between startup and the first scrape.
+        expr: increase(barnabas_truncated_records_total[15m]) > 0 or (barnabas_truncated_records_total > 0 and time() - process_start_time_seconds < 900)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} truncated records that may have been acknowledged with acks=1."
+          description: "Its log lists the partitions and offsets. Use acks=all for records that must survive a crash."
+
+      - alert: BarnabasUncleanElection
+        # The second term catches an increase between startup and the first scrape.
+        expr: increase(barnabas_unclean_leader_elections_total[15m]) > 0 or (barnabas_unclean_leader_elections_total > 0 and time() - process_start_time_seconds < 900)
+        labels: {severity: critical}
+        annotations:
+          summary: "An unclean leader election may have lost committed records."
+          description: "Check the broker logs for truncations, and review unclean.leader.election.enable."
+
+      - alert: BarnabasReloadFailed
+        expr: barnabas_failed_reloads > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reload a key store, certificate or keytab."
+          description: "It keeps using the previous one, which may expire. Its log names the file and the error."
+
+      - alert: BarnabasMemoryHigh
+        expr: process_resident_memory_bytes / barnabas_memory_limit_bytes > 0.95
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
+          description: "Raise the container's memory or barnabas.memory.limit.bytes."

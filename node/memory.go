@@ -1,0 +1,51 @@
+package node
+
+import (
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// limitMemory applies the memory limit to what the whole process shares.
+func limitMemory(configured int64, logger *slog.Logger) {
+	limit := memory.Resolve(configured)
+	log.SetMemoryLimit(limit)
+	logger.Info("memory limit", "bytes", int64(limit), "detected", configured == 0, "go_memory_limit", limit.ApplyToRuntime())
+	if available, needed := memory.Resolve(0), max(limit, memory.MinLimit); available > 0 && available < needed {
+		logger.Warn("the node may run out of memory: its cgroup or machine has less than barnabas.memory.limit.bytes or the minimum", "available", int64(available), "needed", int64(needed))
+	}
+}
+
+var (
+	descMemoryLimit = prometheus.NewDesc("barnabas_memory_limit_bytes", "Effective value of barnabas.memory.limit.bytes. Absent if no limit is known.", nil, nil)
+	descPoolUsed    = prometheus.NewDesc("barnabas_memory_pool_used_bytes", "Bytes in use in a memory pool.", []string{"pool"}, nil)
+	descPoolSize    = prometheus.NewDesc("barnabas_memory_pool_size_bytes", "Size of a memory pool.", []string{"pool"}, nil)
+)
+
+// memoryMetrics exports the memory limit and the pools derived from it.
+type memoryMetrics struct{ n *node }
+
+// Describe implements prometheus.Collector.
+func (memoryMetrics) Describe(ch chan<- *prometheus.Desc) {
+	ch <- descMemoryLimit
+	ch <- descPoolUsed
+	ch <- descPoolSize
+}
+
+// Collect implements prometheus.Collector.
+func (m memoryMetrics) Collect(ch chan<- prometheus.Metric) {
+	if limit := memory.Resolve(m.n.cfg.MemoryLimit); limit > 0 {
+		ch <- prometheus.MustNewConstMetric(descMemoryLimit, prometheus.GaugeValue, float64(limit))
+	}
+	pools := append(m.n.zkAtPort().MemoryUsage(), log.MemoryUsage())
+	if kafka := m.n.kafka.Load(); kafka != nil {
+		pools = append(pools, kafka.MemoryUsage()...)
+	}
+	for _, p := range pools {
+		ch <- prometheus.MustNewConstMetric(descPoolUsed, prometheus.GaugeValue, float64(p.Used), p.Pool.String())
+		ch <- prometheus.MustNewConstMetric(descPoolSize, prometheus.GaugeValue, float64(p.Size), p.Pool.String())
+	}
+}
