@@ -18,7 +18,7 @@ func (r *release) chart() error {
 		}
 		before, _, found := strings.Cut(string(f.text), "# `make dist`")
 		if !found {
-			return fmt.Errorf("%s has no place for the version", f.name)
+			return fmt.Errorf("%s has no version placeholder", f.name)
 		}
 		files[i].text = fmt.Appendf(nil, "%sversion: %s\nappVersion: %[2]q\n", before, r.version)
 	}

@@ -78,7 +78,7 @@ func (r *release) checkImage(root string) error {
 	}
 	out, err := exec.Command(filepath.Join(root, config.Config.Entrypoint[0]), "--version").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), r.version) {
-		return fmt.Errorf("its program says %q, and not that it is %s: %w", out, r.version, err)
+		return fmt.Errorf("the binary reports %q, expected version %s: %w", out, r.version, err)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func unpack(from io.Reader, root string) error {
 // checkUnit has systemd read its unit, where there is systemd. The program that it names may not be installed here.
 func (r *release) checkUnit(work string) error {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		fmt.Println("systemd-analyze is not on this machine: the unit is not checked")
+		fmt.Println("systemd-analyze not found: skipping the unit file check")
 		return nil
 	}
 	text, err := os.ReadFile(filepath.Join(r.root, "tools/dist/files/barnabas.service"))
@@ -126,11 +126,11 @@ func (r *release) checkUnit(work string) error {
 	}
 	out, err := exec.Command("systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit).CombinedOutput()
 	if err != nil || bytes.Contains(out, []byte("barnabas.service:")) {
-		return fmt.Errorf("systemd-analyze verify says\n%s", out)
+		return fmt.Errorf("systemd-analyze verify failed:\n%s", out)
 	}
 	// Its exposure may be 2.0 of 10.
 	if out, err := exec.Command("systemd-analyze", "security", "--offline=yes", "--threshold=20", unit).CombinedOutput(); err != nil {
-		return fmt.Errorf("systemd-analyze security says\n%s", out)
+		return fmt.Errorf("systemd-analyze security failed:\n%s", out)
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func (r *release) checkChart(helm string) error {
 		}
 		into := kinds[head.Kind]
 		if into == nil {
-			return fmt.Errorf("%s is not in the list of check.go", head.Kind)
+			return fmt.Errorf("unknown resource kind %s: add it to check.go", head.Kind)
 		}
 		if err := yaml.UnmarshalStrict([]byte(text), into()); err != nil {
 			return fmt.Errorf("%s: %w", head.Kind, err)
@@ -176,7 +176,7 @@ func (r *release) checkChart(helm string) error {
 		made++
 	}
 	if made < 6 {
-		return fmt.Errorf("it makes %d things only", made)
+		return fmt.Errorf("only %d resources were rendered", made)
 	}
 	return nil
 }

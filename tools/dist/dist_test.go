@@ -185,17 +185,19 @@ func TestImage(t *testing.T) {
 func TestVersion(t *testing.T) {
 	at := time.Date(2026, 12, 24, 17, 9, 5, 0, time.UTC)
 	for _, c := range []struct {
+		declared string
 		describe string
 		changed  bool
 		want     string
 	}{
-		{"v1.2.0-0-g0123456789ab", false, "1.2.0"},
-		{"v1.2.0-0-g0123456789ab", true, "1.2.0+0.g0123456789ab.changed"},
-		{"v1.2.0-7-g0123456789ab", false, "1.2.0+7.g0123456789ab"},
-		{"v2.0.0-rc.1-0-g0123456789ab", false, "2.0.0-rc.1"},
-		{"0123456789ab", false, "0.0.0+20261224170905.g0123456789ab"},
+		{"1.2.0", "v1.2.0-0-g0123456789ab", false, "1.2.0"},
+		{"1.2.0", "v1.2.0-0-g0123456789ab", true, "1.2.0+0.g0123456789ab.changed"},
+		{"1.2.0", "v1.2.0-7-g0123456789ab", false, "1.2.0+7.g0123456789ab"},
+		{"2.0.0-rc.1", "v2.0.0-rc.1-0-g0123456789ab", false, "2.0.0-rc.1"},
+		{"1.3.0-dev", "v1.2.0-7-g0123456789ab", false, "1.3.0-dev+20261224170905.g0123456789ab"},
+		{"0.2.0-dev", "0123456789ab", false, "0.2.0-dev+20261224170905.g0123456789ab"},
 	} {
-		if got := version(c.describe, at, c.changed); got != c.want {
+		if got := version(c.declared, c.describe, at, c.changed); got != c.want {
 			t.Errorf("version(%s, %t) = %s, want %s", c.describe, c.changed, got, c.want)
 		}
 	}

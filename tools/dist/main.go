@@ -35,7 +35,7 @@ var targets = []target{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64
 func only(name string) error {
 	system, arch, _ := strings.Cut(name, "/")
 	if !slices.Contains(targets, target{system, arch}) {
-		return fmt.Errorf("it is none of %v", targets)
+		return fmt.Errorf("must be one of %v", targets)
 	}
 	targets = []target{{system, arch}}
 	return nil
@@ -44,15 +44,15 @@ func only(name string) error {
 func main() {
 	r := release{}
 	flag.StringVar(&r.root, "root", "../..", "the repository")
-	flag.StringVar(&r.out, "out", "../../dist", "folder for the results; what is in it is deleted")
-	helm := flag.String("helm", "helm", "the program that renders the chart, to check it")
-	flag.Func("only", "one system and processor, such as linux/amd64, in place of all", only)
+	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
+	helm := flag.String("helm", "helm", "helm executable used to validate the chart")
+	flag.Func("only", "build only this platform, for example linux/amd64", only)
 	flag.Parse()
 	if err := r.run(*helm); err != nil {
 		fmt.Fprintf(os.Stderr, "dist: %v\n", err)
 		os.Exit(1)
 	}
-	fmt.Printf("version %s, all checked, in %s:\n", r.version, r.out)
+	fmt.Printf("built and verified version %s in %s:\n", r.version, r.out)
 	for _, name := range r.files {
 		if info, err := os.Stat(filepath.Join(r.out, name)); err == nil {
 			fmt.Printf("%9d kB  %s\n", (info.Size()+999)/1000, name)

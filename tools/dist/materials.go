@@ -122,7 +122,7 @@ func (m *module) read(dirs map[string]bool) error {
 		}
 	}
 	if len(m.licences) == 0 {
-		return fmt.Errorf("no licence is found in %s %s: it may not be given to others", m.path, m.version)
+		return fmt.Errorf("no licence found in %s %s: it cannot be redistributed", m.path, m.version)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func (m *module) read(dirs map[string]bool) error {
 // notices is the file that goes with every copy of the binary.
 func notices(all []module) []byte {
 	var out bytes.Buffer
-	out.WriteString("barnabas is under the Apache License 2.0, in the file LICENSE. The binary also has code of these projects.\n")
+	out.WriteString("barnabas is licensed under the Apache License 2.0; see LICENSE. The binary includes code from the following projects.\n")
 	for _, m := range all {
 		name := m.path
 		if name == "std" {

@@ -11,9 +11,9 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
-const description = `message broker that speaks Kafka's protocol, without ZooKeeper
- One broker of a cluster, or a cluster of one. Clients of Kafka 0.8 to today's are served, also those
- that need a ZooKeeper: barnabas speaks its protocol too.`
+const description = `Kafka-compatible message broker that needs no ZooKeeper
+ Runs standalone or in a cluster. Supports clients from Kafka 0.8 onwards,
+ including ZooKeeper-based ones, through a built-in ZooKeeper endpoint.`
 
 // packages makes a deb and an rpm.
 func (r *release) packages(t target, binary string) error {
@@ -55,7 +55,7 @@ func (r *release) packages(t target, binary string) error {
 					file(files.TypeFile, notices, legal+"NOTICES", 0o644),
 				},
 				Scripts: nfpm.Scripts{PostInstall: own("postinstall.sh"), PreRemove: own("preremove.sh"), PostRemove: own("postremove.sh")},
-				RPM:     nfpm.RPM{BuildHost: "localhost", Summary: "message broker that speaks Kafka's protocol, without ZooKeeper", Group: "System Environment/Daemons"},
+				RPM:     nfpm.RPM{BuildHost: "localhost", Summary: "Kafka-compatible message broker that needs no ZooKeeper", Group: "System Environment/Daemons"},
 			},
 		})
 		info.Contents = append(info.Contents, guide...)

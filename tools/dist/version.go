@@ -2,7 +2,9 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -20,23 +22,43 @@ func versionOf(root string) (string, time.Time, error) {
 	}
 	seconds, err := strconv.ParseInt(stamp, 10, 64)
 	if err != nil {
-		return "", time.Time{}, fmt.Errorf("the time of the commit: %w", err)
+		return "", time.Time{}, fmt.Errorf("parse commit time: %w", err)
 	}
 	made := time.Unix(seconds, 0).UTC()
 	text, err := git(root, "describe", "--tags", "--long", "--always", "--abbrev=12", "--match", "v[0-9]*")
 	if err != nil {
 		return "", time.Time{}, err
 	}
+	declared, err := declaredVersion(root)
+	if err != nil {
+		return "", time.Time{}, err
+	}
 	changed, err := git(root, "status", "--porcelain")
-	return version(text, made, changed != ""), made, err
+	return version(declared, text, made, changed != ""), made, err
+}
+
+// declaredVersion reads cli.Version, which this separate module does not import.
+func declaredVersion(root string) (string, error) {
+	file := filepath.Join(root, "cli", "version.go")
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	m := regexp.MustCompile(`(?m)^const Version = "(.+)"`).FindSubmatch(text)
+	if m == nil {
+		return "", fmt.Errorf("%s does not declare Version", file)
+	}
+	return string(m[1]), nil
 }
 
 // version is a semantic version, in which Debian and Red Hat know the newer one (Helm ignores what follows the plus): 1.2.0 is that of the tag v1.2.0, and 1.2.0+7.g0123456789ab of the
-// seventh commit after it. Before the first tag the time counts.
-func version(describe string, made time.Time, changed bool) string {
-	base, since, commit := "0.0.0", made.Format("20060102150405"), "g"+describe
-	if m := described.FindStringSubmatch(describe); m != nil {
-		base, since, commit = m[1], m[2], m[3]
+// seventh commit after it. Until the version declared in the source is tagged, the commit time replaces the count.
+func version(declared, describe string, made time.Time, changed bool) string {
+	base, since, commit := declared, made.Format("20060102150405"), "g"+describe
+	if m := described.FindStringSubmatch(describe); m != nil && m[1] == declared {
+		since, commit = m[2], m[3]
+	} else if m != nil {
+		commit = m[3]
 	}
 	switch {
 	case changed:
@@ -50,7 +72,7 @@ func version(describe string, made time.Time, changed bool) string {
 func git(root string, args ...string) (string, error) {
 	out, err := exec.Command("git", append([]string{"-C", root}, args...)...).Output()
 	if err != nil {
-		return "", fmt.Errorf("git %s: %w: a release is made of a clone of the repository", args[0], err)
+		return "", fmt.Errorf("git %s: %w: releases must be built from a git clone", args[0], err)
 	}
 	return strings.TrimSpace(string(out)), nil
 }

@@ -1,8 +1,8 @@
 apiVersion: v2
 name: barnabas
-description: A message broker that speaks Kafka's protocol, without ZooKeeper
+description: A Kafka-compatible message broker that needs no ZooKeeper
 type: application
 kubeVersion: ">=1.25.0-0"
-# `make dist` writes the version of the release in place of these two.
+# `make dist` replaces both with the release version.
 version: 0.0.0
 appVersion: 0.0.0

@@ -1,35 +1,39 @@
-# Brokers, from three on. Of three one may fail.
+# Number of brokers, at least 3. A cluster of 3 tolerates one failure.
 replicas: 3
 
 image:
-  # Where the nodes of Kubernetes get it. `make dist` leaves the image as a file: push it to your registry, or load it into the nodes.
+  # `make dist` writes the image to a file: push it to your registry, or load it onto the Kubernetes nodes.
   repository: barnabas
-  # That of the chart when empty.
+  # Defaults to the chart's appVersion.
   tag: ""
-  # Names of Secrets for the registry.
+  # Names of image pull Secrets.
   pullSecrets: []
 
 storage:
-  # Of each broker.
+  # Volume size per broker.
   size: 20Gi
-  # The cluster's default when empty.
+  # StorageClass. Empty selects the cluster's default.
   class: ""
 
+# A broker sizes its buffers and its Go memory limit from limits.memory or, without that, from requests.memory
+# (at least 128Mi). barnabas.memory.limit.bytes in config overrides both.
 resources:
   requests:
     cpu: 250m
     memory: 512Mi
 
-# Keys of server.properties, such as num.partitions: 6. Brokers are restarted one after the other when it changes.
+# server.properties keys, for example num.partitions: 6. A change triggers a rolling restart.
 config: {}
 
-# A Secret whose files the brokers find below /etc/barnabas/files: certificates, keytabs.
+# Name of a Secret with certificates or keytabs, mounted at /etc/barnabas/files.
 files: ""
 
-# Set it to true when all brokers serve. From then on a broker with an empty volume takes the place of the one whose volume is lost, and gets its records from
-# the others. Until then the first three found the cluster, and one that lost its volume stays away.
+# While false, the first three brokers bootstrap the cluster, and a broker that loses its volume cannot rejoin.
+# Set it to true once all brokers are ready. A broker with an empty volume then replaces its predecessor
+# and replicates the data from the others.
 founded: false
 
-# By this secret the first brokers know each other. The chart makes one and keeps it, so leave it empty. Set it to 32 random characters or more only where charts
-# are rendered without asking the cluster, as Argo CD and `helm template` do: there it would be another one each time.
+# Shared secret with which the initial brokers authenticate each other. If empty, the chart generates and keeps one.
+# Set at least 32 random characters if the chart is rendered without cluster access (Argo CD, `helm template`),
+# because every rendering would otherwise generate a new one.
 secret: ""

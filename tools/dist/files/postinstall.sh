@@ -1,10 +1,10 @@
 #!/bin/sh
-# After an installation and after an upgrade, of the deb as of the rpm.
+# Runs after the deb or rpm is installed or upgraded.
 set -e
 systemd-sysusers barnabas.conf
-# Passwords may be in there.
+# The configuration may contain passwords.
 chown root:barnabas /etc/barnabas
-if [ -e /etc/barnabas/server.properties ]; then # whoever has deleted it has another one
+if [ -e /etc/barnabas/server.properties ]; then # the administrator may have removed it
 	chown root:barnabas /etc/barnabas/server.properties
 fi
 if [ -d /run/systemd/system ]; then

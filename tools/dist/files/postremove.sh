@@ -1,5 +1,5 @@
 #!/bin/sh
-# After a removal. Records and the user who owns them stay: nobody else can say that they are not needed any more.
+# Runs after removal. The data and the barnabas user are kept.
 set -e
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Before a removal, and before an upgrade. An upgrade leaves the broker alone: brokers of a cluster are restarted one after the other, by who sees that all is well.
+# Runs before removal or upgrade. An upgrade does not restart the broker: the operator performs a rolling restart.
 set -e
 case "$1" in
 remove | 0) # the deb, the rpm

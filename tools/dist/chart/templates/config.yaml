@@ -1,5 +1,5 @@
 {{- if lt (int .Values.replicas) 3 }}
-{{- fail "replicas: a cluster has three brokers or more" }}
+{{- fail "replicas must be at least 3" }}
 {{- end }}
 {{- $name := include "barnabas.name" . }}
 {{- $kept := lookup "v1" "Secret" .Release.Namespace (printf "%s-cluster" $name) }}
@@ -12,7 +12,7 @@ metadata:
   name: {{ $name }}-cluster
   labels: {{- include "barnabas.labels" . | nindent 4 }}
   annotations:
-    # The volumes stay when the release is deleted, and are of no use without it.
+    # Volumes outlive the release and cannot be used without this secret.
     helm.sh/resource-policy: keep
 data:
   secret: {{ $secret | b64enc }}

@@ -1,5 +1,5 @@
 {{- $name := include "barnabas.name" . -}}
-# For clients: any broker tells them of the others.
+# Bootstrap address for clients.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,7 +17,7 @@ spec:
     - name: console
       port: 8080
 ---
-# Gives each broker a name. They have to find each other before they serve anybody.
+# Gives each broker a DNS name, which must resolve before the broker is ready.
 apiVersion: v1
 kind: Service
 metadata:

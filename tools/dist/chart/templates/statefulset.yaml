@@ -7,7 +7,7 @@ metadata:
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-nodes
-  # All start at once: the first three wait for each other. Changes still come to one after the other.
+  # The first three brokers need each other to start. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
@@ -15,14 +15,14 @@ spec:
     metadata:
       labels: {{- include "barnabas.selector" . | nindent 8 }}
       annotations:
-        # Other settings restart the brokers.
+        # Restarts the brokers when the configuration changes.
         checksum/config: {{ toJson .Values.config | sha256sum }}
         prometheus.io/scrape: "true"
         prometheus.io/port: "8080"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # A broker first hands its leaderships to the others.
+      # Allows time for a controlled shutdown.
       terminationGracePeriodSeconds: 90
       securityContext:
         runAsNonRoot: true
@@ -53,17 +53,26 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- $resources := .Values.resources | default dict }}
+            {{- if and ($resources.requests).memory (not ($resources.limits).memory) (not (hasKey .Values.config "barnabas.memory.limit.bytes")) }}
+            # There is no cgroup limit to detect, so stay within the request.
+            - name: BARNABAS_MEMORY_LIMIT_BYTES
+              valueFrom:
+                resourceFieldRef:
+                  resource: requests.memory
+                  divisor: "1"
+            {{- end }}
           ports:
             - name: admin
               containerPort: 8080
-          # The next broker is taken when this one has all records again.
+          # A rolling update proceeds when this broker's replicas are back in sync.
           startupProbe:
             httpGet:
               path: /readyz?insync
               port: admin
             periodSeconds: 5
             timeoutSeconds: 5
-            failureThreshold: 518400 # 30 days: a new volume may take long to fill
+            failureThreshold: 518400 # 30 days: replicating to an empty volume can be slow
           livenessProbe:
             httpGet:
               path: /livez
@@ -117,7 +126,7 @@ spec:
           requests:
             storage: {{ .Values.storage.size }}
 ---
-# Whoever drains machines takes one broker at a time.
+# Node drains evict one broker at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
