@@ -169,7 +169,7 @@ for step in "$@"; do
 	classes) once classes "$root"/integration/java/*.java -- get_classes ;;
 	modules) again go -C "$root" mod download; again go -C "$root/tools/dist" mod download ;; # those of go.mod
 	java-8) once java-8 <(printf '%s' "$java8_package") -- get_java8 ;;
-	burrow) [ -x "$dir/burrow/usr/bin/burrow" ] || get_burrow ;;
+	burrow) [ -x "$dir/burrow/usr/bin/Burrow" ] || get_burrow ;;
 	kcat | chromium) get_program "$step" ;;
 	cli_mt) [ -x /usr/lib/zookeeper/bin/cli_mt ] || install_package zookeeper-bin ;;
 	gssapi) compgen -G '/usr/lib/*/sasl2/libgssapiv2.so' >/dev/null || install_package libsasl2-modules-gssapi-mit ;;

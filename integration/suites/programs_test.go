@@ -45,8 +45,13 @@ type program struct {
 
 func compile(t *testing.T, jars testtool.Tool, class string) program {
 	t.Helper()
+	return compileWith(t, "javac", jars, class)
+}
+
+func compileWith(t *testing.T, compiler string, jars testtool.Tool, class string) program {
+	t.Helper()
 	p := program{jars: jars, class: class, dir: testtool.Folder(t)}
-	javac := exec.CommandContext(t.Context(), "javac", "-nowarn", "-proc:none", "-cp", filepath.Join(testtool.Need(t, jars), "*"), "-d", p.dir,
+	javac := exec.CommandContext(t.Context(), compiler, "-nowarn", "-proc:none", "-cp", filepath.Join(testtool.Need(t, jars), "*"), "-d", p.dir,
 		filepath.Join("java", class+".java"))
 	if out, err := javac.CombinedOutput(); err != nil {
 		t.Fatalf("%s does not compile: %v\n%s", class, err, out)

@@ -106,7 +106,7 @@ func onceEach(t *testing.T, text string, first, end int) {
 		want = append(want, fmt.Sprint(i))
 	}
 	if !slices.Equal(got, want) {
-		t.Fatalf("Spark read %d records, not those from %d to %d once each", len(got), first, end)
+		t.Fatalf("%d records were read, not those from %d to %d once each", len(got), first, end)
 	}
 }
 

@@ -8,7 +8,6 @@
   <dependencies>
     <dependency><groupId>org.apache.flume</groupId><artifactId>flume-ng-node</artifactId><version>1.6.0</version></dependency>
     <dependency><groupId>org.apache.flume.flume-ng-sources</groupId><artifactId>flume-kafka-source</artifactId><version>1.6.0</version></dependency>
-    <dependency><groupId>org.apache.flume.flume-ng-sinks</groupId><artifactId>flume-ng-kafka-sink</artifactId><version>1.6.0</version></dependency>
     <dependency><groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>3.4.6</version></dependency>
   </dependencies>
 </project>
