@@ -15,15 +15,18 @@ var findCoordinatorAPI = once(register(10, 6, (*handlers).findCoordinator), func
 })
 
 // findCoordinator names the broker on the Raft leader for every group and every transaction. (v0 is ConsumerMetadata of 0.8.2.)
-func (h *groupHandlers) findCoordinator(_ context.Context, c *call, req *kmsg.FindCoordinatorRequest) kmsg.Response {
+func (h *groupHandlers) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) kmsg.Response {
+	if req.CoordinatorType == 0 {
+		h.ensureOffsetsTopic(ctx, c)
+	}
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	at, ok := controller(h.deps.Views.View(), c.listener)
 	var f *fault
 	switch {
 	case req.CoordinatorType != 0 && req.CoordinatorType != 1:
-		f = faultOf(kerr.InvalidRequest, fmt.Sprintf("there are coordinators of type 0 (group) and 1 (transaction), not %d", req.CoordinatorType))
+		f = faultOf(kerr.InvalidRequest, fmt.Sprintf("unsupported coordinator type %d: use 0 (group) or 1 (transaction)", req.CoordinatorType))
 	case !ok:
-		f = faultOf(kerr.CoordinatorNotAvailable, "no coordinator is known at this moment; ask again")
+		f = faultOf(kerr.CoordinatorNotAvailable, "the coordinator is not available; retry")
 	}
 	code := int16(0)
 	if f != nil {

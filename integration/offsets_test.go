@@ -147,7 +147,7 @@ func fetched(ctx context.Context, adm *kadm.Client) (map[string]int64, error) {
 }
 
 // TestOffsetsTopic: the exported topic says what the coordinator says, to Kafka's own formatters of 4.4 and 1.1.1 and to a reader like
-// Burrow, through the death of its leaders; it is not among the znodes, and nobody can write it.
+// Burrow, through the death of its leaders; it is among the znodes, and nobody can write it.
 func TestOffsetsTopic(t *testing.T) {
 	t.Parallel()
 	testtool.Need(t, testtool.Java)
@@ -200,11 +200,11 @@ func TestOffsetsTopic(t *testing.T) {
 		t.Fatalf("the znode's offset shows as %d", at)
 	}
 
-	hidden, _, err := conn.Children("/brokers/topics")
-	if err != nil || slices.Contains(hidden, offsetsTopic) {
-		t.Errorf("/brokers/topics has %v, %v", hidden, err)
+	topics, _, err := conn.Children("/brokers/topics")
+	if err != nil || !slices.Contains(topics, offsetsTopic) {
+		t.Errorf("/brokers/topics has %v, %v", topics, err)
 	}
-	if ok, _, err := conn.Exists("/brokers/topics/" + offsetsTopic); ok || err != nil {
+	if ok, _, err := conn.Exists("/brokers/topics/" + offsetsTopic); !ok || err != nil {
 		t.Errorf("its znode: %v, %v", ok, err)
 	}
 	forged := &kgo.Record{Topic: offsetsTopic, Partition: 0, Key: []byte{0, 1}, Value: []byte("x")}
