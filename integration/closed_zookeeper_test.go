@@ -130,7 +130,7 @@ func TestClosedZooKeeperPort(t *testing.T) {
 		return nil
 	})
 	must(admin.DeleteACLs(t.Context(), rights))
-	logged("a client has lost the right to what it holds", "/consumers/readers/", "User:ANONYMOUS")
+	logged("a client that is no longer authorized", "/consumers/readers/", "User:ANONYMOUS")
 	logged("not authorized", "op=create", "/consumers/readers/ids/")
 
 	jaas := write("jaas", `Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="admin" password="secret"; };`)
@@ -147,7 +147,7 @@ func TestClosedZooKeeperPort(t *testing.T) {
 	if out := acls("-Da=b", "--list"); !strings.Contains(out, "NoAuth") || strings.Contains(out, "User:bob") {
 		t.Errorf("kafka-acls of 1.1.1 without a login: %s", out)
 	}
-	logged("zookeeper: an access control list has changed", "principal=User:admin", "/kafka-acl/Topic/orders")
+	logged("zookeeper: Kafka ACL changed", "principal=User:admin", "/kafka-acl/Topic/orders")
 	if one.Logged("secret") > 0 {
 		t.Errorf("a password is in the log")
 	}

@@ -26,6 +26,7 @@ func (n *node) zooKeeperConfig() (zkcompat.Config, error) {
 		Authorizer: n.authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: names(cfg.ZooKeeperTLS),
 		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL,
 		MinTimeout: cfg.ZooKeeperMinSession, MaxTimeout: cfg.ZooKeeperMaxSession, MemoryLimit: int64(memory.Resolve(cfg.MemoryLimit)),
+		DataDir: cfg.DataDirs[0], MaxOpenFiles: openFiles(), MaxClientConnections: cmp.Or(cfg.Network.ZooKeeperPerIP, max(openFiles()/8, 1)),
 		SkipACL: cfg.ZooKeeperSkipACL, SuperDigest: cfg.ZooKeeperSuperDigest, ReadOnly: cfg.ZooKeeperReadOnly, Log: log}, nil
 }
 

@@ -92,7 +92,7 @@ type Result struct {
 }
 
 // ErrSessionGone means that a session does not exist, or its password differs.
-var ErrSessionGone = errors.New("zkcompat: no such session, or another password")
+var ErrSessionGone = errors.New("zkcompat: unknown session or wrong session password")
 
 // Backend is what a Server serves. Calls that wait end with their context; an error other than ErrSessionGone means
 // that the outcome is not known, and the client is told so by closing its connection.

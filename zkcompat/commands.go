@@ -5,9 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-
-	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // commands are those of the admin server of a ZooKeeper (org.apache.zookeeper.server.admin.Commands) that mean something here.
@@ -25,14 +22,7 @@ var commands = map[string]func(s *Server) map[string]any{
 	"configuration": func(s *Server) map[string]any { return named(s.settings()) },
 	"environment":   func(*Server) map[string]any { return named(environment()) },
 	"dump": func(s *Server) map[string]any {
-		v, owners := s.published().State(), map[id.SessionID][]string{}
-		v.Sessions(func(row *state.Session) bool {
-			if paths := v.Ephemerals(row.ID); len(paths) > 0 {
-				owners[row.ID] = paths
-			}
-			return true
-		})
-		return map[string]any{"session_id_to_ephemeral_paths": owners}
+		return map[string]any{"session_id_to_ephemeral_paths": ephemeralsByOwner(s.published().State())}
 	},
 	"watches": func(s *Server) map[string]any {
 		return map[string]any{"session_id_to_watched_paths": s.watches.bySession()}

@@ -56,7 +56,7 @@ func TestAdminCommands(t *testing.T) {
 	missing := map[string][]string{
 		"server_stats":  {"data_dir_size", "log_dir_size", "fsync_threshold_exceed_count", "provider_null", "uptime", "auth_failed_count", "non_mtlsremote_conn_count", "non_mtlslocal_conn_count"},
 		"connections":   {"interest_ops", "last_cxid"}, // the last one after a reset
-		"configuration": {"data_dir", "data_log_dir", "max_client_cnxns", "client_port_listen_backlog"},
+		"configuration": {"client_port_listen_backlog"},
 		"dump":          {"-"}, // when sessions expire: only the leader knows
 	}
 	missing["stats"] = append(missing["server_stats"], missing["connections"]...)

@@ -116,7 +116,7 @@ func (e *ending) Error() string { return e.why }
 func (c *conn) run() {
 	err := c.serve()
 	c.note(err, context.Cause(c.ctx))
-	c.kill("the client closed it")
+	c.kill("closed by the client")
 	c.wg.Wait()
 	c.s.borrowed.Add(int64(-c.borrowed))
 	c.s.unbind(c)
@@ -211,14 +211,14 @@ func (c *conn) receive(body []byte) error {
 	c.mu.Unlock()
 	h, rest, err := jute.DecodeRequest(body)
 	if err != nil {
-		return fmt.Errorf("a request of %d bytes has no whole header: %w", len(body), err)
+		return fmt.Errorf("request of %d bytes has an incomplete header: %w", len(body), err)
 	}
 	if h.Op == jute.OpPing {
 		if !c.readOnly && !c.s.leaderHears(c, c.timeout/3) {
-			return errors.New("a ping could not be answered: the leader does not hear from this node")
+			return errors.New("cannot respond to a ping: this node has no contact with the Raft leader")
 		}
 		if !lasts {
-			return errors.New("a ping came so late that its session may be expiring: the client finds out when it connects again")
+			return errors.New("ping arrived too late to guarantee the session; the client must reconnect")
 		}
 		if c.room() {
 			c.reply(jute.XidPing, jute.OK)
@@ -244,7 +244,7 @@ func (c *conn) pauseLocked(full func() bool) {
 		left := time.Duration(c.heard.Load()) + c.timeout*2/3 - c.s.cfg.Clock.Boot()
 		if left <= 0 {
 			c.mu.Unlock()
-			c.kill("so many of its requests or answers wait that nothing was heard of it for two thirds of its session timeout")
+			c.kill("request or response backlog blocked reads for two thirds of the session timeout")
 			c.mu.Lock()
 			return
 		}
@@ -384,7 +384,7 @@ func (c *conn) event(frame []byte) {
 	case c.unsent > mostEvents*c.s.cfg.MaxOutput:
 		c.last = true
 		c.wakeLocked()
-		c.cancel(&ending{why: fmt.Sprintf("it has not taken %d bytes of answers and events", c.unsent)})
+		c.cancel(&ending{why: fmt.Sprintf("slow client: %d bytes of responses and watch events are unread", c.unsent)})
 	case c.answering:
 		c.held = append(c.held, frame...)
 		c.countLocked(len(frame))
@@ -501,7 +501,7 @@ func (c *conn) sessionEnded() {
 	defer c.mu.Unlock()
 	if !c.ending && !c.closed {
 		c.finishLocked()
-		c.cancel(&ending{why: "its session expired"})
+		c.cancel(&ending{why: "session expired"})
 	}
 }
 
@@ -528,7 +528,7 @@ func (c *conn) awaitLeaderLocked() bool {
 		select {
 		case <-ack:
 		case <-c.ctx.Done():
-			c.kill("it ended while the leader did not hear from this node")
+			c.kill("closed while this node had no contact with the Raft leader")
 		}
 		c.mu.Lock()
 	}
@@ -559,7 +559,7 @@ func (c *conn) flush() {
 		if err != nil {
 			c.flushing = false
 			c.mu.Unlock()
-			c.kill("writing to it failed: " + err.Error())
+			c.kill("write failed: " + err.Error())
 			return
 		}
 	}
@@ -567,7 +567,7 @@ func (c *conn) flush() {
 	end := c.last
 	c.mu.Unlock()
 	if end {
-		c.end(&ending{why: "all was said", quiet: true})
+		c.end(&ending{why: "last response sent", quiet: true})
 	}
 }
 
@@ -629,7 +629,7 @@ func (f *frameReader) length() (uint32, error) {
 		f.have = f.buf[:n+m]
 		if err != nil && len(f.have) < 4 {
 			if len(f.have) > 0 && errors.Is(err, io.EOF) {
-				err = fmt.Errorf("%d bytes of a frame's length, then the end: %w", len(f.have), io.ErrUnexpectedEOF)
+				err = fmt.Errorf("connection closed after %d bytes of a frame length: %w", len(f.have), io.ErrUnexpectedEOF)
 			}
 			return 0, err
 		}
@@ -642,7 +642,7 @@ func (f *frameReader) length() (uint32, error) {
 // body reads n bytes. Memory grows with what arrives, not with what is announced.
 func (f *frameReader) body(n uint32, limit int) ([]byte, error) {
 	if int64(n) > int64(limit) {
-		return nil, fmt.Errorf("a frame of %d bytes is announced, %d are the most", n, limit)
+		return nil, fmt.Errorf("frame of %d bytes exceeds the limit of %d", n, limit)
 	}
 	const step = 64 << 10
 	b := make([]byte, 0, min(int(n), step))
@@ -664,7 +664,7 @@ func (f *frameReader) body(n uint32, limit int) ([]byte, error) {
 			if errors.Is(err, io.EOF) {
 				err = io.ErrUnexpectedEOF
 			}
-			return nil, fmt.Errorf("a frame of %d bytes ended after %d: %w", n, len(b), err)
+			return nil, fmt.Errorf("frame of %d bytes truncated after %d: %w", n, len(b), err)
 		}
 	}
 	return b, nil

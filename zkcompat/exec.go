@@ -69,7 +69,7 @@ func (c *conn) execute(r request) {
 }
 
 func (c *conn) unserved(r request) {
-	c.warn("a client asked for an operation that is not served", "op", r.Op)
+	c.warn("unsupported operation", "op", r.Op)
 	c.reply(r.Xid, jute.Unimplemented)
 }
 
@@ -80,7 +80,7 @@ func (c *conn) warn(what string, args ...any) {
 
 // malformed answers a request whose body could not be read, as ZooKeeper does.
 func (c *conn) malformed(r request, err error) {
-	c.warn("a request could not be read", "op", r.Op, "bytes", len(r.body), "error", err)
+	c.warn("malformed request", "op", r.Op, "bytes", len(r.body), "error", err)
 	c.reply(r.Xid, jute.MarshallingError)
 }
 
@@ -94,11 +94,11 @@ func (c *conn) settled(r request, res Result, err error) bool {
 	case c.ctx.Err() != nil:
 		return false
 	case err != nil:
-		c.warn("the outcome of a request is unknown, closing", "op", r.Op, "error", err)
-		c.kill("the outcome of its request is unknown")
+		c.warn("request outcome unknown, closing the connection", "op", r.Op, "error", err)
+		c.kill("request outcome unknown")
 		return false
 	case res.Code == jute.SessionMoved, res.Code == jute.SessionExpired:
-		c.kill("its session is " + res.Code.String())
+		c.kill("session lost: " + res.Code.String())
 		return false
 	}
 	return true

@@ -38,9 +38,17 @@ func (s *Server) monitor() []figure {
 	add("outstanding_requests", st.Outstanding)
 	add("znode_count", v.Nodes())
 	add("watch_count", st.Watches)
-	add("ephemerals_count", v.EphemeralCount())
+	ephemerals := v.EphemeralCount()
+	for _, paths := range brokerEphemerals(v) {
+		ephemerals += len(paths)
+	}
+	add("ephemerals_count", ephemerals)
 	add("approximate_data_size", v.ZnodeBytes())
 	add("global_sessions", v.SessionCount())
+	if open, err := os.ReadDir("/dev/fd"); err == nil && s.cfg.MaxOpenFiles > 0 { // ZooKeeper, too, has these only on Unix
+		add("open_file_descriptor_count", len(open))
+		add("max_file_descriptor_count", s.cfg.MaxOpenFiles)
+	}
 	if mode == "leader" {
 		followers := len(v.LiveBrokers()) - 1
 		add("learners", followers)
@@ -60,7 +68,10 @@ func (s *Server) settings() []figure {
 	}
 	return []figure{
 		{"clientPort", "client_port", json.Number(port)},
+		{"dataDir", "data_dir", s.cfg.DataDir},
+		{"dataLogDir", "data_log_dir", s.cfg.DataDir},
 		{"tickTime", "tick_time", s.cfg.MinTimeout.Milliseconds() / 2},
+		{"maxClientCnxns", "max_client_cnxns", s.cfg.MaxClientConnections},
 		{"minSessionTimeout", "min_session_timeout", s.cfg.MinTimeout.Milliseconds()},
 		{"maxSessionTimeout", "max_session_timeout", s.cfg.MaxTimeout.Milliseconds()},
 		{"serverId", "server_id", self},

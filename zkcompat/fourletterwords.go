@@ -14,7 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-const zooKeeperVersion = "3.9.5-barnabas"
+// zooKeeperVersion has a build date because parsers of srvr require one. Builds are reproducible and have none, so it is the epoch.
+const zooKeeperVersion = "3.9.5-barnabas, built on 01/01/1970 00:00 GMT"
 
 // words are the four-letter words, with what writes the answer (org.apache.zookeeper.server.command).
 var words = map[string]func(s *Server, c *conn, b *bytes.Buffer){
@@ -78,7 +79,7 @@ func (s *Server) word(c *conn, first uint32) bool {
 	if need, lacks := c.lacksForWord(name); lacks {
 		who := c.who.Load()
 		s.say(slog.LevelWarn, fault{host: who.Host, why: "denied " + name}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(), "word", name, "needs", need)
-		c.lastWord(fmt.Appendf(nil, "%s is not executed because %s has not the right %v.\n", name, who.Principal, need))
+		c.lastWord(fmt.Appendf(nil, "%s is not executed because %s lacks the permission %v.\n", name, who.Principal, need))
 		return true
 	}
 	s.inTurn(c.ctx, longName(name), func() {
@@ -146,21 +147,45 @@ func (s *Server) outstanding() (n int) {
 func (s *Server) dump(_ *conn, b *bytes.Buffer) {
 	v := s.published().State()
 	fmt.Fprintf(b, "SessionTracker dump:\nGlobal Sessions(%d):\n", v.SessionCount())
-	var owners []id.SessionID
 	v.Sessions(func(row *state.Session) bool {
 		fmt.Fprintf(b, "0x%x\t%dms\n", uint64(row.ID), row.TimeoutMs)
-		if len(v.Ephemerals(row.ID)) > 0 {
-			owners = append(owners, row.ID)
-		}
 		return true
 	})
+	owners := ephemeralsByOwner(v)
 	fmt.Fprintf(b, "ephemeral nodes dump:\nSessions with Ephemerals (%d):\n", len(owners))
-	for _, owner := range owners {
+	for _, owner := range slices.Sorted(maps.Keys(owners)) {
 		fmt.Fprintf(b, "0x%x:\n", uint64(owner))
-		for _, path := range v.Ephemerals(owner) {
+		for _, path := range owners[owner] {
 			fmt.Fprintf(b, "\t%s\n", path)
 		}
 	}
+}
+
+// ephemeralsByOwner returns the paths of all ephemeral znodes.
+func ephemeralsByOwner(v *state.View) map[id.SessionID][]string {
+	owners := brokerEphemerals(v)
+	v.Sessions(func(row *state.Session) bool {
+		if paths := v.Ephemerals(row.ID); len(paths) > 0 {
+			owners[row.ID] = paths
+		}
+		return true
+	})
+	return owners
+}
+
+// brokerEphemerals returns the znodes that brokers own without a session. Health checks look for them in the output of dump.
+func brokerEphemerals(v *state.View) map[id.SessionID][]string {
+	owners := map[id.SessionID][]string{}
+	if z, ok := v.Znode("/controller"); ok {
+		owners[z.Stat.Session()] = []string{"/controller"}
+	}
+	v.Brokers(func(b *state.Broker) bool {
+		if owner := b.Stat.Session(); b.Visible {
+			owners[owner] = append(owners[owner], fmt.Sprintf("/brokers/ids/%d", b.ID))
+		}
+		return true
+	})
+	return owners
 }
 
 func writeLines(b *bytes.Buffer, figures []figure) {

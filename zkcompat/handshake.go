@@ -20,7 +20,7 @@ import (
 func (c *conn) handshake(body []byte) (ok bool, err error) {
 	var req jute.ConnectRequest
 	if err := req.Decode(body); err != nil {
-		return false, fmt.Errorf("a connect request of %d bytes: %w", len(body), err)
+		return false, fmt.Errorf("malformed connect request of %d bytes: %w", len(body), err)
 	}
 	if err := c.catchUp(req.LastZxidSeen); err != nil {
 		return false, err
@@ -37,12 +37,12 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	}
 	switch {
 	case errors.Is(err, ErrSessionGone):
-		c.s.say(slog.LevelInfo, fault{host: hostOf(c.nc), why: "gone"}, "a client's session is gone", "remote", c.nc.RemoteAddr(),
+		c.s.say(slog.LevelInfo, fault{host: hostOf(c.nc), why: "gone"}, "client reconnected with an expired or unknown session", "remote", c.nc.RemoteAddr(),
 			"session", fmt.Sprintf("0x%x", uint64(req.SessionID)))
 		c.refuse(&req)
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("no session could be attached: %w", err)
+		return false, fmt.Errorf("cannot establish the session: %w", err)
 	}
 	c.mu.Lock() // for those who list connections
 	c.caller, c.timeout = session.Caller, session.Timeout
@@ -52,7 +52,7 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	resp := jute.ConnectResponse{TimeoutMs: int32(session.Timeout.Milliseconds()), SessionID: int64(session.Session),
 		Password: session.Password, HasReadOnly: req.HasReadOnly}
 	if !c.s.bind(c, func() { c.event(frame(resp.Append)) }) {
-		return false, errors.New("its session ended or moved on while it was attached")
+		return false, errors.New("session expired or moved during the handshake")
 	}
 	c.s.stats.started.Add(1)
 	return true, nil
@@ -82,7 +82,7 @@ func (c *conn) catchUp(zxid int64) error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.AheadWait)
 	defer cancel()
 	if err := c.s.await(ctx, func(t Tree) bool { return int64(t.Zxid()) >= zxid }); err != nil {
-		return fmt.Errorf("the client has seen zxid 0x%x, this node not yet; it must try another one", zxid)
+		return fmt.Errorf("client has seen zxid 0x%x, which is ahead of this node; it must try another server", zxid)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (c *conn) attach(ctx context.Context, req *jute.ConnectRequest) (Session, e
 		return c.s.cfg.Backend.OpenSession(ctx, timeout, host)
 	}
 	if c.s.escapes.tooMany(id.SessionID(req.SessionID)) {
-		return Session{}, fmt.Errorf("session 0x%x holds what its last %d connections here had no right to: this node does not renew it", uint64(req.SessionID), mostEscapes)
+		return Session{}, fmt.Errorf("not renewing session 0x%x: its last %d connections were not authorized for its ephemeral znodes", uint64(req.SessionID), mostEscapes)
 	}
 	return c.s.cfg.Backend.AttachSession(ctx, id.SessionID(req.SessionID), req.Password, timeout, host)
 }

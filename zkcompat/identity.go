@@ -98,14 +98,14 @@ func (c *conn) authenticate(r request) {
 	case "digest":
 		user, _, _ := strings.Cut(string(req.Auth), ":")
 		if len(user) > maxDigestName {
-			c.loginFailed(r, "", fmt.Errorf("the name of a digest has %d bytes, %d are the most", len(user), maxDigestName))
+			c.loginFailed(r, "", fmt.Errorf("digest user name of %d bytes exceeds the limit of %d", len(user), maxDigestName))
 			return
 		}
 		sum := sha1.Sum(req.Auth)
 		c.prove(c.who.Load().Principal, jute.ACL{Scheme: "digest", ID: user + ":" + base64.StdEncoding.EncodeToString(sum[:])})
 	case "world", "ip":
 	default:
-		c.warn("an authentication scheme is not known", "scheme", req.Scheme)
+		c.warn("unknown authentication scheme", "scheme", req.Scheme)
 		c.refuseLogin(r)
 		return
 	}
@@ -124,7 +124,7 @@ func (c *conn) logIn(r request) {
 		return
 	}
 	if len(c.s.cfg.Users) == 0 {
-		c.warn("a client wants to log in, and there are no users: zookeeper.sasl.jaas.config names them")
+		c.warn("client attempted SASL authentication, but no users are configured: set zookeeper.sasl.jaas.config")
 		token.Bytes = nil // as ZooKeeper does: anything else has Java's clients try for ever
 		c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 		return
@@ -168,7 +168,7 @@ func (c *conn) loginFailed(r request, user string, err error) {
 	if _, known := c.s.cfg.Users[user]; !known {
 		user = "" // it may be a password
 	}
-	c.s.say(slog.LevelWarn, fault{host: hostOf(c.nc), why: "login"}, "a login was refused", "user", clip(user), "error", err, "remote", c.nc.RemoteAddr())
+	c.s.say(slog.LevelWarn, fault{host: hostOf(c.nc), why: "login"}, "authentication failed", "user", clip(user), "error", err, "remote", c.nc.RemoteAddr())
 	c.refuseLogin(r)
 }
 

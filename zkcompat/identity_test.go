@@ -82,7 +82,7 @@ func TestOnlyUsersAreNamedInTheLog(t *testing.T) {
 	})
 	session(t, addr).logIn("secret", "alice")
 	session(t, addr).logIn("alice", "wrong")
-	if text := log.String(); strings.Count(text, "a login was refused") != 2 || !strings.Contains(text, "user=alice") || strings.Contains(text, "secret") {
+	if text := log.String(); strings.Count(text, "authentication failed") != 2 || !strings.Contains(text, "user=alice") || strings.Contains(text, "secret") {
 		t.Error(text)
 	}
 }

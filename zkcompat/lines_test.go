@@ -103,7 +103,7 @@ func TestWarningsAreLimitedByAddress(t *testing.T) {
 		_ = c.nc.Close()
 	}
 	most := loglimit.Burst + 1 + int(time.Since(begin)/loglimit.Every)
-	for _, line := range []string{"is not served", "is not known"} {
+	for _, line := range []string{"unsupported operation", "unknown authentication scheme"} {
 		if n := strings.Count(log.String(), line); n < 1 || n > most {
 			t.Errorf("%d lines say %q, %d are the most", n, line, most)
 		}

@@ -24,7 +24,7 @@ func (m multi) decode() (parts []jute.Part, ok bool) {
 	var req jute.Multi
 	err := req.Decode(m.r.body)
 	if writes := m.r.Op == jute.OpMulti; err == nil && len(req.Parts) > 0 && req.Parts[0].Reads() == writes {
-		err = fmt.Errorf("a %v has a %v", m.r.Op, req.Parts[0].Op)
+		err = fmt.Errorf("%v cannot contain %v", m.r.Op, req.Parts[0].Op)
 	}
 	if err != nil {
 		m.c.malformed(m.r, err)
@@ -120,11 +120,11 @@ func (m multi) carryOut(ws []Write) (results []Result, ok bool) {
 	registrations, claims := heldParts(c.s.published(), ws)
 	held := slices.Concat(registrations, claims)
 	if len(held) > 0 && len(m.r.body) > bulkBytes { // others would wait with it
-		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition has at most %d bytes: use several", bulkBytes)}}, true
+		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition is limited to %d bytes: split it", bulkBytes)}}, true
 	}
 	refused, why := disagreeing(c.s.published().State(), registrations)
 	if why == jute.OK && len(held) > 1 && slices.ContainsFunc(registrations, hasFilter) { // the room that it is promised would go while others wait
-		return []Result{{Code: jute.BadArguments, Reason: "a transaction that registers a consumer with a topic filter has no other registration, and no claim: use several"}}, true
+		return []Result{{Code: jute.BadArguments, Reason: "a transaction that registers a consumer with a topic filter cannot contain other registrations or partition claims: split it"}}, true
 	}
 	if why == jute.OK {
 		if refused, why, ok = m.await(held); !ok {
@@ -281,7 +281,7 @@ const besideQuota = 10
 // Multi is Backend's. What goes into the log is one command, also for a refusal that others may have caused or lifted meanwhile.
 func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error) {
 	if len(ws) > besideQuota && slices.ContainsFunc(ws, makesQuota) {
-		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a quota is made in a transaction of at most %d parts, since all nodes count what is below its path", besideQuota)}}, nil
+		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a transaction that creates a quota is limited to %d operations: split it", besideQuota)}}, nil
 	}
 	end, err := b.countSeldom(ctx, ws...)
 	if err != nil {
@@ -310,7 +310,7 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 			return t.results, nil
 		}
 	}
-	return nil, fmt.Errorf("zkcompat: what a transaction of %d parts is about changes too fast", len(ws))
+	return nil, fmt.Errorf("zkcompat: transaction of %d operations keeps conflicting with concurrent changes", len(ws))
 }
 
 // transaction is what a multi becomes.
@@ -351,7 +351,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 			return refuse(Result{Code: code})
 		}
 		if lists += listBytes(w.ACL...); lists > maxListsBytes {
-			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the access lists of a transaction have at most %d bytes: use several", maxListsBytes)})
+			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the ACLs in a transaction are limited to %d bytes: split it", maxListsBytes)})
 		}
 		plan := b.plan(now, &w)
 		if plan.Command == nil {
@@ -366,7 +366,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		}
 		if plan.Command.GetCreateTopic() != nil || plan.Command.GetDeleteTopic() != nil {
 			if topics++; topics > maxTopics {
-				return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction makes or deletes at most %d topics: use several", maxTopics)})
+				return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction can create or delete at most %d topics: split it", maxTopics)})
 			}
 		}
 		t.results = append(t.results, Result{Path: plan.Path, Index: before.Index()})

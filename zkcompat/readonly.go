@@ -27,7 +27,7 @@ func (c *conn) beginReadOnly(req *jute.ConnectRequest) error {
 	if session == 0 {
 		session = firstReadOnlySession | rand.Int64()
 	} else if session < firstReadOnlySession {
-		return errors.New("only a quorum can say whether its session lives; a new one may read here")
+		return errors.New("cannot resume a session without a quorum; only new read-only sessions are accepted")
 	}
 	c.mu.Lock() // for those who list connections
 	c.caller.Session, c.timeout, c.readOnly = id.SessionID(session), c.s.clamp(req.TimeoutMs), true
@@ -52,9 +52,9 @@ func (c *conn) expireReadOnly() {
 		}
 		switch {
 		case !c.s.readOnly():
-			c.kill("it could only read, and there is a quorum again")
+			c.kill("read-only session closed because the quorum is restored")
 		case c.s.cfg.Clock.Boot()-time.Duration(c.heard.Load()) > c.timeout:
-			c.kill("its read-only session expired")
+			c.kill("read-only session expired")
 		}
 	}
 }

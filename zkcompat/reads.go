@@ -151,7 +151,7 @@ func (c *conn) awaitRead(path string) bool {
 		err = c.s.awaitIndex(c.ctx, index)
 	}
 	if err != nil && c.ctx.Err() == nil {
-		c.warn("a read was not held", "path", path, "error", err)
+		c.warn("offset read served without waiting for the previous partition owner", "path", path, "error", err)
 	}
 	return c.ctx.Err() == nil
 }

@@ -119,12 +119,12 @@ func (c *conn) logChange(w *Write) {
 	}
 	switch top {
 	case "kafka-acl", "kafka-acl-extended":
-		tell("zookeeper: an access control list has changed", "to", string(w.Data))
+		tell("zookeeper: Kafka ACL changed", "to", string(w.Data))
 	case "brokers", "config", "admin", "delegation_token":
-		tell("zookeeper: a client changed the cluster")
+		tell("zookeeper: cluster metadata changed by a client")
 	default:
 		if w.Op == jute.OpSetACL { // the list itself may have what proves a password
-			tell("zookeeper: the list of a znode has changed")
+			tell("zookeeper: znode ACL changed")
 		}
 	}
 }

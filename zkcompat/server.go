@@ -47,6 +47,10 @@ type Config struct {
 	// MemoryLimit is the node's memory in bytes. It scales down the defaults of the bounds on all connections. 0: unlimited.
 	MemoryLimit int64
 
+	// DataDir, MaxOpenFiles and MaxClientConnections (per address) are only reported, by conf and mntr.
+	DataDir                            string
+	MaxOpenFiles, MaxClientConnections int
+
 	// Self is this broker's id; it may be absent.
 	Self func() id.BrokerID
 	// Words are the four-letter words that are answered, "*" for all; nil: all but wchc and wchp.
@@ -128,13 +132,13 @@ func (c Config) validate() error {
 	case c.Backend == nil:
 		return errors.New("zkcompat: Config.Backend is missing")
 	case c.MinTimeout <= 0 || c.MaxTimeout < c.MinTimeout:
-		return fmt.Errorf("zkcompat: session timeouts from %v to %v are no range", c.MinTimeout, c.MaxTimeout)
+		return fmt.Errorf("zkcompat: invalid session timeout range: minimum %v, maximum %v", c.MinTimeout, c.MaxTimeout)
 	case c.MaxQueuedBytes < 1 || c.MaxBorrowed < 1 || c.MaxPending < 1 || c.MaxOutput < 1 || c.MaxUnsent < 1 || c.MaxUnfinished < 1 || c.MaxWatches < 1 || c.MaxWatchBytes < 1 || c.ReadRate < 1 || c.ReadBurst < 1:
-		return errors.New("zkcompat: every bound must be at least 1")
+		return errors.New("zkcompat: every limit must be at least 1")
 	}
 	for _, root := range c.Chroots {
 		if root == "/" || !validPath(root) {
-			return fmt.Errorf("zkcompat: chroot %q is no path below the root", root)
+			return fmt.Errorf("zkcompat: invalid chroot %q: use an absolute path such as /kafka", root)
 		}
 	}
 	return nil
@@ -251,7 +255,7 @@ func (s *Server) accept(ctx context.Context, l net.Listener) error {
 			return fmt.Errorf("zkcompat: the listener %v was closed: %w", l.Addr(), err)
 		case err != nil: // out of descriptors, a connection reset in the backlog: not the listener's end
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
-			s.cfg.Log.Warn("zookeeper: accept failed, trying again", "error", err, "delay", delay)
+			s.cfg.Log.Warn("zookeeper: accept failed, retrying", "error", err, "delay", delay)
 			select {
 			case <-time.After(delay):
 			case <-ctx.Done():
@@ -296,7 +300,7 @@ func (s *Server) closeAll() {
 	s.conns.Lock()
 	s.conns.done = true
 	for c := range s.conns.all {
-		c.end(&ending{why: "the server stops", quiet: true})
+		c.end(&ending{why: "server shutting down", quiet: true})
 	}
 	s.conns.Unlock()
 }
@@ -337,7 +341,7 @@ func (s *Server) checkSession(c *conn) {
 	case !ok:
 		c.sessionEnded()
 	case epoch > c.caller.AttachEpoch:
-		c.kill("its session was taken over by another connection")
+		c.kill("session moved to another connection")
 	default:
 		return
 	}
@@ -390,7 +394,7 @@ func (s *Server) bind(c *conn, answer func()) bool {
 		return false
 	}
 	if old := s.bySession[c.caller.Session]; old != nil && old != c {
-		old.kill("its session was taken over by another connection")
+		old.kill("session moved to another connection")
 	}
 	s.bySession[c.caller.Session] = c
 	answer()
@@ -506,7 +510,7 @@ func (s *Server) sweep(ctx context.Context) {
 		s.gate.RLock()
 		for _, c := range s.bySession {
 			if !s.leaderHears(c, c.timeout/3) {
-				c.kill("the leader has not answered a touch report for a third of the session timeout")
+				c.kill("the Raft leader has not acknowledged session heartbeats for a third of the session timeout")
 			}
 		}
 		s.gate.RUnlock()
@@ -566,7 +570,7 @@ func (s *Server) closeSlowest(beyond int, somebody bool) (closed bool) {
 	if slowest == nil || s.unsent.Load() <= int64(beyond) { // the slowest may have been closed meanwhile: then this is an innocent one
 		return false
 	}
-	slowest.kill(fmt.Sprintf("it does not take %d bytes of answers and events", most))
+	slowest.kill(fmt.Sprintf("response memory exhausted: this client has %d unread bytes of responses and watch events", most))
 	return true
 }
 
@@ -590,7 +594,7 @@ func (s *Server) shedRequests() {
 		if heaviest == nil || s.pending.Load() <= int64(s.cfg.MaxPending) { // as in closeSlowest
 			return
 		}
-		heaviest.kill("many of its requests wait, and others need the memory")
+		heaviest.kill("request memory exhausted: this client has the largest backlog")
 	}
 }
 

@@ -35,7 +35,7 @@ func (c *conn) slow() bool {
 		return true
 	}
 	if c.s.stats.slowed.Add(1)%1000 == 1 {
-		c.warn("a client reads without a pause: it is slowed down", "rate", c.s.cfg.ReadRate)
+		c.warn("throttling a consumer that exceeds the read rate limit", "rate", c.s.cfg.ReadRate)
 	}
 	c.s.stats.slowedFor.Add(int64(wait))
 	t := time.NewTimer(wait)

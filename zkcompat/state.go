@@ -153,7 +153,7 @@ func (b *StateBackend) propose(ctx context.Context, c *statepb.Command) (*statep
 func settled(r *statepb.Result) (*statepb.Result, error) {
 	switch r.Code {
 	case statepb.Code_STALE_TERM, statepb.Code_OUT_OF_ORDER_SEQUENCE, statepb.Code_STALE_BROKER_EPOCH, statepb.Code_LEVEL, statepb.Code_NOT_BOOTSTRAPPED:
-		return nil, fmt.Errorf("zkcompat: not taken by the metadata log: %v: %s", r.Code, r.Text)
+		return nil, fmt.Errorf("zkcompat: command rejected by the metadata log: %v: %s", r.Code, r.Text)
 	}
 	return r, nil
 }
@@ -172,7 +172,7 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 	case err != nil:
 		return Session{}, err
 	case r.Code != statepb.Code_OK:
-		return Session{}, fmt.Errorf("zkcompat: a session was refused: %v: %s", r.Code, r.Text)
+		return Session{}, fmt.Errorf("zkcompat: cannot create a session: %v: %s", r.Code, r.Text)
 	}
 	s.Session, s.AttachEpoch, s.Index = id.SessionID(r.Value), r.Epoch, id.Index(r.Index)
 	return s, nil
@@ -198,7 +198,7 @@ func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, pass
 	case r.Code == statepb.Code_SESSION_EXPIRED, r.Code == statepb.Code_NO_AUTH:
 		return Session{}, ErrSessionGone
 	case r.Code != statepb.Code_OK:
-		return Session{}, fmt.Errorf("zkcompat: session 0x%x could not be attached: %v: %s", uint64(sid), r.Code, r.Text)
+		return Session{}, fmt.Errorf("zkcompat: cannot resume session 0x%x: %v: %s", uint64(sid), r.Code, r.Text)
 	}
 	return Session{Caller: Caller{Session: sid, AttachEpoch: r.Epoch}, Password: password,
 		Timeout: time.Duration(r.Value) * time.Millisecond, Index: id.Index(r.Index)}, nil
@@ -234,7 +234,7 @@ const maxReplans = 10
 
 // errNoStat closes the connection, as a ZooKeeper does that needs a snapshot. The tree may show a later write, and a client that is told
 // that version would overwrite what it has never seen.
-var errNoStat = errors.New("zkcompat: a write was carried out, but this node knows that from a snapshot which lacks its Stat")
+var errNoStat = errors.New("zkcompat: the write was applied, but its Stat is missing from the snapshot that this node installed")
 
 // Write is Backend's. There must be a subscriber.
 func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, error) {
@@ -274,7 +274,7 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 		}
 		return result(plan, r), nil
 	}
-	return Result{}, fmt.Errorf("zkcompat: %s changes too fast to be written", w.Path)
+	return Result{}, fmt.Errorf("zkcompat: write to %s keeps conflicting with concurrent changes", w.Path)
 }
 
 const (
@@ -346,7 +346,7 @@ func (b *StateBackend) limit(v *state.View, c *statepb.Command) {
 // tools check these before they write, its brokers only log them, and no longer start.
 func (b *StateBackend) forbids(c *statepb.Command) (statepb.Code, string) {
 	if b.cfg.KeepTopics && c.GetDeleteTopic() != nil {
-		return statepb.Code_NO_AUTH, "topics are not deleted: delete.topic.enable is false"
+		return statepb.Code_NO_AUTH, "topic deletion is disabled: delete.topic.enable is false"
 	}
 	set := c.GetSetConfig()
 	if b.cfg.CheckSetting == nil || set.GetType() != "topics" {
@@ -392,7 +392,7 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 			return ""
 		}
 	}
-	return fmt.Sprintf("all znodes take %d bytes, and zookeeper.max.bytes is %d: delete some, or raise it on the brokers", v.ZnodeBytes(), b.cfg.MaxZnodeBytes)
+	return fmt.Sprintf("znodes use %d bytes, and zookeeper.max.bytes is %d: delete znodes or raise the limit on the brokers", v.ZnodeBytes(), b.cfg.MaxZnodeBytes)
 }
 
 func (b *StateBackend) carryOut(ctx context.Context, c Caller, plan ztree.Plan) (*statepb.Result, error) {

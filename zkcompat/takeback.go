@@ -68,10 +68,10 @@ func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 		return true // its next connection is judged
 	}
 	if err != nil {
-		s.say(slog.LevelWarn, k, "a client has lost the right to what it holds, and its session could not be ended yet", append(args, "error", err)...)
+		s.say(slog.LevelWarn, k, "failed to close the session of a client that is no longer authorized for its ephemeral znodes; retrying", append(args, "error", err)...)
 		return false
 	}
-	s.say(slog.LevelWarn, k, "a client has lost the right to what it holds: its session has ended", args...)
+	s.say(slog.LevelWarn, k, "closed the session of a client that is no longer authorized for its ephemeral znodes", args...)
 	return true
 }
 

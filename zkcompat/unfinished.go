@@ -25,7 +25,7 @@ type begunFrame struct {
 // holds notes how much a connection's frame takes now; 0: it is whole, or given up.
 func (u *unfinished) holds(c *conn, bytes int) {
 	for _, f := range u.note(c, bytes) {
-		f.of.kill("it has not finished its request, and others need the memory")
+		f.of.kill("request memory exhausted: this client has the oldest incomplete request")
 	}
 }
 

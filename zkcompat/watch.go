@@ -309,7 +309,7 @@ func (s *Server) send(t table, n news, typ jute.EventType, told map[reader]bool)
 	})
 	stay := s.watches.persistent(t, path, func(w *watch) bool { return inTime(w) && w.c.hearsAlways(n.of, path, n.changed) })
 	for _, c := range late { // first: they are told nothing
-		c.kill("one change meets too many watches, and its own were not looked at in time")
+		c.kill("a change triggered too many watches to process this client's in time")
 		s.watches.drop(c)
 	}
 	if len(stay) > 0 && told == nil {
@@ -378,7 +378,7 @@ func (s *Server) left(session id.SessionID) {
 // again: only then does a client know that it has to look at everything anew. So must who waits for a node that may have come and gone.
 func (s *Server) reset(before Tree) {
 	for _, c := range s.watches.persisting() {
-		c.kill("this node received a snapshot, and cannot tell what the client's persistent watches have missed")
+		c.kill("this node installed a snapshot, so the client's persistent watches may have missed events")
 	}
 	for _, t := range []table{childTable, dataTable} {
 		for _, p := range s.watches.armedPaths(t, nil) {
@@ -396,7 +396,7 @@ func (s *Server) compare(t table, path string, before Tree) {
 	switch {
 	case !had && !has:
 		for _, w := range s.watches.take(t, path, func(w *watch) bool { return !w.absent }) {
-			w.c.kill("this node received a snapshot, and cannot tell whether a node that the client waits for has come and gone")
+			w.c.kill("this node installed a snapshot, so the client's exists watches may have missed events")
 		}
 	case !had || !has:
 	case is.Stat.Czxid != was.Stat.Czxid:

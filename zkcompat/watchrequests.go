@@ -84,7 +84,7 @@ func (w watchRequest) add() {
 	var req jute.PathKind
 	err := req.Decode(w.r.body)
 	if err == nil && (req.Kind < 0 || req.Kind > 1) {
-		err = fmt.Errorf("there is no mode %d of watches", req.Kind)
+		err = fmt.Errorf("unknown watch mode %d", req.Kind)
 	}
 	if err != nil {
 		w.c.malformed(w.r, err)
@@ -104,7 +104,7 @@ func (w watchRequest) find() {
 	var req jute.PathKind
 	err := req.Decode(w.r.body)
 	if err == nil && kinds[req.Kind] == nil {
-		err = fmt.Errorf("there are no watches of type %d", req.Kind)
+		err = fmt.Errorf("unknown watcher type %d", req.Kind)
 	}
 	if err != nil {
 		w.c.malformed(w.r, err)
@@ -130,10 +130,10 @@ func (c *conn) arm(t Tree, tab table, as, path string, absent bool) {
 	}
 	n, greedy := c.s.watches.arm(tab, path, watch{c: c, as: as, zxid: int64(seen), absent: absent})
 	if greedy != nil {
-		greedy.kill("the watches of all clients take too much memory, and it has the most")
+		greedy.kill("watch memory exhausted: this client uses the most")
 	}
 	if n > c.s.cfg.MaxWatches {
 		c.s.cfg.Log.Warn("zookeeper: too many watches on one connection, closing", "remote", c.nc.RemoteAddr(), "max", c.s.cfg.MaxWatches)
-		c.kill(fmt.Sprintf("it armed more than %d watches", c.s.cfg.MaxWatches))
+		c.kill(fmt.Sprintf("limit of %d watches per connection exceeded", c.s.cfg.MaxWatches))
 	}
 }

@@ -144,7 +144,7 @@ func (c *conn) syncIfDenied(r request, ws ...Write) bool {
 // noteWrite logs what became of a write, where that is worth a line.
 func (c *conn) noteWrite(o *order, res *Result) {
 	if res.Reason != "" {
-		c.warn("a write was not carried out", "op", o.op, "path", o.Path, "code", res.Code, "reason", res.Reason)
+		c.warn("write not applied", "op", o.op, "path", o.Path, "code", res.Code, "reason", res.Reason)
 	}
 	if res.Code == jute.OK && o.Op != jute.OpCheck {
 		c.logChange(&o.Write)

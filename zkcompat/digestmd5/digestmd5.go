@@ -24,7 +24,7 @@ func Challenge(nonce string) []byte {
 }
 
 // ErrPassword says that there is no such user, or that the password is another one.
-var ErrPassword = errors.New("the user name or the password is wrong")
+var ErrPassword = errors.New("invalid user name or password")
 
 // Verify checks a client's response to a challenge. proof is the server's last word, by which the client knows that the server knows the password too.
 func Verify(response []byte, nonce string, password func(user string) (string, bool)) (user string, proof []byte, err error) {
@@ -39,10 +39,10 @@ func Verify(response []byte, nonce string, password func(user string) (string, b
 		}
 	}
 	if qop, given := r["qop"]; given && qop != "auth" {
-		return user, nil, fmt.Errorf("qop %.100q is not served", qop)
+		return user, nil, fmt.Errorf("unsupported qop %.100q", qop)
 	}
 	if as, given := r["authzid"]; given && as != user {
-		return user, nil, fmt.Errorf("%.100q may not act as %.100q", user, as)
+		return user, nil, fmt.Errorf("%.100q is not authorized to act as %.100q", user, as)
 	}
 	secret, known := password(user)
 	sum := func(a2 string) string {
@@ -79,18 +79,18 @@ func latin1(s string) string {
 // parse takes a list of name=value apart; values may be in quotes. Its errors repeat nothing: a client of another mechanism sends its password.
 func parse(s string) (map[string]string, error) {
 	if !utf8.ValidString(s) {
-		return nil, errors.New("the response is no UTF-8")
+		return nil, errors.New("the response is not valid UTF-8")
 	}
 	out := map[string]string{}
 	for s = strings.TrimLeft(s, " ,"); s != ""; s = strings.TrimLeft(s, " ,") {
 		name, rest, ok := strings.Cut(s, "=")
 		name = strings.ToLower(strings.TrimSpace(name))
 		if _, twice := out[name]; !ok || twice {
-			return nil, errors.New("the response is not of DIGEST-MD5: a name in it has no value, or two")
+			return nil, errors.New("malformed DIGEST-MD5 response: a directive is repeated or has no value")
 		}
 		var value string
 		if value, s, ok = cutValue(strings.TrimLeft(rest, " ")); !ok {
-			return nil, errors.New("the response is not of DIGEST-MD5: a value in it does not end")
+			return nil, errors.New("malformed DIGEST-MD5 response: unterminated value")
 		}
 		out[name] = value
 	}

@@ -16,10 +16,10 @@ import (
 const MaxFrame = 0xfffff
 
 // ErrShort means that a body ends before its record does.
-var ErrShort = errors.New("jute: the body ends inside a record")
+var ErrShort = errors.New("jute: truncated record")
 
 // ErrLength means that a body announces a length or count it cannot hold.
-var ErrLength = errors.New("jute: impossible length")
+var ErrLength = errors.New("jute: invalid length")
 
 // Decoder reads a body from its front. The first error sticks and every later read returns zero values, so a
 // record is read whole and Err is asked once.

@@ -65,11 +65,11 @@ func (r *Multi) Decode(body []byte) error {
 			p.Record = nil
 		}
 		if p.Record == nil {
-			return fmt.Errorf("jute: %v is no part of a multi", op)
+			return fmt.Errorf("jute: %v is not allowed in a multi", op)
 		}
 		p.Record.read(&d)
 		if r.Parts = append(r.Parts, p); p.Reads() != r.Parts[0].Reads() {
-			return fmt.Errorf("jute: %v and %v are in one multi", r.Parts[0].Op, op)
+			return fmt.Errorf("jute: a multi cannot contain both %v and %v", r.Parts[0].Op, op)
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 		return v.planProjected(w)
 	}
 	if state.HoldsRights(w.Path) && (w.Ephemeral || w.Container || w.TTL > 0) {
-		return refuse(statepb.Code_NO_AUTH, "%s: an access control list must be a persistent node, since the log names who changes a right", w.Path)
+		return refuse(statepb.Code_NO_AUTH, "%s: a Kafka ACL must be a persistent znode, so that every change can be audited", w.Path)
 	}
 	switch p := state.ParsePath(w.Path); p.Kind {
 	case state.PathTopic:
@@ -121,13 +121,13 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	case state.Free:
 		if user, ok := clientsOf(w.Path); ok {
 			if _, ok := v.s.Config("users", user); !ok {
-				return refuse(statepb.Code_NO_NODE, "%s: there is no user %s", w.Path, user)
+				return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)
 			}
 			return v.planProjected(w)
 		}
 		if entity, below := belowConfig(w.Path); below && w.Op == OpCreate {
 			if _, ok := v.Node(entity, Observer{}); ok {
-				return refuse(statepb.Code_NO_AUTH, "%s: %s has no such nodes below it", w.Path, entity)
+				return refuse(statepb.Code_NO_AUTH, "%s: this znode cannot be created under %s", w.Path, entity)
 			}
 		}
 	case state.PathOffset:
@@ -235,7 +235,7 @@ func (v View) planProjected(w Write) Plan {
 	case (w.Op == OpDelete || w.Op == OpSetData || w.Op == OpCheck) && w.Version != -1 && w.Version != n.Stat.Version:
 		return refuse(statepb.Code_BAD_VERSION, "%s is at version %d", w.Path, n.Stat.Version)
 	}
-	return refuse(statepb.Code_NO_AUTH, "%s is kept by barnabas and cannot be written", w.Path)
+	return refuse(statepb.Code_NO_AUTH, "%s is managed by barnabas and is read-only", w.Path)
 }
 
 // ---- /brokers/topics/<t> ----
@@ -274,7 +274,7 @@ func decode(data []byte, into any) error {
 		return err
 	}
 	if d.More() {
-		return errors.New("something follows the document")
+		return errors.New("unexpected data after the JSON document")
 	}
 	return nil
 }
@@ -286,7 +286,7 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	t, exists := v.s.Topic(p.Topic)
 	switch {
 	case state.InternalTopic(p.Topic) && !(w.Op == OpCreate && exists && v.s.HasZnodes(p.Topic)):
-		return refuse(statepb.Code_NO_AUTH, "topic %s is kept by barnabas", p.Topic)
+		return refuse(statepb.Code_NO_AUTH, "topic %s is internal and cannot be changed", p.Topic)
 	case w.Op == OpCreate && exists:
 		return refuse(statepb.Code_NODE_EXISTS, "topic %s exists", p.Topic)
 	case w.Op == OpSetData && !exists:
@@ -316,7 +316,7 @@ func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan
 	})
 	switch {
 	case !same:
-		return refuse(statepb.Code_NO_AUTH, "%s: replicas are not moved by writing here, and partitions are never taken away", w.Path)
+		return refuse(statepb.Code_NO_AUTH, "%s: partitions can only be added here; use /admin/reassign_partitions to move replicas", w.Path)
 	case len(as) == int(t.Partitions):
 		return Plan{Unchanged: new(stat(&t.Stat, len(assignmentsJSON(as))))} // the same again: nothing changes, nobody is woken
 	}
@@ -371,11 +371,11 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 	}
 	_, exists := v.s.Config(p.Type, p.Name)
 	if p.Type == state.UserClientConfigs && v.s.Level() < state.QuotasLevel {
-		return refuse(statepb.Code_NO_AUTH, "%s: quotas of a user's clients need feature level %d: run `barnabas cluster level` when all nodes have this build", w.Path, state.QuotasLevel)
+		return refuse(statepb.Code_NO_AUTH, "%s: quotas per user and client id require feature level %d: upgrade all nodes, then run `barnabas cluster level`", w.Path, state.QuotasLevel)
 	}
 	user, _, below := strings.Cut(p.Name, "/")
 	if _, ok := v.s.Config("users", user); below && !ok {
-		return refuse(statepb.Code_NO_NODE, "%s: there is no user %s", w.Path, user)
+		return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)
 	}
 	switch {
 	case w.Op == OpCreate && exists:
@@ -394,7 +394,7 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 	}
 	for _, k := range slices.Sorted(maps.Keys(doc.Config)) {
 		if p.Type == "brokers" && state.SecretSetting(k) {
-			return refuse(statepb.Code_INVALID, "%s: the metadata keeps no secrets: leave %.200s out, and put it into the broker's configuration file", w.Path, k)
+			return refuse(statepb.Code_INVALID, "%s: secrets are not stored in the metadata: set %.200s in the broker's configuration file instead", w.Path, k)
 		}
 		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: k, Value: doc.Config[k]})
 		written.Entries = append(written.Entries, state.KV{Name: k, Value: doc.Config[k]})
@@ -446,7 +446,7 @@ func (v View) planAdmin(w Write) (p Plan, ok bool) {
 // planReassignment begins to move what is not where it should be. The node is there until all has moved; as at Kafka, there is one at a time.
 func (v View) planReassignment(w Write, doc adminDoc) Plan {
 	if _, ok := v.s.Znode(reassignPath); ok {
-		return refuse(statepb.Code_NODE_EXISTS, "%s exists: partitions are being reassigned", w.Path)
+		return refuse(statepb.Code_NODE_EXISTS, "%s exists: a partition reassignment is in progress", w.Path)
 	}
 	cmd := &statepb.ReassignPartitions{}
 	for _, m := range doc.Partitions {
@@ -460,7 +460,7 @@ func (v View) planReassignment(w Write, doc adminDoc) Plan {
 		return Plan{Path: w.Path}
 	}
 	if v.s.Level() < state.ReassignLevel {
-		return refuse(statepb.Code_NO_AUTH, "%s: partitions are moved from feature level %d on: run `barnabas cluster level` when all nodes have this build", w.Path, state.ReassignLevel)
+		return refuse(statepb.Code_NO_AUTH, "%s: partition reassignment requires feature level %d: upgrade all nodes, then run `barnabas cluster level`", w.Path, state.ReassignLevel)
 	}
 	slices.SortFunc(cmd.Reassignments, func(a, b *statepb.Reassignment) int { return bytes.Compare(a.TopicId, b.TopicId) })
 	plan := command(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_ReassignPartitions{ReassignPartitions: cmd}})

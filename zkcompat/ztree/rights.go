@@ -96,7 +96,7 @@ func setsRootList(want Access, path string) bool { return path == "/" && want ==
 
 // Needs says what right an access takes, for people.
 func (v View) Needs(want Access, path string) string {
-	const byList = "a permission by the access list of the znode"
+	const byList = "permission in the znode's ACL"
 	if changesZooKeepers(want, path) {
 		return toSetQuotas.String() + ", and " + byList
 	}

@@ -1,0 +1,6 @@
+// Package zktree compares the ZooKeeper tree and the four-letter words of barnabas, field by field, with those of Apache Kafka 1.1.1 and the ZooKeeper 3.4.10
+// that it ships with.
+//
+// TestTreeMatchesKafka compares barnabas with the recordings in testdata. TestRecordingsMatchKafka, built with the tag compat, compares the recordings with a
+// live Kafka, and rewrites them with BARNABAS_UPDATE=1.
+package zktree
