@@ -24,9 +24,10 @@ type nullableCase struct {
 }
 
 // nullableCases omits ACL filters and delegation tokens, which need a secured broker: integration/javaclient compares those.
-// StreamsGroupHeartbeat, TxnOffsetCommit and the cursor of DescribeTopicPartitions have their own reference tests.
+// TxnOffsetCommit needs an open transaction, and has the same nullable fields as OffsetCommit.
 func nullableCases(topicID [16]byte) []nullableCase {
 	type f = map[string]any
+	noTasks := []kmsg.TaskIDs{}
 	config := f{"Resources.ResourceType": 2, "Resources.ResourceName": "t", "Resources.Configs.Name": "cleanup.policy", "ValidateOnly": true}
 	return []nullableCase{
 		{kmsg.Produce, 9, "TransactionID Topics.Partitions.Records", f{"Acks": 1, "Topics.Topic": "missing", "Topics.Partitions.Records": []byte{}}},
@@ -62,6 +63,10 @@ func nullableCases(topicID [16]byte) []nullableCase {
 		{kmsg.ConsumerGroupHeartbeat, 1, "InstanceID RackID SubscribedTopicNames SubscribedTopicRegex ServerAssignor Topics", f{"Group": "c", "MemberID": "m",
 			"RebalanceTimeoutMillis": 30000, "SubscribedTopicNames": []string{"missing"}, "Topics": []kmsg.ConsumerGroupHeartbeatRequestTopic{}}},
 		{kmsg.ShareGroupHeartbeat, 1, "RackID SubscribedTopicNames", f{"GroupID": "s", "MemberID": "m", "SubscribedTopicNames": []string{"missing"}}},
+		{kmsg.StreamsGroupHeartbeat, 0, "InstanceID RackID Topology ActiveTasks StandbyTasks WarmupTasks ProcessID UserEndpoint ClientTags TaskOffsets TaskEndOffsets",
+			f{"Group": "app", "MemberID": "m", "RebalanceTimeoutMillis": 30000, "ProcessID": new("p"), "Topology": &kmsg.StreamsGroupHeartbeatRequestTopology{},
+				"ActiveTasks": noTasks, "StandbyTasks": noTasks, "WarmupTasks": noTasks}},
+		{kmsg.DescribeTopicPartitions, 0, "Cursor", nil},
 		{kmsg.ShareFetch, 1, "GroupID MemberID", f{"GroupID": new("s"), "MemberID": new("m"), "ShareSessionEpoch": 1}},
 		{kmsg.ShareAcknowledge, 1, "GroupID MemberID", f{"GroupID": new("s"), "MemberID": new("m"), "ShareSessionEpoch": 1}},
 		{kmsg.DescribeShareGroupOffsets, 0, "Groups.Topics", f{"Groups.GroupID": "s"}},
@@ -108,6 +113,7 @@ func (c nullableCase) request(path string, null bool) kmsg.Request {
 // responseShape lists a response's errors and its non-empty lists of structures, without duplicates.
 func responseShape(v reflect.Value, path string) (shape []string) {
 	switch {
+	case path == ".Status", path == ".PartitionsByUserEndpoint": // these follow the progress of a streams assignment, which Kafka delays
 	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
 			shape = append(shape, responseShape(v.Field(i), path+"."+v.Type().Field(i).Name)...)
@@ -143,11 +149,14 @@ func TestNullAndEmptyLikeKafka44(t *testing.T) {
 
 // nullableDifferences are the deliberate differences, with their reasons.
 var nullableDifferences = map[string]string{
-	"SyncGroup v5 ProtocolType null":    "the field stays optional, as in earlier versions; Kafka requires it",
-	"SyncGroup v5 Protocol null":        "the field stays optional, as in earlier versions; Kafka requires it",
-	"ElectLeaders v2 Topics null":       "topics without an election are omitted; Kafka lists them without partitions",
-	"ShareFetch v1 GroupID empty":       "a group ID cannot be empty",
-	"ShareAcknowledge v1 GroupID empty": "a group ID cannot be empty",
+	"SyncGroup v5 ProtocolType null":             "the field stays optional, as in earlier versions; Kafka requires it",
+	"SyncGroup v5 Protocol null":                 "the field stays optional, as in earlier versions; Kafka requires it",
+	"ElectLeaders v2 Topics null":                "topics without an election are omitted; Kafka lists them without partitions",
+	"StreamsGroupHeartbeat v0 ActiveTasks null":  "a joining member may send null for no tasks",
+	"StreamsGroupHeartbeat v0 StandbyTasks null": "a joining member may send null for no tasks",
+	"StreamsGroupHeartbeat v0 WarmupTasks null":  "a joining member may send null for no tasks",
+	"ShareFetch v1 GroupID empty":                "a group ID cannot be empty",
+	"ShareAcknowledge v1 GroupID empty":          "a group ID cannot be empty",
 }
 
 func nullableOutcomes(c *client) (names, outcomes []string) {
