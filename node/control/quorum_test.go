@@ -232,7 +232,7 @@ func TestWhatCanBeRefusedGetsNoVote(t *testing.T) {
 			s.set(raftmeta.Server{ID: "d2", Addr: "h:2"}, true)
 			s.apply(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: &statepb.FenceBroker{Broker: 2, Epoch: 3}}})
 			r.Cluster.Port = 2
-		}, "h:2 is that of broker 2, a voter, with another data directory (d2): put that directory back; only if it is lost for good, start this node with --replace --node.id 2", true},
+		}, "h:2 belongs to broker 2, a voter, which has another data directory (d2): restore that directory or, only if it is permanently lost, start this node with --replace --node.id 2", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
