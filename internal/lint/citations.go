@@ -74,8 +74,12 @@ func Citations(root fs.FS) ([]Fault, error) {
 
 // missing lists what a line of a file cites in vain.
 func missing(root fs.FS, name, line string) (faults []string) {
+	base := path.Dir(name)
+	if strings.HasSuffix(name, "reference_test.go") { // it may generate a page, whose links are relative to that page
+		base = "docs/reference"
+	}
 	for _, m := range page.FindAllStringSubmatch(line, -1) {
-		text, err := fs.ReadFile(root, path.Join(path.Dir(name), m[1])) // as links do
+		text, err := fs.ReadFile(root, path.Join(base, m[1])) // as links do
 		if err != nil {
 			text, err = fs.ReadFile(root, path.Clean(m[1]))
 		}
