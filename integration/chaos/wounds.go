@@ -89,7 +89,7 @@ func (x *striker) rotMetadata(s step) {
 	x.wipe(s)
 	dir := filepath.Join(x.Node(s.node).Property("log.dirs"), "raft")
 	var files []string
-	for _, pattern := range []string{"wal/*.wal", "snapshots/*.snap", "vote"} {
+	for _, pattern := range []string{"wal/*.wal", "snapshots/*.snap", "vote", "stable.db"} {
 		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is sound
 		files = append(files, found...)
 	}
