@@ -18,7 +18,6 @@ func (n *node) assembleMetrics() (registry, ofPartitions metricsRegistry) {
 	n.metrics.general, n.metrics.perPartition = registry, ofPartitions
 	n.registerGauges(registry)
 	n.countElections(registry)
-	limitMemory(n.cfg.MemoryLimit, n.log)
 	registry.MustRegister(memoryMetrics{n}, stallMetrics{n.diskStalls})
 	return registry, ofPartitions
 }

@@ -122,6 +122,7 @@ type node struct {
 // Run runs one broker until ctx ends and its shutdown is complete, or until it cannot go on: then the error says why. What only a new start
 // mends is started anew.
 func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
+	limitMemory(cfg.MemoryLimit, log)
 	for {
 		n, err := assemble(cfg, log)
 		if err != nil {
