@@ -75,7 +75,7 @@ func wordsAsZooKeeper(w *twins) {
 			}
 		}
 	}
-	if dump := say(w.t, w.oursAddr, "dump"); !strings.Contains(dump, "Sessions with Ephemerals (2):\n0x") || !strings.Contains(dump, "\t/brokers/ids/1\n") || !strings.Contains(dump, "\t/word\n") {
+	if dump := say(w.t, w.oursAddr, "dump"); !strings.Contains(dump, "Sessions with Ephemerals (4):\n0x") || !strings.Contains(dump, "\t/brokers/ids/1\n") || !strings.Contains(dump, "\t/word\n") {
 		w.t.Errorf("dump: %s", dump)
 	}
 }

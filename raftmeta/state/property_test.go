@@ -72,10 +72,7 @@ func TestDirectoriesOutliveTheirMakers(t *testing.T) {
 		"/consumers/g/offsets", "/consumers/g/offsets/t", "/consumers/g/offsets/t/0", "/consumers/g/x", "/consumers/g/offsets/t/q", "/consumers/g/offsets/t/0/x"}
 	data := rapid.SampledFrom([]string{"1", "01", "", "x"})
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFold(t)
-		if rapid.Bool().Draw(rt, "non-numeric offsets") {
-			f.ok(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: Release02Level}}})
-		}
+		f := foundedAt(t, rapid.Uint32Range(Release02Level-1, newestLevel).Draw(rt, "level"))
 		f.broker(1, "a")
 		f.ok(mkTopic("t", 1, []int32{1}))
 		ses := []int64{f.ok(session()).Value, f.ok(session()).Value}

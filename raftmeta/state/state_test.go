@@ -323,16 +323,22 @@ func TestOffsetFaces(t *testing.T) {
 	}
 	f.ok(set("/consumers/g/offsets/t/0", "50", 0))
 	f.want(pb.Code_BAD_VERSION, set("/consumers/g/offsets/t/0", "51", 0))
-	f.want(pb.Code_INVALID, set("/consumers/g/offsets/t/0", "abc", -1))
+	f.ok(set("/consumers/g/offsets/t/0", "abc", -1))
+	if o, ok := f.s.View().Offset("g", "t", 0); ok {
+		t.Fatalf("non-numeric data is the offset %+v", o)
+	}
+	released := foundedAt(t, Release02Level-1)
+	released.ok(commit("g", "t", 0, 42))
+	released.want(pb.Code_INVALID, set("/consumers/g/offsets/t/0", "abc", -1))
 	f.want(pb.Code_NODE_EXISTS, create("/consumers/g/offsets/t/0", "1"))
 	f.want(pb.Code_INVALID, create("/consumers/g/offsets/t/0/x", "1"))
 	f.ok(create("/consumers/g/offsets/t/3", "9"))
 	f.ok(create("/consumers/g/offsets/t/name", "free"))
 	f.ok(commit("g", "t", 0, 60))
-	if o, _ := f.s.View().Offset("g", "t", 0); o.Offset != 60 || o.Version != 2 {
+	if o, _ := f.s.View().Offset("g", "t", 0); o.Offset != 60 || o.Version != 3 {
 		t.Fatalf("%+v", o)
 	}
-	f.ok(del("/consumers/g/offsets/t/0", 2))
+	f.ok(del("/consumers/g/offsets/t/0", 3))
 	if _, ok := f.s.View().Offset("g", "t", 0); ok {
 		t.Fatal("a deleted znode left its offset")
 	}
