@@ -99,7 +99,7 @@ func TestClosedFromTheStart(t *testing.T) {
 	check("", "a book", "consume", "--topic", "orders", "-z", one.ZooKeeper, "--group", "readers", "--from-beginning", "--count", "1", "--command-config", admin)
 	check("", "authentication failed for admin", "consume", "--topic", "orders", "-z", one.ZooKeeper, "--group", "readers", "--command-config", wrong)
 	for _, line := range [][]string{{"console: not authorized", "path=/v1/cluster/token", "authentication required"}, {"console: not authorized", "user=admin", "invalid user name or password"},
-		{"console: a client changed the cluster", "User:client", "/v1/cluster/token"}, {"a login was refused", "user=admin"}} {
+		{"console: a client changed the cluster", "User:client", "/v1/cluster/token"}, {"zookeeper: authentication failed", "user=admin"}} {
 		if one.Logged(line...) == 0 {
 			t.Errorf("the log does not say %q: %s", line, one.Log(30))
 		}

@@ -116,7 +116,7 @@ func TestConsoleOfGroups(t *testing.T) {
 	b.shows("figure", "Lag", "last ", "peak ")
 	b.shows("tr", "orders 1 100 150 50")
 	b.shows(".timeline li", "The session of readers_old expired", "Members 1 → 0")
-	b.shows(".timeline li", "kafka-python", "was not heard from for 6s")
+	b.shows(".timeline li", "kafka-python", "sent no heartbeat for 6s")
 	b.shows("main", "The group has no active members")
 	b.picture("lag")
 	newest.Kill()
