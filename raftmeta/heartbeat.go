@@ -12,8 +12,8 @@ import (
 
 var errWithdrawn = errors.New("raftmeta: this node has withdrawn from leadership")
 
-// Withdraw sets whether this node is barred from leading. A withdrawn node sends no heartbeats or entries, grants no leases and
-// requests no votes, so the other voters elect a leader. It still votes and follows. Unlike TransferLeadership this works while
+// Withdraw sets whether this node is barred from leading. A withdrawn node sends no Raft requests (see trackedLayer) and grants
+// no leases, so the other voters elect a leader. It still votes and follows. Unlike TransferLeadership this works while
 // Raft's main loop is blocked on the disk.
 func (n *Node) Withdraw(withdrawn bool) { n.withdrawn.Store(withdrawn) }
 
@@ -42,9 +42,6 @@ func (p *port) receiveHeartbeat(r raft.RPC) {
 // sendHeartbeat sends one heartbeat. While a follower responds to them, other requests to it may exceed rpcTimeout.
 func (p *port) sendHeartbeat(to raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	p.t.pace.wait(to, q.Term, p.quit)
-	if p.t.withdrawn() {
-		return errWithdrawn
-	}
 	if err := p.NetworkTransport.AppendEntries(to, a, q, r); err != nil {
 		return err
 	}

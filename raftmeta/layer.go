@@ -16,6 +16,8 @@ const slowPeerLimit = 10 * time.Second
 // trackedLayer closes every connection with the layer, so that no goroutine of raft's transport outlives it.
 type trackedLayer struct {
 	raft.StreamLayer
+	muted func() bool // while true no request leaves this node; responses still do
+
 	mu     sync.Mutex
 	conns  map[*trackedConn]struct{}
 	closed bool
@@ -26,6 +28,14 @@ type trackedConn struct {
 	net.Conn
 	l  *trackedLayer
 	to raft.ServerAddress // empty for an accepted connection
+}
+
+// Write fails on a dialed connection while the layer is muted.
+func (c *trackedConn) Write(b []byte) (int, error) {
+	if c.to != "" && c.l.muted() {
+		return 0, errWithdrawn
+	}
+	return c.Conn.Write(b)
 }
 
 // Read extends an expired deadline while the peer is alive: the response then waits for the peer's disk, not for the network.
@@ -93,6 +103,9 @@ func (l *trackedLayer) Accept() (net.Conn, error) {
 
 // Dial implements raft.StreamLayer.
 func (l *trackedLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
+	if l.muted() {
+		return nil, errWithdrawn
+	}
 	c, err := l.StreamLayer.Dial(a, d)
 	return l.track(c, a, err)
 }

@@ -32,7 +32,6 @@ func (p *port) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress) (ra
 		return nil, err
 	}
 	b := newPipeline(in)
-	b.withdrawn = p.t.withdrawn
 	p.fedMu.Lock()
 	p.pipes[id] = b
 	p.fedMu.Unlock()
@@ -72,7 +71,6 @@ type pipeline struct {
 	wg     sync.WaitGroup
 	closed func()
 
-	withdrawn func() bool
 	// deferred is offered to ahead again when the pipeline becomes idle. Without it a follower that finishes a slow sync just after
 	// the leader would stay a whole sync behind.
 	deferred atomic.Pointer[raft.AppendEntriesRequest]
@@ -95,8 +93,7 @@ type early struct {
 }
 
 func newPipeline(in raft.AppendPipeline) *pipeline {
-	b := &pipeline{AppendPipeline: in, out: make(chan raft.AppendFuture, pipelineBuffer), done: make(chan struct{}), closed: func() {},
-		withdrawn: func() bool { return false }}
+	b := &pipeline{AppendPipeline: in, out: make(chan raft.AppendFuture, pipelineBuffer), done: make(chan struct{}), closed: func() {}}
 	b.wg.Go(b.forward)
 	return b
 }
@@ -134,9 +131,6 @@ func (b *pipeline) ask(q *raft.AppendEntriesRequest) (sent raft.AppendFuture, ok
 func endOf(q *raft.AppendEntriesRequest) uint64 { return q.PrevLogEntry + uint64(len(q.Entries)) }
 
 func (b *pipeline) send(q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if b.withdrawn() {
-		return nil, errWithdrawn
-	}
 	b.mu.Lock()
 	b.open++
 	b.mu.Unlock()

@@ -103,3 +103,26 @@ func TestElectionTimeoutIsLongOnlyWhileTheCandidateCanWin(t *testing.T) {
 		t.Error("a rejected candidate still has the long timeout")
 	}
 }
+
+// Any request from a leader, such as a repeated commit notification, makes its follower reject pre-votes.
+func TestWithdrawnNodeSendsNoRequests(t *testing.T) {
+	from, to, addr := pair(t)
+	var withdrawn atomic.Bool
+	from.withdrawn = withdrawn.Load
+	go func() {
+		for {
+			select {
+			case r := <-to.Consumer():
+				r.Respond(&raft.AppendEntriesResponse{Term: 1}, nil)
+			case <-t.Context().Done():
+				return
+			}
+		}
+	}()
+	for step, want := range []bool{false, true, true, false} { // withdrawn on a pooled connection, then on a new one
+		withdrawn.Store(want)
+		if _, err := from.sendPush(raft.Server{ID: "b", Address: addr}, target{index: 7, term: 1}); (err != nil) != want {
+			t.Errorf("step %d, withdrawn %v: error %v", step, want, err)
+		}
+	}
+}

@@ -53,6 +53,7 @@ type transport struct {
 func newTransport(id raft.ServerID, layer raft.StreamLayer, addrs raft.ServerAddressProvider, log *slog.Logger) *transport {
 	t := &transport{id: id, log: log, layer: &trackedLayer{StreamLayer: layer, conns: map[*trackedConn]struct{}{}, alive: map[raft.ServerAddress]time.Time{}}}
 	t.withdrawn, t.slowDisk = func() bool { return false }, func() bool { return false }
+	t.layer.muted = func() bool { return t.withdrawn() }
 	t.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: t.layer, ServerAddressProvider: addrs, MaxPool: connPool, Timeout: rpcTimeout,
 		Logger: newHclog(log, "raft-net"),
@@ -291,9 +292,6 @@ func (p *port) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.App
 		return p.sendHeartbeat(id, a, q, r)
 	}
 	for {
-		if p.t.withdrawn() {
-			return errWithdrawn
-		}
 		err := p.NetworkTransport.AppendEntries(id, a, q, r)
 		if err == nil && r.Success {
 			p.fedMu.Lock()
