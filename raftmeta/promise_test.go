@@ -77,6 +77,7 @@ func TestFailoverByPromises(t *testing.T) {
 	const timers = 20 * time.Second
 	c := newCluster(t, 3, func(k *Config) { k.HeartbeatTimeout, k.Lease = timers, timers/2 })
 	c.bootstrapState()
+	c.converge() // a survivor that has not seen the leader's term gives no promise
 	old := c.leader()
 	term := old.leaderTerm()
 	c.stop(old.id)
