@@ -60,7 +60,7 @@ func awaitSums(t *testing.T, nodes []*harness.Node, sums map[string]float64) {
 // TestSumsOfMetrics: sums over the nodes are true, also when the controller has died.
 func TestSumsOfMetrics(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3})
+	c := harness.Start(t, harness.Options{Nodes: 3, Properties: map[string]string{"barnabas.offsets.topic": "false"}}) // the sums are those of one topic
 	harness.CreateTopic(t, c.Brokers(), "orders", 6, 3, map[string]*string{"min.insync.replicas": new("3")})
 	fill(t, c.Brokers(), "orders", 0, 10)
 	if out, err := verb(t, "", "group", "reset-offsets", "readers", "--topic", "orders", "--to", "3", "-b", c.Bootstrap()); err != nil {
