@@ -60,7 +60,7 @@ func (a *app) aclAdd(verb string, permission kmsg.ACLPermissionType) *cobra.Comm
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", verb, r.Principal, err)
 			}
-			fmt.Fprintln(a.Out, "changed", tell.Count(r.Len(), "right"), "of", r.Principal)
+			fmt.Fprintln(a.Out, "changed", tell.Count(r.Len(), "ACL"), "of", r.Principal)
 			return nil
 		}}
 	ruleFlags(cmd, &r)
@@ -104,7 +104,7 @@ func (a *app) aclDelete() *cobra.Command {
 			case gone == 0:
 				return fmt.Errorf("no matching ACL for %s: see barnabas acl list", r.Principal)
 			}
-			fmt.Fprintln(a.Out, "deleted", tell.Count(gone, "right"), "of", r.Principal)
+			fmt.Fprintln(a.Out, "deleted", tell.Count(gone, "ACL"), "of", r.Principal)
 			return nil
 		}}
 	cmd.Flags().StringVar(&rule, "rule", "", "delete only ACLs of this permission type: allow or deny")

@@ -13,7 +13,7 @@ func TestACLs(t *testing.T) {
 		t.Helper()
 		return ok(t, "", append([]string{"acl"}, append(args, "-b", b)...)...)
 	}
-	if got := acl("allow", "User:alice", "read,describe-configs", "topic", "orders"); got != "changed 2 rights of User:alice\n" {
+	if got := acl("allow", "User:alice", "read,describe-configs", "topic", "orders"); got != "changed 2 ACLs of User:alice\n" {
 		t.Error(got)
 	}
 	acl("deny", "User:bob", "all", "group", "pay", "--prefixed", "--host", "10.1.2.3")
@@ -28,7 +28,7 @@ func TestACLs(t *testing.T) {
 		"topic orders User:alice * allow describe-configs\ntopic orders User:alice * allow read"; got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
-	if got := acl("delete", "User:alice", "read", "topic", "orders"); got != "deleted 1 right of User:alice\n" {
+	if got := acl("delete", "User:alice", "read", "topic", "orders"); got != "deleted 1 ACL of User:alice\n" {
 		t.Error(got)
 	}
 	if got := rows(); len(got) != 3 {

@@ -184,7 +184,7 @@ func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *p
 	cancel := func() { stop(nil) }
 	defer cancel()
 	c, err := zkconsumer.New(zkconsumer.Config{
-		Protocol: who.protocol, Security: append(secure, o.isolationLevel()),
+		Hosts: who.zooKeeperHosts(), Protocol: who.protocol, Security: append(secure, o.isolationLevel()),
 		Dial: who.dialZooKeeper(ctx, func(err error) {
 			if errors.Is(err, zkimport.ErrLogin) {
 				stop(err)

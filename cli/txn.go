@@ -223,9 +223,14 @@ func abortTransaction(ctx context.Context, cl *kgo.Client, v *txnView) error {
 	if err != nil {
 		return err
 	}
-	resp, err := req.RequestWith(ctx, cl)
-	if err != nil {
-		return err
+	// The broker returns CONCURRENT_TRANSACTIONS until the abort markers are written.
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		resp, err := req.RequestWith(ctx, cl)
+		if err != nil {
+			return err
+		}
+		if resp.ErrorCode != kerr.ConcurrentTransactions.Code || time.Now().After(deadline) {
+			return kerr.ErrorForCode(resp.ErrorCode)
+		}
 	}
-	return kerr.ErrorForCode(resp.ErrorCode)
 }

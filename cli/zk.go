@@ -39,7 +39,7 @@ func (z *zkServers) with(ctx context.Context, fn func(conn *zk.Conn, chroot stri
 		return err
 	}
 	refused, denied := make(chan error, 2*len(servers)), make(chan error, 1) // a host name may have two addresses
-	conn, events, err := zk.Connect(servers, 10*time.Second, zk.WithLogInfo(false), zk.WithLogger(quiet{}),
+	conn, events, err := zk.Connect(servers, 10*time.Second, zk.WithHostProvider(who.zooKeeperHosts()), zk.WithLogInfo(false), zk.WithLogger(quiet{}),
 		zk.WithDialer(who.dialZooKeeper(ctx, func(err error) {
 			to := refused
 			if errors.Is(err, zkimport.ErrLogin) {

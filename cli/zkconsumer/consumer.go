@@ -39,7 +39,9 @@ type Config struct {
 
 	Protocol string    // security.protocol, PLAINTEXT: of the listeners that it reads from
 	Security []kgo.Opt // how it connects and logs in there
-	Dial     zk.Dialer // connects to ZooKeeper servers; nil: in plain text
+
+	Hosts zk.HostProvider // chooses among the ZooKeeper servers; nil: their resolved addresses
+	Dial  zk.Dialer       // connects to ZooKeeper servers; nil: in plain text
 
 	SessionTimeout     time.Duration // zookeeper.session.timeout.ms, 6 s; at most 40 s, which is what servers grant
 	RebalanceBackoff   time.Duration // rebalance.backoff.ms, 2 s
@@ -195,7 +197,11 @@ func (c *Consumer) ID() string { return c.self }
 func (c *Consumer) Run(ctx context.Context) (err error) {
 	c.state = newSessionState(c.cfg.SessionTimeout, c.poke)
 	dial := watchesFirst(c.cfg.Dial, c.cfg.SessionTimeout/time.Duration(min(len(c.servers), 3))) // as ZooKeeper's own client, for up to three servers
-	conn, _, err := zk.Connect(c.servers, c.cfg.SessionTimeout, zk.WithEventCallback(c.state.event), zk.WithLogInfo(false), zk.WithDialer(dial),
+	hosts := c.cfg.Hosts
+	if hosts == nil {
+		hosts = zk.NewDNSHostProvider()
+	}
+	conn, _, err := zk.Connect(c.servers, c.cfg.SessionTimeout, zk.WithEventCallback(c.state.event), zk.WithLogInfo(false), zk.WithDialer(dial), zk.WithHostProvider(hosts),
 		zk.WithLogger(zkLog{c.cfg.Log}))
 	if err != nil {
 		return fmt.Errorf("zookeeper %s: %w", c.cfg.ZooKeeper, err)

@@ -294,7 +294,7 @@ func (c *Consumer) readOffsets(ctx context.Context, gen int, claims []Claim) (ma
 			return nil, fmt.Errorf("read offset of %s: %w", cl, err)
 		}
 		if out[cl], err = strconv.ParseInt(string(n.data), 10, 64); err != nil {
-			return nil, fmt.Errorf("offset of %s is %q, which is not a number: write the offset to read next into %s", cl, n.data, c.offsetPath(cl))
+			out[cl] = -1 // data that is not a number means no offset
 		}
 	}
 	return out, nil
