@@ -172,7 +172,7 @@ func TestFullDisk(t *testing.T) {
 	defer cancel()
 	go func() { _, _ = n.ProposeRaw(ctx, createZnode("/x", false)) }()
 	eventually(t, "it says what it waits for", func() bool {
-		return strings.Contains(n.Full(), "19 MiB are free") && strings.HasSuffix(n.Full(), "goes on with 20")
+		return strings.Contains(n.Full(), "19 MiB free") && strings.HasSuffix(n.Full(), "20 MiB needed to resume")
 	})
 	term := n.inst.Load().r.CurrentTerm()
 	eventually(t, "it has tried again", func() bool { return n.inst.Load().r.CurrentTerm() > term+1 })
