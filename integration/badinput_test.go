@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -261,20 +263,35 @@ func badBatches(t *testing.T, addr string) {
 func to1_1(t *testing.T) bool { t.Helper(); return os.Getenv("BARNABAS_REFERENCE") == "1.1.1" }
 
 // gzipBomb sends old messages of a megabyte that unpack to a gigabyte: whoever unpacks them must stop early.
-func gzipBomb(t *testing.T, addr string) {
+// gzipOfZeros compresses one MiB and repeats the deflate blocks: with the race detector, compressing all of it takes minutes.
+func gzipOfZeros(t *testing.T, mebibytes int) []byte {
 	var packed bytes.Buffer
-	w, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
+	w, zeros := gzip.NewWriter(&packed), make([]byte, 1<<20)
+	_, err := w.Write(zeros)
+	err = errors.Join(err, w.Flush())
+	blocksEnd := packed.Len()
+	if err := errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	const header, trailer = 10, 8
+	one, crc := packed.Bytes(), uint32(0)
+	for range mebibytes {
+		crc = crc32.Update(crc, crc32.IEEETable, zeros)
+	}
+	all := slices.Concat(one[:header], bytes.Repeat(one[header:blocksEnd], mebibytes), one[blocksEnd:len(one)-trailer])
+	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(all, crc), uint32(mebibytes<<20))
+}
+
+func gzipBomb(t *testing.T, addr string) {
+	r, err := gzip.NewReader(bytes.NewReader(gzipOfZeros(t, 3)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	zeros := make([]byte, 1<<20)
-	for range 900 {
-		if _, err := w.Write(zeros); err != nil {
-			t.Fatal(err)
-		}
+	bomb := gzipOfZeros(t, 900)
+	if n, err := io.Copy(io.Discard, r); n != 3<<20 || err != nil || len(bomb) > 990_000 {
+		t.Fatalf("the bomb must be valid and below max.message.bytes: %d bytes; a sample unpacks to %d, %v", len(bomb), n, err)
 	}
-	w.Close()
-	request := produceRequest("sound", 0, magic0(packed.Bytes(), 1))
+	request := produceRequest("sound", 0, magic0(bomb, 1))
 	request.SetVersion(0)
 	for range 3 {
 		response := kmsg.NewPtrProduceResponse()
