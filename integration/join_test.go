@@ -254,9 +254,12 @@ func TestCopiedDataDirectory(t *testing.T) {
 	one.Start()
 	one.Init()
 	c.AwaitServing()
-	if err := os.CopyFS(two.Property("log.dirs"), os.DirFS(one.Property("log.dirs"))); err != nil {
-		t.Fatal(err)
-	}
+	testtool.Eventually(t, harness.StartLimit, func() error { // the running node may rename a temporary file during the copy
+		if err := os.RemoveAll(two.Property("log.dirs")); err != nil {
+			return err
+		}
+		return os.CopyFS(two.Property("log.dirs"), os.DirFS(one.Property("log.dirs")))
+	})
 	two.Start()
 	testtool.Eventually(t, harness.StartLimit, func() error { return ended(two) })
 	if log := two.Log(5); !strings.Contains(log, "is a copy of that of the node at") {
