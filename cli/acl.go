@@ -131,7 +131,7 @@ func (a *app) aclList() *cobra.Command {
 				err = refused(resp.ErrorCode, resp.ErrorMessage)
 			}
 			if err != nil {
-				return fmt.Errorf("list rights: %w", err)
+				return fmt.Errorf("list ACLs: %w", err)
 			}
 			type view struct {
 				Type      string `json:"type"`

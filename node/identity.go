@@ -123,7 +123,7 @@ func (d *dataDir) readMeta() ([]byte, error) {
 		return other, nil
 	}
 	if err == nil && bytes.Contains(b, []byte(metaSum)) {
-		return nil, fmt.Errorf("%s is damaged, as is its copy: restore one of them, or give this node an empty log.dirs and start it with --replace", d.metaFile())
+		return nil, fmt.Errorf("%s and its copy are corrupt: restore one of them, or give this node an empty log.dirs and start it with --replace", d.metaFile())
 	}
 	return b, err
 }
@@ -259,7 +259,7 @@ func parseMeta(b []byte) (identity, error) {
 		return i, fmt.Errorf("version %q, and this build reads 1 and 2: start a newer build, or give this node an empty log.dirs", version)
 	}
 	if i.Directory == "" {
-		return i, errors.New("has no directory.id: the file is damaged; restore it or start with an empty directory")
+		return i, errors.New("has no directory.id: the file is corrupt; restore it or start with an empty directory")
 	}
 	return i, lines.Err()
 }

@@ -170,7 +170,7 @@ func (c *Groups) memberCame(g *group, memberID string, p parsed) {
 		cause = "registration"
 		g.gone = !g.row.Complete // what it has to release others may wait for, and it for the next generation
 	}
-	g.because(cause, c.who(memberID, p.reg, p.owner)+map[string]string{"join": " joined", "registration": " registered anew"}[cause])
+	g.because(cause, c.who(memberID, p.reg, p.owner)+map[string]string{"join": " joined", "registration": " registered again"}[cause])
 }
 
 func (c *Groups) memberLeft(g *group, memberID string, session id.SessionID) {
