@@ -103,8 +103,11 @@ func writeStable(name string, r voteRecord) error {
 	if err != nil {
 		return err
 	}
+	// bolt stores a bucket below a quarter of a page inline, and reads it from a heap copy without bounds checks. Padding gives the bucket
+	// its own page, so that corrupt lengths refer to the memory map, where withoutPanic catches the fault.
+	err = db.Set([]byte("padding"), make([]byte, os.Getpagesize()/4))
 	// bolt alternates between two sets of pages. With both allocated, a node can still vote when its disk is full.
-	return errors.Join(db.Set(keyVote, r.encode()), db.Set(keyVote, r.encode()), db.Sync(), db.Close())
+	return errors.Join(err, db.Set(keyVote, r.encode()), db.Set(keyVote, r.encode()), db.Sync(), db.Close())
 }
 
 // save returns when r is durable.
