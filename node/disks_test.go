@@ -82,7 +82,7 @@ func TestLogDirsAtEachStart(t *testing.T) {
 	for why, f := range map[string]first{
 		"not the first":                {path: "/z", dirs: "/m"},
 		"delete its contents, or":      {path: "/z", dirs: "/a"},
-		"name that one first":          {path: "/b/kafka", dirs: "/a"},
+		"holds only replicas":          {path: "/b/kafka", dirs: "/a"},
 		"first in log.dirs":            {path: "/b/kafka", dirs: "/a", id: "of-a"},
 		"belongs to the node":          {path: "/z", dirs: "/b/kafka"},
 		"in use by another process":    {path: "/z", dirs: "/z"},

@@ -75,7 +75,7 @@ func TestPartitionWithoutReaderIsFound(t *testing.T) {
 	for len(faults) == 0 && gs.readers.ctx.Err() == nil { // the ends may be told too late
 		faults = gs.awaitProgress(gs.readers.ctx)
 	}
-	if got := fmt.Sprint(faults); got != "[no reader: group verify-0-half stood at offset 0 of verify-0-records-1 for 50ms, and the end was 1]" {
+	if got := fmt.Sprint(faults); got != "[no reader: group verify-0-half stalled at offset 0 of verify-0-records-1 for 50ms, and the end was 1]" {
 		t.Error(got)
 	}
 }

@@ -89,7 +89,7 @@ func TestStormsAndLeaksAreFound(t *testing.T) {
 		new(node(15, 110, 170, 10)):  "Raft had 10 terms in 10s",
 		new(node(5, 300, 170, 10)):   "300 goroutines for 25 partitions",
 		new(node(5, 110, 900, 10)):   "900 open files for 25 partitions",
-		new(node(5, 110, 170, 20)):   "takes 100 % of a processor",
+		new(node(5, 110, 170, 20)):   "uses 100 % of a CPU",
 		new(metrics):                 "exposes no metrics",
 	} {
 		if got := fmt.Sprint(errors.Join(noStorm(before, *after, 10*time.Second), rests(before, *after, 10*time.Second, 25))); got != want {
