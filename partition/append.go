@@ -278,6 +278,7 @@ func (a *Appending) judge(r *replica, epoch id.LeaderEpoch, err error, behind bo
 	if behind {
 		return r.doubt(errors.New("this broker's metadata may be stale"), err)
 	}
+	//plant:replaced-judges return err
 	a.judges = true
 	return &verdict{err, r, epoch}
 }

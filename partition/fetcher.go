@@ -477,6 +477,7 @@ func (f *fetcher) handle(res *kmsg.FetchResponse) (told []*followed) {
 		p.rest()
 		p.r.logger.Debug("replica fetch rejected", slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.asked.epoch)), slog.Any("error", it.err))
 	}
+	//plant:follower-unsynced skip
 	if len(dirty) > 0 && !f.m.cfg.UnsyncedAcks {
 		syncAll(dirty, f.m.cfg.Workers)
 	}

@@ -760,6 +760,7 @@ func (r *replica) becomeFollower(row *state.Partition) {
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = row.Leader, row.ISR, row.Eligible, row.Replicas
 	r.mu.Unlock()
 	r.beginRepair()
+	//plant:cut-at-mark _, _ = r.s.log.TruncateTo(r.s.hw)
 	r.m.attach(r, row.Leader)
 	r.logger.Debug("became follower", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int("leader", int(row.Leader)))
 }

@@ -191,6 +191,7 @@ func (r *replica) String() string { return fmt.Sprintf("%s-%d", r.tp.Topic, r.tp
 
 // syncedEnd is the end that counts for replication.
 func (r *replica) syncedEnd(l *log.Log) id.Offset {
+	//plant:follower-unsynced condition r.s.role == following
 	if r.m.cfg.UnsyncedAcks {
 		return l.LogEnd()
 	}

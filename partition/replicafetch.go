@@ -278,6 +278,7 @@ func (f *replicaFetch) arrive(it *replicaItem, now time.Duration) {
 	it.compareTail()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	//plant:older-epoch ask.epoch = max(ask.epoch, r.s.epoch)
 	it.err = r.electedLocked(ask.epoch)
 	if it.err != nil {
 		return

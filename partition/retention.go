@@ -49,6 +49,7 @@ func (r *replica) deleteOld(now int64) error {
 	if !leads || !conf.deletes || conf.retentionMs < 0 && conf.retentionBytes < 0 {
 		return nil
 	}
+	//plant:deleted-above hw++
 	segments, err := l.Segments()
 	if err != nil {
 		return r.checkDisk("list segments", l, err)

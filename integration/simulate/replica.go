@@ -130,6 +130,7 @@ func (r *replica) follow(row *state.Partition) {
 			r.lead()
 		case id.NoBroker:
 		default:
+			//plant:cut-at-mark _, _ = r.log.TruncateTo(r.hw)
 			r.fetch(r.role)
 		}
 	}
@@ -306,7 +307,9 @@ func (r *replica) fetch(role int) {
 	if r.role != role {
 		return
 	}
-	offset, err := r.log.Sync() // it may have led, and appended
+	sync := r.log.Sync
+	//plant:follower-unsynced sync = func() (id.Offset, error) { return r.log.LogEnd(), nil }
+	offset, err := sync() // it may have led, and appended
 	if err != nil {
 		panic(err)
 	}
@@ -364,6 +367,7 @@ func (r *replica) takeIn(x news) {
 // fetched takes in what a follower says, and answers when there is something new for it.
 func (r *replica) fetched(from lease.Member, a ask, answer func(news)) {
 	l := r.leads
+	//plant:older-epoch if l != nil { a.epoch = max(a.epoch, l.epoch) }
 	if l == nil || l.epoch != a.epoch || l.followers[from.Broker] == nil {
 		answer(news{refused: true})
 		return
@@ -434,6 +438,7 @@ func (r *replica) produce(b recordBatch, answer func(error)) {
 		return
 	}
 	out, err := r.log.AppendAsLeader(b.encode(), r.leads.epoch, r.n.clockMs())
+	//plant:replaced-judges if err != nil { answer(err); return }
 	if err != nil { // a verdict over a producer, which only a leader gives that surely is one
 		l := r.leads
 		r.n.propose(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}, func(res *statepb.Result) {

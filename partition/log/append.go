@@ -41,6 +41,7 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 		if b, rest, err = record.Next(rest); err != nil {
 			return Appended{}, err
 		}
+		//plant:written-twice condition false
 		if b.ProducerID() >= 0 {
 			old, err := l.writer.producers.judge(b)
 			if old != nil || errors.Is(err, ErrOutOfOrderSequence) {

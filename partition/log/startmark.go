@@ -42,6 +42,7 @@ func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 		return nil, err
 	}
 	l.writer.marks = append(l.writer.marks, start)
+	//plant:start-unsynced skip
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return nil, l.fail("persist the log start offset", err)
 	}

@@ -169,6 +169,8 @@ func (l *Leader) Parked(from lease.Member, sent time.Duration) {
 // Counts says whether a broker is in the ISR as the leader must count it: from the moment it was asked to be added until its removal is
 // answered (KIP-497). So does a replica that is eligible (KIP-966), for it may lead next, as they may.
 func (l *Leader) Counts(b id.BrokerID) bool {
+	//plant:eligible-uncounted return slices.Contains(l.ISR, b) || slices.Contains(l.Asked, b)
+	//plant:asked-uncounted return slices.Contains(l.ISR, b) || slices.Contains(l.Eligible, b)
 	return slices.Contains(l.ISR, b) || slices.Contains(l.Eligible, b) || slices.Contains(l.Asked, b)
 }
 
@@ -205,7 +207,10 @@ func (l *Leader) Members() []lease.Member {
 }
 
 // Enough says that the ISR has min.insync.replicas.
-func (l *Leader) Enough() bool { return len(l.ISR) >= l.MinISR }
+func (l *Leader) Enough() bool {
+	//plant:too-few return true
+	return len(l.ISR) >= l.MinISR
+}
 
 // Acknowledges says that writes below the high watermark may be acknowledged. Enough are in sync, and all who may lead next have matched their
 // logs with this one. Before that, one of them may have more than this log: records of a transaction that seems to need no marker here.
@@ -223,6 +228,7 @@ func (l *Leader) Acknowledges() bool {
 // knows how much of that the leader before had shown, so all of it is.
 func (l *Leader) HighWatermark() id.Offset {
 	hw := l.Synced
+	//plant:leader-unsynced hw = l.End
 	for b, f := range l.Followers {
 		if f.End < hw && (l.Counts(b) || l.joining(b, f)) {
 			hw = f.End

@@ -446,6 +446,7 @@ func fence(b *state.Broker, m *broker, book *lease.Book, now time.Duration) *sta
 		f.Left, f.Proven, f.Reason = true, true, "controlled shutdown"
 	case m.dead:
 		f.Proven, f.Reason = true, "its port refuses connections"
+	//plant:early-fence condition book.Silent(b.ID, now+lease.FenceAfter/2)
 	case book.Silent(b.ID, now):
 		f.Reason = "its lease expired without a heartbeat"
 		if m.standsStill {

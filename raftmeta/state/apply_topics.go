@@ -240,6 +240,7 @@ func (s *State) alterPartition(c *statepb.AlterPartition) *statepb.Result {
 	if !ok || uint64(b.Epoch) != c.BrokerEpoch || b.Liveness != Live {
 		return s.refuse(statepb.Code_FENCED, "broker %d is not live at epoch %d", c.Broker, c.BrokerEpoch)
 	}
+	//plant:replaced-isr skip if old.Leader != b.ID
 	if old.Leader != b.ID || int32(old.LeaderEpoch) != c.LeaderEpoch || int32(old.Epoch) != c.PartitionEpoch {
 		r := s.refuse(statepb.Code_STALE, "%s-%d: leader %d epoch %d, partition epoch %d", t.Name, c.Partition, old.Leader, old.LeaderEpoch, old.Epoch)
 		r.Epoch = uint64(old.Epoch)
@@ -253,6 +254,7 @@ func (s *State) alterPartition(c *statepb.AlterPartition) *statepb.Result {
 		switch {
 		case !slices.Contains(p.Replicas, member) || slices.Contains(isr, member):
 			return s.refuse(statepb.Code_INVALID, "%s-%d: broker %d is no replica, or twice in the ISR", t.Name, c.Partition, m)
+		//plant:former-incarnation condition !ok || row.Liveness != Live
 		case !ok || row.Liveness != Live || i < len(c.IsrEpochs) && c.IsrEpochs[i] != 0 && c.IsrEpochs[i] != uint64(row.Epoch):
 			return s.refuse(statepb.Code_FENCED, "%s-%d: broker %d is not live at the epoch given", t.Name, c.Partition, m)
 		}
@@ -321,6 +323,7 @@ func (s *State) electLeader(e *statepb.Election) *statepb.Result {
 // lead makes a broker the leader. resigned: the one before it has stopped for certain. That says nothing about the ones before
 // that, which it may not have waited out: a grace stays until a leader says that it has.
 func (s *State) lead(p *Partition, to id.BrokerID, resigned bool) {
+	//plant:grace-forgotten p.GraceNeeded = false
 	if p.Leader != id.NoBroker && !resigned {
 		p.GraceNeeded = true
 	}
@@ -354,6 +357,7 @@ func (s *State) handOver(gone id.BrokerID, zx id.ZXID, proven, returned bool) {
 func (s *State) nextLeader(p *Partition, not id.BrokerID, eligible bool) id.BrokerID {
 	may := func(b id.BrokerID) bool { return b != not && s.liveBroker(b) }
 	for _, b := range p.Replicas {
+		//plant:unclean condition may(b)
 		if slices.Contains(p.ISR, b) && may(b) {
 			return b
 		}

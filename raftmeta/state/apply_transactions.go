@@ -94,6 +94,7 @@ func (s *State) open(id string, p ProducerEpoch) (*Transaction, *statepb.Result)
 	if refused != nil {
 		return nil, refused
 	}
+	//plant:late-marker skip
 	if old.MarkersMissing() {
 		return nil, s.refuse(statepb.Code_MARKERS_MISSING, "the last transaction of %s is being ended", id)
 	}
@@ -181,6 +182,7 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	if old != nil && refused != nil && c.NextEpoch && old.Former == p && old.Phase == outcome {
 		return &statepb.Result{Value: old.Producer.ID, Epoch: uint64(old.Producer.Epoch)} // the answer was lost
 	}
+	//plant:fenced-end skip if old != nil
 	if refused != nil {
 		return refused
 	}
@@ -228,6 +230,7 @@ func (s *State) finish(t *Transaction, commit, nextEpoch bool) {
 		if !ok {
 			return // deleted
 		}
+		//plant:marker-forgotten if p.Partition == 1 { return }
 		due.Add(p.Topic, p.Partition)
 		s.markers.put(markerKey(p, t.ID), &marker{})
 		s.changed(Change{Kind: MarkerDue, Name: t.ID, Topic: topic.Name, TopicID: p.Topic, Partition: p.Partition})
