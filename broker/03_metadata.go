@@ -103,7 +103,7 @@ func (h *topicHandlers) offsetsTopic(v *state.View) *topicWish {
 	if o.Off {
 		return nil
 	}
-	return &topicWish{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(v.RegisteredBrokers())))),
+	return &topicWish{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(state.WithBrokerRole(v.RegisteredBrokers()))))),
 		configs: map[string]string{"cleanup.policy": "compact", "compression.type": "producer", "segment.bytes": strconv.Itoa(o.SegmentBytes)}}
 }
 

@@ -64,6 +64,12 @@ func (h *clusterHandlers) describeQuorum(ctx context.Context, c *call, req *kmsg
 		rn.NodeID, rn.Listeners = int32(n.id), append(rn.Listeners, l)
 		resp.Nodes = append(resp.Nodes, rn)
 	}
+	for _, b := range h.deps.Views.View().RegisteredBrokers() {
+		if b.ControllerOnly {
+			resp.Nodes = append(resp.Nodes, kmsg.DescribeQuorumResponseNode{NodeID: int32(b.ID),
+				Listeners: []kmsg.DescribeQuorumResponseNodeListener{{Name: "CONTROLLER", Host: b.Cluster.Host, Port: uint16(b.Cluster.Port)}}})
+		}
+	}
 	return resp
 }
 

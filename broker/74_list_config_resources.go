@@ -34,7 +34,7 @@ var configResources = map[kmsg.ConfigResourceType]func(v *state.View, name func(
 }
 
 func liveBrokerNames(v *state.View, name func(string)) {
-	for _, b := range v.LiveBrokers() {
+	for _, b := range state.WithBrokerRole(v.LiveBrokers()) {
 		name(strconv.Itoa(int(b.ID)))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -255,6 +256,8 @@ type brokerView struct {
 	InSync  int    `json:"inSync"`
 	Votes   bool   `json:"votes"`
 	Answers bool   `json:"answers"`
+
+	ControllerOnly bool `json:"controllerOnly,omitempty"` // Address is its cluster port
 }
 
 const statusHelp = `Show brokers, the metadata quorum and partition health.
@@ -393,9 +396,14 @@ func lostDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []strin
 
 // askQuorum adds who votes and who answers.
 func (v *clusterView) askQuorum(ctx context.Context, cl *kgo.Client) error {
-	q, err := describeQuorum(ctx, cl)
+	q, nodes, err := describeQuorumNodes(ctx, cl)
 	if q == nil || err != nil {
 		return err
+	}
+	for _, n := range nodes {
+		if b := v.broker(n.NodeID); b.Address == "" && len(n.Listeners) == 1 && n.Listeners[0].Name == "CONTROLLER" {
+			b.ControllerOnly, b.Address = true, net.JoinHostPort(n.Listeners[0].Host, strconv.Itoa(int(n.Listeners[0].Port)))
+		}
 	}
 	v.Controller, v.Quorum = q.LeaderID, tell.QuorumOf(q)
 	for i, r := range append(q.CurrentVoters, q.Observers...) {
@@ -409,6 +417,12 @@ func (v *clusterView) askQuorum(ctx context.Context, cl *kgo.Client) error {
 // describeQuorum asks the first broker that answers, not the controller, which may be what is missing; nil without an error from one
 // that does not know the request.
 func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumResponseTopicPartition, error) {
+	q, _, err := describeQuorumNodes(ctx, cl)
+	return q, err
+}
+
+// describeQuorumNodes is describeQuorum with the nodes' addresses.
+func describeQuorumNodes(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumResponseTopicPartition, []kmsg.DescribeQuorumResponseNode, error) {
 	req := request.Quorum()
 	versions := kmsg.NewPtrApiVersionsRequest()
 	versions.ClientSoftwareName, versions.ClientSoftwareVersion = "barnabas-cli", "1"
@@ -419,19 +433,19 @@ func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumRe
 			continue
 		}
 		if !slices.ContainsFunc(known.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == req.Key() }) {
-			return nil, nil
+			return nil, nil, nil
 		}
 		var resp *kmsg.DescribeQuorumResponse
 		if resp, err = req.RequestWith(ctx, b); err != nil {
 			continue
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return nil, errors.Join(errors.New("the broker returned no quorum description"), kerr.ErrorForCode(resp.ErrorCode))
+			return nil, nil, errors.Join(errors.New("the broker returned no quorum description"), kerr.ErrorForCode(resp.ErrorCode))
 		}
 		q := &resp.Topics[0].Partitions[0]
-		return q, kerr.ErrorForCode(q.ErrorCode)
+		return q, resp.Nodes, kerr.ErrorForCode(q.ErrorCode)
 	}
-	return nil, err
+	return nil, nil, err
 }
 
 // broker returns the broker with the id, added if Metadata does not name it.
@@ -468,6 +482,8 @@ func (a *app) printCluster(v clusterView) error {
 		name, mark := strconv.Itoa(int(b.ID)), ""
 		if b.ID < 0 {
 			name = "-"
+		} else if b.ControllerOnly {
+			mark = "controller-only"
 		} else if b.ID == v.Controller {
 			mark = "controller"
 		}

@@ -175,7 +175,7 @@ func (a *advice) versions() {
 
 // topics looks for those that a single broker takes away from their clients.
 func (a *advice) topics() {
-	if len(a.view.LiveBrokers()) < 2 {
+	if len(state.WithBrokerRole(a.view.LiveBrokers())) < 2 {
 		return
 	}
 	var single, strict []string

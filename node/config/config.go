@@ -32,6 +32,8 @@ type Config struct {
 	Version string
 	// NodeID is the broker id asked for; id.NoBroker lets the cluster choose one.
 	NodeID id.BrokerID
+	// ControllerOnly is process.roles=controller: the node holds no partitions and opens no Kafka listener.
+	ControllerOnly bool
 	// ClusterID is the cluster's id when it is known before the start (dev); empty otherwise.
 	ClusterID string
 	// DirectoryID is the data directory's id when it is known before the start (dev); empty lets the node make one.

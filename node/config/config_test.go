@@ -104,7 +104,7 @@ func TestShippedFilesAreAccepted(t *testing.T) {
 
 func TestEveryFaultAtOnce(t *testing.T) {
 	_, err := Parse(values("num.partitions=many", "min.insync.replicas=0", "auto.create.topics.enable=yes", "log.roll.ms=soon",
-		"listeners=SECRET://:9093", "node.id=1", "broker.id=2", "process.roles=controller", "log.dirs=,",
+		"listeners=SECRET://:9093", "node.id=1", "broker.id=2", "process.roles=observer", "log.dirs=,",
 		"barnabas.cluster.id=short", "zookeeper.listener=nowhere", "log.retention.hours=${HOURS}", "log.retention.bytes=1G",
 		"message.max.bytes=-1"), "box")
 	var faults Faults

@@ -59,8 +59,8 @@ var specs = []spec{
 	// Identity.
 	{name: "node.id", kind: kInt, min: -1, max: maxInt32, help: "Broker ID of this node. If it is unset or -1, the cluster assigns one."},
 	{name: "broker.id", kind: kInt, min: -1, max: maxInt32, help: "Synonym of node.id."},
-	{name: "process.roles", kind: kList, help: "KRaft roles. Must include broker; any node can become a Raft voter.",
-		kafka: "Controller-only nodes are not supported."},
+	{name: "process.roles", kind: kList, help: "With controller alone, the node can vote and serves the ZooKeeper and admin ports, but holds no partitions and opens no Kafka listener.",
+		kafka: "Any node can become a Raft voter, and the Raft leader is a broker whenever one is ready."},
 	{name: "barnabas.cluster.id", kind: kText, help: "Cluster ID of 22 characters. If unset, cluster init generates one."},
 	{name: "barnabas.directory.id", kind: kText, help: "ID of the data directory. If unset, it is generated at the first start."},
 	{name: "barnabas.voters", kind: kList, help: "Initial Raft voters of a cluster that starts without cluster init, each as DIRECTORY_ID@host:port."},

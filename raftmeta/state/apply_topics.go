@@ -93,8 +93,10 @@ func (s *State) checkAssignments(as []*statepb.Assignment) *statepb.Result {
 			return s.refuse(statepb.Code_INVALID, "partition %d (of those given) has no replicas", p)
 		}
 		for i, b := range a.Replicas {
-			if _, ok := s.brokers.get(keyU32(uint32(b))); !ok {
+			if row, ok := s.brokers.get(keyU32(uint32(b))); !ok {
 				return s.refuse(statepb.Code_UNKNOWN_BROKER, "broker %d is not registered", b)
+			} else if row.ControllerOnly {
+				return s.refuse(statepb.Code_UNKNOWN_BROKER, "node %d has process.roles=controller and cannot hold replicas", b)
 			}
 			if slices.Contains(a.Replicas[:i], b) {
 				return s.refuse(statepb.Code_INVALID, "broker %d twice in one partition", b)

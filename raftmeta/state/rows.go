@@ -223,6 +223,7 @@ type Broker struct {
 	Stat                      Stat     // of its znode
 	MinISR                    int32    // min.insync.replicas of its configuration file; 0: not set, or not known
 	Dirs                      []LogDir // log.dirs, if there are several
+	ControllerOnly            bool     // process.roles=controller: no replicas, no endpoints, never visible
 }
 
 // Endpoint returns the address of the named listener.
@@ -256,6 +257,9 @@ func (b *Broker) encode(e *enc) {
 	e.i64(16, int64(b.MinISR))
 	for i := range b.Dirs {
 		e.sub(17, b.Dirs[i].encode)
+	}
+	if b.ControllerOnly {
+		e.flag(18, true)
 	}
 }
 
@@ -300,6 +304,8 @@ func (b *Broker) decode(d *dec) {
 			var l LogDir
 			d.sub(l.decode)
 			b.Dirs = append(b.Dirs, l)
+		case 18:
+			b.ControllerOnly = d.flag()
 		default:
 			d.unknown()
 		}

@@ -1946,25 +1946,26 @@ func (x *Endpoint) GetProtocol() string {
 }
 
 type RegisterBroker struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	DirectoryId   string                 `protobuf:"bytes,1,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
-	Nonce         string                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`                        // of this incarnation: a repeat is answered with the first result
-	WantedId      int32                  `protobuf:"varint,3,opt,name=wanted_id,json=wantedId,proto3" json:"wanted_id,omitempty"` // -1: the lowest free id, from 1
-	MinLevel      uint32                 `protobuf:"varint,4,opt,name=min_level,json=minLevel,proto3" json:"min_level,omitempty"`
-	MaxLevel      uint32                 `protobuf:"varint,5,opt,name=max_level,json=maxLevel,proto3" json:"max_level,omitempty"`
-	Endpoints     []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	Zookeeper     *Endpoint              `protobuf:"bytes,7,opt,name=zookeeper,proto3" json:"zookeeper,omitempty"`
-	Cluster       *Endpoint              `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Admin         *Endpoint              `protobuf:"bytes,9,opt,name=admin,proto3" json:"admin,omitempty"`
-	Rack          string                 `protobuf:"bytes,10,opt,name=rack,proto3" json:"rack,omitempty"`
-	Build         string                 `protobuf:"bytes,11,opt,name=build,proto3" json:"build,omitempty"`
-	KeepsLog      bool                   `protobuf:"varint,12,opt,name=keeps_log,json=keepsLog,proto3" json:"keeps_log,omitempty"`    // its disk holds all that earlier incarnations acknowledged: it stays in the ISRs
-	Replace       bool                   `protobuf:"varint,13,opt,name=replace,proto3" json:"replace,omitempty"`                      // the directory that had the wanted id is lost for good: this one takes its place
-	MinIsr        int32                  `protobuf:"varint,14,opt,name=min_isr,json=minIsr,proto3" json:"min_isr,omitempty"`          // min.insync.replicas of its configuration file; 0: not set
-	Alone         bool                   `protobuf:"varint,15,opt,name=alone,proto3" json:"alone,omitempty"`                          // it has just started and misses none of its records: what it leads again as the only one in sync goes on as by AlterPartition.alone
-	EndsBelow     uint64                 `protobuf:"varint,16,opt,name=ends_below,json=endsBelow,proto3" json:"ends_below,omitempty"` // it follows the incarnations of its directory below this epoch, and is refused after a later one; 0: not checked
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	DirectoryId    string                 `protobuf:"bytes,1,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
+	Nonce          string                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`                        // of this incarnation: a repeat is answered with the first result
+	WantedId       int32                  `protobuf:"varint,3,opt,name=wanted_id,json=wantedId,proto3" json:"wanted_id,omitempty"` // -1: the lowest free id, from 1
+	MinLevel       uint32                 `protobuf:"varint,4,opt,name=min_level,json=minLevel,proto3" json:"min_level,omitempty"`
+	MaxLevel       uint32                 `protobuf:"varint,5,opt,name=max_level,json=maxLevel,proto3" json:"max_level,omitempty"`
+	Endpoints      []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
+	Zookeeper      *Endpoint              `protobuf:"bytes,7,opt,name=zookeeper,proto3" json:"zookeeper,omitempty"`
+	Cluster        *Endpoint              `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Admin          *Endpoint              `protobuf:"bytes,9,opt,name=admin,proto3" json:"admin,omitempty"`
+	Rack           string                 `protobuf:"bytes,10,opt,name=rack,proto3" json:"rack,omitempty"`
+	Build          string                 `protobuf:"bytes,11,opt,name=build,proto3" json:"build,omitempty"`
+	KeepsLog       bool                   `protobuf:"varint,12,opt,name=keeps_log,json=keepsLog,proto3" json:"keeps_log,omitempty"`                   // its disk holds all that earlier incarnations acknowledged: it stays in the ISRs
+	Replace        bool                   `protobuf:"varint,13,opt,name=replace,proto3" json:"replace,omitempty"`                                     // the directory that had the wanted id is lost for good: this one takes its place
+	MinIsr         int32                  `protobuf:"varint,14,opt,name=min_isr,json=minIsr,proto3" json:"min_isr,omitempty"`                         // min.insync.replicas of its configuration file; 0: not set
+	Alone          bool                   `protobuf:"varint,15,opt,name=alone,proto3" json:"alone,omitempty"`                                         // it has just started and misses none of its records: what it leads again as the only one in sync goes on as by AlterPartition.alone
+	EndsBelow      uint64                 `protobuf:"varint,16,opt,name=ends_below,json=endsBelow,proto3" json:"ends_below,omitempty"`                // it follows the incarnations of its directory below this epoch, and is refused after a later one; 0: not checked
+	ControllerOnly bool                   `protobuf:"varint,17,opt,name=controller_only,json=controllerOnly,proto3" json:"controller_only,omitempty"` // it holds no partitions; min_level is at least 6
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RegisterBroker) Reset() {
@@ -2107,6 +2108,13 @@ func (x *RegisterBroker) GetEndsBelow() uint64 {
 		return x.EndsBelow
 	}
 	return 0
+}
+
+func (x *RegisterBroker) GetControllerOnly() bool {
+	if x != nil {
+		return x.ControllerOnly
+	}
+	return false
 }
 
 type FenceBroker struct {
@@ -7771,7 +7779,7 @@ const file_state_proto_rawDesc = "" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x03 \x01(\x05R\x04port\x12\x1a\n" +
-	"\bprotocol\x18\x04 \x01(\tR\bprotocol\"\xaf\x04\n" +
+	"\bprotocol\x18\x04 \x01(\tR\bprotocol\"\xd8\x04\n" +
 	"\x0eRegisterBroker\x12!\n" +
 	"\fdirectory_id\x18\x01 \x01(\tR\vdirectoryId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\x12\x1b\n" +
@@ -7790,7 +7798,8 @@ const file_state_proto_rawDesc = "" +
 	"\amin_isr\x18\x0e \x01(\x05R\x06minIsr\x12\x14\n" +
 	"\x05alone\x18\x0f \x01(\bR\x05alone\x12\x1d\n" +
 	"\n" +
-	"ends_below\x18\x10 \x01(\x04R\tendsBelow\"\x7f\n" +
+	"ends_below\x18\x10 \x01(\x04R\tendsBelow\x12'\n" +
+	"\x0fcontroller_only\x18\x11 \x01(\bR\x0econtrollerOnly\"\x7f\n" +
 	"\vFenceBroker\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
