@@ -68,6 +68,8 @@ type Config struct {
 	// MaxConnections is how many there may be, half of them from one address. Those without a whole request, or that have had their answer, give way
 	// to new ones. Default 128.
 	MaxConnections int
+	// Hosts are names under which browsers may reach this port, besides those that the brokers advertise.
+	Hosts []string
 	// Secure serves clients with TLS too; nil: it does not.
 	Secure *tls.Config
 	// Access is who may do more than look at health and metrics; nil: all may look, and programs on the node's own machine may do everything.

@@ -189,6 +189,9 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	switch {
 	case err != nil:
 		return "", err
+	case has && n.autoInitialized.Load() && user == "" && n.access() == nil:
+		// Scripts run `cluster init` after starting a container. With authentication, the join token in the response needs a permission.
+		return n.clusterID(), nil
 	case has || n.dir.ClusterID != "":
 		return "", errors.New("this data directory belongs to a cluster already")
 	}

@@ -57,7 +57,8 @@ type node struct {
 
 	logLevels *loglevel.Registry
 
-	founding sync.Mutex // while this node begins a cluster
+	founding        sync.Mutex  // while this node begins a cluster
+	autoInitialized atomic.Bool // Config.Init took effect in this run
 
 	cluster *cluster.Cluster
 	raft    *raftmeta.Node
@@ -379,6 +380,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("metadata log", n.watchRaft)
 	do("disk watchdog", n.watchDisks)
 	do("joining", n.join)
+	do("initialization", n.autoInit)
 	do("certificates", n.keepKeys)
 	do("readiness", n.sayUnready)
 	do("registration", n.register)

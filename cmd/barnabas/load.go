@@ -42,6 +42,9 @@ type sources struct {
 	environ   []string
 	flags     *pflag.FlagSet
 	overrides []string
+
+	defaultLogDir string // applies if no source sets log.dirs or log.dir
+	init          bool   // --init
 }
 
 // gathered is the merged, unvalidated content of the sources.
@@ -50,6 +53,7 @@ type gathered struct {
 	notes      []config.Note
 	system     map[string]string // Java system properties, from KAFKA_OPTS
 	fromZooCfg []string          // the translations of zoo.cfg keys, to explain errors
+	init       bool              // --init
 }
 
 // configure reads and validates the configuration and the files that it names.
@@ -72,7 +76,7 @@ func (s sources) configure() (config.Config, error) {
 
 // gather merges the sources. In rising precedence: zoo.cfg, the file, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
 func (s sources) gather() (*gathered, error) {
-	g := &gathered{values: map[string]string{}}
+	g := &gathered{values: map[string]string{}, init: s.init}
 	if s.file != "" {
 		if err := g.readFile(s.file); err != nil {
 			return nil, err
@@ -85,7 +89,14 @@ func (s sources) gather() (*gathered, error) {
 	if err := g.readEnvironment(s.environ, explicit); err != nil {
 		return nil, err
 	}
+	s.applyDefaults(g)
 	return g, g.readZooCfg()
+}
+
+func (s sources) applyDefaults(g *gathered) {
+	if s.defaultLogDir != "" && g.values["log.dirs"] == "" && g.values["log.dir"] == "" {
+		g.values["log.dirs"] = s.defaultLogDir
+	}
 }
 
 // explicit returns the values of flags, and of the BARNABAS_ variables of declared keys.
@@ -141,6 +152,7 @@ func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
 	if o.Hostname, err = os.Hostname(); err != nil {
 		o.Hostname = "localhost"
 	}
+	o.Hostname = g.defaultHost(o.Hostname, upgraded)
 	if file := g.get(javaconf.JAASProperty); file != "" {
 		if o.JAAS, err = javaconf.ReadJAAS(file, g.system); err != nil {
 			return c, fmt.Errorf("%s: %w", javaconf.JAASProperty, err)

@@ -32,6 +32,7 @@ var Rooms = []Room{
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
 	{Dir: "node", Any: true},                                  // the one assembler
 	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
+	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker", Imports: []string{"authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},

@@ -156,6 +156,7 @@ var specs = []spec{
 	{name: "admin.listener", kind: kHostPort, help: "Address (host:port) to bind for the web console, health checks, metrics and the admin API. Overrides admin.port."},
 	{name: "barnabas.console", kind: kBool, def: "true", help: "Serve the web console on the admin port."},
 	{name: "barnabas.console.changes", kind: kBool, help: "Allow changes through the web console. If unset, they are allowed when users authenticate or the admin port is bound to loopback."},
+	{name: "barnabas.console.hosts", kind: kList, help: "Additional host names under which browsers may open the web console, such as that of a load balancer or a Kubernetes Service."},
 	{name: "barnabas.console.schemas", kind: kText, help: "Directory of schemas with which the web console decodes records, named like orders-value.avsc or orders-key.proto."},
 	{name: "barnabas.console.schema.registry", kind: kText, help: "URL of a Schema Registry with which the web console decodes records."},
 	{name: "barnabas.slow.request.ms", kind: kMillis, def: "1000", max: maxInt32, help: "Log requests that take longer than this, with a breakdown of the time. 0 disables the log."},
