@@ -73,7 +73,7 @@ var specs = []spec{
 
 	// Where.
 	{name: "log.dirs", kind: kList, def: DefaultDataDir, help: "Data directories. The first also holds the metadata log.",
-		kafka: "Kafka's data directories cannot be reused."},
+		kafka: "Kafka's data directories must first be adopted with barnabas migrate."},
 	{name: "log.dir", kind: kList, help: "Data directories, if log.dirs is unset."},
 	{name: "listeners", kind: kList, def: "PLAINTEXT://:9092", help: "Addresses to bind for Kafka clients, each as NAME://host:port."},
 	{name: "advertised.listeners", kind: kList, help: "Addresses published to clients, each as NAME://host:port. Defaults to listeners. An empty host means the machine's host name."},
