@@ -7,17 +7,20 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 FUZZ    ?= 20s
 export BARNABAS_TOOLS := $(TOOLS)
 
-# CI runs every Go test with the race detector, but the simulator's.
+# Builds, tests and linters use the same compiler settings, so that they and all clones share one build cache.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+export CGO_ENABLED := 0
+
+# CI runs the unit tests with the race detector. Among the cluster tests, TestRacing runs brokers with it.
 RACE := $(if $(filter true,$(CI)),-race)
+# -count=1: Go's test cache does not see changes to a broker that runs as a process. `make lint` runs vet.
+GOTEST = $(GO) run ./tools/gotest -count=1 -vet=off
 # And with the same seeds each time: property tests by this, others by testtool.Seed.
 ifeq ($(CI),true)
 export RAPID_SEED ?= 1
 endif
 # Everything but the tests of whole clusters, which follow it.
 UNIT = $(shell $(GO) list ./... | grep -v /integration)
-# A history has one thread, and the race detector would make it ten times slower.
-SIMULATOR := ./integration/simulate
-CLUSTERS = $(shell $(GO) list ./integration/... | grep -v /simulate)
 # Packages with tests that run third-party programs or compare with a live Kafka.
 COMPAT := ./node/config ./integration/zktree ./integration/javaclient ./integration/suites
 # Benchmarks of whole clusters run once, and print their own tables.
@@ -26,7 +29,7 @@ ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 # PLANT=name: chaos, simulate and unit run with a fault in the code, which they should find (docs/RELIABILITY.md).
 ifneq ($(and $(PLANT),$(filter chaos simulate unit,$(MAKECMDGOALS))),)
 OVERLAY := $(or $(shell $(GO) run ./integration/plants $(PLANT)),$(error nothing was planted))
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -count=1 -overlay=$(OVERLAY)
+export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
@@ -36,7 +39,7 @@ help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/barnabas, a static binary
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/barnabas
+	$(GO) build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/barnabas
 
 run: build ## start a local three-node cluster (Kafka 9092-9094, ZooKeeper 2181-2183)
 	$(BIN) dev --nodes 3
@@ -51,16 +54,15 @@ tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client
 unit: ## run the unit tests
 	$(GO) test -short $(UNIT)
 
-# -count=1: tests of whole clusters start the broker as a process, so that Go's cache does not see when it changed.
+# Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
 test: tools ## run all tests: unit tests, simulation, and integration tests with real clients
 	@status=0; \
-	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 30m $(UNIT) || status=1; \
-	$(GO) run ./tools/gotest -count=1 -timeout 30m $(SIMULATOR) || status=1; \
-	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 80m -p 1 -parallel 3 $(CLUSTERS) || status=1; \
+	$(if $(RACE),CGO_ENABLED=1) $(GOTEST) $(RACE) -timeout 30m -p 4 $(UNIT) || status=1; \
+	$(GOTEST) -timeout 50m -p 2 -parallel 4 ./integration/... || status=1; \
 	exit $$status
 
 race: ## run the unit tests with the race detector
-	$(GO) test -race -short $(UNIT)
+	CGO_ENABLED=1 $(GO) test -race -short $(UNIT)
 
 lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility, package layering and cross-compilation
 	@tools/fetch.sh modules staticcheck govulncheck
@@ -84,13 +86,14 @@ chaos: ## inject faults into a cluster under load and verify the results (SEED=1
 simulate: ## run deterministic cluster simulations until an invariant fails (SEED=1 TIME=10m; FAULTS=3,8 selects faults of one seed)
 	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))
 
-scenarios: tools ## run the full-length fault scenarios for groups, transactions, retention and upgrades
-	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestUpgradeNodeByNodeAndBack' ./integration
+scenarios: tools ## run the full-length fault scenarios for groups, transactions and retention
+	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds' ./integration
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
 		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils
 	$(GO) vet -tags compat $(COMPAT)
+	$(if $(RUN),,BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration)
 	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
 
 fuzz: ## run each fuzz target (FUZZ=20s)

@@ -178,7 +178,7 @@ for step in "$@"; do
 	sarama) once sarama "$root"/tools/sarama/* -- get_sarama ;;
 	node) once node "$root/tools/node/package.json" -- get_node ;;
 	librdkafka) once librdkafka <(printf '%s' "$librdkafka_package") -- get_librdkafka ;;
-	staticcheck) once staticcheck "$self" -- get_staticcheck ;;
+	staticcheck) once staticcheck <(echo "$staticcheck_version"; go version) -- get_staticcheck ;;
 	govulncheck) once govulncheck <(printf '%s' "$govulncheck_version") -- get_govulncheck ;;
 	helm) [ -x "$dir/bin/helm" ] || get_helm ;;
 	*) die "unknown step $step; steps: ${ALL[*]}" ;;
