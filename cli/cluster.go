@@ -24,53 +24,6 @@ func (a *app) clusterCommand() *cobra.Command {
 	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup())
 }
 
-const initHelp = `Initialize a new cluster on its first node.
-
-The node must be running ("barnabas server") with an empty data directory and without --join. This command generates the node,
-cluster and directory IDs, and the certificate authority (CA) for authentication between nodes. Once the node is ready, it prints
-the command that adds other nodes, with a join token that is valid for one hour. Run it on the node's host.
-
-If all listeners require authentication, create the first user with --user. With an authorizer, list that user in super.users.`
-
-func (a *app) clusterInit() *cobra.Command {
-	var admin adminPort
-	var first struct {
-		User     string `json:"user,omitempty"`
-		Password string `json:"password,omitempty"`
-	}
-	cmd := &cobra.Command{Use: "init", Short: "Initialize a new cluster on a running, empty node", Long: initHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster init\n  barnabas cluster init --user admin < password.txt",
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if first.User != "" {
-				if first.Password, err = a.readPassword(); err != nil {
-					return err
-				}
-			}
-			var answer begun
-			if err := admin.post(cmd.Context(), "cluster init", "/v1/cluster/init", first, &answer); err != nil {
-				return err
-			}
-			if answer.ClusterID == "" {
-				return notAdmin("cluster init", admin.list)
-			}
-			if a.output == "json" {
-				return a.json(answer)
-			}
-			fmt.Fprintf(a.Out, "cluster %s initialized\n", answer.ClusterID)
-			if answer.Unready != "" {
-				fmt.Fprintln(a.Out, "the node is not ready yet:", answer.Unready)
-			}
-			if answer.Join == "" {
-				_, err = fmt.Fprintln(a.Out, "could not create a join token (see the node's log); create one with `barnabas cluster token`")
-				return err
-			}
-			return a.printJoin(answer.invitation)
-		}}
-	admin.flagWithoutBrokers(cmd, "admin address of the node")
-	cmd.Flags().StringVar(&first.User, "user", "", "also create the first SCRAM user; the password is read from standard input")
-	return cmd
-}
-
 // begun is what `cluster init` has made.
 type begun struct {
 	ClusterID string `json:"clusterId"`
@@ -292,7 +245,7 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("the cluster has lost its quorum: %s", v.Quorum)
 			}
 			if v.Offline > 0 {
-				return fmt.Errorf("%d partitions have no leader", v.Offline)
+				return fmt.Errorf("no leader for %s", tell.Count(v.Offline, "partition"))
 			}
 			if len(v.Unserved) > 0 {
 				return fmt.Errorf("%s unavailable: see /readyz and the logs of the leaders", tell.Count(len(v.Unserved), "partition"))
@@ -463,8 +416,8 @@ func (a *app) printCluster(v clusterView) error {
 	if a.output == "json" {
 		return a.json(v)
 	}
-	fmt.Fprintf(a.Out, "cluster %s: %d topics, %d partitions, %d under-replicated, %d without a leader\n",
-		v.ClusterID, v.Topics, v.Partitions, v.UnderReplicated, v.Offline)
+	fmt.Fprintf(a.Out, "cluster %s: %s, %s, %d under-replicated, %d without a leader\n",
+		v.ClusterID, tell.Count(v.Topics, "topic"), tell.Count(v.Partitions, "partition"), v.UnderReplicated, v.Offline)
 	for _, p := range v.Unserved[:min(len(v.Unserved), 10)] {
 		fmt.Fprintln(a.Out, "unavailable:", p)
 	}

@@ -35,13 +35,16 @@ type account struct {
 }
 
 // readAccount reads a file of client settings, as Kafka's tools take it: security.protocol, ssl.* and sasl.*.
-func readAccount(name string) (who account, err error) {
-	if name == "" {
-		return who, nil
-	}
-	set, err := readClientSettings(name)
+// BARNABAS_CLIENT_ variables override them.
+func readAccount(name string) (account, error) { return readAccountWith(name, os.Environ()) }
+
+func readAccountWith(name string, environ []string) (who account, err error) {
+	set, err := readClientSettings(name, environ)
 	if err != nil {
 		return who, usagef("--command-config: %v", err)
+	}
+	if name == "" && len(set) == 0 {
+		return who, nil
 	}
 	who.settings = set
 	who.protocol = strings.ToUpper(cmp.Or(set["security.protocol"], "PLAINTEXT"))
@@ -153,11 +156,11 @@ func tickets(set map[string]string) (sasl.Mechanism, error) {
 	return kerberos.Auth{Client: by, Service: service}.AsMechanismWithClose(), nil
 }
 
-// jaasOptions returns the options of the login module, or else their librdkafka equivalents.
+// jaasOptions returns the options of the login module. Their librdkafka equivalents take precedence, so that a variable can override one.
 func jaasOptions(set map[string]string) map[string]string {
 	options, _ := javaconf.Options(set["sasl.jaas.config"])
 	for option, key := range map[string]string{"username": "sasl.username", "password": "sasl.password", "keyTab": "sasl.kerberos.keytab", "principal": "sasl.kerberos.principal"} {
-		options[option] = cmp.Or(options[option], set[key])
+		options[option] = cmp.Or(set[key], options[option])
 	}
 	return options
 }

@@ -71,7 +71,11 @@ func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string)
 	if s.Addrs, s.Chroot = splitServers(list); len(s.Addrs) == 0 {
 		return s, usagef("%s specifies no server", flag)
 	}
-	who, err := readAccount(config)
+	environ := os.Environ()
+	if flag == "--from" { // the variables hold the target's credentials
+		environ = nil
+	}
+	who, err := readAccountWith(config, environ)
 	if err != nil {
 		return s, err
 	}
