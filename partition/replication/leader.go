@@ -1,5 +1,5 @@
 // Package replication is what the leader of a partition decides: who is in sync, how far the high watermark may rise, and which transactions
-// it ends; and where a follower cuts a log that has parted from the leader's. PURE: package partition has the locks and the clocks, integration/simulate a
+// it ends; and what a follower does with a fetch response. PURE: package partition has the locks and the clocks, integration/simulate a
 // cluster in one thread.
 package replication
 
@@ -44,7 +44,7 @@ type Follower struct {
 	End      id.Offset      // what it has, synced; -1: unknown
 	Start    id.Offset      // of its log
 	Leaving  bool           // it asked to be taken out of the ISR
-	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (tagFit)
+	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (Position.Fit)
 	Stopping bool           // it has announced a controlled shutdown
 	filled   bool           // it has had this leader's log from the start on, and compaction has waited for it since
 
@@ -355,3 +355,21 @@ func (c *LagClock) At(boot time.Duration) time.Duration { return c.lag + min(boo
 
 // Check says that the broker runs.
 func (c *LagClock) Check(boot time.Duration) { c.lag, c.checked = c.At(boot), boot }
+
+const (
+	// syncsToCatchUp bounds the consecutive syncs that a follower needs to catch up: two fetches, each with a segment roll.
+	syncsToCatchUp = 24
+	// maxLagFactor bounds how far slow syncs extend replica.lag.time.max.ms.
+	maxLagFactor = 5
+)
+
+// LagLimit extends replica.lag.time.max.ms while the leader's own syncs are slow: removing a follower that is no slower than its leader would cost
+// redundancy and gain nothing.
+func LagLimit(configured, lastSync time.Duration) time.Duration {
+	return max(configured, min(syncsToCatchUp*lastSync, maxLagFactor*configured))
+}
+
+// Describe records what a follower's fetch says about its storage.
+func (f *Follower) Describe(pos *Position) {
+	f.Start, f.Leaving, f.Unfit = pos.LogStart, pos.Leave, pos.Leave && !pos.Fit
+}
