@@ -22,7 +22,7 @@ endif
 # Everything but the tests of whole clusters, which follow it.
 UNIT = $(shell $(GO) list ./... | grep -v /integration)
 # Packages with tests that run third-party programs or compare with a live Kafka.
-COMPAT := ./node/config ./integration/zktree ./integration/javaclient ./integration/suites
+COMPAT := ./node/config ./integration/zktree ./integration/javaclient ./integration/suites ./integration/install
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
@@ -91,7 +91,7 @@ scenarios: tools ## run the full-length fault scenarios for groups, transactions
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
-		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils
+		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils helm
 	$(GO) vet -tags compat $(COMPAT)
 	$(if $(RUN),,BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration)
 	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
@@ -125,8 +125,7 @@ bench-groups: build ## compare consumer group rebalances with Kafka 1.1.1 and 4.
 	$(GO) test ./bench/groups $(ONCE)
 
 dist: ## build archives, deb and rpm packages, container images, the Helm chart, an SBOM and checksums in dist/ (ONLY=linux/amd64)
-	@tools/fetch.sh helm
-	cd tools/dist && $(GO) run . -helm $(TOOLS)/bin/helm $(if $(ONLY),-only $(ONLY))
+	cd tools/dist && $(GO) run . $(if $(ONLY),-only $(ONLY))
 
 generate: ## regenerate Protobuf code and the pages in docs/reference; CI fails when they are stale
 	$(GO) generate ./...

@@ -129,7 +129,7 @@ get_govulncheck() {
 	GOBIN="$dir/bin" again go install "golang.org/x/vuln/cmd/govulncheck@$govulncheck_version"
 }
 
-# Helm, which only make dist needs: the one on PATH, for to build it takes minutes.
+# Helm, for the chart test of make compat. The one on PATH is preferred, because building it takes minutes.
 get_helm() {
 	local found
 	has go Go
