@@ -32,16 +32,14 @@ func (m *Manager) housekeep(ctx context.Context) {
 				m.work.wake()
 			}
 		}
+		changed := m.replicas.Tick(now, m.sessions.Heartbeats())
+		m.jobs.Changed(changed)
+		m.toCheckpoint.Add(changed...)
 		m.beat.Notify()
-		m.replicas.Tick(now)
 		if logNow := m.env.LogNow(); logNow >= expire {
 			expire = logNow + expireEvery.Milliseconds()
 			expiry := int64(m.env.Settings().Number("producer.id.expiration.ms", float64(m.cfg.ProducerExpiry.Milliseconds())))
-			for _, r := range m.replicas.All() {
-				if l := r.Status().Log; l != nil {
-					l.ExpireProducers(logNow - expiry)
-				}
-			}
+			m.jobs.ExpireProducers(logNow - expiry)
 		}
 	}
 }
@@ -49,16 +47,19 @@ func (m *Manager) housekeep(ctx context.Context) {
 // expireEvery is how often idle producers are looked for.
 const expireEvery = 10 * time.Minute
 
-// keepEnds notes the ends whenever the housekeeper has looked at all replicas.
+// keepEnds checkpoints the ends of the logs that have changed.
 func (m *Manager) keepEnds(ctx context.Context) {
 	failing := false
 	for m.beat.Wait(ctx) {
-		err := m.replicas.Checkpoint(m.replicas.All())
+		changed := m.toCheckpoint.Take()
+		err := m.replicas.Checkpoint(changed)
 		if err != nil && !failing {
 			m.env.Log.Warn("failed to checkpoint log end offsets; a loss of recent records from disk may go undetected",
 				slog.String("file", filepath.Join(m.cfg.EndsDir, logdir.CheckpointFile)), slog.Any("error", err))
 		}
-		failing = err != nil
+		if failing = err != nil; failing {
+			m.toCheckpoint.Add(changed...)
+		}
 	}
 }
 

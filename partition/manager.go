@@ -41,11 +41,12 @@ type Manager struct {
 	clients  clients
 	work     workQueue
 
-	beat    task.Signal // the log ends are due for a checkpoint
-	refused task.Signal // a disk is full, or has rejected a write
-	ready   chan struct{}
-	silent  chan struct{}
-	synced  atomic.Bool // see Synced
+	toCheckpoint task.Pending[*replica.Replica]
+	beat         task.Signal // the log ends are due for a checkpoint
+	refused      task.Signal // a disk is full, or has rejected a write
+	ready        chan struct{}
+	silent       chan struct{}
+	synced       atomic.Bool // see Synced
 }
 
 // New makes a Manager that does nothing until Run.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
@@ -22,11 +23,19 @@ func (m *Manager) reconcile(ctx context.Context) {
 		}
 		affected := m.affected(v, &b)
 		m.replicas.FetchFromPredecessors(ctx, v, affected)
+		configs := map[string]func() *replica.TopicConfig{} // shared by the replicas of a topic
+		for _, tp := range affected {
+			if configs[tp.Topic] == nil {
+				if t, ok := v.Topic(tp.Topic); ok {
+					configs[t.Name] = sync.OnceValue(func() *replica.TopicConfig { return m.configOf(v, t.Name, t.ID) })
+				}
+			}
+		}
 		given := make(chan struct{})
 		m.work.given.Store(&given)
 		InParallel(affected, m.cfg.Workers, func(tp id.TopicPartition) {
 			if ctx.Err() == nil {
-				m.reconcilePartition(ctx, v, tp)
+				m.reconcilePartition(ctx, v, tp, configs[tp.Topic])
 			}
 		})
 		close(given)
@@ -80,7 +89,7 @@ func (m *Manager) affected(v *state.View, b *batch) []id.TopicPartition {
 }
 
 // reconcilePartition makes one replica what a view says.
-func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.TopicPartition) {
+func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.TopicPartition, config func() *replica.TopicConfig) {
 	self, _ := m.env.Self()
 	topic, ok := v.Topic(tp.Topic)
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)
@@ -104,7 +113,7 @@ func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.T
 	if r != nil && (m.replicas.RebuildIfRequested(r, row, m.moves.Cancel) || m.moves.Finish(ctx, r)) {
 		r, moved = nil, r
 	}
-	conf := m.configOf(v, tp.Topic, topic.ID)
+	conf := config()
 	if r == nil {
 		r = m.replicas.Open(tp, topic.ID, row, conf, m.dirs.Place(tp, topic.ID, conf.Log, m.moves.TakeDestination), m.rolledBack())
 		if moved != nil {

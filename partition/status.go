@@ -19,7 +19,7 @@ func (m *Manager) Replaced(topic string, n int32) bool {
 
 // Awaited lists the partitions that are not served before certain brokers are back, since metadata was lost, and those brokers.
 func (m *Manager) Awaited() (partitions []id.TopicPartition, brokers []id.BrokerID) {
-	for _, r := range m.replicas.All() {
+	for _, r := range m.replicas.Active() {
 		if awaited := r.Status().Awaited; len(awaited) > 0 {
 			partitions, brokers = append(partitions, r.ID), append(brokers, awaited...)
 		}
@@ -30,7 +30,7 @@ func (m *Manager) Awaited() (partitions []id.TopicPartition, brokers []id.Broker
 
 // Astray lists the partitions that are not served because their records are on none of their replicas, since metadata was lost.
 func (m *Manager) Astray() (partitions []id.TopicPartition) {
-	for _, r := range m.replicas.All() {
+	for _, r := range m.replicas.Active() {
 		if r.Status().NoRecords {
 			partitions = append(partitions, r.ID)
 		}
@@ -40,7 +40,7 @@ func (m *Manager) Astray() (partitions []id.TopicPartition) {
 
 // Failed is how many replicas cannot use their logs, and why one of them cannot. They are tried again, and others lead meanwhile.
 func (m *Manager) Failed() (n int, why error) {
-	for _, r := range m.replicas.All() {
+	for _, r := range m.replicas.Active() {
 		if st := r.Status(); st.Role == replica.Failed {
 			if n++; why == nil {
 				why = fmt.Errorf("%s: %w", r, st.Problem)
@@ -183,6 +183,15 @@ func (m *Manager) Unknown() []UnknownDirectory {
 	var out []UnknownDirectory
 	for _, u := range m.deleter.Unknown() {
 		out = append(out, UnknownDirectory(u))
+	}
+	return out
+}
+
+// StoredBytes returns the size of each topic's logs on this broker, about a second late. Unlike Logs, it visits no replica.
+func (m *Manager) StoredBytes() map[string]int64 {
+	out := map[string]int64{}
+	for topic, t := range m.replicas.Traffic() {
+		out[topic] = t.Stored.Load()
 	}
 	return out
 }

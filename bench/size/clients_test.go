@@ -101,7 +101,7 @@ func (m *member) beat(ctx context.Context) error {
 
 func (m *member) commit(ctx context.Context, offset int64) error {
 	t := kmsg.OffsetCommitRequestTopic{Topic: m.topic.Topic, TopicID: m.topic.ID}
-	for p := range int32(topicSize) {
+	for p := range int32(*perTopic) {
 		t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p, Offset: offset, LeaderEpoch: -1})
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()

@@ -373,3 +373,8 @@ func LagLimit(configured, lastSync time.Duration) time.Duration {
 func (f *Follower) Describe(pos *Position) {
 	f.Start, f.Leaving, f.Unfit = pos.LogStart, pos.Leave, pos.Leave && !pos.Fit
 }
+
+// Idle records a fetch, at that time of the lag clock, which found the follower caught up at the offset that it last reported.
+func (f *Follower) Idle(at time.Duration) {
+	f.caughtUp, f.everCaughtUp, f.fetched, f.fetchedEnd = max(f.caughtUp, at), true, max(f.fetched, at), f.End
+}

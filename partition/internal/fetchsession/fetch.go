@@ -47,7 +47,7 @@ func (f *fetch) replicaWait(asked, now time.Duration) time.Duration {
 	return wait
 }
 
-// sweepEvery is how often a fetch also counts for the partitions that it does not name.
+// sweepEvery is how often a fetch also counts for the active partitions that it does not name.
 func (f *fetch) sweepEvery() time.Duration { return min(lease.ReportEvery, f.env.CheckEvery()) }
 
 // fetch is one follower's fetch at its leader.
@@ -58,7 +58,7 @@ type fetch struct {
 	s     *session
 	req   *peerwire.Request
 	named []*item
-	swept bool          // it has counted for the whole session
+	swept bool          // it has counted for all active partitions
 	delay time.Duration // until copies that are slowed down go on; 0: there are none
 }
 
@@ -86,6 +86,7 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 			f.arrive(it, now)
 		}
 	}
+	f.cache.replicas.Beat(&s.heartbeat, &f.FollowerFetch, now)
 	p := replica.Waiter{Timeout: f.replicaWait(f.req.MaxWait, now)}
 	if f.req.SessionEpoch == peerwire.InitialEpoch || len(s.items) == 0 {
 		p.Timeout = 0 // the session itself is news
@@ -130,7 +131,7 @@ func (f *fetch) idle() time.Duration {
 	return f.unswept()
 }
 
-// unswept is how long until the fetch is to count for the whole session.
+// unswept is how long until the fetch is to count for all active partitions.
 func (f *fetch) unswept() time.Duration {
 	if f.swept {
 		return replica.UntilWoken
@@ -138,13 +139,13 @@ func (f *fetch) unswept() time.Duration {
 	return max(f.s.swept+f.sweepEvery()-f.env.Clock.Boot(), time.Millisecond)
 }
 
-// sweep has the fetch count for the whole session, if it is time.
+// sweep has the fetch count for all active partitions, if it is time.
 func (f *fetch) sweep(now time.Duration) bool {
 	if f.swept || now-f.s.swept < f.sweepEvery() {
 		return false
 	}
 	f.swept, f.s.swept = true, now
-	for _, it := range f.s.items {
+	for _, it := range f.s.peek() {
 		f.arrive(it, now)
 	}
 	return true
@@ -153,13 +154,14 @@ func (f *fetch) sweep(now time.Duration) bool {
 // leave notes the end of the fetch's being parked.
 func (f *fetch) leave() {
 	now := f.env.Clock.Boot()
+	f.cache.replicas.Beat(&f.s.heartbeat, &f.FollowerFetch, now)
 	if !f.swept {
 		for _, it := range f.named {
 			it.leave(f, now)
 		}
 		return
 	}
-	for _, it := range f.s.items {
+	for _, it := range f.s.peek() {
 		it.leave(f, now)
 	}
 }
@@ -206,7 +208,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 		switch {
 		case len(part.Records) > 0:
 			sent = append(sent, it)
-		case tells || !known || !settled:
+		case tells || !known || !settled || !it.r.TryIdle(&it.sub, &it.pos):
 			again = append(again, it)
 		}
 	}
@@ -229,6 +231,6 @@ func (s *session) respond(out []replication.Response) *peerwire.Response {
 // arrive reports the follower's position to the replica.
 func (f *fetch) arrive(it *item, now time.Duration) {
 	if it.r != nil {
-		it.err = it.r.RecordFetch(&f.FollowerFetch, &it.pos, now)
+		it.err = it.r.RecordFetch(&it.sub, &f.FollowerFetch, &it.pos, now)
 	}
 }

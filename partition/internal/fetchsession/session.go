@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -51,15 +52,17 @@ type session struct {
 	id   int32         // 0: of a single fetch
 	sent time.Duration // of the newest fetch, by the follower's clock; guarded by the mutex of all
 
+	heartbeat replica.Heartbeat
+
 	// turn is held by the fetch that is being handled, unless it is parked. It is taken before a replica's lock, and guards what follows.
 	turn        sync.Mutex
 	epoch       int32
 	items       map[state.TopicIDPartition]*item
 	unconfirmed []*item       // by the last reply, which may not have been received
-	swept       time.Duration // Boot time at which a fetch last counted for all items
+	swept       time.Duration // Boot time at which a fetch last counted for all active items
 
 	mu      sync.Mutex  // taken after a replica's lock
-	active  []*item     // of which the follower may not know all; the others need no look
+	active  []*item     // of which the follower may not know all; the others are idle
 	waiting task.Signal // of the newest fetch
 }
 
@@ -90,6 +93,14 @@ func (s *session) activate(it *item, wake bool) {
 	if wake && s.waiting != nil {
 		s.waiting.Notify()
 	}
+}
+
+// peek returns the active items. turn is held.
+func (s *session) peek() []*item {
+	s.mu.Lock()
+	active := slices.Clone(s.active)
+	s.mu.Unlock()
+	return slices.DeleteFunc(active, func(it *item) bool { return s.items[it.key] != it })
 }
 
 // take returns the active items, which are active no more.
@@ -144,6 +155,16 @@ func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Durati
 	return fresh, nil
 }
 
+// Heartbeats returns those of all sessions.
+func (ss *Cache) Heartbeats() (all []*replica.Heartbeat) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for _, s := range ss.of {
+		all = append(all, &s.heartbeat)
+	}
+	return all
+}
+
 // newest says whether no later fetch of the follower has arrived.
 func (ss *Cache) newest(s *session, sent time.Duration) bool {
 	ss.mu.Lock()
@@ -185,7 +206,7 @@ func (s *session) close() {
 func (s *session) add(it *item) {
 	s.items[it.key] = it
 	if it.r != nil {
-		it.sub.Wake = func() { s.activate(it, true) }
+		it.sub = replica.Subscription{Heartbeat: &s.heartbeat, Wake: func() { s.activate(it, true) }}
 		it.r.Subscribe(&it.sub)
 	}
 }

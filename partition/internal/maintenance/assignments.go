@@ -25,6 +25,10 @@ type DirReporter struct {
 	replicas  *replica.Set
 	dirs      *logdir.Set
 	proposing atomic.Bool
+
+	// The last comparison that found nothing to correct.
+	checkedRow     *state.Broker
+	checkedUpdates uint64
 }
 
 // NewDirReporter returns a reporter that acts when Report is called.
@@ -69,6 +73,7 @@ func (p *DirReporter) assign(ctx context.Context, cmd *statepb.AssignReplicasToD
 
 // Corrections is what the metadata has to be told, in the order of the commands.
 func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
+	updates := p.replicas.Updates()
 	self, epoch := p.env.Self()
 	v := p.env.View()
 	row, ok := v.Broker(self)
@@ -83,6 +88,9 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 			dirs, reported = append(dirs, dir), append(reported, &statepb.LogDir{Path: []byte(dir.Path), Lost: dir.Lost})
 		}
 	}
+	if row == p.checkedRow && updates == p.checkedUpdates && slices.Equal(row.Dirs, dirs) {
+		return nil
+	}
 	others := !slices.EqualFunc(row.Dirs, dirs, func(x, y state.LogDir) bool { return x.Path == y.Path }) // then nothing counts that was told before
 	wrong := slices.DeleteFunc(p.replicas.All(), func(r *replica.Replica) bool {
 		if others {
@@ -91,6 +99,7 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 		return r.Dir.Number == v.DirOf(self, r.TopicID, r.ID.Partition)
 	})
 	if len(wrong) == 0 && slices.Equal(row.Dirs, dirs) {
+		p.checkedRow, p.checkedUpdates = row, updates
 		return nil
 	}
 	slices.SortFunc(wrong, func(a, b *replica.Replica) int {

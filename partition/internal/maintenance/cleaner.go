@@ -26,6 +26,8 @@ type CleanerConfig struct {
 
 // Clean compacts logs, the one with the largest dirty part first.
 func (j *Jobs) Clean(ctx context.Context, config func() CleanerConfig) {
+	j.cleaning.Store(true)
+	j.toClean.Add(j.replicas.All()...)
 	c := config()
 	pace := &pace{}
 	beat := clock.NewBeat(j.env.Clock, c.Every)
@@ -42,12 +44,14 @@ func (j *Jobs) Clean(ctx context.Context, config func() CleanerConfig) {
 		beat.Every(c.Every)
 		beat.Next()
 		pace.perSecond = c.BytesPerSecond
+		j.toClean.Add(j.replicas.Active()...)
+		candidates := j.toClean.Take()
 		var wg sync.WaitGroup
 		for range c.Threads {
 			wg.Go(func() {
 				for ctx.Err() == nil {
 					mu.Lock()
-					r, upTo := j.dirtiest(busy)
+					r, upTo := j.dirtiest(candidates, busy)
 					if r != nil {
 						busy[r] = true
 					}
@@ -56,6 +60,7 @@ func (j *Jobs) Clean(ctx context.Context, config func() CleanerConfig) {
 						return
 					}
 					j.compact(ctx, r, upTo, c.MemoryBytes/int64(c.Threads), pace)
+					r.Touch()
 				}
 			})
 		}
@@ -65,9 +70,9 @@ func (j *Jobs) Clean(ctx context.Context, config func() CleanerConfig) {
 }
 
 // dirtiest finds the log that gains most by a compaction, and up to where it may be compacted.
-func (j *Jobs) dirtiest(except map[*replica.Replica]bool) (best *replica.Replica, upTo id.Offset) {
+func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Replica]bool) (best *replica.Replica, upTo id.Offset) {
 	now, most := j.wall.at(j.env.Clock.Boot()), 0.0
-	for _, r := range j.replicas.All() {
+	for _, r := range candidates {
 		conf := r.Config()
 		if !conf.Compacts || except[r] {
 			continue
@@ -79,10 +84,14 @@ func (j *Jobs) dirtiest(except map[*replica.Replica]bool) (best *replica.Replica
 		if conf.MaxLagMs != math.MaxInt64 {
 			if err := l.RollOlder(now-conf.MaxLagMs, j.env.LogNow()); err != nil {
 				r.Logger().Error("failed to roll the active segment for compaction", slog.Any("error", r.CheckError("roll a segment", l, err)))
+				j.toClean.Add(r)
 				continue
 			}
 		}
 		clean, dirty, since := l.Dirty(hw, compactsBefore(conf, now))
+		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64) && clean < l.Size() { // time alone can make it due
+			j.toClean.Add(r)
+		}
 		due := since >= 0 && now-since > conf.MaxLagMs
 		if ratio := float64(dirty) / float64(max(clean+dirty, 1)); dirty > 0 && (due || ratio > conf.DirtyRatio) && (best == nil || ratio > most) {
 			best, most, upTo = r, ratio, hw

@@ -178,6 +178,7 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 		if err := l.Roll(ms.env.LogNow()); err != nil {
 			return err
 		}
+		r.Touch()
 		if err := copied.Ahead(l, work); err != nil {
 			return err
 		}

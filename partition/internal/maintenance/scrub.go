@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -74,7 +75,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 			}
 			s.began = now
 		}
-		r := j.notBefore(s.at)
+		r := s.notBefore(s.at)
 		if r == nil {
 			s.at, s.offset = state.TopicIDPartition{}, 0
 			s.note()
@@ -100,13 +101,14 @@ type scrubber struct {
 	noted time.Duration // Boot time
 	pace  pace
 	buf   []byte
+	queue []*replica.Replica // the rest of this pass, sorted
 }
 
 // note writes down where the next start goes on. That is not behind damage that is still there: nothing else remembers it.
 func (s *scrubber) note() {
 	s.noted = s.env.Clock.Boot()
 	next := s.scrubbed
-	for _, r := range s.replicas.All() {
+	for _, r := range s.replicas.Active() {
 		at := r.Status().CorruptFrom
 		if at >= 0 && (next.at == state.TopicIDPartition{} || cmp.Or(compareKeys(r.Key(), next.at), cmp.Compare(at, next.offset)) < 0) {
 			next.at, next.offset = r.Key(), at
@@ -125,12 +127,16 @@ func (s *scrubber) buffer(size int) []byte {
 }
 
 // notBefore is the first replica from a key on.
-func (j *Jobs) notBefore(k state.TopicIDPartition) (first *replica.Replica) {
-	for _, r := range j.replicas.All() {
-		if compareKeys(r.Key(), k) >= 0 && (first == nil || compareKeys(r.Key(), first.Key()) < 0) {
-			first = r
-		}
+func (s *scrubber) notBefore(k state.TopicIDPartition) *replica.Replica {
+	if len(s.queue) == 0 {
+		s.queue = slices.DeleteFunc(s.replicas.All(), func(r *replica.Replica) bool { return compareKeys(r.Key(), k) < 0 })
+		slices.SortFunc(s.queue, func(a, b *replica.Replica) int { return compareKeys(a.Key(), b.Key()) })
 	}
+	if len(s.queue) == 0 {
+		return nil
+	}
+	first := s.queue[0]
+	s.queue[0], s.queue = nil, s.queue[1:]
 	return first
 }
 

@@ -145,6 +145,7 @@ func (a *Acks) countDown() {
 // awaitLocked enters the wait for the high watermark to reach need, or settles it at once.
 func (r *Replica) awaitLocked(epoch id.LeaderEpoch, need id.Offset, a *Acks, i int) {
 	w := &ackWait{of: a, r: r, need: need}
+	r.touchLocked()
 	a.waits[i] = w
 	a.left.Add(1)
 	switch {

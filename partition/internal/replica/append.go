@@ -52,7 +52,7 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	}
 	r.mu.Lock()
 	if !out.Duplicate && len(batches) > 0 {
-		r.s.endWatch.wake()
+		r.wakeFollowersLocked()
 		if r.env.UnsyncedAcks {
 			r.advanceLocked()
 		}
@@ -190,7 +190,7 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	}
 	a := NewAcks(r.env, 1, -1)
 	r.mu.Lock()
-	r.s.endWatch.wake()
+	r.wakeFollowersLocked()
 	if r.env.UnsyncedAcks {
 		r.advanceLocked()
 	}

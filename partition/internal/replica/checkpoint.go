@@ -38,6 +38,7 @@ func (r *Replica) changing() (done func()) {
 	set := func(on bool) {
 		r.mu.Lock()
 		r.s.cutting = on
+		r.touchLocked()
 		r.mu.Unlock()
 	}
 	set(true)
@@ -81,7 +82,7 @@ func (s *Set) Checkpoint(of []*Replica) error {
 			r.mu.Lock()
 			l, end, cutting := r.s.log, r.s.lostBelow, r.s.cutting
 			r.mu.Unlock()
-			if l == nil || cutting {
+			if l == nil || cutting || s.Find(r.ID) != r { // a deleted replica must not get its slot back
 				continue
 			}
 			lost := end > 0

@@ -163,7 +163,7 @@ func (r *Replica) beginLocked() {
 	r.wholeLocked()
 	r.advanceLocked()
 	r.s.hwWatch.wake()
-	r.s.endWatch.wake()
+	r.wakeFollowersLocked()
 	r.host.AbortHanging(r.ID)
 	r.considerISRLocked(r.env.Clock.Boot())
 }

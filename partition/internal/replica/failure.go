@@ -48,6 +48,7 @@ func (r *Replica) refusedByDisk(err error) {
 		r.s.retryAt = now + r.env.RetryFailed
 	}
 	r.s.refusal = err
+	r.touchLocked()
 	role := r.s.role
 	r.mu.Unlock()
 	if !logged {
@@ -107,6 +108,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	first := r.s.damagedAt < 0 || corrupt.Offset < r.s.damagedAt
 	if first {
 		r.s.damagedAt = corrupt.Offset
+		r.touchLocked()
 	}
 	led, epoch, further := r.s.role == Leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
 	r.mu.Unlock()

@@ -141,6 +141,7 @@ func (r *Replica) reset(l *log.Log, at id.Offset) error {
 func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, matches bool) error {
 	start := part.LogStart
 	r.mu.Lock()
+	r.touchLocked()
 	r.s.compared = true
 	r.s.startRefused = r.s.startRefused && start > l.LogStart()
 	if !part.StartPending {

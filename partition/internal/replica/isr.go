@@ -87,6 +87,7 @@ func (r *Replica) considerISRLocked(now time.Duration) {
 	}
 	r.s.lead.pending = &isrChange{base: r.s.rowEpoch, isr: isr, epochs: leader.Epochs(isr), waited: waited, begun: begun,
 		alone: alone || len(isr) >= leader.MinISR}
+	r.touchLocked()
 	r.propose(r.s.epoch, r.s.lead.pending)
 }
 
@@ -154,6 +155,9 @@ func (r *Replica) adoptLocked(row *state.Partition) {
 	}
 	if r.s.role == Leading {
 		r.counts.isrChanged(r.s.isr, row.ISR)
+	}
+	if !slices.Equal(r.s.replicas, row.Replicas) {
+		r.wakeFollowersLocked()
 	}
 	r.s.rowEpoch, r.s.isr, r.s.eligible, r.s.replicas = row.Epoch, row.ISR, row.Eligible, row.Replicas
 	if r.s.role != Leading {

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -22,34 +21,6 @@ type FollowerFetch struct {
 	Stamped bool
 }
 
-// Subscription connects a replica to a follower's fetch session.
-type Subscription struct {
-	// Wake is called, with the replica locked, when there may be something new for the follower.
-	Wake func()
-}
-
-type subscribers []*Subscription
-
-func (subs subscribers) wake() {
-	for _, sub := range subs {
-		sub.Wake()
-	}
-}
-
-// Subscribe adds the replica to a session.
-func (r *Replica) Subscribe(sub *Subscription) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.s.endWatch = append(r.s.endWatch, sub)
-}
-
-// Unsubscribe removes the replica from a session.
-func (r *Replica) Unsubscribe(sub *Subscription) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.s.endWatch = slices.DeleteFunc(r.s.endWatch, func(s *Subscription) bool { return s == sub })
-}
-
 // RecordWait records that a fetch was parked until now, which does not count as lag.
 func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Duration) {
 	r.mu.Lock()
@@ -60,11 +31,12 @@ func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Du
 }
 
 // RecordFetch updates a follower's progress and the leader's lease. It clears a Tail that matches the log.
-func (r *Replica) RecordFetch(f *FollowerFetch, pos *replication.Position, now time.Duration) error {
+func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replication.Position, now time.Duration) error {
 	from := f.From
 	r.compareTail(pos)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.endIdleLocked(sub)
 	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.s.epoch)
 	if err := r.electedLocked(pos.Epoch); err != nil {
 		return err

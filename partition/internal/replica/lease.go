@@ -101,7 +101,7 @@ func (r *Replica) Replaced() bool {
 
 // ProvenDead ends the wait for the leases of a broker incarnation.
 func (s *Set) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch) {
-	for _, r := range s.All() {
+	for _, r := range s.Active() {
 		r.mu.Lock()
 		if r.s.role == Leading {
 			if s.env.BrokerEpoch(b) <= epoch {
@@ -117,7 +117,7 @@ func (s *Set) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch) {
 func (s *Set) WaitsFor() []id.BrokerID {
 	var out []id.BrokerID
 	now := s.env.Clock.Boot()
-	for _, r := range s.All() {
+	for _, r := range s.Active() {
 		var of []id.BrokerID
 		r.mu.Lock()
 		if r.s.role == Leading && r.s.lead.right.ServesFrom() > now {

@@ -59,6 +59,8 @@ type Replica struct {
 	appendMu  sync.Mutex
 	repairing repair // under appendMu: the one that runs
 
+	countedBytes int64 // its share of Traffic.Stored; only Tick uses it
+
 	mu sync.Mutex
 	s  replicaState
 }
@@ -66,6 +68,7 @@ type Replica struct {
 // replicaState is guarded by replica.mu.
 type replicaState struct {
 	log        *log.Log
+	ticksLeft  uint8  // 0: not in the active list
 	generation uint32 // counts how often log was opened
 	role       Role
 	epoch      id.LeaderEpoch    // of the role
@@ -79,9 +82,9 @@ type replicaState struct {
 	// startAgreed: the log of each replica that may lead begins here or above, as far as this run has heard (retention.go).
 	startAgreed id.Offset
 	// startRefused: this follower's disk has not taken the leader's log start.
-	startRefused bool
-	hwWatch      watchers    // consumers: the high watermark, the right to serve or the role changed
-	endWatch     subscribers // followers: the log end or the role changed
+	startRefused  bool
+	hwWatch       watchers        // consumers: the high watermark, the right to serve or the role changed
+	subscriptions []*Subscription // followers: the log end or the role changed
 	// startWatch: the log start of a follower has risen, or the role changed.
 	startWatch watchers
 	failure    error
@@ -127,6 +130,7 @@ type leadState struct {
 
 // leaderLocked is what this leader decides on. now is a Boot time that was just read; where all replicas are in sync nobody is measured by it.
 func (r *Replica) leaderLocked(now time.Duration) replication.Leader {
+	r.readHeartbeatsLocked()
 	self, epoch := r.env.Self()
 	l := replication.Leader{
 		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: r.s.replicas, ISR: r.s.isr, Eligible: r.s.eligible, Followers: r.s.lead.followers,
@@ -206,6 +210,7 @@ func (r *Replica) syncedEnd(l *log.Log) id.Offset {
 
 // advanceLocked raises the high watermark and the agreed log start as far as they may be, and settles the acks that waited for it. Those wait for enough replicas too.
 func (r *Replica) advanceLocked() {
+	r.touchLocked()
 	if r.s.role != Leading || r.s.lead.compare != nil || r.row.Load().LeaderEpoch != r.s.epoch { // the next leader may count on others than this one
 		return
 	}
@@ -218,13 +223,13 @@ func (r *Replica) advanceLocked() {
 		r.s.hw = hw
 		r.s.hwWatch.wake()
 		if r.env.ReadNearby {
-			r.s.endWatch.wake() // followers have readers who wait for this
+			r.wakeFollowersLocked() // followers have readers who wait for this
 		}
 	}
 	if r.s.startAgreed < leader.Start && leader.CommonStart(leader.Start) == leader.Start {
 		r.s.startAgreed = leader.Start
 		r.s.hwWatch.wake()
-		r.s.endWatch.wake()
+		r.wakeFollowersLocked()
 	}
 	r.noteSyncedLocked(leader.Synced)
 	r.releaseOnesLocked(&leader)
@@ -248,7 +253,7 @@ func (r *Replica) leaveRoleLocked(why error) {
 	}
 	r.s.lead, r.s.marked = leadState{}, false
 	r.s.hwWatch.wake()
-	r.s.endWatch.wake()
+	r.wakeFollowersLocked()
 	r.s.startWatch.wake()
 }
 

@@ -20,7 +20,7 @@ func (r *Replica) RaiseLogStart(to id.Offset, why string) error {
 	if r.leadsLocked(-1) == nil && to > r.s.lead.start {
 		r.s.lead.start, r.s.lead.why = to, why
 	}
-	r.s.endWatch.wake()
+	r.wakeFollowersLocked()
 	r.mu.Unlock()
 	return r.deleteAgreed()
 }

@@ -19,6 +19,8 @@ func (r *Replica) Update(v *state.View, row *state.Partition, conf *TopicConfig,
 		r.Configure(conf)
 	}
 	r.setRole(v, row)
+	r.Touch()
+	r.updates.Add(1)
 }
 
 // setRole makes the replica what a row says.

@@ -41,6 +41,8 @@ type shared struct {
 	began   time.Duration // Boot time since which the cluster port has been open
 	lag     lagClock
 	counts  counts
+	active  activeList
+	updates atomic.Uint64
 	copyOut *env.Throttle
 
 	unsynced task.Pending[*Replica]
@@ -160,3 +162,6 @@ func (s *Set) FenceTopic(c *state.Change) {
 		}
 	}
 }
+
+// Updates counts the calls of Update. While it stays the same, no replica was added or reassigned.
+func (s *Set) Updates() uint64 { return s.updates.Load() }

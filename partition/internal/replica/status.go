@@ -66,7 +66,7 @@ type counts struct {
 }
 
 // Traffic is shared by the replicas of a topic. So it does not fall when one of them moves away.
-type Traffic struct{ Written, Read, Records, Rejected atomic.Int64 }
+type Traffic struct{ Written, Read, Records, Rejected, Stored atomic.Int64 }
 
 func (c *counts) of(topic id.TopicID) *Traffic {
 	t, _ := c.topics.LoadOrStore(topic, new(Traffic))
