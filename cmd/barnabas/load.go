@@ -93,10 +93,19 @@ func (s sources) gather() (*gathered, error) {
 	return g, g.readZooCfg()
 }
 
+// applyDefaults applies --default-log-dir. The image of 0.1.0 used that directory regardless of log.dirs, so its nodes stay there until the data is moved.
 func (s sources) applyDefaults(g *gathered) {
-	if s.defaultLogDir != "" && g.values["log.dirs"] == "" && g.values["log.dir"] == "" {
-		g.values["log.dirs"] = s.defaultLogDir
+	if s.defaultLogDir == "" {
+		return
 	}
+	if g.values["log.dirs"] != "" || g.values["log.dir"] != "" {
+		moved, _ := node.InspectDataDir(g.dataDir())
+		if _, upgraded := node.InspectDataDir(s.defaultLogDir); moved || !upgraded || g.strict() {
+			return
+		}
+		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; stop the node and move it to %s", s.defaultLogDir, g.dataDir()))
+	}
+	g.values["log.dirs"] = s.defaultLogDir
 }
 
 // explicit returns the values of flags, and of the BARNABAS_ variables of declared keys.

@@ -34,8 +34,20 @@ func TestInitAppliesOnlyToALoneNode(t *testing.T) {
 }
 
 // The image of 0.1.0 wrote to its own directory despite BARNABAS_LOG_DIRS. An upgrade must not start an empty cluster instead.
+func TestUpgradedImageKeepsItsData(t *testing.T) {
+	nodeOf010 := func() string { return filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\n")) }
+	image, moved := nodeOf010(), nodeOf010()
+	for logDirs, want := range map[string]string{t.TempDir(): image, moved: moved} {
+		s := sourcesOf(t, "", "", []string{"BARNABAS_LOG_DIRS=" + logDirs})
+		s.defaultLogDir = image
+		if c, err := s.configure(); err != nil || c.DataDirs[0] != want || (len(c.Notes) > 0) != (want == image) {
+			t.Errorf("want %s: %v, warnings %v, %v", want, c.DataDirs, c.Notes, err)
+		}
+	}
+}
+
 func TestInitRefusesToAbandonData(t *testing.T) {
-	used := filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\n"))
+	used := filepath.Dir(writeFile(t, "meta.properties", "version=1\ndirectory.id=a\nconfig.strict=true\n"))
 	for logDirs, byDefault := range map[string]string{t.TempDir(): used, filepath.Join(used, "barnabas-data"): ""} {
 		s := sourcesOf(t, "", "", []string{"BARNABAS_LOG_DIRS=" + logDirs})
 		s.init, s.defaultLogDir = true, byDefault
