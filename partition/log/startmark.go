@@ -61,7 +61,11 @@ func (l *Log) tidyMarks(start id.Offset) error {
 		}
 	}
 	l.writer.marks = []id.Offset{start}
-	f, err := l.fs.OpenRW(segmentPath(l.dir, start, startSuffix))
+	path := segmentPath(l.dir, start, startSuffix)
+	if info, err := l.fs.Stat(path); err != nil || info.HardLinked { // the other name keeps the records
+		return err
+	}
+	f, err := l.fs.OpenRW(path)
 	if err != nil {
 		return err
 	}
