@@ -73,6 +73,7 @@ var Rooms = []Room{
 	{Dir: "console", Imports: []string{"authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
+	{Dir: "internal/migrate/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "internal/id"},
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/strike"}},
