@@ -8,10 +8,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var initProducerIDAPI = register(22, 5, (*handlers).initProducerID)
+var initProducerIDAPI = register(22, 5, (*handlers).initProducerID, initProducerIDRule)
+
+var initProducerIDRule = whole(func(a *asker, r *kmsg.InitProducerIDRequest) int16 {
+	switch {
+	case r.TransactionalID != nil:
+		return a.refuses(need{acl.Write, acl.TransactionalID, *r.TransactionalID})
+	case a.cfg.Authorizer.AllowedSomewhere(a.rules, a.who, acl.Write, acl.Topic):
+		return 0
+	}
+	return a.refuses(onCluster(acl.IdempotentWrite))
+}, func(_ *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse, code int16) {
+	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = code, -1, -1
+})
 
 // producerBlock is how many ids one command takes; those left at a restart are never used.
 const producerBlock = 1000

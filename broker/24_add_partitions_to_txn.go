@@ -6,11 +6,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Later versions are for brokers among themselves.
-var addPartitionsToTxnAPI = once(register(24, 3, (*handlers).addPartitionsToTxn).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
+var addPartitionsToTxnAPI = once(register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(n *int32) int32 { return *n })
 })
@@ -56,4 +57,29 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 		}
 	}
 	return resp
+}
+
+// addPartitionsToTxnRule: a transaction gets all partitions of a request or none.
+func addPartitionsToTxnRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.AddPartitionsToTxnRequest)
+	left, refused := judge(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) int16 {
+		return a.refuses(need{acl.Write, acl.TransactionalID, req.TransactionalID}, need{acl.Write, acl.Topic, t.Topic})
+	})
+	if refused == nil {
+		return nil, false
+	}
+	for _, t := range left {
+		refused = append(refused, refusedItem[kmsg.AddPartitionsToTxnRequestTopic]{t, kerr.OperationNotAttempted.Code})
+	}
+	return func(resp kmsg.Response) {
+		r := resp.(*kmsg.AddPartitionsToTxnResponse)
+		for i := range refused {
+			out := kmsg.NewAddPartitionsToTxnResponseTopic()
+			out.Topic = refused[i].item.Topic
+			for _, n := range refused[i].item.Partitions {
+				out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: n, ErrorCode: refused[i].code})
+			}
+			r.Topics = append(r.Topics, out)
+		}
+	}, true
 }

@@ -1,6 +1,7 @@
-package broker
+package transport
 
 import (
+	"errors"
 	"reflect"
 	"strings"
 
@@ -9,32 +10,32 @@ import (
 
 // A decoded request may take 25 times the memory of its frame, and may wait for minutes.
 
-// shape is where the values of a type have more than their own bytes.
-type shape struct {
+// Shape is where the values of a type have more than their own bytes.
+type Shape struct {
 	kind   reflect.Kind // String, Pointer, Slice, Struct; Map for unknown tags
 	size   int64        // of what a pointer or a slice has
-	of     *shape       // of the same
+	of     *Shape       // of the same
 	fields []fieldShape
 }
 
 type fieldShape struct {
 	index      int
 	expression bool // it may be long, and is no name
-	*shape
+	*Shape
 }
 
-// shapeOf is nil for types that have nothing more. Bytes are the frame's: see hasBytes.
-func shapeOf(t reflect.Type) *shape {
-	s := &shape{kind: t.Kind()}
+// ShapeOf is nil for types that have nothing more. Byte slices belong to the frame.
+func ShapeOf(t reflect.Type) *Shape {
+	s := &Shape{kind: t.Kind()}
 	switch {
 	case t == reflect.TypeFor[kmsg.Tags]():
 		s.kind = reflect.Map
 	case s.kind == reflect.String:
 	case s.kind == reflect.Pointer, s.kind == reflect.Slice && t.Elem().Kind() != reflect.Uint8:
-		s.size, s.of = int64(t.Elem().Size()), shapeOf(t.Elem())
+		s.size, s.of = int64(t.Elem().Size()), ShapeOf(t.Elem())
 	case s.kind == reflect.Struct:
 		for i := range t.NumField() {
-			if f := shapeOf(t.Field(i).Type); f != nil {
+			if f := ShapeOf(t.Field(i).Type); f != nil {
 				s.fields = append(s.fields, fieldShape{i, strings.HasSuffix(t.Field(i).Name, "Regex"), f})
 			}
 		}
@@ -64,7 +65,7 @@ func (t *tally) add(part tally) {
 
 // shed takes the unknown tags out of a value, and counts the rest. Tags refer to the buffer of the frame, which holds the frames of other clients next.
 // Who kept or showed them would show those.
-func (s *shape) shed(v reflect.Value) (t tally) {
+func (s *Shape) shed(v reflect.Value) (t tally) {
 	if s == nil {
 		return t
 	}
@@ -96,11 +97,11 @@ func (s *shape) shed(v reflect.Value) (t tally) {
 	return t
 }
 
-const (
-	// lightRequest is the memory up to which a request has room whatever others hold.
-	lightRequest = 16 << 10
-	// lightAhead is how much of such requests a connection may have unanswered, and still be read.
-	lightAhead = 4 * lightRequest
-	// decoders is how many large frames are decoded at a time. What they take is known only afterwards.
-	decoders = 2
-)
+// Weigh removes the unknown tags of a decoded request and estimates its memory.
+func (s *Shape) Weigh(req kmsg.Request) (int64, error) {
+	t := s.shed(reflect.ValueOf(req))
+	if t.repeated > mostRepeated {
+		return 0, errors.New("a name is too long for the number of items listed under it")
+	}
+	return t.bytes, nil
+}

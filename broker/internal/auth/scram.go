@@ -1,4 +1,4 @@
-package broker
+package auth
 
 import (
 	"bytes"
@@ -19,10 +19,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// credentials are what proves a password without being one (RFC 5802).
-type credentials struct {
+// Credentials are what proves a password without being one (RFC 5802).
+type Credentials struct {
 	salt, storedKey, serverKey []byte
-	iterations                 int
+	Iterations                 int
 }
 
 // scramLogin is the server's side of one SCRAM login. It is written here because librdkafka 2.0 sends its own nonce twice: Kafka lets it in, and
@@ -37,14 +37,17 @@ type scramLogin struct {
 	first    string // both first messages, as they are signed
 	nonce    string
 	counts   func(*state.View) bool // whether the password or the token still does
-	credentials
+	Credentials
 }
 
-// tokenIterations is how often the proof of a delegation token is hashed: it is random, so that this adds nothing.
-const tokenIterations = leastIterations
+// SCRAM iteration counts. The bounds are Kafka's.
+const MinIterations, DefaultIterations, MaxIterations = 4096, 8192, 16384
 
-// credentialsOf makes them of a password that has been hashed.
-func credentialsOf(h func() hash.Hash, salted, salt []byte, iterations int) credentials {
+// tokenIterations is how often the proof of a delegation token is hashed: it is random, so that this adds nothing.
+const tokenIterations = MinIterations
+
+// NewCredentials makes them of a password that has been hashed.
+func NewCredentials(h func() hash.Hash, salted, salt []byte, iterations int) Credentials {
 	keyed := func(text string) []byte {
 		m := hmac.New(h, salted)
 		m.Write([]byte(text))
@@ -52,35 +55,44 @@ func credentialsOf(h func() hash.Hash, salted, salt []byte, iterations int) cred
 	}
 	stored := h()
 	stored.Write(keyed("Client Key"))
-	return credentials{salt: salt, storedKey: stored.Sum(nil), serverKey: keyed("Server Key"), iterations: iterations}
+	return Credentials{salt: salt, storedKey: stored.Sum(nil), serverKey: keyed("Server Key"), Iterations: iterations}
+}
+
+// Matches reports whether the credentials were derived from password.
+func (c Credentials) Matches(h func() hash.Hash, password string) bool {
+	if c.Iterations > MaxIterations {
+		return false
+	}
+	salted, err := pbkdf2.Key(h, password, c.salt, c.Iterations, h().Size())
+	return err == nil && hmac.Equal(NewCredentials(h, salted, c.salt, c.Iterations).storedKey, c.storedKey)
 }
 
 // look finds who has a name, and what proves it. With tokenauth=true it is the id of a delegation token, whose owner the client becomes.
 func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (err error) {
 	if !byToken {
 		decoy := madeUp(v, l.secret(), mechanism, name) // for users too: else the time would tell
-		if l.credentials, err = verifier(v, name, mechanism); err == nil {
-			l.who = identity{user: name}
+		if l.Credentials, err = Lookup(v, name, mechanism); err == nil {
+			l.who = identity{User: name}
 		} else {
-			l.credentials, l.madeUp = decoy, true
+			l.Credentials, l.madeUp = decoy, true
 		}
 		l.counts = func(v *state.View) bool {
-			now, err := verifier(v, name, mechanism)
+			now, err := Lookup(v, name, mechanism)
 			return err == nil && hmac.Equal(now.storedKey, l.storedKey)
 		}
 		return nil
 	}
 	t, ok := delegation.Find(v, name)
-	user, named := strings.CutPrefix(t.Owner, userType+":")
+	user, named := strings.CutPrefix(t.Owner, "User:")
 	if !ok || !named || l.tokenKey == "" || t.Expired(time.Now().UnixMilli()) {
-		return errLogin
+		return ErrCredentials
 	}
 	salt := []byte(rand.Text())
 	salted, err := pbkdf2.Key(l.hash, base64.StdEncoding.EncodeToString(delegation.Proof(l.tokenKey, t.ID)), salt, tokenIterations, l.hash().Size())
 	if err != nil {
 		return err
 	}
-	l.who, l.credentials = identity{user: user, until: time.UnixMilli(t.Expires), byToken: true}, credentialsOf(l.hash, salted, salt, tokenIterations)
+	l.who, l.Credentials = identity{User: user, until: time.UnixMilli(t.Expires), ByToken: true}, NewCredentials(l.hash, salted, salt, tokenIterations)
 	l.counts = func(v *state.View) bool {
 		now, ok := delegation.Find(v, name)
 		return ok && !now.Expired(time.Now().UnixMilli())
@@ -90,8 +102,8 @@ func (l *scramLogin) look(v *state.View, mechanism, name string, byToken bool) (
 
 // madeUp is for a name that is no user's, so that its client is refused only where a wrong password is. No proof fits it. It looks like what the first
 // user has, since the same tool has mostly made the others.
-func madeUp(v *state.View, secret []byte, mechanism, name string) credentials {
-	like := credentials{salt: []byte(rand.Text()), iterations: ownIterations}
+func madeUp(v *state.View, secret []byte, mechanism, name string) Credentials {
+	like := Credentials{salt: []byte(rand.Text()), Iterations: DefaultIterations}
 	v.Configs("users", func(row *state.Config) bool {
 		text, _ := row.Get(mechanism)
 		c, ok := readVerifier(text)
@@ -112,7 +124,7 @@ func madeUp(v *state.View, secret []byte, mechanism, name string) credentials {
 	default:
 		salt = salt[:len(like.salt)]
 	}
-	return credentials{salt: salt, iterations: like.iterations}
+	return Credentials{salt: salt, Iterations: like.Iterations}
 }
 
 // saslName reads a name in which a comma and an equals sign are written otherwise.
@@ -122,26 +134,26 @@ var saslName = strings.NewReplacer("=2C", ",", "=3D", "=")
 func (l *scramLogin) begin(v *state.View, mechanism, said string) ([]byte, error) {
 	parts := strings.SplitN(said, ",", 3)
 	if len(parts) < 3 || parts[0] != "n" && parts[0] != "y" {
-		return nil, errLogin
+		return nil, ErrCredentials
 	}
 	name, rest, _ := strings.Cut(parts[2], ",")
 	name, named := strings.CutPrefix(name, "n=")
 	theirs, extensions, _ := strings.Cut(rest, ",")
 	theirs, nonced := strings.CutPrefix(theirs, "r=")
 	if !named || !nonced || theirs == "" || parts[1] != "" && parts[1] != "a="+name {
-		return nil, errLogin
+		return nil, ErrCredentials
 	}
-	for _, m := range scrams {
-		if m.name == mechanism {
-			l.hash = m.hash
+	for _, m := range SCRAMs {
+		if m.Name == mechanism {
+			l.hash = m.Hash
 		}
 	}
 	byToken := slices.Contains(strings.Split(strings.ToLower(extensions), ","), "tokenauth=true")
 	if err := l.look(v, mechanism, saslName.Replace(name), byToken); err != nil {
-		return nil, errLogin // in the same words as for a wrong password
+		return nil, ErrCredentials // in the same words as for a wrong password
 	}
 	l.bind, l.nonce = base64.StdEncoding.EncodeToString([]byte(parts[0]+","+parts[1]+",")), theirs+rand.Text()
-	answer := fmt.Sprintf("r=%s,s=%s,i=%d", l.nonce, base64.StdEncoding.EncodeToString(l.salt), l.iterations)
+	answer := fmt.Sprintf("r=%s,s=%s,i=%d", l.nonce, base64.StdEncoding.EncodeToString(l.salt), l.Iterations)
 	l.first = parts[2] + "," + answer
 	return []byte(answer), nil
 }
@@ -153,7 +165,7 @@ func (l *scramLogin) end(said string) ([]byte, error) {
 	nonce, _, _ := strings.Cut(rest, ",")
 	key, err := base64.StdEncoding.DecodeString(proof)
 	if err != nil || l.hash == nil || bind != "c="+l.bind || !strings.HasPrefix(nonce, "r=") || !strings.HasSuffix(nonce, l.nonce) || len(key) != l.hash().Size() {
-		return nil, errLogin
+		return nil, ErrCredentials
 	}
 	signature := func(with []byte) []byte {
 		h := hmac.New(l.hash, with)
@@ -166,7 +178,7 @@ func (l *scramLogin) end(said string) ([]byte, error) {
 	h := l.hash()
 	h.Write(key)
 	if !hmac.Equal(h.Sum(nil), l.storedKey) {
-		return nil, errLogin
+		return nil, ErrCredentials
 	}
 	return []byte("v=" + base64.StdEncoding.EncodeToString(signature(l.serverKey))), nil
 }
