@@ -99,9 +99,9 @@ compat: tools ## run third-party programs, client test suites and live compariso
 fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)
 
-bench: build ## compare throughput, latency, CPU and memory with Kafka 4.4 and update bench/RESULTS.md (BENCH="-lines ... -rounds ..." selects a subset)
-	@tools/fetch.sh kafka-4.4
-	$(GO) run ./bench/log -bin $(BIN) -kafka $(TOOLS)/kafka-4.4/lib -results bench/RESULTS.md $(BENCH)
+bench: build ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (15 minutes; BENCH="-lines ..." only prints a subset)
+	@tools/fetch.sh kafka-4.4 kafka-1.1.1 kafka-0.8.2.2 zookeeper-3.9.5
+	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
 
 bench-go: ## run the Go benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size,$(UNIT))

@@ -112,7 +112,7 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 }
 
 // election decides who is to lead a partition. An unclean one is carried out for a partition that has a leader too, if it was named: the leader
-// may be one that lost records and does not begin (partition/compare.go), which only an operator can know. It does no harm to others: the longest log leads.
+// may be one that lost records and does not begin (partition/internal/replica/compare.go), which only an operator can know. It does no harm to others: the longest log leads.
 // Since metadata was lost, leaders wait for all replicas: then "all" are those partitions too.
 func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb.Election, *fault) {
 	t, ok := v.Topic(topic)
