@@ -17,6 +17,16 @@ import (
 // Dir pairs one of Kafka's log directories with the directory that receives its replicas. Hard links need both on the same mount.
 type Dir struct{ Source, Target string }
 
+// listSource is listLogDir without the directory that contains the target, which may be named like a replica.
+func (d Dir) listSource() (replicas map[id.TopicPartition]string, ignored []string, err error) {
+	replicas, ignored, err = listLogDir(d.Source)
+	maps.DeleteFunc(replicas, func(_ id.TopicPartition, path string) bool {
+		relative, err := filepath.Rel(path, d.Target)
+		return err == nil && filepath.IsLocal(relative)
+	})
+	return replicas, ignored, err
+}
+
 // Options controls Prepare and Finish.
 type Options struct {
 	// BytesPerSecond limits reads from Kafka's segments. 0 means no limit.
@@ -112,7 +122,7 @@ func (run *importRun) includes(tp id.TopicPartition) bool {
 
 // plan adds the replicas of one log directory, and removes earlier imports of replicas that it no longer has.
 func (run *importRun) plan(t *target, closing *log.Closing, replicas map[id.TopicPartition]*replicaImport) error {
-	sources, err := ListReplicas(t.Source)
+	sources, _, err := t.listSource()
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ var errSampled = errors.New("sample complete")
 // Survey estimates the work of importing a log directory from the first entries of each segment. It writes nothing.
 func Survey(ctx context.Context, dir Dir) (DirSurvey, error) {
 	survey := DirSurvey{Source: dir.Source, FreeBytes: -1}
-	replicas, ignored, err := listLogDir(dir.Source)
+	replicas, ignored, err := dir.listSource()
 	if err != nil {
 		return survey, err
 	}
