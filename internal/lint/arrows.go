@@ -26,7 +26,7 @@ var Rooms = []Room{
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
-	{Dir: "cli/zkimport", Imports: []string{"zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
+	{Dir: "cli/zkimport", Imports: []string{"internal/zkclient", "zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
 	{Dir: "cli/verify", Imports: []string{"cli/verify/check", "cli/zkconsumer"}},
 	{Dir: "cli/verify/check"},                                 // pure functions
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
@@ -74,6 +74,8 @@ var Rooms = []Room{
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
 	{Dir: "internal/migrate/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
+	{Dir: "internal/migrate/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "internal/migrate/kafkalog", "internal/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	{Dir: "internal/zkclient", Imports: []string{"zkcompat/jute"}},
 	{Dir: "internal/id"},
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/strike"}},

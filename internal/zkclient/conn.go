@@ -1,4 +1,4 @@
-package zkimport
+package zkclient
 
 import (
 	"bufio"
@@ -32,8 +32,8 @@ func newSession() *session { return &session{password: make([]byte, 16)} }
 // errExpired says that a session is over, and another is to be begun.
 var errExpired = errors.New("the session has expired")
 
-// conn is one connection. Requests of several goroutines are under way at once; replies come in their order.
-type conn struct {
+// Conn is one connection. Requests of several goroutines are under way at once; replies come in their order.
+type Conn struct {
 	*session
 	nc      net.Conn
 	in      *bufio.Reader
@@ -49,22 +49,23 @@ type conn struct {
 
 type waiter struct {
 	xid   int32
-	reply chan<- reply
+	reply chan<- Reply
 }
 
-// request is what is said after a request's header.
-type request interface{ Append(b []byte) []byte }
+// Request is the body of a request.
+type Request interface{ Append(b []byte) []byte }
 
-type reply struct {
-	code jute.Code
-	body []byte
+// Reply is a response without its header.
+type Reply struct {
+	Code jute.Code
+	Body []byte
 }
 
 // newConn begins a session on a connection, or goes on with it. It closes nc when that fails.
-func newConn(ctx context.Context, nc net.Conn, s *session, auth []Proof, onEvent func(jute.Event)) (*conn, error) {
+func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthRequest, onEvent func(jute.Event)) (*Conn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	defer stop()
-	c := &conn{session: s, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), onEvent: onEvent, silence: wantedTimeout, ended: make(chan struct{})}
+	c := &Conn{session: s, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), onEvent: onEvent, silence: wantedTimeout, ended: make(chan struct{})}
 	if err := c.begin(auth); err != nil {
 		_ = nc.Close()
 		return nil, err
@@ -74,7 +75,7 @@ func newConn(ctx context.Context, nc net.Conn, s *session, auth []Proof, onEvent
 	return c, nil
 }
 
-func (c *conn) begin(auth []Proof) error {
+func (c *Conn) begin(auth []jute.AuthRequest) error {
 	hello := jute.ConnectRequest{LastZxidSeen: c.zxid.Load(), TimeoutMs: int32(wantedTimeout.Milliseconds()), SessionID: c.id, Password: c.password, HasReadOnly: true}
 	if err := c.send(hello.Append); err != nil {
 		return err
@@ -111,7 +112,7 @@ func (c *conn) begin(auth []Proof) error {
 // ErrLogin says that a server does not let this client in. To try again would not help.
 var ErrLogin = errors.New("ZooKeeper authentication failed")
 
-func (c *conn) send(body func([]byte) []byte) error {
+func (c *Conn) send(body func([]byte) []byte) error {
 	b, start := jute.BeginFrame(nil)
 	_ = c.nc.SetWriteDeadline(time.Now().Add(wantedTimeout))
 	_, err := c.nc.Write(jute.EndFrame(body(b), start))
@@ -122,7 +123,7 @@ func (c *conn) send(body func([]byte) []byte) error {
 const maxReply = 1 << 30
 
 // frame reads one. The server may take its time for it, but not be silent.
-func (c *conn) frame() ([]byte, error) {
+func (c *Conn) frame() ([]byte, error) {
 	var size [4]byte
 	_ = c.nc.SetReadDeadline(time.Now().Add(c.silence))
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
@@ -145,7 +146,7 @@ func (c *conn) frame() ([]byte, error) {
 }
 
 // read hands out what the server sends, until the connection ends.
-func (c *conn) read() {
+func (c *Conn) read() {
 	for {
 		body, err := c.frame()
 		var h jute.ReplyHeader
@@ -174,12 +175,12 @@ func (c *conn) read() {
 			c.waiting = slices.Delete(c.waiting, 0, 1)
 			c.mu.Unlock()
 			c.zxid.Store(max(c.zxid.Load(), h.Zxid))
-			w.reply <- reply{h.Err, body}
+			w.reply <- Reply{h.Err, body}
 		}
 	}
 }
 
-func (c *conn) ping() {
+func (c *Conn) ping() {
 	beat := time.NewTicker(c.silence / 3)
 	defer beat.Stop()
 	for {
@@ -197,7 +198,10 @@ func (c *conn) ping() {
 	}
 }
 
-func (c *conn) end(why error) {
+// Ended is closed when the connection is lost.
+func (c *Conn) Ended() <-chan struct{} { return c.ended }
+
+func (c *Conn) end(why error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err == nil {
@@ -207,21 +211,21 @@ func (c *conn) end(why error) {
 	}
 }
 
-// close ends the session too, so that the server does not wait for it.
-func (c *conn) close() {
+// Close ends the session too, so that the server does not wait for it.
+func (c *Conn) Close() {
 	c.mu.Lock()
 	_ = c.send(jute.RequestHeader{Xid: c.xid + 1, Op: jute.OpClose}.Append)
 	c.mu.Unlock()
 	c.end(net.ErrClosed)
 }
 
-// call asks one thing. An error means that the connection has ended, and with a write that nobody knows whether it was carried out.
-func (c *conn) call(ctx context.Context, op jute.Op, r request) (reply, error) {
-	answer := make(chan reply, 1)
+// Call asks one thing. An error means that the connection has ended, and with a write that nobody knows whether it was carried out.
+func (c *Conn) Call(ctx context.Context, op jute.Op, r Request) (Reply, error) {
+	answer := make(chan Reply, 1)
 	c.mu.Lock()
 	if c.err != nil {
 		defer c.mu.Unlock()
-		return reply{}, c.err
+		return Reply{}, c.err
 	}
 	c.xid++
 	c.waiting = append(c.waiting, waiter{c.xid, answer})
@@ -234,8 +238,8 @@ func (c *conn) call(ctx context.Context, op jute.Op, r request) (reply, error) {
 	case a := <-answer:
 		return a, nil
 	case <-c.ended:
-		return reply{}, c.err
+		return Reply{}, c.err
 	case <-ctx.Done():
-		return reply{}, ctx.Err()
+		return Reply{}, ctx.Err()
 	}
 }

@@ -1,4 +1,4 @@
-package zkimport
+package zkclient
 
 import (
 	"bytes"
@@ -77,6 +77,19 @@ func TestFiles(t *testing.T) {
 				}
 				return nil
 			})
+			servers := Servers{Addrs: []string{old.Addr}, Dial: Dial}
+			readLive := func() (*Tree, error) {
+				e := NewEnsemble(servers, 0, nil)
+				t.Cleanup(e.Close) // not earlier: the log must end with /last
+				return e.Tree(t.Context())
+			}
+			live, err := readLive()
+			if err != nil || !slices.Equal(live.Unreadable, []string{"/closed"}) {
+				t.Fatalf("without credentials: %+v, %v", live, err)
+			}
+			servers.Auth = []jute.AuthRequest{{Scheme: "digest", Auth: []byte("a:b")}}
+			live, err = readLive()
+			must(nil, err)
 			must(conn.Create("/last", nil, 0, open))
 			old.Kill()
 
@@ -85,6 +98,12 @@ func TestFiles(t *testing.T) {
 				t.Helper()
 				f, err := ReadFiles(dir)
 				must(nil, err)
+				stored := f.Tree()
+				for path, want := range live.Nodes {
+					if got := stored.Nodes[path]; path != "/" && !strings.HasPrefix(path, "/zookeeper") && got.Stat != want.Stat {
+						t.Errorf("%s has %+v in the files and %+v on the server", path, got.Stat, want.Stat)
+					}
+				}
 				return f.seen()
 			}
 			all := read()

@@ -1,10 +1,9 @@
-package zkimport
+package zkclient
 
 import (
 	"bytes"
 	"cmp"
 	"compress/gzip"
-	"context"
 	"errors"
 	"fmt"
 	"hash/adler32"
@@ -30,6 +29,7 @@ type Files struct {
 	Zxid     int64  // of the last change
 	Logs     int    // files
 
+	time       int64 // of the last change
 	nodes      map[string]*fileNode
 	ephemerals map[int64]map[string]bool // by session
 }
@@ -40,8 +40,6 @@ type fileNode struct {
 	names    map[string]bool
 	unlisted bool // the snapshot was begun before the node had its access list: the log has that
 }
-
-var _ Source = (*Files)(nil)
 
 const (
 	snapMagic = 0x5a4b534e // ZKSN
@@ -199,14 +197,9 @@ func (f *Files) readSnapshot(name string) error {
 		number := d.Long()
 		n.ACL = lists[number]
 		n.unlisted = number != -1 && n.ACL == nil // -1: open
-		for range 4 {
-			d.Long() // czxid, mzxid, ctime, mtime
-		}
-		d.Int() // version
-		n.Creates = d.Int()
-		d.Int() // aversion
-		n.owner = d.Long()
-		d.Long() // pzxid
+		n.Czxid, n.Mzxid, n.Ctime, n.Mtime = d.Long(), d.Long(), d.Long(), d.Long()
+		n.Version, n.Creates, n.Aversion = d.Int(), d.Int(), d.Int()
+		n.owner, n.Pzxid = d.Long(), d.Long()
 		if p == "" {
 			p = "/"
 		}
@@ -256,7 +249,7 @@ func (n *fileNode) own(owner int64) {
 
 // readLog carries out what a log has after the last change that is known. Its last entry may be torn: nobody was told that it is there.
 func (f *Files) readLog(name string) error {
-	b, err := os.ReadFile(name)
+	b, err := readWithoutPadding(name)
 	if err != nil {
 		return err
 	}
@@ -284,6 +277,31 @@ func (f *Files) readLog(name string) error {
 	return nil
 }
 
+// readWithoutPadding leaves out most of the zeros with which ZooKeeper preallocates a log, 64 MiB at a time.
+func readWithoutPadding(name string) ([]byte, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	size, err := file.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, err
+	}
+	const step = 256 << 10
+	for chunk, zeros := make([]byte, step), make([]byte, step); size >= 2*step; size -= step {
+		if _, err := file.ReadAt(chunk, size-step); err != nil {
+			return nil, err
+		}
+		if !bytes.Equal(chunk, zeros) {
+			break
+		}
+	}
+	b := make([]byte, size)
+	_, err = file.ReadAt(b, 0)
+	return b, err
+}
+
 const (
 	entryHead = 12  // bytes before an entry: checksum and size
 	entryEnd  = 'B' // the byte after it
@@ -305,12 +323,12 @@ func (f *Files) entry(b []byte) error {
 	session := d.Long()
 	d.Int() // cxid
 	zxid := d.Long()
-	d.Long() // time
+	time := d.Long()
 	op := jute.Op(d.Int())
 	if d.Err() != nil || zxid <= f.Zxid {
 		return d.Err()
 	}
-	f.Zxid = zxid
+	f.Zxid, f.time = zxid, time
 	if op == jute.OpClose {
 		for p := range f.ephemerals[session] {
 			f.drop(p)
@@ -352,7 +370,8 @@ func (f *Files) change(op jute.Op, d *jute.Decoder, session int64) error {
 	case jute.OpCreate, jute.OpCreate2, jute.OpContainer, jute.OpCreateTTL:
 		p := d.String()
 		n := &fileNode{names: map[string]bool{}}
-		n.Data, n.ACL = d.Bytes(), d.ACLs()
+		n.Data, n.ACL = bytes.Clone(d.Bytes()), d.ACLs()
+		n.Stat = Stat{Czxid: f.Zxid, Mzxid: f.Zxid, Pzxid: f.Zxid, Ctime: f.time, Mtime: f.time}
 		if op == jute.OpContainer {
 			n.owner = math.MinInt64
 		} else if op != jute.OpCreateTTL && d.Bool() {
@@ -369,7 +388,7 @@ func (f *Files) change(op jute.Op, d *jute.Decoder, session int64) error {
 		if creates == -1 { // as servers of long ago wrote it
 			creates = up.Creates + 1
 		}
-		up.Creates = max(up.Creates, creates)
+		up.Creates, up.Pzxid = max(up.Creates, creates), max(up.Pzxid, f.Zxid)
 		f.drop(p) // a snapshot may have it, and what was made below it, as it was later: all of that follows in the log
 		f.add(p, n)
 	case jute.OpDelete, jute.OpDropUnowned:
@@ -377,12 +396,12 @@ func (f *Files) change(op jute.Op, d *jute.Decoder, session int64) error {
 	case jute.OpSetData:
 		p, data := d.String(), d.Bytes()
 		if n := f.nodes[p]; n != nil {
-			n.Data = data
+			n.Data, n.Version, n.Mzxid, n.Mtime = bytes.Clone(data), d.Int(), f.Zxid, f.time
 		}
 	case jute.OpSetACL:
 		p, list := d.String(), d.ACLs()
 		if n := f.nodes[p]; n != nil {
-			n.ACL, n.unlisted = list, false
+			n.ACL, n.Aversion, n.unlisted = list, d.Int(), false
 		}
 	}
 	return d.Err()
@@ -400,27 +419,26 @@ func (f *Files) drop(p string) {
 	delete(f.ephemerals[n.owner], p)
 	if up := f.nodes[path.Dir(p)]; up != nil {
 		delete(up.names, path.Base(p))
+		up.Pzxid = max(up.Pzxid, f.Zxid)
 	}
 }
 
-func (f *Files) sync(context.Context) error { return nil }
-
-func (f *Files) at(path string) string { return path }
-
-func (f *Files) node(_ context.Context, path string) (Node, jute.Code, error) {
+// Node returns a znode.
+func (f *Files) Node(path string) (Node, jute.Code) {
 	n := f.nodes[path]
 	if n == nil {
-		return Node{}, jute.NoNode, nil
+		return Node{}, jute.NoNode
 	}
 	out := n.Node
 	out.Children = int32(len(n.names))
-	return out, jute.OK, nil
+	return out, jute.OK
 }
 
-func (f *Files) children(_ context.Context, path string) (names []string, creates int32, code jute.Code, err error) {
+// Children returns the names of a znode's children and its sequence counter.
+func (f *Files) Children(path string) (names []string, creates int32, code jute.Code) {
 	n := f.nodes[path]
 	if n == nil {
-		return nil, 0, jute.NoNode, nil
+		return nil, 0, jute.NoNode
 	}
-	return slices.Collect(maps.Keys(n.names)), n.Creates, jute.OK, nil
+	return slices.Collect(maps.Keys(n.names)), n.Creates, jute.OK
 }
