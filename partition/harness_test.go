@@ -472,12 +472,12 @@ func (c *cluster) leader(topic string, p int32) *broker {
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	const patience = 2 * time.Minute
-	deadline := time.Now().Add(patience)
+	began := time.Now()
 	for !ok() {
-		if time.Now().After(deadline) {
+		if time.Since(began) > patience {
 			t.Fatalf("waited %v for %s", patience, what)
 		}
-		time.Sleep(2 * time.Millisecond)
+		time.Sleep(max(2*time.Millisecond, time.Since(began)/500)) // a long wait needs less precision
 	}
 }
 

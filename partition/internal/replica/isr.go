@@ -71,16 +71,19 @@ func (r *Replica) considerISRLocked(now time.Duration) {
 	if r.s.role != Leading || r.s.lead.pending != nil || now < r.s.lead.proposeAfter || r.s.lead.compare != nil && (r.s.lostBelow > 0 || r.s.lead.compare.unsure) {
 		return
 	}
+	row := r.row.Load()
+	if row.Epoch != r.s.rowEpoch { // it would be rejected; adopting the new row calls this again
+		return
+	}
 	mayServe := func() bool {
 		_, no := r.leaseLocked(now)
 		return no == nil
 	}
 	leader := r.leaderLocked(now)
 	isr := leader.NextISR(r.s.hw, mayServe)
-	row := r.row.Load()
-	waited := row.GraceNeeded && row.Epoch == r.s.rowEpoch && mayServe()
+	waited := row.GraceNeeded && mayServe()
 	alone := r.s.lead.compare == nil && leader.GoesAlone(isr, r.s.hw, r.s.lead.start)
-	begun := (row.Unclean || row.Unsure) && row.Epoch == r.s.rowEpoch && r.s.lead.compare == nil && r.env.View().Level() >= state.BegunLevel &&
+	begun := (row.Unclean || row.Unsure) && r.s.lead.compare == nil && r.env.View().Level() >= state.BegunLevel &&
 		r.s.hw >= r.s.lead.epochStart // else another of the ISR that led next would lack some of it, and not look for it
 	if slices.Equal(isr, r.s.isr) && !waited && !begun && !alone {
 		return
@@ -90,6 +93,9 @@ func (r *Replica) considerISRLocked(now time.Duration) {
 	r.touchLocked()
 	r.propose(r.s.epoch, r.s.lead.pending)
 }
+
+// maxProposals bounds the ISR changes in flight. A returning broker causes one per partition, and they must not delay other metadata writes or time out.
+const maxProposals = 1024
 
 // propose sends a change of the ISR until it is answered or moot, on a goroutine of its own.
 func (r *Replica) propose(epoch id.LeaderEpoch, c *isrChange) {
@@ -104,6 +110,8 @@ func (r *Replica) propose(epoch id.LeaderEpoch, c *isrChange) {
 
 // proposeOnce makes one attempt; again says that its outcome is unknown and still matters.
 func (r *Replica) proposeOnce(ctx context.Context, epoch id.LeaderEpoch, c *isrChange) (again bool) {
+	r.proposals <- struct{}{}
+	defer func() { <-r.proposals }()
 	r.mu.Lock()
 	moot := r.s.lead.pending != c
 	was := r.s.isr

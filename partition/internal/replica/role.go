@@ -158,7 +158,8 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	if dirty {
 		r.requestSync()
 	}
-	r.Logger().Debug("became leader", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int64("end", int64(r.s.lead.epochStart)), slog.Any("isr", row.ISR))
+	r.env.Log.Debug("became leader", slog.String("topic", r.ID.Topic), slog.Int("partition", int(r.ID.Partition)),
+		slog.Int("epoch", int(row.LeaderEpoch)), slog.Int64("end", int64(r.s.lead.epochStart)), slog.Any("isr", row.ISR))
 }
 
 func (r *Replica) becomeFollower(row *state.Partition) {
@@ -171,7 +172,8 @@ func (r *Replica) becomeFollower(row *state.Partition) {
 	r.beginRepair()
 	//plant:cut-at-mark _, _ = r.s.log.TruncateTo(r.s.hw)
 	r.host.Fetchers.Follow(r, row.Leader)
-	r.Logger().Debug("became follower", slog.Int("epoch", int(row.LeaderEpoch)), slog.Int("leader", int(row.Leader)))
+	r.env.Log.Debug("became follower", slog.String("topic", r.ID.Topic), slog.Int("partition", int(r.ID.Partition)),
+		slog.Int("epoch", int(row.LeaderEpoch)), slog.Int("leader", int(row.Leader)))
 }
 
 // unfollow stops fetching. A response that is being applied finds the role changed.

@@ -35,15 +35,16 @@ type Host struct {
 
 // shared is the state that all replicas of a broker have in common.
 type shared struct {
-	env     *env.Env
-	host    Host
-	dirs    *logdir.Set
-	began   time.Duration // Boot time since which the cluster port has been open
-	lag     lagClock
-	counts  counts
-	active  activeList
-	updates atomic.Uint64
-	copyOut *env.Throttle
+	env       *env.Env
+	host      Host
+	dirs      *logdir.Set
+	began     time.Duration // Boot time since which the cluster port has been open
+	lag       lagClock
+	counts    counts
+	proposals chan struct{} // semaphore of maxProposals
+	active    activeList
+	updates   atomic.Uint64
+	copyOut   *env.Throttle
 
 	unsynced task.Pending[*Replica]
 	syncDue  task.Signal
@@ -62,7 +63,7 @@ type Set struct {
 
 // NewSet returns an empty set.
 func NewSet(e *env.Env, dirs *logdir.Set) *Set {
-	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, dirs: dirs, syncDue: task.NewSignal(),
+	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, dirs: dirs, syncDue: task.NewSignal(), proposals: make(chan struct{}, maxProposals),
 		lag: newLagClock(e.Clock.Boot(), 2*e.CheckEvery()), copyOut: e.Throttle("leader.replication.throttled.rate")}}
 }
 
