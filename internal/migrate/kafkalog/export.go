@@ -150,8 +150,7 @@ func openStaging(logDir string) (*vfs.Deferred, error) {
 	return vfs.DeferSyncs(vfs.OS(), logDir)
 }
 
-// writeCheckpoints marks all records as flushed and committed. It writes no clean shutdown file: with one, Kafka would not rebuild
-// the producer state from the batches.
+// writeCheckpoints marks all records as flushed and committed.
 func writeCheckpoints(fsys vfs.FS, logDir string, logs []Exported) error {
 	starts, ends := offsets{}, offsets{}
 	for _, l := range logs {

@@ -35,7 +35,7 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 		topicID = id.TopicID{}
 	}
 	return &logExport{format: format, topicID: topicID, codecs: record.NewCodecs(0), result: Exported{Topic: tp.Topic, Partition: tp.Partition},
-		writer:  &kafkaWriter{fs: fsys, dir: filepath.Join(logDir, replicaName(tp)), open: openTransactions{}},
+		writer:  &kafkaWriter{fs: fsys, dir: filepath.Join(logDir, replicaName(tp)), open: openTransactions{}, producers: producerState{}},
 		aborted: map[int64][]abortedTransaction{}, undecided: openTransactions{}}
 }
 

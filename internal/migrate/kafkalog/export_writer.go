@@ -21,39 +21,14 @@ import (
 // indexInterval is Kafka's default for index.interval.bytes.
 const indexInterval = 4096
 
-// openTransactions maps producer IDs to the first offset of their open transaction.
-type openTransactions map[int64]id.Offset
-
-type abortedTransaction struct{ first, marker id.Offset }
-
-// update applies the next batch, and returns the transaction that it aborts.
-func (o openTransactions) update(b record.Batch) (t abortedTransaction, aborted bool) {
-	first, open := o[b.ProducerID()]
-	if marker, ok := b.Marker(); ok {
-		delete(o, b.ProducerID())
-		return abortedTransaction{first, b.LastOffset()}, open && !marker.Commit
-	}
-	if b.IsTransactional() && !b.IsControl() && !open {
-		o[b.ProducerID()] = b.BaseOffset()
-	}
-	return t, false
-}
-
-// stableOffset returns the last stable offset of a log that ends at end.
-func (o openTransactions) stableOffset(end id.Offset) id.Offset {
-	for _, first := range o {
-		end = min(end, first)
-	}
-	return end
-}
-
 // kafkaWriter writes a partition directory for Kafka, in any message format.
 type kafkaWriter struct {
-	fs      *vfs.Deferred // nil for a dry run
-	dir     string
-	open    openTransactions
-	segment *kafkaSegment
-	written int64
+	fs        *vfs.Deferred // nil for a dry run
+	dir       string
+	open      openTransactions
+	producers producerState
+	segment   *kafkaSegment
+	written   int64
 }
 
 // kafkaSegment is the segment being written.
@@ -126,6 +101,7 @@ func (w *kafkaWriter) appendBatch(b record.Batch) error {
 	if err := w.append(b, b.BaseOffset(), b.LastOffset(), b.MaxTimestamp()); err != nil {
 		return err
 	}
+	w.producers.update(b)
 	if t, aborted := w.open.update(b); aborted {
 		s := w.segment
 		s.txnIndex = binary.BigEndian.AppendUint16(s.txnIndex, 0) // version
@@ -211,6 +187,13 @@ func (w *kafkaWriter) close(end id.Offset, epochs []log.EpochStart, topicID id.T
 		return err
 	}
 	if err := w.seal(); err != nil || w.fs == nil {
+		return err
+	}
+	snapshot, err := w.producers.encode(w.open)
+	if err == nil { // releases before 0.11 ignore the file
+		err = vfs.WriteTail(w.fs, w.path(".snapshot"), 0, snapshot)
+	}
+	if err != nil {
 		return err
 	}
 	if len(epochs) > 0 {
