@@ -92,12 +92,20 @@ func (r *reader) reset(s sourceSegment, file io.ReaderAt, size int64, from curso
 
 // each calls fn for every batch of a segment.
 func (r *reader) each(s sourceSegment, intactTo id.Offset, fn func(record.Batch) error) error {
+	return r.eachAfter(Bookmark{}, s, intactTo, fn)
+}
+
+// eachAfter starts at a bookmark, if that is valid in this segment.
+func (r *reader) eachAfter(m Bookmark, s sourceSegment, intactTo id.Offset, fn func(record.Batch) error) error {
 	f, info, err := openSegment(s)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	r.reset(s, f, info.Size(), cursor{Offset: s.base}, intactTo)
+	if m.Segment != s.base || !m.Cursor.validIn(f) {
+		m.Cursor = cursor{Offset: s.base}
+	}
+	r.reset(s, f, info.Size(), m.Cursor, intactTo)
 	for {
 		b, err := r.next()
 		if b == nil {
@@ -219,32 +227,7 @@ func (r *reader) corrupt(cause error) error {
 // ReadRecords calls fn for each record and transaction marker in one of Kafka's partition directories, in offset order. Kafka may be
 // running. The arguments are valid until fn returns.
 func ReadRecords(ctx context.Context, dir string, fn func(record.Batch, *record.Record) error) error {
-	dir = filepath.Clean(dir)
-	checkpoints, err := readCheckpoints(filepath.Dir(dir))
-	if err != nil {
-		return err
-	}
-	tp, _ := parseReplicaName(filepath.Base(dir))
-	from, r := checkpoints.logStart[tp], newReader()
-	r.onRead = func(int64) error { return ctx.Err() }
-	deliver := func(b record.Batch) error {
-		return eachRecord(r.codecs, b, func(rec *record.Record) error {
-			if rec.Offset < from {
-				return nil
-			}
-			from = rec.Offset + 1
-			return fn(b, rec)
-		})
-	}
-	for attempt := 1; ; attempt++ {
-		segments, err := listSegments(dir, from)
-		for i := 0; err == nil && i < len(segments); i++ {
-			err = r.each(segments[i], checkpoints.intactTo(tp), deliver)
-		}
-		if !errors.Is(err, errChanged) || attempt == maxAttempts {
-			return err
-		}
-	}
+	return new(Bookmark).ReadRecords(ctx, dir, 0, fn)
 }
 
 func eachRecord(codecs *record.Codecs, b record.Batch, fn func(*record.Record) error) error {

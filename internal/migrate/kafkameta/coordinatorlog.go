@@ -31,13 +31,13 @@ type CoordinatorLog struct {
 type lastValues map[string]*lastValue
 
 type lastValue struct {
-	at   id.Offset
-	data []byte
+	At   id.Offset
+	Data []byte
 }
 
 // supersedes reports whether the key was written after v. The order of the records counts, not that of the markers.
 func (all lastValues) supersedes(key string, v *lastValue) bool {
-	return all[key] != nil && all[key].at > v.at
+	return all[key] != nil && all[key].At > v.At
 }
 
 // NewCoordinatorLog starts an empty partition of OffsetsTopic or TransactionsTopic.
@@ -83,7 +83,7 @@ func (l *CoordinatorLog) put(producer int64, r *record.Record) {
 		v = &lastValue{}
 		into[string(l.key)] = v
 	}
-	v.at, v.data = r.Offset, append(v.data[:0], r.Value...)
+	v.At, v.Data = r.Offset, append(v.Data[:0], r.Value...)
 }
 
 func (l *CoordinatorLog) endTransaction(producer int64, commit bool) {
@@ -117,14 +117,14 @@ func (l *CoordinatorLog) AddTo(s *Share) error {
 			switch version := schemaVersion(key); {
 			case l.values.supersedes(text, v):
 			case l.tp.Topic == TransactionsTopic && version == 0:
-				err = d.transaction(key, v.data)
+				err = d.transaction(key, v.Data)
 			case l.tp.Topic == OffsetsTopic && version == offsetKeyVersion:
-				err = d.offset(producer, key, v.data)
+				err = d.offset(producer, key, v.Data)
 			case l.tp.Topic == OffsetsTopic && version == groupKeyVersion:
-				err = d.membership(key, v.data)
+				err = d.membership(key, v.Data)
 			}
 			if err != nil {
-				return fmt.Errorf("the record at offset %d with the key %.100q is malformed (%w): overwrite it in Kafka by using or deleting that group or transactional id", v.at, key, err)
+				return fmt.Errorf("the record at offset %d with the key %.100q is malformed (%w): overwrite it in Kafka by using or deleting that group or transactional id", v.At, key, err)
 			}
 		}
 	}

@@ -114,6 +114,10 @@ func (p *parser) readCounters() {
 func (p *parser) readInside(path string, n zkclient.Node) {
 	parent, name := state.SplitPath(path)
 	typ, entity, isConfig := configAt(path)
+	if len(n.ACL) > 0 && (isConfig || parent == topicsPath || state.ParsePath(path).Kind == state.PathOffset) {
+		p.warn("barnabas keeps no ZooKeeper ACLs on topic, configuration and offset znodes, which have them under",
+			"make sure that zookeeper.set.acl=true or an authorizer protects them", p.Chroot+"/"+topLevel(path))
+	}
 	switch {
 	case parent == "/brokers/ids":
 		p.readBroker(path, name)
@@ -228,6 +232,9 @@ func (p *parser) readConfig(path, typ, name string) {
 	p.decode(path, &doc)
 	values := map[string]string{}
 	for key, value := range doc.Config {
+		if typ == "users" && strings.HasPrefix(key, "SCRAM-") {
+			p.atLeast("0.10.2", path+" has SCRAM credentials")
+		}
 		values[key] = normalizeSetting(key, value)
 		p.checkSetting(typ, name, key, values[key])
 	}

@@ -72,7 +72,7 @@ func (p *parser) detectRelease() {
 
 // ReleaseOfAPIs returns the oldest release that serves these maximum versions, by API key. Kafka has ApiVersions from 0.10.0.
 func ReleaseOfAPIs(maxVersions map[int16]int16) Release {
-	const produce, fetch, listOffsets, metadata, leaderAndISR, offsetFetch, joinGroup, createACLs, describeLogDirs = 0, 1, 2, 3, 4, 9, 11, 30, 35
+	const produce, fetch, listOffsets, metadata, leaderAndISR, joinGroup, createTopics, createACLs, describeLogDirs = 0, 1, 2, 3, 4, 11, 19, 30, 35
 	const addPartitionsToTxn, describeQuotas = 24, 48
 	for _, first := range []struct {
 		release      Release
@@ -81,7 +81,7 @@ func ReleaseOfAPIs(maxVersions map[int16]int16) Release {
 		{"3.9", listOffsets, 9}, {"3.8", produce, 11}, {"3.7", produce, 10}, {"3.6", addPartitionsToTxn, 4}, {"3.5", fetch, 15}, {"3.4", leaderAndISR, 7},
 		{"3.3", createACLs, 3}, {"3.2", describeLogDirs, 3}, {"3.1", fetch, 13}, {"3.0", listOffsets, 7}, {"2.8", produce, 9}, {"2.7", fetch, 12},
 		{"2.6", describeQuotas, 0}, {"2.5", joinGroup, 7}, {"2.4", produce, 8}, {"2.3", fetch, 11}, {"2.2", listOffsets, 5}, {"2.1", fetch, 10},
-		{"2.0", fetch, 8}, {"1.1", fetch, 7}, {"1.0", metadata, 5}, {"0.11.0", produce, 3}, {"0.10.2", offsetFetch, 2}, {"0.10.1", fetch, 3},
+		{"2.0", fetch, 8}, {"1.1", fetch, 7}, {"1.0", metadata, 5}, {"0.11.0", produce, 3}, {"0.10.2", createTopics, 1}, {"0.10.1", fetch, 3},
 	} {
 		if version, ok := maxVersions[first.key]; ok && version >= first.version {
 			return first.release

@@ -63,9 +63,10 @@ func (p *planner) planGroup(g *state.Group) (records []record.Record) {
 	if r, ok := p.membershipRecord(g); ok {
 		records = append(records, r)
 	}
+	_, usesZooKeeper := p.view.Znode(state.GroupDir(g.Name) + "/ids") // its offsets may have been reset through the Kafka protocol
 	p.view.Offsets(g.Name, func(topic string, o *state.Offset) bool {
 		path := offsetPath(g.Name, topic, o.Partition)
-		if old, had := p.Source.Znodes[path]; had || o.Origin == state.FromZnode || g.ByKafka() && p.view.HasConsumers(g.Name) {
+		if old, had := p.Source.Znodes[path]; had || o.Origin == state.FromZnode || usesZooKeeper {
 			p.put(p.Chroot+path, zkclient.Node{Data: o.ZnodeData(), ACL: old.ACL})
 		}
 		if o.Origin == state.FromKafka || g.ByKafka() {

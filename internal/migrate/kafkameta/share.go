@@ -10,7 +10,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkalog"
-	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -57,13 +56,14 @@ type Transaction struct {
 
 // ReadShare decodes the internal partitions that a broker last led, or may have. Its memory grows with the number of keys, not of records.
 func ReadShare(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string) (*Share, error) {
-	paths := map[id.TopicPartition]string{}
-	for _, dir := range logDirs {
-		found, err := kafkalog.ListReplicas(dir)
-		if err != nil {
-			return nil, err
-		}
-		maps.Copy(paths, found)
+	return ShareCache("").Read(ctx, c, broker, logDirs)
+}
+
+// Read is ReadShare, but reads only the records that Prepare has not.
+func (cache ShareCache) Read(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string) (*Share, error) {
+	paths, err := internalReplicas(logDirs)
+	if err != nil {
+		return nil, err
 	}
 	s := &Share{Broker: broker, Ends: map[string]id.Offset{}}
 	for _, name := range []string{OffsetsTopic, TransactionsTopic} {
@@ -73,11 +73,7 @@ func ReadShare(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []st
 			if paths[tp] == "" || !slices.Contains(p.candidates(), broker) {
 				continue // Build reports a partition that no share has
 			}
-			l := NewCoordinatorLog(tp)
-			err := kafkalog.ReadRecords(ctx, paths[tp], func(b record.Batch, r *record.Record) error {
-				l.Apply(b, r)
-				return nil
-			})
+			l, _, err := cache.replay(ctx, tp, paths[tp], 0)
 			if err == nil {
 				err = l.AddTo(s)
 			}
@@ -87,4 +83,17 @@ func ReadShare(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []st
 		}
 	}
 	return s, nil
+}
+
+func internalReplicas(logDirs []string) (map[id.TopicPartition]string, error) {
+	paths := map[id.TopicPartition]string{}
+	for _, dir := range logDirs {
+		found, err := kafkalog.ListReplicas(dir)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(paths, found)
+	}
+	maps.DeleteFunc(paths, func(tp id.TopicPartition, _ string) bool { return !Internal(tp.Topic) })
+	return paths, nil
 }
