@@ -104,6 +104,9 @@ func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replic
 	if err != nil {
 		return false, err
 	}
+	if !r.env.UnsyncedAcks && !r.env.ReadNearby && !r.Config().Compacts { // earlier appends are synced, and nothing will read them
+		l.TrimPageCache()
+	}
 	before := l.LogEnd()
 	_, err = l.AppendAsFollower(part.Records, r.env.LogNow())
 	wrote = l.LogEnd() > before
