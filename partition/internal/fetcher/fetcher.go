@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/replication"
@@ -125,13 +126,15 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 		f.cfg.AwaitChanges(ctx)
 		return nil
 	}
-	res, err := f.source.Fetch(ctx, &r.Request)
+	var arena memory.Arena
+	res, err := f.source.Fetch(memory.WithArena(ctx, &arena), &r.Request)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
 		return err
 	}
+	defer arena.Release() // not after an error: an abandoned call may still use it
 	f.inSession = res.Session
 	for _, p := range r.named {
 		p.confirmed = true

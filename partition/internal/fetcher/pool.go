@@ -19,7 +19,7 @@ type Sink interface {
 	Key() state.TopicIDPartition
 	// Position returns what to fetch, or false if the sink does not follow that broker now.
 	Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool)
-	// ApplyFetch applies the response to a position. After an error the partition backs off.
+	// ApplyFetch applies the response to a position, and must not retain its records. After an error the partition backs off.
 	ApplyFetch(replication.Position, *replication.Response) (wrote bool, err error)
 	// NeedsSync reports whether Config.Sync must run before the next Position.
 	NeedsSync() bool

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
@@ -18,7 +19,7 @@ import (
 
 // Fetch serves a follower's fetch, and waits until there is something new for it.
 func (ss *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Request) (*peerwire.Response, error) {
-	f := &fetch{FollowerFetch: replica.FollowerFetch{From: from, Sent: req.Sent}, env: ss.env, cache: ss, req: req}
+	f := &fetch{FollowerFetch: replica.FollowerFetch{From: from, Sent: req.Sent, Arena: memory.ArenaFrom(ctx)}, env: ss.env, cache: ss, req: req}
 	if _, self := ss.env.Self(); req.Stamp != nil && req.Stamp.Epoch == self {
 		f.Stamp, f.Stamped = req.Stamp.At, true
 	}
@@ -190,7 +191,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 		// Once one partition has filled the reply, the rest is left out of it.
 		settled, err := false, it.err
 		if err == nil {
-			settled, err = it.r.ReadForFollower(f.From.Broker, &it.pos, &part, left, first, &f.delay)
+			settled, err = it.r.ReadForFollower(&f.FollowerFetch, &it.pos, &part, left, first, &f.delay)
 		}
 		if err != nil {
 			part.Code = errcode.Code(err)

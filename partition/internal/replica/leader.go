@@ -6,6 +6,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -15,6 +16,7 @@ import (
 
 // FollowerFetch is what a follower's fetch states for all partitions of its session.
 type FollowerFetch struct {
+	Arena   *memory.Arena // for the records of the response
 	From    lease.Member
 	Sent    time.Duration // by the follower's clock
 	Stamp   time.Duration // this broker's Boot time in the last response that the follower received
@@ -96,7 +98,8 @@ func divergence(l *log.Log, pos *replication.Position) (log.EpochEnd, bool) {
 
 // ReadForFollower fills in a response with up to left bytes, or one larger batch if it is the first. settled means that there is nothing more to send
 // until the replica wakes its subscribers. If the follower is throttled, delay is set to the remaining time.
-func (r *Replica) ReadForFollower(follower id.BrokerID, pos *replication.Position, out *replication.Response, left int, first bool, delay *time.Duration) (settled bool, err error) {
+func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, out *replication.Response, left int, first bool, delay *time.Duration) (settled bool, err error) {
+	follower := f.From.Broker
 	l, err := r.LeaderLog(pos.Epoch)
 	if err != nil {
 		return false, err
@@ -129,7 +132,7 @@ func (r *Replica) ReadForFollower(follower id.BrokerID, pos *replication.Positio
 		if slowed {
 			limit = r.copyOut.Limit(limit)
 		}
-		if out.Records, err = l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: limit, UpTo: log.All, MinOneBatch: first}); err != nil {
+		if out.Records, err = l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}); err != nil {
 			return false, r.CheckError("replica fetch", l, err)
 		}
 		if size := len(out.Records); size > max(peerwire.MaxBatchBytes, limit) { // of an earlier build: no reply could carry it, nor those of others with it
