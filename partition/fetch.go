@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -325,7 +326,7 @@ func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem,
 // readWithin reads at most limit bytes, or with atLeast what the version promises of a batch that is larger.
 func (r reader) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
 	if req.Version < 4 {
-		return r.readDown(req.Version, item, l, hw, limit, atLeast)
+		return r.readDown(req, item, l, hw, limit, atLeast)
 	}
 	data, err := l.Read(log.Fetch{Offset: item.Offset, MaxBytes: limit, UpTo: hw, MinOneBatch: atLeast, Buffer: req.Memory.Buffer})
 	if err != nil {
@@ -335,19 +336,22 @@ func (r reader) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id
 }
 
 // readDown reads and converts for Fetch v0 to v3. It reads on while what it read holds nothing for old clients.
-func (r reader) readDown(version int16, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
-	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: version >= 3 && atLeast}
-	if version >= 2 {
+func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
+	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast}
+	if req.Version >= 2 {
 		rules.Magic = 1
 	}
+	var scratch memory.Arena
+	defer scratch.Release()
 	for rules.From < hw {
-		data, err := l.Read(log.Fetch{Offset: rules.From, MaxBytes: limit, UpTo: hw, MinOneBatch: true})
+		scratch.Release()
+		data, err := l.Read(log.Fetch{Offset: rules.From, MaxBytes: limit, UpTo: hw, MinOneBatch: true, Buffer: scratch.Buffer})
 		if err != nil {
 			return nil, r.CheckError("fetch", l, err)
 		}
 		var down record.Down
 		if err := log.ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {
-			down, err = codecs.DownConvert(nil, data, rules)
+			down, err = codecs.DownConvert(scratch.Buffer(max(min(limit, 2*len(data)), 0))[:0], data, rules)
 			return err
 		}); err != nil {
 			return nil, err
@@ -356,7 +360,7 @@ func (r reader) readDown(version int16, item *FetchItem, l *log.Log, hw id.Offse
 			return nil, nil // a message that was cut off
 		}
 		if len(down.Set) > 0 || down.Next <= rules.From {
-			return down.Set, nil
+			return append(req.Memory.Buffer(len(down.Set))[:0], down.Set...), nil // the response holds no more memory than it accounts for
 		}
 		rules.From = down.Next
 	}
