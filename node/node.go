@@ -28,6 +28,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/migrate"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -56,6 +57,9 @@ type node struct {
 	disks []partition.Dir // log.dirs
 
 	logLevels *loglevel.Registry
+
+	migration *migrate.Node // nil unless the node was adopted from Kafka
+	oldFiles  reason        // the disk space that Kafka's files hold
 
 	founding        sync.Mutex  // while this node begins a cluster
 	autoInitialized atomic.Bool // Config.Init took effect in this run
@@ -315,6 +319,11 @@ func (n *node) learnAddresses(v *state.View) {
 // run starts the rooms, serves until ctx ends or one of them fails, and stops them in the reverse order.
 func (n *node) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, n.dir.close()) }()
+	if n.migration, err = migrate.OpenNode(n.cfg.DataDirs, n.cluster); err != nil {
+		return err
+	} else if n.migration != nil {
+		defer n.migration.Close()
+	}
 	if err := n.retryDNS(ctx, func() error { return portsFree(n.cfg) }); err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -341,7 +350,10 @@ func (n *node) run(ctx context.Context) (err error) {
 	if err := n.onlyOne(ctx); err != nil {
 		return err
 	}
-	if err := n.mayVote(ctx); err != nil {
+	if err = n.firstStart(ctx, manager); err == nil {
+		err = n.mayVote(ctx)
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -388,6 +400,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("failure detection", n.deaths.Run)
 	do("clients", n.serve)
 	do("history", func(ctx context.Context) error { n.history.Run(ctx, n.clock, n.measure); return nil })
+	do("migration", n.watchOldFiles)
 	do("guest book", n.keepGuests)
 	do("export of offsets", func(ctx context.Context) error { n.export.Run(ctx, n.raft.View()); return nil })
 	select {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -17,6 +18,9 @@ var containerID = regexp.MustCompile(`^[0-9a-f]{12}$`)
 
 // defaultHost returns the host that is advertised when none is configured.
 func (g *gathered) defaultHost(hostname string, upgraded bool) string {
+	if g.adopted {
+		return cmp.Or(g.site.Hostname(), hostname)
+	}
 	if g.init && !upgraded && !g.namesCluster() && containerID.MatchString(hostname) {
 		return "localhost"
 	}
@@ -45,6 +49,9 @@ func (s sources) mayInit(c config.Config, log *slog.Logger) (bool, error) {
 		return false, nil // only the parser of 0.1.0 accepts this configuration
 	} else if err != nil {
 		return false, err
+	}
+	if g.adopted {
+		return false, nil
 	}
 	if g.namesCluster() {
 		log.Info("--init does not apply: barnabas.join, barnabas.token or barnabas.voters specifies the cluster")

@@ -120,6 +120,9 @@ const (
 func (a *advice) brokers(reports []Report) {
 	for _, r := range reports {
 		where := fmt.Sprintf("Broker %d", r.Broker)
+		if r.OldFiles != "" {
+			a.say(note, where, "%s", r.OldFiles)
+		}
 		for _, warning := range r.Warnings {
 			a.say(care, where, "configuration: %s.", strings.TrimSuffix(warning, "."))
 		}

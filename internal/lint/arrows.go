@@ -21,7 +21,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Rooms is the design's table of arrows. A package outside every room is a fault: give its room a row.
 var Rooms = []Room{
-	{Dir: "cmd", Imports: []string{"node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf"}},
+	{Dir: "cmd", Imports: []string{"node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
 	{Dir: "cli", Imports: []string{"cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
@@ -73,6 +73,7 @@ var Rooms = []Room{
 	{Dir: "console", Imports: []string{"authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
+	{Dir: "internal/migrate", Imports: []string{"cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "internal/migrate/kafkalog", "internal/migrate/kafkameta", "internal/tell", "internal/vfs", "internal/zkclient"}},
 	{Dir: "internal/migrate/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "internal/migrate/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "internal/migrate/kafkalog", "internal/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
 	{Dir: "internal/zkclient", Imports: []string{"zkcompat/jute"}},
