@@ -78,7 +78,9 @@ func TestOldBackupLosesNoRecords(t *testing.T) {
 						c := recoveredCluster(t, level, 1)
 						for _, b := range []id.BrokerID{1, 2, 3} {
 							c.brokers[b].start()
-							time.Sleep(pause)
+							if b < 3 {
+								time.Sleep(pause)
+							}
 							if b == 1 && restarted {
 								c.brokers[1].stop()
 								c.brokers[1].start()

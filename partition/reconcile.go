@@ -81,9 +81,16 @@ func (m *Manager) affected(v *state.View, b *batch) []id.TopicPartition {
 			set[r.ID] = struct{}{}
 		}
 	}
-	out := make([]id.TopicPartition, 0, len(set))
+	byTopic := map[string][]int32{} // in this order, neighbours in memory are visited together
 	for tp := range set {
-		out = append(out, tp)
+		byTopic[tp.Topic] = append(byTopic[tp.Topic], tp.Partition)
+	}
+	out := make([]id.TopicPartition, 0, len(set))
+	for topic, partitions := range byTopic {
+		slices.Sort(partitions)
+		for _, p := range partitions {
+			out = append(out, id.TopicPartition{Topic: topic, Partition: p})
+		}
 	}
 	return out
 }

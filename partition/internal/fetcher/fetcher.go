@@ -25,6 +25,10 @@ const (
 
 func nextBackoff(last time.Duration) time.Duration { return min(max(2*last, minBackoff), MaxBackoff) }
 
+// extraBackoffs is how many times longer to wait after a wasted request for so many partitions. Rebuilding a large one repeatedly would slow down
+// the failover that made it fail.
+func extraBackoffs(partitions int) int { return min(partitions/2000, 4) }
+
 // fetcher replicates from one leader on one goroutine: fetch, append, sync, fetch. Each fetch acknowledges what is synced.
 type fetcher[S Sink] struct {
 	env    *env.Env
@@ -88,6 +92,7 @@ func (f *fetcher[S]) run(ctx context.Context) {
 		}
 		f.env.Log.Debug("replica fetch failed", slog.Int("leader", int(f.leader)), slog.Any("error", err))
 		f.inSession, backoff = false, nextBackoff(backoff)
+		task.Sleep(ctx, time.Duration(extraBackoffs(len(f.members)))*MaxBackoff)
 		f.sleep(ctx, backoff)
 	}
 }
@@ -123,7 +128,9 @@ func (f *fetcher[S]) fetch(ctx context.Context) error {
 	}
 	f.mu.Unlock()
 	if outdated { // it must not cover a partition after Unfollow, nor wait without the new ones
-		f.cfg.AwaitChanges(ctx)
+		for range 1 + extraBackoffs(len(again)) {
+			f.cfg.AwaitChanges(ctx)
+		}
 		return nil
 	}
 	var arena memory.Arena
@@ -187,6 +194,7 @@ func (f *fetcher[S]) build(r *round[S]) {
 		f.remove(r, p)
 	}
 	now := time.Now()
+	r.Changed = make([]replication.Position, 0, len(r.current))
 	for _, p := range r.current {
 		if pos, ok := f.position(p, now, r.Sent); !ok {
 			r.delayed = append(r.delayed, p)

@@ -118,6 +118,9 @@ func (s *Set) WaitsFor() []id.BrokerID {
 	var out []id.BrokerID
 	now := s.env.Clock.Boot()
 	for _, r := range s.Active() {
+		if !r.row.Load().GraceNeeded {
+			continue
+		}
 		var of []id.BrokerID
 		r.mu.Lock()
 		if r.s.role == Leading && r.s.lead.right.ServesFrom() > now {

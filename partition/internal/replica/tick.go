@@ -71,6 +71,7 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 	if r.quiescentLocked(now) {
 		r.s.ticksLeft--
 	}
+	unhealthy := r.s.refusal != nil || r.s.damagedAt >= 0 || r.s.lostBelow > 0
 	l, role, due, active := r.s.log, r.s.role, now >= r.s.retryAt, r.s.ticksLeft > 0
 	r.mu.Unlock()
 	var size int64
@@ -80,7 +81,7 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 	}
 	r.Traffic.Stored.Add(size - r.countedBytes)
 	r.countedBytes = size
-	if role == Following {
+	if role == Following && unhealthy {
 		r.host.Fetchers.Refresh(r) // a write error expires
 	} else if role == Failed && due {
 		r.host.Reconcile(r.ID)

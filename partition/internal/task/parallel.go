@@ -13,18 +13,14 @@ func InParallel[T any](items []T, n int, fn func(T)) {
 		return
 	}
 	var wg sync.WaitGroup
-	next := make(chan T)
+	var next atomic.Int64
 	for range min(n, len(items)) {
 		wg.Go(func() {
-			for it := range next {
-				fn(it)
+			for i := next.Add(1); i <= int64(len(items)); i = next.Add(1) {
+				fn(items[i-1])
 			}
 		})
 	}
-	for _, it := range items {
-		next <- it
-	}
-	close(next)
 	wg.Wait()
 }
 
