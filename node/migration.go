@@ -16,13 +16,13 @@ func (n *node) firstStart(ctx context.Context, manager *systemd) error {
 	if n.migration == nil {
 		return nil
 	}
-	r, err := n.registration()
+	port, err := endpointOf(n.advertised(), "")
 	if err != nil {
 		return err
 	}
-	self := state.Broker{ID: n.cfg.NodeID, Directory: n.dir.Directory, Rack: r.Rack, Cluster: state.Endpoint{Host: r.Cluster.Host, Port: r.Cluster.Port}}
-	for _, e := range r.Endpoints {
-		self.Endpoints = append(self.Endpoints, state.Endpoint{Listener: e.Listener, Host: e.Host, Port: e.Port, Protocol: e.Protocol})
+	self := state.Broker{ID: n.cfg.NodeID, Directory: n.dir.Directory, Rack: n.cfg.Rack, Cluster: state.Endpoint{Host: port.Host, Port: port.Port}}
+	for _, l := range n.cfg.Advertised {
+		self.Endpoints = append(self.Endpoints, state.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
 	}
 	log := n.log.With("component", "migration")
 	defer n.outside.note("")

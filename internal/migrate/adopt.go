@@ -205,7 +205,7 @@ func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *
 	p := in.plan
 	settings := maps.Clone(p.Derived)
 	for _, d := range kafkameta.KeptDefaults(p.Release, h.Properties) {
-		settings[d.Key] = d.Value
+		setDefault(settings, d.Key, d.Value)
 	}
 	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || h.Properties[key] != "" })
 	return &ImportReport{Phase: string(h.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,

@@ -28,14 +28,14 @@ func (s *Site) Configure(values map[string]string) (isAdopted bool, err error) {
 	if err := s.mayStart(); err != nil {
 		return false, err
 	}
-	for _, d := range kafkameta.KeptDefaults(s.record.Release, values) {
-		setDefault(values, d.Key, d.Value)
-	}
 	_, hasPort := values["zookeeper.port"]
 	for key, value := range s.record.Derived {
 		if key != "zookeeper.listener" || !hasPort {
 			setDefault(values, key, value)
 		}
+	}
+	for _, d := range kafkameta.KeptDefaults(s.record.Release, values) {
+		setDefault(values, d.Key, d.Value)
 	}
 	if values["broker.id"] == "-1" {
 		delete(values, "broker.id")
