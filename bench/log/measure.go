@@ -183,6 +183,9 @@ func (s system) sample(work *load, length time.Duration) (result, error) {
 	r, err := s.metered(func() (int64, error) {
 		before := work.records.Load()
 		pause(length)
+		for end := time.Now().Add(startLimit); work.records.Load() == before && work.ctx.Err() == nil && time.Now().Before(end); {
+			pause(length) // a cold peer may need longer
+		}
 		return work.records.Load() - before, nil
 	})
 	return r, cmp.Or(work.end(), err)

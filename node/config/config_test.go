@@ -49,7 +49,7 @@ func TestNothingGiven(t *testing.T) {
 		Listeners:           []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}},
 		Advertised:          []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "box", Port: 9092}},
 		InterBrokerListener: "PLAINTEXT",
-		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 64 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
+		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 4 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
 		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
 		ZooKeeperMinSession: 4 * time.Second, ZooKeeperMaxSession: 40 * time.Second, AdminListen: ":8080", Console: true,
 		Topics:               Topics{Partitions: 1, MaxPartitions: 20000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},

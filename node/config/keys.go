@@ -67,7 +67,7 @@ var specs = []spec{
 	{name: "barnabas.join", kind: kList, help: "Cluster addresses (host:port) of the nodes through which a new node joins."},
 	{name: "barnabas.token", kind: kText, help: "Join token printed by barnabas cluster token. Needed only until the node has joined."},
 	{name: "barnabas.cluster.secret", kind: kText, help: "Secret of at least 22 random characters, shared by the nodes in barnabas.voters. They derive their cluster certificates from it."},
-	{name: "metadata.log.max.record.bytes.between.snapshots", kind: kInt, def: "67108864", min: 1, max: maxInt32, clamp: true, help: "Minimum growth of the metadata log between snapshots. Half this amount is retained for lagging nodes."},
+	{name: "metadata.log.max.record.bytes.between.snapshots", kind: kInt, def: "4194304", min: 1, max: maxInt32, clamp: true, help: "Minimum growth of the metadata log between snapshots. Half this amount is retained for lagging nodes, and at least 32 MiB unless it is below the default."},
 	{name: "barnabas.voter.replace.after", kind: kMillis, def: "600000", min: 0, max: maxInt64, help: "Time a Raft voter may be unreachable before another node replaces it as a voter. 0 disables replacement."},
 	{name: "barnabas.replace", kind: kBool, def: "false", help: "Start with an empty data directory in place of the permanently lost broker that had this node.id."},
 
