@@ -1,10 +1,13 @@
 package main
 
 import (
+	"fmt"
+
 	"github.com/spf13/cobra"
 
 	"github.com/barnabas-mq/barnabas/cli"
 	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 const migrateHelp = `Adopt a cluster of Kafka and ZooKeeper in place, or return it to Kafka.
@@ -47,8 +50,21 @@ func migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "migrate", Short: "Adopt a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
 		Example: "  barnabas migrate check --config /etc/kafka/server.properties",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(migratePrepare(), migrateAdopt(), migrateRollback(), migrateFinish())
+	cmd.AddCommand(migrateCheck(), migratePrepare(), migrateAdopt(), migrateRollback(), migrateFinish())
 	return cmd
+}
+
+func migrateCheck() *cobra.Command {
+	s := newMigrateStep("check", "Report what a migration needs and what blocks it", "")
+	s.Long = "Read the running cluster and report what a migration needs. Nothing is changed. The exit status is 1 if there are blockers."
+	s.importFlags()
+	return s.runs(func(h *migrate.Host) error {
+		report, err := h.Check(s.Context())
+		if err = s.print(report, err); err == nil && report.Blockers() > 0 {
+			err = fmt.Errorf("found %s", tell.Count(report.Blockers(), "blocker"))
+		}
+		return err
+	})
 }
 
 func migratePrepare() *cobra.Command {
