@@ -22,7 +22,7 @@ endif
 # Everything but the tests of whole clusters, which follow it.
 UNIT = $(shell $(GO) list ./... | grep -v /integration)
 # Packages with tests that run third-party programs or compare with a live Kafka.
-COMPAT := ./node/config ./integration/zktree ./integration/javaclient ./integration/suites ./integration/install
+COMPAT := ./node/config ./integration/zktree ./integration/javaclient ./integration/suites ./integration/migration ./integration/install
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
@@ -33,7 +33,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build run demo tools unit test race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups dist generate clean
+.PHONY: help build run demo demo-migrate tools unit test race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -47,6 +47,10 @@ run: build ## start a local three-node cluster (Kafka 9092-9094, ZooKeeper 2181-
 demo: build ## kill a broker while ZooKeeper-based consumers read, and verify that no record is lost
 	@if command -v java >/dev/null && command -v mvn >/dev/null; then tools/fetch.sh kafka-0.8.2.2 classes; fi
 	$(GO) run ./cli/demo -bin $(BIN) -tools $(TOOLS)
+
+demo-migrate: build ## adopt a real Kafka 1.1.1 cluster under load, roll back, adopt again, and account for every record (Linux)
+	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 classes venv
+	@cd integration/migration && BARNABAS_BIN=$(abspath $(BIN)) $(GO) test -vet=off -run '^TestKafka111$$' -demo
 
 tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client libraries)
 	@tools/fetch.sh
@@ -123,6 +127,10 @@ bench-size: ## measure scaling with brokers, partitions, groups and sessions (Li
 bench-groups: build ## compare consumer group rebalances with Kafka 1.1.1 and 4.4
 	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 kafka-4.4 zookeeper-3.9.5 classes
 	$(GO) test ./bench/groups $(ONCE)
+
+bench-migrate: ## compare the downtime of an adoption with a restart of Kafka (Linux, 35 GB of disk; BENCH="-partitions 100")
+	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1
+	$(GO) test ./bench/migrate $(ONCE) $(BENCH)
 
 dist: ## build archives, deb and rpm packages, container images, the Helm chart, an SBOM and checksums in dist/ (ONLY=linux/amd64)
 	cd tools/dist && $(GO) run . $(if $(ONLY),-only $(ONLY))
