@@ -189,6 +189,9 @@ func (s *State) createPartitions(c *statepb.CreatePartitions) *statepb.Result {
 	if !ok {
 		return s.refuse(statepb.Code_UNKNOWN_TOPIC, "topic %s does not exist", c.Name)
 	}
+	if old.Mirror != c.Mirror {
+		return s.refuse(statepb.Code_TOPIC_MIRRORED, "%s", old.ReadOnlyReason())
+	}
 	if old.Partitions != c.From {
 		return s.refuse(statepb.Code_STALE, "topic %s has %d partitions, not %d", c.Name, old.Partitions, c.From)
 	}

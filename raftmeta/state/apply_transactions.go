@@ -117,6 +117,9 @@ func (s *State) addToTransaction(c *statepb.AddToTransaction) *statepb.Result {
 		if !ok || slices.ContainsFunc(tp.Partitions, func(n int32) bool { return n < 0 || n >= row.Partitions }) {
 			return s.refuse(statepb.Code_UNKNOWN_TOPIC, "a partition for the transaction of %s does not exist", c.Id)
 		}
+		if row.Mirror != "" {
+			return s.refuse(statepb.Code_TOPIC_MIRRORED, "%s", row.ReadOnlyReason())
+		}
 		all.Add(tp.TopicID, tp.Partitions...)
 	}
 	t.Partitions = all.Set()
