@@ -41,7 +41,9 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 			args = append(args, "--zookeeper-files", s.Ensemble[0].ZooData)
 		}
 	}
-	return exec.Command(s.binary, append(args, extra...)...)
+	cmd := exec.Command(s.binary, append(args, extra...)...)
+	cmd.Env = []string{} // barnabas would read the tests' variables as settings
+	return cmd
 }
 
 // run runs a step on the hosts at the same time, and returns the first host's standard output.

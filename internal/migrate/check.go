@@ -23,10 +23,12 @@ const (
 // Check reports what a migration of this host needs. It writes nothing.
 func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 	began := time.Now()
+	defer h.reportWhile("reading ZooKeeper, the internal topics and the segment headers")()
 	in, err := h.inspect(ctx)
 	if err != nil {
 		return nil, err
 	}
+	downtime := startupTime + time.Since(began) + time.Duration(len(in.assigned()))*timePerReplica // adopt reads ZooKeeper again
 	p := in.plan
 	r := &CheckReport{Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Evidence: p.Evidence, Brokers: p.Peers,
 		Counts: in.cluster.Counts(), Findings: append(Findings{}, in.findings...), zooKeeperOnly: h.ZooKeeperOnly}
@@ -35,7 +37,6 @@ func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 		r.readSettings(h)
 		r.readCoordinators(ctx, h, in)
 	}
-	downtime := startupTime + time.Since(began) + time.Duration(len(in.assigned()))*timePerReplica // adopt repeats the reads above
 	var surveys []kafkalog.DirSurvey
 	for _, d := range h.dirs() {
 		survey, err := kafkalog.Survey(ctx, d)
@@ -50,6 +51,22 @@ func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 	r.DowntimeNowSeconds = r.DowntimeSeconds + int(pending/importBytesPerSecond)
 	r.Steps = h.remainingSteps(ctx, p)
 	return r, ctx.Err()
+}
+
+// reportWhile reports an activity of unknown length until stop is called.
+func (h *Host) reportWhile(activity string) (stop func()) {
+	done := make(chan struct{})
+	go func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(time.Second):
+				h.Waiting(activity)
+			}
+		}
+	}()
+	return func() { done <- struct{}{} }
 }
 
 // requireBrokers reports brokers that have gone down since an earlier prepare. inspect reports those that were never seen.
@@ -80,11 +97,7 @@ func (r *CheckReport) readSettings(h *Host) {
 
 // readCoordinators decodes the internal topics now, so that a failure does not wait for the downtime.
 func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspection) {
-	var logDirs []string
-	for _, d := range h.disks {
-		logDirs = append(logDirs, d.source)
-	}
-	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, logDirs)
+	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, h.logDirs())
 	if err != nil {
 		r.Findings.block("", "%v", err)
 		return
