@@ -16,6 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/partition/internal/markers"
+	"github.com/barnabas-mq/barnabas/partition/internal/mirror"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 	"github.com/barnabas-mq/barnabas/partition/log"
@@ -38,6 +39,7 @@ type Manager struct {
 	jobs     *maintenance.Jobs
 	moves    *maintenance.Mover
 	deleter  *maintenance.Deleter
+	mirrors  *mirror.Set
 	clients  clients
 	work     workQueue
 
@@ -71,7 +73,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	m := &Manager{
 		cfg: cfg, env: e, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
 		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
-		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), work: newWorkQueue(),
+		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
 		beat: task.NewSignal(), refused: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
 	}
 	m.moves = maintenance.NewMover(e, replicas, dirs, m.work.reconcile)

@@ -158,6 +158,9 @@ func (m *Manager) EndOffsetForEpoch(topic string, partition int32, current, aske
 	if err != nil {
 		return -1, -1, err
 	}
+	if asked <= s.Epoch { // the log of a mirrored partition ends in one of the source's epochs
+		asked = min(asked, s.Log.LatestEpoch())
+	}
 	end := s.Log.EndOffsetForEpoch(asked)
 	if err := s.mayAnswer(); err != nil {
 		return -1, -1, err

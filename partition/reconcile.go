@@ -128,6 +128,7 @@ func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.T
 		}
 	}
 	r.Update(v, row, conf, m.rolledBack())
+	m.mirrors.Update(r)
 }
 
 // rolledBack: what is opened now was in a data directory that was put back from an older copy. What comes after the start is new.

@@ -11,8 +11,8 @@ import (
 
 // Throttle is one rate of a broker.
 type Throttle struct {
-	env     *Env
-	setting string // of the broker, in bytes a second
+	env            *Env
+	bytesPerSecond func() float64
 
 	mu   sync.Mutex
 	free time.Duration // Boot time at which what was copied is paid for
@@ -29,7 +29,7 @@ func (t *Throttle) Delay(now time.Duration) time.Duration {
 }
 
 func (t *Throttle) rate() float64 {
-	return max(t.env.Settings().Number(t.setting, math.MaxInt64), 1)
+	return max(t.bytesPerSecond(), 1)
 }
 
 // Limit is how much of n bytes may be copied in one piece: that of a second.
@@ -44,4 +44,11 @@ func (t *Throttle) Record(bytes int) {
 }
 
 // Throttle returns a limiter whose rate is a dynamic broker setting.
-func (e *Env) Throttle(setting string) *Throttle { return &Throttle{env: e, setting: setting} }
+func (e *Env) Throttle(setting string) *Throttle {
+	return e.NewThrottle(func() float64 { return e.Settings().Number(setting, math.MaxInt64) })
+}
+
+// NewThrottle returns a limiter whose rate may change at any time.
+func (e *Env) NewThrottle(bytesPerSecond func() float64) *Throttle {
+	return &Throttle{env: e, bytesPerSecond: bytesPerSecond}
+}

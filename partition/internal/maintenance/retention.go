@@ -112,7 +112,7 @@ func expiry(c *replica.TopicConfig, s log.SegmentInfo, now int64) int64 {
 func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
 	snapshot, err := r.BeginRead(-1, false)
 	l, hw, conf := snapshot.Log, snapshot.HighWatermark, r.Config()
-	if err != nil || !conf.Deletes || conf.RetentionMs < 0 && conf.RetentionBytes < 0 {
+	if err != nil || !conf.Deletes || conf.RetentionMs < 0 && conf.RetentionBytes < 0 || r.Mirror() != "" {
 		return never, nil
 	}
 	//plant:deleted-above hw++

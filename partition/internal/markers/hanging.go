@@ -20,7 +20,7 @@ import (
 // hasOpen says whether a replica is here and has open transactions.
 func (w *Writer) hasOpen(tp id.TopicPartition) bool {
 	r := w.replicas.Find(tp)
-	if r == nil {
+	if r == nil || r.Mirror() != "" {
 		return false
 	}
 	l := r.HealthyLog() // in a damaged one it may be the marker that cannot be read
@@ -55,7 +55,7 @@ func AbortHanging(r *replica.Replica) error {
 			if ending(state.ProducerEpoch{ID: t.ProducerID, Epoch: t.Epoch}) {
 				continue
 			}
-			r.Logger().Warn("aborting a hanging transaction whose marker was lost in an unclean election or a disk failure",
+			r.Logger().Warn("aborting a hanging transaction whose marker was lost in an unclean election, a disk failure or a mirror failover",
 				slog.Int64("producer", t.ProducerID), slog.Int("epoch", int(t.Epoch)), slog.Int64("firstOffset", int64(t.First)))
 			due = append(due, log.Marker{ProducerID: t.ProducerID, ProducerEpoch: t.Epoch})
 		}

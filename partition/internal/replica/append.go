@@ -17,7 +17,7 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	err := r.leadsLocked(-1)
+	err := r.writableLocked()
 	all := a.all
 	if err == nil && all && len(r.s.isr) < r.minISRLocked() {
 		err = fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicas, r, len(r.s.isr), r.minISRLocked())
@@ -174,7 +174,7 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
-	err := r.leadsLocked(-1)
+	err := r.writableLocked()
 	l, epoch := r.s.log, r.s.epoch
 	r.mu.Unlock()
 	if err != nil {

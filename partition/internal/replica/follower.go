@@ -200,7 +200,7 @@ func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 
 // reportTruncation logs and counts the removal of the offsets in [from, to), which the leader does not have.
 func (r *Replica) reportTruncation(from, to id.Offset) {
-	if from >= to {
+	if from >= to || r.Mirror() != "" { // the source has the records, or the leader has set them aside
 		return
 	}
 	r.mu.Lock()

@@ -120,6 +120,8 @@ type leadState struct {
 	acked, acksOneEnd id.Offset
 	// superseded: the next leader has made its final fetch (takeover.go), possibly before the election is applied here.
 	superseded bool
+	// mirrored: in this epoch only a mirror writes (mirror.go).
+	mirrored bool
 	// resigning: leadership is being handed over, nothing is served any more.
 	resigning bool
 	// compare, unless nil: nobody knows yet whether this log is whole, and nothing is appended, shown or replicated.

@@ -110,6 +110,9 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 		_ = r.CheckError("begin a leader epoch", r.s.log, err)
 		return
 	}
+	if row.WritableEpoch > 0 {
+		r.s.log.ForgetProducersBefore(row.WritableEpoch)
+	}
 	now := r.env.Clock.Boot()
 	from, newest := lease.TakeoverFrom{Grace: row.GraceNeeded}, id.BrokerEpoch(0)
 	for _, b := range row.Replicas {
@@ -131,6 +134,9 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = self, row.ISR, row.Eligible, row.Replicas
 	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), tookStart: r.s.log.LogStart(), right: lease.NewLeading(&r.s.followed, from, now), newest: newest}
 	r.s.lead.acked = r.s.lead.epochStart
+	if t, ok := v.Topic(r.ID.Topic); ok {
+		r.s.lead.mirrored = t.Mirror != ""
+	}
 	if r.s.startAgreed < r.s.lead.tookStart {
 		r.s.lead.start = r.s.lead.tookStart // the last leader's deletion may not have reached all: this one ends it
 	}
