@@ -173,6 +173,15 @@ func (s *migrateStep) host() (*migrate.Host, error) {
 	if err != nil {
 		return nil, err
 	}
+	file := &gathered{values: map[string]string{}}
+	if err := file.readFile(s.file); err != nil {
+		return nil, err
+	}
+	for key, value := range s.options.Overrides {
+		if inFile, ok := file.values[key]; ok && inFile != value {
+			fmt.Fprintf(s.ErrOrStderr(), "warning: %s also sets %s: repeat this --override with every later command, including the server\n", s.file, key)
+		}
+	}
 	h := &migrate.Host{Site: g.site, Options: s.options, File: s.file, Properties: map[string]string{}}
 	for key := range g.values {
 		h.Properties[key] = g.get(key)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/internal/migrate"
 	"github.com/barnabas-mq/barnabas/node"
 )
 
@@ -31,7 +32,7 @@ func recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "recover DIRECTORY", Short: "Recover a cluster from one node after a permanent loss of quorum", Long: recoverHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas cluster recover /var/lib/barnabas\n  barnabas cluster recover /var/lib/barnabas --yes",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			r, err := node.OpenRemains(args[0], backup, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})))
+			r, err := node.OpenRemains(migrate.DataDir(args[0]), backup, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})))
 			if err != nil {
 				return fmt.Errorf("cluster recover: %w", err)
 			}

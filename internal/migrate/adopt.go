@@ -20,6 +20,8 @@ type ImportReport struct {
 	ClusterID string                 `json:"clusterId"`
 	Release   kafkameta.Release      `json:"sourceVersion"`
 	Brokers   map[id.BrokerID]string `json:"brokers"`
+	// Agreement is a digest of the cluster ID, the secret and the brokers, which all hosts must share.
+	Agreement string `json:"agreement"`
 	kafkalog.Stats
 	Settings map[string]string `json:"settings"` // that the node adds to its configuration file
 	Findings Findings          `json:"findings"`
@@ -33,7 +35,7 @@ func (r *ImportReport) String() string {
 	for _, key := range slices.Sorted(maps.Keys(r.Settings)) {
 		text += fmt.Sprintf("  %s=%s\n", key, r.Settings[key])
 	}
-	return fmt.Sprintf("%s%snext: %s\n", text, r.Findings, r.Next)
+	return fmt.Sprintf("%sagreement code, which must be the same on all brokers: %s\n%snext: %s\n", text, r.Agreement, r.Findings, r.Next)
 }
 
 // Prepare imports the logs of a running Kafka, so that Adopt has only the newest records left.
@@ -142,7 +144,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 
 // storePlan also deletes what an earlier attempt has left.
 func (h *Host) storePlan(p plan) error {
-	stale := []string{h.file(adoptionFile), h.file(rollbackFile), h.disks[0].data(keysFile)}
+	stale := []string{h.file(adoptionFile), h.file(rollbackFile), h.disks[0].data(keysFile), h.disks[0].data(raftDir)}
 	if !slices.Equal(p.Without, h.record.Without) {
 		// A lost broker may have formed a cluster with this node's directory ID, and must not find the node if it returns.
 		for _, d := range h.disks {
@@ -208,6 +210,7 @@ func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *
 		setDefault(settings, d.Key, d.Value)
 	}
 	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || h.Properties[key] != "" })
-	return &ImportReport{Phase: string(h.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
+	agreement, _ := digest(p.ClusterID, p.Secret, p.Peers) // strings always encode
+	return &ImportReport{Agreement: agreement[:8], Phase: string(h.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
 		Stats: stats, Settings: settings, Findings: append(Findings{}, in.findings...), Next: next}
 }

@@ -91,10 +91,7 @@ func (h *Host) mayFinish(ctx context.Context, held *locks) error {
 	if h.rollingBack() {
 		return h.mayStart()
 	}
-	// A node stores the cluster ID when it first registers.
-	if meta, err := readProperties(h.disks[0].data(metaFile)); err != nil {
-		return err
-	} else if !h.formed() || meta["cluster.id"] == "" {
+	if !h.formed() || !h.registered() {
 		return fmt.Errorf("barnabas has not served on this host yet, so the old files are still needed: adopt it and run %s, or abandon the migration with %s",
 			h.command("server"), h.command("migrate rollback"))
 	}

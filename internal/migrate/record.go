@@ -95,6 +95,12 @@ func (s *Site) formed() bool {
 	return p == started || p == finished || p == adopted && exists(s.file(adoptionFile))
 }
 
+// registered reports whether the node has ever registered, which is when it stores the cluster ID.
+func (s *Site) registered() bool {
+	meta, _ := readProperties(s.disks[0].data(metaFile))
+	return meta["cluster.id"] != ""
+}
+
 // rollingBack reports whether a rollback has passed the point after which the node must not run.
 func (s *Site) rollingBack() bool {
 	p := s.record.Phase

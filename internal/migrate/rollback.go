@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// swapGuard is not named like a partition, so Kafka refuses to start while only some of its logs are in place.
+// swapGuard is not named like a partition, so Kafka refuses to start while its logs do not match ZooKeeper.
 const swapGuard = "barnabas_rollback_incomplete"
 
 // How long a finished rollback keeps serving its decision to brokers that may lack it.
@@ -103,6 +103,9 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 		return nil, err
 	}
 	if h.record.Phase == started {
+		if err := vfs.EnsureDir(vfs.OS(), filepath.Join(h.disks[0].source, swapGuard)); err != nil {
+			return nil, err
+		}
 		if err := h.export(ctx, agreed, report); err != nil {
 			return nil, err
 		}
@@ -156,9 +159,6 @@ func (h *Host) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(h
 func (h *Host) swap() error {
 	if h.record.Phase == exported {
 		for _, d := range h.disks {
-			if err := vfs.EnsureDir(vfs.OS(), filepath.Join(d.source, swapGuard)); err != nil {
-				return err
-			}
 			if err := moveKafkaEntries(d.source, filepath.Join(h.retired(d), "kafka")); err != nil {
 				return err
 			}

@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
@@ -23,7 +22,7 @@ func (s *Site) Hostname() string { return s.record.Hostname }
 // Configure turns Kafka's or ZooKeeper's settings into those of the adopted node. It leaves those of other nodes alone.
 func (s *Site) Configure(values map[string]string) (isAdopted bool, err error) {
 	if s.record.Phase == "" {
-		return false, s.refuseKafkaDirs(values)
+		return false, nil
 	}
 	if err := s.mayStart(); err != nil {
 		return false, err
@@ -52,14 +51,12 @@ func (s *Site) Configure(values map[string]string) (isAdopted bool, err error) {
 	return true, nil
 }
 
-func (s *Site) refuseKafkaDirs(values map[string]string) error {
-	if len(s.disks) == 0 || values["log.dirs"]+values["log.dir"] == "" {
-		return nil
+// DataDir returns the node's data directory inside an adopted log directory, and any other directory unchanged.
+func DataDir(dir string) string {
+	if s, err := openSite([]string{dir}); err == nil && s.formed() {
+		return s.disks[0].data()
 	}
-	if dir := s.disks[0].source; exists(filepath.Join(dir, recoveryPointFile)) {
-		return fmt.Errorf("%s holds the data of Apache Kafka: run `barnabas migrate check` to see how to adopt it, or give this node an empty log.dirs", dir)
-	}
-	return nil
+	return dir
 }
 
 func (s *Site) mayStart() error {

@@ -10,11 +10,16 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
 // homeTopic names the one directory that a migration adds to each log directory. Kafka refuses to start if a directory there is not named
 // like a partition, or if two have the same name. It loads this one as an empty log and ignores its subdirectories.
 const homeTopic = "__barnabas"
+
+// kafkaDefaultDir is trusted only if it belongs to this user, because anyone can create it.
+const kafkaDefaultDir = "/tmp/kafka-logs"
 
 var homeName = regexp.MustCompile(`^` + homeTopic + `-\d+$`)
 
@@ -65,8 +70,8 @@ func Locate(get func(key string) string) (*Site, error) {
 	zooKeeperOnly := list == "" && get("datadir") != ""
 	if zooKeeperOnly {
 		list = get("datadir")
-	} else if list == "" && get("zookeeper.connect") != "" {
-		list = "/tmp/kafka-logs" // Kafka's default
+	} else if list == "" && get("zookeeper.connect") != "" && platform.Owner(kafkaDefaultDir) == os.Geteuid() {
+		list = kafkaDefaultDir
 	}
 	var dirs []string
 	for dir := range strings.SplitSeq(list, ",") {
@@ -125,7 +130,7 @@ func (s *Site) file(name string) string { return s.disks[0].work(name) }
 // requireDirs verifies that every directory can be read.
 func (s *Site) requireDirs() error {
 	if len(s.disks) == 0 {
-		return errors.New("the configuration has neither zookeeper.connect nor dataDir: pass a broker's server.properties, or the zoo.cfg of a host that runs only ZooKeeper")
+		return errors.New("the configuration has neither log.dirs nor dataDir: pass a broker's server.properties with log.dirs set, or the zoo.cfg of a host that runs only ZooKeeper")
 	}
 	for _, d := range s.disks {
 		if _, err := os.ReadDir(d.source); err != nil {

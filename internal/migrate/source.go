@@ -74,7 +74,7 @@ func (h *Host) mayImport() error {
 		return fmt.Errorf("a rollback is incomplete: run %s again", h.command("migrate rollback"))
 	case h.record.Phase == finished:
 		return fmt.Errorf("the migration of this host is finished: start the node with %s", h.command("server"))
-	case h.formed():
+	case h.formed() && (!h.ZooKeeperOnly || h.registered()):
 		return fmt.Errorf("this host is already adopted and barnabas has run on it: start the node with %s, or return to Kafka with %s",
 			h.command("server"), h.command("migrate rollback"))
 	case h.record.Phase == "" && exists(h.disks[0].data(raftDir)):
