@@ -2,6 +2,7 @@ package partition
 
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -238,6 +239,11 @@ func TestFailoverAbortsTransactionsAndForgetsSequences(t *testing.T) {
 	b := f.leader("t", 0)
 	if res := b.produce("t", 0, -1, time.Minute, batchOf(t, "rejected")); res.Err == nil || f.view().NextProducerID() <= 900_000 {
 		t.Fatalf("%+v, next producer ID %d", res, f.view().NextProducerID())
+	}
+	for _, err := range append(b.m.AbortHanging(t.Context(), []id.TopicPartition{{Topic: "t"}}), b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: 1}}, time.Minute)[0].Err) {
+		if !errors.Is(err, ErrPolicyViolation) {
+			t.Errorf("a change to the mirrored log: %v", err)
+		}
 	}
 	f.command(&statepb.Command{Body: &statepb.Command_PromoteTopics{PromoteTopics: &statepb.PromoteTopics{Mirror: "m",
 		Topics: []*statepb.PromotedTopic{{TopicId: f.topic[:]}}}}})

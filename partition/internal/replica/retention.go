@@ -115,6 +115,8 @@ func (r *Replica) DeleteBelow(offset id.Offset) (id.Offset, error) {
 	switch {
 	case err != nil:
 		return 0, err
+	case r.Mirror() != "":
+		return 0, fmt.Errorf("%w: %s is mirrored: delete the records at the source", errcode.ErrPolicyViolation, r)
 	case r.conf.Load().Compacts && !r.conf.Load().Deletes:
 		return 0, fmt.Errorf("%w: cleanup.policy of %s is compact", errcode.ErrPolicyViolation, r.ID.Topic)
 	case offset == -1:
