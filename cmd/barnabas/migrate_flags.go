@@ -69,7 +69,7 @@ func (s *migrateStep) importFlags() {
 	s.sourceFlags()
 	f := s.Flags()
 	f.StringVar(&s.secretFile, "secret-file", "", "file with a secret that all hosts share, such as the output of \"openssl rand -hex 16\"")
-	f.StringSliceVar(&s.nodes, "nodes", nil, "cluster ports of the brokers, ID@host:port,... (default: from ZooKeeper, while they run)")
+	f.StringSliceVarP(&s.nodes, "nodes", "n", nil, "cluster ports of the brokers, ID@host:port,... (default: from ZooKeeper, while they run)")
 	f.StringSliceVar(&s.options.ZooKeeperFiles, "zookeeper-files", nil, "read a stopped ZooKeeper server's dataDir[,dataLogDir]")
 	f.StringVar(&s.options.Chroot, "chroot", "", "with a zoo.cfg, the chroot of the Kafka cluster if there are several")
 	f.BoolVar(&s.options.AcceptDataLoss, "accept-data-loss", false, "with --without, let an out-of-sync replica lead if no other is left")
