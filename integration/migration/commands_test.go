@@ -178,7 +178,7 @@ func (s *scenario) finish() {
 		s.t.Helper()
 		s.eventually(func() error {
 			out, _ := exec.Command(s.binary, "cluster", "doctor", "--admin", h.Addr(h.Ports.Admin)).CombinedOutput() // findings change its status
-			if !bytes.Contains(out, []byte("topics")) || bytes.Contains(out, []byte("migrate finish")) != want {
+			if !bytes.Contains(out, []byte("high-level")) || bytes.Contains(out, []byte("migrate finish")) != want {
 				return fmt.Errorf("doctor should report Kafka's files: %v\n%s", want, out)
 			}
 			return nil
