@@ -52,6 +52,7 @@ account() {
 	on kafka3 "$java kafka.tools.ConsoleConsumer --zookeeper kafka1,kafka2,kafka3 --topic orders --consumer.config /srv/consumer.properties \
 		--max-messages 1000 2>>consumer.log | sort -n | cmp - <($numbers)"
 	on kafka1 "kcat -m 60 -C -b kafka1 -t orders -e -q | sort -n | cmp - <(seq $written)"
+	echo group.id=readers >/srv/consumer.properties # the tool refuses "smallest" for a group with offsets
 	echo "== all $written records are there, and the group continued where it stopped"
 }
 printf '%s\n' group.id=readers auto.offset.reset=smallest >/srv/consumer.properties
