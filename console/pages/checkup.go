@@ -158,7 +158,9 @@ func (a *advice) room(where, what string, taken int, setting string, most int) {
 func (a *advice) versions() {
 	builds, level := map[string][]string{}, uint32(0)
 	for i, b := range a.view.RegisteredBrokers() { // one that is away could not come back if its build does not know the level
-		builds[b.Build] = append(builds[b.Build], fmt.Sprint(b.ID))
+		if b.Directory != "" { // else a migration left it out, and it has never run
+			builds[b.Build] = append(builds[b.Build], fmt.Sprint(b.ID))
+		}
 		if i == 0 || b.MaxLevel < level {
 			level = b.MaxLevel
 		}

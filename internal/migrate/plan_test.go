@@ -124,3 +124,15 @@ func TestLogsMustMatchTheEnsemble(t *testing.T) {
 	_, _, err = h.identity()
 	expectError(t, err, "belongs to broker 1001")
 }
+
+func TestClusterIDMustMatchTheEnsemble(t *testing.T) {
+	h, in := reopenHost(t, t.TempDir()), inspectionOf(kafkameta.Partition{})
+	h.ZooKeeperFiles, in.plan.ClusterID, in.cluster.HasTopicIDs = []string{"zookeeper"}, "staging", true
+	expectError(t, h.compareClusterID(in, "production"), "belongs to cluster production")
+	expectError(t, h.compareClusterID(in, ""), "older than 2.4")
+	h.record.ClusterID, h.record.Phase, in.cluster.HasTopicIDs = "production", prepared, false
+	expectError(t, h.compareClusterID(in, ""), "prepared for cluster production")
+	h.record.Phase = rolledBack
+	noError(t, h.compareClusterID(in, ""))
+	expectEqual(t, len(in.findings), 1)
+}

@@ -48,8 +48,8 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 		return nil, err
 	}
 	in.plan.ClusterID, in.findings = in.cluster.ID(), slices.Clone(in.cluster.Findings)
-	if want := cmp.Or(storedCluster, h.record.ClusterID); want != "" && want != in.plan.ClusterID {
-		return nil, fmt.Errorf("this host belongs to cluster %s, but the ZooKeeper ensemble holds cluster %s: %s", want, in.plan.ClusterID, wrongEnsemble)
+	if err := h.compareClusterID(in, storedCluster); err != nil {
+		return nil, err
 	}
 	h.excludeLost(in)
 	if !h.ZooKeeperOnly {
@@ -66,6 +66,24 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 }
 
 const wrongEnsemble = "correct zookeeper.connect and its chroot, or --zookeeper-files"
+
+// compareClusterID checks the ensemble against Kafka's meta.properties and against earlier steps.
+func (h *Host) compareClusterID(in *inspection, stored string) error {
+	switch found, earlier := in.plan.ClusterID, h.record.ClusterID; {
+	case stored != "" && stored != found:
+		return fmt.Errorf("this host belongs to cluster %s, but the ZooKeeper ensemble holds cluster %s: %s", stored, found, wrongEnsemble)
+	case earlier != "" && earlier != found && h.record.Phase != rolledBack:
+		return fmt.Errorf("this host was prepared for cluster %s, but the ZooKeeper ensemble holds cluster %s: %s; if the earlier step was wrong, undo it with %s",
+			earlier, found, wrongEnsemble, h.command("migrate rollback"))
+	case stored != "" || earlier == found || h.ZooKeeperOnly || h.ZooKeeperFiles == nil:
+	case in.cluster.HasTopicIDs:
+		return fmt.Errorf("the ZooKeeper ensemble is of Kafka 2.8 or later, but this broker is older than 2.4: %s", wrongEnsemble)
+	default:
+		in.findings.warn("make sure that they are this cluster's, or run `migrate prepare` while Kafka is up",
+			"this Kafka release stores no cluster ID, so --zookeeper-files was matched only by partition names")
+	}
+	return nil
+}
 
 // mayImport refuses to overwrite logs that a node has used.
 func (h *Host) mayImport() error {
