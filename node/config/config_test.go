@@ -52,7 +52,7 @@ func TestNothingGiven(t *testing.T) {
 		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 4 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
 		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
 		ZooKeeperMinSession: 4 * time.Second, ZooKeeperMaxSession: 40 * time.Second, AdminListen: ":8080", Console: true,
-		Topics:               Topics{Partitions: 1, MaxPartitions: 20000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
+		Topics:               Topics{Partitions: 1, MaxPartitions: 50000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
 		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second},
 		Log: Log{SegmentBytes: 1 << 30, RollAfter: 168 * time.Hour, IndexIntervalBytes: 4096, MessageMaxBytes: 1048588,
 			RetentionTime: 168 * time.Hour, RetentionBytes: Unlimited, FlushOnAck: true, RetentionCheck: 5 * time.Minute, CleanupPolicy: "delete", ScrubBytes: 8 << 20,

@@ -164,7 +164,7 @@ var specs = []spec{
 	// Topics and logs.
 	{name: "num.partitions", kind: kInt, def: "1", min: 1, max: 100000, help: "Default number of partitions of a new topic."},
 	{name: "max.metadata.bytes", kind: kInt, def: "536870912", min: 1 << 20, max: maxInt32, help: "Memory limit for committed offsets, groups, transactional IDs and dynamic configuration. Requests that would exceed it are rejected."},
-	{name: "max.partitions", kind: kInt, def: "20000", min: 1, max: maxInt32, help: "Maximum number of partitions in the cluster."},
+	{name: "max.partitions", kind: kInt, def: "50000", min: 1, max: maxInt32, help: "Maximum number of partitions in the cluster."},
 	{name: "default.replication.factor", kind: kInt, def: "min(3, brokers)", min: 1, max: 32767, help: "Default replication factor of a new topic."},
 	{name: "min.insync.replicas", kind: kInt, def: "(replicas+1)/2", min: 1, max: 32767, help: "Minimum number of in-sync replicas for an acks=all write to succeed."},
 	{name: "unclean.leader.election.enable", kind: kBool, def: "false", help: "Elect an out-of-sync replica when no in-sync replica is available. This can lose committed records."},

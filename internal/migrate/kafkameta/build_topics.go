@@ -29,7 +29,7 @@ func (b *builder) indexLogs() {
 }
 
 func (b *builder) addTopics() error {
-	if n := b.Cluster.Counts().Partitions; int64(n) >= number(b.Properties, "max.partitions", 20000) {
+	if n := b.Cluster.Counts().Partitions; int64(n) >= number(b.Properties, "max.partitions", 50000) {
 		b.warn("no topic can be created, because the number of partitions has reached max.partitions", "raise it in server.properties", strconv.Itoa(n))
 	}
 	for _, t := range b.Cluster.Topics {
