@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/partition"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 const produceKey = 0
@@ -44,11 +43,14 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 		transactionalID = text(*req.TransactionID)
 	}
 	items := make([]partition.AppendItem, 0, countPartitions(req))
-	internal := 0
+	v, rejected := h.deps.Views.View(), map[string]*fault(nil)
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		if state.InternalTopic(t.Topic) {
-			internal++
+		if f := readOnly(v, t.Topic); f != nil {
+			if rejected == nil {
+				rejected = map[string]*fault{}
+			}
+			rejected[t.Topic] = f
 			continue
 		}
 		for j := range t.Partitions {
@@ -68,8 +70,8 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 	return turn{ready: pending.Settled, run: func(ctx context.Context) kmsg.Response {
 		results := pending.Wait(ctx, timeout)
 		c.spent.disk, c.spent.followers = pending.Took()
-		if internal > 0 {
-			results = withInternal(req, results)
+		if rejected != nil {
+			results = withRejected(req, rejected, results)
 		}
 		return h.produced(c, req, results)
 	}}
@@ -84,17 +86,17 @@ func dropRecords(topics []kmsg.ProduceRequestTopic) {
 	}
 }
 
-// withInternal puts a refusal in the place of each partition of a topic that only the cluster writes, as Kafka does
+// withRejected inserts an error for each partition of a read-only topic, as Kafka does for internal ones
 // (ReplicaManager.appendRecords with internalTopicsAllowed false).
-func withInternal(req *kmsg.ProduceRequest, results []partition.AppendResult) []partition.AppendResult {
+func withRejected(req *kmsg.ProduceRequest, rejected map[string]*fault, results []partition.AppendResult) []partition.AppendResult {
 	all := make([]partition.AppendResult, 0, countPartitions(req))
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		if !state.InternalTopic(t.Topic) {
+		f := rejected[t.Topic]
+		if f == nil {
 			all, results = append(all, results[:len(t.Partitions)]...), results[len(t.Partitions):]
 			continue
 		}
-		f := faultOf(kerr.InvalidTopicException, "Cannot append to internal topic "+t.Topic)
 		for range t.Partitions {
 			all = append(all, partition.AppendResult{Err: f, BaseOffset: -1, AppendTime: -1, LogStart: -1})
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -93,7 +94,8 @@ func (h *transactionHandlers) producerID(ctx context.Context) (int64, *fault) {
 	case <-ctx.Done():
 		return 0, settled(nil, context.Cause(ctx))
 	}
-	if h.pids.next == h.pids.end {
+	// After a mirror's promotion, the rest of an older block may be in use by the source's producers.
+	if h.pids.next == h.pids.end || h.deps.Views.View().NextProducerID()-h.pids.end >= state.PromotionProducerMargin {
 		cmd := &statepb.AllocateProducerIds{Broker: int32(h.cfg.ID), Count: producerBlock}
 		r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_AllocateProducerIds{AllocateProducerIds: cmd}})
 		if f := settled(r, err); f != nil {

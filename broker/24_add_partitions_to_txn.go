@@ -22,7 +22,7 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	v := h.deps.Views.View()
 	add := &statepb.AddToTransaction{Id: text(req.TransactionalID), Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch)}
-	unknown := false
+	rejected := false
 	for _, topic := range req.Topics {
 		t := kmsg.NewAddPartitionsToTxnResponseTopic()
 		t.Topic = topic.Topic
@@ -32,7 +32,9 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 			out.Partition = n
 			switch {
 			case !ok || n < 0 || n >= row.Partitions:
-				out.ErrorCode, unknown = kerr.UnknownTopicOrPartition.Code, true
+				out.ErrorCode, rejected = kerr.UnknownTopicOrPartition.Code, true
+			case row.Mirror != "":
+				out.ErrorCode, rejected = kerr.InvalidTopicException.Code, true
 			default:
 				add.Partitions = append(add.Partitions, &statepb.TopicPartitions{TopicId: row.ID[:], Partitions: []int32{n}})
 			}
@@ -41,7 +43,7 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 		resp.Topics = append(resp.Topics, t)
 	}
 	code := int16(0)
-	if unknown {
+	if rejected {
 		code = kerr.OperationNotAttempted.Code
 	} else if len(add.Partitions) > 0 {
 		r, err := h.transactAsCoordinator(ctx, add.Id, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: add}})

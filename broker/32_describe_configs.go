@@ -92,6 +92,10 @@ func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsR
 			out = append(out, described(req, def.name, def.typ, def.help, false, h.topicSynonyms(v, def, entries, len(first.Replicas))))
 		}
 	}
+	if t.Mirror != "" && wants(r, state.MirrorSetting) {
+		in := []synonym{{state.MirrorSetting, t.Mirror, kmsg.ConfigSourceDefaultConfig}} // tools do not write a default back
+		out = append(out, described(req, state.MirrorSetting, kmsg.ConfigTypeString, "The mirror that keeps this topic read-only.", true, in))
+	}
 	if entries != nil {
 		// Old tools write what they like; show it rather than hide it.
 		for _, kv := range entries.Entries {

@@ -58,6 +58,8 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 	switch {
 	case state.InternalTopic(t.Name): // a group's records would be in another partition from then on
 		return faultOf(kerr.InvalidTopicException, t.Name+" is an internal topic, and its partition count cannot be changed")
+	case t.Mirror != "":
+		return faultOf(kerr.InvalidTopicException, t.ReadOnlyReason())
 	case asked.Count <= t.Partitions:
 		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions; the requested count, %d, must be higher", t.Name, t.Partitions, asked.Count))
 	case asked.Count > state.MaxPartitions:

@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -84,6 +85,7 @@ type Config struct {
 	Pages     Pages                       // for browsers; nil: none
 	ZooKeeper ZooKeeper                   // nil: this node has no ZooKeeper port
 	Routes    map[string]http.HandlerFunc // more routes, by pattern; nil: none
+	Mirrors   api.Handler                 // nil: none
 	Log       *slog.Logger
 }
 
@@ -137,6 +139,7 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /v1/cluster/backup", c.forThose(toChange, c.backup)) // it has the verifiers of passwords
 	mux.HandleFunc("GET /debug/pprof/", c.forThose(toChange, pprof.Index))   // heap, goroutine, block, ...; they cost time
 	mux.HandleFunc("GET /debug/pprof/profile", c.forThose(toChange, pprof.Profile))
+	c.registerMirrors(mux)
 	if c.cfg.ZooKeeper != nil {
 		c.serveCommands(mux)
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/internal/mirror"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -117,6 +118,7 @@ type node struct {
 
 	mu      sync.Mutex
 	kafka   atomic.Pointer[broker.Server]   // nil before the first registration
+	mirrors atomic.Pointer[mirror.Service]  // nil unless this node leads
 	places  atomic.Pointer[connlimit.Limit] // of its clients
 	zkLimit atomic.Pointer[connlimit.Limit] // of ZooKeeper clients
 	zkAlone atomic.Pointer[zkcompat.Server] // while serveAlone serves
@@ -200,7 +202,7 @@ func (n *node) assembleRooms() (err error) {
 	if err := n.assemblePartitions(); err != nil {
 		return err
 	}
-	registry.MustRegister(logMetrics{n.parts})
+	registry.MustRegister(logMetrics{n.parts}, mirrorMetrics{n})
 	n.export, err = export.New(export.Config{
 		Self: n.selfID, Log: offsetsLog{n.parts, n.clock}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
 	})
@@ -247,6 +249,8 @@ func (n *node) wire() {
 	n.cluster.Handle(methodDisks, n.handleDisks)
 	n.cluster.Handle(methodKnows, n.handleKnows)
 	n.cluster.Handle(methodEnds, n.handleEnds)
+	n.cluster.Handle(methodMirror, n.handleMirror)
+	n.cluster.Handle(methodMirrorProgress, n.handleMirrorProgress)
 	n.cluster.HandleOpen(methodWho, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return []byte(n.dir.Directory), nil })
 	n.cluster.Handle(methodApplied, n.handleApplied)
 	n.cluster.Handle(methodAsk, n.handleAsk)

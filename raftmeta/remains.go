@@ -179,6 +179,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if !n.opened.Load() {
 		return ErrNotStarted
 	}
+	hadMirrors := len(n.View().Mirrors()) > 0
 	once, cancel := context.WithTimeout(ctx, backupWait)
 	defer cancel()
 	if _, err := n.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}); err != nil {
@@ -194,9 +195,12 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if len(names) == 0 {
 		return errors.New("raftmeta: there is nothing to back up yet")
 	}
-	f, _, _, err := n.stores.snaps.openVerified(names[0])
+	f, h, body, err := n.stores.snaps.openVerified(names[0])
 	if err != nil {
 		return err
+	}
+	if hadMirrors || len(n.View().Mirrors()) > 0 {
+		return errors.Join(writeRedacted(w, h, io.NewSectionReader(f, body, h.BodySize)), f.Close())
 	}
 	size, err := f.Size()
 	if err == nil {

@@ -109,6 +109,9 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 		b.Log = listLog(v, quorum)
 	}
 	b.listBrokers(v.view, reports, quorum)
+	if quorum != nil { // only the controller knows
+		b.Troubles = mirrorTroubles(v)
+	}
 	b.findTroubles(quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// The others do not answer it, and its metadata is old: what it finds wrong with them is not so.

@@ -89,12 +89,12 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{clusterPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, clientsPage, usersPage, rightsPage, quotasPage, zookeeperPage}
+var all = []page{clusterPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, rightsPage, quotasPage, zookeeperPage}
 
 // entry is one of the navigation.
 type entry struct{ Path, Title string }
 
-var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
+var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/mirrors", "Mirrors"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
 	{"/zookeeper", "ZooKeeper"}}
 
 //go:embed *.html assets

@@ -34,7 +34,7 @@ type Stat struct {
 
 // Tree is a copy of all znodes of an ensemble.
 type Tree struct {
-	Zxid       int64 // every change up to this one is included
+	Zxid       int64           // every change up to this one is included
 	Live       bool            // read from a running server, so its ephemeral znodes are current
 	Nodes      map[string]Node // by path
 	Unreadable []string        // roots of the subtrees that are missing for lack of permission
@@ -68,6 +68,11 @@ func ReadLive(ctx context.Context, s Servers) (*Tree, error) {
 
 // Tree copies all znodes, level by level.
 func (e *Ensemble) Tree(ctx context.Context) (*Tree, error) {
+	return e.PartialTree(ctx, func(string) bool { return true })
+}
+
+// PartialTree is Tree without the subtrees whose roots wants rejects.
+func (e *Ensemble) PartialTree(ctx context.Context, wants func(path string) bool) (*Tree, error) {
 	if err := e.Sync(ctx); err != nil {
 		return nil, err
 	}
@@ -97,7 +102,9 @@ func (e *Ensemble) Tree(ctx context.Context) (*Tree, error) {
 			default:
 				t.add(p, n)
 				for _, name := range names {
-					next = append(next, path.Join(p, name))
+					if child := path.Join(p, name); wants(child) {
+						next = append(next, child)
+					}
 				}
 			}
 			return nil

@@ -11,6 +11,8 @@ import (
 const (
 	// PromotionEpochMargin keeps the leader epochs of a promoted topic apart from those that its former source may still reach.
 	PromotionEpochMargin = 1000
+	// PromotionProducerMargin skips the producer ids that a source has issued but that appear in no mirrored batch.
+	PromotionProducerMargin = 1 << 20
 	// A source cannot raise the counters so far that they overflow.
 	maxMirroredEpoch      = math.MaxInt32 - 1<<24
 	maxMirroredProducerID = 1 << 62

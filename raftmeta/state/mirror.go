@@ -17,6 +17,23 @@ func (Secret) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte("[redacted]"))
 // MarshalText implements encoding.TextMarshaler.
 func (Secret) MarshalText() ([]byte, error) { return []byte("[redacted]"), nil }
 
+// RemovedCredentials replaces a mirror's credentials in a backup.
+const RemovedCredentials Secret = "removed"
+
+// MirrorSetting is the read-only topic setting with which DescribeConfigs names a topic's mirror.
+const MirrorSetting = "barnabas.mirror"
+
+// RemoveMirrorCredentials prepares a private copy of the state for a backup.
+func (s *State) RemoveMirrorCredentials() {
+	for _, old := range s.view.Mirrors() {
+		if m := *old; m.Credentials != "" {
+			m.Credentials = RemovedCredentials
+			s.mirrors.put(m.Name, &m)
+		}
+	}
+	s.view = s.freeze()
+}
+
 // MirrorSettings are the parts of a mirror that PutMirror sets.
 type MirrorSettings struct {
 	Servers       []string // bootstrap servers of the source
@@ -24,7 +41,7 @@ type MirrorSettings struct {
 	Credentials   Secret   // client settings, with the contents of the files that they name
 	SourceCluster string   // the source's cluster id; "" before Kafka 0.10.1
 
-	// Regular expressions that match whole names. An empty one matches nothing.
+	// Comma-separated regular expressions that match whole names. An empty list matches nothing.
 	Topics, ExcludeTopics, Groups, ExcludeGroups string
 
 	ACLs              bool  // copy ACLs too

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,17 +17,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // ErrOtherCluster means that the source's address now belongs to a different cluster.
 var ErrOtherCluster = errors.New("the source has a different cluster id")
 
+var errNoCredentials = errors.New("the metadata was restored from a backup, which omits the credentials of mirrors")
+
 // Client is a connection to a source. It is safe for concurrent use.
 type Client struct {
 	kafka    *kgo.Client
 	versions *kversion.Versions
 	mirror   *state.Mirror
+
+	zooKeeperMu sync.Mutex
+	zooKeeper   *zkclient.Ensemble // nil until it is needed
 }
 
 // Dial connects to the first bootstrap server that responds and detects its protocol versions.
@@ -54,6 +61,9 @@ func Dial(ctx context.Context, m *state.Mirror, extra ...kgo.Opt) (*Client, erro
 }
 
 func newClient(m *state.Mirror, extra ...kgo.Opt) (*kgo.Client, error) {
+	if m.Credentials == state.RemovedCredentials {
+		return nil, errNoCredentials
+	}
 	var credentials clientauth.Bundle
 	if m.Credentials != "" && json.Unmarshal([]byte(m.Credentials), &credentials) != nil {
 		return nil, errors.New("the stored credentials are malformed")
@@ -112,7 +122,14 @@ func detectVersions(ctx context.Context, m *state.Mirror, server string) (*kvers
 }
 
 // Close closes all connections.
-func (c *Client) Close() { c.kafka.Close() }
+func (c *Client) Close() {
+	c.kafka.Close()
+	c.zooKeeperMu.Lock()
+	defer c.zooKeeperMu.Unlock()
+	if c.zooKeeper != nil {
+		c.zooKeeper.Close()
+	}
+}
 
 // Serves reports whether the client was dialled with the mirror's current address and credentials.
 func (c *Client) Serves(m *state.Mirror) bool {
@@ -156,5 +173,5 @@ func IsAuthError(err error) bool {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // a TLS alert
 		return true
 	}
-	return errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
+	return errors.Is(err, errNoCredentials) || errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
 }
