@@ -36,7 +36,7 @@ each() {
 follow() {
 	local heading where command lines
 	for heading; do
-		lines=$(sed -n "/^## $heading/,/^## /p" "$root/docs/guide/migration.md" | grep -E '^    \w+\$ ')
+		lines=$(cd "$root" && sed -n "/^## $heading/,/^## /p" docs/guide/migration.md | grep -E '^    \w+\$ ')
 		while read -r where command; do
 			echo "$where $command"
 			if [ "$where" = 'each$' ]; then each "$command"; else on "${where%$}" "$command"; fi
