@@ -110,8 +110,14 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 		var e *logExport
 		if i < len(replicas) {
 			r := replicas[i]
-			e = newLogExport(fsys, logDir, id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.TopicID, r.Format)
-			err = e.replica(ctx, r, progress)
+			for range maxAttempts { // during a dry run the node may be running, and deleting or compacting segments
+				e = newLogExport(fsys, logDir, id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.TopicID, r.Format)
+				before, _ := readNames(r.Path)
+				err = e.replica(ctx, r, progress)
+				if after, _ := readNames(r.Path); err == nil || !opts.DryRun || slices.Equal(before, after) {
+					break
+				}
+			}
 		} else {
 			g := generated[i-len(replicas)]
 			e = newLogExport(fsys, logDir, id.TopicPartition{Topic: g.Topic, Partition: g.Partition}, g.TopicID, g.Format)

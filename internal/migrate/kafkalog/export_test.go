@@ -99,3 +99,22 @@ func TestExportGeneratedLog(t *testing.T) {
 		t.Errorf("summary %+v", s)
 	}
 }
+
+func TestDryRunDuringRetention(t *testing.T) {
+	k := newBroker(t, 2)
+	for range 3 {
+		k.produce(1)
+		k.roll()
+	}
+	k.finish()
+	l := openLog(t, k.imported())
+	options := ExportOptions{DryRun: true, Progress: func(_, _ int64) {
+		if err := l.SetLogStart(4, 0); err != nil {
+			t.Error(err)
+		}
+	}}
+	results, err := Export(t.Context(), t.TempDir(), []ExportReplica{{Path: k.imported(), Format: Format{Magic: 2}}}, nil, options)
+	if err != nil || results[0].Start != 4 {
+		t.Errorf("got %+v, %v", results, err)
+	}
+}
