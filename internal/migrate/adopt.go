@@ -151,6 +151,9 @@ func (h *Host) storePlan(p plan) error {
 			stale = append(stale, d.data(metaFile), d.data(metaFile+".copy"))
 		}
 	}
+	for _, d := range h.disks {
+		stale = append(stale, d.work(kafkalog.ProgressDir))
+	}
 	if err := removeAll(stale); err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/migrate/kafkalog"
 )
 
 // FinishReport describes the files that Finish deletes.
@@ -131,7 +133,7 @@ func (s *Site) oldSystem() string {
 func (s *Site) oldFiles() ([]string, error) {
 	paths := append([]string{s.file(stampFile), s.file(offerFile), s.file(adoptionFile), s.file(sharesDir)}, s.record.ZooKeeperDirs...)
 	for _, d := range s.disks {
-		if paths = append(paths, d.work(retiredDir)); s.ZooKeeperOnly || !d.exists {
+		if paths = append(paths, d.work(retiredDir), d.work(kafkalog.ProgressDir)); s.ZooKeeperOnly || !d.exists {
 			continue
 		}
 		entries, err := kafkaEntries(d.source)

@@ -220,7 +220,8 @@ func (n *Node) installLogs(ctx context.Context, a *adoption, log *slog.Logger) e
 		if err := moveAll([]string{dir.Target}, d.data()); err != nil {
 			return err
 		}
-		if err := kafkalog.RemoveProgress(d.data(partitionsDir)); err != nil {
+		// It has a file for each segment, so deleting it now would add to the downtime.
+		if err := moveAll([]string{d.data(partitionsDir, kafkalog.ProgressDir)}, d.work()); err != nil {
 			return err
 		}
 	}

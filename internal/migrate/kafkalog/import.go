@@ -130,7 +130,7 @@ func (run *importRun) plan(t *target, closing *log.Closing, replicas map[id.Topi
 	if err != nil {
 		return err
 	}
-	imported, importedErr := ListReplicas(filepath.Join(t.Target, progressDir))
+	imported, importedErr := ListReplicas(filepath.Join(t.Target, ProgressDir))
 	existing, existingErr := ListReplicas(t.Target)
 	if err := errors.Join(importedErr, existingErr); err != nil {
 		return err

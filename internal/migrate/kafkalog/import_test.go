@@ -22,7 +22,7 @@ import (
 
 // killedPrepare stops after some progress reports and restores the manifest, as a kill would leave it.
 func (k *fakeBroker) killedPrepare(reports int) {
-	path := filepath.Join(k.Target, progressDir, manifestFile)
+	path := filepath.Join(k.Target, ProgressDir, manifestFile)
 	before, _ := os.ReadFile(path)
 	ctx, cancel := context.WithCancel(k.t.Context())
 	defer cancel()
@@ -190,7 +190,7 @@ func TestImportOfIrregularLogs(t *testing.T) {
 		{name: "another topic", change: func(k *fakeBroker) { check(k.t, log.WriteMetadata(vfs.OS(), k.dir(), id.TopicID{9})) }, failure: "topic ID"},
 		{name: "target in use", change: func(k *fakeBroker) {
 			k.finish()
-			check(k.t, RemoveProgress(k.Target))
+			check(k.t, os.RemoveAll(filepath.Join(k.Target, ProgressDir)))
 		}, failure: "will not be overwritten"},
 	} {
 		for _, magic := range []int8{0, 2} {

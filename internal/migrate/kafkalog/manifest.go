@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// progressDir, in a target directory, holds the manifest and a directory of digest files for each replica.
-	progressDir = "migration.progress"
+	// ProgressDir, in a target directory, holds the manifest and a directory of digest files for each replica. Only Prepare, Finish and
+	// Align need it. Once it is gone, they refuse to change the replicas.
+	ProgressDir = "migration.progress"
 	// manifestFile is a gob followed by its CRC-32. A build that imports differently must use another name.
 	manifestFile = "manifest.v1"
 	// commitInterval is how much finished work a kill can undo.
@@ -95,7 +96,7 @@ func (s *segmentState) isPrefixOf(source sourceSegment) bool {
 
 // readManifest returns an empty manifest if the file is missing or corrupt, so that everything is imported again.
 func readManifest(targetDir string) (manifest, error) {
-	data, err := os.ReadFile(filepath.Join(targetDir, progressDir, manifestFile))
+	data, err := os.ReadFile(filepath.Join(targetDir, ProgressDir, manifestFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -105,11 +106,6 @@ func readManifest(targetDir string) (manifest, error) {
 	}
 	err = gob.NewDecoder(bytes.NewReader(data[:n])).Decode(&m)
 	return m, err
-}
-
-// RemoveProgress deletes the files that only Prepare, Finish and Align need. Afterwards they refuse to change the replicas in targetDir.
-func RemoveProgress(targetDir string) error {
-	return os.RemoveAll(filepath.Join(targetDir, progressDir))
 }
 
 // target is a directory that replicas are imported into.
@@ -125,7 +121,7 @@ type target struct {
 }
 
 func openTarget(dir Dir) (t *target, err error) {
-	if err := vfs.EnsureDir(vfs.OS(), filepath.Join(dir.Target, progressDir)); err != nil {
+	if err := vfs.EnsureDir(vfs.OS(), filepath.Join(dir.Target, ProgressDir)); err != nil {
 		return nil, err
 	}
 	t = &target{Dir: dir, committed: time.Now()}
@@ -141,7 +137,7 @@ func (t *target) replicaDir(tp id.TopicPartition) string {
 }
 
 func (t *target) digestDir(tp id.TopicPartition) string {
-	return filepath.Join(t.Target, progressDir, replicaName(tp))
+	return filepath.Join(t.Target, ProgressDir, replicaName(tp))
 }
 
 func (t *target) state(tp id.TopicPartition) replicaState {
@@ -189,5 +185,5 @@ func (t *target) commit() error {
 	}
 	t.committed = time.Now()
 	data := binary.BigEndian.AppendUint32(encoded.Bytes(), crc32.ChecksumIEEE(encoded.Bytes()))
-	return vfs.WriteFileAtomic(vfs.OS(), filepath.Join(t.Target, progressDir, manifestFile), data)
+	return vfs.WriteFileAtomic(vfs.OS(), filepath.Join(t.Target, ProgressDir, manifestFile), data)
 }
