@@ -85,7 +85,7 @@ func (a *app) readMirrorSettings(c *mirrorCall) (err error) {
 	if limit := text("rate-limit"); limit != nil {
 		rate, err := request.ParseByteRate(*limit)
 		if err != nil {
-			return usagef("--rate-limit: %v", err)
+			return usagef("--rate-limit %v", err)
 		}
 		c.req.Settings.BytesPerSecond = &rate
 	}

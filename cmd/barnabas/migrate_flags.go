@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -22,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/migrate"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
 	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/zkclient"
 )
 
@@ -153,16 +153,12 @@ func parseNodes(items []string) (map[id.BrokerID]string, error) {
 	return nodes, nil
 }
 
-var byteRate = regexp.MustCompile(`^(\d{1,12}) ?(?:([KMG])(I?))?B?(?:/S)?$`)
-
 func parseByteRate(text string) (int64, error) {
-	m := byteRate.FindStringSubmatch(strings.ToUpper(text))
-	if m == nil {
-		return 0, fmt.Errorf("--rate %q: use a whole number of bytes per second, such as 50MB or 1GiB", text)
+	rate, err := request.ParseByteRate(text)
+	if err != nil {
+		return 0, fmt.Errorf("--rate %w", err)
 	}
-	n, _ := strconv.ParseInt(m[1], 10, 64)
-	unit := map[string]int64{"": 1, "K": 1e3, "M": 1e6, "G": 1e9, "KI": 1 << 10, "MI": 1 << 20, "GI": 1 << 30}[m[2]+m[3]]
-	return min(n, 1<<50/unit) * unit, nil
+	return rate, nil
 }
 
 // host reads the configuration from the same sources as the server.

@@ -21,7 +21,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Rooms is the design's table of arrows. A package outside every room is a fault: give its room a row.
 var Rooms = []Room{
-	{Dir: "cmd", Imports: []string{"node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
+	{Dir: "cmd", Imports: []string{"internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
 	{Dir: "cli", Imports: []string{"internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code

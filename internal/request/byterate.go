@@ -2,20 +2,20 @@ package request
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 )
 
-var byteUnits = map[string]float64{"": 1, "b": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30}
+var byteRate = regexp.MustCompile(`^(\d{1,12}) ?(?:([KMG])(I?))?B?(?:/S)?$`)
 
-// ParseByteRate reads bytes per second with an optional unit, such as 50MiB or 1.5GB/s.
+// ParseByteRate reads bytes per second with an optional unit.
 func ParseByteRate(text string) (int64, error) {
-	rate := strings.TrimSuffix(strings.ToLower(text), "/s")
-	digits := strings.TrimRight(rate, "kmgib")
-	unit, known := byteUnits[rate[len(digits):]]
-	n, err := strconv.ParseFloat(strings.TrimSpace(digits), 64)
-	if n *= unit; err == nil && known && (n == 0 || n >= 1 && n < 1<<60) {
-		return int64(n), nil
+	m := byteRate.FindStringSubmatch(strings.ToUpper(text))
+	if m == nil {
+		return 0, fmt.Errorf("%q: use a whole number of bytes per second, such as 50MB or 1GiB", text)
 	}
-	return 0, fmt.Errorf("%q is not a number of bytes per second, such as 50MiB", text)
+	n, _ := strconv.ParseInt(m[1], 10, 64)
+	unit := map[string]int64{"": 1, "K": 1e3, "M": 1e6, "G": 1e9, "KI": 1 << 10, "MI": 1 << 20, "GI": 1 << 30}[m[2]+m[3]]
+	return min(n, 1<<50/unit) * unit, nil
 }
