@@ -48,6 +48,9 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 		return nil, err
 	}
 	in.plan.ClusterID, in.findings = in.cluster.ID(), slices.Clone(in.cluster.Findings)
+	if a := h.Config.Authorizer; a != nil {
+		in.findings = append(in.findings, in.cluster.AccessFindings(a.SuperUsers, a.Open)...)
+	}
 	if err := h.compareClusterID(in, storedCluster); err != nil {
 		return nil, err
 	}

@@ -154,3 +154,14 @@ func TestZnodesKeepTheirStat(t *testing.T) {
 	c, _ := v.Config(state.UserClientConfigs, "u/c")
 	equal(t, "quota", c.Entries, []state.KV{{Name: "producer_byte_rate", Value: "9"}})
 }
+
+func TestGroupsThatTheAuthorizerWouldStop(t *testing.T) {
+	const stopped = "on their group: old"
+	c := sourceInput(t, sourceTree(nil)).Cluster
+	equal(t, "without an ACL", mentions(c.AccessFindings(nil, false), stopped), true)
+	equal(t, "allowed by default", mentions(c.AccessFindings(nil, true), stopped), false)
+	equal(t, "as a super user", c.AccessFindings([]string{"User:ANONYMOUS"}, false), nil)
+	c = sourceInput(t, sourceTree(znodes{"/kafka/kafka-acl-extended/prefixed/Group/o": `{"version":1,
+		"acls":[{"principal":"User:*","permissionType":"Allow","operation":"Read","host":"*"}]}`})).Cluster
+	equal(t, "with an ACL", mentions(c.AccessFindings(nil, false), stopped), false)
+}
