@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -91,7 +92,9 @@ func (s *migrateStep) runs(run func(*migrate.Host) error) *cobra.Command {
 			defer debug.SetMemoryLimit(debug.SetMemoryLimit(migrateMemoryLimit))
 		}
 		s.progress.attach(h, s.ErrOrStderr())
-		if err := run(h); err != nil {
+		if err := run(h); errors.Is(err, syscall.ENOSPC) {
+			return fmt.Errorf("migrate %s: %w (free disk space and repeat the command)", s.Name(), err)
+		} else if err != nil {
 			return fmt.Errorf("migrate %s: %w", s.Name(), err)
 		}
 		return nil
