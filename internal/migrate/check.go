@@ -128,14 +128,14 @@ func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey) (pending int64) {
 
 // remainingSteps assumes that the other hosts are as far as this one.
 func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
-	var brokers, ensemble, separate []string
+	var brokers, hosts, ensemble, separate []string
 	for _, b := range slices.Sorted(maps.Keys(p.Peers)) {
-		brokers = append(brokers, p.Hosts[b])
+		brokers, hosts = append(brokers, fmt.Sprintf("%s (broker %d)", p.Hosts[b], b)), append(hosts, p.Hosts[b])
 	}
 	for _, addr := range h.ZooKeeper.Addrs {
 		host, _ := splitAddress(addr)
 		ensemble = append(ensemble, host)
-		if !slices.ContainsFunc(brokers, func(b string) bool { return sameHost(ctx, host, b) }) && !isThisMachine(ctx, host, p.Hosts[p.Node]) {
+		if !slices.ContainsFunc(hosts, func(b string) bool { return sameHost(ctx, host, b) }) && !isThisMachine(ctx, host, p.Hosts[p.Node]) {
 			separate = append(separate, host)
 		}
 	}

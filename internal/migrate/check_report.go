@@ -76,7 +76,7 @@ func (r *CheckReport) String() string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "cluster\t%s, %s; this is node %d\n", r.ClusterID, tell.Count(len(r.Brokers), "broker"), r.Node)
 	fmt.Fprintf(w, "version\tKafka %s (from %s)\n", r.Release, r.Evidence)
-	fmt.Fprintf(w, "topics\t%d with %s, %d under-replicated\n", r.Topics, tell.Count(r.Partitions, "partition"), r.UnderReplicated)
+	fmt.Fprintf(w, "topics\t%d with %s; %d under-replicated, counting internal topics\n", r.Topics, tell.Count(r.Partitions, "partition"), r.UnderReplicated)
 	fmt.Fprintf(w, "ZooKeeper\t%s, %s\n", tell.Count(r.ZooKeeperGroups, "consumer group"), tell.Count(r.OtherZnodes, "other znode"))
 	fmt.Fprintf(w, "security\t%s, %s, %s\n", tell.Count(r.ACLs, "ACL"), tell.Count(r.Users, "SCRAM user"), tell.Count(r.Quotas, "quota"))
 	if !r.zooKeeperOnly {
@@ -87,7 +87,7 @@ func (r *CheckReport) String() string {
 		fmt.Fprint(&b, "\n", r.Findings)
 	}
 	if r.Blockers() == 0 {
-		fmt.Fprintln(&b, "\nNo blockers on this host. Check the others too, then:")
+		fmt.Fprintln(&b, "\nNo blockers on this host. Check the others too. Then, each with its own configuration file:")
 		for i, step := range r.Steps {
 			fmt.Fprintf(&b, "%2d. on %s: %s\n", i+1, strings.Join(step.Hosts, ", "), step.Action)
 		}
