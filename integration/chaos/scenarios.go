@@ -165,6 +165,8 @@ var staged = map[string][]string{
 	"S28": {"zkcompat/TestPromisesWithUnknownOutcomes"},
 	"S29": {"integration/TestSessionsOverAKilledInstall", "raftmeta/TestKillAtEveryStepOfInstall"},
 	"S32": {"partition/TestJumpsOfTheClock"},
+
+	"mirror": {"integration/disaster/TestDisasterRecovery"},
 }
 
 func scenarioNames() []string {
