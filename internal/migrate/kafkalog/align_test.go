@@ -76,3 +76,26 @@ func TestAlignKeepsIndependentlyCompactedReplicas(t *testing.T) {
 		}
 	}
 }
+
+// A log of an old format that is compacted up to its end has neither leader epochs nor a range to compare.
+func TestAlignFullyCompactedLogs(t *testing.T) {
+	var authority Summary
+	for i, c := range []struct {
+		name, value string
+		want        id.Offset
+	}{{"leader", "", 40}, {"equal follower", "", 40}, {"diverged follower", "other", 0}} {
+		k := newBroker(t, 0)
+		k.value = c.value
+		k.produce(20)
+		k.roll()
+		k.compact(1, func(e entry) bool { return e.base%4 == 0 })
+		k.checkpoint(cleanerFile, k.end)
+		if summary, _ := k.finish(); i == 0 {
+			authority = summary
+		}
+		results, err := Align(t.Context(), []Dir{k.Dir}, map[id.TopicPartition]Summary{events: authority})
+		if err != nil || results[0].Kept != c.want {
+			t.Errorf("%s: got %+v, %v; want end offset %d", c.name, results, err, c.want)
+		}
+	}
+}

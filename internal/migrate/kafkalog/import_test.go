@@ -71,6 +71,8 @@ func TestImportFollowsAChangingLog(t *testing.T) {
 			if summary.Start != k.segments[0].base || summary.End != k.end {
 				t.Errorf("offsets %d to %d, want %d to %d", summary.Start, summary.End, k.segments[0].base, k.end)
 			}
+			_, err := Align(t.Context(), []Dir{k.Dir}, map[id.TopicPartition]Summary{events: summary})
+			check(t, err)
 			closed := log.ReadClosed(vfs.OS(), k.Target)
 			defer closed.Close()
 			l := closed.Open(vfs.OS(), k.imported(), log.Config{TopicID: eventsID}, 0)
@@ -210,6 +212,8 @@ func TestImportOfIrregularLogs(t *testing.T) {
 						}
 						continue
 					}
+					check(t, err)
+					_, err = Align(t.Context(), []Dir{k.Dir}, map[id.TopicPartition]Summary{events: summaries[0]})
 					check(t, err)
 					if summaries[0].TornBytes != c.torn {
 						t.Errorf("%d torn bytes, want %d", summaries[0].TornBytes, c.torn)

@@ -32,6 +32,8 @@ type Summary struct {
 	EpochlessTo id.Offset        `json:"epochlessTo,omitempty"`
 	Epochs      []log.EpochStart `json:"epochs,omitempty"` // the most recent ones
 	Marks       []Mark           `json:"marks,omitempty"`
+	// Digest covers all stored batches, including compacted ones.
+	Digest uint64 `json:"digest,string"`
 }
 
 // Mark is the digest of a log from an offset to its end.
@@ -51,7 +53,7 @@ func summarize(tp id.TopicPartition, state replicaState, imported *log.ImportedL
 		s.MaxProducerID = max(s.MaxProducerID, segment.MaxProducerID)
 		s.MaxCoordinatorEpoch = max(s.MaxCoordinatorEpoch, segment.MaxCoordinatorEpoch)
 		for _, p := range segment.Parts {
-			s.Bytes, s.End = s.Bytes+p.Size, p.End
+			s.Bytes, s.End, s.Digest = s.Bytes+p.Size, p.End, s.Digest+p.Digest.Sum
 		}
 	}
 	epochs := imported.Epochs()
@@ -74,11 +76,12 @@ func (s Summary) comparableFrom() id.Offset { return max(s.Start, s.CompactedTo)
 
 // Identical reports whether the summaries alone show that a replica has all of the leader's records and no others. Align keeps such
 // a replica whole. It can also find a match where Identical cannot, for example if the log start offsets differ.
+// A summary is always identical to itself, which protects the leader's own log.
 func (s Summary) Identical(leader Summary) bool {
 	if len(s.Marks) == 0 || len(leader.Marks) == 0 || s.End != leader.End || s.Marks[0] != leader.Marks[0] || s.Start > leader.Start {
 		return false
 	}
-	return s.comparableFrom() < s.End || leader.Start == leader.End || s.endsInEpochOf(leader)
+	return s.Digest == leader.Digest || s.comparableFrom() < s.End || leader.Start == leader.End || s.endsInEpochOf(leader)
 }
 
 // endsInEpochOf reports whether the leader has the replica's last offset in the same leader epoch. By KIP-101 the replica is then a
