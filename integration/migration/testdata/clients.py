@@ -6,7 +6,7 @@ import itertools
 import sys
 import time
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 
 def report(kind: str, name: str, message: Message) -> None:
@@ -34,7 +34,12 @@ def main(brokers: str, release: str) -> None:
     for n in itertools.count():
         if len(producer) < 10:
             value = f"librdkafka-{time.time_ns()}" + ("-once" if idempotent else "")
-            producer.produce("events", value, partition=n % 3, on_delivery=delivered)
+            try:
+                producer.produce("events", value, partition=n % 3, on_delivery=delivered)
+            except KafkaException as refused:  # a starting Kafka knows no topics until its controller sends them
+                if refused.args[0].code() not in (KafkaError._UNKNOWN_TOPIC, KafkaError._UNKNOWN_PARTITION):
+                    raise
+                print("send refused:", refused, file=sys.stderr)
         time.sleep(0.1)
         producer.poll(0)
         for message in consumer.consume(1000, 0) if consumer is not None else []:
