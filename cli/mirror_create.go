@@ -64,7 +64,7 @@ func (a *app) mirrorConfigure(action api.Action, done, short, long, example stri
 	f.StringArray("exclude-groups", nil, "`patterns` of groups to leave out")
 	f.Bool("acls", false, "copy the ACLs of these topics and groups, and of transactional ids")
 	f.String("rate-limit", "", "bytes per second for the whole mirror, such as 50MiB; 0 for no limit")
-	f.Int32("replication-factor", 0, "replication factor of new topics; 0 for this cluster's default")
+	f.Int32P("replication-factor", "r", 0, "replication factor of new topics; 0 for this cluster's default")
 	f.Bool("failback", false, "make local topics that were failed over to the source read-only, and copy only the difference")
 	c.dryRunFlag()
 	return c.Command

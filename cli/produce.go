@@ -173,6 +173,9 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 		if run.given() {
 			err = fmt.Errorf("stopped after a fatal error, %s not written: %w", tell.Count(int(s.Failed), "line"), run.firstErr)
 		}
+		if errors.Is(err, kerr.InvalidTopicException) { // the client library drops the broker's message
+			err = fmt.Errorf("%w Check its name; internal and mirrored topics are read-only (see `barnabas mirror list`)", err)
+		}
 	}
 	return err
 }

@@ -10,8 +10,8 @@ import (
 )
 
 var (
-	mirrorsPage = page{"GET /mirrors", "mirrors", showMirrors}
-	mirrorPage  = page{"GET /mirrors/{mirror}", "mirror", showMirror}
+	mirrorsPage = page{"GET /mirrors", "mirrors", inTurn(showMirrors)}
+	mirrorPage  = page{"GET /mirrors/{mirror}", "mirror", inTurn(showMirror)}
 )
 
 // mirrorLagWarning is the lag, in seconds, that the cluster page and doctor report.

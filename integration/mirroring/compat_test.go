@@ -19,5 +19,5 @@ func TestFromKafka44(t *testing.T) {
 	from := connect(t, reference.Kafka44(t).Addr)
 	harness.CreateTopic(t, []string{from.addr}, "orders", 2, 1, map[string]*string{"retention.ms": new("987654321")})
 	from.setShareOffset("queue", "orders", 6)
-	moveFrom(from, "4.4", "").await("group describe queue", `orders +0 +6 `)
+	moveFrom(from, "3.9.1", "").await("group describe queue", `orders +0 +6 `)
 }

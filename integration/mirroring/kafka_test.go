@@ -20,10 +20,10 @@ func TestFromKafka082(t *testing.T) {
 }
 
 func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo.Opt) {
-	acls := release.AtLeast("0.9")
+	acls := release.AtLeast("0.9.0.1")
 	kafka := reference.NewCluster(t, reference.Layout{Release: release, Brokers: 1, Chroot: "/kafka", Properties: func(*reference.Host) []string {
 		lines := []string{"auto.create.topics.enable=true", "offsets.topic.num.partitions=2", "super.users=User:ANONYMOUS"}
-		if release.AtLeast("2.4") {
+		if release.AtLeast("2.8.2") {
 			return append(lines, "authorizer.class.name=kafka.security.authorizer.AclAuthorizer")
 		}
 		return append(lines, "authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer")
@@ -48,7 +48,7 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 	}
 }
 
-// moveFrom mirrors the topic orders into a new cluster and promotes it.
+// moveFrom mirrors the topic orders into a new cluster and promotes it. The source has at least the features of release.
 func moveFrom(from *site, release reference.Release, flags string) *site {
 	t := from.t
 	to := start(t, harness.Options{Properties: map[string]string{"authorizer.class.name": "kafka.security.auth.SimpleAclAuthorizer", "super.users": "User:ANONYMOUS"}})
@@ -62,13 +62,13 @@ func moveFrom(from *site, release reference.Release, flags string) *site {
 	to.run("mirror create m --groups .*,simple --from " + from.addr + " " + flags)
 	to.awaitOffset("billing", "orders", 20)
 	to.awaitOffset("simple", "orders", 5)
-	if release.AtLeast("0.11") {
+	if release.AtLeast("1.1.1") {
 		cl := from.newClient(kgo.TransactionalID("t"))
 		must(t, cl.BeginTransaction())
 		must(t, cl.ProduceSync(from.ctx(), records("orders", "aborted", 2)...).FirstErr())
 		must(t, cl.EndTransaction(from.ctx(), kgo.TryAbort))
 	}
-	if release.AtLeast("2.8") {
+	if release.AtLeast("2.8.2") {
 		sameTopicID(from, to, "orders")
 	}
 	from.produce("orders", "b", 10)

@@ -85,7 +85,7 @@ func (r *round) conflict(v *state.View, p topicPlan) string {
 	case !r.mirror.Failback:
 		return "it is writable here: use --failback"
 	case int32(first.WritableEpoch) > p.remote.LeaderEpoch:
-		return "it was promoted here and the source has the older data: fail back in the other direction, delete it"
+		return "it was promoted here and the source has the older data: fail back in the other direction"
 	case int(p.local.Partitions) > len(p.remote.Leaders):
 		return "it has more partitions here than at the source: add partitions there"
 	}

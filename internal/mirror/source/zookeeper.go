@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -43,6 +44,9 @@ func (c *Client) readZooKeeper(ctx context.Context, wants func(path string) bool
 	}
 	if len(tree.Unreadable) > 0 {
 		return nil, fmt.Errorf("the znode %s is not readable without authentication", tree.Unreadable[0])
+	}
+	if _, ok := tree.Nodes["/brokers/topics"]; !ok {
+		return nil, errors.New("no Kafka cluster is there: use the value of the source's zookeeper.connect, with its chroot")
 	}
 	return kafkameta.Parse(tree, "")
 }
