@@ -26,7 +26,7 @@ import (
 
 var (
 	backlog   = flag.Int("backlog", 400_000, "records in each round of the throughput measurement")
-	warmups   = flag.Int("warmups", 4, "rounds that are not measured")
+	warmups   = flag.Int("warmups", 4, "warm-up rounds for MirrorMaker; the built-in mirror gets one")
 	rounds    = flag.Int("rounds", 3, "measured rounds; the median is reported")
 	size      = flag.Int("size", 1000, "bytes per record")
 	rate      = flag.Int("rate", 5000, "records per second in the lag measurement")
@@ -51,8 +51,8 @@ func BenchmarkMirror(b *testing.B) {
 		b.Fatal("-backlog, -rounds, -size and -rate must be positive, -warmups and -rtt not negative, and -duration at least 1s")
 	}
 	var ours, theirs results
-	b.Run("throughput/built-in", func(b *testing.B) { start(b, startBuiltIn, 0).measureThroughput(&ours) })
-	b.Run("throughput/mirrormaker", func(b *testing.B) { start(b, startMirrorMaker, 0).measureThroughput(&theirs) })
+	b.Run("throughput/built-in", func(b *testing.B) { start(b, startBuiltIn, 0).measureThroughput(&ours, 1) })
+	b.Run("throughput/mirrormaker", func(b *testing.B) { start(b, startMirrorMaker, 0).measureThroughput(&theirs, *warmups) })
 	b.Run("lag/built-in", func(b *testing.B) { start(b, startBuiltIn, *roundTrip).measureLag(&ours) })
 	b.Run("lag/mirrormaker", func(b *testing.B) { start(b, startMirrorMaker, *roundTrip).measureLag(&theirs) })
 	if b.Failed() {
@@ -162,9 +162,9 @@ func (p *pair) awaitCopied(records int) (now progress) {
 	return now
 }
 
-func (p *pair) measureThroughput(r *results) {
+func (p *pair) measureThroughput(r *results, warmups int) {
 	var throughput, cpu []float64
-	for round := range *warmups + *rounds {
+	for round := range warmups + *rounds {
 		p.copier.pause()
 		must(p.b, p.produce(*backlog, 0))
 		syscall.Sync() // writing back the source's log is not part of the copy
@@ -181,7 +181,7 @@ func (p *pair) measureThroughput(r *results) {
 		cpu = append(cpu, (last.cpu-first.cpu).Seconds()/megabytes*1000)
 		fmt.Printf("round %d: %.0f MB/s, %.1f CPU s/GB\n", round+1, throughput[round], cpu[round])
 	}
-	r.throughput, r.cpu = percentile(throughput[*warmups:], 50), percentile(cpu[*warmups:], 50)
+	r.throughput, r.cpu = percentile(throughput[warmups:], 50), percentile(cpu[warmups:], 50)
 	for pid, idle := range p.idle {
 		peak, err := usage.Peak([]int{pid})
 		must(p.b, err)
