@@ -7,36 +7,39 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 FUZZ    ?= 20s
 export BARNABAS_TOOLS := $(TOOLS)
 
-# CI runs every Go test with the race detector, but the simulator's.
+# Builds, tests and linters use the same compiler settings, so that they and all clones share one build cache.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+export CGO_ENABLED := 0
+
+# CI runs the unit tests with the race detector. Among the cluster tests, TestRacing runs brokers with it.
 RACE := $(if $(filter true,$(CI)),-race)
+# -count=1: Go's test cache does not see changes to a broker that runs as a process. `make lint` runs vet.
+GOTEST = $(GO) run ./tools/gotest -count=1 -vet=off
 # And with the same seeds each time: property tests by this, others by testtool.Seed.
 ifeq ($(CI),true)
 export RAPID_SEED ?= 1
 endif
 # Everything but the tests of whole clusters, which follow it.
 UNIT = $(shell $(GO) list ./... | grep -v /integration)
-# A history has one thread, and the race detector would make it ten times slower.
-SIMULATOR := ./integration/simulate
-CLUSTERS = $(shell $(GO) list ./integration/... | grep -v /simulate)
 # Packages with tests that run third-party programs or compare with a live Kafka.
-COMPAT := ./node/config ./integration/zktree ./integration/javaclient ./integration/suites
+COMPAT := ./node/config ./integration/mirroring ./integration/zktree ./integration/javaclient ./integration/suites ./integration/migration ./integration/install ./internal/migrate/kafkameta
 # Benchmarks of whole clusters run once, and print their own tables.
 ONCE := -v -run '^$$' -bench . -benchtime 1x -timeout 60m
 
 # PLANT=name: chaos, simulate and unit run with a fault in the code, which they should find (docs/RELIABILITY.md).
 ifneq ($(and $(PLANT),$(filter chaos simulate unit,$(MAKECMDGOALS))),)
 OVERLAY := $(or $(shell $(GO) run ./integration/plants $(PLANT)),$(error nothing was planted))
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -count=1 -overlay=$(OVERLAY)
+export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build run demo tools unit test race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups dist generate clean
+.PHONY: help build run demo demo-migrate tools unit test race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/barnabas, a static binary
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/barnabas
+	$(GO) build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/barnabas
 
 run: build ## start a local three-node cluster (Kafka 9092-9094, ZooKeeper 2181-2183)
 	$(BIN) dev --nodes 3
@@ -45,22 +48,25 @@ demo: build ## kill a broker while ZooKeeper-based consumers read, and verify th
 	@if command -v java >/dev/null && command -v mvn >/dev/null; then tools/fetch.sh kafka-0.8.2.2 classes; fi
 	$(GO) run ./cli/demo -bin $(BIN) -tools $(TOOLS)
 
+demo-migrate: build ## adopt a real Kafka 1.1.1 cluster under load, roll back, adopt again, and account for every record (Linux)
+	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 classes venv
+	@cd integration/migration && BARNABAS_BIN=$(abspath $(BIN)) $(GO) test -vet=off -run '^TestKafka111$$' -demo
+
 tools: ## download the test dependencies (Kafka and ZooKeeper jars, kcat, client libraries)
 	@tools/fetch.sh
 
 unit: ## run the unit tests
 	$(GO) test -short $(UNIT)
 
-# -count=1: tests of whole clusters start the broker as a process, so that Go's cache does not see when it changed.
+# Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
 test: tools ## run all tests: unit tests, simulation, and integration tests with real clients
 	@status=0; \
-	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 30m $(UNIT) || status=1; \
-	$(GO) run ./tools/gotest -count=1 -timeout 30m $(SIMULATOR) || status=1; \
-	$(GO) run ./tools/gotest $(RACE) -count=1 -timeout 80m -p 1 -parallel 3 $(CLUSTERS) || status=1; \
+	$(if $(RACE),CGO_ENABLED=1) $(GOTEST) $(RACE) -timeout 30m -p 4 $(UNIT) || status=1; \
+	$(GOTEST) -timeout 50m -p 2 -parallel 4 ./integration/... || status=1; \
 	exit $$status
 
 race: ## run the unit tests with the race detector
-	$(GO) test -race -short $(UNIT)
+	CGO_ENABLED=1 $(GO) test -race -short $(UNIT)
 
 lint: ## check formatting, vet, staticcheck, vulnerabilities, API compatibility, package layering and cross-compilation
 	@tools/fetch.sh modules staticcheck govulncheck
@@ -84,24 +90,25 @@ chaos: ## inject faults into a cluster under load and verify the results (SEED=1
 simulate: ## run deterministic cluster simulations until an invariant fails (SEED=1 TIME=10m; FAULTS=3,8 selects faults of one seed)
 	$(GO) run ./integration/simulate $(if $(SEED),-seed $(SEED)) $(if $(TIME),-time $(TIME)) $(if $(FAULTS),-faults $(FAULTS))
 
-scenarios: tools ## run the full-length fault scenarios for groups, transactions, retention and upgrades
-	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds|TestUpgradeNodeByNodeAndBack' ./integration
+scenarios: tools ## run the full-length fault scenarios for groups, transactions and retention
+	BARNABAS_LONG=1 $(GO) run ./tools/gotest -timeout 60m -p 1 -run 'TestCoordinatorLost|TestClassicGroupLosesItsCoordinator|TestConsumerGroupLosesItsCoordinator|TestRollingMove|TestSessionsOverKilledLeaders|TestZombieCommit|TestThawedCoordinator|TestOldMember|TestCopiersUnderFaults|TestOutcomesOverKilledLeaders|TestRetentionKeepsItsBounds' ./integration
 
 compat: tools ## run third-party programs, client test suites and live comparisons with Kafka (over an hour; RUN=TestFranzGo selects one)
 	@tools/fetch.sh kafka-streams-3.9.1 kafka-connect-4.3.1 storm-1.2.2 spark-3.5.10 flink-2.2 librdkafka kazoo-tests curator-2.12 curator-4.2 curator-5.9 kafka-2.8.2 kafka-3.9.1 \
-		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils
+		java-8 flink-1.7.2 spark-1.6.3 flume-1.6.0 burrow kafka-utils helm
 	$(GO) vet -tags compat $(COMPAT)
+	$(if $(RUN),,BARNABAS_LONG=1 $(GOTEST) -timeout 60m -run TestUpgradeNodeByNodeAndBack ./integration)
 	$(GO) test -tags compat -count=1 -timeout 120m -v -p 1 $(if $(RUN),-run '$(RUN)') $(COMPAT)
 
 fuzz: ## run each fuzz target (FUZZ=20s)
 	@tools/fuzz.sh $(FUZZ)
 
-bench: build ## compare throughput, latency, CPU and memory with Kafka 4.4 and update bench/RESULTS.md (BENCH="-lines ... -rounds ..." selects a subset)
-	@tools/fetch.sh kafka-4.4
-	$(GO) run ./bench/log -bin $(BIN) -kafka $(TOOLS)/kafka-4.4/lib -results bench/RESULTS.md $(BENCH)
+bench: build ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (15 minutes; BENCH="-lines ..." only prints a subset)
+	@tools/fetch.sh kafka-4.4 kafka-1.1.1 kafka-0.8.2.2 zookeeper-3.9.5
+	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
 
 bench-go: ## run the Go benchmarks
-	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size,$(UNIT))
+	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/mirror,$(UNIT))
 
 bench-znodes: build ## compare znode write throughput with ZooKeeper
 	@tools/fetch.sh zookeeper-3.9.5
@@ -121,9 +128,16 @@ bench-groups: build ## compare consumer group rebalances with Kafka 1.1.1 and 4.
 	@tools/fetch.sh kafka-0.8.2.2 kafka-1.1.1 kafka-4.4 zookeeper-3.9.5 classes
 	$(GO) test ./bench/groups $(ONCE)
 
+bench-mirror: ## compare built-in mirroring with MirrorMaker 2: throughput, CPU, memory and lag (Linux; 18 GB of disk; BENCH="-size 100 -rtt 200ms")
+	@tools/fetch.sh kafka-connect-4.3.1
+	$(GO) test ./bench/mirror $(ONCE) $(BENCH)
+
+bench-migrate: ## compare the downtime of an adoption with a restart of Kafka (Linux, 35 GB of disk; BENCH="-partitions 100")
+	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1
+	$(GO) test ./bench/migrate $(ONCE) $(BENCH)
+
 dist: ## build archives, deb and rpm packages, container images, the Helm chart, an SBOM and checksums in dist/ (ONLY=linux/amd64)
-	@tools/fetch.sh helm
-	cd tools/dist && $(GO) run . -helm $(TOOLS)/bin/helm $(if $(ONLY),-only $(ONLY))
+	cd tools/dist && $(GO) run . $(if $(ONLY),-only $(ONLY))
 
 generate: ## regenerate Protobuf code and the pages in docs/reference; CI fails when they are stale
 	$(GO) generate ./...

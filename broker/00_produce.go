@@ -10,13 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/partition"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 const produceKey = 0
 
-var produceAPI = registerEarly(produceKey, 13, (*handlers).produce).frames(0).checked(checkProduce)
+var produceAPI = registerEarly(produceKey, 13, (*handlers).produce, produceRule).frames(0).checked(checkProduce)
 
 // produce appends when the request is read, so the order of a connection's requests is the order in the log, and waits for the
 // acks in its turn. With acks=0 there is no response; as in Kafka, an error then ends the connection, which is all that such a
@@ -42,11 +43,14 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 		transactionalID = text(*req.TransactionID)
 	}
 	items := make([]partition.AppendItem, 0, countPartitions(req))
-	internal := 0
+	v, rejected := h.deps.Views.View(), map[string]*fault(nil)
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		if state.InternalTopic(t.Topic) {
-			internal++
+		if f := readOnly(v, t.Topic); f != nil {
+			if rejected == nil {
+				rejected = map[string]*fault{}
+			}
+			rejected[t.Topic] = f
 			continue
 		}
 		for j := range t.Partitions {
@@ -66,8 +70,8 @@ func (h *partitionHandlers) produce(ctx context.Context, c *call, req *kmsg.Prod
 	return turn{ready: pending.Settled, run: func(ctx context.Context) kmsg.Response {
 		results := pending.Wait(ctx, timeout)
 		c.spent.disk, c.spent.followers = pending.Took()
-		if internal > 0 {
-			results = withInternal(req, results)
+		if rejected != nil {
+			results = withRejected(req, rejected, results)
 		}
 		return h.produced(c, req, results)
 	}}
@@ -82,17 +86,17 @@ func dropRecords(topics []kmsg.ProduceRequestTopic) {
 	}
 }
 
-// withInternal puts a refusal in the place of each partition of a topic that only the cluster writes, as Kafka does
+// withRejected inserts an error for each partition of a read-only topic, as Kafka does for internal ones
 // (ReplicaManager.appendRecords with internalTopicsAllowed false).
-func withInternal(req *kmsg.ProduceRequest, results []partition.AppendResult) []partition.AppendResult {
+func withRejected(req *kmsg.ProduceRequest, rejected map[string]*fault, results []partition.AppendResult) []partition.AppendResult {
 	all := make([]partition.AppendResult, 0, countPartitions(req))
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		if !state.InternalTopic(t.Topic) {
+		f := rejected[t.Topic]
+		if f == nil {
 			all, results = append(all, results[:len(t.Partitions)]...), results[len(t.Partitions):]
 			continue
 		}
-		f := faultOf(kerr.InvalidTopicException, "Cannot append to internal topic "+t.Topic)
 		for range t.Partitions {
 			all = append(all, partition.AppendResult{Err: f, BaseOffset: -1, AppendTime: -1, LogStart: -1})
 		}
@@ -328,7 +332,7 @@ func (w *walker) skip(n int) {
 // length reads a length in either encoding; null is 0.
 func (w *walker) length(size int) int {
 	if w.flexible {
-		n, rest, ok := uvarint(w.b)
+		n, rest, ok := transport.Uvarint(w.b)
 		if !ok {
 			w.skip(-1)
 			return 0
@@ -367,19 +371,19 @@ func (w *walker) tags() {
 	if !w.flexible {
 		return
 	}
-	n, rest, ok := uvarint(w.b)
+	n, rest, ok := transport.Uvarint(w.b)
 	if !ok || int64(n) > int64(len(rest)) {
 		w.skip(-1)
 		return
 	}
 	w.b, w.tagged = rest, w.tagged+int(n)
 	for range n {
-		_, rest, ok := uvarint(w.b)
+		_, rest, ok := transport.Uvarint(w.b)
 		if !ok {
 			w.skip(-1)
 			return
 		}
-		size, rest, ok := uvarint(rest)
+		size, rest, ok := transport.Uvarint(rest)
 		if !ok {
 			w.skip(-1)
 			return
@@ -387,4 +391,44 @@ func (w *walker) tags() {
 		w.b = rest
 		w.skip(int(size))
 	}
+}
+
+func produceRule(ctx context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.ProduceRequest)
+	if req.Version >= 13 {
+		a.nameTopics(ctx, req.Topics)
+	}
+	left, refused := judge(req.Topics, func(t *kmsg.ProduceRequestTopic) int16 {
+		if req.TransactionID != nil {
+			if code := a.refuses(need{acl.Write, acl.TransactionalID, *req.TransactionID}); code != 0 {
+				return code
+			}
+		}
+		return a.refusesTopic(acl.Write, t.Topic, t.TopicID, req.Version >= 13)
+	})
+	if refused == nil {
+		return nil, false
+	}
+	for i := range refused {
+		dropRecords([]kmsg.ProduceRequestTopic{refused[i].item})
+	}
+	req.Topics = left
+	return func(resp kmsg.Response) {
+		if req.Acks == 0 { // there is no answer, so the end of the connection is all that the producer can notice
+			a.c.hangUp = "Produce request with acks=0 rejected: the client is not authorized, or the topic does not exist"
+			return
+		}
+		for i := range refused {
+			t := &refused[i].item
+			out := kmsg.NewProduceResponseTopic()
+			out.Topic, out.TopicID = t.Topic, t.TopicID
+			for j := range t.Partitions {
+				p := kmsg.NewProduceResponseTopicPartition()
+				p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = t.Partitions[j].Partition, refused[i].code, -1, -1, -1
+				out.Partitions = append(out.Partitions, p)
+			}
+			r := resp.(*kmsg.ProduceResponse)
+			r.Topics = append(r.Topics, out)
+		}
+	}, false
 }

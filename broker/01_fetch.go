@@ -9,12 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var fetchAPI = once(register(1, 18, (*handlers).fetch).frames(listFrames).named(), func(req *kmsg.FetchRequest) {
+// fetchNamed authorizes each topic, including those of the session, and again after a long poll.
+var fetchAPI = once(register(1, 18, (*handlers).fetch, checkedByHandler).frames(listFrames).named(), func(req *kmsg.FetchRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.FetchRequestTopic) (topicKey, *[]kmsg.FetchRequestTopicPartition) {
 		return topicKey{name: t.Topic, id: t.TopicID}, &t.Partitions
 	}, func(p *kmsg.FetchRequestTopicPartition) int32 { return p.Partition })
@@ -26,7 +28,7 @@ const maxFetchWait = time.Minute
 // fetchWait is how long a fetch waits for records. Those that come after the end of the login are not for its client.
 func (c *call) fetchWait(millis int32) time.Duration {
 	wait := min(time.Duration(millis)*time.Millisecond, maxFetchWait)
-	if end, ok := c.login.end(); ok {
+	if end, ok := c.login.Expiry(); ok {
 		wait = min(wait, time.Until(end))
 	}
 	return max(wait, 0)
@@ -36,7 +38,7 @@ func (c *call) fetchWait(millis int32) time.Duration {
 func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) kmsg.Response {
 	full := req.SessionEpoch <= beginSession
 	session, code := h.sessions.begin(c.who(), req, h.deps.Views.View().Level(), time.Now())
-	if n := weightOf(req.Topics); session != nil && !full && n > lightRequest { // what it has named before was not counted with it
+	if n := weightOf(req.Topics); session != nil && !full && n > transport.LightRequest { // what it has named before was not counted with it
 		if h.unanswered.TryAcquire(c.host, n) {
 			defer h.unanswered.Release(c.host, n)
 		} else {

@@ -6,15 +6,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var listOffsetsAPI = once(register(2, 11, (*handlers).listOffsets).frames(listFrames), func(req *kmsg.ListOffsetsRequest) {
+var listOffsetsAPI = once(register(2, 11, (*handlers).listOffsets, listOffsetsRule).frames(listFrames), func(req *kmsg.ListOffsetsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ListOffsetsRequestTopic) (string, *[]kmsg.ListOffsetsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
 })
+
+var listOffsetsRule = eachOf(func(r *kmsg.ListOffsetsRequest) *[]kmsg.ListOffsetsRequestTopic { return &r.Topics },
+	func(a *asker, _ *kmsg.ListOffsetsRequest, t *kmsg.ListOffsetsRequestTopic) int16 {
+		return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+	}, func(resp *kmsg.ListOffsetsResponse, t *kmsg.ListOffsetsRequestTopic, code int16) {
+		out := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
+		for i := range t.Partitions {
+			p := kmsg.NewListOffsetsResponseTopicPartition()
+			p.Partition, p.ErrorCode = t.Partitions[i].Partition, code
+			out.Partitions = append(out.Partitions, p)
+		}
+		resp.Topics = append(resp.Topics, out)
+	})
 
 // maxOldOffsets bounds the list of a ListOffsets v0, whatever the client asks.
 const maxOldOffsets = 100_000

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -10,11 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var metadataAPI = once(register(3, 13, (*handlers).metadata).frames(listFrames), func(req *kmsg.MetadataRequest) {
+var metadataAPI = once(register(3, 13, (*handlers).metadata, metadataRule).frames(listFrames), func(req *kmsg.MetadataRequest) {
 	for i := range req.Topics {
 		// A topic ID takes precedence over the name, which Java clients send empty. Responses before v12 cannot omit the name.
 		if t := &req.Topics[i]; req.Version >= 12 && t.TopicID != [16]byte{} {
@@ -103,7 +105,7 @@ func (h *topicHandlers) offsetsTopic(v *state.View) *topicWish {
 	if o.Off {
 		return nil
 	}
-	return &topicWish{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(v.RegisteredBrokers())))),
+	return &topicWish{name: state.OffsetsTopic, partitions: o.Partitions, replication: min(o.Replication, int16(max(1, len(state.WithBrokerRole(v.RegisteredBrokers()))))),
 		configs: map[string]string{"cleanup.policy": "compact", "compression.type": "producer", "segment.bytes": strconv.Itoa(o.SegmentBytes)}}
 }
 
@@ -244,4 +246,44 @@ func partitionMetadata(v *state.View, version int16, t *state.Topic, n int32, p 
 		out.ErrorCode = kerr.ReplicaNotAvailable.Code
 	}
 	return out
+}
+
+// metadataRule: a topic that one may see and that is not there is made only for those who may do that.
+func metadataRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.MetadataRequest)
+	v := a.deps.Views.View()
+	all := asksForAll(req)
+	left, refused := judge(req.Topics, func(t *kmsg.MetadataRequestTopic) int16 {
+		if t.Topic == nil {
+			return a.refusesTopic(acl.Describe, "", t.TopicID, true)
+		}
+		code := a.refuses(need{acl.Describe, acl.Topic, *t.Topic})
+		if _, ok := v.Topic(*t.Topic); code == 0 && !ok && (a.mayCreate(req) || state.InternalTopic(*t.Topic)) {
+			code = a.refusesNewTopic(*t.Topic)
+		}
+		return code
+	})
+	req.Topics = left
+	none := !all && len(left) == 0 // which in v0 would mean all
+	return func(response kmsg.Response) {
+		resp := response.(*kmsg.MetadataResponse)
+		if none {
+			resp.Topics = resp.Topics[:0]
+		}
+		resp.AuthorizedOperations = a.clusterOperations(resp.AuthorizedOperations)
+		if all {
+			resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return !a.can(need{acl.Describe, acl.Topic, *t.Topic}) })
+		}
+		for i := range resp.Topics {
+			if t := &resp.Topics[i]; t.Topic != nil {
+				t.AuthorizedOperations = a.operations(t.AuthorizedOperations, acl.Topic, *t.Topic)
+			}
+		}
+		for i := range refused {
+			out := kmsg.NewMetadataResponseTopic()
+			out.Topic, out.TopicID, out.ErrorCode = refused[i].item.Topic, refused[i].item.TopicID, refused[i].code
+			out.Partitions = []kmsg.MetadataResponseTopicPartition{}
+			resp.Topics = append(resp.Topics, out)
+		}
+	}, false
 }

@@ -11,12 +11,28 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/groupcoord"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var offsetCommitAPI = register(8, 10, (*handlers).offsetCommit).frames(listFrames)
+var offsetCommitAPI = register(8, 10, (*handlers).offsetCommit, offsetCommitRule).frames(listFrames)
+
+var offsetCommitRule = eachOf(func(r *kmsg.OffsetCommitRequest) *[]kmsg.OffsetCommitRequestTopic { return &r.Topics },
+	func(a *asker, r *kmsg.OffsetCommitRequest, t *kmsg.OffsetCommitRequestTopic) int16 {
+		if code := a.refuses(need{acl.Read, acl.Group, r.Group}); code != 0 {
+			return code
+		}
+		return a.refusesTopic(acl.Read, t.Topic, t.TopicID, r.Version >= 10)
+	}, func(resp *kmsg.OffsetCommitResponse, t *kmsg.OffsetCommitRequestTopic, code int16) {
+		out := kmsg.NewOffsetCommitResponseTopic()
+		out.Topic, out.TopicID = t.Topic, t.TopicID
+		for i := range t.Partitions {
+			out.Partitions = append(out.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: t.Partitions[i].Partition, ErrorCode: code})
+		}
+		resp.Topics = append(resp.Topics, out)
+	})
 
 // maxOffsetMetadata is offset.metadata.max.bytes, which Kafka counts in units of UTF-16 (OffsetMetadataManager).
 const maxOffsetMetadata = 4096

@@ -2,17 +2,19 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var offsetFetchAPI = once(register(9, 10, (*handlers).offsetFetch).frames(listFrames), func(req *kmsg.OffsetFetchRequest) {
+var offsetFetchAPI = once(register(9, 10, (*handlers).offsetFetch, offsetFetchRule).frames(listFrames), func(req *kmsg.OffsetFetchRequest) {
 	number := func(n *int32) int32 { return *n }
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetFetchRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions }, number)
 	req.Groups = distinct(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) string { return g.Group })
@@ -221,4 +223,76 @@ func offsetOf(o *state.Offset) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := noOffset(o.Partition)
 	p.Offset, p.LeaderEpoch, p.Metadata = int64(o.Offset), int32(o.LeaderEpoch), &o.Metadata
 	return p
+}
+
+// offsetFetchRule judges groups, and in each of them topics. Of a group whose every offset is asked for, it shows those of topics that the client may
+// see.
+func offsetFetchRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.OffsetFetchRequest)
+	if req.Version < 8 {
+		return offsetFetchOfOne(a, req)
+	}
+	left, refused := judge(req.Groups, func(g *kmsg.OffsetFetchRequestGroup) int16 { return a.refuses(need{acl.Describe, acl.Group, g.Group}) })
+	req.Groups = left
+	hidden := map[string][]refusedItem[kmsg.OffsetFetchRequestGroupTopic]{}
+	for i := range left {
+		g := &left[i]
+		if g.Topics != nil {
+			g.Topics, hidden[g.Group] = judge(g.Topics, func(t *kmsg.OffsetFetchRequestGroupTopic) int16 {
+				return a.refusesTopic(acl.Describe, t.Topic, t.TopicID, req.Version >= 10)
+			})
+		}
+	}
+	return func(response kmsg.Response) {
+		resp := response.(*kmsg.OffsetFetchResponse)
+		for i := range resp.Groups {
+			g := &resp.Groups[i]
+			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
+				return t.Topic != "" && !a.can(need{acl.Describe, acl.Topic, t.Topic})
+			})
+			for _, r := range hidden[g.Group] {
+				out := kmsg.NewOffsetFetchResponseGroupTopic()
+				out.Topic, out.TopicID = r.item.Topic, r.item.TopicID
+				for _, n := range r.item.Partitions {
+					p := noOffset(n)
+					p.ErrorCode = r.code
+					out.Partitions = append(out.Partitions, p)
+				}
+				g.Topics = append(g.Topics, out)
+			}
+		}
+		for i := range refused {
+			out := kmsg.NewOffsetFetchResponseGroup()
+			out.Group, out.ErrorCode, out.Topics = refused[i].item.Group, refused[i].code, []kmsg.OffsetFetchResponseGroupTopic{}
+			resp.Groups = append(resp.Groups, out)
+		}
+	}, len(left) == 0
+}
+
+func offsetFetchOfOne(a *asker, req *kmsg.OffsetFetchRequest) (func(kmsg.Response), bool) {
+	group := a.refuses(need{acl.Describe, acl.Group, req.Group})
+	left, refused := judge(req.Topics, func(t *kmsg.OffsetFetchRequestTopic) int16 {
+		if group != 0 {
+			return group
+		}
+		return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+	})
+	req.Topics = left
+	return func(response kmsg.Response) {
+		resp := response.(*kmsg.OffsetFetchResponse)
+		if group != 0 {
+			resp.ErrorCode = group
+		}
+		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.OffsetFetchResponseTopic) bool { return !a.can(need{acl.Describe, acl.Topic, t.Topic}) })
+		for i := range refused {
+			out := kmsg.NewOffsetFetchResponseTopic()
+			out.Topic = refused[i].item.Topic
+			for _, n := range refused[i].item.Partitions {
+				p := kmsg.OffsetFetchResponseTopicPartition(noOffset(n))
+				p.ErrorCode = refused[i].code
+				out.Partitions = append(out.Partitions, p)
+			}
+			resp.Topics = append(resp.Topics, out)
+		}
+	}, group != 0
 }

@@ -7,10 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var findCoordinatorAPI = once(register(10, 6, (*handlers).findCoordinator), func(req *kmsg.FindCoordinatorRequest) {
+var findCoordinatorAPI = once(register(10, 6, (*handlers).findCoordinator, findCoordinatorRule), func(req *kmsg.FindCoordinatorRequest) {
 	req.CoordinatorKeys = distinct(req.CoordinatorKeys, itself)
 })
 
@@ -44,4 +45,29 @@ func (h *groupHandlers) findCoordinator(ctx context.Context, c *call, req *kmsg.
 		resp.Coordinators = append(resp.Coordinators, out)
 	}
 	return resp
+}
+
+func findCoordinatorRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.FindCoordinatorRequest)
+	typ := acl.Group
+	if req.CoordinatorType == 1 {
+		typ = acl.TransactionalID
+	}
+	if req.Version < 4 {
+		code := a.refuses(need{acl.Describe, typ, req.CoordinatorKey})
+		return func(resp kmsg.Response) {
+			if code != 0 {
+				r := resp.(*kmsg.FindCoordinatorResponse)
+				r.ErrorCode, r.NodeID, r.Port = code, -1, -1
+			}
+		}, code != 0
+	}
+	left, refused := judge(req.CoordinatorKeys, func(key *string) int16 { return a.refuses(need{acl.Describe, typ, *key}) })
+	req.CoordinatorKeys = left
+	return func(resp kmsg.Response) {
+		r := resp.(*kmsg.FindCoordinatorResponse)
+		for i := range refused {
+			r.Coordinators = append(r.Coordinators, kmsg.FindCoordinatorResponseCoordinator{Key: refused[i].item, ErrorCode: refused[i].code, NodeID: -1, Port: -1})
+		}
+	}, len(left) == 0
 }

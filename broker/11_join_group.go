@@ -5,9 +5,19 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var joinGroupAPI = register(11, 9, (*handlers).joinGroup).frames(listFrames)
+var joinGroupAPI = register(11, 9, (*handlers).joinGroup, joinGroupRule).frames(listFrames)
+
+var joinGroupRule = parked(func(a *asker, r *kmsg.JoinGroupRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) },
+	func(r *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupResponse, code int16) {
+		resp.ErrorCode, resp.Generation, resp.MemberID = code, -1, r.MemberID
+		if r.Version < 7 {
+			resp.Protocol = new(string)
+		}
+	})
 
 // joinGroup parks a member at the coordinator until its generation is complete. v1 has a rebalance timeout, v4 makes a new member
 // come twice (KIP-394), v5 has static members (KIP-345), v8 a reason, v9 a leader that need not assign (KIP-814).

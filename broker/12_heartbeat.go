@@ -5,9 +5,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var heartbeatAPI = register(12, 4, (*handlers).heartbeat)
+var heartbeatAPI = register(12, 4, (*handlers).heartbeat, heartbeatRule)
+
+var heartbeatRule = topLevel(func(a *asker, r *kmsg.HeartbeatRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) })
 
 // heartbeat renews a member's session and tells it of a rebalance (27). v3 has static members.
 func (h *groupHandlers) heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) kmsg.Response {

@@ -5,9 +5,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var leaveGroupAPI = once(register(13, 5, (*handlers).leaveGroup), func(req *kmsg.LeaveGroupRequest) {
+var leaveGroupAPI = once(register(13, 5, (*handlers).leaveGroup, leaveGroupRule), func(req *kmsg.LeaveGroupRequest) {
 	req.Members = distinct(req.Members, func(m *kmsg.LeaveGroupRequestMember) [2]string {
 		if m.InstanceID == nil {
 			return [2]string{m.MemberID}
@@ -15,6 +17,8 @@ var leaveGroupAPI = once(register(13, 5, (*handlers).leaveGroup), func(req *kmsg
 		return [2]string{m.MemberID, "=" + *m.InstanceID}
 	})
 })
+
+var leaveGroupRule = topLevel(func(a *asker, r *kmsg.LeaveGroupRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) })
 
 // leaveGroup takes members out of a group: one up to v2, several from v3 (KIP-345), with reasons from v5 (KIP-800).
 func (h *groupHandlers) leaveGroup(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) kmsg.Response {

@@ -5,9 +5,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var syncGroupAPI = register(14, 5, (*handlers).syncGroup).frames(listFrames)
+var syncGroupAPI = register(14, 5, (*handlers).syncGroup, syncGroupRule).frames(listFrames)
+
+var syncGroupRule = parked(func(a *asker, r *kmsg.SyncGroupRequest) int16 { return a.refuses(need{acl.Read, acl.Group, r.Group}) },
+	func(_ *kmsg.SyncGroupRequest, resp *kmsg.SyncGroupResponse, code int16) { resp.ErrorCode = code })
 
 // syncGroup gives members their assignment: the leader brings it, the others wait at the coordinator until it stands. v3 has
 // static members, v5 checks the protocol.

@@ -5,11 +5,25 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var describeGroupsAPI = once(register(15, 6, (*handlers).describeGroups), func(req *kmsg.DescribeGroupsRequest) {
+var describeGroupsAPI = once(register(15, 6, (*handlers).describeGroups, describeGroupsRule), func(req *kmsg.DescribeGroupsRequest) {
 	req.Groups = distinct(req.Groups, itself)
 })
+
+var describeGroupsRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.DescribeGroupsRequest) *[]string { return &r.Groups },
+	func(resp *kmsg.DescribeGroupsResponse, g *string, code int16) {
+		out := kmsg.NewDescribeGroupsResponseGroup()
+		out.Group, out.ErrorCode, out.AuthorizedOperations = *g, code, notAsked
+		resp.Groups = append(resp.Groups, out)
+	}), shown(func(a *asker, resp *kmsg.DescribeGroupsResponse) {
+	for i := range resp.Groups {
+		g := &resp.Groups[i]
+		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.Group)
+	}
+}))
 
 // describeGroups shows groups of all kinds as the coordinator sees them. v3 has permitted operations, v4 static members, v6 an
 // error for a group that does not exist ("Dead" before).

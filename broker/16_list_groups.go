@@ -2,13 +2,22 @@ package broker
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var listGroupsAPI = once(register(16, 5, (*handlers).listGroups), func(req *kmsg.ListGroupsRequest) {
+var listGroupsAPI = once(register(16, 5, (*handlers).listGroups, listGroupsRule), func(req *kmsg.ListGroupsRequest) {
 	req.StatesFilter, req.TypesFilter = distinct(req.StatesFilter, itself), distinct(req.TypesFilter, itself)
+})
+
+var listGroupsRule = shown(func(a *asker, resp *kmsg.ListGroupsResponse) {
+	if !a.can(onCluster(acl.Describe)) {
+		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !a.can(need{acl.Describe, acl.Group, g.Group}) })
+	}
 })
 
 // listGroups lists the groups that this broker coordinates: all of them, or none, so that tools which ask every broker see each

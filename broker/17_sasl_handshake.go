@@ -9,18 +9,18 @@ import (
 
 const saslHandshakeKey = 17
 
-var saslHandshakeAPI = registerEarly(saslHandshakeKey, 1, (*handlers).saslHandshake)
+var saslHandshakeAPI = registerEarly(saslHandshakeKey, 1, (*handlers).saslHandshake, unrestricted)
 
 // saslHandshake agrees on how the client proves who it is.
 func (h *securityHandlers) saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRequest) turn {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = []string{}
-	if c.login == nil || !c.login.open() {
+	if c.login == nil || !c.login.CanBegin() {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 	} else {
-		c.beginsLogin = c.login.logins.Load() + 1
-		resp.SupportedMechanisms = append(resp.SupportedMechanisms, c.login.sasl.Mechanisms...)
-		if !c.login.begin(req.Mechanism, req.Version) {
+		c.beginsLogin = c.login.Logins.Load() + 1
+		resp.SupportedMechanisms = append(resp.SupportedMechanisms, c.login.Config.Mechanisms...)
+		if !c.login.Begin(req.Mechanism, req.Version) {
 			resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
 		}
 	}

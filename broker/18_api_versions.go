@@ -6,15 +6,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 )
 
 const apiVersionsKey = 18
 
-var apiVersionsAPI = register(apiVersionsKey, 5, (*handlers).apiVersions)
+var apiVersionsAPI = register(apiVersionsKey, 5, (*handlers).apiVersions, unrestricted)
 
 // softwareName is what a client may call itself (KIP-511).
 func softwareName(s string) bool {
-	return s != "" && consistsOf(s, "0123456789.-") && !strings.ContainsAny(s[:1]+s[len(s)-1:], ".-")
+	return s != "" && auth.ConsistsOf(s, "0123456789.-") && !strings.ContainsAny(s[:1]+s[len(s)-1:], ".-")
 }
 
 func (h *clusterHandlers) apiVersions(_ context.Context, _ *call, req *kmsg.ApiVersionsRequest) kmsg.Response {

@@ -7,10 +7,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var createTopicsAPI = register(19, 7, (*handlers).createTopics).frames(listFrames)
+var createTopicsAPI = register(19, 7, (*handlers).createTopics, createTopicsRule).frames(listFrames)
+
+var createTopicsRule = both(eachOf(func(r *kmsg.CreateTopicsRequest) *[]kmsg.CreateTopicsRequestTopic { return &r.Topics },
+	func(a *asker, _ *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic) int16 {
+		return a.refusesNewTopic(t.Topic)
+	},
+	func(resp *kmsg.CreateTopicsResponse, t *kmsg.CreateTopicsRequestTopic, code int16) {
+		out := kmsg.NewCreateTopicsResponseTopic()
+		out.Topic, out.ErrorCode, out.NumPartitions, out.ReplicationFactor = t.Topic, code, -1, -1
+		resp.Topics = append(resp.Topics, out)
+	}), shown(func(a *asker, resp *kmsg.CreateTopicsResponse) {
+	for i := range resp.Topics {
+		if t := &resp.Topics[i]; t.ErrorCode == 0 && !a.can(need{acl.DescribeConfigs, acl.Topic, t.Topic}) {
+			t.ConfigErrorCode, t.Configs, t.NumPartitions, t.ReplicationFactor = kerr.TopicAuthorizationFailed.Code, nil, -1, -1
+		}
+	}
+}))
 
 // createTopics makes topics, each by a command of its own. The answer comes when this node has applied them, so a Metadata request
 // after it shows them with leaders.

@@ -6,14 +6,28 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var deleteTopicsAPI = once(register(20, 6, (*handlers).deleteTopics).frames(listFrames), func(req *kmsg.DeleteTopicsRequest) {
+var deleteTopicsAPI = once(register(20, 6, (*handlers).deleteTopics, deleteTopicsRule).frames(listFrames), func(req *kmsg.DeleteTopicsRequest) {
 	req.TopicNames = distinct(req.TopicNames, itself)
 	req.Topics = distinct(req.Topics, func(t *kmsg.DeleteTopicsRequestTopic) topicKey { return keyOf(t.Topic, t.TopicID) })
 })
+
+var deleteTopicsRule = both(eachName(acl.Delete, acl.Topic, func(r *kmsg.DeleteTopicsRequest) *[]string { return &r.TopicNames },
+	func(resp *kmsg.DeleteTopicsResponse, t *string, code int16) {
+		resp.Topics = append(resp.Topics, kmsg.DeleteTopicsResponseTopic{Topic: t, ErrorCode: code})
+	}), eachOf(func(r *kmsg.DeleteTopicsRequest) *[]kmsg.DeleteTopicsRequestTopic { return &r.Topics },
+	func(a *asker, _ *kmsg.DeleteTopicsRequest, t *kmsg.DeleteTopicsRequestTopic) int16 {
+		if t.Topic != nil {
+			return a.refuses(need{acl.Delete, acl.Topic, *t.Topic})
+		}
+		return a.refusesTopic(acl.Delete, "", t.TopicID, true)
+	}, func(resp *kmsg.DeleteTopicsResponse, t *kmsg.DeleteTopicsRequestTopic, code int16) {
+		resp.Topics = append(resp.Topics, kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID, ErrorCode: code})
+	}))
 
 // deleteTopics deletes by name, from v6 also by id. A delete by id that finds another topic under the name deletes nothing.
 func (h *topicHandlers) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest) kmsg.Response {

@@ -6,15 +6,27 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var deleteRecordsAPI = once(register(21, 2, (*handlers).deleteRecords), func(req *kmsg.DeleteRecordsRequest) {
+var deleteRecordsAPI = once(register(21, 2, (*handlers).deleteRecords, deleteRecordsRule), func(req *kmsg.DeleteRecordsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DeleteRecordsRequestTopic) (string, *[]kmsg.DeleteRecordsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.DeleteRecordsRequestTopicPartition) int32 { return p.Partition })
 })
+
+var deleteRecordsRule = eachOf(func(r *kmsg.DeleteRecordsRequest) *[]kmsg.DeleteRecordsRequestTopic { return &r.Topics },
+	func(a *asker, _ *kmsg.DeleteRecordsRequest, t *kmsg.DeleteRecordsRequestTopic) int16 {
+		return a.refuses(need{acl.Delete, acl.Topic, t.Topic})
+	}, func(resp *kmsg.DeleteRecordsResponse, t *kmsg.DeleteRecordsRequestTopic, code int16) {
+		out := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
+		for i := range t.Partitions {
+			out.Partitions = append(out.Partitions, kmsg.DeleteRecordsResponseTopicPartition{Partition: t.Partitions[i].Partition, LowWatermark: -1, ErrorCode: code})
+		}
+		resp.Topics = append(resp.Topics, out)
+	})
 
 // deleteRecords is answered when every replica in sync has deleted them (KIP-107).
 func (h *partitionHandlers) deleteRecords(ctx context.Context, _ *call, req *kmsg.DeleteRecordsRequest) kmsg.Response {
@@ -27,8 +39,7 @@ func (h *partitionHandlers) deleteRecords(ctx context.Context, _ *call, req *kms
 	}
 	results := h.deps.Partitions.DeleteRecords(ctx, items, time.Duration(req.TimeoutMillis)*time.Millisecond)
 	for _, t := range req.Topics {
-		out := kmsg.NewDeleteRecordsResponseTopic()
-		out.Topic = t.Topic
+		out := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			o := kmsg.NewDeleteRecordsResponseTopicPartition()
 			o.Partition, o.LowWatermark, o.ErrorCode = p.Partition, int64(results[0].LogStart), codeOf(results[0].Err)

@@ -8,10 +8,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var initProducerIDAPI = register(22, 5, (*handlers).initProducerID)
+var initProducerIDAPI = register(22, 5, (*handlers).initProducerID, initProducerIDRule)
+
+var initProducerIDRule = whole(func(a *asker, r *kmsg.InitProducerIDRequest) int16 {
+	switch {
+	case r.TransactionalID != nil:
+		return a.refuses(need{acl.Write, acl.TransactionalID, *r.TransactionalID})
+	case a.cfg.Authorizer.AllowedSomewhere(a.rules, a.who, acl.Write, acl.Topic):
+		return 0
+	}
+	return a.refuses(onCluster(acl.IdempotentWrite))
+}, func(_ *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse, code int16) {
+	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = code, -1, -1
+})
 
 // producerBlock is how many ids one command takes; those left at a restart are never used.
 const producerBlock = 1000
@@ -80,7 +94,8 @@ func (h *transactionHandlers) producerID(ctx context.Context) (int64, *fault) {
 	case <-ctx.Done():
 		return 0, settled(nil, context.Cause(ctx))
 	}
-	if h.pids.next == h.pids.end {
+	// After a mirror's promotion, the rest of an older block may be in use by the source's producers.
+	if h.pids.next == h.pids.end || h.deps.Views.View().NextProducerID()-h.pids.end >= state.PromotionProducerMargin {
 		cmd := &statepb.AllocateProducerIds{Broker: int32(h.cfg.ID), Count: producerBlock}
 		r, err := h.propose(ctx, 0, &statepb.Command{Body: &statepb.Command_AllocateProducerIds{AllocateProducerIds: cmd}})
 		if f := settled(r, err); f != nil {

@@ -7,15 +7,32 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-var offsetForLeaderEpochAPI = once(register(23, 4, (*handlers).offsetForLeaderEpoch).frames(listFrames), func(req *kmsg.OffsetForLeaderEpochRequest) {
+var offsetForLeaderEpochAPI = once(register(23, 4, (*handlers).offsetForLeaderEpoch, offsetForLeaderEpochRule).frames(listFrames), func(req *kmsg.OffsetForLeaderEpochRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetForLeaderEpochRequestTopic) (string, *[]kmsg.OffsetForLeaderEpochRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.OffsetForLeaderEpochRequestTopicPartition) int32 { return p.Partition })
 })
+
+var offsetForLeaderEpochRule = eachOf(func(r *kmsg.OffsetForLeaderEpochRequest) *[]kmsg.OffsetForLeaderEpochRequestTopic { return &r.Topics },
+	func(a *asker, _ *kmsg.OffsetForLeaderEpochRequest, t *kmsg.OffsetForLeaderEpochRequestTopic) int16 {
+		if a.can(onCluster(acl.ClusterAction)) {
+			return 0
+		}
+		return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+	}, func(resp *kmsg.OffsetForLeaderEpochResponse, t *kmsg.OffsetForLeaderEpochRequestTopic, code int16) {
+		out := kmsg.OffsetForLeaderEpochResponseTopic{Topic: t.Topic}
+		for i := range t.Partitions {
+			p := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
+			p.Partition, p.ErrorCode = t.Partitions[i].Partition, code
+			out.Partitions = append(out.Partitions, p)
+		}
+		resp.Topics = append(resp.Topics, out)
+	})
 
 // takeOverWait is how long the request waits for a leader that is taking over. Consumers send it at just that moment, and franz-go pauses for a second
 // when it is refused.

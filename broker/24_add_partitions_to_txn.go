@@ -6,11 +6,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Later versions are for brokers among themselves.
-var addPartitionsToTxnAPI = once(register(24, 3, (*handlers).addPartitionsToTxn).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
+var addPartitionsToTxnAPI = once(register(24, 3, (*handlers).addPartitionsToTxn, addPartitionsToTxnRule).frames(listFrames), func(req *kmsg.AddPartitionsToTxnRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(n *int32) int32 { return *n })
 })
@@ -21,7 +22,7 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	v := h.deps.Views.View()
 	add := &statepb.AddToTransaction{Id: text(req.TransactionalID), Producer: req.ProducerID, Epoch: int32(req.ProducerEpoch)}
-	unknown := false
+	rejected := false
 	for _, topic := range req.Topics {
 		t := kmsg.NewAddPartitionsToTxnResponseTopic()
 		t.Topic = topic.Topic
@@ -31,7 +32,9 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 			out.Partition = n
 			switch {
 			case !ok || n < 0 || n >= row.Partitions:
-				out.ErrorCode, unknown = kerr.UnknownTopicOrPartition.Code, true
+				out.ErrorCode, rejected = kerr.UnknownTopicOrPartition.Code, true
+			case row.Mirror != "":
+				out.ErrorCode, rejected = kerr.InvalidTopicException.Code, true
 			default:
 				add.Partitions = append(add.Partitions, &statepb.TopicPartitions{TopicId: row.ID[:], Partitions: []int32{n}})
 			}
@@ -40,7 +43,7 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 		resp.Topics = append(resp.Topics, t)
 	}
 	code := int16(0)
-	if unknown {
+	if rejected {
 		code = kerr.OperationNotAttempted.Code
 	} else if len(add.Partitions) > 0 {
 		r, err := h.transactAsCoordinator(ctx, add.Id, &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: add}})
@@ -56,4 +59,29 @@ func (h *transactionHandlers) addPartitionsToTxn(ctx context.Context, _ *call, r
 		}
 	}
 	return resp
+}
+
+// addPartitionsToTxnRule: a transaction gets all partitions of a request or none.
+func addPartitionsToTxnRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.AddPartitionsToTxnRequest)
+	left, refused := judge(req.Topics, func(t *kmsg.AddPartitionsToTxnRequestTopic) int16 {
+		return a.refuses(need{acl.Write, acl.TransactionalID, req.TransactionalID}, need{acl.Write, acl.Topic, t.Topic})
+	})
+	if refused == nil {
+		return nil, false
+	}
+	for _, t := range left {
+		refused = append(refused, refusedItem[kmsg.AddPartitionsToTxnRequestTopic]{t, kerr.OperationNotAttempted.Code})
+	}
+	return func(resp kmsg.Response) {
+		r := resp.(*kmsg.AddPartitionsToTxnResponse)
+		for i := range refused {
+			out := kmsg.NewAddPartitionsToTxnResponseTopic()
+			out.Topic = refused[i].item.Topic
+			for _, n := range refused[i].item.Partitions {
+				out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: n, ErrorCode: refused[i].code})
+			}
+			r.Topics = append(r.Topics, out)
+		}
+	}, true
 }

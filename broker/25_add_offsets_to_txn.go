@@ -6,11 +6,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var addOffsetsToTxnAPI = register(25, 4, (*handlers).addOffsetsToTxn)
+var addOffsetsToTxnAPI = register(25, 4, (*handlers).addOffsetsToTxn, addOffsetsToTxnRule)
+
+var addOffsetsToTxnRule = topLevel(func(a *asker, r *kmsg.AddOffsetsToTxnRequest) int16 {
+	return a.refuses(need{acl.Write, acl.TransactionalID, r.TransactionalID}, need{acl.Read, acl.Group, r.Group})
+})
 
 // addOffsetsToTxn says that TxnOffsetCommit will follow. All there is to do is to open the transaction. One that is open in this broker's view
 // may have ended, so the log is asked.

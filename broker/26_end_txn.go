@@ -5,10 +5,17 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var endTxnAPI = register(26, 5, (*handlers).endTxn)
+var endTxnAPI = register(26, 5, (*handlers).endTxn, endTxnRule)
+
+var endTxnRule = whole(func(a *asker, r *kmsg.EndTxnRequest) int16 {
+	return a.refuses(need{acl.Write, acl.TransactionalID, r.TransactionalID})
+}, func(_ *kmsg.EndTxnRequest, resp *kmsg.EndTxnResponse, code int16) {
+	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = code, -1, -1
+})
 
 // endTxn decides a transaction. The answer does not wait for the markers. From v5 on the producer goes on with another epoch (KIP-890).
 func (h *transactionHandlers) endTxn(ctx context.Context, _ *call, req *kmsg.EndTxnRequest) kmsg.Response {

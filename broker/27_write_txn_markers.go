@@ -6,16 +6,37 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var writeTxnMarkersAPI = once(register(27, 2, (*handlers).writeTxnMarkers).frames(listFrames), func(req *kmsg.WriteTxnMarkersRequest) {
+var writeTxnMarkersAPI = once(register(27, 2, (*handlers).writeTxnMarkers, writeTxnMarkersRule).frames(listFrames), func(req *kmsg.WriteTxnMarkersRequest) {
 	req.Markers = distinct(req.Markers, func(m *kmsg.WriteTxnMarkersRequestMarker) int64 { return m.ProducerID })
 	for i := range req.Markers {
 		m := &req.Markers[i]
 		m.Topics = distinctPartitions(m.Topics, func(t *kmsg.WriteTxnMarkersRequestMarkerTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 			func(n *int32) int32 { return *n })
+	}
+})
+
+var writeTxnMarkersRule = whole(func(a *asker, _ *kmsg.WriteTxnMarkersRequest) int16 {
+	if a.can(onCluster(acl.ClusterAction)) {
+		return 0
+	}
+	return a.refuses(onCluster(acl.Alter))
+}, func(r *kmsg.WriteTxnMarkersRequest, resp *kmsg.WriteTxnMarkersResponse, code int16) {
+	for i := range r.Markers {
+		out := kmsg.NewWriteTxnMarkersResponseMarker()
+		out.ProducerID = r.Markers[i].ProducerID
+		for _, t := range r.Markers[i].Topics {
+			ot := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				ot.Partitions = append(ot.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: p, ErrorCode: code})
+			}
+			out.Topics = append(out.Topics, ot)
+		}
+		resp.Markers = append(resp.Markers, out)
 	}
 })
 

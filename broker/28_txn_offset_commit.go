@@ -6,11 +6,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var txnOffsetCommitAPI = register(28, 6, (*handlers).txnOffsetCommit).frames(listFrames)
+var txnOffsetCommitAPI = register(28, 6, (*handlers).txnOffsetCommit, txnOffsetCommitRule).frames(listFrames)
+
+var txnOffsetCommitRule = eachOf(func(r *kmsg.TxnOffsetCommitRequest) *[]kmsg.TxnOffsetCommitRequestTopic { return &r.Topics },
+	func(a *asker, r *kmsg.TxnOffsetCommitRequest, t *kmsg.TxnOffsetCommitRequestTopic) int16 {
+		if code := a.refuses(need{acl.Write, acl.TransactionalID, r.TransactionalID}, need{acl.Read, acl.Group, r.Group}); code != 0 {
+			return code
+		}
+		return a.refusesTopic(acl.Read, t.Topic, t.TopicID, r.Version >= 6)
+	}, func(resp *kmsg.TxnOffsetCommitResponse, t *kmsg.TxnOffsetCommitRequestTopic, code int16) {
+		out := kmsg.NewTxnOffsetCommitResponseTopic()
+		out.Topic, out.TopicID = t.Topic, t.TopicID
+		for i := range t.Partitions {
+			out.Partitions = append(out.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: t.Partitions[i].Partition, ErrorCode: code})
+		}
+		resp.Topics = append(resp.Topics, out)
+	})
 
 // txnOffsetCommit keeps offsets that become true with the transaction. Who may commit is judged as for OffsetCommit; before v3 a client
 // names no member (KIP-447), and its producer's epoch alone fences it.

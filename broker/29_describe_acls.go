@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var describeACLsAPI = register(29, 3, (*handlers).describeACLs)
+var describeACLsAPI = register(29, 3, (*handlers).describeACLs, clusterRule(acl.Describe))
 
 // noAuthorizer is how clients are told that nothing is forbidden: administration consoles ask before anything else.
 func noAuthorizer() *fault {

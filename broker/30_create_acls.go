@@ -13,7 +13,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var createACLsAPI = register(30, 3, (*handlers).createACLs)
+var createACLsAPI = register(30, 3, (*handlers).createACLs, createACLsRule)
+
+var createACLsRule = whole(func(a *asker, _ *kmsg.CreateACLsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+	func(r *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse, code int16) {
+		for range r.Creations {
+			resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: code})
+		}
+	})
 
 // createACLs adds entries to lists. One that is there already stays as it is.
 func (h *securityHandlers) createACLs(ctx context.Context, c *call, req *kmsg.CreateACLsRequest) kmsg.Response {

@@ -9,7 +9,14 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var deleteACLsAPI = register(31, 3, (*handlers).deleteACLs)
+var deleteACLsAPI = register(31, 3, (*handlers).deleteACLs, deleteACLsRule)
+
+var deleteACLsRule = whole(func(a *asker, _ *kmsg.DeleteACLsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+	func(r *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse, code int16) {
+		for range r.Filters {
+			resp.Results = append(resp.Results, kmsg.DeleteACLsResponseResult{ErrorCode: code})
+		}
+	})
 
 // deleteACLs takes entries out of lists. What several filters choose is in the answer of each.
 func (h *securityHandlers) deleteACLs(ctx context.Context, c *call, req *kmsg.DeleteACLsRequest) kmsg.Response {

@@ -8,14 +8,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeConfigsAPI = once(register(32, 4, (*handlers).describeConfigs).frames(listFrames), func(req *kmsg.DescribeConfigsRequest) {
+var describeConfigsAPI = once(register(32, 4, (*handlers).describeConfigs, describeConfigsRule).frames(listFrames), func(req *kmsg.DescribeConfigsRequest) {
 	req.Resources = distinct(req.Resources, func(r *kmsg.DescribeConfigsRequestResource) resourceKey {
 		return resourceKey{r.ResourceType, r.ResourceName}
 	})
 })
+
+var describeConfigsRule = eachOf(func(r *kmsg.DescribeConfigsRequest) *[]kmsg.DescribeConfigsRequestResource { return &r.Resources },
+	func(a *asker, _ *kmsg.DescribeConfigsRequest, r *kmsg.DescribeConfigsRequestResource) int16 {
+		return a.refuses(configNeed(acl.DescribeConfigs, r.ResourceType, r.ResourceName))
+	}, func(resp *kmsg.DescribeConfigsResponse, r *kmsg.DescribeConfigsRequestResource, code int16) {
+		out := kmsg.NewDescribeConfigsResponseResource()
+		out.ResourceType, out.ResourceName, out.ErrorCode = r.ResourceType, r.ResourceName, code
+		resp.Resources = append(resp.Resources, out)
+	})
 
 // mostDescribed is how many resources but topics one request may name. Any name has all settings, some kilobytes of them.
 const mostDescribed = 5000
@@ -81,6 +91,10 @@ func (h *configHandlers) describeTopic(v *state.View, req *kmsg.DescribeConfigsR
 		if wants(r, def.name) {
 			out = append(out, described(req, def.name, def.typ, def.help, false, h.topicSynonyms(v, def, entries, len(first.Replicas))))
 		}
+	}
+	if t.Mirror != "" && wants(r, state.MirrorSetting) {
+		in := []synonym{{state.MirrorSetting, t.Mirror, kmsg.ConfigSourceDefaultConfig}} // tools do not write a default back
+		out = append(out, described(req, state.MirrorSetting, kmsg.ConfigTypeString, "The mirror that keeps this topic read-only.", true, in))
 	}
 	if entries != nil {
 		// Old tools write what they like; show it rather than hide it.

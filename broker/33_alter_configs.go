@@ -7,11 +7,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterConfigsAPI = register(33, 2, (*handlers).alterConfigs)
+var alterConfigsAPI = register(33, 2, (*handlers).alterConfigs, alterConfigsRule)
+
+var alterConfigsRule = eachOf(func(r *kmsg.AlterConfigsRequest) *[]kmsg.AlterConfigsRequestResource { return &r.Resources },
+	func(a *asker, _ *kmsg.AlterConfigsRequest, r *kmsg.AlterConfigsRequestResource) int16 {
+		return a.refuses(configNeed(acl.AlterConfigs, r.ResourceType, r.ResourceName))
+	}, func(resp *kmsg.AlterConfigsResponse, r *kmsg.AlterConfigsRequestResource, code int16) {
+		out := kmsg.NewAlterConfigsResponseResource()
+		out.ResourceType, out.ResourceName, out.ErrorCode = r.ResourceType, r.ResourceName, code
+		resp.Resources = append(resp.Resources, out)
+	})
 
 // alterConfigs replaces the whole configuration of a resource; what is not given goes back to its default.
 func (h *configHandlers) alterConfigs(ctx context.Context, _ *call, req *kmsg.AlterConfigsRequest) kmsg.Response {

@@ -6,10 +6,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var alterReplicaLogDirsAPI = once(register(34, 2, (*handlers).alterReplicaLogDirs).frames(listFrames), func(req *kmsg.AlterReplicaLogDirsRequest) {
+var alterReplicaLogDirsAPI = once(register(34, 2, (*handlers).alterReplicaLogDirs, alterReplicaLogDirsRule).frames(listFrames), func(req *kmsg.AlterReplicaLogDirsRequest) {
 	seen := map[id.TopicPartition]bool{} // a replica goes to one directory
 	req.Dirs = slices.DeleteFunc(req.Dirs, func(d kmsg.AlterReplicaLogDirsRequestDir) bool {
 		news := false
@@ -25,6 +26,11 @@ var alterReplicaLogDirsAPI = once(register(34, 2, (*handlers).alterReplicaLogDir
 		return !news
 	})
 })
+
+var alterReplicaLogDirsRule = whole(func(a *asker, _ *kmsg.AlterReplicaLogDirsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+	func(req *kmsg.AlterReplicaLogDirsRequest, resp *kmsg.AlterReplicaLogDirsResponse, code int16) {
+		resp.Topics = answerLogDirs(req, func(string, int32, string) int16 { return code }).Topics
+	})
 
 // alterReplicaLogDirs has replicas of this broker move to other directories of it (KIP-113). It is answered when the moves begin.
 func (h *partitionHandlers) alterReplicaLogDirs(_ context.Context, _ *call, req *kmsg.AlterReplicaLogDirsRequest) kmsg.Response {

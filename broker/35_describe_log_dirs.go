@@ -9,10 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var describeLogDirsAPI = once(register(35, 5, (*handlers).describeLogDirs), func(req *kmsg.DescribeLogDirsRequest) {
+var describeLogDirsAPI = once(register(35, 5, (*handlers).describeLogDirs, clusterRule(acl.Describe)), func(req *kmsg.DescribeLogDirsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeLogDirsRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(p *int32) int32 { return *p })
 })

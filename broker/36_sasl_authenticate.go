@@ -9,12 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
 )
 
 const saslAuthenticateKey = 36
 
-var saslAuthenticateAPI = registerEarly(saslAuthenticateKey, 2, (*handlers).saslAuthenticate)
+var saslAuthenticateAPI = registerEarly(saslAuthenticateKey, 2, (*handlers).saslAuthenticate, unrestricted)
 
 // afterRefusal keeps a client whose login was refused from trying again at once.
 func (b *broker) afterRefusal(ctx context.Context) {
@@ -30,19 +31,19 @@ func (b *broker) afterRefusal(ctx context.Context) {
 func (h *securityHandlers) saslAuthenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) turn {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	refused, silent := "", false
-	if c.login == nil || c.login.mechanism == "" {
+	if c.login == nil || c.login.Mechanism == "" {
 		resp.ErrorCode = kerr.IllegalSaslState.Code
-	} else if answer, err := c.login.step(ctx, h.deps.Views.View(), req.SASLAuthBytes); err != nil {
-		refused = fmt.Sprintf("authentication with %s failed: %v", c.login.mechanism, err)
+	} else if answer, err := c.login.Step(ctx, h.deps.Views.View(), req.SASLAuthBytes); err != nil {
+		refused = fmt.Sprintf("authentication with %s failed: %v", c.login.Mechanism, err)
 		silent = errors.Is(err, oauthbearer.ErrNoKeys) // clients try again when a connection just ends, and give up when they are refused
 		told := refused
-		if errors.As(err, new(tokenRefused)) {
-			told = invalidToken
+		if errors.As(err, new(auth.TokenError)) {
+			told = auth.InvalidToken
 		}
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &told
-		c.login.refusal = refused
+		c.login.Refusal = refused
 	} else {
-		resp.SASLAuthBytes, resp.SessionLifetimeMillis = answer, c.login.lasts().Milliseconds()
+		resp.SASLAuthBytes, resp.SessionLifetimeMillis = answer, c.login.Lifetime().Milliseconds()
 	}
 	return turn{run: func(ctx context.Context) kmsg.Response {
 		if c.hangUp = refused; silent {

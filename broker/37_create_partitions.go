@@ -8,11 +8,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var createPartitionsAPI = register(37, 3, (*handlers).createPartitions).frames(listFrames)
+var createPartitionsAPI = register(37, 3, (*handlers).createPartitions, createPartitionsRule).frames(listFrames)
+
+var createPartitionsRule = eachOf(func(r *kmsg.CreatePartitionsRequest) *[]kmsg.CreatePartitionsRequestTopic { return &r.Topics },
+	func(a *asker, _ *kmsg.CreatePartitionsRequest, t *kmsg.CreatePartitionsRequestTopic) int16 {
+		return a.refuses(need{acl.Alter, acl.Topic, t.Topic})
+	}, func(resp *kmsg.CreatePartitionsResponse, t *kmsg.CreatePartitionsRequestTopic, code int16) {
+		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{Topic: t.Topic, ErrorCode: code})
+	})
 
 func (h *topicHandlers) createPartitions(ctx context.Context, c *call, req *kmsg.CreatePartitionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
@@ -50,6 +58,8 @@ func (h *topicHandlers) growTopic(ctx context.Context, c *call, req *kmsg.Create
 	switch {
 	case state.InternalTopic(t.Name): // a group's records would be in another partition from then on
 		return faultOf(kerr.InvalidTopicException, t.Name+" is an internal topic, and its partition count cannot be changed")
+	case t.Mirror != "":
+		return faultOf(kerr.InvalidTopicException, t.ReadOnlyReason())
 	case asked.Count <= t.Partitions:
 		return faultOf(kerr.InvalidPartitions, fmt.Sprintf("topic %s has %d partitions; the requested count, %d, must be higher", t.Name, t.Partitions, asked.Count))
 	case asked.Count > state.MaxPartitions:

@@ -10,11 +10,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker/delegation"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken).named().frames(smallFrame) // all of it is kept
+var createDelegationTokenAPI = register(38, 3, (*handlers).createDelegationToken, createDelegationTokenRule).named().frames(transport.SmallFrame) // all of it is kept
+
+var createDelegationTokenRule = whole(func(a *asker, r *kmsg.CreateDelegationTokenRequest) int16 {
+	if owner := ownerOf(a.who.Principal, r); a.c.delegates && owner != a.who.Principal {
+		return a.refuses(need{acl.CreateTokens, acl.User, owner})
+	}
+	return 0
+}, func(r *kmsg.CreateDelegationTokenRequest, resp *kmsg.CreateDelegationTokenResponse, code int16) {
+	resp.ErrorCode, resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp, resp.HMAC = code, -1, -1, -1, []byte{}
+	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(ownerOf("", r), ":")
+})
 
 const (
 	userType = "User"

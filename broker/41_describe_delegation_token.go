@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/delegation"
 )
 
-var describeDelegationTokenAPI = register(41, 3, (*handlers).describeDelegationToken).named()
+// The handler authorizes each token.
+var describeDelegationTokenAPI = register(41, 3, (*handlers).describeDelegationToken, checkedByHandler).named()
 
 // describeDelegationToken shows tokens, with what proves them, to those whom they belong to and to those who may see the others.
 func (h *securityHandlers) describeDelegationToken(_ context.Context, c *call, req *kmsg.DescribeDelegationTokenRequest) kmsg.Response {

@@ -7,13 +7,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var deleteGroupsAPI = once(register(42, 3, (*handlers).deleteGroups), func(req *kmsg.DeleteGroupsRequest) {
+var deleteGroupsAPI = once(register(42, 3, (*handlers).deleteGroups, deleteGroupsRule), func(req *kmsg.DeleteGroupsRequest) {
 	req.Groups = distinct(req.Groups, itself)
 })
+
+var deleteGroupsRule = eachName(acl.Delete, acl.Group, func(r *kmsg.DeleteGroupsRequest) *[]string { return &r.Groups },
+	func(resp *kmsg.DeleteGroupsResponse, g *string, code int16) {
+		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: *g, ErrorCode: code})
+	})
 
 // deleteGroups removes groups without live members of any kind, with their offsets.
 func (h *groupHandlers) deleteGroups(ctx context.Context, _ *call, req *kmsg.DeleteGroupsRequest) kmsg.Response {

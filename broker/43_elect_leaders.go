@@ -8,15 +8,28 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var electLeadersAPI = once(register(43, 2, (*handlers).electLeaders), func(req *kmsg.ElectLeadersRequest) {
+var electLeadersAPI = once(register(43, 2, (*handlers).electLeaders, electLeadersRule), func(req *kmsg.ElectLeadersRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ElectLeadersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(p *int32) int32 { return *p })
 })
+
+var electLeadersRule = whole(func(a *asker, _ *kmsg.ElectLeadersRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+	func(r *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse, code int16) {
+		resp.ErrorCode = code
+		for _, t := range r.Topics {
+			out := kmsg.ElectLeadersResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				out.Partitions = append(out.Partitions, kmsg.ElectLeadersResponseTopicPartition{Partition: p, ErrorCode: code})
+			}
+			resp.Topics = append(resp.Topics, out)
+		}
+	})
 
 const (
 	uncleanElection = 1
@@ -99,7 +112,7 @@ func (h *topicHandlers) elect(ctx context.Context, req *kmsg.ElectLeadersRequest
 }
 
 // election decides who is to lead a partition. An unclean one is carried out for a partition that has a leader too, if it was named: the leader
-// may be one that lost records and does not begin (partition/compare.go), which only an operator can know. It does no harm to others: the longest log leads.
+// may be one that lost records and does not begin (partition/internal/replica/compare.go), which only an operator can know. It does no harm to others: the longest log leads.
 // Since metadata was lost, leaders wait for all replicas: then "all" are those partitions too.
 func election(v *state.View, topic string, p int32, unclean, all bool) (*statepb.Election, *fault) {
 	t, ok := v.Topic(topic)

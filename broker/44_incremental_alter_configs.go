@@ -9,11 +9,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var incrementalAlterConfigsAPI = register(44, 1, (*handlers).incrementalAlterConfigs)
+var incrementalAlterConfigsAPI = register(44, 1, (*handlers).incrementalAlterConfigs, incrementalAlterConfigsRule)
+
+var incrementalAlterConfigsRule = eachOf(func(r *kmsg.IncrementalAlterConfigsRequest) *[]kmsg.IncrementalAlterConfigsRequestResource {
+	return &r.Resources
+},
+	func(a *asker, _ *kmsg.IncrementalAlterConfigsRequest, r *kmsg.IncrementalAlterConfigsRequestResource) int16 {
+		return a.refuses(configNeed(acl.AlterConfigs, r.ResourceType, r.ResourceName))
+	}, func(resp *kmsg.IncrementalAlterConfigsResponse, r *kmsg.IncrementalAlterConfigsRequestResource, code int16) {
+		out := kmsg.NewIncrementalAlterConfigsResponseResource()
+		out.ResourceType, out.ResourceName, out.ErrorCode = r.ResourceType, r.ResourceName, code
+		resp.Resources = append(resp.Resources, out)
+	})
 
 // incrementalAlterConfigs changes single settings (KIP-339): all of one resource's or none.
 func (h *configHandlers) incrementalAlterConfigs(ctx context.Context, _ *call, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {

@@ -9,11 +9,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterPartitionReassignmentsAPI = once(register(45, 1, (*handlers).alterPartitionReassignments).frames(listFrames), func(req *kmsg.AlterPartitionAssignmentsRequest) {
+var alterPartitionReassignmentsAPI = once(register(45, 1, (*handlers).alterPartitionReassignments, clusterRule(acl.Alter)).frames(listFrames), func(req *kmsg.AlterPartitionAssignmentsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AlterPartitionAssignmentsRequestTopic) (string, *[]kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) int32 { return p.Partition })

@@ -6,15 +6,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var offsetDeleteAPI = once(register(47, 0, (*handlers).offsetDelete).frames(listFrames), func(req *kmsg.OffsetDeleteRequest) {
+var offsetDeleteAPI = once(register(47, 0, (*handlers).offsetDelete, offsetDeleteRule).frames(listFrames), func(req *kmsg.OffsetDeleteRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.OffsetDeleteRequestTopic) (string, *[]kmsg.OffsetDeleteRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.OffsetDeleteRequestTopicPartition) int32 { return p.Partition })
 })
+
+var offsetDeleteRule = both(topLevel(func(a *asker, r *kmsg.OffsetDeleteRequest) int16 {
+	return a.refuses(need{acl.Delete, acl.Group, r.Group})
+}),
+	eachOf(func(r *kmsg.OffsetDeleteRequest) *[]kmsg.OffsetDeleteRequestTopic { return &r.Topics },
+		func(a *asker, _ *kmsg.OffsetDeleteRequest, t *kmsg.OffsetDeleteRequestTopic) int16 {
+			return a.refuses(need{acl.Read, acl.Topic, t.Topic})
+		}, func(resp *kmsg.OffsetDeleteResponse, t *kmsg.OffsetDeleteRequestTopic, code int16) {
+			out := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+			}
+			resp.Topics = append(resp.Topics, out)
+		}))
 
 // deleteTries bounds how often a deletion is decided again because the group's members change meanwhile.
 const deleteTries = 5

@@ -9,10 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker/quota"
 )
 
-var describeClientQuotasAPI = register(48, 1, (*handlers).describeClientQuotas)
+var describeClientQuotasAPI = register(48, 1, (*handlers).describeClientQuotas, clusterRule(acl.DescribeConfigs))
 
 // Types of what quotas are for, as they are in requests.
 const (

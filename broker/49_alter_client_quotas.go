@@ -10,12 +10,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas).named()
+var alterClientQuotasAPI = register(49, 1, (*handlers).alterClientQuotas, alterClientQuotasRule).named()
+
+var alterClientQuotasRule = whole(func(a *asker, _ *kmsg.AlterClientQuotasRequest) int16 { return a.refuses(onCluster(acl.AlterConfigs)) },
+	func(r *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse, code int16) {
+		for _, e := range r.Entries {
+			out := kmsg.NewAlterClientQuotasResponseEntry()
+			out.ErrorCode = code
+			for _, p := range e.Entity {
+				out.Entity = append(out.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: p.Type, Name: p.Name})
+			}
+			resp.Entries = append(resp.Entries, out)
+		}
+	})
 
 // alterClientQuotas sets and removes quotas (KIP-546).
 func (h *configHandlers) alterClientQuotas(ctx context.Context, c *call, req *kmsg.AlterClientQuotasRequest) kmsg.Response {

@@ -8,10 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeUserScramCredentialsAPI = register(50, 0, (*handlers).describeUserScramCredentials)
+var describeUserScramCredentialsAPI = register(50, 0, (*handlers).describeUserScramCredentials, clusterRule(acl.Describe))
 
 // describeUserScramCredentials says who has a password for which mechanism (KIP-554), and nothing of the password.
 func (h *securityHandlers) describeUserScramCredentials(_ context.Context, _ *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
@@ -21,8 +23,8 @@ func (h *securityHandlers) describeUserScramCredentials(_ context.Context, _ *ca
 	describe := func(user string) (out kmsg.DescribeUserSCRAMCredentialsResponseResult) {
 		out.User = user
 		for _, number := range []int8{1, 2} {
-			if c, err := verifier(v, user, scrams[number].name); err == nil {
-				out.CredentialInfos = append(out.CredentialInfos, kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: number, Iterations: int32(c.iterations)})
+			if c, err := auth.Lookup(v, user, auth.SCRAMs[number].Name); err == nil {
+				out.CredentialInfos = append(out.CredentialInfos, kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: number, Iterations: int32(c.Iterations)})
 			}
 		}
 		return out

@@ -3,18 +3,33 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterUserScramCredentialsAPI = register(51, 0, (*handlers).alterUserScramCredentials)
+var alterUserScramCredentialsAPI = register(51, 0, (*handlers).alterUserScramCredentials, alterUserScramCredentialsRule)
 
-// How often a password is hashed, as Kafka bounds it.
-const leastIterations, mostIterations = 4096, 16384
+var alterUserScramCredentialsRule = whole(func(a *asker, _ *kmsg.AlterUserSCRAMCredentialsRequest) int16 { return a.refuses(onCluster(acl.Alter)) },
+	func(r *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse, code int16) {
+		var users []string
+		for _, u := range r.Deletions {
+			users = append(users, u.Name)
+		}
+		for _, u := range r.Upsertions {
+			users = append(users, u.Name)
+		}
+		slices.Sort(users)
+		for _, u := range slices.Compact(users) {
+			resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: u, ErrorCode: code})
+		}
+	})
 
 // alterUserScramCredentials sets and deletes verifiers of passwords (KIP-554). The passwords themselves do not come here.
 func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
@@ -26,7 +41,7 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 	}
 	changes, order := map[string]change{}, []string{}
 	note := func(user string, mechanism int8, e *statepb.ConfigEntry, f *fault) {
-		m, known := scrams[mechanism]
+		m, known := auth.SCRAMs[mechanism]
 		_, again := changes[user]
 		if !again {
 			order = append(order, user)
@@ -39,13 +54,13 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 		case !known:
 			f = faultOf(kerr.UnsupportedSaslMechanism, fmt.Sprintf("unknown SCRAM mechanism %d", mechanism))
 		}
-		e.Name = m.name
+		e.Name = m.Name
 		changes[user] = change{e, f}
 	}
 	v := h.deps.Views.View()
 	for _, d := range req.Deletions {
 		var f *fault
-		if _, err := verifier(v, d.Name, scrams[d.Mechanism].name); err != nil {
+		if _, err := auth.Lookup(v, d.Name, auth.SCRAMs[d.Mechanism].Name); err != nil {
 			f = faultOf(kerr.ResourceNotFound, fmt.Sprintf("user %s has no credentials for this mechanism", clip(d.Name)))
 		}
 		note(d.Name, d.Mechanism, &statepb.ConfigEntry{Remove: true}, f)
@@ -53,14 +68,14 @@ func (h *securityHandlers) alterUserScramCredentials(ctx context.Context, c *cal
 	for _, u := range req.Upsertions {
 		var f *fault
 		switch {
-		case u.Iterations < leastIterations || u.Iterations > mostIterations:
-			f = faultOf(kerr.UnacceptableCredential, fmt.Sprintf("the iteration count is %d, but must be between %d and %d", u.Iterations, leastIterations, mostIterations))
+		case u.Iterations < auth.MinIterations || u.Iterations > auth.MaxIterations:
+			f = faultOf(kerr.UnacceptableCredential, fmt.Sprintf("the iteration count is %d, but must be between %d and %d", u.Iterations, auth.MinIterations, auth.MaxIterations))
 		case len(u.Salt) == 0 || len(u.SaltedPassword) == 0:
 			f = faultOf(kerr.UnacceptableCredential, "salt or password is missing")
 		}
 		e := &statepb.ConfigEntry{}
-		if m, known := scrams[u.Mechanism]; known {
-			e.Value = verifierText(credentialsOf(m.hash, u.SaltedPassword, u.Salt, int(u.Iterations)))
+		if m, known := auth.SCRAMs[u.Mechanism]; known {
+			e.Value = auth.Format(auth.NewCredentials(m.Hash, u.SaltedPassword, u.Salt, int(u.Iterations)))
 		}
 		note(u.Name, u.Mechanism, e, f)
 	}

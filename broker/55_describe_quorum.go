@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -31,7 +32,7 @@ type QuorumMember struct {
 	Index     id.Index // applied by it, if it answers
 }
 
-var describeQuorumAPI = once(register(55, 2, (*handlers).describeQuorum), func(req *kmsg.DescribeQuorumRequest) {
+var describeQuorumAPI = once(register(55, 2, (*handlers).describeQuorum, clusterRule(acl.Describe)), func(req *kmsg.DescribeQuorumRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.DescribeQuorumRequestTopic) (string, *[]kmsg.DescribeQuorumRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.DescribeQuorumRequestTopicPartition) int32 { return p.Partition })
@@ -63,6 +64,12 @@ func (h *clusterHandlers) describeQuorum(ctx context.Context, c *call, req *kmsg
 		l.Name, l.Host, l.Port = c.listener, n.host, uint16(n.port)
 		rn.NodeID, rn.Listeners = int32(n.id), append(rn.Listeners, l)
 		resp.Nodes = append(resp.Nodes, rn)
+	}
+	for _, b := range h.deps.Views.View().RegisteredBrokers() {
+		if b.ControllerOnly {
+			resp.Nodes = append(resp.Nodes, kmsg.DescribeQuorumResponseNode{NodeID: int32(b.ID),
+				Listeners: []kmsg.DescribeQuorumResponseNodeListener{{Name: "CONTROLLER", Host: b.Cluster.Host, Port: uint16(b.Cluster.Port)}}})
+		}
 	}
 	return resp
 }

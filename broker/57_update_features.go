@@ -7,10 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var updateFeaturesAPI = register(57, 2, (*handlers).updateFeatures)
+var updateFeaturesAPI = register(57, 2, (*handlers).updateFeatures, clusterRule(acl.Alter))
 
 // updateFeatures raises the cluster's feature level to the lowest at which it has all that is asked: all of it or nothing, as
 // `barnabas cluster level` does. Nothing is ever lowered.

@@ -8,7 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var describeClusterAPI = register(60, 2, (*handlers).describeCluster)
+var describeClusterAPI = register(60, 2, (*handlers).describeCluster, describeClusterRule)
+
+var describeClusterRule = shown(func(a *asker, resp *kmsg.DescribeClusterResponse) {
+	resp.ClusterAuthorizedOperations = a.clusterOperations(resp.ClusterAuthorizedOperations)
+})
 
 func (h *clusterHandlers) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)

@@ -7,12 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var unregisterBrokerAPI = register(64, 0, (*handlers).unregisterBroker)
+var unregisterBrokerAPI = register(64, 0, (*handlers).unregisterBroker, clusterRule(acl.Alter))
 
 func (h *clusterHandlers) unregisterBroker(ctx context.Context, _ *call, req *kmsg.UnregisterBrokerRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)

@@ -2,16 +2,30 @@ package broker
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeTransactionsAPI = once(register(65, 0, (*handlers).describeTransactions).frames(listFrames), func(req *kmsg.DescribeTransactionsRequest) {
+var describeTransactionsAPI = once(register(65, 0, (*handlers).describeTransactions, describeTransactionsRule).frames(listFrames), func(req *kmsg.DescribeTransactionsRequest) {
 	req.TransactionalIDs = distinct(req.TransactionalIDs, itself)
 })
+
+var describeTransactionsRule = both(eachName(acl.Describe, acl.TransactionalID, func(r *kmsg.DescribeTransactionsRequest) *[]string { return &r.TransactionalIDs },
+	func(resp *kmsg.DescribeTransactionsResponse, name *string, code int16) {
+		resp.TransactionStates = append(resp.TransactionStates, kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: *name, ErrorCode: code})
+	}), shown(func(a *asker, resp *kmsg.DescribeTransactionsResponse) {
+	for i := range resp.TransactionStates {
+		t := &resp.TransactionStates[i]
+		t.Topics = slices.DeleteFunc(t.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
+			return !a.can(need{acl.Describe, acl.Topic, t.Topic})
+		})
+	}
+}))
 
 // describeTransactions shows transactional ids (KIP-664). Partitions are those of an open transaction, or those that lack its marker.
 func (h *transactionHandlers) describeTransactions(_ context.Context, _ *call, req *kmsg.DescribeTransactionsRequest) kmsg.Response {

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var listTransactionsAPI = once(register(66, 2, (*handlers).listTransactions), func(req *kmsg.ListTransactionsRequest) {
+// The handler authorizes each transactional id.
+var listTransactionsAPI = once(register(66, 2, (*handlers).listTransactions, checkedByHandler), func(req *kmsg.ListTransactionsRequest) {
 	req.StateFilters = distinct(req.StateFilters, itself)
 	req.ProducerIDFilters = distinct(req.ProducerIDFilters, func(p *int64) int64 { return *p })
 })

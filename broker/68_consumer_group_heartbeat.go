@@ -7,7 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var consumerGroupHeartbeatAPI = register(68, 1, (*handlers).consumerGroupHeartbeat).frames(listFrames)
+var consumerGroupHeartbeatAPI = register(68, 1, (*handlers).consumerGroupHeartbeat, consumerGroupHeartbeatRule).frames(listFrames)
+
+var consumerGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.ConsumerGroupHeartbeatRequest) int16 {
+	return a.refusesMember(r.Group, r.SubscribedTopicNames)
+})
 
 // consumerGroupHeartbeat is a member's whole life in a group that the coordinator assigns (KIP-848): it joins with epoch 0, tells what it
 // owns, hears what it is to own, and leaves with epoch -1, or -2 for a while. v1 has subscriptions by regular expression, and ids that

@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/broker/telemetry"
 )
 
-var getTelemetrySubscriptionsAPI = register(71, 0, (*handlers).getTelemetrySubscriptions)
+var getTelemetrySubscriptionsAPI = register(71, 0, (*handlers).getTelemetrySubscriptions, unrestricted)
 
 // getTelemetrySubscriptions tells a client what to push, and gives a new one its instance id.
 func (h *telemetryHandlers) getTelemetrySubscriptions(_ context.Context, c *call, req *kmsg.GetTelemetrySubscriptionsRequest) kmsg.Response {

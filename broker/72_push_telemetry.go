@@ -11,7 +11,7 @@ import (
 )
 
 // A push that is too large is told so, unless it is much too large.
-var pushTelemetryAPI = register(72, 0, (*handlers).pushTelemetry).frames(listFrames)
+var pushTelemetryAPI = register(72, 0, (*handlers).pushTelemetry, unrestricted).frames(listFrames)
 
 // pushTelemetry takes what a client has measured.
 func (h *telemetryHandlers) pushTelemetry(_ context.Context, c *call, req *kmsg.PushTelemetryRequest) kmsg.Response {

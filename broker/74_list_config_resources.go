@@ -8,10 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var listConfigResourcesAPI = register(74, 1, (*handlers).listConfigResources)
+var listConfigResourcesAPI = register(74, 1, (*handlers).listConfigResources, clusterRule(acl.DescribeConfigs))
 
 // configResources names what there is of each kind that can be asked for.
 var configResources = map[kmsg.ConfigResourceType]func(v *state.View, name func(string)){
@@ -34,7 +35,7 @@ var configResources = map[kmsg.ConfigResourceType]func(v *state.View, name func(
 }
 
 func liveBrokerNames(v *state.View, name func(string)) {
-	for _, b := range v.LiveBrokers() {
+	for _, b := range state.WithBrokerRole(v.LiveBrokers()) {
 		name(strconv.Itoa(int(b.ID)))
 	}
 }

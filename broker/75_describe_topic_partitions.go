@@ -7,11 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeTopicPartitionsAPI = once(register(75, 0, (*handlers).describeTopicPartitions).frames(listFrames), func(req *kmsg.DescribeTopicPartitionsRequest) {
+var describeTopicPartitionsAPI = once(register(75, 0, (*handlers).describeTopicPartitions, describeTopicPartitionsRule).frames(listFrames), func(req *kmsg.DescribeTopicPartitionsRequest) {
 	req.Topics = distinct(req.Topics, func(t *kmsg.DescribeTopicPartitionsRequestTopic) string { return t.Topic })
 })
 
@@ -105,4 +106,38 @@ func brokerIDs(of []id.BrokerID) []int32 {
 		out[i] = int32(b)
 	}
 	return out
+}
+
+// describeTopicPartitionsRule has a request for all topics name those that the client may see, so that each page is full.
+func describeTopicPartitionsRule(ctx context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.DescribeTopicPartitionsRequest)
+	nothing := false
+	if len(req.Topics) == 0 {
+		from := req.Cursor
+		a.deps.Views.View().Topics(func(t *state.Topic) bool {
+			if (from == nil || t.Name >= from.Topic) && a.can(need{acl.Describe, acl.Topic, t.Name}) {
+				req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: t.Name})
+			}
+			return true
+		})
+		if nothing = len(req.Topics) == 0; !nothing && from != nil && req.Topics[0].Topic != from.Topic { // what the last page ended at is gone
+			req.Cursor = nil
+		}
+	}
+	named := eachOf(func(r *kmsg.DescribeTopicPartitionsRequest) *[]kmsg.DescribeTopicPartitionsRequestTopic {
+		return &r.Topics
+	},
+		func(a *asker, _ *kmsg.DescribeTopicPartitionsRequest, t *kmsg.DescribeTopicPartitionsRequestTopic) int16 {
+			return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+		}, func(resp *kmsg.DescribeTopicPartitionsResponse, t *kmsg.DescribeTopicPartitionsRequestTopic, code int16) {
+			resp.Topics = append(resp.Topics, refusedTopic(t.Topic, code, notAsked))
+		})
+	complete, none := both(named, shown(func(a *asker, resp *kmsg.DescribeTopicPartitionsResponse) {
+		for i := range resp.Topics {
+			if t := &resp.Topics[i]; t.Topic != nil {
+				t.AuthorizedOperations = a.operations(t.AuthorizedOperations, acl.Topic, *t.Topic)
+			}
+		}
+	}))(ctx, a, req)
+	return complete, nothing || none
 }

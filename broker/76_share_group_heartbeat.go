@@ -9,7 +9,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var shareGroupHeartbeatAPI = register(76, 1, (*handlers).shareGroupHeartbeat).from(1).frames(listFrames)
+var shareGroupHeartbeatAPI = register(76, 1, (*handlers).shareGroupHeartbeat, shareGroupHeartbeatRule).from(1).frames(listFrames)
+
+var shareGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.ShareGroupHeartbeatRequest) int16 {
+	return a.refusesMember(r.GroupID, r.SubscribedTopicNames)
+})
 
 // shareGroupHeartbeat is a member's whole life in a share group (KIP-932): it joins with epoch 0, hears which partitions it is to read, which others may read
 // too, and leaves with epoch -1.

@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-var shareFetchAPI = once(register(78, 2, (*handlers).shareFetch).from(1).frames(listFrames).named(), func(req *kmsg.ShareFetchRequest) {
+// The handler authorizes, because a session has more partitions than its request.
+var shareFetchAPI = once(register(78, 2, (*handlers).shareFetch, checkedByHandler).from(1).frames(listFrames).named(), func(req *kmsg.ShareFetchRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareFetchRequestTopic) (id.TopicID, *[]kmsg.ShareFetchRequestTopicPartition) {
 		return t.TopicID, &t.Partitions
 	},

@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var shareAcknowledgeAPI = once(register(79, 2, (*handlers).shareAcknowledge).from(1).frames(listFrames).named(), func(req *kmsg.ShareAcknowledgeRequest) {
+// The handler authorizes, because a session has more partitions than its request.
+var shareAcknowledgeAPI = once(register(79, 2, (*handlers).shareAcknowledge, checkedByHandler).from(1).frames(listFrames).named(), func(req *kmsg.ShareAcknowledgeRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.ShareAcknowledgeRequestTopic) (id.TopicID, *[]kmsg.ShareAcknowledgeRequestTopicPartition) {
 		return t.TopicID, &t.Partitions
 	}, func(p *kmsg.ShareAcknowledgeRequestTopicPartition) int32 { return p.Partition })

@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,7 +14,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var streamsGroupHeartbeatAPI = register(88, 1, (*handlers).streamsGroupHeartbeat).frames(listFrames)
+var streamsGroupHeartbeatAPI = register(88, 1, (*handlers).streamsGroupHeartbeat, streamsGroupHeartbeatRule).frames(listFrames)
+
+var streamsGroupHeartbeatRule = topLevel(func(a *asker, r *kmsg.StreamsGroupHeartbeatRequest) int16 { // topics that its coordinator finds missing are made for those who may create them
+	return a.refusesMember(r.Group, topicsOf(cmp.Or(r.Topology, new(kmsg.StreamsGroupHeartbeatRequestTopology))))
+})
 
 // streamsGroupHeartbeat is the whole life of a thread of a Kafka Streams application in a group that the coordinator assigns (KIP-1071): it joins with
 // epoch 0 and its topology, tells which tasks it works on, hears which it is to work on, and leaves with epoch -1, or -2 for a while. v1 has a longer
@@ -98,4 +104,15 @@ func (h *groupHandlers) createFor(ctx context.Context, v *state.View, t *state.A
 		return f
 	}
 	return settled(h.propose(ctx, int32(groupWait.Milliseconds()), plan.command()))
+}
+
+// topicsOf are all topics of a Kafka Streams application.
+func topicsOf(t *kmsg.StreamsGroupHeartbeatRequestTopology) (names []string) {
+	for _, s := range t.Subtopologies {
+		names = append(append(names, s.SourceTopics...), s.RepartitionSinkTopics...)
+		for _, internal := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
+			names = append(names, internal.Topic)
+		}
+	}
+	return names
 }

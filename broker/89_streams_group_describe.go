@@ -2,14 +2,24 @@ package broker
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var streamsGroupDescribeAPI = once(register(89, 1, (*handlers).streamsGroupDescribe), func(req *kmsg.StreamsGroupDescribeRequest) {
+var streamsGroupDescribeAPI = once(register(89, 1, (*handlers).streamsGroupDescribe, streamsGroupDescribeRule), func(req *kmsg.StreamsGroupDescribeRequest) {
 	req.Groups = distinct(req.Groups, itself)
 })
+
+var streamsGroupDescribeRule = both(eachName(acl.Describe, acl.Group, func(r *kmsg.StreamsGroupDescribeRequest) *[]string { return &r.Groups },
+	func(resp *kmsg.StreamsGroupDescribeResponse, g *string, code int16) {
+		out := kmsg.NewStreamsGroupDescribeResponseGroup()
+		out.Group, out.ErrorCode = *g, code
+		resp.Groups = append(resp.Groups, out)
+	}), shown(showStreamsGroups))
 
 // streamsGroupDescribe shows groups of Kafka Streams applications that the coordinator assigns (KIP-1071). v1 names the assignor.
 func (h *groupHandlers) streamsGroupDescribe(ctx context.Context, c *call, req *kmsg.StreamsGroupDescribeRequest) kmsg.Response {
@@ -23,4 +33,26 @@ func (h *groupHandlers) streamsGroupDescribe(ctx context.Context, c *call, req *
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp
+}
+
+// showStreamsGroups is showConsumerGroups for Kafka Streams applications.
+func showStreamsGroups(a *asker, resp *kmsg.StreamsGroupDescribeResponse) {
+	for i := range resp.Groups {
+		g := &resp.Groups[i]
+		g.AuthorizedOperations = a.operations(g.AuthorizedOperations, acl.Group, g.Group)
+		if g.Topology == nil {
+			continue
+		}
+		for _, s := range g.Topology.Subtopologies {
+			names := append(slices.Clone(s.SourceTopics), s.RepartitionSinkTopics...)
+			for _, internal := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
+				names = append(names, internal.Topic)
+			}
+			if slices.ContainsFunc(names, func(t string) bool { return !a.can(need{acl.Describe, acl.Topic, t}) }) {
+				f := faultOf(kerr.TopicAuthorizationFailed, "the group subscribes to topics that the client is not authorized to describe")
+				g.ErrorCode, g.ErrorMessage, g.Members, g.Topology, g.TopologyDescription = f.code, f.message(), nil, nil, nil
+				break
+			}
+		}
+	}
 }

@@ -2,15 +2,17 @@ package broker
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var describeShareGroupOffsetsAPI = once(register(90, 1, (*handlers).describeShareGroupOffsets).frames(listFrames), func(req *kmsg.DescribeShareGroupOffsetsRequest) {
+var describeShareGroupOffsetsAPI = once(register(90, 1, (*handlers).describeShareGroupOffsets, describeShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.DescribeShareGroupOffsetsRequest) {
 	req.Groups = distinct(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID })
 	for i := range req.Groups {
 		g := &req.Groups[i]
@@ -119,4 +121,45 @@ func (h *groupHandlers) addLags(ctx context.Context, v *state.View, group string
 			at[i].Lag = max(0, int64(end-row.Start)-row.Done)
 		}
 	}
+}
+
+// describeShareGroupOffsetsRule judges groups, and in each of them topics. Of a group whose every offset is asked for, it shows those of topics that the client may see.
+func describeShareGroupOffsetsRule(_ context.Context, a *asker, request kmsg.Request) (func(kmsg.Response), bool) {
+	req := request.(*kmsg.DescribeShareGroupOffsetsRequest)
+	left, refused := judge(req.Groups, func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) int16 {
+		return a.refuses(need{acl.Describe, acl.Group, g.GroupID})
+	})
+	req.Groups = left
+	hidden := map[string][]refusedItem[kmsg.DescribeShareGroupOffsetsRequestGroupTopic]{}
+	for i := range left {
+		if g := &left[i]; g.Topics != nil {
+			g.Topics, hidden[g.GroupID] = judge(g.Topics, func(t *kmsg.DescribeShareGroupOffsetsRequestGroupTopic) int16 {
+				return a.refuses(need{acl.Describe, acl.Topic, t.Topic})
+			})
+		}
+	}
+	return func(response kmsg.Response) {
+		resp := response.(*kmsg.DescribeShareGroupOffsetsResponse)
+		for i := range resp.Groups {
+			g := &resp.Groups[i]
+			g.Topics = slices.DeleteFunc(g.Topics, func(t kmsg.DescribeShareGroupOffsetsResponseGroupTopic) bool {
+				return !a.can(need{acl.Describe, acl.Topic, t.Topic})
+			})
+			for _, r := range hidden[g.GroupID] {
+				out := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopic()
+				out.Topic = r.item.Topic
+				for _, n := range r.item.Partitions {
+					p := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopicPartition()
+					p.Partition, p.ErrorCode = n, r.code
+					out.Partitions = append(out.Partitions, p)
+				}
+				g.Topics = append(g.Topics, out)
+			}
+		}
+		for i := range refused {
+			out := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
+			out.GroupID, out.ErrorCode = refused[i].item.GroupID, refused[i].code
+			resp.Groups = append(resp.Groups, out)
+		}
+	}, len(left) == 0
 }

@@ -6,15 +6,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var alterShareGroupOffsetsAPI = once(register(91, 0, (*handlers).alterShareGroupOffsets).frames(listFrames), func(req *kmsg.AlterShareGroupOffsetsRequest) {
+var alterShareGroupOffsetsAPI = once(register(91, 0, (*handlers).alterShareGroupOffsets, alterShareGroupOffsetsRule).frames(listFrames), func(req *kmsg.AlterShareGroupOffsetsRequest) {
 	req.Topics = distinctPartitions(req.Topics, func(t *kmsg.AlterShareGroupOffsetsRequestTopic) (string, *[]kmsg.AlterShareGroupOffsetsRequestTopicPartition) {
 		return t.Topic, &t.Partitions
 	}, func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition })
 })
+
+var alterShareGroupOffsetsRule = both(topLevel(func(a *asker, r *kmsg.AlterShareGroupOffsetsRequest) int16 {
+	return a.refuses(need{acl.Read, acl.Group, r.GroupID})
+}),
+	unlessRefused(func(r *kmsg.AlterShareGroupOffsetsResponse) int16 { return r.ErrorCode }, eachOf(func(r *kmsg.AlterShareGroupOffsetsRequest) *[]kmsg.AlterShareGroupOffsetsRequestTopic {
+		return &r.Topics
+	},
+		func(a *asker, _ *kmsg.AlterShareGroupOffsetsRequest, t *kmsg.AlterShareGroupOffsetsRequestTopic) int16 {
+			return a.refuses(need{acl.Read, acl.Topic, t.Topic})
+		},
+		func(resp *kmsg.AlterShareGroupOffsetsResponse, t *kmsg.AlterShareGroupOffsetsRequestTopic, code int16) {
+			out := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
+			}
+			resp.Topics = append(resp.Topics, out)
+		})))
 
 // alterShareGroupOffsets has a share group without members go on elsewhere (KIP-932). There need not be one yet.
 func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
@@ -32,8 +50,7 @@ func (h *groupHandlers) alterShareGroupOffsets(ctx context.Context, _ *call, req
 	}
 	parts := r.Parts
 	for _, t := range req.Topics {
-		out := kmsg.NewAlterShareGroupOffsetsResponseTopic()
-		out.Topic = t.Topic
+		out := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
 		if row, ok := h.deps.Views.View().Topic(t.Topic); ok {
 			out.TopicID = row.ID
 		}

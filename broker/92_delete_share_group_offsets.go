@@ -6,12 +6,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-var deleteShareGroupOffsetsAPI = once(register(92, 0, (*handlers).deleteShareGroupOffsets), func(req *kmsg.DeleteShareGroupOffsetsRequest) {
+var deleteShareGroupOffsetsAPI = once(register(92, 0, (*handlers).deleteShareGroupOffsets, deleteShareGroupOffsetsRule), func(req *kmsg.DeleteShareGroupOffsetsRequest) {
 	req.Topics = distinct(req.Topics, func(t *kmsg.DeleteShareGroupOffsetsRequestTopic) string { return t.Topic })
 })
+
+var deleteShareGroupOffsetsRule = both(topLevel(func(a *asker, r *kmsg.DeleteShareGroupOffsetsRequest) int16 {
+	return a.refuses(need{acl.Delete, acl.Group, r.GroupID})
+}),
+	unlessRefused(func(r *kmsg.DeleteShareGroupOffsetsResponse) int16 { return r.ErrorCode }, eachOf(func(r *kmsg.DeleteShareGroupOffsetsRequest) *[]kmsg.DeleteShareGroupOffsetsRequestTopic {
+		return &r.Topics
+	},
+		func(a *asker, _ *kmsg.DeleteShareGroupOffsetsRequest, t *kmsg.DeleteShareGroupOffsetsRequestTopic) int16 {
+			return a.refuses(need{acl.Read, acl.Topic, t.Topic})
+		},
+		func(resp *kmsg.DeleteShareGroupOffsetsResponse, t *kmsg.DeleteShareGroupOffsetsRequestTopic, code int16) {
+			resp.Topics = append(resp.Topics, kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic, ErrorCode: code})
+		})))
 
 // deleteShareGroupOffsets has a share group without members forget topics (KIP-932): it begins with them anew.
 func (h *groupHandlers) deleteShareGroupOffsets(ctx context.Context, _ *call, req *kmsg.DeleteShareGroupOffsetsRequest) kmsg.Response {

@@ -5,9 +5,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-var streamsGroupTopologyDescriptionUpdateAPI = register(93, 0, (*handlers).streamsGroupTopologyDescriptionUpdate)
+var streamsGroupTopologyDescriptionUpdateAPI = register(93, 0, (*handlers).streamsGroupTopologyDescriptionUpdate, streamsGroupTopologyDescriptionUpdateRule)
+
+var streamsGroupTopologyDescriptionUpdateRule = topLevel(func(a *asker, r *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) int16 {
+	return a.refuses(need{acl.Read, acl.Group, r.Group})
+})
 
 // streamsGroupTopologyDescriptionUpdate keeps what a member of a streams group tells people of its topology, when it was asked to (KIP-1331).
 func (h *groupHandlers) streamsGroupTopologyDescriptionUpdate(ctx context.Context, c *call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) kmsg.Response {

@@ -8,10 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-var unregisterControllerAPI = register(94, 0, (*handlers).unregisterController)
+var unregisterControllerAPI = register(94, 0, (*handlers).unregisterController, clusterRule(acl.Alter))
 
 // unregisterController: controllers are the brokers that vote, and a node has one registration for both.
 func (h *clusterHandlers) unregisterController(ctx context.Context, _ *call, req *kmsg.UnregisterControllerRequest) kmsg.Response {

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 )
 
 // Ask answers a request that came another way than through a listener, with the rights of who asks. Quotas do not count.
@@ -20,7 +21,7 @@ func (s *Server) Ask(ctx context.Context, who acl.Client, clientID string, req k
 	if a.once != nil {
 		a.once(req)
 	}
-	c := &call{api: a, version: version, clientID: clientID, addr: who.Host, host: who.Host, principal: who.Principal, arrived: time.Now(), large: asksForMuch(req), lent: loan{of: s.unsent, host: who.Host}}
+	c := &call{api: a, version: version, clientID: clientID, addr: who.Host, host: who.Host, principal: who.Principal, arrived: time.Now(), large: asksForMuch(req), lent: transport.Loan{Pool: s.unsent, Host: who.Host}}
 	defer c.lent.Drop()
 	if !c.expect(ctx) {
 		return nil, context.Cause(ctx)

@@ -11,9 +11,6 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-// With an authorizer, requests pass their row of rights before they come to their handlers: it takes out what the client has no right to, and
-// completes the answer with the errors.
-
 // rules are the lists as this node knows them now.
 func (b *broker) rules() *acl.Rules { return b.cfg.Authorizer.Rules(b.deps.Views.View()) }
 
@@ -86,7 +83,7 @@ func (s *Server) begin(ctx context.Context, c *call, req kmsg.Request) turn {
 	if s.cfg.Authorizer == nil {
 		return c.api.start(ctx, s.handlers, c, req)
 	}
-	check := rights[c.api.key]
+	check := c.api.rule
 	if c.api.early {
 		complete, nothing := check(ctx, s.asker(c), req)
 		if nothing {

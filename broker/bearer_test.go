@@ -3,10 +3,8 @@ package broker
 import (
 	"crypto/ed25519"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
-	"fmt"
 	"io"
 	"log/slog"
 	"math/rand"
@@ -22,6 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -115,26 +115,25 @@ func FuzzLogin(f *testing.F) {
 	by, token := tokens(f)
 	by.Mechanisms, by.Passwords = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"}, map[string]string{"ann": "a long secret that nobody guesses"}
 	meta := newMeta(f)
-	c := credentialsOf(sha256.New, []byte("a long secret"), []byte("salt"), leastIterations)
-	text := base64.StdEncoding.EncodeToString
+	c := auth.NewCredentials(sha256.New, []byte("a long secret"), []byte("salt"), auth.MinIterations)
 	meta.must(f, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "users", Name: "ann", ZnodeVersion: -1, Entries: []*statepb.ConfigEntry{
-		{Name: "SCRAM-SHA-256", Value: fmt.Sprintf(verifierForm, text(c.salt), text(c.storedKey), text(c.serverKey), c.iterations)}}}}})
+		{Name: "SCRAM-SHA-256", Value: auth.Format(c)}}}}})
 	for i, said := range []string{"\x00ann\x00secret", "n,,n=ann,r=abc", "n,a=ann,n=ann,r=abc,tokenauth=true", "c=biws,r=abc,p=AAAA", "n,,\x01auth=Bearer " + token("ann", -time.Hour) + "\x01\x01", "\x01"} {
 		f.Add(uint8(i), []byte(said), []byte("\x01"))
 		f.Add(uint8(i/2), []byte(said), []byte(said))
 	}
 	f.Fuzz(func(t *testing.T, which uint8, first, second []byte) {
-		l := &login{sasl: by, secret: func() []byte { return nil }}
-		if !l.begin(by.Mechanisms[int(which)%len(by.Mechanisms)], 1) {
+		l := &auth.Session{Config: (*auth.Config)(by), Secret: func() []byte { return nil }}
+		if !l.Begin(by.Mechanisms[int(which)%len(by.Mechanisms)], 1) {
 			t.Fatal("no such mechanism")
 		}
 		for _, said := range [][]byte{first, second} {
-			if _, err := l.step(t.Context(), meta.View(), said); err != nil {
+			if _, err := l.Step(t.Context(), meta.View(), said); err != nil {
 				break
 			}
 		}
-		if l.user != "" {
-			t.Errorf("%q and %q let %q in", first, second, l.user)
+		if l.User != "" {
+			t.Errorf("%q and %q let %q in", first, second, l.User)
 		}
 	})
 }
@@ -156,7 +155,7 @@ func TestStrangersTextsAreReadAsInKafka(t *testing.T) {
 			said += parts[random.Intn(len(parts))]
 		}
 		f, b := form.FindStringSubmatch(said), bearer.FindStringSubmatch(said)
-		as, token, ok := bearerSays(said)
+		as, token, ok := auth.ParseBearer(said)
 		if want := f != nil && b != nil; ok != want || ok && (as != f[1] || token != b[1]) {
 			t.Fatalf("%q: %q %q %t, want %q %q", said, as, token, ok, f, b)
 		}
@@ -174,9 +173,11 @@ func TestStrangersTextsAreReadAsInKafka(t *testing.T) {
 
 // What is read before a login costs little more than to receive it.
 func TestStrangersTextsCostLittle(t *testing.T) {
-	long := strings.Repeat("aB0.", smallFrame/4)
+	long := strings.Repeat("aB0.", transport.SmallFrame/4)
 	for name, read := range map[string]func(){
-		"a token": func() { bearerSays("n,,\x01auth=Bearer " + long + "\x01\x01") }, "many pairs": func() { bearerSays("n,," + strings.Repeat("\x01auth=Bearer a b", smallFrame/16) + "\x01\x01") },
+		"a token": func() { auth.ParseBearer("n,,\x01auth=Bearer " + long + "\x01\x01") }, "many pairs": func() {
+			auth.ParseBearer("n,," + strings.Repeat("\x01auth=Bearer a b", transport.SmallFrame/16) + "\x01\x01")
+		},
 		"a name of software": func() { softwareName(long + "x") },
 	} {
 		best := time.Hour

@@ -169,6 +169,7 @@ var codes = map[statepb.Code]*kerr.Error{
 	statepb.Code_UNKNOWN_PARTITION:     kerr.UnknownTopicOrPartition,
 	statepb.Code_UNKNOWN_BROKER:        kerr.InvalidReplicaAssignment,
 	statepb.Code_TOO_MANY_PARTITIONS:   kerr.PolicyViolation,
+	statepb.Code_TOPIC_MIRRORED:        kerr.InvalidTopicException,
 	statepb.Code_NO_REASSIGNMENT:       kerr.NoReassignmentInProgress,
 	statepb.Code_STALE:                 kerr.InvalidRequest,
 	statepb.Code_NOT_BOOTSTRAPPED:      kerr.NotController,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer"
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/memory"
@@ -175,9 +176,9 @@ func (c Config) validate() error {
 	bad(c.OffsetsTopic.Partitions > 0 && c.OffsetsTopic.Replication > 0 && c.OffsetsTopic.SegmentBytes >= 14, "OffsetsTopic %+v is invalid", c.OffsetsTopic)
 	bad(c.ReplicationFactor >= 0, "ReplicationFactor %d is negative", c.ReplicationFactor)
 	bad(c.MinISR >= 0, "MinISR %d is negative", c.MinISR)
-	bad(c.RequestMaxBytes >= smallFrame, "RequestMaxBytes %d is below %d", c.RequestMaxBytes, smallFrame)
-	bad(c.QueuedMaxBytes >= smallFrame, "QueuedMaxBytes %d is below %d", c.QueuedMaxBytes, smallFrame)
-	bad(c.UnsentMaxBytes >= smallFrame, "UnsentMaxBytes %d is below %d", c.UnsentMaxBytes, smallFrame)
+	bad(c.RequestMaxBytes >= transport.SmallFrame, "RequestMaxBytes %d is below %d", c.RequestMaxBytes, transport.SmallFrame)
+	bad(c.QueuedMaxBytes >= transport.SmallFrame, "QueuedMaxBytes %d is below %d", c.QueuedMaxBytes, transport.SmallFrame)
+	bad(c.UnsentMaxBytes >= transport.SmallFrame, "UnsentMaxBytes %d is below %d", c.UnsentMaxBytes, transport.SmallFrame)
 	bad(c.FetchMaxBytes > 0, "FetchMaxBytes %d is not positive", c.FetchMaxBytes)
 	bad(c.Quotas.Window > 0 && c.Quotas.MutationWindow > 0, "quota windows must be positive")
 	bad(c.Delegation.MaxLifetime > 0 && c.Delegation.Expiry > 0, "delegation token lifetimes must be positive")

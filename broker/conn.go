@@ -4,25 +4,21 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"log/slog"
 	"net"
-	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/memory"
-	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
-	"github.com/barnabas-mq/barnabas/partition"
 )
 
 const (
@@ -30,9 +26,8 @@ const (
 	flushAt = 256 << 10
 	// readAhead is a connection's read buffer; larger frames are read past it.
 	readAhead = 8 << 10
-	// aheadBytes bounds the requests (as sent) that one connection has decoded and not answered; Produce is appended at once and
-	// not counted.
-	aheadBytes = 8 << 20
+	// decoders is how many large frames are decoded at a time. Their memory is known only afterwards.
+	decoders = 2
 )
 
 var errPeerGone = errors.New("client disconnected")
@@ -41,22 +36,19 @@ var errPeerGone = errors.New("client disconnected")
 // order. slots is what the reader hands to the writer.
 type conn struct {
 	srv       *Server
-	net       net.Conn // what is said
-	wire      net.Conn // what is sent: the same, or below TLS
+	sock      *transport.Socket
+	backlog   *transport.Backlog // Produce is appended at once, so its frames are not counted
+	out       transport.Outbox   // only the writer uses it
+	last      *call              // whose response was queued last
 	id        uint64
 	listener  string
 	addr      string
 	host      string
-	raw       syscall.RawConn // files are sent past net; nil: they cannot be
-	login     *login          // nil: nobody logs in
+	login     *auth.Session // nil: nobody logs in
 	names     authorizer.NameRule
 	certified string // whom the client's certificate names; only the reader uses it
 	slots     chan slot
 	answered  atomic.Bool            // anything but ApiVersions
-	ahead     atomic.Int64           // bytes of requests in slots
-	held      atomic.Int64           // of broker.unanswered
-	light     atomic.Int64           // memory of the requests in slots that hold nothing of it
-	freed     chan struct{}          // signalled when ahead or light falls
 	client    atomic.Pointer[string] // id of its newest request
 	software  atomic.Pointer[software]
 	oldMu     sync.Mutex
@@ -66,9 +58,6 @@ type conn struct {
 	unparked  time.Time    // when the last request was answered that wanted to wait; only the writer uses it
 
 	fetchCursor id.TopicPartition // only the writer uses it
-
-	// sending is the response on its way, if it takes memory of the bound.
-	sending atomic.Pointer[memory.Transfer]
 }
 
 // software is what a client says that it is (KIP-511).
@@ -81,27 +70,21 @@ type slot struct {
 	call  *call
 	turn  turn
 	bytes int64
-	held  int64 // of broker.unanswered
-	light int64 // its memory, if it holds nothing of that
 }
 
 func newConn(s *Server, nc net.Conn, as Listener) *conn {
 	c := &conn{
-		srv: s, net: nc, wire: nc, id: s.nextID.Add(1), listener: as.Name, names: as.Names, addr: nc.RemoteAddr().String(),
-		slots: make(chan slot, s.cfg.MaxInFlight), freed: make(chan struct{}, 1), begun: time.Now(),
+		srv: s, sock: transport.NewSocket(nc, as.TLS, s.cfg.StallTimeout), id: s.nextID.Add(1), listener: as.Name, names: as.Names, addr: nc.RemoteAddr().String(),
+		slots: make(chan slot, s.cfg.MaxInFlight), begun: time.Now(),
 	}
 	if as.SASL != nil {
-		c.login = &login{sasl: as.SASL, tokenKey: s.cfg.Delegation.Key, secret: s.cfg.Secret, addr: c.addr}
-	}
-	if as.TLS != nil {
-		c.net = tlsfiles.Accept(patient{nc, c}, as.TLS)
-	} else if s, ok := nc.(syscall.Conn); ok {
-		c.raw, _ = s.SyscallConn() // an error: closed already
+		c.login = &auth.Session{Config: (*auth.Config)(as.SASL), TokenKey: s.cfg.Delegation.Key, Secret: s.cfg.Secret, Addr: c.addr}
 	}
 	c.host = c.addr
 	if host, _, err := net.SplitHostPort(c.addr); err == nil {
 		c.host = host
 	}
+	c.backlog, c.out = transport.NewBacklog(s.unanswered, c.host), transport.Outbox{Socket: c.sock, Pool: s.unsent}
 	return c
 }
 
@@ -114,7 +97,7 @@ type buffered interface {
 // serve runs the connection to its end.
 func (c *conn) serve(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	if tcp, ok := c.wire.(buffered); ok {
+	if tcp, ok := c.sock.Wire.(buffered); ok {
 		if n := c.srv.cfg.SendBuffer; n > 0 {
 			_ = tcp.SetWriteBuffer(n)
 		}
@@ -127,7 +110,7 @@ func (c *conn) serve(ctx context.Context) {
 		defer close(written)
 		c.write(ctx)
 		cancel(errPeerGone) // the reader must notice, wherever it waits
-		_ = c.wire.Close()
+		_ = c.sock.Wire.Close()
 	}()
 	err := c.enter(ctx)
 	if err == nil {
@@ -137,10 +120,10 @@ func (c *conn) serve(ctx context.Context) {
 		err = c.read(ctx)
 	}
 	close(c.slots)
-	var refused *refusal
+	var refused *transport.Refusal
 	if errors.As(err, &refused) {
-		c.srv.cfg.Metrics.Refused(refused.why)
-		if refused.why == loginExpired { // records that were appended would be sent again, if they got no answer
+		c.srv.cfg.Metrics.Refused(refused.Reason)
+		if refused.Reason == auth.ReasonExpired { // records that were appended would be sent again, if they got no answer
 			select {
 			case <-written:
 			case <-time.After(c.srv.cfg.LoginTimeout):
@@ -148,41 +131,41 @@ func (c *conn) serve(ctx context.Context) {
 		}
 	}
 	cancel(errPeerGone)
-	_ = c.wire.Close()
+	_ = c.sock.Wire.Close()
 	<-written
-	c.srv.unanswered.Release(c.host, c.held.Swap(0))
+	c.backlog.Close()
 	c.srv.deps.Partitions.ConnectionClosed(c.id)
 	c.srv.handlers.connectionClosed(c.id)
 }
 
 // read reads and starts requests until the connection ends. A refusal has been logged.
 func (c *conn) read(ctx context.Context) error {
-	fr := frameReader{
-		in: bufio.NewReaderSize(c.net, readAhead), deadline: c.net.SetReadDeadline, idle: c.srv.cfg.IdleTimeout,
-		timeout: c.srv.cfg.FrameTimeout, budget: c.srv.budget, host: c.host, most: c.srv.cfg.RequestMaxBytes, limit: c.limit, rest: c.rest, room: c.room,
+	fr := transport.FrameReader{
+		In: bufio.NewReaderSize(c.sock.Conn, readAhead), Deadline: c.sock.Conn.SetReadDeadline, Idle: c.srv.cfg.IdleTimeout,
+		Timeout: c.srv.cfg.FrameTimeout, Budget: c.srv.budget, Host: c.host, MaxBytes: c.srv.cfg.RequestMaxBytes, Limit: c.limit, Throttle: c.rest, AwaitBacklog: c.room,
 	}
-	defer fr.done()
+	defer fr.Done()
 	for {
-		if c.login != nil && c.login.refusal != "" {
+		if c.login != nil && c.login.Refusal != "" {
 			<-ctx.Done() // the writer ends the connection when the client has been told
 			return context.Cause(ctx)
 		}
-		if c.login != nil && c.login.bare {
-			if err := c.readBare(ctx, fr.in); err != nil {
-				return c.endOf(ctx, &frame{key: saslAuthenticateKey}, err)
+		if c.login != nil && c.login.Bare {
+			if err := c.readBare(ctx, fr.In); err != nil {
+				return c.endOf(ctx, &transport.Frame{Key: saslAuthenticateKey}, err)
 			}
 			continue
 		}
-		f, err := fr.next(ctx)
+		f, err := fr.Next(ctx)
 		var sl slot
 		if err == nil {
-			if place, ok := c.wire.(interface{ Asked() }); ok && (c.login == nil || c.login.user != "") { // a stranger keeps no place from others
+			if place, ok := c.sock.Wire.(interface{ Asked() }); ok && (c.login == nil || c.login.User != "") { // a stranger keeps no place from others
 				place.Asked()
 			}
 			sl, err = c.accept(ctx, &f)
 		}
 		if err == nil {
-			fr.done() // the request may wait long for its turn
+			fr.Done() // the request may wait long for its turn
 			err = c.enqueue(ctx, sl)
 		}
 		if err != nil {
@@ -192,25 +175,25 @@ func (c *conn) read(ctx context.Context) error {
 }
 
 // endOf is why the reader ends, and has the log say so.
-func (c *conn) endOf(ctx context.Context, f *frame, err error) error {
-	if c.login != nil && c.login.refusal != "" {
+func (c *conn) endOf(ctx context.Context, f *transport.Frame, err error) error {
+	if c.login != nil && c.login.Refusal != "" {
 		return err // see logRefusal
 	}
-	if c.login != nil && c.login.denied != nil { // the client may have gone away instead of confirming it
-		f, err = &frame{key: saslAuthenticateKey}, refuse("login", "authentication with OAUTHBEARER failed: %v", c.login.denied)
+	if c.login != nil && c.login.Denied != nil { // the client may have gone away instead of confirming it
+		f, err = &transport.Frame{Key: saslAuthenticateKey}, transport.Refuse("login", "authentication with OAUTHBEARER failed: %v", c.login.Denied)
 	}
 	c.logEnd(ctx, f, err)
 	return err
 }
 
 // logEnd writes the one line of a connection that is closed for what it sent; ends of the network's making are no news.
-func (c *conn) logEnd(ctx context.Context, f *frame, err error) {
-	var r *refusal
+func (c *conn) logEnd(ctx context.Context, f *transport.Frame, err error) {
+	var r *transport.Refusal
 	if ctx.Err() != nil || !errors.As(err, &r) {
 		return
 	}
-	client, _, _ := parseHeader(f.body, false)
-	c.logClosed(r.why, r.msg, client, f.key, f.version)
+	client, _, _ := transport.ParseHeader(f.Body, false)
+	c.logClosed(r.Reason, r.Message, client, f.Key, f.Version)
 }
 
 // lineKind is the kind of a line: one host's one fault.
@@ -245,22 +228,22 @@ func (c *conn) logClosed(why, msg, client string, key, version int16) {
 
 // limit is the largest frame of a request, before it is read.
 func (c *conn) limit(key, version int16) (int, error) {
-	if c.login.unasked(key) {
-		return smallFrame, nil
+	if c.login.IsRawTicket(key) {
+		return transport.SmallFrame, nil
 	}
 	a, ok := c.srv.apis[key]
 	if !ok {
-		return 0, refuse(unknownAPI, "API key %d is not supported", key)
+		return 0, transport.Refuse(unknownAPI, "API key %d is not supported", key)
 	}
 	if (version < a.min || version > a.max) && key != apiVersionsKey {
-		return 0, refuse(unknownVersion, "%s version %d is not supported; use %d to %d", a.name, version, a.min, a.max)
+		return 0, transport.Refuse(unknownVersion, "%s version %d is not supported; use %d to %d", a.name, version, a.min, a.max)
 	}
 	if c.login != nil {
-		if err := c.login.refuses(a); err != nil {
+		if err := c.login.Check(kmsg.Key(key)); err != nil {
 			return 0, err
 		}
-		if c.login.user == "" {
-			return smallFrame, nil
+		if c.login.User == "" {
+			return transport.SmallFrame, nil
 		}
 	}
 	if a.maxBytes == 0 {
@@ -270,27 +253,27 @@ func (c *conn) limit(key, version int16) (int, error) {
 }
 
 // accept decodes one frame and starts its request, which then waits for its turn. The frame is not used any more.
-func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
-	if c.login.unasked(f.key) {
-		token := f.token()
-		*f = frame{key: saslAuthenticateKey}
-		c.login.begin(gssapi, 0)
+func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
+	if c.login.IsRawTicket(f.Key) {
+		token := f.Token()
+		*f = transport.Frame{Key: saslAuthenticateKey}
+		c.login.Begin(auth.GSSAPI, 0)
 		return c.takeBare(ctx, token)
 	}
-	a := c.srv.apis[f.key]
+	a := c.srv.apis[f.Key]
 	cl := &call{
-		api: a, version: f.version, corr: f.corr, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.raw != nil, arrived: time.Now(),
-		lent: loan{of: c.srv.unsent, host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.user != ""), // who has not logged in is nobody yet
+		api: a, version: f.Version, corr: f.CorrelationID, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.sock.SendsFiles(), arrived: time.Now(),
+		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.User != ""), // who has not logged in is nobody yet
 	}
 	cl.fetchCursor = &c.fetchCursor
-	sl := slot{call: cl, bytes: int64(len(f.body))}
-	if f.version < 0 || f.version > a.max { // only ApiVersions gets here
+	sl := slot{call: cl, bytes: int64(len(f.Body))}
+	if f.Version < 0 || f.Version > a.max { // only ApiVersions gets here
 		cl.version = 0
-		cl.clientID, _, _ = parseHeader(f.body, false)
+		cl.clientID, _, _ = transport.ParseHeader(f.Body, false)
 		sl.turn, sl.bytes = apiVersionsUnsupported(cl), 0
 		return sl, nil
 	}
-	req, err := c.admit(ctx, f, &sl)
+	req, err := c.admit(ctx, f, cl)
 	if err != nil {
 		return sl, err
 	}
@@ -298,8 +281,8 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 		name := cl.clientID // the call is not kept
 		c.client.Store(&name)
 	}
-	if !ServedByKafka4(a.name, f.version) {
-		c.noteOld(a.name, f.version)
+	if !ServedByKafka4(a.name, f.Version) {
+		c.noteOld(a.name, f.Version)
 	}
 	if v, ok := req.(*kmsg.ApiVersionsRequest); ok && v.ClientSoftwareName != "" {
 		c.software.Store(&software{strings.Clone(shortened(v.ClientSoftwareName)), strings.Clone(shortened(v.ClientSoftwareVersion))})
@@ -309,21 +292,21 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 		sl.bytes = 0
 	}
 	cl.large = asksForMuch(req)
-	if err := c.room(ctx, f.key, len(f.body)); err != nil {
+	if err := c.room(ctx, f.Key, len(f.Body)); err != nil {
 		return sl, err
 	}
-	c.ahead.Add(sl.bytes)
+	c.backlog.Add(sl.bytes)
 	if c.srv.cfg.Authorizer != nil || cl.limited || a.isNamed {
 		cl.principal, cl.delegates = c.principal(), c.delegates()
 	}
 	done := cl.working()
 	sl.turn = c.srv.begin(countWaits(ctx, cl), cl, req)
 	done()
-	if c.login != nil && c.login.refusal != "" {
-		c.logRefusal(cl.clientID, f.version)
+	if c.login != nil && c.login.Refusal != "" {
+		c.logRefusal(cl.clientID, f.Version)
 	}
-	if cl.limited && f.key == produceKey {
-		rest := c.srv.throttle.take(quota.Produced, cl, float64(len(f.body)))
+	if cl.limited && f.Key == produceKey {
+		rest := c.srv.throttle.take(quota.Produced, cl, float64(len(f.Body)))
 		cl.owes(rest)
 		c.restFor(rest) // now: more may be under way
 	}
@@ -331,9 +314,8 @@ func (c *conn) accept(ctx context.Context, f *frame) (slot, error) {
 }
 
 // admit decodes a request, and finds room for it until it is answered.
-func (c *conn) admit(ctx context.Context, f *frame, sl *slot) (kmsg.Request, error) {
-	cl := sl.call
-	if len(f.body) > smallFrame && cl.api.check == nil {
+func (c *conn) admit(ctx context.Context, f *transport.Frame, cl *call) (kmsg.Request, error) {
+	if len(f.Body) > transport.SmallFrame && cl.api.check == nil {
 		select {
 		case c.srv.decoding <- struct{}{}:
 			defer func() { <-c.srv.decoding }()
@@ -345,30 +327,20 @@ func (c *conn) admit(ctx context.Context, f *frame, sl *slot) (kmsg.Request, err
 	req, err := decode(cl.api, f, cl)
 	done()
 	if err != nil {
-		return nil, refuse("undecodable", "the request cannot be decoded: %v", err)
+		return nil, transport.Refuse("undecodable", "the request cannot be decoded: %v", err)
 	}
-	if cl.weight > lightRequest {
-		if !c.srv.unanswered.TryAcquire(c.host, cl.weight) {
-			return nil, refuse("no room", "the request needs %d bytes, but the decoded request memory pool is full (see barnabas.memory.limit.bytes)", cl.weight)
-		}
-		sl.held = cl.weight
-		c.held.Add(sl.held)
-	} else {
-		sl.light = cl.weight
-		c.light.Add(sl.light)
-	}
-	return req, nil
+	return req, c.backlog.Reserve(cl.weight)
 }
 
-func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
-	req := a.newRequest(f.version)
-	client, body, err := parseHeader(f.body, req.IsFlexible())
+func decode(a *api, f *transport.Frame, cl *call) (kmsg.Request, error) {
+	req := a.newRequest(f.Version)
+	client, body, err := transport.ParseHeader(f.Body, req.IsFlexible())
 	if err != nil {
 		return nil, err
 	}
 	cl.clientID = client
 	if a.check != nil {
-		if err := a.check(f.version, body); err != nil {
+		if err := a.check(f.Version, body); err != nil {
 			return nil, err
 		}
 	}
@@ -378,10 +350,11 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 	if req.ReadFrom(body) != nil { // kmsg knows one error, whose text speaks of a response
 		return nil, errors.New("truncated field or invalid length")
 	}
-	has := a.shape.shed(reflect.ValueOf(req))
-	if cl.weight += has.bytes + int64(len(client)); has.repeated > mostRepeated {
-		return nil, errors.New("a name is too long for the number of items listed under it")
+	weight, err := a.shape.Weigh(req)
+	if err != nil {
+		return nil, err
 	}
+	cl.weight += weight + int64(len(client))
 	if a.once != nil {
 		a.once(req)
 	}
@@ -392,20 +365,10 @@ func decode(a *api, f *frame, cl *call) (kmsg.Request, error) {
 //
 // If the login can expire, a Produce waits until earlier requests of other kinds are answered. One of them may come too late, and end the connection.
 func (c *conn) room(ctx context.Context, key int16, n int) error {
-	if _, ends := c.login.end(); key == produceKey && !ends {
+	if _, ends := c.login.Expiry(); key == produceKey && !ends {
 		return nil
 	}
-	for {
-		ahead := c.ahead.Load()
-		if ahead == 0 || key != produceKey && ahead+int64(n) <= aheadBytes {
-			return nil
-		}
-		select {
-		case <-c.freed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+	return c.backlog.AwaitSpace(ctx, n, key == produceKey)
 }
 
 // enqueue hands a request to the writer, and waits until another one may be read.
@@ -415,33 +378,25 @@ func (c *conn) enqueue(ctx context.Context, sl slot) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	for c.light.Load() > lightAhead {
-		select {
-		case <-c.freed:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
+	return c.backlog.AwaitLight(ctx)
 }
 
 // write answers requests in order until there are no more or the connection breaks. Responses that are ready together are
 // written together.
 func (c *conn) write(ctx context.Context) {
-	out := outbox{c: c}
-	defer out.drop()
+	defer c.out.Drop()
 	watch := loginWatch{c: c}
 	watch.await(1)
 	for {
-		sl, ok := c.next(&out, &watch)
+		sl, ok := c.next(&watch)
 		if !ok {
-			if out.flush() && c.login.over() { // some clients drop the answers that come together with the end
+			if c.flush() && c.login.Expired() { // some clients drop the answers that come together with the end
 				c.srv.afterRefusal(ctx)
 			}
 			return
 		}
-		if sl.turn.ready == nil || !sl.turn.ready() || out.size() >= flushAt {
-			if !out.flush() {
+		if sl.turn.ready == nil || !sl.turn.ready() || c.out.Size() >= flushAt {
+			if !c.flush() {
 				return
 			}
 		}
@@ -453,13 +408,13 @@ func (c *conn) write(ctx context.Context) {
 			c.charge(sl.call, resp)
 		}
 		if sl.call.hangUp == "" { // else a Produce that waits for room would be appended
-			c.done(sl)
+			c.backlog.Done(sl.bytes, sl.call.weight)
 		}
 		watch.await(sl.call.beginsLogin)
 		if ctx.Err() != nil {
 			resp = nil
 		}
-		out.add(sl.call, resp)
+		c.respond(sl.call, resp)
 		if ctx.Err() != nil {
 			return
 		}
@@ -468,7 +423,7 @@ func (c *conn) write(ctx context.Context) {
 		}
 		c.observe(sl.call, resp, time.Since(sl.call.arrived))
 		if sl.call.hangUp != "" {
-			out.flush()
+			c.flush()
 			if sl.call.api.key != saslAuthenticateKey { // see logRefusal
 				c.logClosed("hung up", sl.call.hangUp, sl.call.clientID, sl.call.api.key, sl.call.version)
 			}
@@ -478,8 +433,8 @@ func (c *conn) write(ctx context.Context) {
 }
 
 // next waits for a request to answer. False: the connection is over.
-func (c *conn) next(out *outbox, watch *loginWatch) (slot, bool) {
-	if len(c.slots) == 0 && !out.flush() {
+func (c *conn) next(watch *loginWatch) (slot, bool) {
+	if len(c.slots) == 0 && !c.flush() {
 		return slot{}, false
 	}
 	for {
@@ -492,43 +447,4 @@ func (c *conn) next(out *outbox, watch *loginWatch) (slot, bool) {
 			}
 		}
 	}
-}
-
-func (c *conn) done(sl slot) {
-	c.held.Add(-sl.held)
-	c.srv.unanswered.Release(c.host, sl.held)
-	c.light.Add(-sl.light)
-	c.ahead.Add(-sl.bytes)
-	select {
-	case c.freed <- struct{}{}:
-	default:
-	}
-}
-
-// appendResponse appends a framed response. ApiVersions keeps the old response header in every version, so that a client can
-// read the answer to a version that the server does not know (KIP-511).
-//
-// The records of a Fetch are not copied: they are returned, to be sent in between.
-func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Response) ([]byte, []partition.Piece) {
-	if bare, ok := resp.(bareToken); ok {
-		out = binary.BigEndian.AppendUint32(out, uint32(len(bare.SASLAuthBytes)))
-		return append(out, bare.SASLAuthBytes...), pieces
-	}
-	at := len(out)
-	out = append(out, 0, 0, 0, 0)
-	out = binary.BigEndian.AppendUint32(out, uint32(c.corr))
-	if resp.IsFlexible() && c.api.key != apiVersionsKey {
-		out = append(out, 0)
-	}
-	records, known := 0, len(pieces)
-	if f, ok := resp.(*fetchResponse); ok {
-		out, pieces = partition.AppendFetchResponse(out, f.FetchResponse, f.files, pieces)
-		for i := range pieces[known:] {
-			records += pieces[known+i].Size()
-		}
-	} else {
-		out = resp.AppendTo(out)
-	}
-	binary.BigEndian.PutUint32(out[at:], uint32(len(out)-at-4+records))
-	return out, pieces
 }

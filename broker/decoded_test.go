@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -41,11 +42,11 @@ func TestUnknownTagsAreNotKept(t *testing.T) {
 			sent := a.newRequest(version)
 			tagAll(reflect.ValueOf(sent), mark)
 			sent.SetVersion(version)
-			body := frameOf(sent, 1)[4+headSize:]
+			body := frameOf(sent, 1)[4+transport.HeadSize:]
 			if bytes.Contains(body, mark) {
 				tagged++
 			}
-			req, err := decode(&a, &frame{key: a.key, version: version, body: body}, &call{})
+			req, err := decode(&a, &transport.Frame{Key: a.key, Version: version, Body: body}, &call{})
 			if err != nil {
 				t.Fatalf("%s v%d: %v", a.name, version, err)
 			}
@@ -119,7 +120,7 @@ func TestFramesThatWaitTakeNoBudget(t *testing.T) {
 	waitFor(t, func() bool { return f.unanswered.Used() > int64(2*len(long.Rack)) })
 	third := frameOf(long, 3)
 	go func() { _, _ = c.c.Write(third) }() // ends with the connection
-	other, large := f.dial(t), batch(t, strings.Repeat("x", 2*smallFrame))
+	other, large := f.dial(t), batch(t, strings.Repeat("x", 2*transport.SmallFrame))
 	for range 50 { // the third frame comes meanwhile
 		if got := produced1(other, produceOne(7, 1, state.OffsetsTopic, 0, large)); got.ErrorCode != kerr.InvalidTopicException.Code {
 			t.Fatalf("%+v", got)
@@ -163,7 +164,7 @@ func TestLongNamesAreNotMultiplied(t *testing.T) {
 		{producers(long[:249], make([]int32, 100_000)), true},
 		{&kmsg.ConsumerGroupHeartbeatRequest{Version: 1, SubscribedTopicRegex: &long, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{{Partitions: many}}}, true},
 	} {
-		_, err := decode(f.apis[c.req.Key()], &frame{version: c.req.GetVersion(), body: frameOf(c.req, 1)[4+headSize:]}, &call{})
+		_, err := decode(f.apis[c.req.Key()], &transport.Frame{Version: c.req.GetVersion(), Body: frameOf(c.req, 1)[4+transport.HeadSize:]}, &call{})
 		if (err == nil) != c.taken {
 			t.Errorf("request %d: %v", i, err)
 		}
@@ -209,7 +210,7 @@ func TestPartitionsOfSessionsCountWhileTheyWait(t *testing.T) {
 func TestClientIDsCountWhileTheyWait(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())
-	id := strings.Repeat("c", 2*lightRequest-1)
+	id := strings.Repeat("c", 2*transport.LightRequest-1)
 	f.dial(t).write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(id)).AppendRequest(nil, fetchOne(12, "t", 0, 3_600_000, 1), 1))
 	waitFor(t, func() bool { return f.unanswered.Used() >= int64(len(id)) })
 }
@@ -219,7 +220,7 @@ func TestLightRequestsAreBounded(t *testing.T) {
 	f := start(t, nil)
 	f.meta.must(t, createT())
 	light := fetchOne(12, "t", 0, 3_600_000, 1)
-	light.Rack = strings.Repeat("r", lightRequest*7/8)
+	light.Rack = strings.Repeat("r", transport.LightRequest*7/8)
 	const sent = 12
 	c, other := f.dial(t), f.dial(t)
 	var frames []byte
@@ -239,7 +240,7 @@ func TestLightRequestsAreBounded(t *testing.T) {
 	for range 50 { // more would be read meanwhile
 		ask[*kmsg.ApiVersionsResponse](other, kmsg.NewPtrApiVersionsRequest())
 	}
-	if n := ahead(); n > lightAhead/len(light.Rack)+1 {
+	if n := ahead(); n > transport.LightBacklog/len(light.Rack)+1 {
 		t.Errorf("%d requests of %d bytes wait on one connection", n, len(light.Rack))
 	}
 	produced1(other, produceOne(7, 1, "t", 0, batch(t, "x")))

@@ -50,7 +50,7 @@ func (b *broker) brokerKeys(v *state.View) map[string]Key {
 	// Health checks compare these defaults with the number of brokers or with a topic's replication factor.
 	for name, n := range map[string]int{
 		"default.replication.factor":       b.defaultReplication(v),
-		"offsets.topic.replication.factor": min(int(b.cfg.OffsetsTopic.Replication), max(1, len(v.RegisteredBrokers()))),
+		"offsets.topic.replication.factor": min(int(b.cfg.OffsetsTopic.Replication), max(1, len(state.WithBrokerRole(v.RegisteredBrokers())))),
 		"min.insync.replicas":              1, // the lower bound: each topic derives its default from its replication factor
 	} {
 		k := keys[name]

@@ -1,18 +1,16 @@
 package broker
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -92,56 +90,6 @@ func FuzzProduceCheck(f *testing.F) {
 	})
 }
 
-// FuzzFrames: the reader returns what was framed, however it is cut.
-func FuzzFrames(f *testing.F) {
-	f.Add([]byte("body"), uint8(3))
-	f.Fuzz(func(t *testing.T, body []byte, cut uint8) {
-		framed := append(head(uint32(headSize+len(body)), 3, 1), body...)
-		fr := frameReader{
-			in: bufio.NewReader(&chunks{b: framed, n: int(cut)%7 + 1}), deadline: func(time.Time) error { return nil }, budget: memory.NewSemaphore(1 << 30),
-			limit: func(int16, int16) (int, error) { return 1 << 30, nil },
-		}
-		got, err := fr.next(context.Background())
-		if err != nil || got.key != 3 || got.version != 1 || got.corr != 9 || !bytes.Equal(got.body, body) {
-			t.Fatalf("%+v, %v", got, err)
-		}
-		fr.done()
-		if _, err := fr.next(context.Background()); !errors.Is(err, io.EOF) {
-			t.Fatalf("after the last frame: %v", err)
-		}
-	})
-}
-
-// A frame that has come whole sets no deadline of its own; one that lacks a byte does.
-func TestFrameDeadlines(t *testing.T) {
-	framed := append(head(uint32(headSize+20), 3, 1), make([]byte, 20)...)
-	for n, want := range map[int]int{len(framed): 1, len(framed) - 1: 2, len(framed) - 8: 2, 4: 2, 3: 3, 1: 3} {
-		set := 0
-		fr := frameReader{
-			in: bufio.NewReader(&chunks{b: bytes.Clone(framed), n: n}), deadline: func(time.Time) error { set++; return nil }, budget: memory.NewSemaphore(1 << 30),
-			limit: func(int16, int16) (int, error) { return 1 << 30, nil },
-		}
-		if _, err := fr.next(context.Background()); err != nil || set != want {
-			t.Errorf("in pieces of %d bytes: %d deadlines, want %d (%v)", n, set, want, err)
-		}
-	}
-}
-
-// chunks gives n bytes at a time.
-type chunks struct {
-	b []byte
-	n int
-}
-
-func (c *chunks) Read(p []byte) (int, error) {
-	if len(c.b) == 0 {
-		return 0, io.EOF
-	}
-	n := copy(p[:min(len(p), c.n)], c.b)
-	c.b = c.b[n:]
-	return n, nil
-}
-
 // FuzzHandlers gives any body to a decoder, and what decodes to its handler; the answer must be readable.
 func FuzzHandlers(f *testing.F) {
 	s := quiet(f)
@@ -167,8 +115,8 @@ func FuzzHandlers(f *testing.F) {
 		if !ok || version < 0 || version > a.max {
 			return
 		}
-		cl := &call{api: a, version: version, corr: 7, listener: "PLAINTEXT", lent: loan{of: s.unsent}}
-		req, err := decode(a, &frame{key: key, version: version, body: body}, cl)
+		cl := &call{api: a, version: version, corr: 7, listener: "PLAINTEXT", lent: transport.Loan{Pool: s.unsent}}
+		req, err := decode(a, &transport.Frame{Key: key, Version: version, Body: body}, cl)
 		if err != nil {
 			return
 		}

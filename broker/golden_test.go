@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 )
 
 // kafkaNames gives the names that Kafka 1.1.1's schemas have for a kmsg field, where they are not the same but for case and
@@ -241,7 +243,7 @@ func TestRequestsOutliveTheirFrames(t *testing.T) {
 			head = append(head, 0)
 		}
 		body := append(head, l.bytes...)
-		req, err := decode(a, &frame{key: l.key, version: l.version, body: body}, &call{})
+		req, err := decode(a, &transport.Frame{Key: l.key, Version: l.version, Body: body}, &call{})
 		if err != nil {
 			t.Fatalf("%s v%d: %v", a.name, l.version, err)
 		}

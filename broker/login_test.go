@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -91,9 +92,9 @@ func TestLoginsThatAreOnlyBegun(t *testing.T) {
 	f.closed(t)
 	f.meta.must(t, scramUser(t, "ann"))
 	c := f.dial(t)
-	for i := range mostStarts + 1 {
+	for i := range auth.MaxStarts + 1 {
 		ask[*kmsg.SASLHandshakeResponse](c, handshake(1, "SCRAM-SHA-256"))
-		if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("n,,n=ann,r=x")); (got.ErrorCode == 0) != (i < mostStarts) {
+		if got := ask[*kmsg.SASLAuthenticateResponse](c, authenticate("n,,n=ann,r=x")); (got.ErrorCode == 0) != (i < auth.MaxStarts) {
 			t.Fatalf("start %d: %+v", i+1, got)
 		}
 	}
@@ -359,7 +360,7 @@ func TestRefusedLoginsAreLoggedAtOnce(t *testing.T) {
 			}
 			waitFor(t, func() bool {
 				line += strings.Join(f.lines.take(), "\n")
-				return strings.Contains(line, errLogin.Error())
+				return strings.Contains(line, auth.ErrCredentials.Error())
 			})
 			if strings.Contains(line, "user "+user) != named {
 				t.Errorf("handshake of version %d, user %s: %s", version, user, line)
@@ -506,7 +507,7 @@ func TestSCRAMTellsNobodyWhoIsAUser(t *testing.T) {
 		f := start(t, func(c *Config) { c.Secret = func() []byte { return []byte(secret) } })
 		f.closed(t)
 		f.meta.must(t, &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "users", Name: "ann", ZnodeVersion: -1,
-			Entries: []*statepb.ConfigEntry{{Name: "SCRAM-SHA-256", Value: verifierText(credentialsOf(sha256.New, []byte("secret"), []byte(salt), 5000))}}}}})
+			Entries: []*statepb.ConfigEntry{{Name: "SCRAM-SHA-256", Value: auth.Format(auth.NewCredentials(sha256.New, []byte("secret"), []byte(salt), 5000))}}}}})
 		return f
 	}
 	for salt, form := range map[string]string{ // ours, Java's, and that of others

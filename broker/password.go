@@ -1,27 +1,14 @@
 package broker
 
 import (
-	"crypto/hmac"
 	"crypto/pbkdf2"
 	"crypto/rand"
-	"crypto/subtle"
-	"encoding/base64"
-	"fmt"
 	"slices"
-	"unicode/utf8"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
-
-// samePassword also accepts the form that Java clients send after reading a UTF-8 properties file as Latin-1.
-func samePassword(want string, got []byte) bool {
-	var latin1 []byte
-	for _, b := range []byte(want) {
-		latin1 = utf8.AppendRune(latin1, rune(b))
-	}
-	return subtle.ConstantTimeCompare([]byte(want), got)|subtle.ConstantTimeCompare(latin1, got) == 1
-}
 
 // RightPassword says whether clients of one of the listeners could log in with a name and a password, for ports whose clients send both at once.
 // Where no listener has logins, users of SCRAM count.
@@ -31,20 +18,15 @@ func RightPassword(v *state.View, listeners []*SASL, user, password string) bool
 	}
 	tried := map[string]bool{}
 	for _, l := range listeners {
-		if want, known := l.Passwords[user]; known && slices.Contains(l.Mechanisms, "PLAIN") && samePassword(want, []byte(password)) {
+		if want, known := l.Passwords[user]; known && slices.Contains(l.Mechanisms, "PLAIN") && auth.SamePassword(want, []byte(password)) {
 			return true
 		}
-		for _, m := range scrams {
-			if !slices.Contains(l.Mechanisms, m.name) || tried[m.name] {
+		for _, m := range auth.SCRAMs {
+			if !slices.Contains(l.Mechanisms, m.Name) || tried[m.Name] {
 				continue
 			}
-			tried[m.name] = true
-			c, err := verifier(v, user, m.name)
-			if err != nil || c.iterations > mostIterations {
-				continue
-			}
-			salted, err := pbkdf2.Key(m.hash, password, c.salt, c.iterations, m.hash().Size())
-			if err == nil && hmac.Equal(credentialsOf(m.hash, salted, c.salt, c.iterations).storedKey, c.storedKey) {
+			tried[m.Name] = true
+			if c, err := auth.Lookup(v, user, m.Name); err == nil && c.Matches(m.Hash, password) {
 				return true
 			}
 		}
@@ -58,25 +40,16 @@ func IsUser(v *state.View, listeners []*SASL, user string) bool {
 	return known || slices.ContainsFunc(listeners, func(l *SASL) bool { return l.Passwords[user] != "" })
 }
 
-// ownIterations is how often NewUser hashes a password.
-const ownIterations = 2 * leastIterations
-
 // NewUser is the command that makes a user who logs in by SCRAM.
 func NewUser(user, password string) (*statepb.Command, error) {
 	set := &statepb.SetConfig{Type: "users", Name: state.ConfigName(user), ZnodeVersion: -1}
-	for _, m := range scrams {
+	for _, m := range auth.SCRAMs {
 		salt := []byte(rand.Text())
-		salted, err := pbkdf2.Key(m.hash, password, salt, ownIterations, m.hash().Size())
+		salted, err := pbkdf2.Key(m.Hash, password, salt, auth.DefaultIterations, m.Hash().Size())
 		if err != nil {
 			return nil, err
 		}
-		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: m.name, Value: verifierText(credentialsOf(m.hash, salted, salt, ownIterations))})
+		set.Entries = append(set.Entries, &statepb.ConfigEntry{Name: m.Name, Value: auth.Format(auth.NewCredentials(m.Hash, salted, salt, auth.DefaultIterations))})
 	}
 	return &statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}}, nil
-}
-
-// verifierText is what the metadata keeps of a password.
-func verifierText(c credentials) string {
-	text := base64.StdEncoding.EncodeToString
-	return fmt.Sprintf(verifierForm, text(c.salt), text(c.storedKey), text(c.serverKey), c.iterations)
 }

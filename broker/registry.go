@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/auth"
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
@@ -17,6 +19,7 @@ import (
 type api struct {
 	key, min, max int16
 	name          string
+	rule          rule // with an authorizer, an API without one is not served
 	// maxBytes is the largest frame; 0 means the server's RequestMaxBytes.
 	maxBytes int
 	// check looks over a raw body before it is decoded; it bounds what decoding allocates. May be nil.
@@ -25,11 +28,11 @@ type api struct {
 	once func(req kmsg.Request)
 	// early says that start acts; otherwise only its turn does.
 	early    bool
-	isNamed  bool          // start asks for the principal, also without an authorizer
-	hasBytes bool          // see hasBytes
-	shape    *shape        // of its requests
-	took     *atomic.Int64 // how large the last answer was of those that asksForMuch means
-	errors   *errorFields  // of its responses
+	isNamed  bool             // start asks for the principal, also without an authorizer
+	hasBytes bool             // see hasBytes
+	shape    *transport.Shape // of its requests
+	took     *atomic.Int64    // how large the last answer was of those that asksForMuch means
+	errors   *errorFields     // of its responses
 	// start runs when the request has been read, on the connection's reader, and must not block for long. What it returns runs when
 	// the request's turn has come.
 	start func(ctx context.Context, hs *handlers, c *call, req kmsg.Request) turn
@@ -56,14 +59,14 @@ type call struct {
 	software  *software // nil: the client has not said it
 	files     bool      // the connection takes parts of files
 	arrived   time.Time
-	login     *login // of the connection, for who acts when the request is read; nil: nobody logs in
-	principal string // who asks, as access control lists name him; empty without an authorizer and quotas, unless the API is named
-	delegates bool   // the client has shown who it is, and not by a delegation token
-	hangUp    string // why the connection is closed; set by the turn
-	large     bool   // it asks for much
-	weight    int64  // memory of the decoded request
-	lent      loan   // of the memory of responses; only the turn uses it
-	spent     spent  // set by the turn
+	login     *auth.Session  // of the connection, for who acts when the request is read; nil: nobody logs in
+	principal string         // who asks, as access control lists name him; empty without an authorizer and quotas, unless the API is named
+	delegates bool           // the client has shown who it is, and not by a delegation token
+	hangUp    string         // why the connection is closed; set by the turn
+	large     bool           // it asks for much
+	weight    int64          // memory of the decoded request
+	lent      transport.Loan // of the memory of responses; only the turn uses it
+	spent     spent          // set by the turn
 
 	beginsLogin uint32 // which of its connection, from 1; 0: none
 
@@ -77,15 +80,14 @@ type call struct {
 
 // Frame caps. Only Produce carries much; the others are lists of names and numbers, for which this is tens of thousands.
 const (
-	smallFrame  = 64 << 10 // below it, no budget is asked
 	adminFrames = 1 << 20
 	listFrames  = 4 << 20 // lists of partitions that a large cluster's clients really send
 )
 
 // register declares that an API is served from version 0 to max. The handler runs when all earlier requests of its connection
 // have been answered, and may wait.
-func register[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.Context, c *call, req R) kmsg.Response) api {
-	a := declare(key, max)
+func register[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.Context, c *call, req R) kmsg.Response, authorize rule) api {
+	a := declare(key, max, authorize)
 	a.start = func(_ context.Context, hs *handlers, c *call, req kmsg.Request) turn {
 		r := req.(R)
 		return turn{run: func(ctx context.Context) kmsg.Response { return h(hs, ctx, c, r) }}
@@ -94,20 +96,20 @@ func register[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.C
 }
 
 // registerEarly declares an API whose handler acts when the request is read.
-func registerEarly[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.Context, c *call, req R) turn) api {
-	a := declare(key, max)
+func registerEarly[R kmsg.Request](key, max int16, h func(hs *handlers, ctx context.Context, c *call, req R) turn, authorize rule) api {
+	a := declare(key, max, authorize)
 	a.early = true
 	a.start = func(ctx context.Context, hs *handlers, c *call, req kmsg.Request) turn { return h(hs, ctx, c, req.(R)) }
 	return a
 }
 
-func declare(key, max int16) api {
+func declare(key, max int16, authorize rule) api {
 	req := kmsg.RequestForKey(key)
 	if req == nil || max < 0 || max > req.MaxVersion() {
 		panic(fmt.Sprintf("broker: API %d cannot be served up to version %d", key, max))
 	}
-	return api{key: key, max: max, name: kmsg.NameForKey(key), maxBytes: adminFrames, took: new(atomic.Int64), hasBytes: hasBytes(reflect.TypeOf(req)),
-		shape: shapeOf(reflect.TypeOf(req)), errors: errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem())}
+	return api{key: key, max: max, rule: authorize, name: kmsg.NameForKey(key), maxBytes: adminFrames, took: new(atomic.Int64), hasBytes: hasBytes(reflect.TypeOf(req)),
+		shape: transport.ShapeOf(reflect.TypeOf(req)), errors: errorFieldsOf(reflect.TypeOf(req.ResponseKind()).Elem())}
 }
 
 // hasBytes says whether a request, once decoded, still refers to the bytes of its frame. Strings do not, and unknown tags are shed.

@@ -233,8 +233,8 @@ func TestEveryAPINeedsItsRights(t *testing.T) {
 	implies := map[kmsg.ACLOperation][]kmsg.ACLOperation{acl.Describe: {acl.Read, acl.Write, acl.Delete, acl.Alter}, acl.DescribeConfigs: {acl.AlterConfigs}}
 	for _, a := range served() {
 		row, ok := wanted[a.key]
-		if !ok || rights[a.key] == nil {
-			t.Errorf("%s has no row in rights, or none here", a.name)
+		if !ok || a.rule == nil {
+			t.Errorf("%s has no rule, or no row here", a.name)
 			continue
 		}
 		for _, v := range versions(a.max)[a.min:] {

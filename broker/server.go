@@ -54,7 +54,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	}
 	apis := served()
 	if cfg.Authorizer != nil {
-		apis = slices.DeleteFunc(apis, func(a api) bool { return rights[a.key] == nil })
+		apis = slices.DeleteFunc(apis, func(a api) bool { return a.rule == nil })
 	}
 	for i := range apis {
 		s.apis[apis[i].key] = &apis[i]
@@ -150,7 +150,7 @@ func (s *Server) Stop() {
 	s.stopped = true
 	for c := range s.conns {
 		if !c.answered.Load() {
-			reset(c.wire)
+			reset(c.sock.Wire)
 		}
 	}
 	s.cancel(ErrStopped)
@@ -158,7 +158,7 @@ func (s *Server) Stop() {
 		_ = ln.Close()
 	}
 	for c := range s.conns {
-		_ = c.wire.Close()
+		_ = c.sock.Wire.Close()
 	}
 	s.mu.Unlock()
 	s.running.Wait()

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/broker/quota"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -216,8 +217,8 @@ func (c *conn) enter(ctx context.Context) error {
 	if ok {
 		return nil
 	}
-	refused := refuse("connection rate", "address %s exceeded its connection creation rate quota", c.host)
-	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.why}, time.Now(), "connection closed: "+refused.msg, "address", c.addr, "listener", c.listener)
+	refused := transport.Refuse("connection rate", "address %s exceeded its connection creation rate quota", c.host)
+	c.srv.lines.Log(c.srv.log, slog.LevelWarn, lineKind{host: c.host, why: refused.Reason}, time.Now(), "connection closed: "+refused.Message, "address", c.addr, "listener", c.listener)
 	select { // so that the client does not try again at once
 	case <-time.After(rest):
 	case <-ctx.Done():

@@ -95,7 +95,7 @@ func homes(v *state.View, rf int) ([]*state.Broker, *fault) {
 	if rf < 1 {
 		return nil, faultOf(kerr.InvalidReplicationFactor, fmt.Sprintf("the replication factor must be at least 1, not %d", rf))
 	}
-	brokers, all := v.LiveBrokers(), v.RegisteredBrokers()
+	brokers, all := state.WithBrokerRole(v.LiveBrokers()), state.WithBrokerRole(v.RegisteredBrokers())
 	if rf <= len(brokers) {
 		return brokers, nil
 	}
@@ -126,7 +126,7 @@ func (b *broker) defaultReplication(v *state.View) int {
 	if b.cfg.ReplicationFactor > 0 {
 		return int(b.cfg.ReplicationFactor)
 	}
-	rf, live := min(3, len(v.RegisteredBrokers())), len(v.LiveBrokers())
+	rf, live := min(3, len(state.WithBrokerRole(v.RegisteredBrokers()))), len(state.WithBrokerRole(v.LiveBrokers()))
 	if live < (rf+1)/2 { // most are lost: such a topic could not be written
 		rf = live
 	}
@@ -146,8 +146,10 @@ func given(v *state.View, byPartition map[int32][]int32, from int32) ([]*statepb
 			return nil, faultOf(kerr.InvalidReplicaAssignment, "all partitions must have the same number of replicas, at least one")
 		}
 		for j, r := range replicas {
-			if _, ok := v.Broker(id.BrokerID(r)); !ok {
+			if row, ok := v.Broker(id.BrokerID(r)); !ok {
 				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d is not registered", r))
+			} else if row.ControllerOnly {
+				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("node %d has process.roles=controller and cannot hold replicas", r))
 			}
 			if slices.Contains(replicas[:j], r) {
 				return nil, faultOf(kerr.InvalidReplicaAssignment, fmt.Sprintf("broker %d appears more than once in a partition's replica list", r))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
@@ -123,7 +124,7 @@ func TestMuchWaitsForMemory(t *testing.T) {
 	one := kmsg.NewPtrMetadataRequest()
 	one.Version, one.Topics = 12, []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("t0")}}
 	ask[*kmsg.MetadataResponse](f.dial(t), all) // so it is known how much that is
-	held := f.unsent.Size() - smallFrame
+	held := f.unsent.Size() - transport.SmallFrame
 	f.unsent.Force(held)
 	answered := make(chan int)
 	waits := f.dial(t)
@@ -147,11 +148,11 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 	done := make(chan bool)
 	for range 20 {
 		go func() {
-			l := loan{of: b}
+			l := transport.Loan{Pool: b}
 			l.Some(1 << 20)
 			ok := l.Whole(t.Context(), 2<<20) // more than there is at all: then all of it
 			l.Keep(2 << 20)
-			b.Release(l.held)
+			l.Drop()
 			done <- ok
 		}()
 	}
@@ -172,7 +173,7 @@ func TestLargeBatchesTakeTurns(t *testing.T) {
 
 // A small memory limit does not lower the largest request or batch.
 func TestRequestsLargerThanTheirPools(t *testing.T) {
-	f := start(t, func(c *Config) { c.QueuedMaxBytes, c.UnsentMaxBytes = 2*smallFrame, 2*smallFrame })
+	f := start(t, func(c *Config) { c.QueuedMaxBytes, c.UnsentMaxBytes = 2*transport.SmallFrame, 2*transport.SmallFrame })
 	f.fill(t, 3)
 	if got := ask[*kmsg.FetchResponse](f.dial(t), fetchAll()); len(got.Topics[0].Partitions[0].RecordBatches) < 1<<20-200 {
 		t.Error("the batch was not returned")

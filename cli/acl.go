@@ -60,8 +60,7 @@ func (a *app) aclAdd(verb string, permission kmsg.ACLPermissionType) *cobra.Comm
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", verb, r.Principal, err)
 			}
-			fmt.Fprintln(a.Out, "changed", tell.Count(r.Len(), "ACL"), "of", r.Principal)
-			return nil
+			return a.printResult(map[string]any{"principal": r.Principal, "changed": r.Len()}, "changed %s of %s\n", tell.Count(r.Len(), "ACL"), r.Principal)
 		}}
 	ruleFlags(cmd, &r)
 	b.flag(cmd)
@@ -104,8 +103,7 @@ func (a *app) aclDelete() *cobra.Command {
 			case gone == 0:
 				return fmt.Errorf("no matching ACL for %s: see barnabas acl list", r.Principal)
 			}
-			fmt.Fprintln(a.Out, "deleted", tell.Count(gone, "ACL"), "of", r.Principal)
-			return nil
+			return a.printResult(map[string]any{"principal": r.Principal, "deleted": gone}, "deleted %s of %s\n", tell.Count(gone, "ACL"), r.Principal)
 		}}
 	cmd.Flags().StringVar(&rule, "rule", "", "delete only ACLs of this permission type: allow or deny")
 	ruleFlags(cmd, &r)

@@ -42,6 +42,7 @@ type app struct {
 	screen  io.Writer // Out, also while --watch gathers a page
 	version string
 	output  string // text or json
+	profile string // --profile
 }
 
 // New makes the root command. version may be empty: the build's own record is shown then.
@@ -55,11 +56,12 @@ func New(s Streams, version string) *cobra.Command {
 			"Run `barnabas dev` to start a local broker without any configuration.",
 		Example:       "  barnabas dev\n  echo hello | barnabas produce --topic greetings\n  barnabas consume --topic greetings --offset earliest",
 		SilenceErrors: true, SilenceUsage: true, Version: BuildVersion(version),
-		PersistentPreRunE: func(*cobra.Command, []string) error {
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if a.output != "text" && a.output != "json" {
 				return usagef("-o %q: use text or json", a.output)
 			}
-			return nil
+			warnRepeatedFlags(a.Err, cmd)
+			return a.resolveConnection(cmd)
 		},
 	}
 	root.SetIn(s.In)
@@ -74,10 +76,13 @@ func New(s Streams, version string) *cobra.Command {
 	})
 	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "output format: text or json")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.zkCommand(), a.logCommand(), a.verifyCommand(),
-		a.configCommand(), a.manualCommand(), a.versionCommand())
+	root.PersistentFlags().StringVar(&a.profile, "profile", "", "use the addresses and credentials of this profile")
+	_ = root.RegisterFlagCompletionFunc("profile", completeProfile)
+	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.mirrorCommand(), a.zkCommand(), a.logCommand(), a.verifyCommand(),
+		a.configCommand(), a.profileCommand(), a.manualCommand(), a.versionCommand())
 	MarkArgErrors(root)
 	markUnreached(root)
+	wrapFlags(root)
 	addCobraVerbs(root)
 	return root
 }
@@ -134,6 +139,15 @@ func (a *app) json(v any) error {
 	enc := json.NewEncoder(a.Out)
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
+}
+
+// printResult writes v with -o json, and the formatted text otherwise.
+func (a *app) printResult(v any, format string, args ...any) error {
+	if a.output == "json" {
+		return a.json(v)
+	}
+	_, err := fmt.Fprintf(a.Out, format, args...)
+	return err
 }
 
 // brokers is the flag that every verb with a Kafka client has.

@@ -248,7 +248,7 @@ func TestProduceKeys(t *testing.T) {
 func TestALineThatIsTooLongFails(t *testing.T) {
 	b := fake(t)
 	r := run(t, strings.Repeat("x", 3000)+"\nshort\n", "produce", "-b", b, "-t", "small", "--max-message-bytes", "2000")
-	if r.failure == nil || !strings.Contains(r.failure.Error(), "1 lines were not written") || !strings.Contains(r.err, "1 lines written, 1 failed") {
+	if r.failure == nil || !strings.Contains(r.failure.Error(), "1 line not written") || !strings.Contains(r.err, "1 line written, 1 failed") {
 		t.Errorf("%+v", r)
 	}
 }

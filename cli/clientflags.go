@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -20,20 +18,4 @@ func (l *topicList) Set(value string) error {
 		}
 	}
 	return nil
-}
-
-// clientSettings reads --command-config. It warns about keys that neither configure security nor are among those that the caller uses.
-func (a *app) clientSettings(file string, used ...string) (map[string]string, error) {
-	who, err := readAccount(file)
-	if err != nil {
-		return nil, err
-	}
-	ignored := slices.DeleteFunc(slices.Sorted(maps.Keys(who.settings)), func(key string) bool {
-		family, _, _ := strings.Cut(key, ".")
-		return slices.Contains([]string{"security", "ssl", "sasl", "config"}, family) || slices.Contains(used, key)
-	})
-	if len(ignored) > 0 {
-		fmt.Fprintf(a.Err, "warning: --command-config: ignoring %s; use this command's flags instead\n", strings.Join(ignored, ", "))
-	}
-	return who.settings, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -21,53 +22,6 @@ import (
 
 func (a *app) clusterCommand() *cobra.Command {
 	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup())
-}
-
-const initHelp = `Initialize a new cluster on its first node.
-
-The node must be running ("barnabas server") with an empty data directory and without --join. This command generates the node,
-cluster and directory IDs, and the certificate authority (CA) for authentication between nodes. Once the node is ready, it prints
-the command that adds other nodes, with a join token that is valid for one hour. Run it on the node's host.
-
-If all listeners require authentication, create the first user with --user. With an authorizer, list that user in super.users.`
-
-func (a *app) clusterInit() *cobra.Command {
-	var admin adminPort
-	var first struct {
-		User     string `json:"user,omitempty"`
-		Password string `json:"password,omitempty"`
-	}
-	cmd := &cobra.Command{Use: "init", Short: "Initialize a new cluster on a running, empty node", Long: initHelp, Args: cobra.NoArgs,
-		Example: "  barnabas cluster init\n  barnabas cluster init --user admin < password.txt",
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if first.User != "" {
-				if first.Password, err = a.readPassword(); err != nil {
-					return err
-				}
-			}
-			var answer begun
-			if err := admin.post(cmd.Context(), "cluster init", "/v1/cluster/init", first, &answer); err != nil {
-				return err
-			}
-			if answer.ClusterID == "" {
-				return notAdmin("cluster init", admin.list)
-			}
-			if a.output == "json" {
-				return a.json(answer)
-			}
-			fmt.Fprintf(a.Out, "cluster %s initialized\n", answer.ClusterID)
-			if answer.Unready != "" {
-				fmt.Fprintln(a.Out, "the node is not ready yet:", answer.Unready)
-			}
-			if answer.Join == "" {
-				_, err = fmt.Fprintln(a.Out, "could not create a join token (see the node's log); create one with `barnabas cluster token`")
-				return err
-			}
-			return a.printJoin(answer.invitation)
-		}}
-	admin.flagWithoutBrokers(cmd, "admin address of the node")
-	cmd.Flags().StringVar(&first.User, "user", "", "also create the first SCRAM user; the password is read from standard input")
-	return cmd
 }
 
 // begun is what `cluster init` has made.
@@ -255,6 +209,8 @@ type brokerView struct {
 	InSync  int    `json:"inSync"`
 	Votes   bool   `json:"votes"`
 	Answers bool   `json:"answers"`
+
+	ControllerOnly bool `json:"controllerOnly,omitempty"` // Address is its cluster port
 }
 
 const statusHelp = `Show brokers, the metadata quorum and partition health.
@@ -289,7 +245,7 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("the cluster has lost its quorum: %s", v.Quorum)
 			}
 			if v.Offline > 0 {
-				return fmt.Errorf("%d partitions have no leader", v.Offline)
+				return fmt.Errorf("no leader for %s", tell.Count(v.Offline, "partition"))
 			}
 			if len(v.Unserved) > 0 {
 				return fmt.Errorf("%s unavailable: see /readyz and the logs of the leaders", tell.Count(len(v.Unserved), "partition"))
@@ -393,9 +349,14 @@ func lostDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []strin
 
 // askQuorum adds who votes and who answers.
 func (v *clusterView) askQuorum(ctx context.Context, cl *kgo.Client) error {
-	q, err := describeQuorum(ctx, cl)
+	q, nodes, err := describeQuorumNodes(ctx, cl)
 	if q == nil || err != nil {
 		return err
+	}
+	for _, n := range nodes {
+		if b := v.broker(n.NodeID); b.Address == "" && len(n.Listeners) == 1 && n.Listeners[0].Name == "CONTROLLER" {
+			b.ControllerOnly, b.Address = true, net.JoinHostPort(n.Listeners[0].Host, strconv.Itoa(int(n.Listeners[0].Port)))
+		}
 	}
 	v.Controller, v.Quorum = q.LeaderID, tell.QuorumOf(q)
 	for i, r := range append(q.CurrentVoters, q.Observers...) {
@@ -409,6 +370,12 @@ func (v *clusterView) askQuorum(ctx context.Context, cl *kgo.Client) error {
 // describeQuorum asks the first broker that answers, not the controller, which may be what is missing; nil without an error from one
 // that does not know the request.
 func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumResponseTopicPartition, error) {
+	q, _, err := describeQuorumNodes(ctx, cl)
+	return q, err
+}
+
+// describeQuorumNodes is describeQuorum with the nodes' addresses.
+func describeQuorumNodes(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumResponseTopicPartition, []kmsg.DescribeQuorumResponseNode, error) {
 	req := request.Quorum()
 	versions := kmsg.NewPtrApiVersionsRequest()
 	versions.ClientSoftwareName, versions.ClientSoftwareVersion = "barnabas-cli", "1"
@@ -419,19 +386,19 @@ func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumRe
 			continue
 		}
 		if !slices.ContainsFunc(known.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == req.Key() }) {
-			return nil, nil
+			return nil, nil, nil
 		}
 		var resp *kmsg.DescribeQuorumResponse
 		if resp, err = req.RequestWith(ctx, b); err != nil {
 			continue
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return nil, errors.Join(errors.New("the broker returned no quorum description"), kerr.ErrorForCode(resp.ErrorCode))
+			return nil, nil, errors.Join(errors.New("the broker returned no quorum description"), kerr.ErrorForCode(resp.ErrorCode))
 		}
 		q := &resp.Topics[0].Partitions[0]
-		return q, kerr.ErrorForCode(q.ErrorCode)
+		return q, resp.Nodes, kerr.ErrorForCode(q.ErrorCode)
 	}
-	return nil, err
+	return nil, nil, err
 }
 
 // broker returns the broker with the id, added if Metadata does not name it.
@@ -449,8 +416,8 @@ func (a *app) printCluster(v clusterView) error {
 	if a.output == "json" {
 		return a.json(v)
 	}
-	fmt.Fprintf(a.Out, "cluster %s: %d topics, %d partitions, %d under-replicated, %d without a leader\n",
-		v.ClusterID, v.Topics, v.Partitions, v.UnderReplicated, v.Offline)
+	fmt.Fprintf(a.Out, "cluster %s: %s, %s, %d under-replicated, %d without a leader\n",
+		v.ClusterID, tell.Count(v.Topics, "topic"), tell.Count(v.Partitions, "partition"), v.UnderReplicated, v.Offline)
 	for _, p := range v.Unserved[:min(len(v.Unserved), 10)] {
 		fmt.Fprintln(a.Out, "unavailable:", p)
 	}
@@ -468,6 +435,8 @@ func (a *app) printCluster(v clusterView) error {
 		name, mark := strconv.Itoa(int(b.ID)), ""
 		if b.ID < 0 {
 			name = "-"
+		} else if b.ControllerOnly {
+			mark = "controller-only"
 		} else if b.ID == v.Controller {
 			mark = "controller"
 		}

@@ -41,8 +41,7 @@ func (a *app) clusterBackup() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(a.Out, "wrote %d bytes of metadata to %s\n", size, args[0])
-			return err
+			return a.printResult(map[string]any{"file": args[0], "bytes": size}, "wrote %d bytes of metadata to %s\n", size, args[0])
 		}}
 	admin.flag(cmd, "admin address of a node")
 	return cmd

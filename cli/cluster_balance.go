@@ -92,9 +92,13 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 			}
 		}
 	}
+	out := a.Out
+	if a.output == "json" { // standard output has the plan
+		out = a.Err
+	}
 	if slices.ContainsFunc(now.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }) {
 		q, _ := describeQuorum(ctx, cl) // who is not told gets the usual advice
-		_, err = fmt.Fprintln(a.Out, afterEmptying(id, q))
+		_, err = fmt.Fprintln(out, afterEmptying(id, q))
 		return err
 	}
 	known, err := unregister(ctx, cl, id)
@@ -102,9 +106,9 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 	case err != nil:
 		return err
 	case known:
-		_, err = fmt.Fprintf(a.Out, "broker %d is unregistered\n", id)
+		_, err = fmt.Fprintf(out, "broker %d is unregistered\n", id)
 	default:
-		_, err = fmt.Fprintf(a.Out, "the cluster has no broker %d\n", id)
+		_, err = fmt.Fprintf(out, "the cluster has no broker %d\n", id)
 	}
 	return err
 }
@@ -157,7 +161,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 	moves, short := balance.Plan(parts, all)
 	if len(short) > 0 {
 		p := short[0]
-		return fmt.Errorf("cannot place %d partitions, starting with %s-%d with %d replicas: too few other brokers are live", len(short), p.Topic, p.Number, len(p.Replicas))
+		return fmt.Errorf("cannot place %s, starting with %s-%d with %s: too few other brokers are live", tell.Count(len(short), "partition"), p.Topic, p.Number, tell.Count(len(p.Replicas), "replica"))
 	}
 	var within []dirMove // they are known when all replicas are on their brokers
 	if len(moves) == 0 && len(leaving) == 0 {
@@ -364,7 +368,7 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 	if err := a.table(rows); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%d partitions to reassign; %d replicas to copy, %s\n", len(moves), copies, size(bytes))
+	_, err := fmt.Fprintf(a.Out, "\n%s to reassign; %s to copy, %s\n", tell.Count(len(moves), "partition"), tell.Count(copies, "replica"), size(bytes))
 	return err
 }
 
@@ -387,7 +391,7 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 		}
 		res, err := adm.AlterPartitionAssignments(ctx, req)
 		if err != nil {
-			return fmt.Errorf("reassign %d partitions: %w", len(some), err)
+			return fmt.Errorf("reassign %s: %w", tell.Count(len(some), "partition"), err)
 		}
 		for _, r := range res.Sorted() {
 			if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // its topic may have been deleted since
@@ -401,7 +405,7 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {
 			return fmt.Errorf("elect preferred leaders: %w", err)
 		}
-		a.sayMoved("%d of %d partitions reassigned\n", done, len(moves))
+		a.sayMoved("%d of %s reassigned\n", done, tell.Count(len(moves), "partition"))
 	}
 	return nil
 }

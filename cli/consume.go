@@ -70,8 +70,8 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.Int32Var(&o.fetchMax, "fetch-max-bytes", 1<<20, "maximum bytes per partition in a fetch")
 
 	f.Int32VarP(&o.partition, "partition", "p", -1, "without a group: partition to read; -1: all")
-	f.StringVar(&o.offset, "offset", "latest", "without a group: start at an offset, earliest, latest, a time (RFC 3339 or @milliseconds), or a duration ago")
-	f.Int64Var(&o.last, "last", 0, "without a group: start this many offsets before the end of each partition")
+	f.StringVar(&o.offset, "offset", "latest", "without a group: start at an offset, earliest, latest, a date or time, @milliseconds, or a duration ago")
+	f.Int64Var(&o.last, "last", 0, "without a group: start with the last N records of each partition")
 	f.BoolVarP(&o.exitAtEnd, "exit-at-end", "e", false, "without a group: exit at the end offsets found at startup")
 
 	f.StringVarP(&o.group, "group", "g", "", "consumer group to join")
@@ -111,11 +111,22 @@ func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 	if o.last < 0 {
 		return usagef("--last %d: use 0 or more", o.last)
 	}
-	settings, err := a.clientSettings(o.config, "isolation.level")
+	if o.partition < -1 {
+		return usagef("--partition %d: use a partition number, or -1 for all", o.partition)
+	}
+	for _, f := range []struct {
+		ignored, because string
+		applies          bool
+	}{{"bootstrap-server", "zookeeper", o.zookeeper != ""}, {"auto-commit-interval", "no-commit", o.noCommit}, {"output", "format", a.output == "json" && o.format != "json" && o.format != "digest"}} {
+		if f.applies && cmd.Flags().Changed(f.ignored) && cmd.Flags().Changed(f.because) {
+			fmt.Fprintf(a.Err, "warning: ignoring --%s because of --%s\n", f.ignored, f.because)
+		}
+	}
+	who, err := readAccount(o.config)
 	if err != nil {
 		return err
 	}
-	if o.isolation = cmp.Or(o.isolation, settings["isolation.level"], readUncommitted); o.isolation != readCommitted && o.isolation != readUncommitted {
+	if o.isolation = cmp.Or(o.isolation, who.settings["isolation.level"], readUncommitted); o.isolation != readCommitted && o.isolation != readUncommitted {
 		return usagef("isolation level %q: use %s or %s", o.isolation, readCommitted, readUncommitted)
 	}
 	if o.zookeeper == "" {
@@ -353,17 +364,17 @@ type startAt struct {
 }
 
 func parseOffset(v string) (startAt, error) {
-	switch v {
-	case "earliest", "smallest", "beginning":
-		return startAt{kind: 'e'}, nil
-	case "latest", "largest", "end":
-		return startAt{kind: 'l'}, nil
-	}
 	if n, err := strconv.ParseUint(v, 10, 63); err == nil {
 		return startAt{'n', int64(n)}, nil
 	}
-	if ms, ok := request.ParseTime(v, time.Now()); ok {
-		return startAt{'t', ms}, nil
+	place, err := request.ParsePlace(v, time.Now())
+	switch {
+	case err != nil:
+		return startAt{}, usagef("--offset %w", err)
+	case place.Time == request.Earliest:
+		return startAt{kind: 'e'}, nil
+	case place.Time == request.Latest:
+		return startAt{kind: 'l'}, nil
 	}
-	return startAt{}, usagef("--offset %q: use a number, earliest, latest, a time such as 2026-01-31T08:00:00Z or @milliseconds, or a duration such as 2h", v)
+	return startAt{'t', place.Time}, nil
 }

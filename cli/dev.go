@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strconv"
@@ -19,18 +20,21 @@ Kafka 9092, ZooKeeper 2181, admin (console, health and metrics) 8080, cluster 79
 restart it with "barnabas server --config DIR/<n>/barnabas.properties". Once all nodes are ready, and until they stop,
 DIR/cluster.json lists their addresses for scripts.
 
+For clients in containers or on other machines, use --listen 0.0.0.0 and set --advertise to a name by which they reach this
+machine. The ports have no authentication. A start without these flags returns to 127.0.0.1.
+
 Set any key of "barnabas server --list-keys" for all nodes with --set or an environment variable. To keep a setting across
 restarts, add it to each node's barnabas.properties.`
 
 func (a *app) devCommand() *cobra.Command {
 	var c devcluster.Config
 	cmd := &cobra.Command{Use: "dev", Short: "Run a local cluster", Long: devHelp, Args: cobra.NoArgs,
-		Example: "  barnabas dev\n  barnabas dev --nodes 3 --dir /tmp/three --kafka-port 19092\n  barnabas dev --set num.partitions=6",
+		Example: "  barnabas dev\n  barnabas dev --nodes 3 --dir /tmp/three --kafka-port 19092\n  barnabas dev --set num.partitions=6\n  barnabas dev --listen 0.0.0.0 --advertise devbox.example.com",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("nodes") && c.Nodes == 0 {
 				return usagef("--nodes 0: a local cluster has 1 or 3 nodes")
 			}
-			if err := devcluster.CheckSettings(c.Set); err != nil {
+			if err := errors.Join(devcluster.CheckSettings(c.Set), devcluster.CheckHosts(c.Listen, c.Advertise)); err != nil {
 				return Usage(err)
 			}
 			c.Log = slog.New(&lineHandler{w: a.Err})
@@ -40,6 +44,8 @@ func (a *app) devCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.IntVarP(&c.Nodes, "nodes", "n", 0, "number of brokers, 1 or 3 (default: 1, or the size of the existing cluster)")
 	f.StringVarP(&c.Dir, "dir", "d", "barnabas-dev", "data directory of the cluster")
+	f.StringVar(&c.Listen, "listen", "", "address to bind the Kafka, ZooKeeper and admin ports to (default 127.0.0.1)")
+	f.StringVar(&c.Advertise, "advertise", "", "host that clients are told to connect to (default: --listen, or 127.0.0.1 for 0.0.0.0)")
 	f.IntVar(&c.KafkaPort, "kafka-port", 0, "first Kafka port (default 9092)")
 	f.IntVar(&c.ZooKeeperPort, "zk-port", 0, "first ZooKeeper port (default 2181)")
 	f.IntVar(&c.AdminPort, "admin-port", 0, "first admin port (default 8080)")

@@ -257,7 +257,7 @@ func (a *app) printGroup(v groupView) error {
 	if v.Strategy != "" {
 		a.printf(", strategy %s", v.Strategy)
 	}
-	a.printf(", %d members, lag %d\n", len(v.Members), v.Lag)
+	a.printf(", %s, lag %d\n", tell.Count(len(v.Members), "member"), v.Lag)
 	if len(v.Members) > 0 {
 		rows := [][]string{{"MEMBER", "KIND", "CLIENT", "HOST", "PARTITIONS"}}
 		for _, m := range v.Members {

@@ -126,7 +126,7 @@ func moveMissing(v groupView, to string) (missing []string) {
 		}
 	}
 	if old > 0 {
-		missing = append(missing, fmt.Sprintf("%d old members to stop", old))
+		missing = append(missing, tell.Count(old, "old member")+" to stop")
 	}
 	if fresh == 0 {
 		missing = append(missing, "a new member to start")
@@ -138,7 +138,7 @@ func moveMissing(v groupView, to string) (missing []string) {
 		}
 	}
 	if unowned > 0 {
-		missing = append(missing, fmt.Sprintf("an owner of %d partitions", unowned))
+		missing = append(missing, "an owner of "+tell.Count(unowned, "partition"))
 	}
 	return missing
 }
@@ -162,7 +162,7 @@ func moveLine(v groupView) string {
 	if len(parts) == 0 {
 		parts = []string{"no members"}
 	}
-	return fmt.Sprintf("%s, %s, %d of %d partitions owned", v.State, strings.Join(parts, " and "), owned, len(v.Offsets))
+	return fmt.Sprintf("%s, %s, %d of %s owned", v.State, strings.Join(parts, " and "), owned, tell.Count(len(v.Offsets), "partition"))
 }
 
 func compareMoves(before, after groupView) []movePartition {

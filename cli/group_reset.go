@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
 const resetHelp = `Reset the committed offsets of a group that has no active members.
@@ -83,7 +84,7 @@ func (a *app) resetOffsets(ctx context.Context, group string, o resetOptions) er
 		return fmt.Errorf("reset offsets: %w", err)
 	}
 	if g := described[group]; len(g.Members) > 0 {
-		return fmt.Errorf("reset offsets: group %s has %d members (%s): stop them first", group, len(g.Members), g.State)
+		return fmt.Errorf("reset offsets: group %s has %s (%s): stop them first", group, tell.Count(len(g.Members), "member"), g.State)
 	}
 	var offsets kadm.Offsets
 	moved := []offsetMoved{}

@@ -105,7 +105,7 @@ func TestGroups(t *testing.T) {
 	if got := ok(t, "", "group", "move", "g", "--to", "new", "-b", addr); !strings.Contains(got, "group g: moved\n") {
 		t.Errorf("%q", got)
 	}
-	if r := run(t, "", "group", "move", "g", "--to", "zookeeper", "--wait", "0s", "-b", addr); r.failure == nil || !strings.Contains(r.failure.Error(), "1 old members to stop; a new member to start") {
+	if r := run(t, "", "group", "move", "g", "--to", "zookeeper", "--wait", "0s", "-b", addr); r.failure == nil || !strings.Contains(r.failure.Error(), "1 old member to stop; a new member to start") {
 		t.Errorf("%+v", r)
 	}
 	if got := ok(t, "", "group", "move", "g", "--to", "zookeeper", "--check", "-o", "json", "-b", addr); !strings.Contains(got, `"done": false`) {
@@ -141,7 +141,7 @@ func TestMoveOfAGroup(t *testing.T) {
 	at := func(n int64) *int64 { return &n }
 	old := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: tell.ZooKeeper}}, Offsets: []offsetView{
 		{Topic: "t", Partition: 0, Committed: at(5), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(7), Member: "z"}}}
-	if got := moveMissing(old, "new"); strings.Join(got, "; ") != "1 old members to stop; a new member to start" {
+	if got := moveMissing(old, "new"); strings.Join(got, "; ") != "1 old member to stop; a new member to start" {
 		t.Errorf("%q", got)
 	}
 	if got := moveMissing(old, "zookeeper"); len(got) != 0 {
@@ -149,7 +149,7 @@ func TestMoveOfAGroup(t *testing.T) {
 	}
 	mixed := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: tell.ZooKeeper}, {ID: "c", Kind: tell.Consumer}}, Offsets: []offsetView{
 		{Topic: "t", Partition: 0, Committed: at(9), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(6)}}}
-	if got := moveMissing(mixed, "new"); strings.Join(got, "; ") != "1 old members to stop; an owner of 1 partitions" {
+	if got := moveMissing(mixed, "new"); strings.Join(got, "; ") != "1 old member to stop; an owner of 1 partition" {
 		t.Errorf("%q", got)
 	}
 	if got := moveLine(mixed); got != "Stable, 1 consumer and 1 zookeeper, 1 of 2 partitions owned" {

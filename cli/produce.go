@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"strconv"
 	"strings"
@@ -28,7 +29,8 @@ By default the producer is idempotent, uses acks=all and retries, so each line i
 status 1 if any line fails, and stops reading after an error that affects all lines, such as a deleted topic.
 
 --key number uses the line number as the key. --key split uses the text before the first separator.
---format json reads the output of consume --format json. It keeps keys, values, headers and timestamps; partitions are chosen again.
+--format json reads the output of consume --format json. It keeps keys, values, headers, timestamps and partitions.
+Add --partition -1 to partition by key instead, for a topic with a different number of partitions.
 --acks-file writes a line "partition offset key" for each acknowledged record.`
 
 // produceOptions are the flags of `produce`.
@@ -37,6 +39,7 @@ type produceOptions struct {
 	line                               lineFormat
 	topic, acks, compression, acksFile string
 	partition                          int64
+	keepPartitions                     bool // of JSON input
 	maxMessage, batch                  int32
 	linger, timeout                    time.Duration
 }
@@ -55,9 +58,10 @@ func (a *app) produceCommand() *cobra.Command {
 			if err := o.line.resolve(cmd.Flags().Changed); err != nil {
 				return err
 			}
-			if _, err := a.clientSettings(o.config); err != nil {
-				return err
+			if o.partition < -1 || o.partition > math.MaxInt32 {
+				return usagef("--partition %d: use a partition number, or -1", o.partition)
 			}
+			o.keepPartitions = o.line.format == "json" && !cmd.Flags().Changed("partition")
 			return a.produce(cmd.Context(), o, files)
 		}}
 	o.flag(cmd)
@@ -99,6 +103,8 @@ func (o produceOptions) options() ([]kgo.Opt, error) {
 	opts = append(opts, kgo.ProducerBatchCompression(codec))
 	if o.partition >= 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	} else if o.keepPartitions {
+		opts = append(opts, kgo.RecordPartitioner(inputPartitioner()))
 	}
 	if o.timeout > 0 {
 		opts = append(opts, kgo.RecordDeliveryTimeout(o.timeout))
@@ -142,7 +148,7 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 		return fmt.Errorf("no broker is reachable: %w", err)
 	}
 	run := &producing{o: o, client: cl, acks: acks, begin: time.Now(), hopeless: make(chan struct{})}
-	stop := tellWaits(a.Err, cl, o.topic, run.still)
+	stop := tellWaits(a.Err, cl, o.topic, true, run.still)
 	p := newProgress(a.Err, func(d time.Duration) string { return run.line(d, total) })
 	err = run.all(ctx, in)
 	p.close()
@@ -159,13 +165,16 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 			err = jerr
 		}
 	} else {
-		fmt.Fprintf(a.Err, "%s lines written, %s failed, %.1f s, longest wait for an ack %.3f s\n",
-			tell.Thousands(s.Acked), tell.Thousands(s.Failed), s.Seconds, s.LongestStall)
+		fmt.Fprintf(a.Err, "%s written, %s failed, %.1f s, longest wait for an ack %.3f s\n",
+			tell.Count(int(s.Acked), "line"), tell.Thousands(s.Failed), s.Seconds, s.LongestStall)
 	}
 	if err == nil && run.firstErr != nil {
-		err = fmt.Errorf("%d lines were not written; first error: %w", s.Failed, run.firstErr)
+		err = fmt.Errorf("%s not written; first error: %w", tell.Count(int(s.Failed), "line"), run.firstErr)
 		if run.given() {
-			err = fmt.Errorf("stopped after a fatal error, %d lines were not written: %w", s.Failed, run.firstErr)
+			err = fmt.Errorf("stopped after a fatal error, %s not written: %w", tell.Count(int(s.Failed), "line"), run.firstErr)
+		}
+		if errors.Is(err, kerr.InvalidTopicException) { // the client library drops the broker's message
+			err = fmt.Errorf("%w Check its name; internal and mirrored topics are read-only (see `barnabas mirror list`)", err)
 		}
 	}
 	return err
@@ -373,10 +382,7 @@ func (p *producing) done(r *kgo.Record, due time.Time, err error) {
 	if err != nil {
 		p.failed.Add(1)
 		if p.firstErr == nil {
-			p.firstErr = err
-			if errors.Is(err, kerr.InvalidRecord) && r.Key == nil {
-				p.firstErr = errors.New(errorText(err, "the topic's cleanup.policy is compact, and its records need a key (--key)"))
-			}
+			p.firstErr = explainProduceError(r, err)
 		}
 		if !ofTheLine(err) && !p.given() {
 			close(p.hopeless)

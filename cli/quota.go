@@ -85,8 +85,7 @@ func (a *app) alterQuotas(cmd *cobra.Command, b *brokers, w request.Whose, rates
 			return fmt.Errorf("change quotas: %w", err)
 		}
 	}
-	fmt.Fprintln(a.Out, "changed")
-	return nil
+	return a.printResult(map[string]bool{"changed": true}, "changed\n")
 }
 
 func (a *app) quotaList() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 // jsonRecord is a line of `consume --format json` and of `produce --format json`.
 type jsonRecord struct {
 	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
+	Partition *int32 `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Timestamp *int64 `json:"timestamp"` // milliseconds
 	jsonPair
@@ -61,7 +61,7 @@ func text(b []byte) *string {
 
 func printJSON(w *bufio.Writer, r *kgo.Record) error {
 	ms := r.Timestamp.UnixMilli()
-	v := jsonRecord{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: &ms, jsonPair: pairOf(r.Key, r.Value)}
+	v := jsonRecord{Topic: r.Topic, Partition: &r.Partition, Offset: r.Offset, Timestamp: &ms, jsonPair: pairOf(r.Key, r.Value)}
 	for _, h := range r.Headers {
 		v.Headers = append(v.Headers, pairOf([]byte(h.Key), h.Value))
 	}
@@ -79,7 +79,10 @@ func parseJSON(line []byte) (*kgo.Record, error) {
 	if v == nil || !utf8.Valid(line) || len(bytes.TrimSpace(line[dec.InputOffset():])) > 0 {
 		return nil, errors.New("expected one object in UTF-8")
 	}
-	r := &kgo.Record{}
+	r := &kgo.Record{Partition: -1}
+	if v.Partition != nil {
+		r.Partition = *v.Partition
+	}
 	r.Key, r.Value = v.bytes()
 	if v.Timestamp != nil && *v.Timestamp >= 0 { // the oldest message format has none
 		r.Timestamp = time.UnixMilli(*v.Timestamp)

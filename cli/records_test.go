@@ -55,7 +55,8 @@ func TestLinesBecomeRecords(t *testing.T) {
 func TestFlagsAreNotIgnored(t *testing.T) {
 	b := fake(t)
 	for _, line := range []string{"produce -t a -t b", "produce -t a -k number --key-separator =", "produce -t a -f json -k split", "produce -t a -H name",
-		"consume -t a --isolation-level committed", "consume -t a --offset +2", "consume -t a -g g --last 1", "topic trim a --to +2"} {
+		"consume -t a --isolation-level committed", "consume -t a --offset +2", "consume -t a -g g --last 1", "topic trim a --to +2",
+		"consume -t a -p -2", "produce -t a -p 4294967296", "produce -t a --timeout -1s"} {
 		if r := run(t, "", append(strings.Fields(line), "-b", b)...); !errors.Is(r.failure, ErrUsage) {
 			t.Errorf("%s: %+v", line, r)
 		}
@@ -145,5 +146,55 @@ func TestResetByShiftTimeAndFile(t *testing.T) {
 	}
 	if got := do("", "topic describe t -o json"); !strings.Contains(got, `"startOffset": 0`) || !strings.Contains(got, `"endOffset": 10`) {
 		t.Error(got)
+	}
+}
+
+func TestJSONKeepsPartitions(t *testing.T) {
+	b := fake(t, kfake.SeedTopics(4, "from", "to"), kfake.SeedTopics(1, "small"))
+	do := against(t, b)
+	for _, p := range []string{"0", "1", "2", "3"} {
+		do(p, "produce -t from --fixed-key same -p "+p)
+	}
+	printed := do("", "consume -t from --from-beginning -e -f json")
+	do(printed, "produce -t to -f json")
+	got := strings.Fields(do("", `consume -t to --from-beginning -e -f %p%v\n`))
+	if slices.Sort(got); !slices.Equal(got, []string{"00", "11", "22", "33"}) {
+		t.Errorf("partitions and values: %q", got)
+	}
+	do(printed, "produce -t small -f json -p -1")
+	if r := run(t, `{"partition":3}`, "produce", "-b", b, "-t", "small", "-f", "json"); r.failure == nil || !strings.Contains(r.failure.Error(), "small has no partition 3") {
+		t.Errorf("%+v", r)
+	}
+}
+
+// The log ends with aborted records, a record of an open transaction, and the abort marker.
+func TestLastCountsVisibleRecords(t *testing.T) {
+	b := fake(t, kfake.SeedTopics(1, "t"))
+	begin := func(id string, values ...string) *kgo.Client {
+		cl, err := kgo.NewClient(kgo.SeedBrokers(splitList(b)...), kgo.TransactionalID(id), kgo.DefaultProduceTopic("t"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(cl.Close)
+		err = cl.BeginTransaction()
+		for _, value := range values {
+			err = errors.Join(err, cl.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return cl
+	}
+	err := begin("committed", "a", "b", "c").EndTransaction(t.Context(), kgo.TryCommit)
+	aborted := begin("aborted", slices.Repeat([]string{"x"}, minTailWindow-2)...)
+	begin("open", "o")
+	if err := errors.Join(err, aborted.EndTransaction(t.Context(), kgo.TryAbort)); err != nil {
+		t.Fatal(err)
+	}
+	const committed = " --isolation-level read_committed"
+	for flags, want := range map[string]string{"--last 1": "o", "--last 2" + committed: "bc", "--last 99" + committed: "abc", "--from-beginning" + committed: "abc", "--offset 5" + committed: ""} {
+		if got := against(t, b)("", "consume -t t -e -f %v "+flags); got != want {
+			t.Errorf("%s: %q, want %q", flags, got, want)
+		}
 	}
 }

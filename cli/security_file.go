@@ -10,18 +10,10 @@ import (
 )
 
 // readClientSettings reads the properties of a Java or librdkafka client, and returns them under Java's keys.
-func readClientSettings(name string) (map[string]string, error) {
-	data, err := os.ReadFile(name)
+func readClientSettings(name string, environ []string) (map[string]string, error) {
+	set, err := clientProperties(name, environ)
 	if err != nil {
 		return nil, err
-	}
-	properties, err := javaconf.Properties(data)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	set := map[string]string{}
-	for _, p := range properties {
-		set[p.Key] = strings.TrimSpace(p.Value)
 	}
 	if ca := set["ssl.ca.location"]; ca != "" && ca != "probe" && set["ssl.truststore.location"] == "" {
 		set["ssl.truststore.location"] = ca

@@ -62,7 +62,7 @@ func TestClientFileForms(t *testing.T) {
 	if _, err := readAccount(write(sasl + `sasl.jaas.config=M required serviceName=kafka ticketCache="/no/cache";`)); err == nil || !strings.Contains(err.Error(), "/no/cache") {
 		t.Errorf("GSSAPI by default, with serviceName: %v", err)
 	}
-	set, err := readClientSettings(write("ssl.ca.location=/ca\nssl.key.location=" + write("key") + "\nssl.certificate.location=" + write("chain")))
+	set, err := readClientSettings(write("ssl.ca.location=/ca\nssl.key.location="+write("key")+"\nssl.certificate.location="+write("chain")), nil)
 	if err != nil || set["ssl.truststore.location"] != "/ca" || set["ssl.keystore.key"] != "key" || set["ssl.keystore.certificate.chain"] != "chain" {
 		t.Errorf("librdkafka's TLS keys: %v, %v", set, err)
 	}

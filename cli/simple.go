@@ -58,7 +58,7 @@ func (a *app) poll(ctx context.Context, cl *kgo.Client, topics []string, take fu
 	var last atomic.Int64 // when something came, in nanoseconds
 	last.Store(time.Now().UnixNano())
 	for _, topic := range topics {
-		defer tellWaits(a.Err, cl, topic, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
+		defer tellWaits(a.Err, cl, topic, false, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
 	}
 	for {
 		fetches := cl.PollFetches(ctx)
@@ -156,7 +156,7 @@ func (o consumeOptions) spans(ctx context.Context, topic string, at startAt) (ma
 		s := span{from: b.Offset, end: readable[topic][p].Offset}
 		switch at.kind {
 		case 'l':
-			s.from = max(s.end-o.last, b.Offset)
+			s.from = max(s.end, b.Offset)
 		case 't':
 			s.from = s.end // nothing is as new
 			if t, ok := timed.Lookup(topic, p); ok && t.Offset >= 0 {
@@ -173,7 +173,7 @@ func (o consumeOptions) spans(ctx context.Context, topic string, at startAt) (ma
 	if len(out) == 0 {
 		return nil, fmt.Errorf("topic %s has no partition %d; it has %s", topic, o.partition, partitionRange(begin[topic]))
 	}
-	return out, nil
+	return out, o.narrowToTail(ctx, topic, out, begin[topic])
 }
 
 func partitionRange(parts map[int32]kadm.ListedOffset) string {

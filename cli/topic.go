@@ -346,7 +346,7 @@ func (a *app) printTopics(views []topicView) error {
 			configs = append(configs, k+"="+val)
 		}
 		sort.Strings(configs)
-		fmt.Fprintf(a.Out, "%s: %d partitions, replication factor %d", v.Name, len(v.Partitions), v.replication())
+		fmt.Fprintf(a.Out, "%s: %s, replication factor %d", v.Name, tell.Count(len(v.Partitions), "partition"), v.replication())
 		if v.ID != "" {
 			fmt.Fprintf(a.Out, ", id %s", v.ID)
 		}

@@ -53,7 +53,7 @@ func unreached(cmd *cobra.Command, err error) string {
 		list, _, _ := strings.Cut(f.Value.String(), "/") // a chroot
 		if slices.ContainsFunc(splitList(list), func(addr string) bool { return sameAddress(cmd.Context(), addr, e.port, where) }) {
 			if f.Changed {
-				return "start that broker, or correct --" + e.flag
+				return "start that broker, or correct " + originOf(cmd, e.flag)
 			}
 			return e.otherwise
 		}

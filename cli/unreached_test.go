@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -26,9 +27,14 @@ func TestVerbsWithoutACluster(t *testing.T) {
 	needs := map[string][]string{ // arguments that a verb insists on
 		"topic create": {"t"}, "topic delete": {"t"}, "topic describe": {"t"}, "topic alter": {"t", "--partitions", "2"}, "topic trim": {"t", "--to", "latest"}, "produce": {"-t", "t"}, "consume": {"-t", "t"},
 		"group describe": {"g"}, "group explain": {"g"}, "group delete": {"g"}, "group reset-offsets": {"g", "--topic", "t", "--to", "1"},
-		"group move": {"g", "--to", "new"}, "cluster remove": {"2"}, "cluster voters": {"5"}, "cluster backup": {filepath.Join(t.TempDir(), "b")}, "config get": {"topic", "t"}, "config list": {"topic"}, "config set": {"topic", "t", "a=b"}, "config unset": {"topic", "t", "a"},
+		"cluster init": {"--wait", "200ms"}, "group move": {"g", "--to", "new"}, "cluster remove": {"2"}, "cluster voters": {"5"}, "cluster backup": {filepath.Join(t.TempDir(), "b")}, "config get": {"topic", "t"}, "config list": {"topic"}, "config set": {"topic", "t", "a=b"}, "config unset": {"topic", "t", "a"},
 		"acl allow": {"User:u", "read", "topic", "t"}, "acl deny": {"User:u", "read", "topic", "t"}, "acl delete": {"User:u", "read", "topic", "t"},
 		"quota set": {"--user", "u", "producer_byte_rate=1"}, "quota unset": {"--user", "u", "producer_byte_rate"}, "txn describe": {"x"}, "txn abort": {"x"}, "user set": {"u"}, "user delete": {"u"}, "zk ls": {"/"}, "zk get": {"/"}, "zk set": {"/a", "b"}, "zk create": {"/a"}, "zk delete": {"/a"}, "zk stat": {"/a"}, "zk import": {"--from", nobody(t)},
+		"mirror create": {"m", "--from", nobody(t)}, "mirror alter": {"m", "--acls"}, "mirror describe": {"m"}, "mirror pause": {"m"}, "mirror resume": {"m"}, "mirror promote": {"m"}, "mirror failover": {"m"}, "mirror delete": {"m"},
+	}
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir()) // a developer's default profile would supply a real cluster
+	for _, name := range []string{"PROFILE", "BOOTSTRAP_SERVER", "ADMIN", "ZOOKEEPER"} {
+		t.Setenv("BARNABAS_"+name, "")
 	}
 	asked := 0
 	var walk func(*cobra.Command, string)
@@ -183,5 +189,29 @@ func TestFullDisksAreTold(t *testing.T) {
 	r := run(t, "line\n", "produce", "-b", c.ListenAddrs()[0], "-t", "t", "--timeout", "15s")
 	if want := "waiting: the disk is full on brokers [0], which have replicas of t"; strings.Count(r.err, want) != 1 {
 		t.Errorf("%v\n%s", r.failure, r.err)
+	}
+}
+
+func TestSmallISRExplainsOnlyWrites(t *testing.T) {
+	c, err := kfake.NewCluster(kfake.NumBrokers(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	addr := c.ListenAddrs()[0]
+	c.ControlKey(3, func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.MetadataResponse)
+		resp.Brokers = []kmsg.MetadataResponseBroker{{Host: "127.0.0.1", Port: int32(netip.MustParseAddrPort(addr).Port())}}
+		resp.Topics = []kmsg.MetadataResponseTopic{{Topic: new("t"), Partitions: []kmsg.MetadataResponseTopicPartition{{Replicas: []int32{0, 1}, ISR: []int32{0}}}}}
+		return resp, nil, true
+	})
+	cl, err := (&brokers{list: addr}).client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	if write, read := whyStill(t.Context(), cl, "t", true), whyStill(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
+		t.Errorf("producer: %q, consumer: %q", write, read)
 	}
 }

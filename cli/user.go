@@ -130,6 +130,5 @@ func (a *app) changeUser(ctx context.Context, cl *kgo.Client, did, name string, 
 			return fmt.Errorf("user %s was not %s: %w", name, did, err)
 		}
 	}
-	fmt.Fprintln(a.Out, did, name)
-	return nil
+	return a.printResult(map[string]string{"user": name, "result": did}, "%s %s\n", did, name)
 }

@@ -21,7 +21,7 @@ const (
 
 // tellWaits says on w why nothing moves, once for each reason, when still has returned more than waitsFor. The client waits for brokers
 // and leaders by itself, without a word. Call the function that it returns to end it.
-func tellWaits(w io.Writer, cl *kgo.Client, topic string, still func() time.Duration) (stop func()) {
+func tellWaits(w io.Writer, cl *kgo.Client, topic string, writing bool, still func() time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {
@@ -36,7 +36,7 @@ func tellWaits(w io.Writer, cl *kgo.Client, topic string, still func() time.Dura
 			}
 			if still() <= waitsFor {
 				clear(told)
-			} else if why := whyStill(ctx, cl, topic); why != "" && !told[why] && ctx.Err() == nil {
+			} else if why := whyStill(ctx, cl, topic, writing); why != "" && !told[why] && ctx.Err() == nil {
 				fmt.Fprintf(w, "waiting: %s\n", why)
 				told[why] = true
 			}
@@ -46,7 +46,8 @@ func tellWaits(w io.Writer, cl *kgo.Client, topic string, still func() time.Dura
 }
 
 // whyStill looks for what keeps the topic from being written or read; "" if it finds nothing.
-func whyStill(ctx context.Context, cl *kgo.Client, topic string) string {
+// A full disk or a small ISR rejects writes, but does not explain why a consumer is idle.
+func whyStill(ctx context.Context, cl *kgo.Client, topic string, writing bool) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*answerWait)
 	defer cancel()
 	var v clusterView
@@ -62,15 +63,17 @@ func whyStill(ctx context.Context, cl *kgo.Client, topic string) string {
 		return fmt.Sprintf("topic %s: %v", topic, t.Err)
 	}
 	led := map[bool]string{true: "start one of them", false: "there is no controller either: see `barnabas cluster status`"}
-	if full := fullDisks(ctx, cl, t.Partitions); full != nil {
-		return fmt.Sprintf("the disk is full on brokers %v, which have replicas of %s: they reject writes until space is freed", full, topic)
+	if writing {
+		if full := fullDisks(ctx, cl, t.Partitions); full != nil {
+			return fmt.Sprintf("the disk is full on brokers %v, which have replicas of %s: they reject writes until space is freed", full, topic)
+		}
 	}
 	short := ""
 	for _, p := range t.Partitions.Sorted() {
 		switch {
 		case p.Leader < 0 || p.Err == kerr.LeaderNotAvailable:
 			return fmt.Sprintf("partition %d of %s has no leader, and its replicas are on brokers %v; %s", p.Partition, topic, p.Replicas, led[m.Controller >= 0])
-		case len(p.ISR) < len(p.Replicas) && short == "":
+		case writing && len(p.ISR) < len(p.Replicas) && short == "":
 			short = fmt.Sprintf("partition %d of %s has %d of its %d replicas in sync, which may be fewer than min.insync.replicas", p.Partition, topic, len(p.ISR), len(p.Replicas))
 		}
 	}

@@ -24,7 +24,7 @@ unless --delete is given. With --follow it keeps copying changes and reports whe
 clients, then send Ctrl-C or SIGTERM: the command compares once more and exits when nothing differs. Point the clients at the cluster.
 
 It skips ephemeral znodes, which clients recreate, /zookeeper, and Kafka's own paths at the root: migrate topics and records
-with MirrorMaker. A Kafka tree under a chroot is copied like any other data.
+with barnabas mirror. A Kafka tree under a chroot is copied like any other data.
 
 --kafka-settings also imports topic configurations, quotas, SCRAM credentials and Kafka ACLs, replacing entries with the same
 names. Create the topics first.
@@ -71,7 +71,11 @@ func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string)
 	if s.Addrs, s.Chroot = splitServers(list); len(s.Addrs) == 0 {
 		return s, usagef("%s specifies no server", flag)
 	}
-	who, err := readAccount(config)
+	environ := os.Environ()
+	if flag == "--from" { // the variables hold the target's credentials
+		environ = nil
+	}
+	who, err := readAccountWith(config, environ)
 	if err != nil {
 		return s, err
 	}

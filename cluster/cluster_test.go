@@ -601,7 +601,7 @@ func FuzzFrame(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		br := bufio.NewReader(bytes.NewReader(b))
 		for {
-			fr, err := readFrame(br, 1000)
+			fr, err := readFrame(br, 1000, false)
 			if err != nil {
 				return
 			}

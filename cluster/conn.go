@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
@@ -38,8 +39,9 @@ const (
 
 // batch is what the next write to the socket carries.
 type batch struct {
-	segs    net.Buffers // sealed parts in order
-	scratch []byte      // scratch[sealed:] comes after segs
+	segs    net.Buffers  // sealed parts in order
+	scratch []byte       // scratch[sealed:] comes after segs
+	arena   memory.Arena // of the payloads in segs
 	sealed  int
 	bytes   int
 	now     []byte // what tryWrite has begun to write: scratch, or what TLS makes of it
@@ -68,6 +70,7 @@ func (b *batch) seal() {
 }
 
 func (b *batch) reset() {
+	b.arena.Release()
 	clear(b.segs)
 	b.segs = b.segs[:0]
 	b.scratch, b.sealed, b.bytes, b.now, b.written = b.scratch[:0], 0, 0, nil, 0
@@ -129,6 +132,11 @@ func (c *conn) cause() error { return context.Cause(c.ctx) }
 // enqueue queues one frame, waiting while the queue is over its limit until ctx ends. The payload belongs to the
 // connection from now on.
 func (c *conn) enqueue(ctx context.Context, typ byte, call uint64, fixed []byte, payload ...[]byte) error {
+	return c.enqueueFrom(ctx, nil, typ, call, fixed, payload)
+}
+
+// enqueueFrom is enqueue for a payload in an arena, whose buffers are released once the frame is written.
+func (c *conn) enqueueFrom(ctx context.Context, arena *memory.Arena, typ byte, call uint64, fixed []byte, payload [][]byte) error {
 	n := frameHead + len(fixed)
 	for _, p := range payload {
 		n += len(p)
@@ -146,6 +154,7 @@ func (c *conn) enqueue(ctx context.Context, typ byte, call uint64, fixed []byte,
 		if c.queued.bytes == 0 || c.queued.bytes+n <= c.limit {
 			c.queued.add(head[:], nil)
 			c.queued.add(fixed, payload)
+			c.queued.arena.Take(arena)
 			c.sendLocked()
 			return nil
 		}
@@ -357,13 +366,14 @@ func (c *conn) writeSlowly(seg []byte) error {
 
 // frame is one received frame; body is the receiver's own.
 type frame struct {
-	typ  byte
-	call uint64
-	body []byte
+	typ   byte
+	call  uint64
+	body  []byte
+	arena memory.Arena // of body, if it can be recycled
 }
 
-// readFrame reads one frame of at most limit bytes.
-func readFrame(br *bufio.Reader, limit int) (frame, error) {
+// readFrame reads one frame of at most limit bytes. recycle is for replies on bulk connections.
+func readFrame(br *bufio.Reader, limit int, recycle bool) (frame, error) {
 	var head [4 + frameHead]byte
 	if _, err := io.ReadFull(br, head[:]); err != nil {
 		return frame{}, err
@@ -374,7 +384,12 @@ func readFrame(br *bufio.Reader, limit int) (frame, error) {
 	}
 	f := frame{typ: head[4], call: binary.BigEndian.Uint64(head[5:])}
 	var err error
-	f.body, err = readBody(br, n-frameHead)
+	if n -= frameHead; recycle && n <= memory.MaxRecycled {
+		f.body = f.arena.Buffer(n)
+		_, err = io.ReadFull(br, f.body)
+	} else {
+		f.body, err = readBody(br, n)
+	}
 	return f, err
 }
 

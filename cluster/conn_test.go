@@ -45,7 +45,7 @@ func (c *conn) startWriter(t *testing.T) {
 func wants(t *testing.T, br *bufio.Reader, frames int, next map[uint32]uint32) {
 	t.Helper()
 	for range frames {
-		f, err := readFrame(br, maxFrame)
+		f, err := readFrame(br, maxFrame, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -203,7 +203,7 @@ func TestEndWhileWriting(t *testing.T) {
 			go func() { // until the end
 				br := bufio.NewReader(far)
 				for {
-					if _, err := readFrame(br, maxFrame); err != nil {
+					if _, err := readFrame(br, maxFrame, false); err != nil {
 						return
 					}
 				}

@@ -199,6 +199,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 		r.mu.Lock()
 		r.clockMs, r.clockAt = reply.ClockMs, sent
 		if reply.Granted && !r.left {
+			//plant:lease-receipt sent = r.cfg.Clock.Boot()
 			r.lease.Answered(sent)
 			if r.renewed != nil {
 				close(r.renewed)

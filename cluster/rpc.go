@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // HandlerFunc answers one call. It runs in its own goroutine and may wait as long as ctx lives: ctx ends with the caller's
@@ -18,13 +19,15 @@ import (
 // to the port. An *Error reaches the caller as it is, any other error as CodeInternal.
 type HandlerFunc func(ctx context.Context, peer Peer, payload []byte) ([]byte, error)
 
-// VecHandlerFunc is a HandlerFunc whose reply is written from several slices without joining them (replica fetch).
+// VecHandlerFunc is a HandlerFunc whose reply is written from several slices without joining them (replica fetch). They may come
+// from the memory.Arena of ctx.
 type VecHandlerFunc func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error)
 
 type handler struct {
-	f    VecHandlerFunc
-	open bool
-	late bool
+	f     VecHandlerFunc
+	open  bool
+	late  bool
+	arena bool // its context has one
 }
 
 // Handle registers the method for members of this cluster. A second registration of one name panics.
@@ -41,7 +44,9 @@ func (c *Cluster) HandleLate(method string, f HandlerFunc) {
 }
 
 // HandleVec is Handle for large replies.
-func (c *Cluster) HandleVec(method string, f VecHandlerFunc) { c.handle(method, handler{f: f}) }
+func (c *Cluster) HandleVec(method string, f VecHandlerFunc) {
+	c.handle(method, handler{f: f, arena: true})
+}
 
 func vec(f HandlerFunc) VecHandlerFunc {
 	return func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error) {
@@ -70,7 +75,8 @@ func (c *Cluster) Call(ctx context.Context, t Target, method string, payload []b
 	return c.call(ctx, t, classControl, method, payload)
 }
 
-// CallBulk is Call over a connection of its own, so that megabytes do not delay small calls.
+// CallBulk is Call over a connection of its own, so that megabytes do not delay small calls. If ctx has a memory.Arena, the reply
+// is valid until that is released.
 func (c *Cluster) CallBulk(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
 	return c.call(ctx, t, classBulk, method, payload)
 }
@@ -143,7 +149,7 @@ func (c *Cluster) callSelf(ctx context.Context, method string, payload []byte) (
 		err error
 	}
 	done := make(chan result, 1)
-	hctx, cancel := context.WithCancel(ctx)
+	hctx, cancel := context.WithCancel(memory.WithArena(ctx, nil)) // the handler may outlive the call
 	defer cancel()
 	stop := context.AfterFunc(c.ctx, cancel)
 	defer stop()
@@ -270,7 +276,7 @@ func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
 		p.conn.fail(ErrLost)
 	}
 	c.wg.Go(p.conn.runWriter)
-	err = p.readReplies(nc)
+	err = p.readReplies(nc, k.class)
 	p.conn.fail(fmt.Errorf("%w: %s: %w", ErrLost, addr, err))
 	c.remove(k, p)
 	if !errors.Is(p.conn.cause(), ErrStopped) && p.ctx.Err() == nil {
@@ -287,10 +293,10 @@ func (c *Cluster) remove(k peerKey, p *peerConn) {
 	c.mu.Unlock()
 }
 
-func (p *peerConn) readReplies(nc net.Conn) error {
+func (p *peerConn) readReplies(nc net.Conn, cl class) error {
 	br := bufio.NewReaderSize(nc, 64<<10)
 	for {
-		f, err := readFrame(br, maxFrame)
+		f, err := readFrame(br, maxFrame, cl == classBulk)
 		if err != nil {
 			return err
 		}
@@ -341,6 +347,7 @@ func (p *peerConn) call(ctx context.Context, method string, payload []byte) ([]b
 	}
 	select {
 	case f := <-ch:
+		memory.ArenaFrom(ctx).Take(&f.arena)
 		return decodeReply(f)
 	case <-ctx.Done():
 		p.forget(call)

@@ -8,6 +8,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
 // maxInflight bounds the request bytes that one connection's unfinished handlers may hold.
@@ -67,7 +69,7 @@ func (s *serverConn) readRequests(nc net.Conn) error {
 		if !s.currentPeer().Member {
 			limit = strangerFrame
 		}
-		f, err := readFrame(br, limit)
+		f, err := readFrame(br, limit, false)
 		if err != nil {
 			return err
 		}
@@ -143,7 +145,7 @@ func (s *serverConn) request(f frame) error {
 	}
 	if refusal != nil {
 		s.mu.Unlock()
-		return s.reply(f.call, nil, refusal)
+		return s.reply(f.call, nil, nil, refusal)
 	}
 	var ctx context.Context
 	var cancel context.CancelFunc
@@ -162,25 +164,30 @@ func (s *serverConn) request(f frame) error {
 
 func (s *serverConn) run(ctx context.Context, cancel context.CancelFunc, h handler, peer Peer, f frame, payload []byte) {
 	defer cancel()
+	var arena *memory.Arena
+	if h.arena {
+		arena = new(memory.Arena)
+		ctx = memory.WithArena(ctx, arena)
+	}
 	b, err := h.f(ctx, peer, payload)
 	s.mu.Lock()
 	delete(s.running, f.call)
 	s.inflight -= len(f.body)
 	s.mu.Unlock()
-	if err := s.reply(f.call, b, err); err != nil {
+	if err := s.reply(f.call, b, arena, err); err != nil {
 		s.conn.fail(err)
 	}
 }
 
 // reply queues a handler's answer, waiting for room for as long as the connection lives.
-func (s *serverConn) reply(call uint64, b net.Buffers, err error) error {
+func (s *serverConn) reply(call uint64, b net.Buffers, arena *memory.Arena, err error) error {
 	if err == nil {
 		n := 0
 		for _, p := range b {
 			n += len(p)
 		}
 		if n <= MaxPayload {
-			return s.conn.enqueue(s.conn.ctx, frameReply, call, nil, b...)
+			return s.conn.enqueueFrom(s.conn.ctx, arena, frameReply, call, nil, b)
 		}
 		err = &Error{Code: CodeInternal, Message: fmt.Sprintf("reply of %d bytes, at most %d", n, MaxPayload)}
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -68,6 +69,8 @@ type Config struct {
 	// MaxConnections is how many there may be, half of them from one address. Those without a whole request, or that have had their answer, give way
 	// to new ones. Default 128.
 	MaxConnections int
+	// Hosts are names under which browsers may reach this port, besides those that the brokers advertise.
+	Hosts []string
 	// Secure serves clients with TLS too; nil: it does not.
 	Secure *tls.Config
 	// Access is who may do more than look at health and metrics; nil: all may look, and programs on the node's own machine may do everything.
@@ -82,6 +85,7 @@ type Config struct {
 	Pages     Pages                       // for browsers; nil: none
 	ZooKeeper ZooKeeper                   // nil: this node has no ZooKeeper port
 	Routes    map[string]http.HandlerFunc // more routes, by pattern; nil: none
+	Mirrors   api.Handler                 // nil: none
 	Log       *slog.Logger
 }
 
@@ -135,6 +139,7 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /v1/cluster/backup", c.forThose(toChange, c.backup)) // it has the verifiers of passwords
 	mux.HandleFunc("GET /debug/pprof/", c.forThose(toChange, pprof.Index))   // heap, goroutine, block, ...; they cost time
 	mux.HandleFunc("GET /debug/pprof/profile", c.forThose(toChange, pprof.Profile))
+	c.registerMirrors(mux)
 	if c.cfg.ZooKeeper != nil {
 		c.serveCommands(mux)
 	}

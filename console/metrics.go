@@ -105,8 +105,8 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 
 // wholeCluster shows what all nodes know alike.
 func wholeCluster(v *state.View, gauge gaugeFunc) {
-	gauge(descBrokers, float64(len(v.LiveBrokers())))
-	for _, b := range v.LiveBrokers() {
+	gauge(descBrokers, float64(len(state.WithBrokerRole(v.LiveBrokers()))))
+	for _, b := range state.WithBrokerRole(v.LiveBrokers()) {
 		address := ""
 		if len(b.Endpoints) > 0 {
 			address = net.JoinHostPort(b.Endpoints[0].Host, strconv.Itoa(int(b.Endpoints[0].Port)))

@@ -65,6 +65,10 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"POST /v1/cluster/certify", "alter", "Rotates the certificate authority and all node certificates. Returns the offline nodes in ~away~. 409 on failure."},
 	{"POST /v1/cluster/level", "alter", "Irreversibly raises the feature level to ~?level=~, by default the highest that all live brokers support. Returns ~level~. 400 for an invalid number, 409 on failure."},
 	{"GET /v1/cluster/backup", "alter", "Downloads a binary metadata backup, which contains password hashes. 503 on failure."},
+	{"GET /v1/mirrors", "describe", "Returns ~mirrors~, as ~barnabas mirror list -o json~ prints them. 503 without a controller."},
+	{"GET /v1/mirrors/{name}", "describe", "Returns ~mirrors~ with one mirror and its ~partitions~. 409 for an unknown name."},
+	{"POST /v1/mirrors/{name}/{action}", "alter", "Runs ~create~, ~alter~, ~pause~, ~resume~, ~promote~, ~failover~ or ~delete~. ~internal/mirror/api/api.go~ defines the bodies. " +
+		"~promote~ makes one attempt, which succeeded unless ~waiting~ lists obstacles. 400 for an invalid body, 409 on failure, 503 without a controller."},
 	{"GET /commands", "public", "Lists the ZooKeeper AdminServer commands, as HTML."},
 	{"GET /commands/{name}", "describe", "Runs a ZooKeeper AdminServer command. ~ruok~, ~isro~, ~mntr~, ~srvr~ and their long names are public. Commands that reset statistics need alter."},
 	{"GET /debug/pprof/", "alter", "Go runtime profiles, such as ~heap~ and ~goroutine~, in pprof format."},

@@ -27,21 +27,31 @@ const (
 // whole serves requests whose bodies have come. Go's server has no deadline for a body that does not end with the handler's time too.
 func whole(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ContentLength != 0 {
-			conn := http.NewResponseController(w)
-			_ = conn.SetReadDeadline(time.Now().Add(bodyWait))
-			body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, mostBody))
-			if err != nil { // the deadline stays: the server wants to read the rest
-				w.Header().Set("Connection", "close")
-				reply(w, http.StatusBadRequest, map[string]string{"error": "the request body is too large or timed out"})
-				return
-			}
-			_ = conn.SetReadDeadline(time.Time{})
-			r.Body = io.NopCloser(bytes.NewReader(body))
+		if readsOwnBody(r) {
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyWait)) // the server drains the body of a rejected request
+		} else if !readBody(w, r, mostBody) {
+			return
 		}
-		keepPlace(r.Context().Value(connKey{}))
 		serve.ServeHTTP(w, r)
 	})
+}
+
+// readBody buffers a request's body. If that fails, it responds and returns false.
+func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
+	conn := http.NewResponseController(w)
+	if r.ContentLength != 0 {
+		_ = conn.SetReadDeadline(time.Now().Add(bodyWait))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
+		if err != nil { // the deadline stays: the server wants to read the rest
+			w.Header().Set("Connection", "close")
+			reply(w, http.StatusBadRequest, map[string]string{"error": "the request body is too large or timed out"})
+			return false
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+	}
+	_ = conn.SetReadDeadline(time.Time{})
+	keepPlace(r.Context().Value(connKey{}))
+	return true
 }
 
 // keepPlace says that a request of the connection is whole. Who has sent less gives way when there are too many.

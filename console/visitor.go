@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/authorizer"
@@ -97,14 +98,14 @@ func (c *Console) goesBy(host string) bool {
 }
 
 func (c *Console) refuseName(w http.ResponseWriter, r *http.Request) {
-	c.refuse(w, r, http.StatusForbidden, "unrecognized host name "+clip(r.Host)+": use the node's IP address or a host in advertised.listeners")
+	c.refuse(w, r, http.StatusForbidden, "unrecognized host name "+clip(r.Host)+": use the node's IP address or a host in advertised.listeners, or add the name to barnabas.console.hosts")
 }
 
 func (c *Console) isBroker(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
-	known := false
+	known := slices.ContainsFunc(c.cfg.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
 	c.cfg.View().Brokers(func(b *state.Broker) bool {
 		for _, p := range append([]state.Endpoint{b.Admin, b.Cluster}, b.Endpoints...) {
 			known = known || strings.EqualFold(p.Host, host)

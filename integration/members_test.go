@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -90,7 +91,13 @@ type groupMember struct {
 	*testtool.Process
 	name, file string
 	stdin      io.WriteCloser
-	killed     bool // by the test
+	killed     bool     // by the test
+	parsed     struct { // tests poll the file, so each line is parsed only once
+		sync.Mutex
+		data    []byte
+		records []spot
+		others  []string
+	}
 }
 
 // spot is where a record lies in the one topic of a member.
@@ -108,14 +115,22 @@ func (m *groupMember) received(t *testing.T) (records []spot, others []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range bytes.Lines(data[:bytes.LastIndexByte(data, '\n')+1]) {
+	p := &m.parsed
+	p.Lock()
+	defer p.Unlock()
+	if !bytes.HasPrefix(data, p.data) {
+		p.data, p.records, p.others = nil, nil, nil
+	}
+	data = data[:bytes.LastIndexByte(data, '\n')+1]
+	for line := range bytes.Lines(data[len(p.data):]) {
 		if r, _, ok := recordOf(line); ok {
-			records = append(records, r)
+			p.records = append(p.records, r)
 		} else {
-			others = append(others, strings.TrimSpace(string(line)))
+			p.others = append(p.others, strings.TrimSpace(string(line)))
 		}
 	}
-	return records, others
+	p.data = data
+	return slices.Clone(p.records), slices.Clone(p.others)
 }
 
 // recordOf reads a line that tells of a record; member is who received it, if the process has several and says.

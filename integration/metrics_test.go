@@ -176,6 +176,9 @@ func TestMetricsOfTheDocuments(t *testing.T) {
 			if name == "kafka_exporter" || name == "barnabas_client_metric" { // that one has a test of its own
 				continue
 			}
+			if strings.HasPrefix(name, "barnabas_mirror_") { // checked with a mirror, in package mirroring
+				continue
+			}
 			histogram := filepath.Ext(file) == ".md" && scrapeAll(t, c.Nodes, name+"_count") != nil
 			if !histogram && scrapeAll(t, c.Nodes, name) == nil {
 				t.Errorf("%s: there is no metric %s", file, name)

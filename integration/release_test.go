@@ -20,16 +20,8 @@ import (
 
 // These tests compare the interfaces of this build with those of the last release. tools/apidiff.sh does so for the Go API.
 
-func needRelease(t *testing.T) {
-	t.Helper()
-	if exec.Command("git", "cat-file", "-e", harness.ReleasedCommit+"^{commit}").Run() != nil {
-		t.Skipf("this clone lacks commit %s: run git fetch --unshallow", harness.ReleasedCommit)
-	}
-}
-
 func releasedBuild(t *testing.T) (barnabas, replay string) {
 	t.Helper()
-	needRelease(t)
 	return harness.OfCommit(t, harness.ReleasedCommit)
 }
 
@@ -107,7 +99,7 @@ func declaredIn(t *testing.T, where, pattern string) []string {
 // A running node shows some metrics and fields only after a fault, so the names are also compared in the source.
 func TestReleasedMetricNamesAndJSONFieldsRemain(t *testing.T) {
 	t.Parallel()
-	needRelease(t)
+	harness.NeedCommit(t, harness.ReleasedCommit)
 	const names = `"(barnabas|kafka)_[a-z_]+"|json:"[A-Za-z_]+`
 	if err := stillOffered(declaredIn(t, harness.ReleasedCommit, names), declaredIn(t, "--untracked", names), "barnabas_raft_term", "json:mood"); err != nil {
 		t.Error(err)

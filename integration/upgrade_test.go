@@ -112,6 +112,7 @@ func TestClientsGoOnWithAnotherBuild(t *testing.T) {
 		{"restarted", this, this, this}, // at the newest feature level
 	} {
 		t.Run(way.name, func(t *testing.T) {
+			t.Parallel()
 			c := harness.Prepare(t, harness.Options{Nodes: 3})
 			for _, n := range c.Nodes {
 				n.Configure(map[string]string{"broker.rack": fmt.Sprint("rack-", n.ID), "replica.selector.class": "RackAwareReplicaSelector"})

@@ -70,6 +70,8 @@ type brokerStatus struct {
 	Live  bool           `json:"live"`
 	Kafka string         `json:"kafka"`
 	Dirs  []dirStatus    `json:"dirs,omitempty"` // of one with several log.dirs
+
+	ControllerOnly bool `json:"controllerOnly,omitempty"`
 }
 
 // dirStatus is what the metadata knows of a directory, whether its broker is there or not.
@@ -113,7 +115,7 @@ func (n *node) Status() any {
 		if b.Liveness == state.Unregistered {
 			return true
 		}
-		bs := brokerStatus{ID: b.ID, Epoch: b.Epoch, Live: b.Liveness == state.Live, Dirs: dirsOf(v, b)}
+		bs := brokerStatus{ID: b.ID, Epoch: b.Epoch, Live: b.Liveness == state.Live, Dirs: dirsOf(v, b), ControllerOnly: b.ControllerOnly}
 		if len(b.Endpoints) > 0 {
 			bs.Kafka = hostPort(b.Endpoints[0])
 		}
@@ -187,6 +189,9 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	switch {
 	case err != nil:
 		return "", err
+	case has && n.autoInitialized.Load() && user == "" && n.access() == nil:
+		// Scripts run `cluster init` after starting a container. With authentication, the join token in the response needs a permission.
+		return n.clusterID(), nil
 	case has || n.dir.ClusterID != "":
 		return "", errors.New("this data directory belongs to a cluster already")
 	}

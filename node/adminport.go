@@ -32,6 +32,8 @@ func (n *node) assembleAdminPort(registry, ofPartitions metricsRegistry) error {
 		}
 		consoleLog := log.With("component", "console")
 		c := console.Config{Listen: cfg.AdminListen, Secure: adminTLS, Access: n.access(), MaxConnections: adminConnections(), Node: n, ZooKeeper: zkCommands{n.zkAtPort}, Metrics: registry, Partitions: ofPartitions, View: n.raft.View, Routes: n.routes(), Log: consoleLog}
+		c.Hosts = cfg.ConsoleHosts
+		c.Mirrors = n.mirrorAction
 		c.PartitionsByDefault = n.partitionMetricsByDefault
 		if cfg.Console {
 			n.schemas = schemas.New(schemas.Config{Folder: cfg.Schemas, Registry: cfg.SchemaRegistry, FS: n.dir.fs, Clock: n.clock})

@@ -252,7 +252,7 @@ func parseMeta(b []byte) (identity, error) {
 		case "version":
 			version = value
 		case "broker.id", "node.id":
-			return i, errors.New("written by Apache Kafka, whose data cannot be taken over in place: give this node an empty log.dirs")
+			return i, errors.New("written by Apache Kafka: adopt it with `barnabas migrate`, or give this node an empty log.dirs")
 		}
 	}
 	if version != "1" && version != "2" {

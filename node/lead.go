@@ -23,6 +23,7 @@ func (n *node) lead(ctx context.Context, term id.Term) {
 	wg.Go(func() { n.groups.Run(ctx, term) })
 	wg.Go(func() { n.controller.Run(ctx, term) })
 	wg.Go(func() { n.deleteTokens(ctx) })
+	wg.Go(func() { n.runMirrors(ctx, term) })
 }
 
 // deleteTokens deletes delegation tokens that have expired. They let nobody in before that either.

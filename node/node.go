@@ -28,6 +28,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/connlimit"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/internal/mirror"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -57,7 +59,11 @@ type node struct {
 
 	logLevels *loglevel.Registry
 
-	founding sync.Mutex // while this node begins a cluster
+	migration *migrate.Node // nil unless the node was adopted from Kafka
+	oldFiles  reason        // the disk space that Kafka's files hold
+
+	founding        sync.Mutex  // while this node begins a cluster
+	autoInitialized atomic.Bool // Config.Init took effect in this run
 
 	cluster *cluster.Cluster
 	raft    *raftmeta.Node
@@ -112,6 +118,7 @@ type node struct {
 
 	mu      sync.Mutex
 	kafka   atomic.Pointer[broker.Server]   // nil before the first registration
+	mirrors atomic.Pointer[mirror.Service]  // nil unless this node leads
 	places  atomic.Pointer[connlimit.Limit] // of its clients
 	zkLimit atomic.Pointer[connlimit.Limit] // of ZooKeeper clients
 	zkAlone atomic.Pointer[zkcompat.Server] // while serveAlone serves
@@ -195,7 +202,7 @@ func (n *node) assembleRooms() (err error) {
 	if err := n.assemblePartitions(); err != nil {
 		return err
 	}
-	registry.MustRegister(logMetrics{n.parts})
+	registry.MustRegister(logMetrics{n.parts}, mirrorMetrics{n})
 	n.export, err = export.New(export.Config{
 		Self: n.selfID, Log: offsetsLog{n.parts, n.clock}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
 	})
@@ -242,6 +249,8 @@ func (n *node) wire() {
 	n.cluster.Handle(methodDisks, n.handleDisks)
 	n.cluster.Handle(methodKnows, n.handleKnows)
 	n.cluster.Handle(methodEnds, n.handleEnds)
+	n.cluster.Handle(methodMirror, n.handleMirror)
+	n.cluster.Handle(methodMirrorProgress, n.handleMirrorProgress)
 	n.cluster.HandleOpen(methodWho, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return []byte(n.dir.Directory), nil })
 	n.cluster.Handle(methodApplied, n.handleApplied)
 	n.cluster.Handle(methodAsk, n.handleAsk)
@@ -314,6 +323,11 @@ func (n *node) learnAddresses(v *state.View) {
 // run starts the rooms, serves until ctx ends or one of them fails, and stops them in the reverse order.
 func (n *node) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, n.dir.close()) }()
+	if n.migration, err = migrate.OpenNode(n.cfg.DataDirs, n.cluster); err != nil {
+		return err
+	} else if n.migration != nil {
+		defer n.migration.Close()
+	}
 	if err := n.retryDNS(ctx, func() error { return portsFree(n.cfg) }); err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -340,7 +354,10 @@ func (n *node) run(ctx context.Context) (err error) {
 	if err := n.onlyOne(ctx); err != nil {
 		return err
 	}
-	if err := n.mayVote(ctx); err != nil {
+	if err = n.firstStart(ctx, manager); err == nil {
+		err = n.mayVote(ctx)
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -379,6 +396,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("metadata log", n.watchRaft)
 	do("disk watchdog", n.watchDisks)
 	do("joining", n.join)
+	do("initialization", n.autoInit)
 	do("certificates", n.keepKeys)
 	do("readiness", n.sayUnready)
 	do("registration", n.register)
@@ -386,6 +404,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("failure detection", n.deaths.Run)
 	do("clients", n.serve)
 	do("history", func(ctx context.Context) error { n.history.Run(ctx, n.clock, n.measure); return nil })
+	do("migration", n.watchOldFiles)
 	do("guest book", n.keepGuests)
 	do("export of offsets", func(ctx context.Context) error { n.export.Run(ctx, n.raft.View()); return nil })
 	select {

@@ -14,7 +14,7 @@ import (
 func portsFree(c config.Config) error {
 	type port struct{ what, key, addr string }
 	var ports []port
-	for _, l := range c.Listeners {
+	for _, l := range c.BoundListeners() {
 		ports = append(ports, port{"listener " + l.Name, "listeners", l.Address()})
 	}
 	ports = append(ports, port{"ZooKeeper port", "zookeeper.listener", c.ZooKeeperListen}, port{"admin port", "admin.listener", c.AdminListen},

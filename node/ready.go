@@ -137,7 +137,7 @@ func (n *node) sayUnready(ctx context.Context) error {
 	beat := clock.NewBeat(n.clock, sayEvery)
 	defer beat.Stop()
 	told, since, manager := "", n.clock.Boot(), new(systemd)
-	if n.blank && len(n.cfg.Join) == 0 && len(n.cfg.Voters) == 0 {
+	if n.blank && !n.cfg.Init && len(n.cfg.Join) == 0 && len(n.cfg.Voters) == 0 {
 		since -= sayAfter
 	}
 	for {

@@ -89,6 +89,9 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 	if err != nil {
 		return nil, err
 	}
+	if why := n.raft.View().RefusesRole(reg); why != "" { // before version 0.1.0 meets the field in the log
+		return nil, errors.New(why)
+	}
 	reg.Alone = first && reg.KeepsLog && n.parts.Sound()
 	res, err := n.succeed(ctx, reg)
 	for err == nil && res.Code == statepb.Code_ADDRESS_TAKEN { // by one that has moved, perhaps, and is not fenced yet
@@ -157,6 +160,9 @@ func (n *node) registration() (*statepb.RegisterBroker, error) {
 	}
 	for _, l := range n.cfg.Advertised {
 		r.Endpoints = append(r.Endpoints, &statepb.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
+	}
+	if n.cfg.ControllerOnly {
+		r.ControllerOnly, r.Endpoints, r.MinLevel = true, nil, max(r.MinLevel, state.Release02Level)
 	}
 	var err error
 	if r.Cluster, err = endpointOf(n.advertised(), ""); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console/pages"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/reread"
+	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -234,7 +235,7 @@ func (n *node) health() pages.Report {
 	unready := n.Unready()
 	r := pages.Report{Broker: n.selfID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
 		Reasons: append(unready, n.Unhealthy()...), Free: -1, History: n.history.Samples(pages.Subject{}), Clock: n.clock.Now().UnixMilli(), Files: openFiles(), Removed: n.removed(),
-		MaxMetadata: n.cfg.Topics.MaxMetadataBytes, MaxZnodes: n.cfg.ZooKeeperMaxBytes, Warnings: slices.Concat(n.cfg.Unhonoured, reread.Failures())}
+		OldFiles: n.oldFiles.text(), MaxMetadata: n.cfg.Topics.MaxMetadataBytes, MaxZnodes: n.cfg.ZooKeeperMaxBytes, Warnings: slices.Concat(n.cfg.Unhonoured, reread.Failures())}
 	for _, d := range n.diskInfo() {
 		r.Disks = append(r.Disks, pages.Disk{Dir: d.Dir, Total: d.Total, Free: d.Usable})
 		if d.Usable >= 0 {
@@ -246,14 +247,22 @@ func (n *node) health() pages.Report {
 
 // measure is what the history is made of.
 func (n *node) measure() map[pages.Subject]pages.Reading {
-	stored, ends := map[string]int64{}, map[id.TopicPartition]id.Offset{}
-	for l := range n.parts.Logs(nil) {
-		stored[l.Topic] += l.Size
-		if l.Role == "leading" {
-			ends[l.TopicPartition] = l.HighWatermark
-		}
-	}
-	out := pages.Lags(n.raft.View(), ends)
+	v, stored, ends := n.raft.View(), n.parts.StoredBytes(), map[id.TopicPartition]id.Offset{}
+	self := n.selfID()
+	v.Groups(func(g *state.Group) bool { // partitions that no group reads are not visited
+		v.Positions(g.Name, func(p state.Position) {
+			if _, known := ends[p.TopicPartition]; known {
+				return
+			}
+			var marks partition.Marks
+			if row, ok := v.Partition(p.Topic, p.Partition); ok && row.Leader == self {
+				marks, _ = n.parts.Marks(p.Topic, p.Partition) // no lag is reported during a leader change
+			}
+			ends[p.TopicPartition] = marks.HighWatermark
+		})
+		return true
+	})
+	out := pages.Lags(v, ends)
 	for topic, t := range n.parts.Traffic() {
 		out[pages.Subject{Topic: topic}] = pages.Reading{Written: t.Written, Read: t.Read, Stored: stored[topic]}
 	}

@@ -36,8 +36,9 @@ func (n *node) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	listeners, as := make([]net.Listener, len(n.cfg.Listeners)), make([]broker.Listener, len(n.cfg.Listeners))
-	for i, l := range n.cfg.Listeners {
+	bound := n.cfg.BoundListeners()
+	listeners, as := make([]net.Listener, len(bound)), make([]broker.Listener, len(bound))
+	for i, l := range bound {
 		as[i].Name = l.Name
 		if as[i].SASL, err = n.logins(l); err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
@@ -79,7 +80,7 @@ func (n *node) serve(ctx context.Context) error {
 	n.serving = true
 	n.mu.Unlock()
 	close(n.served)
-	n.log.Info("serving clients", "kafka", n.cfg.Listeners, "zookeeper", n.cfg.ZooKeeperListen)
+	n.log.Info("serving clients", "kafka", bound, "zookeeper", n.cfg.ZooKeeperListen)
 	select {
 	case <-ctx.Done():
 		err = nil

@@ -19,6 +19,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -32,11 +34,11 @@ func (c *cluster) setConfig(topic string, kv ...string) {
 }
 
 // conf waits until a topic's configuration has reached a replica.
-func (b *broker) conf(topic string, ok func(*topicConfig) bool) {
+func (b *broker) conf(topic string, ok func(*replica.TopicConfig) bool) {
 	b.c.t.Helper()
 	eventually(b.c.t, "the configuration", func() bool {
-		r := b.m.find(id.TopicPartition{Topic: topic})
-		return r != nil && ok(r.conf.Load())
+		r := b.m.replicas.Find(id.TopicPartition{Topic: topic})
+		return r != nil && ok(r.Config())
 	})
 }
 
@@ -52,7 +54,7 @@ func testListOffsetsV0(t *testing.T) {
 	}
 	for i, n := range []int{100, 100, 50} {
 		if i > 0 {
-			if err := b.m.find(id.TopicPartition{Topic: "t"}).s.log.Roll(0); err != nil {
+			if err := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Roll(0); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -119,7 +121,7 @@ func testTopicConfiguration(t *testing.T) {
 	c.createTopic("t", 1, []int32{1})
 	b := c.leader("t", 0)
 	c.setConfig("t", "max.message.bytes", "500", "message.timestamp.type", "LogAppendTime", "segment.bytes", "rubbish")
-	b.conf("t", func(c *topicConfig) bool { return c.maxMessageBytes == 500 })
+	b.conf("t", func(c *replica.TopicConfig) bool { return c.MaxMessageBytes == 500 })
 	if res := b.produce("t", 0, 1, 0, batchOf(t, string(make([]byte, 600)))); Code(res.Err) != 10 {
 		t.Errorf("too large: %v", res.Err)
 	}
@@ -156,8 +158,8 @@ func testReplicaFetchRefused(t *testing.T) {
 	c.brokers[2].stop()
 	c.brokers[2].start()
 	req := kmsg.NewPtrFetchRequest()
-	req.Version = replicaFetchVersion
-	payload := req.AppendTo(binary.BigEndian.AppendUint16(nil, replicaFetchVersion))
+	req.Version = peerwire.Version
+	payload := req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version))
 	if _, err := b.m.HandleReplicaFetch(context.Background(), 2, old, payload); !errors.Is(err, ErrStaleBrokerEpoch) {
 		t.Errorf("dead incarnation: %v", err)
 	}
@@ -172,17 +174,17 @@ func testReplicaFetchRefused(t *testing.T) {
 	}
 	ask := func(topic id.TopicID, partition int32, epoch id.LeaderEpoch, from id.BrokerID) int16 {
 		req := kmsg.NewPtrFetchRequest()
-		req.Version = replicaFetchVersion
+		req.Version = peerwire.Version
 		rt, rp := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 		rt.TopicID, rp.Partition, rp.CurrentLeaderEpoch = topic, partition, int32(epoch)
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
-		out, err := b.m.HandleReplicaFetch(context.Background(), from, 1<<40, req.AppendTo(binary.BigEndian.AppendUint16(nil, replicaFetchVersion)))
+		out, err := b.m.HandleReplicaFetch(context.Background(), from, 1<<40, req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version)))
 		if err != nil {
 			t.Fatal(err)
 		}
 		res := kmsg.NewPtrFetchResponse()
-		res.Version = replicaFetchVersion
+		res.Version = peerwire.Version
 		if err := res.ReadFrom(bytes.Join(out, nil)[2:]); err != nil {
 			t.Fatal(err)
 		}
@@ -221,7 +223,7 @@ func testFollowerRepairs(t *testing.T) {
 		mustProduce(t, b, "t", 0, fmt.Sprint(i), strings.Repeat("x", 100))
 	}
 	f := c.brokers[2]
-	r := f.m.find(id.TopicPartition{Topic: "t"})
+	r := f.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	flip(t, f.disk, "data/t-0/00000000000000000000.log", 300)
 	c.elect("t", 0, 2)
 	if res := c.leader("t", 0).fetch("t", 0, 2); !errors.Is(res.Err, ErrStorage) && !errors.Is(res.Err, ErrNotLeader) {
@@ -230,12 +232,10 @@ func testFollowerRepairs(t *testing.T) {
 	eventually(t, "the damaged leader to resign", func() bool { return c.row("t", 0).Leader == 1 })
 	b = c.leader("t", 0)
 	eventually(t, "the follower to leave the ISR, fetch again, and return", func() bool {
-		r.mu.Lock()
-		damaged := r.s.damagedAt >= 0
-		r.mu.Unlock()
+		damaged := r.Status().CorruptFrom >= 0
 		return !damaged && len(c.row("t", 0).ISR) == 2
 	})
-	if got := r.s.log.LogEnd(); got != 120 {
+	if got := r.Status().Log.LogEnd(); got != 120 {
 		t.Errorf("log end %d", got)
 	}
 	if _, err := readAll(r, 0, 120); err != nil {
@@ -244,15 +244,15 @@ func testFollowerRepairs(t *testing.T) {
 	f.stop()
 	c.fence(2, true)
 	mustProduce(t, b, "t", 0, "more")
-	if err := b.m.find(id.TopicPartition{Topic: "t"}).s.log.SetLogStart(121, 0); err != nil {
+	if err := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.SetLogStart(121, 0); err != nil {
 		t.Fatal(err)
 	}
 	mustProduce(t, b, "t", 0, "and more")
 	f.start()
 	c.waitISR("t", 0, 2)
-	r = f.m.find(id.TopicPartition{Topic: "t"})
-	if r.s.log.LogStart() != 121 || r.s.log.LogEnd() != 122 {
-		t.Errorf("log [%d, %d)", r.s.log.LogStart(), r.s.log.LogEnd())
+	r = f.m.replicas.Find(id.TopicPartition{Topic: "t"})
+	if r.Status().Log.LogStart() != 121 || r.Status().Log.LogEnd() != 122 {
+		t.Errorf("log [%d, %d)", r.Status().Log.LogStart(), r.Status().Log.LogEnd())
 	}
 }
 
@@ -306,7 +306,7 @@ func testLostRecordsAreNotLed(t *testing.T) {
 	for range 10 {
 		mustProduce(t, b, "t", 0, "x")
 	}
-	if err := b.m.find(id.TopicPartition{Topic: "t"}).s.log.Checkpoint(); err != nil {
+	if err := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Checkpoint(); err != nil {
 		t.Fatal(err)
 	}
 	b.crash(rand.New(rand.NewPCG(1, 1)), 1)
@@ -320,7 +320,7 @@ func testLostRecordsAreNotLed(t *testing.T) {
 	}
 	f.Close()
 	b.start()
-	r := b.m.find
+	r := b.m.replicas.Find
 	eventually(t, "the log to be opened", func() bool { return r(id.TopicPartition{Topic: "t"}) != nil })
 	for range 50 {
 		if res := b.fetch("t", 0, 0); !errors.Is(res.Err, ErrNotLeader) {
@@ -350,7 +350,7 @@ func testManyParked(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	c.createTopic("t", 1, []int32{1}, []int32{1})
 	b := c.leader("t", 1)
-	r := b.m.find(id.TopicPartition{Topic: "t"})
+	r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	const n = 100
 	done := make(chan []FetchResult, n)
 	for i := range n {
@@ -359,7 +359,7 @@ func testManyParked(t *testing.T) {
 				Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}, {Topic: "t", Partition: 1, LeaderEpoch: -1, MaxBytes: 1 << 20}}})
 		}()
 	}
-	eventually(t, "all to be parked", func() bool { r.mu.Lock(); defer r.mu.Unlock(); return len(r.s.hwWatch) == n })
+	eventually(t, "all to be parked", func() bool { return r.Status().Waiters == n })
 	if got := b.m.Fetches(); len(got) != 2*n+2 { // and who is gone, of each partition
 		t.Errorf("%d fetches", len(got))
 	}
@@ -369,10 +369,8 @@ func testManyParked(t *testing.T) {
 			t.Fatalf("%+v", res)
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.s.hwWatch) != 0 {
-		t.Errorf("%d watchers left", len(r.s.hwWatch))
+	if r.Status().Waiters != 0 {
+		t.Errorf("%d watchers left", r.Status().Waiters)
 	}
 }
 
@@ -403,13 +401,13 @@ func testMinBytes(t *testing.T) {
 
 func FuzzReplicaFetch(f *testing.F) {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version = replicaFetchVersion
+	req.Version = peerwire.Version
 	rt := kmsg.NewFetchRequestTopic()
 	rt.TopicID = id.TopicID{1, 1}
 	rt.Partitions = append(rt.Partitions, kmsg.NewFetchRequestTopicPartition())
 	req.Topics = append(req.Topics, rt)
-	stamp{epoch: 3, at: time.Second}.put(&req.UnknownTags)
-	f.Add(req.AppendTo(binary.BigEndian.AppendUint16(nil, replicaFetchVersion)))
+	req.UnknownTags.Set(10000, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, 3), uint64(time.Second))) // the lease stamp
+	f.Add(req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version)))
 	c := newCluster(f, 2, Config{})
 	c.createTopic("t", 1, []int32{1, 2})
 	m := c.leader("t", 0).m

@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -324,7 +325,7 @@ func (c *cluster) checkHistory(t *testing.T, p int32, h *history) {
 	// C12: equal bytes everywhere.
 	var want []byte
 	for _, n := range []id.BrokerID{1, 2, 3} {
-		got, err := readAll(c.brokers[n].m.find(id.TopicPartition{Topic: "t", Partition: p}), 0, id.Offset(len(all)))
+		got, err := readAll(c.brokers[n].m.replicas.Find(id.TopicPartition{Topic: "t", Partition: p}), 0, id.Offset(len(all)))
 		if err != nil {
 			t.Fatalf("broker %d: %v", n, err)
 		}
@@ -337,10 +338,10 @@ func (c *cluster) checkHistory(t *testing.T, p int32, h *history) {
 }
 
 // readAll returns the bytes of a replica's log between two offsets, whatever its role.
-func readAll(r *replica, from, to id.Offset) ([]byte, error) {
+func readAll(r *replica.Replica, from, to id.Offset) ([]byte, error) {
 	var got []byte
 	for {
-		data, err := r.s.log.Read(log.Fetch{Offset: from, MaxBytes: 1 << 20, UpTo: to, MinOneBatch: true})
+		data, err := r.Status().Log.Read(log.Fetch{Offset: from, MaxBytes: 1 << 20, UpTo: to, MinOneBatch: true})
 		if err != nil || len(data) == 0 {
 			return got, err
 		}

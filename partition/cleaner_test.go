@@ -17,6 +17,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -50,7 +51,7 @@ func TestCompactedTopic(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.setConfig("t", "cleanup.policy", "compact", "segment.bytes", "500", "min.cleanable.dirty.ratio", "0.1")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *topicConfig) bool { return c.compacts })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 		newest := map[string]id.Offset{}
 		write := func(n int) {
 			for i := range n {
@@ -66,8 +67,8 @@ func TestCompactedTopic(t *testing.T) {
 			t.Helper()
 			for n, b := range c.brokers {
 				eventually(t, fmt.Sprintf("broker %d to be small %s", n, when), func() bool {
-					r := b.m.find(id.TopicPartition{Topic: "t"})
-					return r != nil && r.s.log.Size() < 2500
+					r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
+					return r != nil && r.Status().Log.Size() < 2500
 				})
 			}
 			got, err := c.leader("t", 0).read("t", 0, 0)
@@ -86,7 +87,7 @@ func TestCompactedTopic(t *testing.T) {
 			t.Errorf("a record without a key: %v", res.Err)
 		}
 		c.setConfig("t", "cleanup.policy", "delete")
-		b.conf("t", func(c *topicConfig) bool { return !c.compacts })
+		b.conf("t", func(c *replica.TopicConfig) bool { return !c.Compacts })
 		other := c.brokers[b.id%3+1]
 		other.stop()
 		must(t, vfs.RemoveAll(other.disk, "data/t-0"))
@@ -167,12 +168,15 @@ func testMissedDeletes(t *testing.T, miss func(*testing.T, *broker, func())) {
 		w.end(false)
 		eventually(t, "the end of the transaction", w.over)
 		put(record.PlainHeader(), "", "gone", "")
-		eventually(t, "the deletes to go", func() bool { c.overwrite(); return b.m.find(id.TopicPartition{Topic: "t"}).s.log.DeletesFrom() > 4 })
+		eventually(t, "the deletes to go", func() bool {
+			c.overwrite()
+			return b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.DeletesFrom() > 4
+		})
 	})
 	c.waitISR("t", 0, 3)
 	c.overwrite()
 	for _, b := range c.brokers {
-		l := b.m.find(id.TopicPartition{Topic: "t"}).s.log
+		l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 		eventually(t, fmt.Sprintf("the log of broker %d to be small", b.id), func() bool { return l.Size() < 2500 })
 	}
 	if !c.elect("t", 0, away.id) {
@@ -197,13 +201,13 @@ func TestCompactionKeepsToItsPace(t *testing.T) {
 		c.createTopic("t", 1, []int32{1})
 		c.setConfig("t", "segment.bytes", "5000")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *topicConfig) bool { return c.log.SegmentBytes == 5000 })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 5000 })
 		for range 200 {
 			if res := b.produce("t", 0, -1, time.Minute, keyValue(t, "k", "v")); res.Err != nil {
 				t.Fatal(res.Err)
 			}
 		}
-		size := func() int64 { return b.m.find(id.TopicPartition{Topic: "t"}).s.log.Size() }
+		size := func() int64 { return b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size() }
 		before, began := size(), time.Now()
 		c.setConfig("t", "cleanup.policy", "compact")
 		eventually(t, "the log to be small", func() bool { return size() < 5000 })
@@ -249,7 +253,7 @@ func compacting(t *testing.T, settings ...string) *cluster {
 	c.latency = time.Millisecond
 	c.createTopic("t", 1, []int32{1, 2, 3})
 	c.setConfig("t", append([]string{"cleanup.policy", "compact,delete", "segment.bytes", "500", "min.cleanable.dirty.ratio", "0.01"}, settings...)...)
-	c.leader("t", 0).conf("t", func(c *topicConfig) bool { return c.compacts })
+	c.leader("t", 0).conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 	return c
 }
 
@@ -271,20 +275,20 @@ func TestWhoLedWithoutRecordsIsFilledFromACompactedLog(t *testing.T) {
 		must(t, vfs.RemoveAll(emptied.disk, "data/t-0"))
 		emptied.start()
 		eventually(t, "the empty log to be elected", func() bool {
-			r := emptied.m.find(id.TopicPartition{Topic: "t"})
+			r := emptied.m.replicas.Find(id.TopicPartition{Topic: "t"})
 			if r == nil {
 				return false
 			}
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			return r.s.role == leading
+			return r.Status().Role == replica.Leading
 		})
 		c.brokers[2].start()
 		c.brokers[3].start()
 		c.leader("t", 0)
 		c.waitISR("t", 0, 3)
 
-		epochs := func() []log.EpochStart { return emptied.m.find(id.TopicPartition{Topic: "t"}).s.log.Epochs() }
+		epochs := func() []log.EpochStart {
+			return emptied.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Epochs()
+		}
 		before := epochs()
 		emptied.crash(rand.New(rand.NewPCG(1, 1)), 1)
 		emptied.start()
@@ -336,7 +340,7 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 			h := idempotent(w.as.ID, w.as.Epoch, 0)
 			h.Transactional = true
 			must(t, b.m.Append(t.Context(), []AppendItem{{Topic: "t", Records: keyValueWith(t, h, "key", "v"), Version: 9, TransactionalID: w.id}}, -1, time.Minute)[0].Err)
-			l := b.m.find(id.TopicPartition{Topic: "t"}).s.log
+			l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 			must(t, l.Roll(0))
 			for range behind {
 				must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, "k0", "v")).Err)
@@ -347,7 +351,7 @@ func TestMissedMarkerOfDeletedRecords(t *testing.T) {
 			eventually(t, "the marker to go", func() bool { c.overwrite(); return l.DeletesFrom() > 0 })
 			away.start()
 			c.waitISR("t", 0, 3)
-			if open := away.m.find(id.TopicPartition{Topic: "t"}).s.log.OpenTransactions(); len(open) > 0 {
+			if open := away.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.OpenTransactions(); len(open) > 0 {
 				t.Errorf("with %d records behind: open are %v", behind, open)
 			}
 		})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Client is who fetches.
@@ -26,8 +27,16 @@ type FetchInfo struct {
 	End    id.Offset
 }
 
+// fetchedReplica is what the registry needs of a replica.
+type fetchedReplica interface {
+	Row() *state.Partition
+	Leadership() (start, hw id.Offset, ok bool)
+}
+
 // clients is the registry of Fetches.
 type clients struct {
+	find func(id.TopicPartition) (fetchedReplica, bool)
+
 	mu     sync.Mutex // taken before a replica's, never after it
 	conns  map[uint64]*clientConn
 	closed map[id.TopicPartition]*closedConns
@@ -58,7 +67,7 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 	if req.nearby() { // not under the lock, which all fetches take
 		claimed = make([]bool, len(req.Items))
 		for i := range req.Items {
-			claimed[i] = m.view().ClaimedFrom(client.Host, req.Items[i].Topic, req.Items[i].Partition)
+			claimed[i] = m.env.View().ClaimedFrom(client.Host, req.Items[i].Topic, req.Items[i].Partition)
 		}
 	}
 	c.mu.Lock()
@@ -75,10 +84,10 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 	for i := range req.Items {
 		it := &req.Items[i]
 		tp := id.TopicPartition{Topic: it.Topic, Partition: it.Partition}
-		if r := m.find(tp); r != nil {
+		if r, ok := c.find(tp); ok {
 			conn.fetches[tp] = now
 			if req.nearby() {
-				it.bound = conn.bind(tp, claimed[i], r.row.Load().LeaderEpoch, now)
+				it.bound = conn.bind(tp, claimed[i], r.Row().LeaderEpoch, now)
 			}
 		}
 	}
@@ -98,10 +107,10 @@ func (m *Manager) Fetches() []FetchInfo {
 	for _, conn := range c.conns {
 		for tp, last := range conn.fetches {
 			if _, known := ends[tp]; !known {
-				start, _, ok := m.leads(tp)
+				start, _, ok := c.leads(tp)
 				if ok {
 					ends[tp] = start
-				} else if m.find(tp) == nil {
+				} else if _, ok := c.find(tp); !ok {
 					continue
 				}
 			}
@@ -109,7 +118,7 @@ func (m *Manager) Fetches() []FetchInfo {
 		}
 	}
 	for tp, closed := range c.closed {
-		start, _, ok := m.leads(tp)
+		start, _, ok := c.leads(tp)
 		if !ok {
 			delete(c.closed, tp)
 			continue
@@ -123,14 +132,11 @@ func (m *Manager) Fetches() []FetchInfo {
 }
 
 // leads tells, while this broker leads a partition, where that began and the high watermark.
-func (m *Manager) leads(tp id.TopicPartition) (start, hw id.Offset, ok bool) {
-	r := m.find(tp)
-	if r == nil {
-		return 0, 0, false
+func (c *clients) leads(tp id.TopicPartition) (start, hw id.Offset, ok bool) {
+	if r, ok := c.find(tp); ok {
+		return r.Leadership()
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.s.lead.epochStart, r.s.hw, r.s.role == leading
+	return 0, 0, false
 }
 
 // ConnectionClosed remembers what a client fetched as that of a closed connection. Its last fetch has ended.
@@ -144,7 +150,7 @@ func (m *Manager) ConnectionClosed(conn uint64) {
 	}
 	delete(c.conns, conn)
 	for tp := range was.fetches {
-		if _, hw, ok := m.leads(tp); ok {
+		if _, hw, ok := c.leads(tp); ok {
 			c.rememberLocked(FetchInfo{Client: was.client, TopicPartition: tp, Closed: true, End: hw})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Whoever fetched a partition from its leader and has gone is told: by its client id and host, or as one of the others, with an end above
@@ -17,30 +18,31 @@ import (
 func TestClosedConnectionsAreRemembered(t *testing.T) {
 	tp := id.TopicPartition{Topic: "t"}
 	rapid.Check(t, func(rt *rapid.T) {
-		r := &replica{}
-		r.s.role = leading
-		m := &Manager{replicas: map[id.TopicPartition]*replica{tp: r}}
+		r := &fakeReplica{}
+		r.leads = true
+		m, replicas := withFakeReplicas()
+		replicas[tp] = r
 		open := map[uint64]FetchInfo{}
 		gone := map[[2]string]id.Offset{} // high watermark at the last close, by client id and host
 		for i := range rapid.IntRange(1, 150).Draw(rt, "steps") {
 			now, conn := time.Duration(i), uint64(rapid.IntRange(1, 40).Draw(rt, "conn"))
 			switch rapid.IntRange(0, 100).Draw(rt, "what") / 5 {
 			case 20: // one time in a hundred: between two leaderships more close than are told apart
-				r.s.role = following
+				r.leads = false
 				if rapid.Bool().Draw(rt, "is seen") {
 					m.Fetches()
 				}
-				r.s.role, r.s.lead.epochStart = leading, r.s.hw
+				r.leads, r.start = true, r.hw
 				clear(gone)
 				continue
 			case 1, 2, 3:
-				r.s.hw += 3
+				r.hw += 3
 				continue
 			}
 			if f, ok := open[conn]; ok && rapid.Bool().Draw(rt, "closes") {
 				m.ConnectionClosed(conn)
 				delete(open, conn)
-				gone[[2]string{f.ClientID, f.Host}] = r.s.hw
+				gone[[2]string{f.ClientID, f.Host}] = r.hw
 				continue
 			}
 			f := FetchInfo{Client: Client{Conn: conn, ClientID: fmt.Sprint("c", conn%3), Host: fmt.Sprint("h", conn%7)}, TopicPartition: tp, Last: now}
@@ -67,10 +69,10 @@ func TestClosedConnectionsAreRemembered(t *testing.T) {
 				rt.Fatalf("%v got what is below %d: told %v, others below %d", k, end, told, others)
 			}
 		}
-		if len(open) > 0 || closed > maxClosed || any && others < r.s.lead.epochStart {
+		if len(open) > 0 || closed > maxClosed || any && others < r.start {
 			rt.Fatalf("not told: %v; %d closed of %d, others %v", open, closed, len(gone), others)
 		}
-		m.replicas = nil
+		clear(replicas)
 		if got := m.Fetches(); len(got)+len(m.clients.closed) > 0 {
 			t.Errorf("of a partition that is gone: %v, %v", got, m.clients.closed)
 		}
@@ -80,11 +82,11 @@ func TestClosedConnectionsAreRemembered(t *testing.T) {
 // Whatever is told while connections come and go, one that has fetched is told as open or as closed at every moment.
 func TestConnectionIsOpenOrClosed(t *testing.T) {
 	const conns = 500
-	m := &Manager{replicas: map[id.TopicPartition]*replica{}}
+	m, replicas := withFakeReplicas()
 	for i := range conns {
-		r := &replica{}
-		r.s.role, r.s.hw = leading, 100
-		m.replicas[id.TopicPartition{Topic: "t", Partition: int32(i)}] = r
+		r := &fakeReplica{}
+		r.leads, r.hw = true, 100
+		replicas[id.TopicPartition{Topic: "t", Partition: int32(i)}] = r
 	}
 	var fetched atomic.Int32
 	var wg sync.WaitGroup
@@ -114,7 +116,7 @@ func TestConnectionIsOpenOrClosed(t *testing.T) {
 
 // A client that names partitions that do not exist leaves nothing behind.
 func TestInventedPartitionsAreNotRegistered(t *testing.T) {
-	m := &Manager{replicas: map[id.TopicPartition]*replica{}}
+	m, _ := withFakeReplicas()
 	req := &FetchRequest{Client: Client{Conn: 1}}
 	for i := range int32(100) {
 		req.Items = append(req.Items, FetchItem{Topic: "invented", Partition: i})
@@ -123,4 +125,18 @@ func TestInventedPartitionsAreNotRegistered(t *testing.T) {
 	if n := len(m.clients.conns[1].fetches); n > 0 {
 		t.Errorf("%d partitions are remembered", n)
 	}
+}
+
+type fakeReplica struct {
+	start, hw id.Offset
+	leads     bool
+}
+
+func (r *fakeReplica) Row() *state.Partition                      { return &state.Partition{} }
+func (r *fakeReplica) Leadership() (start, hw id.Offset, ok bool) { return r.start, r.hw, r.leads }
+
+func withFakeReplicas() (*Manager, map[id.TopicPartition]*fakeReplica) {
+	m, replicas := &Manager{}, map[id.TopicPartition]*fakeReplica{}
+	m.clients.find = func(tp id.TopicPartition) (fetchedReplica, bool) { return replicas[tp], replicas[tp] != nil }
+	return m, replicas
 }

@@ -78,7 +78,9 @@ func TestOldBackupLosesNoRecords(t *testing.T) {
 						c := recoveredCluster(t, level, 1)
 						for _, b := range []id.BrokerID{1, 2, 3} {
 							c.brokers[b].start()
-							time.Sleep(pause)
+							if b < 3 {
+								time.Sleep(pause)
+							}
 							if b == 1 && restarted {
 								c.brokers[1].stop()
 								c.brokers[1].start()
@@ -126,7 +128,7 @@ func TestUnsureUntilTheISRHasAll(t *testing.T) {
 		}
 		eventually(t, "the metadata to know that somebody leads", func() bool { return !c.row("t", 0).Unsure })
 		for _, b := range c.row("t", 0).ISR {
-			if end := c.brokers[b].m.find(id.TopicPartition{Topic: "t"}).s.log.LogEnd(); end != 10 {
+			if end := c.brokers[b].m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogEnd(); end != 10 {
 				t.Errorf("broker %d is in the ISR, and has %d of 10 records", b, end)
 			}
 		}
@@ -371,7 +373,7 @@ func TestReconcilerIsAheadOfTheRow(t *testing.T) {
 				mustProduce(t, c.leader("t", 0), "t", 0, "0")
 				elect(c)
 				b := c.brokers[3]
-				b.m.current.Store(b.held[len(b.held)-1].View) // the first step of ApplyChanges
+				b.m.env.SetView(b.held[len(b.held)-1].View) // the first step of ApplyChanges
 				b.m.SelfChanged()
 				synctest.Wait()
 				b.lag(false)

@@ -5,12 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/clock"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetchsession"
+	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -18,7 +23,7 @@ import (
 
 // MaxBatchBytes is the largest batch that a topic may be configured to take. It has to fit a request, a reply between nodes, and the memory
 // of responses.
-const MaxBatchBytes = 100 << 20
+const MaxBatchBytes = peerwire.MaxBatchBytes
 
 // Config holds the broker's defaults; a topic's own configuration goes before those with a topic's name in brackets. The zero
 // value of each field means its default.
@@ -45,7 +50,7 @@ type Config struct {
 	// CleanupPolicy is log.cleanup.policy [cleanup.policy]: delete (the default), compact, or both.
 	CleanupPolicy string
 	Cleaner       Cleaner
-	// ScrubBytesPerSecond bounds how fast all logs are read again in search of damage (scrub.go); 0: never. ScrubEvery is from the begin of one
+	// ScrubBytesPerSecond bounds how fast all logs are read again in search of damage; 0: never. ScrubEvery is from the begin of one
 	// pass to the next. Default 3 days.
 	ScrubBytesPerSecond int64
 	ScrubEvery          time.Duration
@@ -106,7 +111,7 @@ func (c Config) withDefaults() Config {
 	def(&c.Workers, 16)
 	def(&c.OpenFiles, 1000)
 	dur(&c.ReplicaLagMax, 10*time.Second)
-	dur(&c.ReplicaFetchWait, maxReplicaWait)
+	dur(&c.ReplicaFetchWait, fetchsession.MaxWait)
 	dur(&c.RetryFailed, 10*time.Second)
 	c.Cleaner = c.Cleaner.withDefaults()
 	dur(&c.RetentionCheck, 5*time.Minute)
@@ -138,15 +143,10 @@ func (c Config) validate() error {
 	if c.ReplicaLagMax < 0 || c.RetryFailed < 0 || c.ProducerExpiry < 0 {
 		errs = append(errs, fmt.Errorf("ReplicaLagMax %v, RetryFailed %v and ProducerExpiry %v must be positive", c.ReplicaLagMax, c.RetryFailed, c.ProducerExpiry))
 	}
-	if c.ReplicaFetchWait < 0 || c.ReplicaFetchWait > maxReplicaWait {
-		errs = append(errs, fmt.Errorf("ReplicaFetchWait is %v, must be between 0 and %v", c.ReplicaFetchWait, maxReplicaWait))
+	if c.ReplicaFetchWait < 0 || c.ReplicaFetchWait > fetchsession.MaxWait {
+		errs = append(errs, fmt.Errorf("ReplicaFetchWait is %v, must be between 0 and %v", c.ReplicaFetchWait, fetchsession.MaxWait))
 	}
 	return errors.Join(errs...)
-}
-
-// checkEvery is how often ISRs and failed replicas are looked at.
-func (c Config) checkEvery() time.Duration {
-	return min(max(c.ReplicaLagMax/4, 20*time.Millisecond), time.Second, max(c.RetryFailed/2, 20*time.Millisecond))
 }
 
 // Views gives the newest applied metadata.
@@ -165,10 +165,7 @@ type Peers interface {
 }
 
 // ErrNoMethod is what Peers returns when the other broker's build does not know a method.
-var ErrNoMethod = errors.New("the broker does not support the method")
-
-// MethodFetch is the name of the replica fetch on the cluster port.
-const MethodFetch = "replica.fetch"
+var ErrNoMethod = errcode.ErrNoMethod
 
 // Deps is what a Manager needs from the node. All are required but Logger, Clock, FS, Synced, RolledBack and Disk.
 type Deps struct {
@@ -217,4 +214,54 @@ func (d Deps) validate() error {
 		return errors.New("partition: Views, Proposer, Peers, Lease and Self are required")
 	}
 	return nil
+}
+
+// Dir is a directory that holds replicas, one of log.dirs.
+type Dir struct {
+	Path string
+	Lost error // why it cannot be used in this run; nil: it can
+}
+
+// Cleaner is how compacted topics are kept small (log.cleaner.*). Each replica compacts its own log. The zero value of each field means its default.
+type Cleaner struct {
+	Off            bool          // log.cleaner.enable=false
+	Threads        int           // compactions at a time; default 1
+	Every          time.Duration // log.cleaner.backoff.ms, between two looks; default 15 s
+	MemoryBytes    int64         // log.cleaner.dedupe.buffer.size, for the keys of all compactions; default 128 MiB
+	BytesPerSecond float64       // log.cleaner.io.max.bytes.per.second, read and written; 0: any
+	// Defaults of topics: min.cleanable.dirty.ratio (0.5), delete.retention.ms (a day), min. and max.compaction.lag.ms (0 and never).
+	DirtyRatio                        float64
+	DeletesKeptMs, MinLagMs, MaxLagMs int64
+}
+
+func (c Cleaner) withDefaults() Cleaner {
+	if c.Threads == 0 {
+		c.Threads = 1
+	}
+	if c.Every == 0 {
+		c.Every = 15 * time.Second
+	}
+	if c.MemoryBytes == 0 {
+		c.MemoryBytes = 128 << 20
+	}
+	if c.DirtyRatio == 0 {
+		c.DirtyRatio = 0.5
+	}
+	if c.DeletesKeptMs == 0 {
+		c.DeletesKeptMs = 24 * time.Hour.Milliseconds()
+	}
+	if c.MaxLagMs == 0 {
+		c.MaxLagMs = math.MaxInt64
+	}
+	return c
+}
+
+// cleaner is how logs are compacted now: settings may be changed while the broker runs.
+func (m *Manager) cleaner() maintenance.CleanerConfig {
+	c, set := m.cfg.Cleaner, m.env.Settings()
+	c.Threads = int(set.Number("log.cleaner.threads", float64(c.Threads)))
+	c.Every = time.Duration(set.Number("log.cleaner.backoff.ms", float64(c.Every.Milliseconds()))) * time.Millisecond
+	c.MemoryBytes = int64(set.Number("log.cleaner.dedupe.buffer.size", float64(c.MemoryBytes)))
+	c.BytesPerSecond = set.Number("log.cleaner.io.max.bytes.per.second", c.BytesPerSecond)
+	return maintenance.CleanerConfig{Threads: c.Threads, Every: c.Every, MemoryBytes: c.MemoryBytes, BytesPerSecond: c.BytesPerSecond}
 }

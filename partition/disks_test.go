@@ -18,11 +18,11 @@ var threeDirs = []Dir{{Path: "data"}, {Path: "b/data"}, {Path: "c/data"}}
 
 // dirOf is where a broker has a replica.
 func (b *broker) dirOf(topic string, p int32) string {
-	r := b.m.find(id.TopicPartition{Topic: topic, Partition: p})
+	r := b.m.replicas.Find(id.TopicPartition{Topic: topic, Partition: p})
 	if r == nil {
 		return ""
 	}
-	return r.disk.path
+	return r.Dir.Path
 }
 
 func rotated(partitions int) (out [][]int32) {
@@ -64,7 +64,7 @@ func TestLostDirectoryCostsOnlyItsReplicas(t *testing.T) {
 				for p := range int32(partitions) {
 					lost[p], rows[p] = b.dirOf("t", p) == "b/data", c.row("t", p).LeaderEpoch
 				}
-				if n := b.m.disks[1].replicas.Load(); n != partitions/3 {
+				if n := b.m.dirs.All[1].AddReplicas(0); n != partitions/3 {
 					t.Fatalf("%d of %d replicas are in one of three directories", n, partitions)
 				}
 				fault := func(op vfs.Op) error {
@@ -200,7 +200,7 @@ func TestReplacedDisk(t *testing.T) {
 				t.Errorf("partition %d is in a directory that is not configured", p)
 			}
 		}
-		if n := b.m.disks[1].replicas.Load(); n != 2 {
+		if n := b.m.dirs.All[1].AddReplicas(0); n != 2 {
 			t.Errorf("%d replicas are on the new disk", n)
 		}
 		restart(threeDirs[0], threeDirs[1], Dir{Path: "new/data"}, threeDirs[2])

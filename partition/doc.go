@@ -17,13 +17,11 @@
 //   - A replica leads only at an epoch that began under this incarnation of the broker and that is not yet in its log, and
 //     appends only after the epoch is in its epoch checkpoint.
 //   - A replica that opened its log anew proves nothing by it: it leads after it has followed a leader up to the high watermark, or has
-//     compared its log with others (compare.go). So no wound of one broker's disk harms what the others hold.
+//     compared its log with others (internal/replica/compare.go). So no wound of one broker's disk harms what the others hold.
 //   - Only a committed delete deletes: a directory that the metadata does not know stays, and is reported.
 //
-// Goroutines. Run owns all: the reconciler (roles, directories), the rounds of syncs (leaders' syncs), the housekeeper (ISR shrinks,
-// retries), the keeper of the disk's room, one fetcher per leader broker, one goroutine per proposal, repair or delayed deletion. Calls run on their
-// caller's goroutine.
+// The Manager has the request entry points and the reconciler, and connects the packages under internal/, none of which refers back to it
+// (docs/design/replication.md). Run owns all goroutines; requests run on their caller's.
 //
-// Locks of a replica, in this order: appendMu (whoever writes the log or changes the role), then mu (fields, held shortly, never
-// over I/O). Sources: kafka.cluster.Partition, kafka.server.ReplicaManager, AbstractFetcherThread.
+// Sources: kafka.cluster.Partition, kafka.server.ReplicaManager, AbstractFetcherThread.
 package partition

@@ -15,6 +15,10 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -123,12 +127,12 @@ func TestNotEligibleAnyMore(t *testing.T) {
 			c.setConfig("t", "min.insync.replicas", "1")
 			commit(t, c)
 			c.setConfig("t", "min.insync.replicas", "2")
-			c.brokers[1].conf("t", func(conf *topicConfig) bool { return conf.minISR == 2 })
+			c.brokers[1].conf("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 2 })
 		}},
 		"min.insync.replicas was raised": {1, func(t *testing.T, c *cluster) {
 			commit(t, c)
 			c.setConfig("t", "min.insync.replicas", "2")
-			c.brokers[1].conf("t", func(conf *topicConfig) bool { return conf.minISR == 2 })
+			c.brokers[1].conf("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 2 })
 		}},
 		"that of all brokers was lowered": {2, func(t *testing.T, c *cluster) {
 			brokers(c, "<default>", "1")
@@ -235,13 +239,13 @@ func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
 		c.away(2)
 		b := c.leader("t", 0)
-		r := b.m.find(id.TopicPartition{Topic: "t"})
+		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 		b.lag(true) // it gets no answer from the metadata
 		c.setConfig("t", "min.insync.replicas", "1")
 		synctest.Wait()
-		conf := *r.conf.Load()
-		conf.minISR = 1
-		r.configure(&conf) // as if it had applied that
+		conf := *r.Config()
+		conf.MinISR = 1
+		r.Configure(&conf) // as if it had applied that
 		if res := b.produce("t", 0, -1, time.Minute, batchOf(t, "b")); res.Err == nil {
 			t.Errorf("acked though %v may lead: %+v", c.row("t", 0).Eligible, res)
 		}
@@ -256,8 +260,8 @@ func TestEligibleReplicaCountsUntilItIsNone(t *testing.T) {
 // A follower that cannot write has lost nothing. So it leads when the last replica in sync is gone, unless its log is not what it seems to be.
 func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 	littleFree := func(b *broker) {
-		b.usable.Store(keptFree - 1)
-		eventually(b.c.t, "the disk to count as full", func() bool { return b.m.disks[0].Full() != nil })
+		b.usable.Store(logdir.ReservedBytes - 1)
+		eventually(b.c.t, "the disk to count as full", func() bool { return b.m.dirs.All[0].Full() != nil })
 	}
 	for name, it := range map[string]struct {
 		strike    func(*broker)
@@ -273,10 +277,8 @@ func TestFollowerThatCannotWriteStaysEligible(t *testing.T) {
 			c.wantStart(5)
 		}, -1},
 		"its log is damaged": {littleFree, func(t *testing.T, c *cluster) {
-			r := c.brokers[2].m.find(id.TopicPartition{Topic: "t"})
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.s.damagedAt = 3
+			r := c.brokers[2].m.replicas.Find(id.TopicPartition{Topic: "t"})
+			_ = r.CheckError("read", r.Status().Log, &log.CorruptError{Offset: 3, Cause: record.ErrCorrupt})
 		}, -1},
 	} {
 		t.Run(name, func(t *testing.T) {

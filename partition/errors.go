@@ -1,96 +1,53 @@
 package partition
 
 import (
-	"errors"
-	"fmt"
-
-	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
 // Error is a kind of refusal with the Kafka error code that a client of the newest version is to see.
-type Error struct {
-	Code int16
-	msg  string
-}
+type Error errcode.Error
 
-func (e *Error) Error() string { return e.msg }
+func (e *Error) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns the same error as the internal packages declare it.
+func (e *Error) Unwrap() error { return (*errcode.Error)(e) }
 
 // The refusals of this package, by Kafka's names. Errors of Append, Fetch and the other calls wrap one of these or of package
 // record; Code finds the number in either.
 var (
-	ErrOffsetOutOfRange             = &Error{1, "offset out of range"}
-	ErrUnknownTopicOrPartition      = &Error{3, "unknown topic or partition"}
-	ErrNotLeader                    = &Error{6, "this broker is not the partition leader"}
-	ErrRequestTimedOut              = &Error{7, "request timed out"}
-	ErrReplicaNotAvailable          = &Error{9, "replica is not available on this broker"}
-	ErrNotEnoughReplicas            = &Error{19, "fewer in-sync replicas than min.insync.replicas"}
-	ErrNotEnoughReplicasAfterAppend = &Error{20, "appended, but fewer in-sync replicas than min.insync.replicas"}
-	ErrInvalidRequest               = &Error{42, "invalid request"}
-	ErrPolicyViolation              = &Error{44, "request violates the topic's policy"}
-	ErrOutOfOrderSequence           = &Error{45, "out of order sequence number"}
-	ErrInvalidProducerEpoch         = &Error{47, "producer epoch is fenced"}
+	ErrOffsetOutOfRange             = (*Error)(errcode.ErrOffsetOutOfRange)
+	ErrUnknownTopicOrPartition      = (*Error)(errcode.ErrUnknownTopicOrPartition)
+	ErrNotLeader                    = (*Error)(errcode.ErrNotLeader)
+	ErrRequestTimedOut              = (*Error)(errcode.ErrRequestTimedOut)
+	ErrReplicaNotAvailable          = (*Error)(errcode.ErrReplicaNotAvailable)
+	ErrNotEnoughReplicas            = (*Error)(errcode.ErrNotEnoughReplicas)
+	ErrNotEnoughReplicasAfterAppend = (*Error)(errcode.ErrNotEnoughReplicasAfterAppend)
+	ErrInvalidRequest               = (*Error)(errcode.ErrInvalidRequest)
+	ErrPolicyViolation              = (*Error)(errcode.ErrPolicyViolation)
+	ErrOutOfOrderSequence           = (*Error)(errcode.ErrOutOfOrderSequence)
+	ErrInvalidProducerEpoch         = (*Error)(errcode.ErrInvalidProducerEpoch)
 	// ErrTransactionState: the transaction that a record belongs to is not open, or has not this partition.
-	ErrTransactionState = &Error{48, "invalid transaction state"}
-	ErrUnknownProducer  = &Error{49, "producer ID does not match the transactional ID"}
+	ErrTransactionState = (*Error)(errcode.ErrTransactionState)
+	ErrUnknownProducer  = (*Error)(errcode.ErrUnknownProducer)
 	// ErrStorage: the partition's disk failed or is full (KAFKA_STORAGE_ERROR).
-	ErrStorage             = &Error{56, "disk error"}
-	ErrLogDirNotFound      = &Error{57, "directory is not listed in log.dirs"}
-	ErrFencedLeaderEpoch   = &Error{74, "leader epoch is older than the leader's"}
-	ErrUnknownLeaderEpoch  = &Error{75, "leader epoch is newer than the leader's"}
-	ErrStaleBrokerEpoch    = &Error{77, "stale broker epoch"}
-	ErrOffsetNotAvailable  = &Error{78, "offsets are not yet available after a leader change"}
-	ErrUnknownTopicID      = &Error{100, "unknown topic ID"}
-	ErrUnsupportedForFetch = &Error{76, "zstd requires Fetch v10 or later"}
+	ErrStorage             = (*Error)(errcode.ErrStorage)
+	ErrLogDirNotFound      = (*Error)(errcode.ErrLogDirNotFound)
+	ErrFencedLeaderEpoch   = (*Error)(errcode.ErrFencedLeaderEpoch)
+	ErrUnknownLeaderEpoch  = (*Error)(errcode.ErrUnknownLeaderEpoch)
+	ErrStaleBrokerEpoch    = (*Error)(errcode.ErrStaleBrokerEpoch)
+	ErrOffsetNotAvailable  = (*Error)(errcode.ErrOffsetNotAvailable)
+	ErrUnknownTopicID      = (*Error)(errcode.ErrUnknownTopicID)
+	ErrUnsupportedForFetch = (*Error)(errcode.ErrUnsupportedForFetch)
 	// ErrStopped: the Manager is not running any more.
-	ErrStopped = errors.New("partition manager is stopped")
+	ErrStopped = errcode.ErrStopped
 )
 
 // RecordsError says which records of a batch are wrong.
 type RecordsError = record.RecordsError
 
-const (
-	codeNone    int16 = 0
-	codeUnknown int16 = -1
-)
-
 // Code returns the Kafka error code of an error of this package, package record or package log, wherever it is wrapped: 0 for
 // nil, -1 (UNKNOWN_SERVER_ERROR) for anything else.
 func Code(err error) int16 {
-	if err == nil {
-		return codeNone
-	}
-	var e *Error
-	if errors.As(err, &e) {
-		return e.Code
-	}
-	if c, ok := record.Code(err); ok {
-		return c
-	}
-	return codeUnknown
-}
-
-// translate gives an error of the log the sentinel of this package.
-func translate(err error) error {
-	var corrupt *log.CorruptError
-	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, &corrupt):
-		return fmt.Errorf("%w: %w", ErrStorage, err) // our disk, not the client's batch
-	case errors.Is(err, log.ErrOffsetOutOfRange):
-		return fmt.Errorf("%w: %w", ErrOffsetOutOfRange, err)
-	case errors.Is(err, log.ErrOutOfOrderSequence):
-		return fmt.Errorf("%w: %w", ErrOutOfOrderSequence, err)
-	case errors.Is(err, log.ErrProducerFenced):
-		return fmt.Errorf("%w: %w", ErrInvalidProducerEpoch, err)
-	case errors.Is(err, log.ErrTransactionState):
-		return fmt.Errorf("%w: %w", ErrTransactionState, err)
-	case errors.Is(err, log.ErrClosed), errors.Is(err, log.ErrStaleEpoch):
-		return fmt.Errorf("%w: %w", ErrNotLeader, err)
-	}
-	if _, ok := record.Code(err); ok {
-		return err
-	}
-	return fmt.Errorf("%w: %w", ErrStorage, err)
+	return errcode.Code(err)
 }

@@ -2,11 +2,12 @@ package partition
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -96,7 +97,7 @@ type FetchResult struct {
 	Aborted       []AbortedTransaction // with ReadCommitted
 	Nearby        *id.BrokerID         // a replica in the client's rack: it is to read there, and gets nothing here
 
-	traffic *traffic // of its topic
+	traffic *replica.Traffic // of its topic
 }
 
 // size is that of the records.
@@ -139,31 +140,31 @@ func failedResult(err error) FetchResult {
 // between high watermark and log end there is just nothing), ErrFencedLeaderEpoch, ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (a
 // new leader, after MaxWait), ErrUnsupportedForFetch, ErrStorage.
 func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
-	m.fetched(req, m.deps.Clock.Boot())
+	m.fetched(req, m.env.Clock.Boot())
 	if req.Memory == nil {
 		req.Memory = enough{}
 	}
-	p := parked{wait: req.MaxWait}
-	defer p.end()
+	p := replica.Waiter{Timeout: req.MaxWait}
+	defer p.Close()
 	for {
 		out, total, again, atOnce := m.fetchOnce(ctx, req)
-		if atOnce || total >= req.MinBytes || req.MinBytes <= 0 || req.MaxWait <= 0 || p.over {
+		if atOnce || total >= req.MinBytes || req.MinBytes <= 0 || req.MaxWait <= 0 || p.Expired {
 			req.Memory.Keep(inMemory(out))
 			countRead(out)
 			return out
 		}
 		req.Memory.Drop()
-		if !p.watching() {
-			p.begin() // also when there is nothing to watch
+		if !p.Watching() {
+			p.Signal() // also when there is nothing to watch
 			for i := range req.Items {
-				if r := m.find(id.TopicPartition{Topic: req.Items[i].Topic, Partition: req.Items[i].Partition}); r != nil {
-					p.watch(r, &r.s.hwWatch)
+				if r := m.replicas.Find(id.TopicPartition{Topic: req.Items[i].Topic, Partition: req.Items[i].Partition}); r != nil {
+					p.WatchHighWatermark(r)
 				}
 			}
 			continue // what happened before the watch began
 		}
 		begun := time.Now()
-		goesOn := p.sleep(ctx, again)
+		goesOn := p.Sleep(ctx, again)
 		req.Waited += time.Since(begun)
 		if !goesOn {
 			return failedResults(req, context.Cause(ctx)) // nobody reads them
@@ -198,7 +199,7 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 		asked = min(asked+req.Items[i].MaxBytes, left)
 	}
 	left = req.Memory.Some(asked)
-	again = parkedForEvent
+	again = replica.UntilWoken
 	out = make([]FetchResult, len(req.Items))
 	start, share := 0, noShare
 	var cursor *id.TopicPartition // nil once it has been moved
@@ -232,29 +233,30 @@ func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []Fetch
 
 // fetchItem reads one partition. first says that nothing has been read yet, so that one batch may pass the limits.
 func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchItem, left, share int, first bool) (res FetchResult, wait time.Duration) {
-	r, err := m.replicaByID(item.Topic, item.TopicID, item.Partition)
+	r, err := m.replicas.LookupID(item.Topic, item.TopicID, item.Partition)
 	if err != nil {
 		return failedResult(err), 0
 	}
-	r.mu.Lock()
-	err = r.readableLocked(req, item.LeaderEpoch)
-	if err == nil && r.s.role == following && item.bound.goesBack {
+	s, err := r.BeginRead(item.LeaderEpoch, req.nearby())
+	if err == nil && s.Follower && item.bound.goesBack {
 		err = fmt.Errorf("%w: a ZooKeeper-based consumer at %s owns %s and must fetch from the leader", ErrNotLeader, req.Client.Host, r)
 	}
-	l, hw, epoch := r.s.log, r.s.hw, r.s.epoch
-	nearby := r.nearbyLocked(req, item)
-	r.mu.Unlock()
 	if err != nil {
 		return failedResult(err), 0
 	}
-	res = FetchResult{HighWatermark: hw, LastStable: l.FirstUnstable(hw), LogStart: l.LogStart(), Nearby: nearby, traffic: r.traffic}
+	var nearby *id.BrokerID
+	if req.nearby() && !item.bound.stays {
+		nearby = r.PreferredReplica(req.Rack, req.Listener, item.Offset)
+	}
+	l, hw := s.Log, s.HighWatermark
+	res = FetchResult{HighWatermark: hw, LastStable: l.FirstUnstable(hw), LogStart: l.LogStart(), Nearby: nearby, traffic: r.Traffic}
 	end := hw
 	if req.Isolation == ReadCommitted {
 		end = res.LastStable
 	}
 	if item.Offset < res.LogStart || item.Offset > l.LogEnd() {
 		err = fmt.Errorf("%w: %s has offsets %d to %d, requested %d", ErrOffsetOutOfRange, r, res.LogStart, l.LogEnd(), item.Offset)
-	} else if req.Version >= 4 && req.Version < 10 && r.conf.Load().compression.Codec == record.Zstd {
+	} else if req.Version >= 4 && req.Version < 10 && r.Config().Compression.Codec == record.Zstd {
 		// As in Kafka, only the topic's setting counts, not a batch's codec. Before v4, conversion decompresses zstd.
 		err = fmt.Errorf("%w: %s has compression.type=zstd", ErrUnsupportedForFetch, r)
 	} else if item.Offset < end && (left > 0 || first) && nearby == nil {
@@ -265,35 +267,34 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		if res.File != nil {
 			req.Memory.Hold(res.File)
 		} else {
-			res.Records, err = r.readShare(ctx, req, item, l, end, limit, share, first)
+			res.Records, err = reader{r, m.cfg.FetchBytes}.readShare(ctx, req, item, l, end, limit, share, first)
 		}
 		if err == nil && req.Isolation == ReadCommitted {
-			res.Aborted, err = r.aborted(l, item.Offset, end, &res)
+			res.Aborted, err = aborted(r, l, item.Offset, end, &res)
 		}
 	}
 	// The right is asked after the data was read; it also goes before an error, which is an answer about the log too.
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now := r.readableLocked(req, -1); now != nil || r.s.epoch != epoch {
-		return failedResult(fmt.Errorf("%w: the leader of %s changed", ErrNotLeader, r)), 0
-	}
-	if r.s.role == leading {
-		if wait, no := r.shownLocked(hw); no != nil {
-			return failedResult(no), wait
-		}
+	if wait, no := s.Confirm(); no != nil {
+		return failedResult(no), wait
 	}
 	if err != nil {
 		return failedResult(err), 0
 	}
-	if r.s.role == following && res.LogStart > r.s.startAgreed {
+	if s.Follower && res.LogStart > s.AgreedStart {
 		res.LogStart = -1 // the leader may still show a lower one
 	}
 	return res, 0
 }
 
+// reader reads a replica's records for a consumer.
+type reader struct {
+	*replica.Replica
+	fetchBytes int // Config.FetchBytes
+}
+
 // readFor reads below the high watermark in the format of the request's version. A batch that is larger than limit is returned all the
 // same when it is the first of the answer, once there is memory for it.
-func (r *replica) readFor(ctx context.Context, req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, first bool) ([]byte, error) {
+func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, first bool) ([]byte, error) {
 	data, err := r.readWithin(req, item, l, hw, limit, false)
 	old := req.Version < 3 // such a client is to see that its own limit is too small, and only then
 	if len(data) > 0 || err != nil || !first && !(old && limit >= item.MaxBytes) {
@@ -301,7 +302,7 @@ func (r *replica) readFor(ctx context.Context, req *FetchRequest, item *FetchIte
 	}
 	size, err := l.SizeAt(item.Offset)
 	if err != nil {
-		return nil, r.checkDisk("fetch", l, err)
+		return nil, r.CheckError("fetch", l, err)
 	}
 	if !old {
 		if size > limit && !req.Memory.Whole(ctx, size) {
@@ -310,7 +311,7 @@ func (r *replica) readFor(ctx context.Context, req *FetchRequest, item *FetchIte
 		return r.readWithin(req, item, l, hw, limit, true)
 	}
 	// Only its conversion shows how large it is for such a client. Who asked for all that it may get at once would keep the memory from all others.
-	most := min(item.MaxBytes, max(r.m.cfg.FetchBytes, MaxBatchBytes))
+	most := min(item.MaxBytes, max(r.fetchBytes, MaxBatchBytes))
 	for size = max(size, limit); ; {
 		size = min(2*size, most)
 		if size > limit && !req.Memory.Whole(ctx, size) {
@@ -323,31 +324,34 @@ func (r *replica) readFor(ctx context.Context, req *FetchRequest, item *FetchIte
 }
 
 // readWithin reads at most limit bytes, or with atLeast what the version promises of a batch that is larger.
-func (r *replica) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
+func (r reader) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
 	if req.Version < 4 {
-		return r.readDown(req.Version, item, l, hw, limit, atLeast)
+		return r.readDown(req, item, l, hw, limit, atLeast)
 	}
 	data, err := l.Read(log.Fetch{Offset: item.Offset, MaxBytes: limit, UpTo: hw, MinOneBatch: atLeast, Buffer: req.Memory.Buffer})
 	if err != nil {
-		return nil, r.checkDisk("fetch", l, err)
+		return nil, r.CheckError("fetch", l, err)
 	}
 	return data, nil
 }
 
 // readDown reads and converts for Fetch v0 to v3. It reads on while what it read holds nothing for old clients.
-func (r *replica) readDown(version int16, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
-	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: version >= 3 && atLeast}
-	if version >= 2 {
+func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
+	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast}
+	if req.Version >= 2 {
 		rules.Magic = 1
 	}
+	var scratch memory.Arena
+	defer scratch.Release()
 	for rules.From < hw {
-		data, err := l.Read(log.Fetch{Offset: rules.From, MaxBytes: limit, UpTo: hw, MinOneBatch: true})
+		scratch.Release()
+		data, err := l.Read(log.Fetch{Offset: rules.From, MaxBytes: limit, UpTo: hw, MinOneBatch: true, Buffer: scratch.Buffer})
 		if err != nil {
-			return nil, r.checkDisk("fetch", l, err)
+			return nil, r.CheckError("fetch", l, err)
 		}
 		var down record.Down
 		if err := log.ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {
-			down, err = codecs.DownConvert(nil, data, rules)
+			down, err = codecs.DownConvert(scratch.Buffer(max(min(limit, 2*len(data)), 0))[:0], data, rules)
 			return err
 		}); err != nil {
 			return nil, err
@@ -356,72 +360,41 @@ func (r *replica) readDown(version int16, item *FetchItem, l *log.Log, hw id.Off
 			return nil, nil // a message that was cut off
 		}
 		if len(down.Set) > 0 || down.Next <= rules.From {
-			return down.Set, nil
+			return append(req.Memory.Buffer(len(down.Set))[:0], down.Set...), nil // the response holds no more memory than it accounts for
 		}
 		rules.From = down.Next
 	}
 	return nil, nil
 }
 
-// parked is a call that waits: a watcher on marks, and a deadline. The zero value with wait set is ready.
-type parked struct {
-	wait  time.Duration
-	over  bool // the deadline has passed: one more look, then answer
-	w     watcher
-	timer *time.Timer
-	until time.Time
-	marks []watchedMark
+// AbortedTransaction is one whose records a consumer is to leave out.
+type AbortedTransaction = log.AbortedTransaction
+
+// aborted lists the aborted transactions that have records in an answer.
+func aborted(r *replica.Replica, l *log.Log, from, end id.Offset, res *FetchResult) ([]AbortedTransaction, error) {
+	switch {
+	case res.File != nil:
+		end = res.File.UpTo
+	case len(res.Records) == 0:
+		return nil, nil
+	default:
+		end = min(end, log.LastOffset(res.Records)+1)
+	}
+	found, err := l.Aborted(from, end)
+	if err != nil {
+		return nil, r.CheckError("read aborted transactions", l, err)
+	}
+	if start := l.LogStart(); from < start { // deleted since they were read, and the list with them
+		return nil, fmt.Errorf("%w: %s has log start offset %d, requested %d", ErrOffsetOutOfRange, r, start, from)
+	}
+	return found, nil
 }
 
-type watchedMark struct {
-	r  *replica
-	ws *watchers
-}
-
-func (p *parked) watching() bool { return p.w != nil }
-
-// watch adds a mark; ws is guarded by r.mu.
-func (p *parked) watch(r *replica, ws *watchers) {
-	p.begin()
-	r.mu.Lock()
-	ws.add(p.w)
-	r.mu.Unlock()
-	p.marks = append(p.marks, watchedMark{r, ws})
-}
-
-func (p *parked) begin() {
-	if p.w == nil {
-		p.w = newWatcher()
-		p.until = time.Now().Add(p.wait)
-		p.timer = time.NewTimer(p.wait)
+// countRead counts the records of an answer.
+func countRead(answer []FetchResult) {
+	for i := range answer {
+		if size := answer[i].size(); size > 0 {
+			answer[i].traffic.Read.Add(int64(size))
+		}
 	}
 }
-
-// sleep waits for a mark, for again to pass, or for the deadline; false when ctx has ended.
-func (p *parked) sleep(ctx context.Context, again time.Duration) bool {
-	p.begin()
-	left := time.Until(p.until)
-	p.timer.Reset(max(min(left, again), 0))
-	select {
-	case <-ctx.Done():
-		return false
-	case <-p.w:
-	case <-p.timer.C:
-		p.over = !time.Now().Before(p.until)
-	}
-	return true
-}
-
-// end gives the marks up.
-func (p *parked) end() {
-	if p.timer != nil {
-		p.timer.Stop()
-	}
-	for _, k := range p.marks {
-		k.r.mu.Lock()
-		k.ws.remove(p.w)
-		k.r.mu.Unlock()
-	}
-}
-
-var errNoReplica = errors.New("not a replica of the partition")

@@ -55,7 +55,7 @@ func randomFetchResponse(rnd *rand.Rand) *kmsg.FetchResponse {
 				p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = rnd.Int32(), rnd.Int32()
 			}
 			if rnd.IntN(2) == 0 {
-				p.UnknownTags.Set(tagDeletesFrom, []byte("deletes"))
+				p.UnknownTags.Set(10003, []byte("deletes"))
 			}
 			topic.Partitions = append(topic.Partitions, p)
 		}
@@ -70,7 +70,7 @@ func randomFetchResponse(rnd *rand.Rand) *kmsg.FetchResponse {
 		res.Brokers = append(res.Brokers, b)
 	}
 	if rnd.IntN(2) == 0 {
-		res.UnknownTags.Set(tagStamp, []byte("stamp"))
+		res.UnknownTags.Set(10000, []byte("stamp"))
 	}
 	return res
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 )
 
 // fill fills the broker's disk, or gives it room again.
@@ -54,7 +55,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 		"little is free": func(b *broker, full bool) {
 			b.usable.Store(5 << 30)
 			if full {
-				b.usable.Store(keptFree - 1)
+				b.usable.Store(logdir.ReservedBytes - 1)
 			}
 		},
 	} {
@@ -102,7 +103,7 @@ func TestFullDiskGivesLeadershipsAway(t *testing.T) {
 				for p := range int32(partitions) {
 					c.waitISR("t", p, 3)
 				}
-				if why := b.m.disks[0].Full(); why != nil {
+				if why := b.m.dirs.All[0].Full(); why != nil {
 					t.Errorf("there is room, and it says %v", why)
 				}
 				c.elect("t", 0, 1)
@@ -185,7 +186,7 @@ func TestFullFollowersAreNotInSync(t *testing.T) {
 // A compaction that has no room for its new segment gives up before the disk is full. Else each attempt would stop the writes to all topics, on all replicas at once.
 func TestCompactionFillsNoDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const plenty, scale = 8 * keptFree, 100 // a byte of a new segment counts for so many
+		const plenty, scale = 8 * logdir.ReservedBytes, 100 // a byte of a new segment counts for so many
 		cfg := quick
 		cfg.Cleaner.Every = time.Second
 		c := newCluster(t, 1, cfg)
@@ -194,7 +195,7 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 		for i := range 40 {
 			must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, fmt.Sprint("k", i%30), strings.Repeat("v", 500_000))).Err)
 		}
-		l := b.m.find(id.TopicPartition{Topic: "t"}).s.log
+		l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 		must(t, l.Roll(0))
 		size := l.Size()
 		var room, least, attempts atomic.Int64
@@ -215,7 +216,7 @@ func TestCompactionFillsNoDisk(t *testing.T) {
 		b.fault.Store(&fault)
 		c.setConfig("t", "cleanup.policy", "compact")
 		eventually(t, "a compaction to end", func() bool { return attempts.Load() > 0 })
-		if least.Load() < 2*keptFree || l.Size() != size {
+		if least.Load() < 2*logdir.ReservedBytes || l.Size() != size {
 			t.Fatalf("%d MiB were left of the disk, and %d of %d bytes of the log", least.Load()>>20, l.Size(), size)
 		}
 		room.Store(4 * plenty)

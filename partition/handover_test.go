@@ -27,7 +27,7 @@ func TestHandOverKeepsWhatOneAcknowledged(t *testing.T) {
 				}
 			}
 			if during {
-				old.m.leaving.Store(true)
+				old.m.replicas.BeginShutdown()
 			}
 			c.brokers[2].cut.Store(old.id, struct{}{})
 			var writer sync.WaitGroup
@@ -81,7 +81,7 @@ func TestHandOverOutlastsTheTimeoutOfOne(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2})
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "first")
-		b.m.leaving.Store(true)
+		b.m.replicas.BeginShutdown()
 		must(t, b.produce("t", 0, 1, 0, batchOf(t, "second")).Err)
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -275,7 +276,7 @@ func (b *broker) Call(ctx context.Context, to id.BrokerID, method string, payloa
 
 func decodeFetch(payload []byte) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version = replicaFetchVersion
+	req.Version = peerwire.Version
 	if err := req.ReadFrom(payload[2:]); err != nil {
 		panic(err)
 	}
@@ -283,13 +284,13 @@ func decodeFetch(payload []byte) *kmsg.FetchRequest {
 }
 
 func encodeFetch(req *kmsg.FetchRequest) []byte {
-	return req.AppendTo(binary.BigEndian.AppendUint16(nil, replicaFetchVersion))
+	return req.AppendTo(binary.BigEndian.AppendUint16(nil, peerwire.Version))
 }
 
 // withoutSession is a fetch as an earlier build sends it, and reads it.
 func withoutSession(payload []byte) []byte {
 	req := decodeFetch(payload)
-	req.SessionID, req.SessionEpoch, req.ForgottenTopics = 0, noReplicaSession, nil
+	req.SessionID, req.SessionEpoch, req.ForgottenTopics = 0, peerwire.NoSession, nil
 	return encodeFetch(req)
 }
 
@@ -471,12 +472,12 @@ func (c *cluster) leader(topic string, p int32) *broker {
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	const patience = 2 * time.Minute
-	deadline := time.Now().Add(patience)
+	began := time.Now()
 	for !ok() {
-		if time.Now().After(deadline) {
+		if time.Since(began) > patience {
 			t.Fatalf("waited %v for %s", patience, what)
 		}
-		time.Sleep(2 * time.Millisecond)
+		time.Sleep(max(2*time.Millisecond, time.Since(began)/500)) // a long wait needs less precision
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetchsession"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -73,11 +74,9 @@ func TestFollowerThatCannotDeleteHidesNothing(t *testing.T) {
 
 					c.brokers[3].fault.Store(nil)
 					c.waitISR("t", 0, 3)
-					r := c.brokers[3].m.find(id.TopicPartition{Topic: "t"})
-					r.mu.Lock()
-					defer r.mu.Unlock()
-					if r.s.refusal != nil {
-						t.Errorf("its disk works again, and it still tells of %v", r.s.refusal)
+					r := c.brokers[3].m.replicas.Find(id.TopicPartition{Topic: "t"})
+					if r.Status().Problem != nil {
+						t.Errorf("its disk works again, and it still tells of %v", r.Status().Problem)
 					}
 				})
 			})
@@ -133,7 +132,7 @@ func TestNearbyReadersSeeAnAgreedLogStart(t *testing.T) {
 				Items: []FetchItem{{Topic: "t", Offset: 7, LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
 		}
 		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
-		time.Sleep(2 * maxReplicaWait) // its last fetch is answered
+		time.Sleep(2 * fetchsession.MaxWait) // its last fetch is answered
 		leader.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)
 		if res := shown(); res.Err != nil || res.LogStart != -1 || c.logStart(2) != 5 {
 			t.Errorf("its log begins at %d, and it shows %d, %v", c.logStart(2), res.LogStart, res.Err)
@@ -172,7 +171,7 @@ func TestProducersSeeAnAgreedLogStart(t *testing.T) {
 		c := tenRecords(t, Config{})
 		c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
 		c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
-		time.Sleep(2 * maxReplicaWait) // its last fetch is answered
+		time.Sleep(2 * fetchsession.MaxWait) // its last fetch is answered
 		if err := c.deleteBelow(5); err == nil || c.logStart(2) != 5 || c.logStart(3) != 0 {
 			t.Fatalf("the followers begin at %d and %d, %v", c.logStart(2), c.logStart(3), err)
 		}

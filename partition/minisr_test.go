@@ -117,7 +117,10 @@ func TestTakenOverIsNotAckedBelowMinISR(t *testing.T) {
 		old.stop()
 		c.fence(1, true)
 		b := c.brokers[2]
-		eventually(t, "broker 2 to lead", func() bool { _, err := b.m.find(id.TopicPartition{Topic: "t"}).leaderAt(-1); return err == nil })
+		eventually(t, "broker 2 to lead", func() bool {
+			_, err := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).LeaderLog(-1)
+			return err == nil
+		})
 		repeat := b.m.BeginAppend([]AppendItem{{Topic: "t", Records: payload(), Version: 9}}, -1)
 		synctest.Wait()
 		c.brokers[3].stop()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -66,7 +67,7 @@ func TestReplicasMoveBetweenDirectories(t *testing.T) {
 				eventually(t, "the old directory to be gone", func() bool {
 					names, err := b.disk.ReadDir(filepath.Join(from, "data"))
 					for _, n := range names {
-						if _, _, ok := parseDir(n); ok || filepath.Ext(n) != "" && n != "barnabas.closed" {
+						if _, _, ok := logdir.ParseName(n); ok || filepath.Ext(n) != "" && n != "barnabas.closed" {
 							return false
 						}
 					}

@@ -2,11 +2,9 @@ package partition
 
 import (
 	"fmt"
-	"iter"
-	"path/filepath"
-	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
@@ -31,38 +29,21 @@ type TimedOffset struct {
 }
 
 // shown is a log with the marks that may be shown for one epoch.
-type shown struct {
-	r     *replica
-	log   *log.Log
-	hw    id.Offset
-	epoch id.LeaderEpoch
-}
+type shown struct{ replica.Snapshot }
 
 // leader finds a partition that is led here, for a question about its log. The answer must pass mayAnswer.
 func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (shown, error) {
-	r, err := m.replica(topic, partition)
+	r, err := m.replicas.Lookup(topic, partition)
 	if err != nil {
 		return shown{}, err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err := r.leadsLocked(epoch); err != nil {
-		return shown{}, err
-	}
-	return shown{r: r, log: r.s.log, hw: r.s.hw, epoch: r.s.epoch}, nil
+	s, err := r.BeginRead(epoch, false)
+	return shown{s}, err
 }
 
 // mayAnswer is asked after the data was read.
 func (s *shown) mayAnswer() error {
-	s.r.mu.Lock()
-	defer s.r.mu.Unlock()
-	if err := s.r.leadsLocked(-1); err != nil {
-		return err
-	}
-	if s.r.s.epoch != s.epoch {
-		return fmt.Errorf("%w: the leader of %s changed", ErrNotLeader, s.r)
-	}
-	_, err := s.r.shownLocked(s.hw)
+	_, err := s.Confirm()
 	return err
 }
 
@@ -75,16 +56,16 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 	if err != nil {
 		return TimedOffset{}, err
 	}
-	end := s.hw
+	end := s.HighWatermark
 	if level == ReadCommitted {
-		end = s.log.FirstUnstable(s.hw)
+		end = s.Log.FirstUnstable(s.HighWatermark)
 	}
 	out := TimedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	switch ts {
 	case TimestampLatest:
 		out.Offset, out.LeaderEpoch = end, s.epochOf(end)
 	case TimestampEarliest, TimestampEarliestLocal:
-		out.Offset = s.log.LogStart()
+		out.Offset = s.Log.LogStart()
 		out.LeaderEpoch = s.epochOf(out.Offset)
 	case TimestampLatestTiered, TimestampEarliestPending: // nothing is
 	default:
@@ -98,10 +79,10 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 
 // epochOf is the leader epoch of the record at an offset; at the end, the epoch that the next record will have.
 func (s *shown) epochOf(offset id.Offset) id.LeaderEpoch {
-	if offset >= s.log.LogEnd() {
-		return s.epoch
+	if offset >= s.Log.LogEnd() {
+		return s.Epoch
 	}
-	return s.log.EpochAt(offset)
+	return s.Log.EpochAt(offset)
 }
 
 func (s *shown) byTime(ts int64, end id.Offset) (TimedOffset, error) {
@@ -111,14 +92,14 @@ func (s *shown) byTime(ts int64, end id.Offset) (TimedOffset, error) {
 	var err error
 	switch {
 	case ts == TimestampMax:
-		t, found, err = s.log.OffsetOfMaxTimestamp()
+		t, found, err = s.Log.OffsetOfMaxTimestamp()
 	case ts < 0:
 		return none, fmt.Errorf("%w: timestamp %d", ErrInvalidRequest, ts)
 	default:
-		t, found, err = s.log.OffsetForTime(ts)
+		t, found, err = s.Log.OffsetForTime(ts)
 	}
 	if err != nil {
-		return none, s.r.checkDisk("look up an offset by timestamp", s.log, err)
+		return none, s.Replica.CheckError("look up an offset by timestamp", s.Log, err)
 	}
 	if !found || t.Offset >= end || t.Timestamp == record.NoTimestamp {
 		return none, nil
@@ -134,9 +115,9 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 	if err != nil {
 		return nil, err
 	}
-	segments, err := s.log.Segments()
+	segments, err := s.Log.Segments()
 	if err != nil {
-		return nil, s.r.checkDisk("list segments", s.log, err)
+		return nil, s.Replica.CheckError("list segments", s.Log, err)
 	}
 	type candidate struct {
 		offset id.Offset
@@ -144,10 +125,10 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 	}
 	var cs []candidate // oldest first
 	for _, seg := range segments {
-		cs = append(cs, candidate{max(seg.Base, s.log.LogStart()), seg.ModTime})
+		cs = append(cs, candidate{max(seg.Base, s.Log.LogStart()), seg.ModTime})
 	}
 	if segments[len(segments)-1].Size > 0 {
-		cs = append(cs, candidate{s.log.LogEnd(), m.deps.Clock.Now().UnixMilli()})
+		cs = append(cs, candidate{s.Log.LogEnd(), m.env.Clock.Now().UnixMilli()})
 	}
 	from := len(cs) - 1
 	switch {
@@ -160,7 +141,7 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 	}
 	var out []id.Offset // newest first; what is above the high watermark shows as that, once
 	for ; from >= 0; from-- {
-		if at := min(cs[from].offset, s.hw); len(out) == 0 || at < out[len(out)-1] || cs[from].offset <= s.hw {
+		if at := min(cs[from].offset, s.HighWatermark); len(out) == 0 || at < out[len(out)-1] || cs[from].offset <= s.HighWatermark {
 			out = append(out, at)
 		}
 	}
@@ -177,7 +158,10 @@ func (m *Manager) EndOffsetForEpoch(topic string, partition int32, current, aske
 	if err != nil {
 		return -1, -1, err
 	}
-	end := s.log.EndOffsetForEpoch(asked)
+	if asked <= s.Epoch { // the log of a mirrored partition ends in one of the source's epochs
+		asked = min(asked, s.Log.LatestEpoch())
+	}
+	end := s.Log.EndOffsetForEpoch(asked)
 	if err := s.mayAnswer(); err != nil {
 		return -1, -1, err
 	}
@@ -195,87 +179,6 @@ func (m *Manager) Marks(topic string, partition int32) (Marks, error) {
 	if err != nil {
 		return Marks{}, err
 	}
-	out := Marks{LogStart: s.log.LogStart(), HighWatermark: s.hw, LogEnd: s.log.LogEnd()}
+	out := Marks{LogStart: s.Log.LogStart(), HighWatermark: s.HighWatermark, LogEnd: s.Log.LogEnd()}
 	return out, s.mayAnswer()
-}
-
-// LogInfo describes a replica on this broker's disk.
-type LogInfo struct {
-	id.TopicPartition
-	TopicID id.TopicID
-	Dir     string // as in DiskInfo
-	Future  string // the directory to which it is being copied; "": none
-	Copied  int64  // bytes that are there
-	Role    string // leading, following, idle, failed
-	Size    int64  // bytes of its segments
-	Lag     int64  // records that the replica knows to be behind: a follower's end below the high watermark
-	TooFew  bool   // it leads, and fewer than min.insync.replicas are in sync
-	// FollowerLag is, on the leader, how many records its slowest live follower is behind the log end.
-	FollowerLag int64
-	// LogStart, HighWatermark and LogEnd as this replica knows them, for reports and metrics: no promise to a consumer.
-	LogStart, HighWatermark, LogEnd id.Offset
-	Failure                         error // why it stopped, or what it cannot serve; shows in JSON as its text
-}
-
-// failure is an error that encodes as its text.
-type failure string
-
-func (f failure) Error() string { return string(f) }
-
-// DescribeLogs lists every replica here, in no order.
-func (m *Manager) DescribeLogs() []LogInfo { return slices.Collect(m.Logs(nil)) }
-
-// Logs describes one replica after the other, of those that are wanted; nil: all. A list of 10,000 would take megabytes.
-func (m *Manager) Logs(wanted func(id.TopicPartition) bool) iter.Seq[LogInfo] {
-	return func(yield func(LogInfo) bool) {
-		for _, r := range m.all() {
-			if (wanted == nil || wanted(r.tp)) && !yield(m.describe(r)) {
-				return
-			}
-		}
-	}
-}
-
-func (m *Manager) describe(r *replica) LogInfo {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	info := LogInfo{TopicPartition: r.tp, TopicID: r.topicID, Dir: filepath.Dir(r.disk.path), Role: r.s.role.String()}
-	info.TooFew = r.s.role == leading && len(r.s.isr) < r.minISRLocked()
-	info.Future, info.Copied = m.moves.future(r.tp)
-	if l := r.s.log; l != nil {
-		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), l.LogStart(), r.s.hw, l.LogEnd()
-		info.Lag = max(int64(r.s.hw-info.LogEnd), 0)
-		for b, f := range r.s.lead.followers {
-			if f.End >= 0 && m.isLive(b) {
-				info.FollowerLag = max(info.FollowerLag, int64(info.LogEnd-f.End))
-			}
-		}
-	}
-	switch {
-	case r.s.failure != nil:
-		info.Failure = failure(r.s.failure.Error())
-	case r.s.damagedAt >= 0:
-		info.Failure = failure(r.damageLocked())
-	case r.s.refusal != nil:
-		info.Failure = failure(r.s.refusal.Error())
-	}
-	return info
-}
-
-// ProducerInfo describes a producer that a log knows.
-type ProducerInfo = log.ProducerInfo
-
-// Producers lists the producers that a replica here knows. Followers answer too.
-func (m *Manager) Producers(topic string, partition int32) ([]ProducerInfo, error) {
-	r, err := m.replica(topic, partition)
-	if err != nil {
-		return nil, err
-	}
-	r.mu.Lock()
-	l := r.s.log
-	r.mu.Unlock()
-	if l == nil {
-		return nil, fmt.Errorf("%w: %s is not open", ErrNotLeader, r)
-	}
-	return l.Producers(), nil
 }

@@ -47,13 +47,12 @@ func (item *FetchItem) topicPartition() id.TopicPartition {
 
 // backlog estimates the bytes that an item would return, from the average record size of its log. It does not read the disk.
 func (m *Manager) backlog(item *FetchItem) int {
-	r := m.find(item.topicPartition())
+	r := m.replicas.Find(item.topicPartition())
 	if r == nil {
 		return 0
 	}
-	r.mu.Lock()
-	l, hw := r.s.log, r.s.hw
-	r.mu.Unlock()
+	st := r.Status()
+	l, hw := st.Log, st.HighWatermark
 	if l == nil || item.Offset >= hw || item.Offset < l.LogStart() {
 		return 0
 	}
@@ -75,14 +74,14 @@ func fairShare(demands []int, budget int) int {
 }
 
 // readShare is readFor, limited to about share bytes if a message fits into that.
-func (r *replica) readShare(ctx context.Context, req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit, share int, first bool) ([]byte, error) {
+func (r reader) readShare(ctx context.Context, req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit, share int, first bool) ([]byte, error) {
 	if share == noShare {
 		return r.readFor(ctx, req, item, l, hw, limit, first)
 	}
 	// A batch is always read and decompressed whole. Serving it in small slices would repeat that work for each of them.
 	batch, err := l.SizeAt(item.Offset)
 	if err != nil {
-		return nil, r.checkDisk("fetch", l, err)
+		return nil, r.CheckError("fetch", l, err)
 	}
 	if !first && limit < min(batch, item.MaxBytes) {
 		return nil, nil

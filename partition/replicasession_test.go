@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -16,12 +17,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetchsession"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 )
 
 func decodeReply(t testing.TB, reply []byte) *kmsg.FetchResponse {
 	t.Helper()
 	res := kmsg.NewPtrFetchResponse()
-	res.Version = replicaFetchVersion
+	res.Version = peerwire.Version
 	if err := res.ReadFrom(reply[2:]); err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +119,7 @@ func TestRefusedPartitionsAreNamedAgain(t *testing.T) {
 		c.createTopic("t", 2, []int32{1, 2})
 		for range 40 {
 			time.Sleep(time.Millisecond) // less than the rest of a refused partition
-			m.kickFetchers()
+			m.fetchers.RefreshAll()
 		}
 		leader.lag(false)
 		mustProduce(t, c.leader("t", 0), "t", 0, "a")
@@ -131,21 +134,16 @@ func TestTakeoverWaitsForUnnamedFetches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
 		c.createTopic("t", 1, []int32{1, 2}, []int32{1, 2})
-		b, m := c.leader("t", 0), c.brokers[2].m
+		b := c.leader("t", 0)
 		c.leader("t", 1)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		f := m.fetchers[b.id]
-		for f.sent < f.looked+time.Millisecond { // until a fetch has not looked at all
-			mustProduce(t, b, "t", 1, "b")
-			time.Sleep(time.Millisecond)
-			synctest.Wait()
-		}
-		sent, r := f.sent, m.find(id.TopicPartition{Topic: "t"})
-		m.detach(r)
-		next := lease.NewLeading(&r.s.followed, lease.TakeoverFrom{Grace: true, Others: []id.BrokerID{b.id}}, c.clock.Boot())
-		if next.ServesFrom() < sent+lease.TakeOver {
-			t.Errorf("the last fetch was sent at %v, and the next leader answers from %v on", sent, next.ServesFrom())
+		sent := c.clock.Boot()
+		mustProduce(t, b, "t", 1, "b") // acknowledged by a fetch that does not name partition 0
+		b.lag(true)
+		c.fence(b.id, false)
+		if next := c.leader("t", 0); next == b || c.clock.Boot() < sent+lease.TakeOver {
+			t.Errorf("the last fetch was sent at %v, and broker %d serves at %v", sent, next.id, c.clock.Boot())
 		}
 	})
 }
@@ -170,14 +168,14 @@ func testLostRepliesAreToldAgain(t *testing.T) {
 	sent := time.Duration(1)
 	fetch := func(session, epoch int32, wait time.Duration, parts ...kmsg.FetchRequestTopicPartition) (*kmsg.FetchResponse, error) {
 		req := kmsg.NewPtrFetchRequest()
-		req.Version, req.SessionID, req.SessionEpoch, req.MaxWaitMillis = replicaFetchVersion, session, epoch, int32(wait.Milliseconds())
+		req.Version, req.SessionID, req.SessionEpoch, req.MaxWaitMillis = peerwire.Version, session, epoch, int32(wait.Milliseconds())
 		if len(parts) > 0 {
 			asked := kmsg.NewFetchRequestTopic()
 			asked.TopicID, asked.Partitions = topic, parts
 			req.Topics = append(req.Topics, asked)
 		}
 		sent++
-		putSent(&req.UnknownTags, sent)
+		req.UnknownTags.Set(10002, binary.BigEndian.AppendUint64(nil, uint64(sent)))
 		out, err := b.m.HandleReplicaFetch(context.Background(), 2, 1<<40, encodeFetch(req))
 		if err != nil {
 			return nil, err
@@ -204,7 +202,7 @@ func testLostRepliesAreToldAgain(t *testing.T) {
 			t.Fatalf("%s: told of %v, want %v, %v", what, got, partitions, err)
 		}
 	}
-	res, err := fetch(0, beginReplicaSession, time.Second, at(0, 1), at(1, 0))
+	res, err := fetch(0, peerwire.InitialEpoch, time.Second, at(0, 1), at(1, 0))
 	want("first", res, err, 0, 1)
 	session := res.SessionID
 	res, err = fetch(session, 1, 0)
@@ -227,7 +225,7 @@ func testLostRepliesAreToldAgain(t *testing.T) {
 	synctest.Wait()
 	res, err = fetch(session, 5, 0)
 	want("a later fetch", res, err)
-	if err := <-overtaken; !errors.Is(err, errOvertaken) {
+	if err := <-overtaken; !errors.Is(err, fetchsession.ErrSuperseded) {
 		t.Errorf("a fetch that was given up: %v", err)
 	}
 	for _, wrong := range [][2]int32{{session, 9}, {session + 1, 6}} {
@@ -235,36 +233,6 @@ func testLostRepliesAreToldAgain(t *testing.T) {
 			t.Errorf("session %v of %d, epoch 5: %v, %v", wrong, session, res, err)
 		}
 	}
-}
-
-// A follower gives up a fetch that leaves a partition out, and has it follow again at once: the leader may have heard the one, and must hear the other.
-func TestPartitionLeftOutByAFetchThatWasGivenUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, Config{})
-		c.createTopic("t", 1, []int32{1, 2}, []int32{1, 2})
-		b := c.leader("t", 0)
-		mustProduce(t, b, "t", 0, "a")
-		mustProduce(t, c.leader("t", 1), "t", 1, "a")
-		time.Sleep(time.Minute)
-		m := c.brokers[2].m
-		f, r := m.fetchers[b.id], m.find(id.TopicPartition{Topic: "t"})
-		kick := func(change func(*followed)) {
-			synctest.Wait()
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			p := f.parts[r]
-			change(p)
-			f.news[p] = struct{}{}
-			f.kickLocked()
-		}
-		kick(func(p *followed) { p.rest() }) // as after a refusal
-		time.Sleep(minFetchPause)
-		kick(func(*followed) {}) // as by a change of another partition
-		mustProduce(t, b, "t", 0, "b")
-		if row := c.row("t", 0); len(row.ISR) != 2 {
-			t.Errorf("ISR %v", row.ISR)
-		}
-	})
 }
 
 // Brokers with and without sessions replicate from each other, and go on when one is replaced by another build.

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -61,9 +62,9 @@ func testThreeReplicasHoldTheSameBytes(t *testing.T) {
 	}
 	for p := range int32(3) {
 		for _, b := range c.brokers {
-			r := b.m.find(id.TopicPartition{Topic: "t", Partition: p})
+			r := b.m.replicas.Find(id.TopicPartition{Topic: "t", Partition: p})
 			// acks=all has returned, so every member of the ISR has it all on disk.
-			if end := r.s.log.SyncedEnd(); end != 20 {
+			if end := r.Status().Log.SyncedEnd(); end != 20 {
 				t.Errorf("broker %d has synced partition %d up to %d", b.id, p, end)
 			}
 		}
@@ -87,9 +88,9 @@ func testAckWaitsForTheFollowersSync(t *testing.T) {
 	}
 	c.brokers[2].fault.Store(&slow)
 	pending := b.m.BeginAppend([]AppendItem{{Topic: "t", Records: batchOf(t, "second"), Version: 9}}, -1)
-	follower := c.brokers[2].m.find(id.TopicPartition{Topic: "t"})
-	eventually(t, "the follower to append", func() bool { return follower.s.log.LogEnd() == 2 })
-	eventually(t, "the leader to sync", func() bool { return b.m.find(id.TopicPartition{Topic: "t"}).s.log.SyncedEnd() == 2 })
+	follower := c.brokers[2].m.replicas.Find(id.TopicPartition{Topic: "t"})
+	eventually(t, "the follower to append", func() bool { return follower.Status().Log.LogEnd() == 2 })
+	eventually(t, "the leader to sync", func() bool { return b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.SyncedEnd() == 2 })
 	synctest.Wait() // whatever the follower may say before its sync, it has said
 	if pending.Settled() {
 		t.Error("acked before the follower's sync")
@@ -123,8 +124,8 @@ func testAckWaitsForTheLeadersSync(t *testing.T) {
 		t.Fatalf("acks=1 waits for the disk: %+v", res)
 	}
 	pending := b.m.BeginAppend([]AppendItem{{Topic: "t", Records: batchOf(t, "third"), Version: 9}}, -1)
-	follower := c.brokers[2].m.find(id.TopicPartition{Topic: "t"})
-	eventually(t, "the follower to sync", func() bool { return follower.s.log.SyncedEnd() == 3 })
+	follower := c.brokers[2].m.replicas.Find(id.TopicPartition{Topic: "t"})
+	eventually(t, "the follower to sync", func() bool { return follower.Status().Log.SyncedEnd() == 3 })
 	synctest.Wait()
 	if pending.Settled() {
 		t.Error("acked before the leader's sync")
@@ -240,7 +241,7 @@ func testFencedReplicaLeavesAndReturns(t *testing.T) {
 	}
 	c.brokers[2].start()
 	c.waitISR("t", 0, 3)
-	if end := c.brokers[2].m.find(id.TopicPartition{Topic: "t"}).s.log.SyncedEnd(); end != 11 {
+	if end := c.brokers[2].m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.SyncedEnd(); end != 11 {
 		t.Errorf("joined with %d records", end)
 	}
 }
@@ -359,11 +360,9 @@ func testEpochFencing(t *testing.T) {
 	if res := old.fetch("t", 0, 0); !errors.Is(res.Err, ErrNotLeader) {
 		t.Errorf("the moment it knows: %v", res.Err)
 	}
-	r := old.m.find(id.TopicPartition{Topic: "t"})
+	r := old.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the old leader to follow", func() bool {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.s.role == following && r.s.log.LogEnd() == 4 && r.s.log.EpochAt(1) > epoch
+		return r.Status().Role == replica.Following && r.Status().Log.LogEnd() == 4 && r.Status().Log.EpochAt(1) > epoch
 	})
 }
 
@@ -377,11 +376,9 @@ func testNewLeaderWaitsOutTheOldOne(t *testing.T) {
 	old, next := c.brokers[1], c.brokers[2]
 	old.lag(true) // it goes on leading, by its lease
 	c.elect("t", 0, 2)
-	r := next.m.find(id.TopicPartition{Topic: "t"})
+	r := next.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the new leader", func() bool {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.s.role == leading
+		return r.Status().Role == replica.Leading
 	})
 	if _, err := next.m.Marks("t", 0); !errors.Is(err, ErrOffsetNotAvailable) {
 		t.Errorf("a new leader shows its marks at once: %v", err)
@@ -578,21 +575,17 @@ func testParkedFetches(t *testing.T) {
 		res, _ := poll(time.Minute, 1)
 		done <- res
 	}()
-	r := b.m.find(id.TopicPartition{Topic: "t"})
+	r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the poll to be parked", func() bool {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return len(r.s.hwWatch) == 1
+		return r.Status().Waiters == 1
 	})
 	mustProduce(t, b, "t", 1, "other")
 	mustProduce(t, b, "t", 0, "b")
 	if res := <-done; res.Err != nil || len(res.Records) == 0 || res.HighWatermark != 2 {
 		t.Errorf("woken poll: %+v", res)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.s.hwWatch) != 0 {
-		t.Errorf("%d watchers left", len(r.s.hwWatch))
+	if r.Status().Waiters != 0 {
+		t.Errorf("%d watchers left", r.Status().Waiters)
 	}
 }
 
@@ -624,7 +617,7 @@ func testLongPollEndsWithClientAndLeader(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	c.createTopic("t", 1, []int32{1, 2})
 	b := c.leader("t", 0)
-	r := b.m.find(id.TopicPartition{Topic: "t"})
+	r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	park := func(ctx context.Context) chan FetchResult {
 		done := make(chan FetchResult, 1)
 		go func() {
@@ -633,9 +626,7 @@ func testLongPollEndsWithClientAndLeader(t *testing.T) {
 				Items:  []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
 		}()
 		eventually(t, "the poll to be parked", func() bool {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			return len(r.s.hwWatch) == 1
+			return r.Status().Waiters == 1
 		})
 		return done
 	}
@@ -871,8 +862,8 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 				mustProduce(t, b, "t", 0, "a")
 				b.lag(true) // it proposes in vain
 				if damaged {
-					r := b.m.find(id.TopicPartition{Topic: "t"})
-					_ = r.checkDisk("read", r.s.log, &log.CorruptError{Offset: r.s.log.LogEnd(), Cause: record.ErrCorrupt})
+					r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
+					_ = r.CheckError("read", r.Status().Log, &log.CorruptError{Offset: r.Status().Log.LogEnd(), Cause: record.ErrCorrupt})
 				} else {
 					b.fault.Store(&full)
 					b.produce("t", 0, 1, time.Second, batchOf(t, "full"))
@@ -883,7 +874,7 @@ func TestHandOverThatIsNotToBe(t *testing.T) {
 					c.fence(2, true)
 				} else {
 					b.fault.Store(nil)
-					eventually(t, "the disk to count as free", func() bool { return b.m.disks[0].Full() == nil })
+					eventually(t, "the disk to count as free", func() bool { return b.m.dirs.All[0].Full() == nil })
 				}
 				b.lag(false)
 				time.Sleep(time.Minute)
@@ -1062,11 +1053,9 @@ func testPollWaitsOutTheGrace(t *testing.T) {
 	c.brokers[1].lag(true)
 	c.elect("t", 0, 2)
 	next := c.brokers[2]
-	r := next.m.find(id.TopicPartition{Topic: "t"})
+	r := next.m.replicas.Find(id.TopicPartition{Topic: "t"})
 	eventually(t, "the new leader", func() bool {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.s.role == leading
+		return r.Status().Role == replica.Leading
 	})
 	start := time.Now()
 	res := next.m.Fetch(context.Background(), &FetchRequest{Version: 12, MinBytes: 1, MaxWait: 20 * time.Second, MaxBytes: 1 << 20,
@@ -1097,7 +1086,7 @@ func TestWhoIsCutOffSendsProducersAway(t *testing.T) {
 		if res := b.produce("t", 0, -1, time.Minute, batchOf(t, "b")); !errors.Is(res.Err, ErrNotLeader) {
 			t.Errorf("%v", res.Err)
 		}
-		if took := time.Since(begun); took < waitsAtLeast || took > waitsAtLeast+2*time.Second {
+		if took := time.Since(begun); took < replica.MinAckWait || took > replica.MinAckWait+2*time.Second {
 			t.Errorf("told after %v", took)
 		}
 		if !b.m.Replaced("t", 0) {

@@ -80,7 +80,7 @@ func TestTopicsHaveFewSmallSegments(t *testing.T) {
 			for range 10 {
 				mustProduce(t, b, "t", 0, "x")
 			}
-			if got, err := b.m.all()[0].s.log.Segments(); err != nil || len(got) != own+1 {
+			if got, err := b.m.replicas.All()[0].Status().Log.Segments(); err != nil || len(got) != own+1 {
 				t.Errorf("%d segments, want %d: %v", len(got), own+1, err)
 			}
 			b.stop()

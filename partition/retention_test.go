@@ -14,10 +14,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetchsession"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/record"
-	"golang.org/x/sys/unix"
 )
 
 // at makes a payload of one record of a size with a timestamp.
@@ -31,7 +34,7 @@ func at(t testing.TB, when time.Time, size int) []byte {
 }
 
 func (c *cluster) logStart(b id.BrokerID) id.Offset {
-	return c.brokers[b].m.find(id.TopicPartition{Topic: "t"}).s.log.LogStart()
+	return c.brokers[b].m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogStart()
 }
 
 var keeping = Config{ReplicaLagMax: 300 * time.Millisecond, RetentionCheck: time.Second}
@@ -99,7 +102,7 @@ func TestRetentionOfOddTimestamps(t *testing.T) {
 				cl.setConfig("t", "message.timestamp.after.max.ms", "9000000000000000000")
 				cl.setConfig("t", "message.timestamp.after.max.ms", "9000000000000000000")
 				b := cl.leader("t", 0)
-				b.conf("t", func(c *topicConfig) bool { return c.after > time.Hour.Milliseconds() })
+				b.conf("t", func(c *replica.TopicConfig) bool { return c.After > time.Hour.Milliseconds() })
 				when := time.Now().Add(c.when)
 				if when.Unix() < 1 {
 					when = time.UnixMilli(1)
@@ -147,39 +150,6 @@ func TestRetentionAfterAClockThatWasBehind(t *testing.T) {
 	}
 }
 
-// A clock that has jumped does not count before it has kept to its new time for an hour, nor while the Raft leader's says another.
-func TestJumpsOfTheClock(t *testing.T) {
-	const minute, day = int64(60_000), int64(24 * 3600_000)
-	forGood := func(int64) int64 { return day }
-	for _, c := range []struct {
-		name  string
-		off   func(minute int64) int64 // how far the clock is off
-		alone bool                     // the Raft leader's is right
-		want  int64                    // how far the time that counts is off after two hours
-	}{
-		{"for good", forGood, false, day},
-		{"for good, alone", forGood, true, 0},
-		{"back, for good", func(int64) int64 { return -day }, false, -day},
-		{"for less than an hour", func(m int64) int64 { return day * min(1, (59-m%60)/9) }, false, 0},
-		{"time and again", func(m int64) int64 { return day * (m / 50) }, false, 0},
-	} {
-		w := wall{}
-		w.own.Store(&reading{})
-		for m := range int64(120) {
-			boot := time.Duration(m) * time.Minute
-			now, leader := m*minute+c.off(m), m*minute+c.off(m)
-			if c.alone {
-				leader = m * minute
-			}
-			w.heard(leader, boot)
-			w.watch(now, boot, slog.New(slog.DiscardHandler))
-		}
-		if got := w.own.Load().at(2*time.Hour) - 120*minute; got != c.want {
-			t.Errorf("%s: the time that counts is off by %d ms, want %d", c.name, got, c.want)
-		}
-	}
-}
-
 // Whole segments go, from the oldest on, while the rest is as large as retention.bytes; none above the high watermark.
 func TestRetentionBySize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -189,7 +159,7 @@ func TestRetentionBySize(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.setConfig("t", "segment.bytes", "1000")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *topicConfig) bool { return c.log.SegmentBytes == 1000 })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 1000 })
 		for i := range 100 {
 			if res := b.produce("t", 0, -1, time.Minute, at(t, time.Now(), 400)); res.Err != nil || res.BaseOffset != id.Offset(i) {
 				t.Fatal(res)
@@ -200,7 +170,7 @@ func TestRetentionBySize(t *testing.T) {
 		}
 		for n := range c.brokers {
 			eventually(t, "the size to fall", func() bool {
-				size := c.brokers[n].m.find(id.TopicPartition{Topic: "t"}).s.log.Size()
+				size := c.brokers[n].m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size()
 				return size >= 5000 && size < 6000
 			})
 		}
@@ -214,7 +184,7 @@ func TestRetentionStopsAtTheHighWatermark(t *testing.T) {
 		c.createTopic("t", 1, []int32{1, 2, 3})
 		c.setConfig("t", "segment.bytes", "100")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *topicConfig) bool { return c.log.SegmentBytes == 100 })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 100 })
 		for range 5 {
 			mustProduce(t, b, "t", 0, fmt.Sprintf("%090d", 1))
 		}
@@ -263,7 +233,7 @@ func TestDeletionsAreTold(t *testing.T) {
 		for range 20 {
 			mustProduce(t, b, "t", 0, fmt.Sprintf("%0300d", 1))
 		}
-		size := b.m.find(id.TopicPartition{Topic: "t"}).s.log.Size()
+		size := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size()
 		c.brokers[3].cut.Store(b.id, struct{}{}) // the others wait for it, over several rounds of retention
 		c.setConfig("t", "retention.bytes", "2000")
 		time.Sleep(5 * time.Second)
@@ -272,7 +242,7 @@ func TestDeletionsAreTold(t *testing.T) {
 		synctest.Wait() // each tells it after it has deleted
 		mu.Lock()
 		for n, b := range c.brokers {
-			if left := b.m.find(id.TopicPartition{Topic: "t"}).s.log.Size(); start[n] != int64(c.logStart(n)) || bytes[n] != size-left {
+			if left := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size(); start[n] != int64(c.logStart(n)) || bytes[n] != size-left {
 				t.Errorf("broker %d deleted %d bytes up to %d, and says %d up to %d", n, size-left, c.logStart(n), bytes[n], start[n])
 			}
 		}
@@ -298,7 +268,7 @@ func testRetentionOnAFullDisk(t *testing.T, again bool) {
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
-		b.conf("t", func(c *topicConfig) bool { return c.log.SegmentBytes == 1000 })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 1000 })
 		for range 20 {
 			mustProduce(t, b, "t", 0, fmt.Sprintf("%0300d", 1))
 		}
@@ -321,7 +291,9 @@ func testRetentionOnAFullDisk(t *testing.T, again bool) {
 			}
 		}
 		c.setConfig("t", "retention.bytes", "2000")
-		eventually(t, "room", func() bool { return c.logStart(1) > 0 && b.m.find(id.TopicPartition{Topic: "t"}).s.log.Size() < 3000 })
+		eventually(t, "room", func() bool {
+			return c.logStart(1) > 0 && b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Size() < 3000
+		})
 		start := c.logStart(1)
 		b.fault.Store(nil)
 		b.stop()
@@ -420,7 +392,7 @@ func TestDeletionWithinABatchOutlivesAKill(t *testing.T) {
 		c.createTopic("t", 1, []int32{1})
 		c.setConfig("t", "cleanup.policy", "compact,delete", "segment.bytes", "500", "min.cleanable.dirty.ratio", "0.1")
 		b := c.leader("t", 0)
-		b.conf("t", func(c *topicConfig) bool { return c.compacts })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 		write := func(n int) id.Offset {
 			var records []record.Record
 			for i := range n {
@@ -435,8 +407,8 @@ func TestDeletionWithinABatchOutlivesAKill(t *testing.T) {
 		for range 30 {
 			write(10)
 		}
-		r := b.m.find(id.TopicPartition{Topic: "t"})
-		eventually(t, "a compaction", func() bool { return r.s.log.Size() < 3000 })
+		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
+		eventually(t, "a compaction", func() bool { return r.Status().Log.Size() < 3000 })
 		time.Sleep(5 * time.Second) // the end of the log is noted
 		last := write(10)
 		if res := b.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: last + 5}}, time.Minute)[0]; res.Err != nil {
@@ -509,7 +481,7 @@ func TestDeletedSegmentsStayForTheDelay(t *testing.T) {
 		"kill": func(b *broker) { b.crash(rand.New(rand.NewPCG(1, 1)), 0); b.start() },
 		"full disk": func(b *broker) {
 			time.Sleep(time.Second)
-			b.m.disks[0].fill(ErrStorage)
+			b.m.dirs.All[0].MarkFull(ErrStorage)
 			time.Sleep(b.m.cfg.RetryFailed)
 		},
 	} {
@@ -518,7 +490,7 @@ func TestDeletedSegmentsStayForTheDelay(t *testing.T) {
 				c := fillSegments(t, 150, 1)
 				b := c.brokers[1]
 				c.setConfig("t", "file.delete.delay.ms", "120000")
-				b.conf("t", func(c *topicConfig) bool { return c.log.KeepsDeleted })
+				b.conf("t", func(c *replica.TopicConfig) bool { return c.Log.KeepsDeleted })
 				synctest.Wait()
 				must(t, b.m.DeleteRecords(t.Context(), []DeleteItem{{Topic: "t", Offset: 10}}, time.Minute)[0].Err)
 				must(t, b.disk.SyncDir("data/t-0"))
@@ -587,15 +559,15 @@ func TestLogStartDoesNotFallWithTwoLeaders(t *testing.T) {
 				for range 10 {
 					mustProduce(t, first, "t", 0, "v")
 				}
-				time.Sleep(2 * maxReplicaWait) // followers hear of the high watermark
+				time.Sleep(2 * fetchsession.MaxWait) // followers hear of the high watermark
 				if !done {
 					c.brokers[3].cut.Store(id.BrokerID(1), struct{}{})
-					time.Sleep(2 * maxReplicaWait) // its last fetch is answered
+					time.Sleep(2 * fetchsession.MaxWait) // its last fetch is answered
 				}
 				if err := first.m.DeleteRecords(context.Background(), []DeleteItem{{Topic: "t", Offset: 5}}, time.Second)[0].Err; (err == nil) != done {
 					t.Fatalf("DeleteRecords: %v", err)
 				}
-				time.Sleep(2 * maxReplicaWait) // followers hear that it is done
+				time.Sleep(2 * fetchsession.MaxWait) // followers hear that it is done
 				c.brokers[3].cut.Store(id.BrokerID(2), struct{}{})
 				c.away(1, 3)
 				if marks, err := c.leader("t", 0).m.Marks("t", 0); err != nil || marks.LogStart != 5 {

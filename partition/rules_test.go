@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
 // KIP-497: a replica counts as in sync from the moment its leader asks to add it, and until the leader knows that it was
@@ -23,7 +24,7 @@ func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
 	mustProduce(t, b, "t", 0, "a")
 	// ask has the leader ask for 3 to be added, or removed, and leaves it without an answer.
 	ask := func(add bool) {
-		r, third := b.m.find(id.TopicPartition{Topic: "t"}), c.brokers[3]
+		r, third := b.m.replicas.Find(id.TopicPartition{Topic: "t"}), c.brokers[3]
 		reach := func(ok bool) {
 			if ok {
 				third.cut.Delete(b.id)
@@ -38,10 +39,8 @@ func testISRChangesOfUnknownOutcomeCount(t *testing.T) {
 			b.lag(true)
 			reach(add)
 			eventually(t, "a change of the ISR to be asked for", func() bool {
-				r.mu.Lock()
-				defer r.mu.Unlock()
-				p := r.s.lead.pending
-				found = p != nil && slices.Contains(p.isr, 3) == add
+				p := r.Status().ProposedISR
+				found = p != nil && slices.Contains(p, 3) == add
 				return p != nil
 			})
 		}
@@ -124,13 +123,11 @@ func testRestartedFollowerKeepsWhatWasAcked(t *testing.T) {
 	follower.keeps = true
 	follower.start()
 	eventually(t, "the follower to follow", func() bool {
-		r := follower.m.find(id.TopicPartition{Topic: "t"})
+		r := follower.m.replicas.Find(id.TopicPartition{Topic: "t"})
 		if r == nil {
 			return false
 		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.s.role == following
+		return r.Status().Role == replica.Following
 	})
 	time.Sleep(5 * time.Second)
 	b.stop()

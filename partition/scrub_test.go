@@ -183,10 +183,8 @@ func TestScrubMendsListsOfAbortedTransactions(t *testing.T) {
 		}
 		b := c.leader("t", 0)
 		listed := func() int {
-			r := b.m.find(id.TopicPartition{Topic: "t"})
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			all, err := r.s.log.Aborted(0, log.All)
+			r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
+			all, err := r.Status().Log.Aborted(0, log.All)
 			must(t, err)
 			return len(all)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
@@ -19,27 +20,27 @@ func TestSettingsReachTheReplica(t *testing.T) {
 		b := c.leader("t", 0)
 		for _, s := range []struct {
 			name, value string
-			reached     func(*topicConfig) bool
+			reached     func(*replica.TopicConfig) bool
 		}{
-			{"cleanup.policy", "compact,delete", func(c *topicConfig) bool { return c.compacts && c.deletes }},
-			{"delete.retention.ms", "0", func(c *topicConfig) bool { return c.deletesKeptMs == 0 }},
-			{"index.interval.bytes", "77", func(c *topicConfig) bool { return c.log.IndexIntervalBytes == 77 }},
-			{"max.compaction.lag.ms", "77", func(c *topicConfig) bool { return c.maxLagMs == 77 }},
-			{"max.message.bytes", "77", func(c *topicConfig) bool { return c.maxMessageBytes == 77 }},
-			{"message.timestamp.difference.max.ms", "77", func(c *topicConfig) bool { return c.before == 77 && c.after == 77 }},
-			{"message.timestamp.after.max.ms", "78", func(c *topicConfig) bool { return c.before == 77 && c.after == 78 }},
-			{"message.timestamp.before.max.ms", "79", func(c *topicConfig) bool { return c.before == 79 && c.after == 78 }},
-			{"message.timestamp.type", "LogAppendTime", func(c *topicConfig) bool { return c.timestampType == record.LogAppendTime }},
-			{"min.cleanable.dirty.ratio", "0.77", func(c *topicConfig) bool { return c.dirtyRatio == 0.77 }},
-			{"min.compaction.lag.ms", "77", func(c *topicConfig) bool { return c.minLagMs == 77 }},
-			{"min.insync.replicas", "2", func(c *topicConfig) bool { return c.minISR == 2 }},
-			{"retention.bytes", "77", func(c *topicConfig) bool { return c.retentionBytes == 77 }},
-			{"retention.ms", "77", func(c *topicConfig) bool { return c.retentionMs == 77 }},
-			{"segment.bytes", "77", func(c *topicConfig) bool { return c.log.SegmentBytes == 77 }},
-			{"segment.jitter.ms", "77", func(c *topicConfig) bool { return c.log.JitterMs == 77 }},
-			{"segment.ms", "77", func(c *topicConfig) bool { return c.log.SegmentMs == 77 }},
+			{"cleanup.policy", "compact,delete", func(c *replica.TopicConfig) bool { return c.Compacts && c.Deletes }},
+			{"delete.retention.ms", "0", func(c *replica.TopicConfig) bool { return c.DeletesKeptMs == 0 }},
+			{"index.interval.bytes", "77", func(c *replica.TopicConfig) bool { return c.Log.IndexIntervalBytes == 77 }},
+			{"max.compaction.lag.ms", "77", func(c *replica.TopicConfig) bool { return c.MaxLagMs == 77 }},
+			{"max.message.bytes", "77", func(c *replica.TopicConfig) bool { return c.MaxMessageBytes == 77 }},
+			{"message.timestamp.difference.max.ms", "77", func(c *replica.TopicConfig) bool { return c.Before == 77 && c.After == 77 }},
+			{"message.timestamp.after.max.ms", "78", func(c *replica.TopicConfig) bool { return c.Before == 77 && c.After == 78 }},
+			{"message.timestamp.before.max.ms", "79", func(c *replica.TopicConfig) bool { return c.Before == 79 && c.After == 78 }},
+			{"message.timestamp.type", "LogAppendTime", func(c *replica.TopicConfig) bool { return c.TimestampType == record.LogAppendTime }},
+			{"min.cleanable.dirty.ratio", "0.77", func(c *replica.TopicConfig) bool { return c.DirtyRatio == 0.77 }},
+			{"min.compaction.lag.ms", "77", func(c *replica.TopicConfig) bool { return c.MinLagMs == 77 }},
+			{"min.insync.replicas", "2", func(c *replica.TopicConfig) bool { return c.MinISR == 2 }},
+			{"retention.bytes", "77", func(c *replica.TopicConfig) bool { return c.RetentionBytes == 77 }},
+			{"retention.ms", "77", func(c *replica.TopicConfig) bool { return c.RetentionMs == 77 }},
+			{"segment.bytes", "77", func(c *replica.TopicConfig) bool { return c.Log.SegmentBytes == 77 }},
+			{"segment.jitter.ms", "77", func(c *replica.TopicConfig) bool { return c.Log.JitterMs == 77 }},
+			{"segment.ms", "77", func(c *replica.TopicConfig) bool { return c.Log.SegmentMs == 77 }},
 		} {
-			if s.reached(b.m.find(id.TopicPartition{Topic: "t"}).conf.Load()) {
+			if s.reached(b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Config()) {
 				t.Errorf("%s is as if it had been set", s.name)
 			}
 			c.setConfig("t", s.name, s.value)
@@ -71,7 +72,7 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 				c.createTopic("t", 1, []int32{1})
 				c.setConfig("t", append(tt.settings, "cleanup.policy", "compact")...)
 				b := c.leader("t", 0)
-				b.conf("t", func(c *topicConfig) bool { return c.compacts })
+				b.conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 				write := func(key string, when time.Time) {
 					t.Helper()
 					rec := record.Record{Timestamp: when.UnixMilli(), Key: []byte(key), Value: []byte("v")}
@@ -168,8 +169,8 @@ func TestTimestampTypeOfTheBroker(t *testing.T) {
 		c := newCluster(t, 1, cfg)
 		c.createTopic("t", 1, []int32{1})
 		b := c.leader("t", 0)
-		b.conf("t", func(c *topicConfig) bool { return c.timestampType == record.LogAppendTime })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.TimestampType == record.LogAppendTime })
 		c.setConfig("t", "message.timestamp.type", "CreateTime")
-		b.conf("t", func(c *topicConfig) bool { return c.timestampType == record.CreateTime })
+		b.conf("t", func(c *replica.TopicConfig) bool { return c.TimestampType == record.CreateTime })
 	})
 }

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -21,39 +21,35 @@ import (
 // which is 1 once the sender has every acknowledged record of the partitions that the receiver leads.
 const MethodStopping = "replica.stopping"
 
-const (
-	// peerTimeout bounds one call to another broker during a leadership transfer or a shutdown.
-	peerTimeout = 2 * time.Second
-	// shutdownPoll is the interval at which a stopping broker checks the progress of replication.
-	shutdownPoll = 20 * time.Millisecond
-)
+// shutdownPoll is the interval at which a stopping broker checks the progress of replication.
+const shutdownPoll = 20 * time.Millisecond
 
 // shutdownTimeout is long enough for a stalled follower to be removed from the ISR, and shorter than the packaged service's stop timeout.
 func (m *Manager) shutdownTimeout() time.Duration {
-	return min(m.lagLimit()+5*time.Second, time.Minute)
+	return min(m.replicas.LagLimit()+5*time.Second, time.Minute)
 }
 
 // HandOver performs a controlled shutdown and returns how many leaderships it transferred. It waits until stopping this broker cannot lose an
 // acknowledged record, as a leader or as a follower. The broker keeps serving meanwhile, so clients learn the new leaders from it (KIP-951).
 func (m *Manager) HandOver(ctx context.Context) (given int) {
-	m.leaving.Store(true)
-	if _, epoch := m.deps.Self(); epoch == 0 {
+	m.replicas.BeginShutdown()
+	if _, epoch := m.env.Self(); epoch == 0 {
 		return 0 // never registered: it has neither led nor fetched
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.shutdownTimeout())
 	defer cancel()
-	applied := m.view().Index()
+	applied := m.env.View().Index()
 	for {
-		followers := m.followersBehind()
-		attempt, done := context.WithTimeout(ctx, peerTimeout)
-		n, more := m.giveAway(attempt, "controlled shutdown", func(*replica) bool { return true })
+		followers := m.replicas.FollowersBehind()
+		attempt, done := context.WithTimeout(ctx, env.PeerTimeout)
+		n, more := m.replicas.TransferLeadership(attempt, "controlled shutdown", func(*replica.Replica) bool { return true })
 		done()
 		if given += n; n > 0 {
-			applied = m.view().Index()
+			applied = m.env.View().Index()
 			continue
 		}
 		// Without a quorum the metadata cannot change, so only replication between running brokers is worth waiting for.
-		_, quorum := m.deps.Lease().Held(m.deps.Clock.Boot())
+		_, quorum := m.env.Lease().Held(m.env.Clock.Boot())
 		if !quorum {
 			applied, more = 0, false
 		}
@@ -61,7 +57,7 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 		waiting := len(leaders) > 0 || more || slices.ContainsFunc(followers, func(b id.BrokerID) bool { return quorum || running[b] })
 		if !waiting || ctx.Err() != nil {
 			if len(followers) > 0 || ctx.Err() != nil {
-				m.log.Warn("shutting down before all replicas have caught up; start this broker together with the others to keep records acknowledged with acks=1",
+				m.env.Log.Warn("shutting down before all replicas have caught up; start this broker together with the others to keep records acknowledged with acks=1",
 					slog.Any("laggingFollowers", followers), slog.Bool("timedOut", ctx.Err() != nil))
 			}
 			return given
@@ -70,42 +66,20 @@ func (m *Manager) HandOver(ctx context.Context) (given int) {
 	}
 }
 
-// followersBehind lists the brokers that could be elected for a partition led here although they lack acknowledged records.
-// Those outside the ISR lose their eligibility.
-func (m *Manager) followersBehind() []id.BrokerID {
-	behind, now := map[id.BrokerID]bool{}, m.deps.Clock.Boot()
-	for _, r := range m.all() {
-		r.mu.Lock()
-		for b := range r.s.lead.followers {
-			if r.lacksAckedLocked(b) {
-				behind[b] = true
-				r.considerISRLocked(now)
-			}
-		}
-		r.mu.Unlock()
-	}
-	return slices.Sorted(maps.Keys(behind))
-}
-
-// lacksAckedLocked reports whether this replica leads, and a follower that can be elected may lack acknowledged records.
-func (r *replica) lacksAckedLocked(b id.BrokerID) bool {
-	return r.leadsLocked(-1) == nil && new(r.leaderLocked(0)).Behind(b, r.s.lead.acked, r.s.hw)
-}
-
 // announceShutdown calls MethodStopping on all live brokers. It returns those that responded, and those from which this broker must still fetch.
 func (m *Manager) announceShutdown(ctx context.Context, applied id.Index) (running map[id.BrokerID]bool, leaders []id.BrokerID) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, env.PeerTimeout)
 	defer cancel()
-	self, _ := m.deps.Self()
+	self, _ := m.env.Self()
 	running = map[id.BrokerID]bool{}
 	var mu sync.Mutex
 	var calls sync.WaitGroup
-	m.view().Brokers(func(b *state.Broker) bool {
+	m.env.View().Brokers(func(b *state.Broker) bool {
 		if b.ID == self || b.Liveness != state.Live {
 			return true
 		}
 		calls.Go(func() {
-			reply, err := m.deps.Peers.Call(ctx, b.ID, MethodStopping, binary.BigEndian.AppendUint64(nil, uint64(applied)))
+			reply, err := m.env.Call(ctx, b.ID, MethodStopping, binary.BigEndian.AppendUint64(nil, uint64(applied)))
 			mu.Lock()
 			defer mu.Unlock()
 			running[b.ID] = err == nil || errors.Is(err, ErrNoMethod)
@@ -124,32 +98,12 @@ func (m *Manager) HandleStopping(from id.BrokerID, fromEpoch id.BrokerEpoch, pay
 	if len(payload) < 8 {
 		return nil, fmt.Errorf("%w: shutdown announcement of %d bytes, expected 8", ErrInvalidRequest, len(payload))
 	}
-	if newest := m.brokerEpoch(from); fromEpoch < newest {
+	if newest := m.env.BrokerEpoch(from); fromEpoch < newest {
 		return nil, fmt.Errorf("%w: broker %d announced its shutdown at epoch %d, current epoch is %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
 	}
-	m.stoppingPeers.Store(from, fromEpoch)
-	self, _ := m.deps.Self()
-	wait, now := m.view().Index() < id.Index(binary.BigEndian.Uint64(payload)), m.deps.Clock.Boot()
-	for _, r := range m.all() {
-		r.mu.Lock()
-		if f := r.s.lead.followers[from]; f != nil {
-			f.Stopping = true
-			if r.lacksAckedLocked(from) {
-				wait = true
-				r.considerISRLocked(now)
-			}
-		}
-		wait = wait || r.s.role == following && r.row.Load().Leader == self // elected, and may still need the sender's last records
-		r.mu.Unlock()
-	}
-	if wait {
+	behind := m.env.View().Index() < id.Index(binary.BigEndian.Uint64(payload))
+	if m.replicas.PeerStopping(from, fromEpoch) || behind {
 		return []byte{0}, nil
 	}
 	return []byte{1}, nil
-}
-
-// isStopping reports whether an incarnation of another broker has announced its shutdown.
-func (m *Manager) isStopping(peer lease.Member) bool {
-	epoch, ok := m.stoppingPeers.Load(peer.Broker)
-	return ok && epoch.(id.BrokerEpoch) == peer.Epoch
 }

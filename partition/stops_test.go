@@ -13,6 +13,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
 // Brokers with so many logs that these are closed together are stopped in order, all at once, and something comes in between: a kill, a power loss, a full disk. All
@@ -22,7 +24,7 @@ func TestStopsThatFail(t *testing.T) {
 }
 
 func testStopsThatFail(t *testing.T, rng *rand.Rand) {
-	const partitions = manyLogs + 3
+	const partitions = replica.VolumeSyncThreshold + 3
 	c := newCluster(t, 3, quick)
 	replicas := make([][]int32, partitions)
 	for p := range replicas {
@@ -57,7 +59,7 @@ func testStopsThatFail(t *testing.T, rng *rand.Rand) {
 				switch {
 				case how <= 1 && steps == 0:
 					left = b.disk.CrashClone(rng, crash)
-				case how == 2 && steps < 0 && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate) && op.Name != filepath.Join("raft", logEndsFile):
+				case how == 2 && steps < 0 && (op.Kind == vfs.OpWriteAt || op.Kind == vfs.OpCreate) && op.Name != filepath.Join("raft", logdir.CheckpointFile):
 					return unix.ENOSPC
 				}
 				return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -22,17 +23,17 @@ func (b *broker) places() (told, are map[id.TopicPartition]string) {
 	told, are = map[id.TopicPartition]string{}, map[id.TopicPartition]string{}
 	v := b.c.view()
 	row, _ := v.Broker(b.id)
-	for _, r := range b.m.all() {
-		are[r.tp] = r.disk.path
-		if r.disk.lost.Load() != nil {
-			are[r.tp] += "!"
+	for _, r := range b.m.replicas.All() {
+		are[r.ID] = r.Dir.Path
+		if r.Dir.Offline() != nil {
+			are[r.ID] += "!"
 		}
-		told[r.tp] = "data"
+		told[r.ID] = "data"
 		if row.Dirs != nil {
-			told[r.tp] = strings.TrimPrefix(row.Dirs[v.DirOf(b.id, r.topicID, r.tp.Partition)].Path+"/data", "./")
+			told[r.ID] = strings.TrimPrefix(row.Dirs[v.DirOf(b.id, r.TopicID, r.ID.Partition)].Path+"/data", "./")
 		}
-		if v.InLostDir(row, r.topicID, r.tp.Partition) {
-			told[r.tp] += "!"
+		if v.InLostDir(row, r.TopicID, r.ID.Partition) {
+			told[r.ID] += "!"
 		}
 	}
 	return told, are
@@ -136,14 +137,14 @@ func TestDirectoriesAreToldInParts(t *testing.T) {
 		c := newCluster(t, 1, Config{Dirs: threeDirs[:2]})
 		b := c.brokers[1]
 		b.awaitTold()
-		all := make([][]int32, 2*dirsAtOnce+200)
+		all := make([][]int32, 2*maintenance.MaxAssignments+200)
 		for i := range all {
 			all[i] = []int32{1}
 		}
 		c.createTopic("t", 1, all...)
-		eventually(t, "the replicas", func() bool { return len(b.m.all()) == len(all) })
+		eventually(t, "the replicas", func() bool { return len(b.m.replicas.All()) == len(all) })
 		b.awaitTold()
-		if cmds := b.m.untold(); len(cmds) > 0 {
+		if cmds := maintenance.NewDirReporter(b.m.env, b.m.replicas, b.m.dirs).Corrections(); len(cmds) > 0 {
 			t.Errorf("%d commands are left", len(cmds))
 		}
 	})

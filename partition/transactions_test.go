@@ -12,10 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetchsession"
+	"github.com/barnabas-mq/barnabas/partition/internal/markers"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/replication"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -111,7 +112,7 @@ func TestMarkersComeAtOnce(t *testing.T) {
 		begun := time.Now()
 		w.end(true)
 		eventually(t, "the end of the transaction", w.over)
-		if took := time.Since(begun); took >= proposePause {
+		if took := time.Since(begun); took >= env.RetryBackoff {
 			t.Errorf("the markers took %v", took)
 		}
 	})
@@ -213,8 +214,8 @@ func testLateMarkerEndsNothing(t *testing.T) {
 			eventually(t, "its end", w.over)
 		}
 	}
-	r := b.m.find(id.TopicPartition{Topic: "t"})
-	if lacks, written := replication.MarkersDue(c.view(), r.topicIDPartition(), []string{"w"}, r.s.log.OpenTransaction); len(lacks)+len(written) > 0 {
+	r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
+	if lacks, written := replication.MarkersDue(c.view(), r.Key(), []string{"w"}, r.Status().Log.OpenTransaction); len(lacks)+len(written) > 0 {
 		t.Errorf("the next transaction would end with %+v", lacks)
 	}
 }
@@ -251,10 +252,14 @@ func (w *writer) abortWithoutMarker(leader *broker, topic id.TopicID) {
 	row, _ := w.c.view().Transaction(w.id)
 	w.c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: []*statepb.WrittenMarkers{{
 		Id: w.id, Producer: row.Marker.ID, Epoch: int32(row.Marker.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: topic[:], Partitions: []int32{0}}}}}}}})
-	r := leader.m.find(id.TopicPartition{Topic: "t"})
-	r.appendMu.Lock() // it looks when it has heard of both
-	leader.lag(false)
-	r.appendMu.Unlock()
+	r := leader.m.replicas.Find(id.TopicPartition{Topic: "t"})
+	_, err := r.AppendMarkers(func(*state.View, *log.Log) []log.Marker { // blocks the marker writer until both entries are applied
+		leader.lag(false)
+		return nil
+	})
+	if err != nil {
+		w.c.t.Fatal(err)
+	}
 	synctest.Wait()
 }
 
@@ -381,33 +386,6 @@ func TestOldConsumersReadWhatWasAborted(t *testing.T) {
 	})
 }
 
-// However many markers are written while the metadata log is slow, what is told of them fits its entries, and nothing is told twice or not at all.
-func TestWrittenMarkersAreToldInPortions(t *testing.T) {
-	const transactions, partitions = 20, 2000
-	var written []*statepb.WrittenMarkers
-	for i := range transactions * partitions {
-		written = append(written, &statepb.WrittenMarkers{Id: fmt.Sprint("transaction ", i%transactions), Producer: int64(i % transactions),
-			Partitions: []*statepb.TopicPartitions{{TopicId: make([]byte, 16), Partitions: []int32{int32(i / transactions)}}}})
-	}
-	told := map[string]int{}
-	for commands := 0; len(written) > 0; commands++ {
-		n := portion(written)
-		cmd := &statepb.MarkersWritten{Transactions: joined(written[:n])}
-		if size := proto.Size(cmd); size > toldAtOnce || len(cmd.Transactions) != transactions {
-			t.Errorf("command %d has %d bytes and %d transactions", commands, size, len(cmd.Transactions))
-		}
-		for _, w := range cmd.Transactions {
-			for _, ps := range w.Partitions {
-				told[fmt.Sprint(w.Id, ps.Partitions)]++
-			}
-		}
-		written = written[n:]
-	}
-	if len(told) != transactions*partitions {
-		t.Errorf("%d of %d markers are told", len(told), transactions*partitions)
-	}
-}
-
 // A leader that was behind gets a snapshot in place of the entries, so nobody tells it which transactions have ended meanwhile.
 func TestMarkersAfterASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -438,26 +416,26 @@ func TestMarkersToldLateCountForNoOther(t *testing.T) {
 		c := newCluster(t, 1, Config{})
 		c.createTopic("t", 1, []int32{1})
 		b, w := c.leader("t", 0), c.writer("w")
-		r := b.m.find(id.TopicPartition{Topic: "t"})
+		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
 		var late []*statepb.WrittenMarkers
 		for _, commit := range []bool{true, false, true} {
 			w.add("t", 0)
 			must(t, w.write(b, "t", 0, "v"))
 			b.lag(true)
 			w.end(commit)
-			c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: joined(late)}}})
+			c.do(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: markers.Merge(late)}}})
 			if w.over() {
 				t.Fatal("the transaction is over, and has no marker")
 			}
-			_, written := replication.MarkersDue(c.view(), r.topicIDPartition(), []string{w.id}, r.s.log.OpenTransaction)
+			_, written := replication.MarkersDue(c.view(), r.Key(), []string{w.id}, r.Status().Log.OpenTransaction)
 			late = append(late, written...)
 			b.lag(false)
 			eventually(t, "the end of the transaction", w.over)
 		}
-		if got, err := r.s.log.Aborted(0, log.All); err != nil || !slices.Equal(got, []AbortedTransaction{{ProducerID: w.as.ID, First: 2}}) {
+		if got, err := r.Status().Log.Aborted(0, log.All); err != nil || !slices.Equal(got, []AbortedTransaction{{ProducerID: w.as.ID, First: 2}}) {
 			t.Errorf("aborted are %v, %v", got, err)
 		}
-		if n := len(joined(late)); n != 3 {
+		if n := len(markers.Merge(late)); n != 3 {
 			t.Errorf("three transactions are told as %d", n)
 		}
 	})
@@ -473,7 +451,7 @@ func TestAbortedRecordsAreDeletedDuringAFetch(t *testing.T) {
 		must(t, w.write(b, "t", 0, "aborted"))
 		w.end(false)
 		eventually(t, "the end of the transaction", w.over)
-		l := b.m.find(id.TopicPartition{Topic: "t"}).s.log
+		l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 		must(t, l.Roll(0))
 		meanwhile := func(op vfs.Op) error {
 			if op.Kind == vfs.OpOpen && strings.HasSuffix(op.Name, ".txnindex") {
@@ -500,7 +478,7 @@ func TestAbortedRecordOfAFormerLeaderStaysAborted(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.add("t", 0)
-		time.Sleep(2 * maxReplicaWait) // followers hear of the high watermark
+		time.Sleep(2 * fetchsession.MaxWait) // followers hear of the high watermark
 		old.lag(true)
 		old.cut.Store(id.BrokerID(2), struct{}{})
 		if !c.elect("t", 0, 2) {
@@ -597,7 +575,7 @@ func TestRecoveryCommitsNoOpenTransaction(t *testing.T) {
 				c.resume(known)
 				b.start()
 				eventually(t, "its end", w.over)
-				l := c.leader("t", 0).m.find(id.TopicPartition{Topic: "t"}).s.log
+				l := c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 				eventually(t, "the end of all in the log", func() bool { return len(l.OpenTransactions()) == 0 })
 				if got, err := l.Aborted(0, l.LogEnd()); err != nil || !slices.Equal(got, aborted) {
 					t.Errorf("aborted are %v, want %v: %v", got, aborted, err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -35,7 +36,7 @@ func TestUncleanElectionIsAllowed(t *testing.T) {
 					c := newCluster(t, 3, Config{UncleanElection: allowed == "false"}) // the topic's own setting goes before it
 					c.createTopic("t", 1, []int32{1, 2, 3})
 					c.setConfig("t", "unclean.leader.election.enable", allowed, "min.insync.replicas", "1")
-					c.brokers[1].conf("t", func(conf *topicConfig) bool { return conf.minISR == 1 })
+					c.brokers[1].conf("t", func(conf *replica.TopicConfig) bool { return conf.MinISR == 1 })
 					write := func(n int) {
 						for range n {
 							mustProduce(t, c.leader("t", 0), "t", 0, "v")

@@ -1,31 +1,33 @@
 package partition
 
 import (
+	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
+	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
 // workQueue is what applied entries left for the reconciler to look at. Only names: the reconciler looks at the newest view.
 type workQueue struct {
-	mu   sync.Mutex
-	b    batch
-	kick chan struct{}
+	mu    sync.Mutex
+	b     batch
+	kick  task.Signal
+	given atomic.Pointer[chan struct{}] // closed when the reconciler's latest round has assigned its roles
 }
 
 // batch is what was queued between two rounds.
 type batch struct {
 	all        bool
-	deleted    []deletedTopic // in order
+	deleted    []maintenance.DeletedTopic // in order
 	topics     map[string]struct{}
 	configs    map[string]struct{}
 	partitions map[id.TopicPartition]struct{}
 	brokers    map[id.BrokerID]struct{}
-}
-
-type deletedTopic struct {
-	name string
-	id   id.TopicID
 }
 
 func newBatch() batch {
@@ -35,7 +37,7 @@ func newBatch() batch {
 	}
 }
 
-func newWorkQueue() workQueue { return workQueue{b: newBatch(), kick: make(chan struct{}, 1)} }
+func newWorkQueue() workQueue { return workQueue{b: newBatch(), kick: task.NewSignal()} }
 
 func (q *workQueue) do(fn func(*batch)) {
 	q.mu.Lock()
@@ -51,14 +53,11 @@ func (q *workQueue) partition(tp id.TopicPartition) {
 	q.do(func(b *batch) { b.partitions[tp] = struct{}{} })
 }
 func (q *workQueue) delete(t string, tid id.TopicID) {
-	q.do(func(b *batch) { b.deleted = append(b.deleted, deletedTopic{t, tid}) })
+	q.do(func(b *batch) { b.deleted = append(b.deleted, maintenance.DeletedTopic{Name: t, ID: tid}) })
 }
 
 func (q *workQueue) wake() {
-	select {
-	case q.kick <- struct{}{}:
-	default:
-	}
+	q.kick.Notify()
 }
 
 func (q *workQueue) take() batch {
@@ -67,4 +66,31 @@ func (q *workQueue) take() batch {
 	b := q.b
 	q.b = newBatch()
 	return b
+}
+
+// InParallel runs fn on each item, at most n at a time, and waits for all. One item runs on the caller's goroutine.
+func InParallel[T any](items []T, n int, fn func(T)) {
+	task.InParallel(items, n, fn)
+}
+
+// awaitRoles returns when the reconciler has given out the roles that it is about to. Thousands may change at once, and whoever looked at all after each of them
+// would keep a processor busy with that alone. A disk that hangs holds nobody up for long.
+func (q *workQueue) awaitRoles(ctx context.Context) {
+	given := q.given.Load()
+	if given == nil {
+		return
+	}
+	limit := time.NewTimer(fetcher.MaxBackoff)
+	defer limit.Stop()
+	select {
+	case <-*given:
+	case <-limit.C:
+	case <-ctx.Done():
+	}
+}
+
+// reconcile queues one partition and wakes the reconciler.
+func (q *workQueue) reconcile(tp id.TopicPartition) {
+	q.partition(tp)
+	q.wake()
 }

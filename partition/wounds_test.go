@@ -19,6 +19,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -130,7 +131,7 @@ func change(t *testing.T, rng *rand.Rand, disk *vfs.Mem, name string) {
 // anyFile is one of a replica's files, or that of log ends.
 func anyFile(t *testing.T, rng *rand.Rand, disk *vfs.Mem) string {
 	if rng.IntN(6) == 0 {
-		return filepath.Join("raft", logEndsFile)
+		return filepath.Join("raft", logdir.CheckpointFile)
 	}
 	return fileOf(t, rng, disk)
 }
@@ -313,8 +314,8 @@ func testWoundedDisk(t *testing.T, rng *rand.Rand, how int, wound func(*testing.
 	}
 	for n, b := range c.brokers {
 		eventually(t, "the replicas to be equal", func() bool {
-			l := b.m.find(id.TopicPartition{Topic: "t"}).s.log
-			return l != nil && l.LogEnd() == c.leader("t", 0).m.find(id.TopicPartition{Topic: "t"}).s.log.LogEnd()
+			l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
+			return l != nil && l.LogEnd() == c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogEnd()
 		})
 		if row, _ := c.view().Broker(n); row.Liveness != state.Live {
 			t.Errorf("broker %d is %v", n, row.Liveness)
@@ -371,7 +372,7 @@ func testPowerLossWhileFetchingAnew(t *testing.T, rng *rand.Rand) {
 	c.fence(b.id, true)
 	b.start()
 	c.waitISR("t", 0, 2)
-	l := b.m.find(id.TopicPartition{Topic: "t"}).s.log
+	l := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log
 	for at := range id.Offset(batches) {
 		if got, err := l.Read(log.Fetch{Offset: at, UpTo: log.All, MinOneBatch: true}); err != nil || len(got) == 0 {
 			t.Errorf("offset %d: %d bytes, %v", at, len(got), err)
@@ -542,8 +543,8 @@ func TestTailIsReadOnceAndHoldsNobodyUp(t *testing.T) {
 		b := c.leader("t", 0)
 		mustProduce(t, b, "t", 0, "a")
 		c.away(2)
-		r := b.m.find(id.TopicPartition{Topic: "t"})
-		l, err := r.leaderAt(-1)
+		r := b.m.replicas.Find(id.TopicPartition{Topic: "t"})
+		l, err := r.LeaderLog(-1)
 		must(t, err)
 		must(t, l.Roll(0))
 		mustProduce(t, b, "t", 0, "b")
@@ -552,7 +553,7 @@ func TestTailIsReadOnceAndHoldsNobodyUp(t *testing.T) {
 		count := func(op vfs.Op) error {
 			if op.Kind == vfs.OpReadAt && op.Name == "data/t-0/00000000000000000000.log" {
 				reads.Add(1)
-				_, _ = r.leaderAt(-1) // it would hang under the replica's lock
+				_, _ = r.LeaderLog(-1) // it would hang under the replica's lock
 			}
 			return nil
 		}
@@ -699,7 +700,7 @@ func TestNobodyHandsOverToTheDead(t *testing.T) {
 // What no disk has room for is refused; who can write is not kept from it by a leader that cannot.
 func TestLeadersWithFullDisksHandOver(t *testing.T) {
 	full := func(op vfs.Op) error {
-		if op.Kind == vfs.OpWriteAt && op.Name != "raft/"+logEndsFile {
+		if op.Kind == vfs.OpWriteAt && op.Name != "raft/"+logdir.CheckpointFile {
 			return unix.ENOSPC
 		}
 		return nil
@@ -800,7 +801,7 @@ func TestRecordsOfAKilledProcessAreSynced(t *testing.T) {
 		b.crash(rand.New(rand.NewPCG(1, 1)), 0)
 		b.start()
 		c.leader("t", 0)
-		if end := b.m.find(id.TopicPartition{Topic: "t"}).s.log.LogEnd(); end != 2 {
+		if end := b.m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.LogEnd(); end != 2 {
 			t.Errorf("after a power cut the log ends at %d, it was shown up to 2", end)
 		}
 	})
@@ -816,7 +817,7 @@ func TestOldestSegmentIsLostEverywhere(t *testing.T) {
 		}
 		c.waitISR("t", 0, 3)
 		time.Sleep(2 * time.Second) // the log ends are noted
-		segments, err := c.leader("t", 0).m.find(id.TopicPartition{Topic: "t"}).s.log.Segments()
+		segments, err := c.leader("t", 0).m.replicas.Find(id.TopicPartition{Topic: "t"}).Status().Log.Segments()
 		must(t, err)
 		for _, b := range c.brokers {
 			b.stop()

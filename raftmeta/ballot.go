@@ -295,6 +295,7 @@ func (b *ballot) Set(key, v []byte) error {
 	if string(key) != keyVotedFor {
 		return fmt.Errorf("raftmeta: raft stores %q, which this build does not know", key)
 	}
+	//plant:vote-forgotten return nil
 	return b.update(func(p *ballotPaper) { p.VotedFor = v })
 }
 

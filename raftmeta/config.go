@@ -70,7 +70,8 @@ type Config struct {
 	// TickEvery is how often an idle leader moves the cluster clock; at most 10 s. Default 5 s.
 	TickEvery time.Duration
 	// SnapshotBytes is the least size of the log since the last snapshot that makes a new one; it also grows with the state:
-	// max(SnapshotBytes, 2 x the last snapshot). Default 64 MiB. TrailingBytes of log stay behind. Default half of SnapshotBytes.
+	// max(SnapshotBytes, 2 x the last snapshot). Default 4 MiB, which bounds the replay at startup. TrailingBytes of log stay behind.
+	// Default half of SnapshotBytes, and at least 32 MiB unless SnapshotBytes is below its default.
 	SnapshotBytes, TrailingBytes int64
 	// SegmentBytes is the size of a file of the log. Default 64 MiB, and less on a small disk.
 	SegmentBytes int
@@ -89,11 +90,15 @@ func (c Config) withDefaults() Config {
 	def(&c.ElectionTimeout, 30*time.Second)
 	def(&c.ResendAfter, time.Second)
 	def(&c.TickEvery, 5*time.Second)
+	const snapshotBytes, trailingBytes = 4 << 20, 32 << 20
 	if c.SnapshotBytes == 0 {
-		c.SnapshotBytes = 64 << 20
+		c.SnapshotBytes = snapshotBytes
 	}
 	if c.TrailingBytes == 0 {
 		c.TrailingBytes = c.SnapshotBytes / 2
+		if c.SnapshotBytes >= snapshotBytes {
+			c.TrailingBytes = max(c.TrailingBytes, trailingBytes)
+		}
 	}
 	if c.Disk == nil {
 		c.Disk = platform.DiskUsage

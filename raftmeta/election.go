@@ -140,6 +140,19 @@ func (p *port) RequestVote(to raft.ServerID, a raft.ServerAddress, q *raft.Reque
 	}
 }
 
+// campaignIfNewAndAlone starts the first election of a single-voter cluster without waiting for the heartbeat timeout.
+// The log then holds only the bootstrap configuration, so there is no leader to wait for.
+func (n *Node) campaignIfNewAndAlone() {
+	i := n.inst.Load()
+	i.p.timeoutNow(func() bool {
+		if i.r.State() != raft.Follower || i.r.LastIndex() != 1 {
+			return false
+		}
+		members := n.Members()
+		return len(members) == 1 && members[0].ID == n.cfg.ID
+	})
+}
+
 // mayCampaign returns why this node must not request votes, or nil.
 func (t *transport) mayCampaign() error {
 	switch {

@@ -205,6 +205,7 @@ func (n *Node) runRecall() {
 			n.fail(err)
 			return
 		}
+		n.campaignIfNewAndAlone()
 		n.askOthers()
 		n.maintainBallot()
 		pause := recallPause

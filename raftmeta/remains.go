@@ -127,6 +127,9 @@ func (r *Remains) TakeBackup(file string) error {
 // View is what Recover goes on with.
 func (r *Remains) View() *state.View { return r.state.View() }
 
+// Snapshot returns the state behind View.
+func (r *Remains) Snapshot() *state.Snapshot { return r.state.Snapshot() }
+
 // Voters are the nodes that voted last.
 func (r *Remains) Voters() (ids []id.DirectoryID) {
 	for _, m := range r.members {
@@ -153,7 +156,7 @@ func (r *Remains) recoverAt(self Server, now time.Time) error {
 	}
 	had := uint64(r.state.View().Index())
 	next := r.state.Resume(id.Index(end.index), id.Term(max(end.term, r.stores.ballot.paper().Term)), now)
-	index, term := uint64(next.Index()), uint64(next.Term())
+	term := uint64(next.Term())
 	// What the others remember of this node counts no more. Without the snapshot that follows this changes nothing.
 	err = errors.Join(r.stores.others.forget(), r.stores.ballot.update(func(p *ballotPaper) {
 		p.Lost, p.Gone, p.Lives, p.Term = "", false, p.Lives+1, term
@@ -162,20 +165,7 @@ func (r *Remains) recoverAt(self Server, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	stopped := make(chan struct{})
-	close(stopped)
-	r.stores.snaps.stopped = stopped // it need not spare anybody
-	sink, err := r.stores.snaps.Create(raft.SnapshotVersionMax, index, term, alone, index, nil)
-	if err != nil {
-		return err
-	}
-	if _, err := next.WriteTo(sink); err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	return r.stores.cut() // the log ends before the snapshot, and goes
+	return r.stores.restartAt(next, alone)
 }
 
 // Close lets another process have the log.
@@ -189,6 +179,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if !n.opened.Load() {
 		return ErrNotStarted
 	}
+	hadMirrors := len(n.View().Mirrors()) > 0
 	once, cancel := context.WithTimeout(ctx, backupWait)
 	defer cancel()
 	if _, err := n.ProposeRaw(once, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}); err != nil {
@@ -204,9 +195,12 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if len(names) == 0 {
 		return errors.New("raftmeta: there is nothing to back up yet")
 	}
-	f, _, _, err := n.stores.snaps.openVerified(names[0])
+	f, h, body, err := n.stores.snaps.openVerified(names[0])
 	if err != nil {
 		return err
+	}
+	if hadMirrors || len(n.View().Mirrors()) > 0 {
+		return errors.Join(writeRedacted(w, h, io.NewSectionReader(f, body, h.BodySize)), f.Close())
 	}
 	size, err := f.Size()
 	if err == nil {

@@ -129,7 +129,7 @@ get_govulncheck() {
 	GOBIN="$dir/bin" again go install "golang.org/x/vuln/cmd/govulncheck@$govulncheck_version"
 }
 
-# Helm, which only make dist needs: the one on PATH, for to build it takes minutes.
+# Helm, for the chart test of make compat. The one on PATH is preferred, because building it takes minutes.
 get_helm() {
 	local found
 	has go Go
@@ -178,7 +178,7 @@ for step in "$@"; do
 	sarama) once sarama "$root"/tools/sarama/* -- get_sarama ;;
 	node) once node "$root/tools/node/package.json" -- get_node ;;
 	librdkafka) once librdkafka <(printf '%s' "$librdkafka_package") -- get_librdkafka ;;
-	staticcheck) once staticcheck "$self" -- get_staticcheck ;;
+	staticcheck) once staticcheck <(echo "$staticcheck_version"; go version) -- get_staticcheck ;;
 	govulncheck) once govulncheck <(printf '%s' "$govulncheck_version") -- get_govulncheck ;;
 	helm) [ -x "$dir/bin/helm" ] || get_helm ;;
 	*) die "unknown step $step; steps: ${ALL[*]}" ;;

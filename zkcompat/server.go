@@ -479,6 +479,7 @@ func (s *Server) AckTouches(r TouchReport) {
 // leaderHears tells whether the leader acknowledged a report that was sent within some time, or took the session itself within it.
 func (s *Server) leaderHears(c *conn, within time.Duration) bool {
 	last := max(time.Duration(s.acked.Load()), c.attached)
+	//plant:pings return true
 	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= within
 }
 

@@ -50,6 +50,8 @@ func run() error {
 	restart := flag.Bool("restart", false, "measure how long the cluster takes to start again with all partitions")
 	console := flag.Bool("console", false, "measure again with each large page of the web console open")
 	data := flag.Int64("data", 0, "MB of records that are written before that")
+	commits := flag.Int("commits", 0, "measure restarts while this many offsets are committed, -partitions of them per request")
+	groups := flag.Int("groups", 32, "groups that commit concurrently")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
@@ -107,6 +109,11 @@ func run() error {
 			return err
 		}
 	}
+	if *commits > 0 {
+		if dev, err = commitRestarts(ctx, dev, *bin, dir, *base, *commits, max(*groups, 1)); err != nil {
+			return err
+		}
+	}
 	if *restart {
 		dev, err = restarts(ctx, dev, *bin, dir, *base, *data)
 	}
@@ -123,13 +130,17 @@ func start(bin, dir string, port int) (*exec.Cmd, error) {
 	return dev, dev.Start()
 }
 
+func seeds(port int) kgo.Opt {
+	var all []string
+	for n := range 3 {
+		all = append(all, "127.0.0.1:"+strconv.Itoa(port+n))
+	}
+	return kgo.SeedBrokers(all...)
+}
+
 // admin makes a client that is gone before anything is measured.
 func admin(port int, do func(*kadm.Client) error) error {
-	var seeds []string
-	for n := range 3 {
-		seeds = append(seeds, "127.0.0.1:"+strconv.Itoa(port+n))
-	}
-	c, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.RequestRetries(0))
+	c, err := kgo.NewClient(seeds(port), kgo.RequestRetries(0))
 	if err != nil {
 		return err
 	}

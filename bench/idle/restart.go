@@ -29,15 +29,7 @@ func restarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port int, meg
 			return dev, err
 		}
 		began := time.Now()
-		_ = dev.Process.Signal(how)
-		if how == syscall.SIGKILL { // after dev, which would start them anew
-			for _, pid := range nodes {
-				for syscall.Kill(pid, how) == nil {
-					time.Sleep(time.Millisecond) // it is no child of ours that could be waited for
-				}
-			}
-		}
-		_ = dev.Wait()
+		stop(dev, nodes, how)
 		stopped := time.Since(began)
 		began = time.Now()
 		if dev, err = start(bin, dir, port); err != nil {
@@ -53,6 +45,19 @@ func restarts(ctx context.Context, dev *exec.Cmd, bin, dir string, port int, meg
 		fmt.Printf("%-34s %v until all replicas are in sync\n", "", time.Since(began).Round(10*time.Millisecond))
 	}
 	return dev, nil
+}
+
+// stop signals the cluster and waits for its end.
+func stop(dev *exec.Cmd, nodes []int, how syscall.Signal) {
+	_ = dev.Process.Signal(how)
+	if how == syscall.SIGKILL { // after dev, which would start them anew
+		for _, pid := range nodes {
+			for syscall.Kill(pid, how) == nil {
+				time.Sleep(time.Millisecond) // it is no child of ours that could be waited for
+			}
+		}
+	}
+	_ = dev.Wait()
 }
 
 // fill spreads records of some size over all partitions.

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -257,44 +256,15 @@ func (c *conn) logEnd(topic string, partition int32) (int64, error) {
 	}
 }
 
-// latencies sends records one by one until the time is over.
-func latencies(ctx context.Context, t topic, length time.Duration) (took []time.Duration, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for addr, partitions := range t.led {
-		c, err := t.dial(ctx, addr)
-		if err != nil {
-			return nil, err
-		}
-		producer, err := c.producerID()
-		if err != nil {
-			return nil, err
-		}
-		batch := newBatch(1, 100, producer)
-		req, resp := kmsg.NewPtrProduceRequest(), kmsg.NewPtrProduceResponse()
-		req.Version, resp.Version, req.Acks, req.TimeoutMillis = produceVersion, produceVersion, -1, 30_000
-		rt, rp := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
-		rp.Partition, rp.Records = partitions[0], batch
-		rt.Topic, rt.Partitions = t.name, append(rt.Partitions, rp)
-		req.Topics = append(req.Topics, rt)
-		number(batch, 0)
-		if err := c.settle(req); err != nil {
-			return nil, err
-		}
-		begun := time.Now()
-		for sequence := int32(1); time.Since(begun) < length/time.Duration(len(t.led)); sequence++ {
-			number(batch, sequence)
-			at := time.Now()
-			resp.Topics = nil
-			if err := c.ask(req, resp); err != nil {
-				return nil, err
-			}
-			if code := resp.Topics[0].Partitions[0].ErrorCode; code != 0 {
-				return nil, fmt.Errorf("produce: error %d", code)
-			}
-			took = append(took, time.Since(at))
-		}
+// generate runs the minimal producers and consumers of this file, which leave most of the CPU to the brokers.
+func generate(ctx context.Context, b *bench, s *side) (result, error) {
+	work := newLoad(ctx)
+	work.transactional = s.transactional
+	for range s.groups {
+		work.consume(s.data, s.tail)
 	}
-	slices.Sort(took)
-	return took, nil
+	for range s.producers {
+		work.produce(s.data, s.size, inFlight, s.groups == 0)
+	}
+	return s.sample(work, b.length)
 }

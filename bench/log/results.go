@@ -1,95 +1,58 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
-	"time"
 )
 
-// machineBegins ends what people wrote in the file of results. All that follows is renewed.
-const machineBegins = "Machine: "
-
-// encrypted is before the table of -tls.
-const encrypted = `
-## With TLS
-
-All connections use TLS 1.3 with one P-256 key. Ratios compare with Kafka over TLS and with the same system in plaintext.
-` + "`make bench BENCH=-tls`" + ` updates this table.
-
+const tableHead = `| Workload | System | Per second | Ratio | CPU µs | Ratio | p50 ms | Ratio | p99 ms | Ratio | Memory MB | Warm-up |
+|---|---|---:|---|---:|---|---:|---|---:|---|---:|---:|
 `
 
-// tables are told apart by their number of columns.
-var tables = []struct {
-	before, head string
-}{
-	{"", "| Workload | System | Records/s or p50 | Ratio | CPU or p99 | Ratio | Memory | Build |\n"},
-	{encrypted, "| Workload | System | Records/s or p50 | To Kafka | To plaintext | CPU or p99 | To Kafka | To plaintext | Memory | Build |\n"},
-}
-
-// report prints the rows of a line, and renews them in the file of results if there is one.
-func report(o options, all []system, l line, rounds, bases [][]result) error {
-	version, err := exec.Command(o.bin, "version").Output()
-	if err != nil {
-		return fmt.Errorf("%s version: %w", o.bin, err)
-	}
-	measured := strings.Fields(string(version) + " ? ?")[1]
-	var rows [][]string
-	for i, s := range all {
-		to := [][]result{bases[i]}
-		if s.Plain != nil {
-			to = [][]result{rounds[0], bases[i]}
+// row formats the medians of a side, and its ratios to the baseline.
+func row(s, base *side) string {
+	cells := func(format string, figure func(result) float64) string {
+		var own, others []float64
+		for i, r := range s.results {
+			own, others = append(own, figure(r)), append(others, figure(base.results[i]))
 		}
-		row := append(cells(l, s, rounds[i], to), measured)
-		fmt.Println(strings.Join(row, "  "))
-		rows = append(rows, row)
+		if median(own) == 0 {
+			return " | |"
+		}
+		return fmt.Sprintf(" "+format+" | %s |", median(own), ratio(own, others))
 	}
-	if o.results == "" {
-		return nil
-	}
-	return renew(o.results, rows)
+	return fmt.Sprintf("| %s | %s |%s%s%s%s %d | %d |\n", s.name, s.Name,
+		cells("%.0f", func(r result) float64 { return r.rate }),
+		cells("%.2f", func(r result) float64 { return r.cpu / 1e3 }),
+		cells("%.2f", func(r result) float64 { return r.p50.Seconds() * 1e3 }),
+		cells("%.2f", func(r result) float64 { return r.p99.Seconds() * 1e3 }),
+		s.results[len(s.results)-1].peak/1e6, s.warmup)
 }
 
-// renew puts rows in the place of those of the same line and system.
-func renew(file string, rows [][]string) error {
+// generatedFrom begins the part of the results file that a run replaces.
+const generatedFrom = "Machine: "
+
+// describe states the conditions of a run. disk has the measured rates in MB/s.
+func describe(o options, disk []float64) (string, error) {
+	version, err := exec.Command(o.bins[0], "version").Output()
+	build, _, _ := strings.Cut(string(version), "\n")
+	return fmt.Sprintf("%s%s\n\nBuild: %s. %d rounds of %v.\n\nDisk: %.0f MB/s (%.0f-%.0f) of synced appends, or %.0f MB/s for each of three replicas.\n",
+		generatedFrom, machine(), build, o.rounds, o.length, median(disk), slices.Min(disk), slices.Max(disk), median(disk)/nodes), err
+}
+
+// publish replaces all earlier results, so that the file never mixes runs.
+func publish(file, results string) error {
 	old, err := os.ReadFile(file)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	for text := range strings.Lines(string(old)) {
-		row := strings.Split(strings.Trim(strings.TrimSpace(text), "|"), "|")
-		for i := range row {
-			row[i] = strings.TrimSpace(row[i])
-		}
-		measured := slices.ContainsFunc(lines, func(l line) bool { return l.name == row[0] })
-		if measured && !slices.ContainsFunc(rows, func(r []string) bool { return len(r) == len(row) && r[0] == row[0] && r[1] == row[1] }) {
-			rows = append(rows, row)
-		}
-	}
-	place := func(row []string) int {
-		return slices.IndexFunc(lines, func(l line) bool { return l.name == row[0] })*len(known) + slices.Index(known, row[1])
-	}
-	slices.SortFunc(rows, func(a, b []string) int { return place(a) - place(b) })
-	var out bytes.Buffer
-	preface, _, _ := strings.Cut(string(old), machineBegins)
-	fmt.Fprintf(&out, "%s%s%s\n\n", preface, machineBegins, machine())
-	for _, t := range tables {
-		columns := strings.Count(t.head, "|") - 1
-		before := fmt.Sprintf("%s%s%s|\n", t.before, t.head, strings.Repeat("|---", columns))
-		for _, row := range rows {
-			if len(row) == columns {
-				fmt.Fprintf(&out, "%s| %s |\n", before, strings.Join(row, " | "))
-				before = ""
-			}
-		}
-	}
-	return os.WriteFile(file, out.Bytes(), 0o644)
+	preface, _, _ := strings.Cut(string(old), generatedFrom)
+	return os.WriteFile(file, []byte(preface+results), 0o644)
 }
 
 // machine describes what this runs on.
@@ -105,42 +68,6 @@ func machine() string {
 	first, _, _ := strings.Cut(string(java), "\n")
 	return fmt.Sprintf("%d cores of %s, %s of memory, Linux %s, %s, %s.", runtime.NumCPU(), field("/proc/cpuinfo", "model name"),
 		field("/proc/meminfo", "MemTotal"), strings.TrimSpace(string(kernel)), first, runtime.Version())
-}
-
-// cells are the figures of a system, with their ratios to those of others.
-func cells(l line, s system, rs []result, others [][]result) []string {
-	of := func(rs []result, f func(result) float64) (out []float64) {
-		for _, r := range rs {
-			out = append(out, f(r))
-		}
-		return out
-	}
-	one, two := func(r result) float64 { return r.rate }, func(r result) float64 { return r.cpu }
-	show := func(rate, cpu float64) (string, string) {
-		return fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.0f ns", cpu)
-	}
-	if l.latency {
-		one, two = func(r result) float64 { return float64(r.p50) }, func(r result) float64 { return float64(r.p99) }
-		show = func(p50, p99 float64) (string, string) {
-			return time.Duration(p50).Round(time.Microsecond).String(), time.Duration(p99).Round(time.Microsecond).String()
-		}
-	}
-	if l.transactions {
-		two = func(r result) float64 { return float64(r.p99) }
-		show = func(rate, p99 float64) (string, string) {
-			return fmt.Sprintf("%.0f", rate), time.Duration(p99).Round(time.Microsecond).String()
-		}
-	}
-	first, second := show(median(of(rs, one)), median(of(rs, two)))
-	row := []string{l.name, s.Name, first}
-	for _, base := range others {
-		row = append(row, ratio(of(rs, one), of(base, one)))
-	}
-	row = append(row, second)
-	for _, base := range others {
-		row = append(row, ratio(of(rs, two), of(base, two)))
-	}
-	return append(row, fmt.Sprintf("%.0f MB", float64(rs[len(rs)-1].peak)/1e6))
 }
 
 func median(xs []float64) float64 {

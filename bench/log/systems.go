@@ -4,13 +4,13 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,13 +29,15 @@ type system struct {
 	Addrs       []string // for clients
 	Admin       []string // of barnabas
 	PIDs        []int
-	Certificate []byte  // of its nodes; nil: clients speak plain text
-	Plain       *system // the same that encrypts nothing, with -tls
+	Certificate []byte // of its nodes; nil: clients speak plain text
+	ZooKeeper   []string
+	helpers     []int // processes that are not measured
+	topicConfig map[string]*string
 }
 
 const (
 	nodes      = 3
-	startLimit = 10 * time.Minute
+	startLimit = 3 * time.Minute
 )
 
 // ports finds n free loopback ports; a program of ours takes them next.
@@ -60,84 +62,6 @@ func newID() string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// startKafka starts Apache Kafka as its own scripts do: the same heap, collector and defaults. Each node is broker and controller.
-func startKafka(ctx context.Context, jars, dir string, who encrypts) (s system, err error) {
-	s.Name = kafka
-	protocol, err := s.secure(dir, who)
-	if err != nil {
-		return s, err
-	}
-	p, err := ports(2 * nodes)
-	if err != nil {
-		return s, err
-	}
-	var voters []string
-	for i := range nodes {
-		voters = append(voters, fmt.Sprintf("%d@%s", i+1, local(p[nodes+i])))
-	}
-	id := newID()
-	for i := range nodes {
-		home := filepath.Join(dir, strconv.Itoa(i+1))
-		file := filepath.Join(home, "server.properties")
-		if err := write(file, "process.roles=broker,controller", fmt.Sprintf("node.id=%d", i+1), "log.dirs="+filepath.Join(home, "data"),
-			fmt.Sprintf("listeners=%s://%s,CONTROLLER://%s", protocol.name, local(p[i]), local(p[nodes+i])),
-			fmt.Sprintf("advertised.listeners=%s://%s", protocol.name, local(p[i])),
-			"security.inter.broker.protocol="+protocol.name, fmt.Sprintf("listener.security.protocol.map=%[1]s:%[1]s,CONTROLLER:%[1]s", protocol.name), protocol.settings,
-			"controller.quorum.voters="+strings.Join(voters, ","), "controller.listener.names=CONTROLLER",
-			"log.segment.delete.delay.ms=1000", fmt.Sprintf("initial.broker.registration.timeout.ms=%d", startLimit.Milliseconds())); err != nil {
-			return s, err
-		}
-		java := []string{"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-			"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true", "-cp", filepath.Join(jars, "*")}
-		format := exec.CommandContext(ctx, "java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(jars, "*"),
-			"kafka.tools.StorageTool", "format", "-t", id, "-c", file)
-		if out, err := format.CombinedOutput(); err != nil {
-			return s, fmt.Errorf("format: %w: %s", err, out)
-		}
-		if err := s.start(home, p[i], exec.Command("java", append(java, "kafka.Kafka", file)...)); err != nil {
-			return s, err
-		}
-	}
-	return s, s.await(ctx)
-}
-
-// startBarnabas starts barnabas with its defaults, or with flush.on.ack=false, which is what Kafka does.
-func startBarnabas(ctx context.Context, bin, dir, name string, who encrypts) (s system, err error) {
-	s.Name = name
-	protocol, err := s.secure(dir, who)
-	if err != nil {
-		return s, err
-	}
-	p, err := ports(4 * nodes)
-	if err != nil {
-		return s, err
-	}
-	var ids, voters []string
-	for i := range nodes {
-		ids = append(ids, newID())
-		voters = append(voters, ids[i]+"@"+local(p[nodes+i]))
-	}
-	cluster, secret := newID(), "barnabas.cluster.secret="+newID()
-	if who == nobody {
-		secret = "" // and so no certificates between the nodes
-	}
-	for i := range nodes {
-		home := filepath.Join(dir, strconv.Itoa(i+1))
-		file := filepath.Join(home, "barnabas.properties")
-		if err := write(file, fmt.Sprintf("node.id=%d", i+1), "log.dirs="+filepath.Join(home, "data"), "listeners="+protocol.name+"://"+local(p[i]), protocol.settings,
-			fmt.Sprintf("cluster.port=%d", p[nodes+i]), fmt.Sprintf("admin.port=%d", p[2*nodes+i]), fmt.Sprintf("zookeeper.port=%d", p[3*nodes+i]),
-			"barnabas.cluster.id="+cluster, "barnabas.directory.id="+ids[i], "barnabas.voters="+strings.Join(voters, ","),
-			fmt.Sprintf("flush.on.ack=%v", name != unsynced), secret); err != nil {
-			return s, err
-		}
-		s.Admin = append(s.Admin, local(p[2*nodes+i]))
-		if err := s.start(home, p[i], exec.Command(bin, "server", "--config", file)); err != nil {
-			return s, err
-		}
-	}
-	return s, s.await(ctx)
-}
-
 func write(file string, lines ...string) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
@@ -145,7 +69,7 @@ func write(file string, lines ...string) error {
 	return os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
 }
 
-// start runs one node in a group of its own, so that it may outlive this program.
+// start runs one node.
 func (s *system) start(home string, port int, cmd *exec.Cmd) error {
 	out, err := os.Create(filepath.Join(home, "out.log"))
 	if err != nil {
@@ -153,7 +77,6 @@ func (s *system) start(home string, port int, cmd *exec.Cmd) error {
 	}
 	defer out.Close() // the node has its own
 	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, home
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -162,42 +85,18 @@ func (s *system) start(home string, port int, cmd *exec.Cmd) error {
 	return nil
 }
 
-// stop ends the nodes, by pid, and returns when they are gone.
+// stop kills the nodes, whose data is not needed again, and waits until they are gone.
 func (s system) stop() {
-	if s.Plain != nil {
-		s.Plain.stop()
-	}
-	for _, pid := range s.PIDs {
-		_ = syscall.Kill(pid, syscall.SIGTERM)
-	}
-	for _, pid := range s.PIDs {
-		for end := time.Now().Add(startLimit); syscall.Kill(pid, 0) == nil && time.Now().Before(end); {
-			time.Sleep(50 * time.Millisecond) // it may be the child of an earlier run: nothing tells of its end
+	for _, pid := range slices.Concat(s.PIDs, s.helpers) {
+		for syscall.Kill(pid, syscall.SIGKILL) == nil {
+			time.Sleep(10 * time.Millisecond)
 		}
 	}
-}
-
-// resume takes up a cluster that an earlier run left.
-func resume(file string) (s system, ok bool) {
-	text, err := os.ReadFile(file)
-	if err != nil || json.Unmarshal(text, &s) != nil {
-		return s, false
-	}
-	for _, pid := range s.PIDs {
-		if syscall.Kill(pid, 0) != nil {
-			return s, false
-		}
-	}
-	return s, true
-}
-
-func (s system) leave(file string) error {
-	text, err := json.Marshal(s)
-	return errors.Join(err, os.WriteFile(file, text, 0o644))
 }
 
 func (s system) admin(do func(*kadm.Client) error) error {
-	c, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs...), kgo.MetadataMinAge(50*time.Millisecond), kgo.DialTLSConfig(s.client()))
+	c, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs...), kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return retryPause }), kgo.DialTLSConfig(s.client()))
 	if err != nil {
 		return err
 	}
@@ -226,7 +125,7 @@ func (s system) await(ctx context.Context) error {
 func (s system) topic(ctx context.Context, name string, partitions int32) (t topic, err error) {
 	t = topic{name: name, led: map[string][]int32{}, tls: s.client()}
 	return t, s.admin(func(a *kadm.Client) error {
-		if _, err := a.CreateTopic(ctx, partitions, nodes, nil, name); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+		if _, err := a.CreateTopic(ctx, partitions, nodes, s.topicConfig, name); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
 		}
 		for {
@@ -245,8 +144,10 @@ func (s system) topic(ctx context.Context, name string, partitions int32) (t top
 					}
 				}
 			}
-			if led == int(partitions) {
-				return nil
+			if led == int(partitions) { // a client that arrives before a leader has opened its log backs off for most of a round
+				if ends, err := a.ListEndOffsets(ctx, name); err == nil && ends.Error() == nil {
+					return nil
+				}
 			}
 			select {
 			case <-ctx.Done():
@@ -262,6 +163,19 @@ func (s system) drop(ctx context.Context, name string) error {
 		r, err := a.DeleteTopic(ctx, name)
 		return errors.Join(err, r.Err)
 	})
+}
+
+// count returns the number of records in a topic, which must not be empty.
+func (s system) count(ctx context.Context, name string) (n int64, err error) {
+	err = s.admin(func(a *kadm.Client) error {
+		ends, err := a.ListEndOffsets(ctx, name)
+		ends.Each(func(o kadm.ListedOffset) { n += o.Offset })
+		return errors.Join(err, ends.Error())
+	})
+	if err == nil && n == 0 {
+		err = fmt.Errorf("topic %s is empty", name)
+	}
+	return n, err
 }
 
 // cpu is what the nodes have used of the processors since they started.

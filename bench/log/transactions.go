@@ -23,6 +23,17 @@ const (
 	retryPause = 20 * time.Millisecond // of the Java client while the last transaction is being ended
 )
 
+func runTransactions(ctx context.Context, b *bench, s *side) (result, error) {
+	n := 0
+	r, err := s.timed(func() ([]time.Duration, error) {
+		took, err := transactions(ctx, s.data, s.producers, b.length)
+		n = len(took)
+		return took, err
+	})
+	r.rate = float64(n) / b.length.Seconds() // without the producers' initialization
+	return r, err
+}
+
 // transactions has producers make one transaction after the other until the time is over, and returns how long each took.
 func transactions(ctx context.Context, t topic, producers int, length time.Duration) (took []time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -50,7 +61,6 @@ func transactions(ctx context.Context, t topic, producers int, length time.Durat
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
-	slices.Sort(took)
 	return took, nil
 }
 

@@ -101,7 +101,7 @@ func (m *member) beat(ctx context.Context) error {
 
 func (m *member) commit(ctx context.Context, offset int64) error {
 	t := kmsg.OffsetCommitRequestTopic{Topic: m.topic.Topic, TopicID: m.topic.ID}
-	for p := range int32(topicSize) {
+	for p := range int32(*perTopic) {
 		t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p, Offset: offset, LeaderEpoch: -1})
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
@@ -147,6 +147,14 @@ func (c *cluster) addSessions(until int) {
 
 // awaitSuccessors returns when another replica of each partition tells where it ends. All are asked: metadata of so many topics would cost more than the fail-over.
 func (c *cluster) awaitSuccessors(client *kgo.Client, partitions []kadm.PartitionDetail) {
+	const sample = 100 // polled first, because polling all partitions would slow the failover down
+	if len(partitions) > sample {
+		var some []kadm.PartitionDetail
+		for i := range sample {
+			some = append(some, partitions[i*len(partitions)/sample])
+		}
+		c.awaitSuccessors(client, some)
+	}
 	type name struct {
 		topic     string
 		partition int32

@@ -21,6 +21,7 @@ import (
 var (
 	brokers    = flag.Int("brokers", 10, "at the end")
 	partitions = flag.Int("partitions", 10_000, "at the end, with three replicas each")
+	perTopic   = flag.Int("topic-size", 10, "partitions of each topic")
 	groups     = flag.Int("groups", 2000, "at the end, with one member each")
 	sessions   = flag.Int("sessions", 5000, "of ZooKeeper clients at the end")
 	steps      = flag.Int("steps", 2, "in which each of these grows")
@@ -28,10 +29,7 @@ var (
 	kills      = flag.Int("kills", 3, "of the Raft leader, and of another broker")
 )
 
-const (
-	replicas  = 3
-	topicSize = 10 // partitions
-)
+const replicas = 3
 
 // cluster is what has grown so far.
 type cluster struct {
@@ -44,7 +42,8 @@ type cluster struct {
 }
 
 func BenchmarkSize(b *testing.B) {
-	c := &cluster{b: b, Cluster: harness.Prepare(b, harness.Options{Nodes: *brokers, Joined: true})}
+	c := &cluster{b: b, Cluster: harness.Prepare(b, harness.Options{Nodes: *brokers, Joined: true,
+		Properties: map[string]string{"max.partitions": fmt.Sprint(max(*partitions, 1))}})}
 	c.addBrokers(replicas)
 	c.admin = kadm.NewClient(harness.Client(b, c.running()))
 	fmt.Println("\n| brokers | partitions | groups | sessions | CPU: Raft leader | another node | all | memory: Raft leader | another node |")
@@ -53,7 +52,7 @@ func BenchmarkSize(b *testing.B) {
 	for _, part := range []struct {
 		add   func(until int)
 		until int
-	}{{c.addBrokers, *brokers}, {c.addTopics, *partitions / topicSize}, {c.addGroups, *groups}, {c.addSessions, *sessions}} {
+	}{{c.addBrokers, *brokers}, {c.addTopics, *partitions / *perTopic}, {c.addGroups, *groups}, {c.addSessions, *sessions}} {
 		for step := 1; step <= *steps && part.until > 0; step++ {
 			part.add(part.until * step / *steps)
 			c.measure()
@@ -98,14 +97,24 @@ func (c *cluster) addTopics(until int) {
 	producer := harness.Client(c.b, c.running(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer producer.Close()
 	var records []*kgo.Record
+	flush := func() {
+		c.check(producer.ProduceSync(c.b.Context(), records...).FirstErr())
+		for i := 0; i < len(records); i += *perTopic { // or each metadata request would list all earlier topics
+			producer.PurgeTopicsFromClient(records[i].Topic)
+		}
+		records = nil
+	}
 	for ; c.topics < until; c.topics++ {
-		_, err := c.admin.CreateTopic(c.b.Context(), topicSize, replicas, nil, topic(c.topics))
+		if len(records) >= 1000 {
+			flush()
+		}
+		_, err := c.admin.CreateTopic(c.b.Context(), int32(*perTopic), replicas, nil, topic(c.topics))
 		c.check(err)
-		for p := range int32(topicSize) {
+		for p := range int32(*perTopic) {
 			records = append(records, &kgo.Record{Topic: topic(c.topics), Partition: p, Value: []byte("first")})
 		}
 	}
-	c.check(producer.ProduceSync(c.b.Context(), records...).FirstErr())
+	flush()
 }
 
 // measure prints a row. It fails if a leader changes meanwhile.
@@ -123,7 +132,7 @@ func (c *cluster) measure() {
 	time.Sleep(*length)
 	leaderCPU, leaderMB := ofLeader()
 	otherCPU, otherMB := ofOthers()
-	fmt.Printf("| %d | %d | %d | %d | %.1f %% | %.1f %% | %.1f %% | %.0f MB | %.0f MB |\n", c.brokers, c.topics*topicSize, c.groups, c.sessions,
+	fmt.Printf("| %d | %d | %d | %d | %.1f %% | %.1f %% | %.1f %% | %.0f MB | %.0f MB |\n", c.brokers, *perTopic*c.topics, c.groups, c.sessions,
 		leaderCPU, otherCPU, leaderCPU+otherCPU*float64(len(others)), leaderMB, otherMB)
 	if more := c.epochs() - epochs; more > 0 || c.leader().Pid() != leader[0] {
 		c.b.Errorf("the cluster is not steady: %d elections of partitions; node %d leads Raft", more, c.leader().ID)

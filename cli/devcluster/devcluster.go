@@ -1,4 +1,4 @@
-// Package devcluster runs one or three brokers on this machine's loopback as child processes: the `dev` verb.
+// Package devcluster runs one or three brokers on this machine as child processes: the `dev` verb.
 //
 // A directory holds everything: dev.json (ids and ports, made once), <n>/barnabas.properties, <n>/data, <n>/barnabas.log,
 // and cluster.json while the cluster serves. Directory ids and the cluster id are made before the first start, so that all
@@ -18,6 +18,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/platform"
@@ -29,6 +30,7 @@ type Config struct {
 	Dir                                           string
 	Nodes                                         int // 1 or 3; 0: as the directory was made, else 1
 	KafkaPort, ZooKeeperPort, AdminPort, PeerPort int
+	Listen, Advertise                             string        // hosts of the client ports in this run; empty: loopback
 	Set                                           []string      // key=value for all nodes, in this run
 	Executable                                    string        // the barnabas binary
 	ReadyTimeout                                  time.Duration // how long the nodes may take to serve; 0: one minute
@@ -110,6 +112,9 @@ func (c Config) withDefaults() (Config, error) {
 			return c, fmt.Errorf("the first %s port is %d: use 1 to 65533", p.name, p.port)
 		}
 	}
+	if err := CheckHosts(c.Listen, c.Advertise); err != nil {
+		return c, err
+	}
 	if c.Dir, err = filepath.Abs(c.Dir); err != nil {
 		return c, err
 	}
@@ -138,7 +143,14 @@ func (d *directory) portsFree() error {
 	var taken []string
 	for _, n := range d.manifest.Nodes {
 		for _, p := range n.ports() {
-			l, err := net.Listen("tcp", net.JoinHostPort(loopback, strconv.Itoa(p.port)))
+			host := d.manifest.Hosts.bound()
+			if p.port == n.Peer {
+				host = loopback
+			}
+			l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(p.port)))
+			if dns := (*net.DNSError)(nil); errors.Is(err, syscall.EADDRNOTAVAIL) || errors.As(err, &dns) {
+				return fmt.Errorf("--listen %s is not an address of this machine: %w", host, err)
+			}
 			if err != nil {
 				taken = append(taken, fmt.Sprintf("port %d (%s of node %d): %v", p.port, p.name, n.ID, err))
 				continue

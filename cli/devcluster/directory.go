@@ -34,6 +34,7 @@ type manifest struct {
 	ClusterID string         `json:"clusterId"`
 	Secret    string         `json:"secret,omitempty"` // of which the nodes make their certificates; none in directories of older builds
 	Nodes     []nodeManifest `json:"nodes"`
+	Hosts     hosts          `json:"hosts,omitzero"` // as in the nodes' configuration files
 }
 
 type nodeManifest struct {
@@ -92,7 +93,7 @@ func open(c Config) (*directory, error) {
 		err = d.resume(c)
 	}
 	if err == nil {
-		err = d.writeConfigs()
+		err = d.writeConfigs(hosts{c.Listen, c.Advertise})
 	}
 	if err != nil {
 		d.unlock()
@@ -175,13 +176,13 @@ func (d *directory) resume(c Config) error {
 var logDirsLine = regexp.MustCompile(`(?m)^log\.dirs=.*$`)
 
 // writeConfigs writes the configuration files that are missing; those that are there keep what was edited by hand, except
-// for the data path of a directory that was moved.
-func (d *directory) writeConfigs() error {
+// for the data path of a directory that was moved, and hosts that changed.
+func (d *directory) writeConfigs(h hosts) error {
 	var voters []string
 	for _, n := range d.manifest.Nodes {
 		voters = append(voters, n.DirectoryID+"@"+net.JoinHostPort(loopback, strconv.Itoa(n.Peer)))
 	}
-	moved := d.manifest.Dir != d.path
+	moved, rehosted := d.manifest.Dir != d.path, d.manifest.Hosts != h
 	for _, n := range d.manifest.Nodes {
 		file := d.node(n.ID, configName)
 		text, err := os.ReadFile(file)
@@ -190,10 +191,13 @@ func (d *directory) writeConfigs() error {
 			text = []byte(d.configText(n, voters))
 		case err != nil:
 			return err
-		case !moved:
+		case !moved && !rehosted && h == (hosts{}):
 			continue
-		default:
+		case moved:
 			text = logDirsLine.ReplaceAllLiteral(text, []byte("log.dirs="+d.node(n.ID, "data")))
+		}
+		if rehosted || h != (hosts{}) {
+			text = []byte(h.apply(string(text)))
 		}
 		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 			return err
@@ -202,10 +206,10 @@ func (d *directory) writeConfigs() error {
 			return err
 		}
 	}
-	if !moved {
+	if !moved && !rehosted {
 		return nil
 	}
-	d.manifest.Dir = d.path
+	d.manifest.Dir, d.manifest.Hosts = d.path, h
 	return replace(filepath.Join(d.path, manifestName), d.manifest, 0o600)
 }
 

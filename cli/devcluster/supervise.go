@@ -77,7 +77,7 @@ func (s *supervisor) startOne(n nodeManifest, stdin *os.File) error {
 }
 
 func (s *supervisor) cluster() Cluster {
-	at := func(port int) string { return net.JoinHostPort(loopback, strconv.Itoa(port)) }
+	at := func(port int) string { return net.JoinHostPort(s.dir.manifest.Hosts.advertised(), strconv.Itoa(port)) }
 	var c Cluster
 	for _, ch := range s.children {
 		c.Nodes = append(c.Nodes, Node{ID: ch.ID, PID: ch.cmd.Process.Pid, Kafka: at(ch.Kafka), ZooKeeper: at(ch.ZooKeeper),
@@ -90,7 +90,7 @@ func (s *supervisor) cluster() Cluster {
 func (s *supervisor) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.ReadyTimeout, fmt.Errorf("not ready within %s", s.cfg.ReadyTimeout))
 	defer cancel()
-	client := &http.Client{Timeout: 2 * time.Second}
+	client := &http.Client{Transport: new(http.Transport), Timeout: 2 * time.Second} // without HTTP_PROXY
 	defer client.CloseIdleConnections()
 	poll := time.NewTicker(50 * time.Millisecond)
 	defer poll.Stop()
@@ -99,7 +99,7 @@ func (s *supervisor) waitReady(ctx context.Context) error {
 			if err := s.anyDead(); err != nil {
 				return err
 			}
-			ok, why := isReady(ctx, client, ch.Admin)
+			ok, why := isReady(ctx, client, s.dir.manifest.Hosts.local(), ch.Admin)
 			if ok {
 				break
 			}
@@ -123,8 +123,8 @@ func (s *supervisor) waitReady(ctx context.Context) error {
 }
 
 // isReady asks one node; reason says why it is not ready.
-func isReady(ctx context.Context, client *http.Client, port int) (ok bool, reason string) {
-	url := "http://" + net.JoinHostPort(loopback, strconv.Itoa(port)) + "/readyz"
+func isReady(ctx context.Context, client *http.Client, host string, port int) (ok bool, reason string) {
+	url := "http://" + net.JoinHostPort(host, strconv.Itoa(port)) + "/readyz"
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false, err.Error()

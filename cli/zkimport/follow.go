@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
@@ -27,7 +28,7 @@ var _ Source = (*Live)(nil)
 // NewLive asks nothing yet. Close it.
 func NewLive(s Servers) *Live {
 	l := &Live{news: make(chan struct{}, 1)}
-	l.ensemble = ensemble{Servers: s, onEvent: func(e jute.Event) { l.add(e) }}
+	l.ensemble = *newEnsemble(s, 0, func(e jute.Event) { l.add(e) })
 	return l
 }
 
@@ -54,7 +55,7 @@ func (l *Live) again(events []jute.Event) {
 func (l *Live) Reach(ctx context.Context) error { return l.sync(ctx) }
 
 // Close ends the session at the source.
-func (l *Live) Close() { l.close() }
+func (l *Live) Close() { l.client.Close() }
 
 // take returns the events that nobody has taken.
 func (l *Live) take() []jute.Event {
@@ -69,18 +70,18 @@ func (l *Live) take() []jute.Event {
 const recursive = 1
 
 // watch asks to be told of all changes, until the connection that it returns ends. nil: servers before 3.6 have no such watch.
-func (l *Live) watch(ctx context.Context, path string) (*conn, error) {
+func (l *Live) watch(ctx context.Context, path string) (*zkclient.Conn, error) {
 	r := &jute.PathKind{Path: l.at(path), Kind: recursive}
 	for {
-		a, err := l.call(ctx, jute.OpAddWatch, r) // it says when to give up
-		if err != nil || a.code != jute.OK {
+		a, err := l.client.Call(ctx, jute.OpAddWatch, r) // it says when to give up
+		if err != nil || a.Code != jute.OK {
 			return nil, err
 		}
-		c, err := l.conn(ctx)
+		c, err := l.client.Conn(ctx)
 		if err != nil {
 			continue
 		}
-		if a, err := c.call(ctx, jute.OpAddWatch, r); err == nil && a.code == jute.OK { // this one certainly has it
+		if a, err := c.Call(ctx, jute.OpAddWatch, r); err == nil && a.Code == jute.OK { // this one certainly has it
 			return c, nil
 		}
 	}
@@ -144,14 +145,14 @@ func (im *Import) Settle(ctx context.Context) error {
 }
 
 // attend copies what events tell of, until some are missed or it is time to compare all again.
-func (im *Import) attend(ctx context.Context, from *Live, watched *conn, again <-chan time.Time, said bool, equal func()) (bool, error) {
+func (im *Import) attend(ctx context.Context, from *Live, watched *zkclient.Conn, again <-chan time.Time, said bool, equal func()) (bool, error) {
 	settled := time.NewTimer(settling)
 	defer settled.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return said, ctx.Err()
-		case <-watched.ended:
+		case <-watched.Ended():
 			return false, nil
 		case <-again:
 			return said, nil
@@ -161,7 +162,7 @@ func (im *Import) attend(ctx context.Context, from *Live, watched *conn, again <
 				continue
 			}
 			select {
-			case <-watched.ended:
+			case <-watched.Ended():
 				return false, nil // with events that nobody has looked at
 			default:
 			}
@@ -183,7 +184,7 @@ func (im *Import) attend(ctx context.Context, from *Live, watched *conn, again <
 }
 
 // apply copies the nodes that events name as they are now.
-func (im *Import) apply(ctx context.Context, from *Live, watched *conn) error {
+func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn) error {
 	// How many children there were is asked first, on the connection that has the watch. Then the events of all of them have come, and they are made
 	// before the counter is raised.
 	events := from.take()
@@ -196,15 +197,15 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *conn) error {
 	}
 	parents := slices.Collect(maps.Keys(creates))
 	var mu sync.Mutex
-	err := each(ctx, parents, func(ctx context.Context, p string) error {
-		n, err := from.creates(ctx, watched.call, p)
+	err := zkclient.Each(ctx, parents, func(ctx context.Context, p string) error {
+		n, err := from.client.Creates(ctx, watched.Call, p)
 		mu.Lock()
 		defer mu.Unlock()
 		creates[p] = n
 		return err
 	})
 	select {
-	case <-watched.ended: // all is to be compared again
+	case <-watched.Ended(): // all is to be compared again
 		return nil
 	default:
 	}
@@ -227,13 +228,13 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *conn) error {
 		}
 	}
 	for _, depth := range slices.Sorted(maps.Keys(depths)) { // parents first
-		if err := each(ctx, slices.Collect(maps.Keys(depths[depth])), im.renew); err != nil {
+		if err := zkclient.Each(ctx, slices.Collect(maps.Keys(depths[depth])), im.renew); err != nil {
 			return err
 		}
 	}
-	return each(ctx, parents, func(ctx context.Context, p string) error {
+	return zkclient.Each(ctx, parents, func(ctx context.Context, p string) error {
 		to := im.target()
-		here, err := to.creates(ctx, to.call, p)
+		here, err := to.client.Creates(ctx, to.client.Call, p)
 		if err != nil {
 			return err
 		}

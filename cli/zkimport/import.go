@@ -10,13 +10,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-const (
-	workers     = 256 // nodes that are looked at at once
-	connections = 32  // to the target: a server carries out the writes of one after another
-)
+const connections = 32 // to the target: a server carries out the writes of one after another
 
 // Config is what to copy where.
 type Config struct {
@@ -63,9 +61,9 @@ func (f *Figures) String() string {
 
 // New prepares an import and asks nothing yet. Close it.
 func New(c Config) *Import {
-	im := &Import{Config: c, nobody: &ensemble{Servers: c.To.withoutLogin()}}
+	im := &Import{Config: c, nobody: newEnsemble(c.To.withoutLogin(), 0, nil)}
 	for i := range im.to {
-		im.to[i] = &ensemble{Servers: c.To, next: i}
+		im.to[i] = newEnsemble(c.To, i, nil)
 	}
 	return im
 }
@@ -84,9 +82,9 @@ func (im *Import) Reach(ctx context.Context) error { return im.to[0].sync(ctx) }
 
 // Close ends the sessions at the target.
 func (im *Import) Close() {
-	im.nobody.close()
+	im.nobody.client.Close()
 	for _, e := range im.to {
-		e.close()
+		e.client.Close()
 	}
 }
 
@@ -95,43 +93,20 @@ func (im *Import) target() *ensemble { return im.to[im.next.Add(1)%connections] 
 
 // catchUp has all connections show what was written by any.
 func (im *Import) catchUp(ctx context.Context) error {
-	return each(ctx, im.to[:], func(ctx context.Context, e *ensemble) error { return e.sync(ctx) })
+	return zkclient.Each(ctx, im.to[:], func(ctx context.Context, e *ensemble) error { return e.sync(ctx) })
 }
 
 // write asks the target for a change of a node. A request that the server would not read is answered here.
-func (im *Import) write(ctx context.Context, op jute.Op, r request) (jute.Code, error) {
+func (im *Import) write(ctx context.Context, op jute.Op, r zkclient.Request) (jute.Code, error) {
 	if len(r.Append(nil))+8 > jute.MaxFrame {
 		return tooLarge, nil
 	}
-	a, err := im.target().call(ctx, op, r)
-	return a.code, err
+	a, err := im.target().client.Call(ctx, op, r)
+	return a.Code, err
 }
 
 // tooLarge is no code of a server's.
 const tooLarge jute.Code = -1000
-
-// each calls fn for all items, some at once, until one fails.
-func each[T any](ctx context.Context, items []T, fn func(context.Context, T) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var next atomic.Int64
-	var all sync.WaitGroup
-	for range min(workers, len(items)) {
-		all.Go(func() {
-			for {
-				i := int(next.Add(1)) - 1
-				if i >= len(items) || ctx.Err() != nil {
-					return
-				}
-				if err := fn(ctx, items[i]); err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
-	all.Wait()
-	return context.Cause(ctx)
-}
 
 // directory is a node with children, on one side at least.
 type directory struct {
@@ -167,7 +142,7 @@ func (im *Import) Compare(ctx context.Context) error {
 	extras := map[string]string{} // one name for each node
 	for level := []string{im.Path}; len(level) > 0; {
 		dirs := make([]*directory, 0, len(level))
-		err := each(ctx, level, func(ctx context.Context, path string) error {
+		err := zkclient.Each(ctx, level, func(ctx context.Context, path string) error {
 			d, err := im.list(ctx, path)
 			if d != nil {
 				mu.Lock()
@@ -191,7 +166,7 @@ func (im *Import) Compare(ctx context.Context) error {
 			}
 		}
 		level = nil
-		err = each(ctx, nodes, func(ctx context.Context, e entry) error {
+		err = zkclient.Each(ctx, nodes, func(ctx context.Context, e entry) error {
 			is, err := im.copy(ctx, e)
 			if is == branch {
 				mu.Lock()
@@ -204,14 +179,14 @@ func (im *Import) Compare(ctx context.Context) error {
 			return err
 		}
 		// Only now are all children made that the source had counted: a number that is raised before would be too high after them.
-		err = each(ctx, dirs, func(ctx context.Context, d *directory) error {
+		err = zkclient.Each(ctx, dirs, func(ctx context.Context, d *directory) error {
 			return im.raise(ctx, d.path, d.creates, d.had+d.made.Load())
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return each(ctx, slices.Collect(maps.Values(extras)), im.extra) // last: only now are all names of the root known
+	return zkclient.Each(ctx, slices.Collect(maps.Values(extras)), im.extra) // last: only now are all names of the root known
 }
 
 // prepare makes what is above the tree, and its topmost node.

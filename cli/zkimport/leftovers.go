@@ -33,7 +33,7 @@ const (
 var reasons = map[reason]string{
 	ephemeral:  "ephemeral: clients recreate them in their new sessions",
 	zookeepers: "ZooKeeper's internal znodes, including quotas",
-	kafkas:     "Kafka's own metadata: migrate topics and records with MirrorMaker, and configurations, quotas, credentials and ACLs with --kafka-settings",
+	kafkas:     "Kafka's own metadata: migrate topics and records with barnabas mirror, and configurations, quotas, credentials and ACLs with --kafka-settings",
 	root:       "the root znode: the target keeps its own data and ACL",
 	onlyHere:   "only at the target: kept without --delete, or while a session owns them",
 	unreadable: "the source's ACL denies read access: supply credentials with --auth",

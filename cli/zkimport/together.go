@@ -79,14 +79,14 @@ func (im *Import) deliver(births []*birth) {
 	for _, b := range births {
 		all.Parts = append(all.Parts, b.part)
 	}
-	a, err := im.target().call(first.ctx, jute.OpMulti, &all)
+	a, err := im.target().client.Call(first.ctx, jute.OpMulti, &all)
 	if err != nil {
 		for _, b := range births {
 			b.err = err
 		}
 		return
 	}
-	if d := jute.NewDecoder(a.body); a.code == jute.OK && jute.Op(d.Int()) != jute.OpError {
+	if d := jute.NewDecoder(a.Body); a.Code == jute.OK && jute.Op(d.Int()) != jute.OpError {
 		return
 	}
 	im.deliver(births[:len(births)/2])

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 
+	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
@@ -88,7 +89,7 @@ func (im *Import) created(e entry) {
 	}
 }
 
-func (im *Import) change(ctx context.Context, what, path string, op jute.Op, r request) (jute.Code, error) {
+func (im *Import) change(ctx context.Context, what, path string, op jute.Op, r zkclient.Request) (jute.Code, error) {
 	im.plan("change the "+what+" of", path)
 	code := jute.OK
 	if !im.DryRun {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/migrate"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -42,6 +43,9 @@ type sources struct {
 	environ   []string
 	flags     *pflag.FlagSet
 	overrides []string
+
+	defaultLogDir string // applies if no source sets log.dirs or log.dir
+	init          bool   // --init
 }
 
 // gathered is the merged, unvalidated content of the sources.
@@ -50,6 +54,9 @@ type gathered struct {
 	notes      []config.Note
 	system     map[string]string // Java system properties, from KAFKA_OPTS
 	fromZooCfg []string          // the translations of zoo.cfg keys, to explain errors
+	init       bool              // --init
+	site       *migrate.Site     // nil for the parser of version 0.1.0
+	adopted    bool              // from Kafka, by `barnabas migrate`
 }
 
 // configure reads and validates the configuration and the files that it names.
@@ -57,7 +64,7 @@ func (s sources) configure() (config.Config, error) {
 	g, err := s.gather()
 	exists, upgraded := false, false
 	if err == nil {
-		if exists, upgraded = node.InspectDataDir(g.dataDir()); g.strict() || exists && !upgraded {
+		if exists, upgraded = node.InspectDataDir(g.dataDir()); g.strict() || g.adopted || exists && !upgraded {
 			return g.parse(false)
 		}
 	}
@@ -70,9 +77,25 @@ func (s sources) configure() (config.Config, error) {
 	return g.parse(upgraded)
 }
 
-// gather merges the sources. In rising precedence: zoo.cfg, the file, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
+// gather returns the settings of a node. Those of zoo.cfg and of a migration apply where no source has the key.
 func (s sources) gather() (*gathered, error) {
-	g := &gathered{values: map[string]string{}}
+	g, err := s.merge()
+	if err != nil {
+		return nil, err
+	}
+	if err := g.readZooCfg(); err != nil {
+		return g, err
+	}
+	if g.adopted, err = g.site.Configure(g.values); err != nil {
+		return nil, err
+	}
+	s.applyDefaults(g)
+	return g, nil
+}
+
+// merge reads the sources. In rising precedence: overrides that a migration remembers, the file, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
+func (s sources) merge() (*gathered, error) {
+	g := &gathered{values: map[string]string{}, init: s.init}
 	if s.file != "" {
 		if err := g.readFile(s.file); err != nil {
 			return nil, err
@@ -85,7 +108,26 @@ func (s sources) gather() (*gathered, error) {
 	if err := g.readEnvironment(s.environ, explicit); err != nil {
 		return nil, err
 	}
-	return g, g.readZooCfg()
+	if g.site, err = migrate.Locate(g.get); err != nil {
+		return nil, err
+	}
+	g.site.ApplyOverrides(g.values)
+	return g, nil
+}
+
+// applyDefaults applies --default-log-dir. The image of 0.1.0 used that directory regardless of log.dirs, so its nodes stay there until the data is moved.
+func (s sources) applyDefaults(g *gathered) {
+	if s.defaultLogDir == "" {
+		return
+	}
+	if g.values["log.dirs"] != "" || g.values["log.dir"] != "" {
+		moved, _ := node.InspectDataDir(g.dataDir())
+		if _, upgraded := node.InspectDataDir(s.defaultLogDir); moved || !upgraded || g.strict() {
+			return
+		}
+		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; stop the node and move it to %s", s.defaultLogDir, g.dataDir()))
+	}
+	g.values["log.dirs"] = s.defaultLogDir
 }
 
 // explicit returns the values of flags, and of the BARNABAS_ variables of declared keys.
@@ -141,6 +183,7 @@ func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
 	if o.Hostname, err = os.Hostname(); err != nil {
 		o.Hostname = "localhost"
 	}
+	o.Hostname = g.defaultHost(o.Hostname, upgraded)
 	if file := g.get(javaconf.JAASProperty); file != "" {
 		if o.JAAS, err = javaconf.ReadJAAS(file, g.system); err != nil {
 			return c, fmt.Errorf("%s: %w", javaconf.JAASProperty, err)

@@ -22,8 +22,8 @@ const (
 )
 
 var (
-	// processVariable matches variables that configure the process or a JVM, not the broker.
-	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS)$|^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
+	// processVariable matches variables that configure the process, the client commands or a JVM, not the broker.
+	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|BOOTSTRAP_SERVER|ZOOKEEPER|ADMIN|COMMAND_CONFIG|CLIENT_(SECURITY|SASL|SSL)_.*)$|^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
 	// serviceLink matches what Kubernetes sets in every pod for a service called kafka or barnabas.
 	serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)`)
 )

@@ -69,6 +69,7 @@ func (s sources) gatherAs010() (g *gathered, err error) {
 	}
 	explicit, err := s.explicit()
 	maps.Copy(g.values, explicit)
+	s.applyDefaults(g)
 	return g, err
 }
 

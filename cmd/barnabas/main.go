@@ -25,10 +25,11 @@ func main() { os.Exit(run(os.Args[1:])) }
 // commands is the whole command line.
 func commands() *cobra.Command {
 	root := cli.New(cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}, version)
-	server, recovery := serverCommand(), recoverCommand()
+	server, recovery, migration := serverCommand(), recoverCommand(), migrateCommand()
 	cli.MarkArgErrors(server)
 	cli.MarkArgErrors(recovery)
-	root.AddCommand(server)
+	cli.MarkArgErrors(migration)
+	root.AddCommand(server, migration)
 	if cluster, _, err := root.Find([]string{"cluster"}); err == nil {
 		cluster.AddCommand(recovery)
 	}

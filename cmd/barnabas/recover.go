@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/node"
 )
 
@@ -31,7 +33,7 @@ func recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "recover DIRECTORY", Short: "Recover a cluster from one node after a permanent loss of quorum", Long: recoverHelp, Args: cobra.ExactArgs(1),
 		Example: "  barnabas cluster recover /var/lib/barnabas\n  barnabas cluster recover /var/lib/barnabas --yes",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			r, err := node.OpenRemains(args[0], backup, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})))
+			r, err := node.OpenRemains(migrate.DataDir(args[0]), backup, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})))
 			if err != nil {
 				return fmt.Errorf("cluster recover: %w", err)
 			}
@@ -76,7 +78,7 @@ func describeRemains(out io.Writer, a node.Account, backup string) {
 	if backup != "" {
 		what = "the backup"
 	}
-	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %d topics and %d nodes\n", a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), a.Topics, a.Nodes)
+	fmt.Fprintf(out, "cluster %s: %s ends at entry %d, of %s, with %s and %s\n", a.Cluster, what, a.Entry, a.Written.Format(time.DateTime), tell.Count(a.Topics, "topic"), tell.Count(a.Nodes, "node"))
 	if a.Own > a.Entry {
 		fmt.Fprintf(out, "this node's own metadata is newer, and ends at entry %d: omit --from to lose less\n", a.Own)
 	}

@@ -27,13 +27,17 @@ Durations accept a unit, such as 500ms or 2h. A JAAS file is read from -Djava.se
 Invalid values, and unsupported settings that affect security or retention, stop the start. Every other ignored or
 clamped key gets a warning.
 
-Initialize the first node with ` + "`barnabas cluster init`" + `, which prints the command for other nodes to join.`
+Initialize the first node with ` + "`barnabas cluster init`" + `, which prints the command for other nodes to join.
+With --init the node does so itself, unless it belongs to a cluster, its configuration refers to other nodes, or a running
+cluster expects a member at its address. The flag is safe to keep across restarts.`
 
 // serverOptions are the flags of `server` that are not configuration keys.
 type serverOptions struct {
 	file, logLevel, logFormat string
 	listKeys, check           bool
 	stopWithStdin             bool
+	init, health              bool
+	defaultLogDir             string
 	overrides                 []string
 }
 
@@ -41,7 +45,8 @@ func serverCommand() *cobra.Command {
 	var o serverOptions
 	cmd := &cobra.Command{
 		Use: "server [FILE]", Short: "Run one broker", Long: serverHelp, Args: cobra.MaximumNArgs(1),
-		Example: "  barnabas server --config /etc/kafka/server.properties\n" +
+		Example: "  barnabas server --init\n" +
+			"  barnabas server --config /etc/kafka/server.properties\n" +
 			"  barnabas server --log.dirs /var/lib/barnabas --join kafka1:7946 --token ...\n" +
 			"  barnabas server --config server.properties --check",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -62,11 +67,15 @@ func serverCommand() *cobra.Command {
 	f.StringArrayVar(&o.overrides, "override", nil, "set key=value, as with kafka-server-start; may be repeated")
 	f.Var(f.Lookup("override").Value, "set", "alias of --override")
 	f.BoolVar(&o.check, "check", false, "check the configuration and exit")
+	f.BoolVar(&o.init, "init", false, "initialize a single-node cluster if this node belongs to none")
+	f.BoolVar(&o.health, "health", false, "check that the running broker with this configuration is ready, and exit")
+	f.StringVar(&o.defaultLogDir, "default-log-dir", "", "data directory to use if no file, variable or flag sets log.dirs")
 	f.BoolVar(&o.listKeys, "list-keys", false, "print every key with its default and environment variable, and exit")
 	f.BoolVar(&o.stopWithStdin, "stop-with-stdin", false, "also stop when standard input closes, so that the broker exits with its parent")
 	f.StringVar(&o.logLevel, "log-level", envOr("BARNABAS_LOG_LEVEL", "info"), "log level: debug, info, warn or error")
 	f.StringVar(&o.logFormat, "log-format", envOr("BARNABAS_LOG_FORMAT", "text"), "log format: text or json")
 	addKeyFlags(f)
+	cmd.MarkFlagsMutuallyExclusive("health", "check")
 	return cmd
 }
 
@@ -92,8 +101,19 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	if err != nil {
 		return err
 	}
-	c, err := sources{o.file, os.Environ(), cmd.Flags(), o.overrides}.configure()
+	from := sources{file: o.file, environ: os.Environ(), flags: cmd.Flags(), overrides: o.overrides, defaultLogDir: o.defaultLogDir, init: o.init}
+	c, err := from.configure()
 	if err != nil {
+		return cli.Usage(err)
+	}
+	if o.health {
+		if err := checkHealth(cmd.Context(), c); err != nil {
+			return fmt.Errorf("the broker is not ready: %w", err)
+		}
+		fmt.Fprintln(cmd.OutOrStdout(), "the broker is ready")
+		return nil
+	}
+	if c.Init, err = from.mayInit(c, log); err != nil {
 		return cli.Usage(err)
 	}
 	c.Version = cli.BuildVersion(version)

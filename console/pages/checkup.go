@@ -120,6 +120,9 @@ const (
 func (a *advice) brokers(reports []Report) {
 	for _, r := range reports {
 		where := fmt.Sprintf("Broker %d", r.Broker)
+		if r.OldFiles != "" {
+			a.say(note, where, "%s", r.OldFiles)
+		}
 		for _, warning := range r.Warnings {
 			a.say(care, where, "configuration: %s.", strings.TrimSuffix(warning, "."))
 		}
@@ -155,7 +158,9 @@ func (a *advice) room(where, what string, taken int, setting string, most int) {
 func (a *advice) versions() {
 	builds, level := map[string][]string{}, uint32(0)
 	for i, b := range a.view.RegisteredBrokers() { // one that is away could not come back if its build does not know the level
-		builds[b.Build] = append(builds[b.Build], fmt.Sprint(b.ID))
+		if b.Directory != "" { // else a migration left it out, and it has never run
+			builds[b.Build] = append(builds[b.Build], fmt.Sprint(b.ID))
+		}
 		if i == 0 || b.MaxLevel < level {
 			level = b.MaxLevel
 		}
@@ -175,7 +180,7 @@ func (a *advice) versions() {
 
 // topics looks for those that a single broker takes away from their clients.
 func (a *advice) topics() {
-	if len(a.view.LiveBrokers()) < 2 {
+	if len(state.WithBrokerRole(a.view.LiveBrokers())) < 2 {
 		return
 	}
 	var single, strict []string

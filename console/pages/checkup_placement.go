@@ -13,7 +13,7 @@ import (
 // racks reports replicated partitions that are confined to one rack although the cluster has several.
 func (a *advice) racks() {
 	rackOf, racks := map[id.BrokerID]string{}, map[string]bool{}
-	for _, b := range a.view.RegisteredBrokers() {
+	for _, b := range state.WithBrokerRole(a.view.RegisteredBrokers()) {
 		if b.Rack != "" {
 			rackOf[b.ID], racks[b.Rack] = b.Rack, true
 		}
@@ -49,7 +49,7 @@ func (a *advice) legacyEndpoints() {
 	servesZooKeeper, remedy := false, "Add a listener with the security protocol PLAINTEXT if you run such consumers."
 	for _, b := range live {
 		servesZooKeeper = servesZooKeeper || b.ZooKeeper.Port > 0
-		if _, ok := b.PlaintextEndpoint(); ok {
+		if _, ok := b.PlaintextEndpoint(); ok || b.ControllerOnly {
 			continue
 		}
 		hidden = append(hidden, fmt.Sprint(b.ID))
@@ -61,7 +61,7 @@ func (a *advice) legacyEndpoints() {
 		return
 	}
 	mood := note
-	if len(hidden) < len(live) || hasLegacyConsumers(a.view) {
+	if len(hidden) < len(state.WithBrokerRole(live)) || hasLegacyConsumers(a.view) {
 		mood = care
 	}
 	a.say(mood, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",

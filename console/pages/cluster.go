@@ -64,6 +64,7 @@ type brokerRow struct {
 	Build                 string
 	Mood, State           string
 	Controller, Votes     bool
+	ControllerOnly        bool
 	Leads, InSync         int
 	Written, Read, Stored int64 // -1: unknown
 	Free                  int64 // on all of its disks; -1: unknown
@@ -108,13 +109,16 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 		b.Log = listLog(v, quorum)
 	}
 	b.listBrokers(v.view, reports, quorum)
+	if quorum != nil { // only the controller knows
+		b.Troubles = mirrorTroubles(v)
+	}
 	b.findTroubles(quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// The others do not answer it, and its metadata is old: what it finds wrong with them is not so.
 		b.removed, b.Troubles = true, []trouble{{bad, "This node", "membership: " + reports[i].Removed + "."}}
 		b.Mood, b.Verdict = bad, "This node is no longer a member of the cluster"
 	}
-	b.Size = len(b.brokers)
+	b.Size = len(state.WithBrokerRole(v.view.RegisteredBrokers()))
 	return b, reports, nil
 }
 
@@ -153,7 +157,9 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.
 		}
 		r := brokerRow{ID: row.ID, Rack: row.Rack, Build: row.Build, Controller: row.ID == controller, Leads: b.Partitions.Leads[int32(row.ID)], InSync: b.Partitions.InSync[int32(row.ID)],
 			Written: -1, Read: -1, Stored: -1, Free: -1}
-		if len(row.Endpoints) > 0 {
+		if row.ControllerOnly {
+			r.ControllerOnly, r.Address = true, address(row.Cluster)
+		} else if len(row.Endpoints) > 0 {
 			r.Address = address(row.Endpoints[0])
 		}
 		if quorum != nil {
@@ -201,6 +207,10 @@ func (r *brokerRow) who() cell {
 
 func (r *brokerRow) role() string {
 	switch {
+	case r.ControllerOnly && r.Votes:
+		return "voter, controller-only"
+	case r.ControllerOnly:
+		return "controller-only"
 	case r.Controller:
 		return "controller"
 	case r.Votes:
@@ -243,6 +253,12 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 		say(care, "Partitions", "%s under-replicated but available. Replicas catch up automatically when their brokers return.", tell.Count(n, "partition"))
 	}
 	for _, r := range b.brokers {
+		if r.ControllerOnly {
+			if r.State == stopped || r.State == fenced || r.State == silent {
+				say(care, fmt.Sprintf("Node %d", r.ID), "The controller-only node is out of service. It holds no partitions, but ZooKeeper clients may depend on its address.")
+			}
+			continue
+		}
 		switch r.State {
 		case stopped:
 			say(r.Mood, fmt.Sprintf("Broker %d", r.ID), "The broker was shut down and is still registered.")

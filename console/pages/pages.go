@@ -71,6 +71,7 @@ type Report struct {
 	Removed string // why it is no member any more; "": it is one
 
 	Warnings []string // settings that are not in force, each with its remedy
+	OldFiles string   // the disk space that an unfinished migration holds, with the remedy
 
 	MaxMetadata, MaxZnodes int // bytes that it lets clients make; 0: no limit, or unknown
 }
@@ -88,12 +89,12 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{clusterPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, clientsPage, usersPage, rightsPage, quotasPage, zookeeperPage}
+var all = []page{clusterPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, rightsPage, quotasPage, zookeeperPage}
 
 // entry is one of the navigation.
 type entry struct{ Path, Title string }
 
-var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
+var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/mirrors", "Mirrors"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
 	{"/zookeeper", "ZooKeeper"}}
 
 //go:embed *.html assets

@@ -110,6 +110,9 @@ func showTopic(v *visit) (string, any, error) {
 	})
 	b.Mood, b.State = partitionsState(&all)
 	b.Shape = shape(int(t.Partitions), copies)
+	if t.Mirror != "" {
+		b.Shape += " · read-only copy of mirror " + t.Mirror
+	}
 	b.Partitions = newList(v, "", "Partitions", rows, func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State }, []column[partitionRow]{
 		{name: "Partition", says: func(r *partitionRow) cell {
 			n := strconv.Itoa(int(r.Number))

@@ -145,6 +145,22 @@ groups:
           summary: "{{ $labels.instance }} cannot reload a key store, certificate or keytab."
           description: "It keeps using the previous one, which may expire. Its log names the file and the error."
 
+      - alert: BarnabasMirrorLagging
+        expr: max by (job, mirror) (barnabas_mirror_lag_seconds) > 60 or max by (job, mirror) (barnabas_mirror_sync_age_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records or offsets of mirror {{ $labels.mirror }} are {{ $value | humanizeDuration }} behind."
+          description: "A failover would lose that much. Run barnabas mirror describe."
+
+      - alert: BarnabasMirrorStopped
+        expr: sum by (job, mirror) (barnabas_mirror_stopped_partitions) > 0 or sum by (job, mirror) (barnabas_mirror_sync_problems) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is not copying everything."
+          description: "barnabas mirror describe shows the reason and the remedy."
+
       - alert: BarnabasMemoryHigh
         expr: process_resident_memory_bytes / barnabas_memory_limit_bytes > 0.95
         for: 10m

@@ -98,7 +98,7 @@ func value(v *state.View, k key, f Format) (b []byte, known bool) {
 	case row.State != state.GroupStable && row.State != state.GroupEmpty:
 		return nil, false
 	}
-	return groupValue(row, f), true
+	return GroupValue(row, f), true
 }
 
 func offsetValue(o *state.Offset, f Format) []byte {
@@ -113,7 +113,8 @@ func offsetValue(o *state.Offset, f Format) []byte {
 // defaultRetentionMs is in the values of Format1, which have a time of expiry, in the place of the broker's retention: it is not acted on.
 const defaultRetentionMs = 7 * 24 * 3600 * 1000
 
-func groupValue(row *state.Group, f Format) []byte {
+// GroupValue encodes the metadata record of a classic group, in any schema version from 0 to 3.
+func GroupValue(row *state.Group, f Format) []byte {
 	m := kmsg.GroupMetadataValue{Version: int16(f), ProtocolType: row.ProtocolType, Generation: row.Generation, CurrentStateTimestamp: -1}
 	if n := len(row.Rebalances); n > 0 {
 		m.CurrentStateTimestamp = row.Rebalances[n-1].WallMs

@@ -14,6 +14,7 @@ import (
 
 // One fault of each kind, the same ones each time, and one that stays.
 func TestChaos(t *testing.T) {
+	t.Parallel()
 	const seed = 1
 	c := &chaos{screen: verify.NewScreen(io.Discard)}
 	var plan []step
@@ -42,6 +43,7 @@ func TestChaos(t *testing.T) {
 
 // A machine comes and gets its share, and the Raft leader's is taken away.
 func TestMachinesComeAndGo(t *testing.T) {
+	t.Parallel()
 	c := &chaos{screen: verify.NewScreen(io.Discard)}
 	plan := []step{{kind: "join", node: mostNodes, after: time.Second}, {kind: "remove", node: leader, after: time.Second}}
 	r := report{Again: "go test -run TestMachinesComeAndGo ./integration/chaos"}

@@ -164,7 +164,9 @@ var staged = map[string][]string{
 	"S27": {"integration/TestSessionsOverKilledLeaders"},
 	"S28": {"zkcompat/TestPromisesWithUnknownOutcomes"},
 	"S29": {"integration/TestSessionsOverAKilledInstall", "raftmeta/TestKillAtEveryStepOfInstall"},
-	"S32": {"partition/TestJumpsOfTheClock"},
+	"S32": {"partition/internal/maintenance/TestJumpsOfTheClock"},
+
+	"mirror": {"integration/disaster/TestDisasterRecovery"},
 }
 
 func scenarioNames() []string {

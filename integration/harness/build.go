@@ -7,34 +7,41 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// builds is what a run of tests has built so far. Tests run side by side, so that one builds while others wait.
-var builds struct {
-	sync.Mutex
-	done map[string]bool
-}
+// built has the names of what this process has built.
+var built sync.Map
 
-// buildOnce returns a path in bin/test, at which the first caller's build has put something.
+// buildOnce returns a path in bin/test, at which the first caller's build has put something. Other tests that need it wait, in any process.
 func buildOnce(t testing.TB, name string, build func(root, to string)) string {
 	t.Helper()
 	root := testtool.Root(t)
 	to := filepath.Join(root, "bin", "test", name)
-	builds.Lock()
-	defer builds.Unlock()
-	if builds.done[name] {
+	if _, done := built.Load(name); done {
 		return to
 	}
-	build(root, to)
-	if builds.done == nil {
-		builds.done = map[string]bool{}
+	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+		t.Fatal(err)
 	}
-	builds.done[name] = true
+	lock, err := os.Create(to + ".lock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		t.Fatal(err)
+	}
+	if _, done := built.Load(name); !done {
+		build(root, to)
+		built.Store(name, true)
+	}
 	return to
 }
 
@@ -91,15 +98,20 @@ func Earlier(t testing.TB) (barnabas, replay string) {
 // ReleasedCommit is version 0.1.0. Programs written against it and data written by it must keep working.
 const ReleasedCommit = "5a20c002960833fb8f4ece0c41e68523a24685ce"
 
-// OfCommit builds barnabas of a commit, and this tree's integration/replay with that commit's state. Later runs find them in bin/test. A
-// clone without history has no such commit: there it says so, and gives this tree's.
+// NeedCommit skips the test in a shallow clone or source archive that lacks the commit.
+func NeedCommit(t testing.TB, commit string) {
+	t.Helper()
+	if exec.Command("git", "-C", testtool.Root(t), "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skipf("needs commit %.8s: use a full clone, or run git fetch --unshallow", commit)
+	}
+}
+
+// OfCommit builds barnabas of a commit, and this tree's integration/replay with that commit's state. Later runs find them in bin/test.
+// Without that commit the test is skipped.
 func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
 	t.Helper()
 	root := testtool.Root(t)
-	if has := exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}"); has.Run() != nil {
-		t.Logf("this clone does not have commit %s (git fetch --unshallow brings all): the earlier build is this one", commit)
-		return Binary(t, false), Replay(t)
-	}
+	NeedCommit(t, commit)
 	source, err := os.ReadFile(filepath.Join(root, replaySource))
 	if err != nil {
 		t.Fatal(err)
@@ -140,8 +152,12 @@ func export(t testing.TB, root, commit, to string) {
 func compile(t testing.TB, dir, program, to string, flags ...string) {
 	t.Helper()
 	for try := time.Duration(1); ; try++ { // an earlier commit's modules are fetched first, and a registry may refuse once
-		cmd := exec.Command("go", append(append([]string{"build", "-o", to}, flags...), program)...)
-		cmd.Dir = dir
+		// With the flags of `make build`, all clones and commits share the build cache.
+		cmd := exec.Command("go", slices.Concat([]string{"build", "-trimpath", "-ldflags=-s -w", "-o", to}, flags, []string{program})...)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+		if slices.Contains(flags, "-race") {
+			cmd.Env = append(cmd.Env, "CGO_ENABLED=1")
+		}
 		out, err := cmd.CombinedOutput()
 		if err == nil {
 			return

@@ -259,7 +259,7 @@ func (n *Node) Init() {
 	if err = errors.Join(err, json.Unmarshal(body, &begun)); err != nil || resp.StatusCode != http.StatusOK {
 		n.t.Fatalf("cluster init on node %d: %s %v", n.ID, body, err)
 	}
-	if begun.Unready == "" {
+	if begun.Unready == "" && n.keys["process.roles"] != "controller" {
 		conn, err := net.Dial("tcp", n.Kafka)
 		if err != nil {
 			n.t.Fatalf("node %d serves nobody after cluster init: %v", n.ID, err)

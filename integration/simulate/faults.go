@@ -116,11 +116,14 @@ var kinds = map[string]kind{
 		},
 			func(q *quality, by int) { q.strays += time.Duration(by) * f.late })
 	})},
-	"delay the commands of":   slows(func(n *node) *time.Duration { return &n.slow.commands }),
-	"slow the log of":         slows(func(n *node) *time.Duration { return &n.slow.log }),
-	"slow the disk of":        slows(func(n *node) *time.Duration { return &n.slow.disk }),
-	"move the leaderships of": {strike: ofNodes(moveLeaderships)},
-	"wipe":                    {strike: ofNodes(wipe)},
+	"delay the commands of":       slows(func(n *node) *time.Duration { return &n.slow.commands }),
+	"slow the log of":             slows(func(n *node) *time.Duration { return &n.slow.log }),
+	"slow the disk of":            slows(func(n *node) *time.Duration { return &n.slow.disk }),
+	"move the leaderships of":     {strike: ofNodes(moveLeaderships)},
+	"fill the disk of":            {strike: ofNodes(fillDisk)},
+	"fill all disks but that of":  {strike: ofNodes(fillOtherDisks)},
+	"slow all disks with that of": {delays: true, strike: ofNodes(slowAllDisks)},
+	"wipe":                        {strike: ofNodes(wipe)},
 }
 
 // ofNodes is a fault that does nothing to clients.

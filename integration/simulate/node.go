@@ -21,6 +21,7 @@ type node struct {
 	saved     snapshot
 	files     *vfs.Mem // with the logs of its replicas
 	directory string   // the id of these
+	diskFull  int      // active faults that leave no space for records
 
 	slow  struct{ log, disk, commands time.Duration } // how late it applies entries, syncs, and has its commands taken, while faults make it so
 	waits bool                                        // to apply entries
@@ -55,6 +56,7 @@ type broker struct {
 	sessions map[id.SessionID]*attachment
 	replicas []*replica
 	lag      replication.LagClock
+	lastSync time.Duration // how long the latest sync took
 }
 
 // proposal is a command of this incarnation.

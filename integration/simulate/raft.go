@@ -145,6 +145,7 @@ func (n *node) vote(candidate, term, last, lastTerm, dead int, first bool) bool 
 		return false
 	case n.leader >= 0 && n.leader != dead && n.w.now-n.heard < leaderOut:
 		return false
+	//plant:older-log condition false
 	case lastTerm < n.termOf(own) || lastTerm == n.termOf(own) && last < own:
 		return false
 	case first:
@@ -154,6 +155,7 @@ func (n *node) vote(candidate, term, last, lastTerm, dead int, first bool) bool 
 	if n.disk.voted >= 0 && n.disk.voted != candidate {
 		return false
 	}
+	//plant:vote-forgotten skip
 	n.disk.voted = candidate
 	n.w.happens(voted, candidate, n.number)
 	n.hear()

@@ -80,6 +80,7 @@ func (n *node) openReplicas() {
 		n.lag.Check(n.clock())
 		for _, r := range n.replicas {
 			r.considerISR()
+			r.leaveFullDisk()
 		}
 	})
 }
@@ -130,6 +131,7 @@ func (r *replica) follow(row *state.Partition) {
 			r.lead()
 		case id.NoBroker:
 		default:
+			//plant:cut-at-mark _, _ = r.log.TruncateTo(r.hw)
 			r.fetch(r.role)
 		}
 	}
@@ -144,7 +146,7 @@ func (r *replica) end() {
 			a.answer(errNotLeader)
 		}
 		for _, p := range l.parked {
-			p.answer(news{refused: true})
+			p.answer(r.notLeader())
 		}
 	}
 }
@@ -188,7 +190,7 @@ func (n *node) lives(b id.BrokerID) bool {
 func (r *replica) decide() replication.Leader {
 	return replication.Leader{Self: r.n.self, Replicas: r.row.Replicas, ISR: r.row.ISR, Eligible: r.row.Eligible, Asked: r.leads.asked, Followers: r.leads.followers,
 		Start: r.log.LogStart(), End: r.log.LogEnd(), Synced: r.log.SyncedEnd(), Took: r.leads.took,
-		MinISR: minISR, Lag: r.n.lag.At(r.n.clock()), LagMax: lagMax, View: r.n.view}
+		MinISR: minISR, Lag: r.n.lag.At(r.n.clock()), LagMax: replication.LagLimit(lagMax, r.n.lastSync), View: r.n.view}
 }
 
 // mayServe is the right to answer consumers.
@@ -257,9 +259,10 @@ func (n *node) syncTakes() time.Duration { return n.w.between(0, 8*time.Millisec
 
 // sync makes the log durable after a while, as a disk does.
 func (r *replica) sync(role int) {
-	end := r.log.LogEnd()
-	r.n.after(r.n.syncTakes(), func() {
+	end, took := r.log.LogEnd(), r.n.syncTakes()
+	r.n.after(took, func() {
 		if r.log.SyncedEnd() < end {
+			r.n.lastSync = took
 			if _, err := r.log.Sync(); err != nil {
 				panic(err)
 			}
@@ -270,170 +273,14 @@ func (r *replica) sync(role int) {
 	})
 }
 
-// ---- replication ----
-
-// ask is what a follower says and wants.
-type ask struct {
-	epoch   id.LeaderEpoch
-	offset  id.Offset
-	last    id.LeaderEpoch // of the record before
-	start   id.Offset
-	stamp   time.Duration
-	stamped bool
-	sent    time.Duration
-	hw      id.Offset // that it knows
-}
-
-// news is what a leader answers.
-type news struct {
-	refused bool
-	stamp   time.Duration
-	records []byte
-	parted  *log.EpochEnd
-	hw      id.Offset // -1: not known yet
-}
-
-// parked is a fetch that waits for news.
-type parked struct {
-	from   lease.Member
-	ask    ask
-	until  time.Duration
-	answer func(news)
-}
-
-// fetch pulls from the leader, again and again: what it asks for says what is on disk here.
-func (r *replica) fetch(role int) {
-	if r.role != role {
-		return
-	}
-	offset, err := r.log.Sync() // it may have led, and appended
-	if err != nil {
-		panic(err)
-	}
-	self, leader := r.n.self, r.n.w.cluster[r.row.Leader]
-	a := ask{r.row.LeaderEpoch, offset, r.log.EpochAt(offset - 1), r.log.LogStart(), r.stamp, r.stamped, r.n.clock(), r.hw}
-	if r.stamped {
-		r.past.Sent(r.row.Leader, a.sent)
-	}
-	answered := false
-	r.n.ask(&leader.machine, func(answer func(func())) {
-		leader.replicas[r.partition].fetched(self, a, func(x news) {
-			answer(func() {
-				if answered || r.role != role {
-					return
-				}
-				answered = true
-				if x.refused {
-					r.n.after(r.n.w.between(10*time.Millisecond, 250*time.Millisecond), func() { r.fetch(role) })
-					return
-				}
-				r.stamp, r.stamped = x.stamp, true
-				r.takeIn(x)
-				r.n.after(r.n.syncTakes(), func() { r.fetch(role) })
-			})
-		})
-	})
-	r.n.after(2*parkMost, func() { // the connection is lost
-		if !answered {
-			answered = true
-			r.fetch(role)
-		}
-	})
-}
-
-// takeIn appends what came, or cuts what the leader does not have.
-func (r *replica) takeIn(x news) {
-	if x.parted != nil {
-		to := replication.CutAt(replication.EpochEnd(*x.parted), replication.EpochEnd(r.log.EndOffsetForEpoch(x.parted.Epoch)), r.log.LogEnd())
-		if to < r.hw {
-			r.n.w.breaks("%s cuts partition %d to %d, below its high watermark %d", r.n.name, r.partition, to, r.hw)
-		}
-		if _, err := r.log.TruncateTo(to); err != nil {
-			panic(err)
-		}
-		return
-	}
-	if len(x.records) > 0 {
-		if _, err := r.log.AppendAsFollower(slices.Clone(x.records), r.n.clockMs()); err != nil {
-			panic(err)
-		}
-	}
-	r.hw = max(r.hw, min(x.hw, r.log.LogEnd()))
-}
-
-// fetched takes in what a follower says, and answers when there is something new for it.
-func (r *replica) fetched(from lease.Member, a ask, answer func(news)) {
-	l := r.leads
-	if l == nil || l.epoch != a.epoch || l.followers[from.Broker] == nil {
-		answer(news{refused: true})
-		return
-	}
-	f, now := l.followers[from.Broker], r.n.clock()
-	if !f.Newer(from.Epoch, a.sent) {
-		return
-	}
-	f.Start = a.start
-	l.right.Fetched(from, a.stamp, a.stamped, now)
-	if !r.parts(a) && a.offset <= r.log.LogEnd() {
-		d := r.decide()
-		d.Fetched(from, a.offset)
-		r.advance()
-		r.considerISR()
-	}
-	p := &parked{from, a, r.n.w.now + parkMost, answer}
-	l.parked = append(l.parked, p)
-	r.tellFollowers()
-	r.n.after(parkMost, func() {
-		if r.leads == l {
-			r.tellFollowers()
-		}
-	})
-}
-
-func (r *replica) parts(a ask) bool {
-	return replication.Parts(a.last, a.offset, replication.EpochEnd(r.log.EndOffsetForEpoch(a.last)))
-}
-
-// tellFollowers answers the fetches for which there is news, or whose time is over.
-func (r *replica) tellFollowers() {
-	l := r.leads
-	l.parked = slices.DeleteFunc(l.parked, func(p *parked) bool {
-		x := news{stamp: r.n.clock(), hw: -1}
-		if r.hw >= l.took { // before, it does not say what is committed
-			x.hw = r.hw
-		}
-		switch end := r.log.EndOffsetForEpoch(p.ask.last); {
-		case r.parts(p.ask):
-			if end.Epoch < 0 {
-				end = log.EpochEnd{Epoch: r.log.LatestEpoch(), End: r.log.LogEnd()}
-			}
-			x.parted = &end
-		case p.ask.offset < r.log.LogEnd():
-			var err error
-			if x.records, err = r.log.Read(log.Fetch{Offset: p.ask.offset, MaxBytes: 1 << 10, UpTo: log.All, MinOneBatch: true}); err != nil {
-				panic(err)
-			}
-		case p.ask.offset > r.log.LogEnd():
-			r.n.w.breaks("a follower of partition %d has %d records, its leader %s %d, and nothing tells where they part", r.partition, p.ask.offset, r.n.name, r.log.LogEnd())
-		case x.hw > p.ask.hw:
-		case r.n.w.now < p.until:
-			return false
-		default:
-			d := r.decide()
-			d.Parked(p.from, p.ask.sent)
-		}
-		p.answer(x)
-		return true
-	})
-}
-
 // produce appends a record with acks=all.
 func (r *replica) produce(b recordBatch, answer func(error)) {
-	if r.leads == nil || len(r.row.ISR) < minISR {
+	if r.leads == nil || len(r.row.ISR) < minISR || r.n.diskFull > 0 {
 		answer(errNotLeader)
 		return
 	}
 	out, err := r.log.AppendAsLeader(b.encode(), r.leads.epoch, r.n.clockMs())
+	//plant:replaced-judges if err != nil { answer(err); return }
 	if err != nil { // a verdict over a producer, which only a leader gives that surely is one
 		l := r.leads
 		r.n.propose(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}, func(res *statepb.Result) {

@@ -44,6 +44,7 @@ func (n *node) report() {
 					}
 				}
 				if granted && n.self == self {
+					//plant:lease-receipt sent = n.clock()
 					n.lease.Answered(sent)
 				}
 			})

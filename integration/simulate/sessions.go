@@ -157,6 +157,7 @@ func (n *node) pinged(session id.SessionID, epoch uint64) bool {
 		return false
 	}
 	a.heard = n.clock()
+	//plant:pings return true
 	return n.clock()-max(n.answered, a.since) <= lease.AnswersFor && a.lease.Lasts(n.clock())
 }
 

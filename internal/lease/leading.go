@@ -65,6 +65,7 @@ type fetcher struct {
 // is dead. But that is from before this one, and counts no longer than a fetch.
 func NewLeading(past *Following, from TakeoverFrom, now time.Duration) *Leading {
 	l := &Leading{waits: map[id.BrokerID]time.Duration{}, fetchers: map[id.BrokerID]*fetcher{}}
+	//plant:no-grace condition true
 	if !from.Grace {
 		return l
 	}
@@ -117,6 +118,7 @@ func (l *Leading) Fetched(m Member, stamp time.Duration, stamped bool, now time.
 	case f.epoch > m.Epoch:
 		return // from a dead incarnation
 	}
+	//plant:fetch-receipt stamp, stamped = now, true
 	if stamped && stamp <= now && (!f.stamped || stamp > f.stamp) {
 		f.stamped, f.stamp = true, stamp
 	}

@@ -129,6 +129,7 @@ type entry struct {
 // quorum of voters (this one included) answered in earlier terms, each taken at the moment its reply came; barrier is the
 // index of the first entry of the term.
 func NewBook(now, youngest time.Duration, barrier id.Index) *Book {
+	//plant:former-leases youngest = FenceAfter
 	return &Book{started: now, floor: now - youngest, barrier: barrier, entries: map[id.BrokerID]*entry{}}
 }
 
@@ -152,6 +153,7 @@ func (b *Book) Heard(broker id.BrokerID, applied id.Index, now time.Duration) {
 // a partition from it, and while no such command is under way. The caller has proved its leadership since the report came.
 func (b *Book) MayGrant(broker id.BrokerID, applied id.Index) bool {
 	e := b.entry(broker)
+	//plant:lease-replaced return e.holds == 0
 	return e.holds == 0 && applied >= e.need
 }
 

@@ -21,17 +21,18 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Rooms is the design's table of arrows. A package outside every room is a fault: give its room a row.
 var Rooms = []Room{
-	{Dir: "cmd", Imports: []string{"node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf"}},
-	{Dir: "cli", Imports: []string{"cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cmd", Imports: []string{"internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
+	{Dir: "cli", Imports: []string{"internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
-	{Dir: "cli/zkimport", Imports: []string{"zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
+	{Dir: "cli/zkimport", Imports: []string{"internal/zkclient", "zkcompat/jute", "zkcompat/ztree"}}, // the wire format, and which paths are Kafka's
 	{Dir: "cli/verify", Imports: []string{"cli/verify/check", "cli/zkconsumer"}},
 	{Dir: "cli/verify/check"},                                 // pure functions
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
 	{Dir: "node", Any: true},                                  // the one assembler
 	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
+	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
 	{Dir: "authorizer/acl", Imports: []string{"raftmeta/state"}},
 	{Dir: "broker", Imports: []string{"authorizer", "authorizer/acl", "broker/delegation", "broker/oauthbearer", "broker/quota", "broker/telemetry", "groupcoord", "groupcoord/topicfilter", "groupcoord/topology", "partition", "raftmeta/state", "sharepartition", "sharepartition/inflight", "internal/connlimit", "internal/kerberos", "internal/loglimit", "internal/tlsfiles"}},
@@ -57,7 +58,7 @@ var Rooms = []Room{
 	{Dir: "groupcoord/predict", Imports: []string{"groupcoord/topicfilter", "raftmeta/state"}},
 	{Dir: "groupcoord/topicfilter"}, // a memory of what is computed purely
 	{Dir: "groupcoord/export", Imports: []string{"raftmeta/state"}},
-	{Dir: "partition", Imports: []string{"partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
+	{Dir: "partition", Imports: []string{"internal/mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
 	{Dir: "partition/log", Imports: []string{"partition/record", "internal/vfs"}},
 	{Dir: "partition/record"},
 	{Dir: "partition/replication", Imports: []string{"partition/record", "raftmeta/state"}},
@@ -69,9 +70,17 @@ var Rooms = []Room{
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
 	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/strike"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/chain"}},
-	{Dir: "console", Imports: []string{"authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
+	{Dir: "console", Imports: []string{"internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
-	{Dir: "console/pages", Imports: []string{"authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
+	{Dir: "console/pages", Imports: []string{"internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
+	{Dir: "internal/migrate", Imports: []string{"cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "internal/migrate/kafkalog", "internal/migrate/kafkameta", "internal/tell", "internal/vfs", "internal/zkclient"}},
+	{Dir: "internal/migrate/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
+	{Dir: "internal/migrate/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "internal/migrate/kafkalog", "internal/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	{Dir: "internal/zkclient", Imports: []string{"zkcompat/jute"}},
+	{Dir: "internal/clientauth", Imports: []string{"internal/javaconf", "internal/tlsfiles"}},
+	{Dir: "internal/mirror", Imports: []string{"authorizer/acl", "internal/mirror/api", "internal/mirror/source", "internal/zkclient", "raftmeta/state"}},
+	{Dir: "internal/mirror/api"},
+	{Dir: "internal/mirror/source", Imports: []string{"authorizer/acl", "internal/clientauth", "internal/migrate/kafkameta", "internal/zkclient", "raftmeta/state"}},
 	{Dir: "internal/id"},
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/strike"}},
@@ -107,14 +116,14 @@ var Only = map[string][]string{
 	"github.com/hashicorp/memberlist":                   {"cluster"},
 	"github.com/tidwall/btree":                          {"raftmeta/state"},
 	"github.com/go-jose/go-jose":                        {"broker/oauthbearer"},
-	"github.com/jcmturner":                              {"internal/kerberos", "cli"},
+	"github.com/jcmturner":                              {"internal/kerberos", "internal/clientauth"},
 	"github.com/pavlo-v-chernykh/keystore-go":           {"internal/tlsfiles"},
 	"github.com/youmark/pkcs8":                          {"internal/tlsfiles"},
 	"software.sslmate.com/src/go-pkcs12":                {"internal/tlsfiles"},
 	"github.com/twmb/avro":                              {"console/schemas"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
-	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "integration", "bench", "tools"},
+	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "internal/mirror/source", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kadm":                 {"cli", "integration", "bench", "tools"},
 	"github.com/barnabas-mq/barnabas/internal/testtool": {"internal/testtool", "integration", "bench", "tools"},
 }

@@ -54,3 +54,6 @@ func InMemory(fd int, from, to int64) bool {
 	err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(from), Len: uint64(to - from)}, &pages, 0)
 	return err == nil && pages.Cache == uint64((to-1)/page-from/page+1)
 }
+
+// Evict advises the kernel to drop the first n bytes of a file from the page cache. Dirty pages stay.
+func Evict(fd int, n int64) { _ = unix.Fadvise(fd, 0, n, unix.FADV_DONTNEED) }

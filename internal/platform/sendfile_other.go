@@ -25,3 +25,6 @@ func SyncsVolume(string) bool { return false }
 
 // SyncVolume is of Linux only.
 func SyncVolume(*os.File) error { return errors.ErrUnsupported }
+
+// Evict does nothing outside Linux.
+func Evict(int, int64) {}

@@ -20,22 +20,21 @@ const (
 	Earliest = -2
 )
 
-// ParseTime returns milliseconds since 1970. It reads RFC 3339, a local date or time after @, milliseconds after @, or a duration such as 2h for that long ago.
+// ParseTime returns milliseconds since 1970. It reads RFC 3339, a local date or time, milliseconds after @, or a duration such as 2h for that long ago.
 func ParseTime(text string, now time.Time) (ms int64, ok bool) {
-	layouts := []string{time.RFC3339}
+	layouts := []string{time.RFC3339, "2006-01-02T15:04:05", time.DateTime, "2006-01-02T15:04", "2006-01-02 15:04", time.DateOnly}
 	text, marked := strings.CutPrefix(text, "@")
 	if marked {
 		if ms, err := strconv.ParseUint(text, 10, 63); err == nil {
 			return int64(ms), true
 		}
-		layouts = append(layouts, "2006-01-02T15:04:05", time.DateTime, time.DateOnly)
 	}
 	for _, layout := range layouts {
 		if when, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
 			return max(when.UnixMilli(), 0), true // negative times have other meanings in ListOffsets
 		}
 	}
-	ago, err := time.ParseDuration(text)
+	ago, err := ParseDuration(text)
 	return max(now.Add(-ago).UnixMilli(), 0), err == nil && !strings.ContainsAny(text, "+-")
 }
 
@@ -48,9 +47,9 @@ func ParsePlace(text string, now time.Time) (Place, error) {
 		return Place{ms, -1}, nil
 	}
 	switch text {
-	case "earliest":
+	case "earliest", "smallest", "beginning":
 		return Place{Earliest, -1}, nil
-	case "latest":
+	case "latest", "largest", "end":
 		return Place{Latest, -1}, nil
 	}
 	return Place{}, fmt.Errorf("%q is not earliest, latest, an offset, a time like 2026-01-31T12:00:00Z or a duration like 2h", text)

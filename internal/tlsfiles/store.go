@@ -25,6 +25,7 @@ type Store struct {
 	Location string
 	Password string
 	PEM      string // in place of a file: ssl.keystore.key with its certificate.chain, or ssl.truststore.certificates
+	Content  string // of the file at Location, if it was read elsewhere
 }
 
 // inOneLine finds blocks of PEM; in a properties file their lines may be one.
@@ -37,7 +38,9 @@ func (s Store) read() (data []byte, typ string, err error) {
 	if s.Location == "" {
 		return nil, "", errors.New("location is missing")
 	}
-	if data, err = os.ReadFile(s.Location); err != nil {
+	if s.Content != "" {
+		data = []byte(s.Content)
+	} else if data, err = os.ReadFile(s.Location); err != nil {
 		return nil, "", err
 	}
 	switch { // Java reads PKCS12 where JKS is said, and the other way round

@@ -51,7 +51,7 @@ func (osFS) Stat(name string) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	return Info{Size: fi.Size(), ModTime: fi.ModTime(), IsDir: fi.IsDir()}, nil
+	return Info{Size: fi.Size(), ModTime: fi.ModTime(), IsDir: fi.IsDir(), HardLinked: platform.HardLinked(fi)}, nil
 }
 
 func (osFS) SyncDir(name string) error {

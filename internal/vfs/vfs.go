@@ -4,7 +4,7 @@
 // The contract is POSIX's, read strictly. Data of a file is durable after its Sync. A name (created, removed, renamed)
 // is durable after SyncDir of the directory that holds it, and not before, even if the file itself was synced.
 //
-// OS is the real thing; Mem is one in memory with CrashClone; WithFaults wraps either. The package starts no goroutine.
+// OS is the real thing; Mem is one in memory with CrashClone; WithFaults wraps either. No goroutine outlives a call.
 package vfs
 
 import (
@@ -78,6 +78,8 @@ type Info struct {
 	Size    int64
 	ModTime time.Time
 	IsDir   bool
+	// HardLinked reports that the file has another name, under which a write would be visible too.
+	HardLinked bool
 }
 
 // EnsureDir makes a directory with all its parents, durably: every level that was missing is synced in its parent.
@@ -193,3 +195,22 @@ func (w *Writer) Write(p []byte) (int, error) {
 
 // Offset is where the next Write goes.
 func (w *Writer) Offset() int64 { return w.off }
+
+// WriteTail replaces the content of a file from a position on, and syncs it. At position 0 the file need not exist.
+func WriteTail(fsys FS, name string, position int64, data []byte) error {
+	open := fsys.OpenRW
+	if position == 0 {
+		open = fsys.Create
+	}
+	f, err := open(name)
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt(data, position); err == nil && position > 0 {
+		err = f.Truncate(position + int64(len(data)))
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}

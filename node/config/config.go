@@ -32,12 +32,16 @@ type Config struct {
 	Version string
 	// NodeID is the broker id asked for; id.NoBroker lets the cluster choose one.
 	NodeID id.BrokerID
+	// ControllerOnly is process.roles=controller: the node holds no partitions and opens no Kafka listener.
+	ControllerOnly bool
 	// ClusterID is the cluster's id when it is known before the start (dev); empty otherwise.
 	ClusterID string
 	// DirectoryID is the data directory's id when it is known before the start (dev); empty lets the node make one.
 	DirectoryID id.DirectoryID
 	// Voters is the list that an empty directory bootstraps with (dev); empty: wait for `cluster init` or use Join.
 	Voters []Voter
+	// Init makes a node that belongs to no cluster initialize one (server --init). It must not be combined with Voters or Join.
+	Init bool
 	// Join holds cluster addresses (host:port) of nodes to join through.
 	Join []string
 	// Token lets a node without a certificate of its cluster ask for one.
@@ -70,6 +74,8 @@ type Config struct {
 	ZooKeeperListen, AdminListen string
 	// Console says that the admin port has the web console.
 	Console bool
+	// ConsoleHosts are additional host names under which browsers may open the console.
+	ConsoleHosts []string
 	// ConsoleChanges is barnabas.console.changes; nil: it is not said.
 	ConsoleChanges *bool
 	// Schemas is a folder and SchemaRegistry a URL, by which the console decodes records; empty: there is none.

@@ -49,10 +49,10 @@ func TestNothingGiven(t *testing.T) {
 		Listeners:           []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}},
 		Advertised:          []Listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Host: "box", Port: 9092}},
 		InterBrokerListener: "PLAINTEXT",
-		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 64 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
+		VoterReplaceAfter:   10 * time.Minute, SnapshotBytes: 4 << 20, LeaderSpread: LeaderSpread{Every: 5 * time.Minute, Percent: 10},
 		ClusterListen: ":7946", ClusterAdvertise: "box:7946", ZooKeeperListen: ":2181", ZooKeeperMaxBytes: 256 << 20,
 		ZooKeeperMinSession: 4 * time.Second, ZooKeeperMaxSession: 40 * time.Second, AdminListen: ":8080", Console: true,
-		Topics:               Topics{Partitions: 1, MaxPartitions: 20000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
+		Topics:               Topics{Partitions: 1, MaxPartitions: 50000, MaxMetadataBytes: 512 << 20, AutoCreate: true, Delete: true, ReplicaLagMax: 10 * time.Second},
 		MetricsMaxPartitions: 5000, Failover: Failover{HeartbeatTimeout: 800 * time.Millisecond, ElectionTimeout: 30 * time.Second, SessionTimeout: 2 * time.Second, DiskStallTimeout: 7 * time.Second},
 		Log: Log{SegmentBytes: 1 << 30, RollAfter: 168 * time.Hour, IndexIntervalBytes: 4096, MessageMaxBytes: 1048588,
 			RetentionTime: 168 * time.Hour, RetentionBytes: Unlimited, FlushOnAck: true, RetentionCheck: 5 * time.Minute, CleanupPolicy: "delete", ScrubBytes: 8 << 20,
@@ -104,7 +104,7 @@ func TestShippedFilesAreAccepted(t *testing.T) {
 
 func TestEveryFaultAtOnce(t *testing.T) {
 	_, err := Parse(values("num.partitions=many", "min.insync.replicas=0", "auto.create.topics.enable=yes", "log.roll.ms=soon",
-		"listeners=SECRET://:9093", "node.id=1", "broker.id=2", "process.roles=controller", "log.dirs=,",
+		"listeners=SECRET://:9093", "node.id=1", "broker.id=2", "process.roles=observer", "log.dirs=,",
 		"barnabas.cluster.id=short", "zookeeper.listener=nowhere", "log.retention.hours=${HOURS}", "log.retention.bytes=1G",
 		"message.max.bytes=-1"), "box")
 	var faults Faults

@@ -270,6 +270,12 @@ func (p *parser) otherListeners(c *Config) {
 	c.ZooKeeperListen = at("zookeeper.listener", "zookeeper.port")
 	c.AdminListen = at("admin.listener", "admin.port")
 	c.Console = p.ints["barnabas.console"] == 1
+	c.ConsoleHosts = p.lists["barnabas.console.hosts"]
+	for _, name := range c.ConsoleHosts {
+		if strings.ContainsAny(name, ":/*") {
+			p.fault("barnabas.console.hosts", "%q is not a host name: omit the scheme, the port and wildcards", name)
+		}
+	}
 	if p.has("barnabas.console.changes") {
 		c.ConsoleChanges = new(p.ints["barnabas.console.changes"] == 1)
 	}

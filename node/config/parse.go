@@ -123,7 +123,7 @@ func (p *parser) identity(c *Config) {
 		c.NodeID = id.BrokerID(n)
 	}
 	if roles, ok := p.lists["process.roles"]; ok {
-		p.roles(roles)
+		p.roles(c, roles)
 	}
 	c.ClusterID = p.given["barnabas.cluster.id"]
 	if c.ClusterID != "" && !clusterIDForm.MatchString(c.ClusterID) {
@@ -161,22 +161,6 @@ func (p *parser) identity(c *Config) {
 
 // shortestSecret holds 128 bits in base64.
 const shortestSecret = 22
-
-func (p *parser) roles(roles []string) {
-	broker := false
-	for _, r := range roles {
-		switch r {
-		case "broker":
-			broker = true
-		case "controller":
-		default:
-			p.fault("process.roles", "%q is neither broker nor controller", r)
-		}
-	}
-	if !broker {
-		p.fault("process.roles", "must include broker: the brokers form the Raft quorum, so controller-only nodes are not needed")
-	}
-}
 
 func (p *parser) quorum(c *Config) {
 	seen := map[id.DirectoryID]bool{}

@@ -387,6 +387,9 @@ func (q *Quorum) Run(ctx context.Context) {
 			q.cfg.Log.Warn("transferring Raft leadership because other voters cannot reach this node: correct cluster.advertised.listener or check the network",
 				"next", yield.ID, "why", unfound, "unreachable_from", unreaching(seats, q.cfg.Self))
 			err = q.cfg.Raft.TransferTo(ctx, yield.Server)
+		case relief != nil && isControllerOnly(q.cfg.Self, seats):
+			q.cfg.Log.Info("transferring Raft leadership to a broker, where clients can reach the coordinators", "next", relief.ID)
+			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
 		case relief != nil && time.Since(begun) >= openingMost:
 			q.cfg.Log.Info("transferring Raft leadership to a ready voter because this node is still loading its logs", "next", relief.ID)
 			err = q.cfg.Raft.TransferTo(ctx, relief.Server)
@@ -429,8 +432,9 @@ func (q *Quorum) rest(ctx context.Context, pause time.Duration, settled bool) ti
 // seat is a member as a survey found it. Reached is of a node that answered.
 type seat struct {
 	raftmeta.Member
-	live    bool // as a broker
-	answers bool
+	live           bool // as a broker
+	answers        bool
+	controllerOnly bool
 	Reached
 }
 
@@ -464,7 +468,7 @@ func (q *Quorum) survey(ctx context.Context) []*seat {
 		b, ok := v.BrokerByDirectory(m.ID)
 		live := ok && b.Liveness == state.Live
 		if m.Voter || live {
-			seats, all = append(seats, &seat{Member: m, live: live}), append(all, raftmeta.Server{ID: m.ID})
+			seats, all = append(seats, &seat{Member: m, live: live, controllerOnly: ok && b.ControllerOnly}), append(all, raftmeta.Server{ID: m.ID})
 		}
 	}
 	var wg sync.WaitGroup
@@ -487,20 +491,23 @@ func voters(seats []*seat) (vs []*seat) {
 // voter stays alone until two others can vote.
 func giveVote(seats []*seat, most int) *seat {
 	may := candidates(seats)
+	if i := slices.IndexFunc(may, (*seat).isLiveBroker); i >= 0 && lacksBrokers(seats) && len(voters(seats)) <= most {
+		return may[i] // takeVote then restores the count
+	}
 	if !open(seats, most) || len(may) < wanted(seats) {
 		return nil
 	}
 	return may[0]
 }
 
-// takeVote is who loses a vote where more have one than are to have it: one that does not answer before others, and never this node, which leads.
+// takeVote is who loses a vote where more have one than are to have it: one that does not answer, then a controller-only node, and never this node, which leads.
 func takeVote(self id.DirectoryID, seats []*seat, most int) (spare *seat) {
 	vs := voters(seats)
 	if len(vs) <= most {
 		return nil
 	}
 	for _, s := range vs {
-		if s.ID != self && (spare == nil || spare.answers || !s.answers) {
+		if s.ID != self && (spare == nil || !s.answers || spare.answers && (s.controllerOnly || !spare.controllerOnly)) {
 			spare = s
 		}
 	}
@@ -595,11 +602,11 @@ func (s *seat) reachesMost(vs []*seat) bool {
 // is nil when self serves, or when nobody else could.
 func reliefOf(self id.DirectoryID, seats []*seat) *seat {
 	vs := voters(seats)
-	if slices.ContainsFunc(vs, func(v *seat) bool { return v.ID == self && (v.Serves || !v.answers) }) {
+	if slices.ContainsFunc(vs, func(v *seat) bool { return v.ID == self && (v.coordinates() || !v.answers) }) {
 		return nil
 	}
 	for _, v := range vs {
-		if v.ID != self && v.Serves && v.Whole && reaching(vs, v.ID) > len(vs)/2 && v.reachesMost(vs) {
+		if v.ID != self && v.coordinates() && v.Whole && reaching(vs, v.ID) > len(vs)/2 && v.reachesMost(vs) {
 			return v
 		}
 	}
@@ -611,7 +618,7 @@ func reliefOf(self id.DirectoryID, seats []*seat) *seat {
 func settled(self id.DirectoryID, seats []*seat, most int) bool {
 	waiting := 0
 	for _, s := range seats {
-		if s.Voter && (!s.live || !s.answers || len(s.Failed) > 0) || s.ID == self && !s.Serves {
+		if s.Voter && (!s.live || !s.answers || len(s.Failed) > 0) || s.ID == self && !s.coordinates() || !s.Voter && s.isLiveBroker() && lacksBrokers(seats) {
 			return false
 		}
 		if !s.Voter {

@@ -41,6 +41,7 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 		if b, rest, err = record.Next(rest); err != nil {
 			return Appended{}, err
 		}
+		//plant:written-twice condition false
 		if b.ProducerID() >= 0 {
 			old, err := l.writer.producers.judge(b)
 			if old != nil || errors.Is(err, ErrOutOfOrderSequence) {
@@ -73,6 +74,10 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 // leader's has one. Batches before a bad one are kept. Errors: ErrNotContiguous (or ErrStaleEpoch: the epochs fall) ask for truncation; record.ErrCorrupt for
 // another fetch; ErrClosed, ErrFailed; the disk's.
 func (l *Log) AppendAsFollower(batches []byte, now int64) (Appended, error) {
+	return l.appendNumbered(batches, now, false)
+}
+
+func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.writable()
@@ -82,6 +87,9 @@ func (l *Log) AppendAsFollower(batches []byte, now int64) (Appended, error) {
 	out := Appended{Base: v.end, Last: v.end - 1, Timestamp: record.NoTimestamp}
 	for len(batches) > 0 {
 		run, bad := l.goodRun(v, batches)
+		if leader {
+			run.epochsFrom = 0
+		}
 		if len(run.bytes) > 0 {
 			if run.holes && !l.holes.Load() || run.epochsFrom > l.DeletesFrom() {
 				if err := l.noteCompacted(l.cleaned(), max(run.epochsFrom, l.DeletesFrom())); err != nil {

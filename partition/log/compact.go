@@ -104,6 +104,7 @@ func (l *Log) cleaned() id.Offset { return id.Offset(l.cleanedTo.Load()) }
 // Compact compacts the sealed segments below r.UpTo. It runs beside everything else; one at a time. Segments that are deleted meanwhile are left
 // out. If some are cut off, all counts as not compacted. Errors: ErrClosed, ErrFailed, r.Work's, the disk's, *CorruptError: a damaged segment is left for repair.
 func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err error) {
+	//plant:compacted-above r.UpTo = min(r.UpTo, l.LogEnd()) + 1
 	r.UpTo = l.FirstUnstable(r.UpTo)
 	v := l.view.Load()
 	c := compactor{l: l, v: v, rules: r, codecs: record.NewCodecs(0), segments: l.compactable(v, r.UpTo, r.WrittenBefore),
@@ -473,6 +474,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	}
 	next := old[len(old)-1].next
 	ready := swapPath(l.dir, a.base, next)
+	//plant:swap-order for _, s := range old { _ = removeFiles(l.fs, l.dir, s.base, logSuffix) }
 	if err := l.fs.Rename(name, ready); err != nil {
 		return nil, err
 	}
@@ -518,6 +520,7 @@ func parseSwapName(name string) (base, next id.Offset, ok bool) {
 // settleSwap removes the segments that a ready one replaces and gives it its name. Each step is durable before the next, and may be repeated. The last is
 // made durable by the next change of the directory; until then Open may have to repeat it.
 func (l *Log) settleSwap(ready string, base, next id.Offset) error {
+	//plant:swap-unsynced skip
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func rejectLegacyAt(f vfs.File, position, size int64) error {
 		return nil
 	}
 	return fmt.Errorf("%w: %s contains message format v%d at byte %d, and only v2 is supported; the file is unchanged. "+
-		"Serve it with Kafka and copy the records with a client such as MirrorMaker", ErrLegacyFormat, f.Name(), magic, position)
+		"Use `barnabas migrate` to adopt Kafka's log directories", ErrLegacyFormat, f.Name(), magic, position)
 }
 
 // rejectLegacySegments walks the batch headers of all segments in a directory, without writing to it.

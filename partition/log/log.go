@@ -107,6 +107,7 @@ type Log struct {
 	// replacedBy is ReplacedBy, as far as it is not cleanedTo.
 	replacedBy atomic.Int64
 	forgetAt   atomic.Int64 // the log end when Forget was called last
+	evictedTo  atomic.Int64 // position in the active segment; see TrimPageCache
 	// replacing is held by readers, and by who gives files other content.
 	replacing sync.RWMutex
 

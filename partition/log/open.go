@@ -307,7 +307,10 @@ func (o *opener) openSealed(base, next id.Offset) error {
 		}
 		switch {
 		case end.cause != nil && end.next == next: // all of it is there, and something behind it that never was in the log
-			if err := errors.Join(f.Truncate(end.position), f.Sync()); err != nil {
+			if a.log, err = o.unshare(base, f); err != nil {
+				return err
+			}
+			if err := errors.Join(a.log.Truncate(end.position), a.log.Sync()); err != nil {
 				return err
 			}
 			size = end.position
@@ -453,6 +456,9 @@ func (o *opener) openNewest(base id.Offset) error {
 	l := o.l
 	f, size, err := o.openFile(base)
 	if err != nil {
+		return err
+	}
+	if f, err = o.unshare(base, f); err != nil {
 		return err
 	}
 	a := newActive(base, f, o.now)

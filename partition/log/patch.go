@@ -24,11 +24,15 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	if !ok {
 		return 0, err
 	}
-	r := l.reader(v, v.find(damage.Segment))
-	n := r.fitting(damage.Position, theirs)
+	i := v.find(damage.Segment)
+	n := l.reader(v, i).fitting(damage.Position, theirs)
 	if n == 0 {
 		return 0, nil
 	}
+	if v, err = l.unshareSealed(v, i); err != nil {
+		return 0, err
+	}
+	r := l.reader(v, i)
 	if _, err := r.log.WriteAt(theirs[:n], damage.Position); err != nil {
 		return 0, err
 	}

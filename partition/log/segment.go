@@ -96,6 +96,7 @@ func createSegment(fsys vfs.FS, dir string, base id.Offset, now int64) (active, 
 	if err != nil {
 		return active{}, err
 	}
+	//plant:directory-unsynced skip
 	if err := fsys.SyncDir(dir); err != nil {
 		_ = f.Close()
 		return active{}, err

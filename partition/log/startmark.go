@@ -42,6 +42,7 @@ func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 		return nil, err
 	}
 	l.writer.marks = append(l.writer.marks, start)
+	//plant:start-unsynced skip
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return nil, l.fail("persist the log start offset", err)
 	}
@@ -60,7 +61,11 @@ func (l *Log) tidyMarks(start id.Offset) error {
 		}
 	}
 	l.writer.marks = []id.Offset{start}
-	f, err := l.fs.OpenRW(segmentPath(l.dir, start, startSuffix))
+	path := segmentPath(l.dir, start, startSuffix)
+	if info, err := l.fs.Stat(path); err != nil || info.HardLinked { // the other name keeps the records
+		return err
+	}
+	f, err := l.fs.OpenRW(path)
 	if err != nil {
 		return err
 	}

@@ -91,6 +91,7 @@ func (l *Log) OpenTransactions() []OpenTransaction {
 // offset of the oldest transaction that is open or whose marker is not below the high watermark, and never above that. It does not fall while
 // the high watermark does not. It waits for no disk.
 func (l *Log) FirstUnstable(hw id.Offset) id.Offset {
+	//plant:stable-inclusive return min(hw-1, max(l.unstable.first(hw), l.LogStart())) + 1
 	return min(hw, max(l.unstable.first(hw), l.LogStart()))
 }
 

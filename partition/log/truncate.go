@@ -48,11 +48,14 @@ func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
 // cut does the work of TruncateTo for an offset in the log.
 func (l *Log) cut(v *view, offset id.Offset) (id.Offset, error) {
 	i := v.find(offset)
+	v, err := l.unshareSealed(v, i)
+	if err != nil {
+		return 0, err
+	}
 	next := *v
 	next.gen++
 	next.sealed = v.sealed[:i:i]
 	var since int64
-	var err error
 	next.active, next.end, since, err = l.reopenAt(v, i, offset, true)
 	if err != nil {
 		return 0, err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/s2"
@@ -57,8 +58,11 @@ type Codecs struct {
 
 	maxUnpacked int
 
-	unpacked []byte // result of decompress
-	scratch  []byte // records before compress
+	unpacked []byte      // result of decompress
+	scratch  []byte      // records before compress
+	snappy   []byte      // output of the snappy encoder
+	wrapper  []byte      // value of a down-converted wrapper message
+	legacy   legacyInput // only its buffers are kept
 
 	gzipReader *gzip.Reader
 	zstdReader *zstd.Decoder
@@ -71,6 +75,14 @@ type Codecs struct {
 
 // keepBuffer is the largest buffer kept between calls: one huge batch does not stay for ever.
 const keepBuffer = 4 << 20
+
+// reusable empties a buffer for the next call, or drops it if it is too large to keep.
+func reusable(b []byte) []byte {
+	if cap(b) > keepBuffer {
+		return nil
+	}
+	return b[:0]
+}
 
 // NewCodecs makes codecs that refuse to unpack a batch to more than maxUnpacked bytes (0: DefaultMaxUnpacked).
 func NewCodecs(maxUnpacked int) *Codecs {
@@ -245,7 +257,9 @@ func (c *Codecs) compressAt(dst []byte, codec Codec, level int, magic int8, src 
 		return c.gzip(dst, level, src)
 	case Snappy:
 		// Encode would take a non-empty dst for a frame that it began itself.
-		return append(dst, xerial.Encode(nil, src)...), nil
+		frame := xerial.Encode(slices.Grow(c.snappy, min(len(src)+len(src)/4, keepBuffer/2)), src)
+		c.snappy = reusable(frame)
+		return append(dst, frame...), nil
 	case LZ4:
 		return c.lz4(dst, level, magic, src)
 	case Zstd:

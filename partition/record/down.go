@@ -170,9 +170,10 @@ func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 		w.passed(b)
 		return true, nil
 	}
-	if wrapper.value, err = w.c.compress(nil, codec, w.r.Magic, inner); err != nil {
+	if wrapper.value, err = w.c.compress(w.c.wrapper, codec, w.r.Magic, inner); err != nil {
 		return false, err
 	}
+	w.c.wrapper = reusable(wrapper.value)
 	if msgOverhead(w.r.Magic)+len(wrapper.value) > w.room() {
 		if len(w.out) == w.start {
 			return false, nil // plain messages can be sent in parts

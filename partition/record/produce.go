@@ -242,7 +242,7 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	if err != nil {
 		return Prepared{}, err
 	}
-	in := legacyInput{rules: r, most: max(c.maxUnpacked, len(payload))}
+	in := legacyInput{rules: r, most: max(c.maxUnpacked, len(payload)), bytes: c.legacy.bytes, ends: c.legacy.ends}
 	if err := c.walkSet(payload, in.add); err != nil {
 		return Prepared{}, err
 	}
@@ -252,7 +252,10 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 		h.Codec, h.Level = r.Compression.Codec, r.Compression.Level
 		c.beforeCodecWork()
 	}
-	out, err := c.buildWithin(nil, h, in.records(), r.MaxBatchBytes)
+	if cap(in.bytes)+cap(in.ends)*msgOverheadV0 <= keepBuffer {
+		c.legacy.bytes, c.legacy.ends = in.bytes[:0], in.ends[:0]
+	}
+	out, err := c.buildWithin(make([]byte, 0, HeaderSize+len(payload)), h, in.records(), r.MaxBatchBytes)
 	if err != nil {
 		return Prepared{}, err
 	}

@@ -1,5 +1,5 @@
 // Package replication is what the leader of a partition decides: who is in sync, how far the high watermark may rise, and which transactions
-// it ends; and where a follower cuts a log that has parted from the leader's. PURE: package partition has the locks and the clocks, integration/simulate a
+// it ends; and what a follower does with a fetch response. PURE: package partition has the locks and the clocks, integration/simulate a
 // cluster in one thread.
 package replication
 
@@ -44,7 +44,7 @@ type Follower struct {
 	End      id.Offset      // what it has, synced; -1: unknown
 	Start    id.Offset      // of its log
 	Leaving  bool           // it asked to be taken out of the ISR
-	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (tagFit)
+	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (Position.Fit)
 	Stopping bool           // it has announced a controlled shutdown
 	filled   bool           // it has had this leader's log from the start on, and compaction has waited for it since
 
@@ -169,6 +169,8 @@ func (l *Leader) Parked(from lease.Member, sent time.Duration) {
 // Counts says whether a broker is in the ISR as the leader must count it: from the moment it was asked to be added until its removal is
 // answered (KIP-497). So does a replica that is eligible (KIP-966), for it may lead next, as they may.
 func (l *Leader) Counts(b id.BrokerID) bool {
+	//plant:eligible-uncounted return slices.Contains(l.ISR, b) || slices.Contains(l.Asked, b)
+	//plant:asked-uncounted return slices.Contains(l.ISR, b) || slices.Contains(l.Eligible, b)
 	return slices.Contains(l.ISR, b) || slices.Contains(l.Eligible, b) || slices.Contains(l.Asked, b)
 }
 
@@ -205,7 +207,10 @@ func (l *Leader) Members() []lease.Member {
 }
 
 // Enough says that the ISR has min.insync.replicas.
-func (l *Leader) Enough() bool { return len(l.ISR) >= l.MinISR }
+func (l *Leader) Enough() bool {
+	//plant:too-few return true
+	return len(l.ISR) >= l.MinISR
+}
 
 // Acknowledges says that writes below the high watermark may be acknowledged. Enough are in sync, and all who may lead next have matched their
 // logs with this one. Before that, one of them may have more than this log: records of a transaction that seems to need no marker here.
@@ -223,6 +228,7 @@ func (l *Leader) Acknowledges() bool {
 // knows how much of that the leader before had shown, so all of it is.
 func (l *Leader) HighWatermark() id.Offset {
 	hw := l.Synced
+	//plant:leader-unsynced hw = l.End
 	for b, f := range l.Followers {
 		if f.End < hw && (l.Counts(b) || l.joining(b, f)) {
 			hw = f.End
@@ -349,3 +355,26 @@ func (c *LagClock) At(boot time.Duration) time.Duration { return c.lag + min(boo
 
 // Check says that the broker runs.
 func (c *LagClock) Check(boot time.Duration) { c.lag, c.checked = c.At(boot), boot }
+
+const (
+	// syncsToCatchUp bounds the consecutive syncs that a follower needs to catch up: two fetches, each with a segment roll.
+	syncsToCatchUp = 24
+	// maxLagFactor bounds how far slow syncs extend replica.lag.time.max.ms.
+	maxLagFactor = 5
+)
+
+// LagLimit extends replica.lag.time.max.ms while the leader's own syncs are slow: removing a follower that is no slower than its leader would cost
+// redundancy and gain nothing.
+func LagLimit(configured, lastSync time.Duration) time.Duration {
+	return max(configured, min(syncsToCatchUp*lastSync, maxLagFactor*configured))
+}
+
+// Describe records what a follower's fetch says about its storage.
+func (f *Follower) Describe(pos *Position) {
+	f.Start, f.Leaving, f.Unfit = pos.LogStart, pos.Leave, pos.Leave && !pos.Fit
+}
+
+// Idle records a fetch, at that time of the lag clock, which found the follower caught up at the offset that it last reported.
+func (f *Follower) Idle(at time.Duration) {
+	f.caughtUp, f.everCaughtUp, f.fetched, f.fetchedEnd = max(f.caughtUp, at), true, max(f.fetched, at), f.End
+}

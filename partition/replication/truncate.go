@@ -26,3 +26,21 @@ func CutAt(leader, own EpochEnd, end id.Offset) id.Offset {
 	}
 	return min(leader.End, own.End, end)
 }
+
+// EndOf returns the end offset of a log and the epoch of its last record, -1 if there is none.
+func EndOf(l interface {
+	LogEnd() id.Offset
+	EpochAt(id.Offset) id.LeaderEpoch
+}) EpochEnd {
+	end := l.LogEnd()
+	return EpochEnd{l.EpochAt(end - 1), end}
+}
+
+// Before orders the ends of two logs. A log that ends in a newer epoch has everything committed before that epoch. A log that was rebuilt after all
+// records had been deleted may not know its last epoch; then only the offsets count.
+func (a EpochEnd) Before(b EpochEnd) bool {
+	if a.Epoch == b.Epoch || a.Epoch < 0 || b.Epoch < 0 {
+		return a.End < b.End
+	}
+	return a.Epoch < b.Epoch
+}

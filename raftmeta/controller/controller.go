@@ -9,7 +9,7 @@
 //   - The reports of a broker whose metadata stands still count for nothing after StandsStillAfter. So its lease ends.
 //   - A fenced broker's znode in /brokers/ids goes after HideAfter of absence, or with a goodbye; the last one stays.
 //   - A partition without a leader gets the first live replica of its ISR. If none lives, an eligible one; else any live one where unclean.leader.election.enable
-//     is on: it looks for the longest log before it begins (partition/compare.go).
+//     is on: it looks for the longest log before it begins (partition/internal/replica/compare.go).
 //   - A session expires when no broker has reported a touch for its timeout, by this leader's clock, which counts from the
 //     term's begin at the earliest. A wall clock is never read.
 //   - A container without children, and a node whose time to live is over, go when the leader looks next, once a minute.
@@ -446,6 +446,7 @@ func fence(b *state.Broker, m *broker, book *lease.Book, now time.Duration) *sta
 		f.Left, f.Proven, f.Reason = true, true, "controlled shutdown"
 	case m.dead:
 		f.Proven, f.Reason = true, "its port refuses connections"
+	//plant:early-fence condition book.Silent(b.ID, now+lease.FenceAfter/2)
 	case book.Silent(b.ID, now):
 		f.Reason = "its lease expired without a heartbeat"
 		if m.standsStill {

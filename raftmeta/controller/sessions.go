@@ -35,6 +35,7 @@ func (s *sessions) put(row *state.Session, now time.Duration) {
 		r = &session{id: row.ID}
 		s.rows[row.ID] = r
 	}
+	//plant:former-silence if r.timeout == 0 { now -= time.Duration(row.TimeoutMs) * time.Millisecond * 4 / 5 }
 	r.touched, r.timeout, r.attach, r.broker = now, time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch, row.Broker
 	r.perhaps = 0
 	s.next = 0

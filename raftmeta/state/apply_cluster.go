@@ -103,6 +103,9 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	if code != statepb.Code_OK {
 		return s.refuse(code, "%s", why)
 	}
+	if why := refusesRole(s.meta.Level, old, c); why != "" {
+		return s.refuse(statepb.Code_INVALID, "%s", why)
+	}
 	if old != nil && old.Nonce == c.Nonce && old.Liveness == Live {
 		return &statepb.Result{Value: int64(bid), Epoch: uint64(old.Epoch)}
 	}
@@ -115,7 +118,7 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	b := &Broker{
 		ID: bid, Directory: id.DirectoryID(c.DirectoryId), Nonce: c.Nonce, Epoch: s.newBrokerEpoch(all), Liveness: Live,
 		MinLevel: c.MinLevel, MaxLevel: c.MaxLevel, ZooKeeper: endpoint(c.Zookeeper), Cluster: endpoint(c.Cluster),
-		Admin: endpoint(c.Admin), Rack: c.Rack, Build: c.Build,
+		Admin: endpoint(c.Admin), Rack: c.Rack, Build: c.Build, ControllerOnly: c.ControllerOnly,
 	}
 	if s.meta.Level >= EligibleLevel {
 		b.MinISR = c.MinIsr
@@ -168,6 +171,10 @@ func (s *State) newBrokerEpoch(all []*Broker) id.BrokerEpoch {
 // showRegistered puts a new incarnation into /brokers/ids. One that is back before its znode went keeps it as it was: old
 // clients rebalance on every change there.
 func (s *State) showRegistered(old, b *Broker, zx id.ZXID) {
+	if b.ControllerOnly {
+		s.brokers.put(keyU32(uint32(b.ID)), b)
+		return
+	}
 	b.Visible = true
 	if old != nil && old.Visible && slices.Equal(old.Endpoints, b.Endpoints) && (old.Rack == b.Rack || s.meta.Level < Release02Level) {
 		b.Stat = old.Stat

@@ -93,8 +93,10 @@ func (s *State) checkAssignments(as []*statepb.Assignment) *statepb.Result {
 			return s.refuse(statepb.Code_INVALID, "partition %d (of those given) has no replicas", p)
 		}
 		for i, b := range a.Replicas {
-			if _, ok := s.brokers.get(keyU32(uint32(b))); !ok {
+			if row, ok := s.brokers.get(keyU32(uint32(b))); !ok {
 				return s.refuse(statepb.Code_UNKNOWN_BROKER, "broker %d is not registered", b)
+			} else if row.ControllerOnly {
+				return s.refuse(statepb.Code_UNKNOWN_BROKER, "node %d has process.roles=controller and cannot hold replicas", b)
 			}
 			if slices.Contains(a.Replicas[:i], b) {
 				return s.refuse(statepb.Code_INVALID, "broker %d twice in one partition", b)
@@ -187,6 +189,9 @@ func (s *State) createPartitions(c *statepb.CreatePartitions) *statepb.Result {
 	if !ok {
 		return s.refuse(statepb.Code_UNKNOWN_TOPIC, "topic %s does not exist", c.Name)
 	}
+	if old.Mirror != c.Mirror {
+		return s.refuse(statepb.Code_TOPIC_MIRRORED, "%s", old.ReadOnlyReason())
+	}
 	if old.Partitions != c.From {
 		return s.refuse(statepb.Code_STALE, "topic %s has %d partitions, not %d", c.Name, old.Partitions, c.From)
 	}
@@ -240,6 +245,7 @@ func (s *State) alterPartition(c *statepb.AlterPartition) *statepb.Result {
 	if !ok || uint64(b.Epoch) != c.BrokerEpoch || b.Liveness != Live {
 		return s.refuse(statepb.Code_FENCED, "broker %d is not live at epoch %d", c.Broker, c.BrokerEpoch)
 	}
+	//plant:replaced-isr skip if old.Leader != b.ID
 	if old.Leader != b.ID || int32(old.LeaderEpoch) != c.LeaderEpoch || int32(old.Epoch) != c.PartitionEpoch {
 		r := s.refuse(statepb.Code_STALE, "%s-%d: leader %d epoch %d, partition epoch %d", t.Name, c.Partition, old.Leader, old.LeaderEpoch, old.Epoch)
 		r.Epoch = uint64(old.Epoch)
@@ -253,6 +259,7 @@ func (s *State) alterPartition(c *statepb.AlterPartition) *statepb.Result {
 		switch {
 		case !slices.Contains(p.Replicas, member) || slices.Contains(isr, member):
 			return s.refuse(statepb.Code_INVALID, "%s-%d: broker %d is no replica, or twice in the ISR", t.Name, c.Partition, m)
+		//plant:former-incarnation condition !ok || row.Liveness != Live
 		case !ok || row.Liveness != Live || i < len(c.IsrEpochs) && c.IsrEpochs[i] != 0 && c.IsrEpochs[i] != uint64(row.Epoch):
 			return s.refuse(statepb.Code_FENCED, "%s-%d: broker %d is not live at the epoch given", t.Name, c.Partition, m)
 		}
@@ -321,6 +328,7 @@ func (s *State) electLeader(e *statepb.Election) *statepb.Result {
 // lead makes a broker the leader. resigned: the one before it has stopped for certain. That says nothing about the ones before
 // that, which it may not have waited out: a grace stays until a leader says that it has.
 func (s *State) lead(p *Partition, to id.BrokerID, resigned bool) {
+	//plant:grace-forgotten p.GraceNeeded = false
 	if p.Leader != id.NoBroker && !resigned {
 		p.GraceNeeded = true
 	}
@@ -354,6 +362,7 @@ func (s *State) handOver(gone id.BrokerID, zx id.ZXID, proven, returned bool) {
 func (s *State) nextLeader(p *Partition, not id.BrokerID, eligible bool) id.BrokerID {
 	may := func(b id.BrokerID) bool { return b != not && s.liveBroker(b) }
 	for _, b := range p.Replicas {
+		//plant:unclean condition may(b)
 		if slices.Contains(p.ISR, b) && may(b) {
 			return b
 		}

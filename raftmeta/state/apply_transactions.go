@@ -94,6 +94,7 @@ func (s *State) open(id string, p ProducerEpoch) (*Transaction, *statepb.Result)
 	if refused != nil {
 		return nil, refused
 	}
+	//plant:late-marker skip
 	if old.MarkersMissing() {
 		return nil, s.refuse(statepb.Code_MARKERS_MISSING, "the last transaction of %s is being ended", id)
 	}
@@ -115,6 +116,9 @@ func (s *State) addToTransaction(c *statepb.AddToTransaction) *statepb.Result {
 		row, ok := s.names.get(string(tp.TopicID[:]))
 		if !ok || slices.ContainsFunc(tp.Partitions, func(n int32) bool { return n < 0 || n >= row.Partitions }) {
 			return s.refuse(statepb.Code_UNKNOWN_TOPIC, "a partition for the transaction of %s does not exist", c.Id)
+		}
+		if row.Mirror != "" {
+			return s.refuse(statepb.Code_TOPIC_MIRRORED, "%s", row.ReadOnlyReason())
 		}
 		all.Add(tp.TopicID, tp.Partitions...)
 	}
@@ -181,6 +185,7 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	if old != nil && refused != nil && c.NextEpoch && old.Former == p && old.Phase == outcome {
 		return &statepb.Result{Value: old.Producer.ID, Epoch: uint64(old.Producer.Epoch)} // the answer was lost
 	}
+	//plant:fenced-end skip if old != nil
 	if refused != nil {
 		return refused
 	}
@@ -228,6 +233,7 @@ func (s *State) finish(t *Transaction, commit, nextEpoch bool) {
 		if !ok {
 			return // deleted
 		}
+		//plant:marker-forgotten if p.Partition == 1 { return }
 		due.Add(p.Topic, p.Partition)
 		s.markers.put(markerKey(p, t.ID), &marker{})
 		s.changed(Change{Kind: MarkerDue, Name: t.ID, Topic: topic.Name, TopicID: p.Topic, Partition: p.Partition})

@@ -64,6 +64,7 @@ func (s *State) closeSession(c *statepb.CloseSession, expired bool) *statepb.Res
 	}
 	keys, _ := s.ephemerals.collect(prefix)
 	for _, k := range keys {
+		//plant:ephemeral-stays skip
 		s.removeNode(k[len(prefix):], zx)
 	}
 	s.sessions.del(prefix)

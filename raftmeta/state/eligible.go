@@ -57,6 +57,7 @@ func (p *Partition) promote(b id.BrokerID) {
 // none it stays, unless it is replaced: then the partition has no leader until an operator decides. Whoever of the two leads next may have fewer records than another
 // replica, and compares its log with theirs.
 func (s *State) forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool) {
+	//plant:empty-disk return
 	gone := []id.BrokerID{b}
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		p := *old

@@ -30,6 +30,8 @@ func TestEqualLogsEqualStates(t *testing.T) {
 		b := newFold(t)
 		a.begin()
 		b.begin()
+		a.beginMirror()
+		b.beginMirror()
 		for range rapid.IntRange(1, 60).Draw(rt, "entries") {
 			var cmds []*pb.Command
 			for range rapid.IntRange(1, 4).Draw(rt, "commands") {

@@ -223,6 +223,7 @@ type Broker struct {
 	Stat                      Stat     // of its znode
 	MinISR                    int32    // min.insync.replicas of its configuration file; 0: not set, or not known
 	Dirs                      []LogDir // log.dirs, if there are several
+	ControllerOnly            bool     // process.roles=controller: no replicas, no endpoints, never visible
 }
 
 // Endpoint returns the address of the named listener.
@@ -256,6 +257,9 @@ func (b *Broker) encode(e *enc) {
 	e.i64(16, int64(b.MinISR))
 	for i := range b.Dirs {
 		e.sub(17, b.Dirs[i].encode)
+	}
+	if b.ControllerOnly {
+		e.flag(18, true)
 	}
 }
 
@@ -300,6 +304,8 @@ func (b *Broker) decode(d *dec) {
 			var l LogDir
 			d.sub(l.decode)
 			b.Dirs = append(b.Dirs, l)
+		case 18:
+			b.ControllerOnly = d.flag()
 		default:
 			d.unknown()
 		}
@@ -313,6 +319,10 @@ type Topic struct {
 	Partitions int32
 	Stat       Stat    // of /brokers/topics/<name>: Version counts changes of the partition map
 	Pzxid      id.ZXID // of /brokers/topics/<name>/partitions: the last growth
+
+	Mirror     string     // the mirror that fills the topic; "": the topic is writable
+	SourceID   id.TopicID // of a mirrored topic, its id at the source; zero if the source has none
+	MirroredAt id.ZXID    // when it became mirrored
 }
 
 func (t *Topic) encode(e *enc) {
@@ -321,6 +331,11 @@ func (t *Topic) encode(e *enc) {
 	e.i64(3, int64(t.Partitions))
 	e.sub(4, t.Stat.encode)
 	e.i64(5, int64(t.Pzxid))
+	if t.Mirror != "" {
+		e.str(6, t.Mirror)
+		e.bytes(7, t.SourceID[:])
+		e.i64(8, int64(t.MirroredAt))
+	}
 }
 
 func (t *Topic) decode(d *dec) {
@@ -336,6 +351,12 @@ func (t *Topic) decode(d *dec) {
 			d.sub(t.Stat.decode)
 		case 5:
 			t.Pzxid = id.ZXID(d.i64())
+		case 6:
+			t.Mirror = d.str()
+		case 7:
+			copy(t.SourceID[:], d.raw())
+		case 8:
+			t.MirroredAt = id.ZXID(d.i64())
 		default:
 			d.unknown()
 		}
@@ -366,6 +387,10 @@ type Partition struct {
 	MetadataLost bool
 	Czxid, Mzxid id.ZXID // of the state znode
 	Ctime, Mtime int64
+
+	WritableEpoch id.LeaderEpoch // the leader epoch at which mirroring last ended; 0: never
+	RewindPending bool           // the leader must realign its log with the mirror's source before it fetches
+	Rewind        *Rewind        // the last rewind that set records aside, or nil
 }
 
 func (p *Partition) encode(e *enc) {
@@ -387,6 +412,11 @@ func (p *Partition) encode(e *enc) {
 	ints(e, 16, p.LastKnown)
 	e.flag(17, p.Unsure)
 	e.flag(18, p.MetadataLost)
+	e.i64(19, int64(p.WritableEpoch))
+	e.flag(20, p.RewindPending)
+	if p.Rewind != nil {
+		e.sub(21, p.Rewind.encode)
+	}
 }
 
 // Reassigned says whether the partition is getting other replicas.
@@ -454,6 +484,13 @@ func (p *Partition) decode(d *dec) {
 			p.Unsure = d.flag()
 		case 18:
 			p.MetadataLost = d.flag()
+		case 19:
+			p.WritableEpoch = id.LeaderEpoch(d.i32())
+		case 20:
+			p.RewindPending = d.flag()
+		case 21:
+			p.Rewind = new(Rewind)
+			d.sub(p.Rewind.decode)
 		default:
 			d.unknown()
 		}

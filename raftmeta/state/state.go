@@ -166,6 +166,7 @@ const (
 	TransactionChanged // the transactional id Name
 	OffsetDecided      // no transaction decides about the offset any more
 	MarkerDue          // the transaction of Name has ended: the partition's leader writes its marker
+	MirrorChanged      // the mirror Name was created, altered or deleted
 )
 
 // Settled is what one command of an entry came to.
@@ -499,6 +500,24 @@ func (s *State) body(c *statepb.Command, session int64) *statepb.Result {
 		return s.writeSharePartition(b.WriteSharePartition)
 	case *statepb.Command_SetShareOffsets:
 		return s.setShareOffsets(b.SetShareOffsets)
+	case *statepb.Command_PutMirror:
+		return s.putMirror(b.PutMirror)
+	case *statepb.Command_DeleteMirror:
+		return s.deleteMirror(b.DeleteMirror)
+	case *statepb.Command_MirrorTopic:
+		return s.mirrorTopic(b.MirrorTopic)
+	case *statepb.Command_PromoteTopics:
+		return s.promoteTopics(b.PromoteTopics)
+	case *statepb.Command_RaiseMirrorEpochs:
+		return s.raiseMirrorEpochs(b.RaiseMirrorEpochs)
+	case *statepb.Command_RequestRewind:
+		return s.requestRewind(b.RequestRewind)
+	case *statepb.Command_CompleteRewind:
+		return s.completeRewind(b.CompleteRewind)
+	case *statepb.Command_MirrorOffsets:
+		return s.mirrorOffsets(b.MirrorOffsets)
+	case *statepb.Command_TrackMirrorAcls:
+		return s.trackMirrorACLs(b.TrackMirrorAcls)
 	case *statepb.Command_Part:
 		return s.takePart(b.Part)
 	case *statepb.Command_AwaitOffsets:

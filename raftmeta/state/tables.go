@@ -37,6 +37,8 @@ type tables struct {
 	inDirs  table[inDirs, *inDirs] // by inDirsKey: replicas that do not lie in the first directory of their broker
 
 	claims table[marker, *marker] // by claimKey: the owner znodes of sessions
+
+	mirrors table[Mirror, *Mirror] // by name
 }
 
 // registered is a table with its number in snapshots and in the state hash.
@@ -79,6 +81,7 @@ func (t *tables) all() []registered {
 		{20, ifAny, &t.deleted},
 		{21, ifAny, &t.inDirs},
 		{22, private, &t.claims},
+		{23, ifAny, &t.mirrors},
 	}
 }
 

@@ -70,6 +70,9 @@ func (v *View) BrokerByDirectory(d id.DirectoryID) (*Broker, bool) {
 
 // RefusesBroker says why a registration would be refused in this state; "" if it would not.
 func (v *View) RefusesBroker(c *statepb.RegisterBroker) string {
+	if why := v.RefusesRole(c); why != "" {
+		return why
+	}
 	var all []*Broker
 	v.Brokers(func(b *Broker) bool { all = append(all, b); return true })
 	if _, _, code, why := brokerSlot(v.meta.Level, all, c); code != statepb.Code_OK {

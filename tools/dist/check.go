@@ -51,9 +51,6 @@ func (r *release) checkModules(binary string) error {
 		return err
 	}
 	for _, d := range info.Deps {
-		if d.Replace != nil && strings.HasPrefix(d.Replace.Path, ".") {
-			continue // a part of this repository
-		}
 		if !slices.ContainsFunc(r.modules, func(m module) bool { return m.path == d.Path && m.version == d.Version }) {
 			return fmt.Errorf("the bill of materials lacks %s %s", d.Path, d.Version)
 		}
@@ -145,11 +142,18 @@ var kinds = map[string]func() any{
 
 // checkChart renders the chart, and looks whether Kubernetes knows all that it says.
 func (r *release) checkChart(helm string) error {
+	if helm == "" {
+		var err error
+		if helm, err = exec.LookPath("helm"); err != nil {
+			fmt.Println("helm not found: the chart is packaged without validation")
+			return nil
+		}
+	}
 	file := filepath.Join(r.out, fmt.Sprintf("barnabas-%s.tgz", r.version))
 	if out, err := exec.Command(helm, "lint", "--strict", file).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s lint: %w\n%s", helm, err, out)
 	}
-	render := exec.Command(helm, "template", "barnabas", file)
+	render := exec.Command(helm, "template", "barnabas", file, "--set", "external.hosts={k8s.example.com},external.firstZooKeeperPort=31181")
 	render.Stderr = os.Stderr
 	out, err := render.Output()
 	if err != nil {
@@ -175,7 +179,7 @@ func (r *release) checkChart(helm string) error {
 		}
 		made++
 	}
-	if made < 6 {
+	if made < 9 {
 		return fmt.Errorf("only %d resources were rendered", made)
 	}
 	return nil

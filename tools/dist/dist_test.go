@@ -4,8 +4,11 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -179,6 +182,25 @@ func TestImage(t *testing.T) {
 	}
 	if trusted := files["/etc/ssl/certs/ca-certificates.crt"]; trusted == nil || trusted.Size < 100_000 {
 		t.Errorf("the image trusts %+v", trusted)
+	}
+}
+
+// integration/install runs the Dockerfile's commands, so this extends its results to the released image.
+func TestDockerfileMatchesTheImage(t *testing.T) {
+	list := func(args []string) string {
+		text, _ := json.Marshal(args)
+		return string(text)
+	}
+	keys := func(set map[string]struct{}) string { return strings.Join(slices.Sorted(maps.Keys(set)), " ") }
+	c, dockerfile := runtimeConfig(), string(read(t, "../..", "Dockerfile"))
+	h := c.Healthcheck
+	for _, line := range []string{"USER " + c.User, "WORKDIR " + c.WorkingDir, "ENV " + strings.Join(c.Env, " "), "VOLUME " + keys(c.Volumes), "EXPOSE " + keys(c.ExposedPorts),
+		"ENTRYPOINT " + list(c.Entrypoint), "CMD " + list(c.Cmd),
+		fmt.Sprintf("HEALTHCHECK --interval=%s --timeout=%s --start-period=%s CMD %s", h.Interval, h.Timeout, h.StartPeriod, list(h.Test[1:])),
+	} {
+		if !strings.Contains(dockerfile, "\n"+line+"\n") {
+			t.Errorf("the Dockerfile lacks the line %s", line)
+		}
 	}
 }
 

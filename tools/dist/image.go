@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
@@ -89,13 +90,21 @@ func (r *release) assemble(t target, files []byte) (v1.Image, error) {
 	}
 	config = config.DeepCopy()
 	config.OS, config.Architecture, config.Created = t.os, t.arch, v1.Time{Time: r.made}
-	config.Config = v1.Config{
-		User: fmt.Sprint(imageUser), Entrypoint: []string{"/usr/bin/barnabas"}, Cmd: []string{"server", "--log.dirs", "/var/lib/barnabas"},
-		Env: []string{"PATH=/usr/bin"}, WorkingDir: "/var/lib/barnabas", Volumes: map[string]struct{}{"/var/lib/barnabas": {}},
-		ExposedPorts: map[string]struct{}{"9092/tcp": {}, "2181/tcp": {}, "7946/tcp": {}, "8080/tcp": {}},
-		Labels:       map[string]string{"org.opencontainers.image.title": "barnabas", "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"},
-	}
+	config.Config = runtimeConfig()
+	config.Config.Labels = map[string]string{"org.opencontainers.image.title": "barnabas", "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"}
 	return mutate.ConfigFile(image, config)
+}
+
+// runtimeConfig is how the image runs. The Dockerfile repeats it.
+func runtimeConfig() v1.Config {
+	const binary, data = "/usr/bin/barnabas", "/var/lib/barnabas"
+	return v1.Config{
+		User: fmt.Sprint(imageUser), Entrypoint: []string{binary}, Cmd: []string{"server", "--init", "--default-log-dir", data},
+		Env: []string{"PATH=/usr/bin"}, WorkingDir: data, Volumes: map[string]struct{}{data: {}},
+		ExposedPorts: map[string]struct{}{"9092/tcp": {}, "2181/tcp": {}, "7946/tcp": {}, "8080/tcp": {}},
+		Healthcheck: &v1.HealthConfig{Test: []string{"CMD", binary, "server", "--health", "--default-log-dir", data},
+			Interval: 5 * time.Second, Timeout: 5 * time.Second, StartPeriod: 5 * time.Minute},
+	}
 }
 
 // tag is the version as images may be called: they may have no plus.

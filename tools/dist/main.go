@@ -45,7 +45,7 @@ func main() {
 	r := release{}
 	flag.StringVar(&r.root, "root", "../..", "the repository")
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; its contents are deleted")
-	helm := flag.String("helm", "helm", "helm executable used to validate the chart")
+	helm := flag.String("helm", "", "helm executable used to validate the chart (default: the one on PATH, if any)")
 	flag.Func("only", "build only this platform, for example linux/amd64", only)
 	flag.Parse()
 	if err := r.run(*helm); err != nil {

@@ -51,7 +51,6 @@ func materials(root string) ([]module, []byte, error) {
 				Module *struct {
 					Path, Version, Dir string
 					Main               bool
-					Replace            *struct{ Version string }
 				}
 			}
 			if err := packages.Decode(&p); errors.Is(err, io.EOF) {
@@ -61,7 +60,7 @@ func materials(root string) ([]module, []byte, error) {
 			}
 			of, top := standard, goroot
 			if m := p.Module; m != nil {
-				if m.Main || m.Replace != nil && m.Replace.Version == "" {
+				if m.Main {
 					continue // a part of this repository
 				}
 				of, top = [2]string{m.Path, m.Version}, m.Dir

@@ -53,6 +53,8 @@ const (
 	Code_FENCED                     Code = 44 // stale broker epoch
 	Code_TOO_MANY_PARTITIONS        Code = 45 // the cluster would have more than the command allows
 	Code_NO_REASSIGNMENT            Code = 46 // there is none that could be cancelled
+	Code_TOPIC_MIRRORED             Code = 47 // the topic is read-only
+	Code_UNKNOWN_MIRROR             Code = 48
 	Code_OFFSET_STALE               Code = 50 // a commit by a member that lost the partition: not applied, counted
 	Code_UNKNOWN_MEMBER             Code = 51 // the group has no such member
 	Code_ILLEGAL_GENERATION         Code = 52
@@ -96,6 +98,8 @@ var (
 		44: "FENCED",
 		45: "TOO_MANY_PARTITIONS",
 		46: "NO_REASSIGNMENT",
+		47: "TOPIC_MIRRORED",
+		48: "UNKNOWN_MIRROR",
 		50: "OFFSET_STALE",
 		51: "UNKNOWN_MEMBER",
 		52: "ILLEGAL_GENERATION",
@@ -136,6 +140,8 @@ var (
 		"FENCED":                     44,
 		"TOO_MANY_PARTITIONS":        45,
 		"NO_REASSIGNMENT":            46,
+		"TOPIC_MIRRORED":             47,
+		"UNKNOWN_MIRROR":             48,
 		"OFFSET_STALE":               50,
 		"UNKNOWN_MEMBER":             51,
 		"ILLEGAL_GENERATION":         52,
@@ -455,6 +461,15 @@ type Command struct {
 	//	*Command_WriteSharePartition
 	//	*Command_SetShareOffsets
 	//	*Command_Part
+	//	*Command_PutMirror
+	//	*Command_DeleteMirror
+	//	*Command_MirrorTopic
+	//	*Command_PromoteTopics
+	//	*Command_RaiseMirrorEpochs
+	//	*Command_RequestRewind
+	//	*Command_CompleteRewind
+	//	*Command_MirrorOffsets
+	//	*Command_TrackMirrorAcls
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1030,6 +1045,87 @@ func (x *Command) GetPart() *Part {
 	return nil
 }
 
+func (x *Command) GetPutMirror() *PutMirror {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PutMirror); ok {
+			return x.PutMirror
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteMirror() *DeleteMirror {
+	if x != nil {
+		if x, ok := x.Body.(*Command_DeleteMirror); ok {
+			return x.DeleteMirror
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetMirrorTopic() *MirrorTopic {
+	if x != nil {
+		if x, ok := x.Body.(*Command_MirrorTopic); ok {
+			return x.MirrorTopic
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPromoteTopics() *PromoteTopics {
+	if x != nil {
+		if x, ok := x.Body.(*Command_PromoteTopics); ok {
+			return x.PromoteTopics
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRaiseMirrorEpochs() *RaiseMirrorEpochs {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RaiseMirrorEpochs); ok {
+			return x.RaiseMirrorEpochs
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRequestRewind() *RequestRewind {
+	if x != nil {
+		if x, ok := x.Body.(*Command_RequestRewind); ok {
+			return x.RequestRewind
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCompleteRewind() *CompleteRewind {
+	if x != nil {
+		if x, ok := x.Body.(*Command_CompleteRewind); ok {
+			return x.CompleteRewind
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetMirrorOffsets() *MirrorOffsets {
+	if x != nil {
+		if x, ok := x.Body.(*Command_MirrorOffsets); ok {
+			return x.MirrorOffsets
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTrackMirrorAcls() *TrackMirrorAcls {
+	if x != nil {
+		if x, ok := x.Body.(*Command_TrackMirrorAcls); ok {
+			return x.TrackMirrorAcls
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -1246,6 +1342,42 @@ type Command_Part struct {
 	Part *Part `protobuf:"bytes,120,opt,name=part,proto3,oneof"` // level 2
 }
 
+type Command_PutMirror struct {
+	PutMirror *PutMirror `protobuf:"bytes,130,opt,name=put_mirror,json=putMirror,proto3,oneof"` // 130 to 138: level 6
+}
+
+type Command_DeleteMirror struct {
+	DeleteMirror *DeleteMirror `protobuf:"bytes,131,opt,name=delete_mirror,json=deleteMirror,proto3,oneof"`
+}
+
+type Command_MirrorTopic struct {
+	MirrorTopic *MirrorTopic `protobuf:"bytes,132,opt,name=mirror_topic,json=mirrorTopic,proto3,oneof"`
+}
+
+type Command_PromoteTopics struct {
+	PromoteTopics *PromoteTopics `protobuf:"bytes,133,opt,name=promote_topics,json=promoteTopics,proto3,oneof"`
+}
+
+type Command_RaiseMirrorEpochs struct {
+	RaiseMirrorEpochs *RaiseMirrorEpochs `protobuf:"bytes,134,opt,name=raise_mirror_epochs,json=raiseMirrorEpochs,proto3,oneof"`
+}
+
+type Command_RequestRewind struct {
+	RequestRewind *RequestRewind `protobuf:"bytes,135,opt,name=request_rewind,json=requestRewind,proto3,oneof"`
+}
+
+type Command_CompleteRewind struct {
+	CompleteRewind *CompleteRewind `protobuf:"bytes,136,opt,name=complete_rewind,json=completeRewind,proto3,oneof"`
+}
+
+type Command_MirrorOffsets struct {
+	MirrorOffsets *MirrorOffsets `protobuf:"bytes,137,opt,name=mirror_offsets,json=mirrorOffsets,proto3,oneof"`
+}
+
+type Command_TrackMirrorAcls struct {
+	TrackMirrorAcls *TrackMirrorAcls `protobuf:"bytes,138,opt,name=track_mirror_acls,json=trackMirrorAcls,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1351,6 +1483,24 @@ func (*Command_WriteSharePartition) isCommand_Body() {}
 func (*Command_SetShareOffsets) isCommand_Body() {}
 
 func (*Command_Part) isCommand_Body() {}
+
+func (*Command_PutMirror) isCommand_Body() {}
+
+func (*Command_DeleteMirror) isCommand_Body() {}
+
+func (*Command_MirrorTopic) isCommand_Body() {}
+
+func (*Command_PromoteTopics) isCommand_Body() {}
+
+func (*Command_RaiseMirrorEpochs) isCommand_Body() {}
+
+func (*Command_RequestRewind) isCommand_Body() {}
+
+func (*Command_CompleteRewind) isCommand_Body() {}
+
+func (*Command_MirrorOffsets) isCommand_Body() {}
+
+func (*Command_TrackMirrorAcls) isCommand_Body() {}
 
 // Part is a piece of a command that is too large for one entry: an encoded Command, cut. The pieces of one follow each other in the log, and the
 // last one comes to what the command comes to. A piece is OUT_OF_ORDER_SEQUENCE when one before it is missing.
@@ -1946,25 +2096,26 @@ func (x *Endpoint) GetProtocol() string {
 }
 
 type RegisterBroker struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	DirectoryId   string                 `protobuf:"bytes,1,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
-	Nonce         string                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`                        // of this incarnation: a repeat is answered with the first result
-	WantedId      int32                  `protobuf:"varint,3,opt,name=wanted_id,json=wantedId,proto3" json:"wanted_id,omitempty"` // -1: the lowest free id, from 1
-	MinLevel      uint32                 `protobuf:"varint,4,opt,name=min_level,json=minLevel,proto3" json:"min_level,omitempty"`
-	MaxLevel      uint32                 `protobuf:"varint,5,opt,name=max_level,json=maxLevel,proto3" json:"max_level,omitempty"`
-	Endpoints     []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	Zookeeper     *Endpoint              `protobuf:"bytes,7,opt,name=zookeeper,proto3" json:"zookeeper,omitempty"`
-	Cluster       *Endpoint              `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Admin         *Endpoint              `protobuf:"bytes,9,opt,name=admin,proto3" json:"admin,omitempty"`
-	Rack          string                 `protobuf:"bytes,10,opt,name=rack,proto3" json:"rack,omitempty"`
-	Build         string                 `protobuf:"bytes,11,opt,name=build,proto3" json:"build,omitempty"`
-	KeepsLog      bool                   `protobuf:"varint,12,opt,name=keeps_log,json=keepsLog,proto3" json:"keeps_log,omitempty"`    // its disk holds all that earlier incarnations acknowledged: it stays in the ISRs
-	Replace       bool                   `protobuf:"varint,13,opt,name=replace,proto3" json:"replace,omitempty"`                      // the directory that had the wanted id is lost for good: this one takes its place
-	MinIsr        int32                  `protobuf:"varint,14,opt,name=min_isr,json=minIsr,proto3" json:"min_isr,omitempty"`          // min.insync.replicas of its configuration file; 0: not set
-	Alone         bool                   `protobuf:"varint,15,opt,name=alone,proto3" json:"alone,omitempty"`                          // it has just started and misses none of its records: what it leads again as the only one in sync goes on as by AlterPartition.alone
-	EndsBelow     uint64                 `protobuf:"varint,16,opt,name=ends_below,json=endsBelow,proto3" json:"ends_below,omitempty"` // it follows the incarnations of its directory below this epoch, and is refused after a later one; 0: not checked
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	DirectoryId    string                 `protobuf:"bytes,1,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
+	Nonce          string                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`                        // of this incarnation: a repeat is answered with the first result
+	WantedId       int32                  `protobuf:"varint,3,opt,name=wanted_id,json=wantedId,proto3" json:"wanted_id,omitempty"` // -1: the lowest free id, from 1
+	MinLevel       uint32                 `protobuf:"varint,4,opt,name=min_level,json=minLevel,proto3" json:"min_level,omitempty"`
+	MaxLevel       uint32                 `protobuf:"varint,5,opt,name=max_level,json=maxLevel,proto3" json:"max_level,omitempty"`
+	Endpoints      []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
+	Zookeeper      *Endpoint              `protobuf:"bytes,7,opt,name=zookeeper,proto3" json:"zookeeper,omitempty"`
+	Cluster        *Endpoint              `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Admin          *Endpoint              `protobuf:"bytes,9,opt,name=admin,proto3" json:"admin,omitempty"`
+	Rack           string                 `protobuf:"bytes,10,opt,name=rack,proto3" json:"rack,omitempty"`
+	Build          string                 `protobuf:"bytes,11,opt,name=build,proto3" json:"build,omitempty"`
+	KeepsLog       bool                   `protobuf:"varint,12,opt,name=keeps_log,json=keepsLog,proto3" json:"keeps_log,omitempty"`                   // its disk holds all that earlier incarnations acknowledged: it stays in the ISRs
+	Replace        bool                   `protobuf:"varint,13,opt,name=replace,proto3" json:"replace,omitempty"`                                     // the directory that had the wanted id is lost for good: this one takes its place
+	MinIsr         int32                  `protobuf:"varint,14,opt,name=min_isr,json=minIsr,proto3" json:"min_isr,omitempty"`                         // min.insync.replicas of its configuration file; 0: not set
+	Alone          bool                   `protobuf:"varint,15,opt,name=alone,proto3" json:"alone,omitempty"`                                         // it has just started and misses none of its records: what it leads again as the only one in sync goes on as by AlterPartition.alone
+	EndsBelow      uint64                 `protobuf:"varint,16,opt,name=ends_below,json=endsBelow,proto3" json:"ends_below,omitempty"`                // it follows the incarnations of its directory below this epoch, and is refused after a later one; 0: not checked
+	ControllerOnly bool                   `protobuf:"varint,17,opt,name=controller_only,json=controllerOnly,proto3" json:"controller_only,omitempty"` // it holds no partitions; min_level is at least 6
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RegisterBroker) Reset() {
@@ -2107,6 +2258,13 @@ func (x *RegisterBroker) GetEndsBelow() uint64 {
 		return x.EndsBelow
 	}
 	return 0
+}
+
+func (x *RegisterBroker) GetControllerOnly() bool {
+	if x != nil {
+		return x.ControllerOnly
+	}
+	return false
 }
 
 type FenceBroker struct {
@@ -2537,6 +2695,7 @@ type CreatePartitions struct {
 	Assignments   []*Assignment          `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"`                     // of the new partitions
 	Most          int32                  `protobuf:"varint,4,opt,name=most,proto3" json:"most,omitempty"`                                  // as for CreateTopic
 	NextVersion   int32                  `protobuf:"varint,5,opt,name=next_version,json=nextVersion,proto3" json:"next_version,omitempty"` // that the topic's znode is to get; another is STALE; 0: any
+	Mirror        string                 `protobuf:"bytes,6,opt,name=mirror,proto3" json:"mirror,omitempty"`                               // must be the topic's mirror, if it has one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2604,6 +2763,13 @@ func (x *CreatePartitions) GetNextVersion() int32 {
 		return x.NextVersion
 	}
 	return 0
+}
+
+func (x *CreatePartitions) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
 }
 
 // AlterPartition is the leader's ISR change (KIP-497).
@@ -7604,6 +7770,803 @@ func (x *ForgottenId) GetUsedMs() int64 {
 	return 0
 }
 
+// PutMirror creates a mirror or replaces its settings. state.MirrorSettings describes the fields.
+type PutMirror struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version           uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // of the row that is replaced; 0: create
+	Servers           []string               `protobuf:"bytes,3,rep,name=servers,proto3" json:"servers,omitempty"`
+	Zookeeper         string                 `protobuf:"bytes,4,opt,name=zookeeper,proto3" json:"zookeeper,omitempty"`
+	Credentials       []byte                 `protobuf:"bytes,5,opt,name=credentials,proto3" json:"credentials,omitempty"`
+	SourceCluster     string                 `protobuf:"bytes,6,opt,name=source_cluster,json=sourceCluster,proto3" json:"source_cluster,omitempty"`
+	Topics            string                 `protobuf:"bytes,7,opt,name=topics,proto3" json:"topics,omitempty"`
+	ExcludeTopics     string                 `protobuf:"bytes,8,opt,name=exclude_topics,json=excludeTopics,proto3" json:"exclude_topics,omitempty"`
+	Groups            string                 `protobuf:"bytes,9,opt,name=groups,proto3" json:"groups,omitempty"`
+	ExcludeGroups     string                 `protobuf:"bytes,10,opt,name=exclude_groups,json=excludeGroups,proto3" json:"exclude_groups,omitempty"`
+	Acls              bool                   `protobuf:"varint,11,opt,name=acls,proto3" json:"acls,omitempty"`
+	BytesPerSecond    int64                  `protobuf:"varint,12,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	ReplicationFactor int32                  `protobuf:"varint,13,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
+	Paused            bool                   `protobuf:"varint,14,opt,name=paused,proto3" json:"paused,omitempty"`
+	Failback          bool                   `protobuf:"varint,15,opt,name=failback,proto3" json:"failback,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *PutMirror) Reset() {
+	*x = PutMirror{}
+	mi := &file_state_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutMirror) ProtoMessage() {}
+
+func (x *PutMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutMirror.ProtoReflect.Descriptor instead.
+func (*PutMirror) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *PutMirror) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PutMirror) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *PutMirror) GetServers() []string {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
+}
+
+func (x *PutMirror) GetZookeeper() string {
+	if x != nil {
+		return x.Zookeeper
+	}
+	return ""
+}
+
+func (x *PutMirror) GetCredentials() []byte {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
+}
+
+func (x *PutMirror) GetSourceCluster() string {
+	if x != nil {
+		return x.SourceCluster
+	}
+	return ""
+}
+
+func (x *PutMirror) GetTopics() string {
+	if x != nil {
+		return x.Topics
+	}
+	return ""
+}
+
+func (x *PutMirror) GetExcludeTopics() string {
+	if x != nil {
+		return x.ExcludeTopics
+	}
+	return ""
+}
+
+func (x *PutMirror) GetGroups() string {
+	if x != nil {
+		return x.Groups
+	}
+	return ""
+}
+
+func (x *PutMirror) GetExcludeGroups() string {
+	if x != nil {
+		return x.ExcludeGroups
+	}
+	return ""
+}
+
+func (x *PutMirror) GetAcls() bool {
+	if x != nil {
+		return x.Acls
+	}
+	return false
+}
+
+func (x *PutMirror) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *PutMirror) GetReplicationFactor() int32 {
+	if x != nil {
+		return x.ReplicationFactor
+	}
+	return 0
+}
+
+func (x *PutMirror) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *PutMirror) GetFailback() bool {
+	if x != nil {
+		return x.Failback
+	}
+	return false
+}
+
+// DeleteMirror is NOT_EMPTY while the mirror has read-only topics.
+type DeleteMirror struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteMirror) Reset() {
+	*x = DeleteMirror{}
+	mi := &file_state_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteMirror) ProtoMessage() {}
+
+func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteMirror.ProtoReflect.Descriptor instead.
+func (*DeleteMirror) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *DeleteMirror) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// MirrorTopic creates a read-only topic. For a failback mirror it takes over an existing topic with that name and id.
+type MirrorTopic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mirror        string                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Topic         *CreateTopic           `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	SourceTopicId []byte                 `protobuf:"bytes,3,opt,name=source_topic_id,json=sourceTopicId,proto3" json:"source_topic_id,omitempty"` // empty: the source has no topic ids
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorTopic) Reset() {
+	*x = MirrorTopic{}
+	mi := &file_state_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorTopic) ProtoMessage() {}
+
+func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
+func (*MirrorTopic) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *MirrorTopic) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *MirrorTopic) GetTopic() *CreateTopic {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *MirrorTopic) GetSourceTopicId() []byte {
+	if x != nil {
+		return x.SourceTopicId
+	}
+	return nil
+}
+
+// PromoteTopics makes mirrored topics writable, all of them or none.
+type PromoteTopics struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Mirror         string                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Topics         []*PromotedTopic       `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
+	NextProducerId int64                  `protobuf:"varint,3,opt,name=next_producer_id,json=nextProducerId,proto3" json:"next_producer_id,omitempty"` // lower bound
+	Finish         bool                   `protobuf:"varint,4,opt,name=finish,proto3" json:"finish,omitempty"`                                         // the mirror adds no further topics
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PromoteTopics) Reset() {
+	*x = PromoteTopics{}
+	mi := &file_state_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteTopics) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteTopics) ProtoMessage() {}
+
+func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteTopics.ProtoReflect.Descriptor instead.
+func (*PromoteTopics) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *PromoteTopics) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *PromoteTopics) GetTopics() []*PromotedTopic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *PromoteTopics) GetNextProducerId() int64 {
+	if x != nil {
+		return x.NextProducerId
+	}
+	return 0
+}
+
+func (x *PromoteTopics) GetFinish() bool {
+	if x != nil {
+		return x.Finish
+	}
+	return false
+}
+
+type PromotedTopic struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	TopicId           []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	SourceLeaderEpoch int32                  `protobuf:"varint,2,opt,name=source_leader_epoch,json=sourceLeaderEpoch,proto3" json:"source_leader_epoch,omitempty"` // the highest of its partitions
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *PromotedTopic) Reset() {
+	*x = PromotedTopic{}
+	mi := &file_state_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromotedTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromotedTopic) ProtoMessage() {}
+
+func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromotedTopic.ProtoReflect.Descriptor instead.
+func (*PromotedTopic) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *PromotedTopic) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *PromotedTopic) GetSourceLeaderEpoch() int32 {
+	if x != nil {
+		return x.SourceLeaderEpoch
+	}
+	return 0
+}
+
+// RaiseMirrorEpochs raises counters to at least the given values. The result has one part per partition.
+type RaiseMirrorEpochs struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Partitions       []*MirrorEpoch         `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	NextProducerId   int64                  `protobuf:"varint,2,opt,name=next_producer_id,json=nextProducerId,proto3" json:"next_producer_id,omitempty"`
+	CoordinatorEpoch int32                  `protobuf:"varint,3,opt,name=coordinator_epoch,json=coordinatorEpoch,proto3" json:"coordinator_epoch,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *RaiseMirrorEpochs) Reset() {
+	*x = RaiseMirrorEpochs{}
+	mi := &file_state_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RaiseMirrorEpochs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RaiseMirrorEpochs) ProtoMessage() {}
+
+func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RaiseMirrorEpochs.ProtoReflect.Descriptor instead.
+func (*RaiseMirrorEpochs) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *RaiseMirrorEpochs) GetPartitions() []*MirrorEpoch {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *RaiseMirrorEpochs) GetNextProducerId() int64 {
+	if x != nil {
+		return x.NextProducerId
+	}
+	return 0
+}
+
+func (x *RaiseMirrorEpochs) GetCoordinatorEpoch() int32 {
+	if x != nil {
+		return x.CoordinatorEpoch
+	}
+	return 0
+}
+
+type MirrorEpoch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	LeaderEpoch   int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorEpoch) Reset() {
+	*x = MirrorEpoch{}
+	mi := &file_state_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorEpoch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorEpoch) ProtoMessage() {}
+
+func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorEpoch.ProtoReflect.Descriptor instead.
+func (*MirrorEpoch) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *MirrorEpoch) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *MirrorEpoch) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *MirrorEpoch) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+// RequestRewind asks the leaders of mirrored partitions to realign their logs with the source.
+type RequestRewind struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mirror        string                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Partitions    []*TopicPartitions     `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestRewind) Reset() {
+	*x = RequestRewind{}
+	mi := &file_state_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestRewind) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestRewind) ProtoMessage() {}
+
+func (x *RequestRewind) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
+func (*RequestRewind) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *RequestRewind) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *RequestRewind) GetPartitions() []*TopicPartitions {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// CompleteRewind reports that a leader has set aside the offsets [from_offset, to_offset). It raises the leader epoch.
+type CompleteRewind struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	LeaderEpoch   int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"` // STALE unless it is the current one
+	FromOffset    int64                  `protobuf:"varint,4,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
+	ToOffset      int64                  `protobuf:"varint,5,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	Records       int64                  `protobuf:"varint,6,opt,name=records,proto3" json:"records,omitempty"`
+	Broker        int32                  `protobuf:"varint,7,opt,name=broker,proto3" json:"broker,omitempty"`
+	File          string                 `protobuf:"bytes,8,opt,name=file,proto3" json:"file,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompleteRewind) Reset() {
+	*x = CompleteRewind{}
+	mi := &file_state_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompleteRewind) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompleteRewind) ProtoMessage() {}
+
+func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
+func (*CompleteRewind) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *CompleteRewind) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *CompleteRewind) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *CompleteRewind) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *CompleteRewind) GetFromOffset() int64 {
+	if x != nil {
+		return x.FromOffset
+	}
+	return 0
+}
+
+func (x *CompleteRewind) GetToOffset() int64 {
+	if x != nil {
+		return x.ToOffset
+	}
+	return 0
+}
+
+func (x *CompleteRewind) GetRecords() int64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *CompleteRewind) GetBroker() int32 {
+	if x != nil {
+		return x.Broker
+	}
+	return 0
+}
+
+func (x *CompleteRewind) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+// MirrorOffsets stores a source group's offsets, except those that the group has advanced here.
+type MirrorOffsets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mirror        string                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	From          OffsetOrigin           `protobuf:"varint,3,opt,name=from,proto3,enum=barnabas.state.v1.OffsetOrigin" json:"from,omitempty"`
+	Share         bool                   `protobuf:"varint,4,opt,name=share,proto3" json:"share,omitempty"` // start offsets of a share group
+	Items         []*OffsetItem          `protobuf:"bytes,5,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorOffsets) Reset() {
+	*x = MirrorOffsets{}
+	mi := &file_state_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorOffsets) ProtoMessage() {}
+
+func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
+func (*MirrorOffsets) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *MirrorOffsets) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *MirrorOffsets) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *MirrorOffsets) GetFrom() OffsetOrigin {
+	if x != nil {
+		return x.From
+	}
+	return OffsetOrigin_ORIGIN_UNKNOWN
+}
+
+func (x *MirrorOffsets) GetShare() bool {
+	if x != nil {
+		return x.Share
+	}
+	return false
+}
+
+func (x *MirrorOffsets) GetItems() []*OffsetItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+// TrackMirrorAcls records which ACLs a mirror has created, so that it deletes no others.
+type TrackMirrorAcls struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mirror        string                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Add           []string               `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
+	Remove        []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrackMirrorAcls) Reset() {
+	*x = TrackMirrorAcls{}
+	mi := &file_state_proto_msgTypes[100]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrackMirrorAcls) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrackMirrorAcls) ProtoMessage() {}
+
+func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[100]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
+func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{100}
+}
+
+func (x *TrackMirrorAcls) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *TrackMirrorAcls) GetAdd() []string {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *TrackMirrorAcls) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
 // Annotate belongs to the level after the newest, which exists only under the build tag barnabas_nextlevel (tests of rolling upgrades).
 type Annotate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7614,7 +8577,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7626,7 +8589,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7639,7 +8602,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{90}
+	return file_state_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Annotate) GetNote() string {
@@ -7657,7 +8620,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xe5 \n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x93&\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -7724,7 +8687,17 @@ const file_state_proto_rawDesc = "" +
 	"\x18forget_transactional_ids\x18i \x01(\v2).barnabas.state.v1.ForgetTransactionalIdsH\x00R\x16forgetTransactionalIds\x12\\\n" +
 	"\x15write_share_partition\x18n \x01(\v2&.barnabas.state.v1.WriteSharePartitionH\x00R\x13writeSharePartition\x12P\n" +
 	"\x11set_share_offsets\x18o \x01(\v2\".barnabas.state.v1.SetShareOffsetsH\x00R\x0fsetShareOffsets\x12-\n" +
-	"\x04part\x18x \x01(\v2\x17.barnabas.state.v1.PartH\x00R\x04partB\x06\n" +
+	"\x04part\x18x \x01(\v2\x17.barnabas.state.v1.PartH\x00R\x04part\x12>\n" +
+	"\n" +
+	"put_mirror\x18\x82\x01 \x01(\v2\x1c.barnabas.state.v1.PutMirrorH\x00R\tputMirror\x12G\n" +
+	"\rdelete_mirror\x18\x83\x01 \x01(\v2\x1f.barnabas.state.v1.DeleteMirrorH\x00R\fdeleteMirror\x12D\n" +
+	"\fmirror_topic\x18\x84\x01 \x01(\v2\x1e.barnabas.state.v1.MirrorTopicH\x00R\vmirrorTopic\x12J\n" +
+	"\x0epromote_topics\x18\x85\x01 \x01(\v2 .barnabas.state.v1.PromoteTopicsH\x00R\rpromoteTopics\x12W\n" +
+	"\x13raise_mirror_epochs\x18\x86\x01 \x01(\v2$.barnabas.state.v1.RaiseMirrorEpochsH\x00R\x11raiseMirrorEpochs\x12J\n" +
+	"\x0erequest_rewind\x18\x87\x01 \x01(\v2 .barnabas.state.v1.RequestRewindH\x00R\rrequestRewind\x12M\n" +
+	"\x0fcomplete_rewind\x18\x88\x01 \x01(\v2!.barnabas.state.v1.CompleteRewindH\x00R\x0ecompleteRewind\x12J\n" +
+	"\x0emirror_offsets\x18\x89\x01 \x01(\v2 .barnabas.state.v1.MirrorOffsetsH\x00R\rmirrorOffsets\x12Q\n" +
+	"\x11track_mirror_acls\x18\x8a\x01 \x01(\v2\".barnabas.state.v1.TrackMirrorAclsH\x00R\x0ftrackMirrorAclsB\x06\n" +
 	"\x04body\"`\n" +
 	"\x04Part\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\x04R\acommand\x12\x16\n" +
@@ -7771,7 +8744,7 @@ const file_state_proto_rawDesc = "" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x03 \x01(\x05R\x04port\x12\x1a\n" +
-	"\bprotocol\x18\x04 \x01(\tR\bprotocol\"\xaf\x04\n" +
+	"\bprotocol\x18\x04 \x01(\tR\bprotocol\"\xd8\x04\n" +
 	"\x0eRegisterBroker\x12!\n" +
 	"\fdirectory_id\x18\x01 \x01(\tR\vdirectoryId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\x12\x1b\n" +
@@ -7790,7 +8763,8 @@ const file_state_proto_rawDesc = "" +
 	"\amin_isr\x18\x0e \x01(\x05R\x06minIsr\x12\x14\n" +
 	"\x05alone\x18\x0f \x01(\bR\x05alone\x12\x1d\n" +
 	"\n" +
-	"ends_below\x18\x10 \x01(\x04R\tendsBelow\"\x7f\n" +
+	"ends_below\x18\x10 \x01(\x04R\tendsBelow\x12'\n" +
+	"\x0fcontroller_only\x18\x11 \x01(\bR\x0econtrollerOnly\"\x7f\n" +
 	"\vFenceBroker\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -7820,13 +8794,14 @@ const file_state_proto_rawDesc = "" +
 	"\x04most\x18\x06 \x01(\x05R\x04most\"<\n" +
 	"\vDeleteTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\fR\atopicId\"\xb2\x01\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\"\xca\x01\n" +
 	"\x10CreatePartitions\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x05R\x04from\x12?\n" +
 	"\vassignments\x18\x03 \x03(\v2\x1d.barnabas.state.v1.AssignmentR\vassignments\x12\x12\n" +
 	"\x04most\x18\x04 \x01(\x05R\x04most\x12!\n" +
-	"\fnext_version\x18\x05 \x01(\x05R\vnextVersion\"\xc5\x02\n" +
+	"\fnext_version\x18\x05 \x01(\x05R\vnextVersion\x12\x16\n" +
+	"\x06mirror\x18\x06 \x01(\tR\x06mirror\"\xc5\x02\n" +
 	"\x0eAlterPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -8263,9 +9238,75 @@ const file_state_proto_rawDesc = "" +
 	"\x03ids\x18\x01 \x03(\v2\x1e.barnabas.state.v1.ForgottenIdR\x03ids\"6\n" +
 	"\vForgottenId\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
-	"\aused_ms\x18\x02 \x01(\x03R\x06usedMs\"\x1e\n" +
+	"\aused_ms\x18\x02 \x01(\x03R\x06usedMs\"\xd9\x03\n" +
+	"\tPutMirror\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x18\n" +
+	"\aservers\x18\x03 \x03(\tR\aservers\x12\x1c\n" +
+	"\tzookeeper\x18\x04 \x01(\tR\tzookeeper\x12 \n" +
+	"\vcredentials\x18\x05 \x01(\fR\vcredentials\x12%\n" +
+	"\x0esource_cluster\x18\x06 \x01(\tR\rsourceCluster\x12\x16\n" +
+	"\x06topics\x18\a \x01(\tR\x06topics\x12%\n" +
+	"\x0eexclude_topics\x18\b \x01(\tR\rexcludeTopics\x12\x16\n" +
+	"\x06groups\x18\t \x01(\tR\x06groups\x12%\n" +
+	"\x0eexclude_groups\x18\n" +
+	" \x01(\tR\rexcludeGroups\x12\x12\n" +
+	"\x04acls\x18\v \x01(\bR\x04acls\x12(\n" +
+	"\x10bytes_per_second\x18\f \x01(\x03R\x0ebytesPerSecond\x12-\n" +
+	"\x12replication_factor\x18\r \x01(\x05R\x11replicationFactor\x12\x16\n" +
+	"\x06paused\x18\x0e \x01(\bR\x06paused\x12\x1a\n" +
+	"\bfailback\x18\x0f \x01(\bR\bfailback\"\"\n" +
+	"\fDeleteMirror\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x83\x01\n" +
+	"\vMirrorTopic\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x124\n" +
+	"\x05topic\x18\x02 \x01(\v2\x1e.barnabas.state.v1.CreateTopicR\x05topic\x12&\n" +
+	"\x0fsource_topic_id\x18\x03 \x01(\fR\rsourceTopicId\"\xa3\x01\n" +
+	"\rPromoteTopics\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x128\n" +
+	"\x06topics\x18\x02 \x03(\v2 .barnabas.state.v1.PromotedTopicR\x06topics\x12(\n" +
+	"\x10next_producer_id\x18\x03 \x01(\x03R\x0enextProducerId\x12\x16\n" +
+	"\x06finish\x18\x04 \x01(\bR\x06finish\"Z\n" +
+	"\rPromotedTopic\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12.\n" +
+	"\x13source_leader_epoch\x18\x02 \x01(\x05R\x11sourceLeaderEpoch\"\xaa\x01\n" +
+	"\x11RaiseMirrorEpochs\x12>\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2\x1e.barnabas.state.v1.MirrorEpochR\n" +
+	"partitions\x12(\n" +
+	"\x10next_producer_id\x18\x02 \x01(\x03R\x0enextProducerId\x12+\n" +
+	"\x11coordinator_epoch\x18\x03 \x01(\x05R\x10coordinatorEpoch\"i\n" +
+	"\vMirrorEpoch\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\"k\n" +
+	"\rRequestRewind\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12B\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\".barnabas.state.v1.TopicPartitionsR\n" +
+	"partitions\"\xf0\x01\n" +
+	"\x0eCompleteRewind\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12\x1f\n" +
+	"\vfrom_offset\x18\x04 \x01(\x03R\n" +
+	"fromOffset\x12\x1b\n" +
+	"\tto_offset\x18\x05 \x01(\x03R\btoOffset\x12\x18\n" +
+	"\arecords\x18\x06 \x01(\x03R\arecords\x12\x16\n" +
+	"\x06broker\x18\a \x01(\x05R\x06broker\x12\x12\n" +
+	"\x04file\x18\b \x01(\tR\x04file\"\xbd\x01\n" +
+	"\rMirrorOffsets\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x123\n" +
+	"\x04from\x18\x03 \x01(\x0e2\x1f.barnabas.state.v1.OffsetOriginR\x04from\x12\x14\n" +
+	"\x05share\x18\x04 \x01(\bR\x05share\x123\n" +
+	"\x05items\x18\x05 \x03(\v2\x1d.barnabas.state.v1.OffsetItemR\x05items\"S\n" +
+	"\x0fTrackMirrorAcls\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12\x10\n" +
+	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
+	"\x06remove\x18\x03 \x03(\tR\x06remove\"\x1e\n" +
 	"\bAnnotate\x12\x12\n" +
-	"\x04note\x18\x01 \x01(\tR\x04note*\xd7\x05\n" +
+	"\x04note\x18\x01 \x01(\tR\x04note*\xff\x05\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -8294,7 +9335,9 @@ const file_state_proto_rawDesc = "" +
 	"\n" +
 	"\x06FENCED\x10,\x12\x17\n" +
 	"\x13TOO_MANY_PARTITIONS\x10-\x12\x13\n" +
-	"\x0fNO_REASSIGNMENT\x10.\x12\x10\n" +
+	"\x0fNO_REASSIGNMENT\x10.\x12\x12\n" +
+	"\x0eTOPIC_MIRRORED\x10/\x12\x12\n" +
+	"\x0eUNKNOWN_MIRROR\x100\x12\x10\n" +
 	"\fOFFSET_STALE\x102\x12\x12\n" +
 	"\x0eUNKNOWN_MEMBER\x103\x12\x16\n" +
 	"\x12ILLEGAL_GENERATION\x104\x12\x19\n" +
@@ -8335,7 +9378,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -8431,7 +9474,18 @@ var file_state_proto_goTypes = []any{
 	(*WrittenMarkers)(nil),         // 91: barnabas.state.v1.WrittenMarkers
 	(*ForgetTransactionalIds)(nil), // 92: barnabas.state.v1.ForgetTransactionalIds
 	(*ForgottenId)(nil),            // 93: barnabas.state.v1.ForgottenId
-	(*Annotate)(nil),               // 94: barnabas.state.v1.Annotate
+	(*PutMirror)(nil),              // 94: barnabas.state.v1.PutMirror
+	(*DeleteMirror)(nil),           // 95: barnabas.state.v1.DeleteMirror
+	(*MirrorTopic)(nil),            // 96: barnabas.state.v1.MirrorTopic
+	(*PromoteTopics)(nil),          // 97: barnabas.state.v1.PromoteTopics
+	(*PromotedTopic)(nil),          // 98: barnabas.state.v1.PromotedTopic
+	(*RaiseMirrorEpochs)(nil),      // 99: barnabas.state.v1.RaiseMirrorEpochs
+	(*MirrorEpoch)(nil),            // 100: barnabas.state.v1.MirrorEpoch
+	(*RequestRewind)(nil),          // 101: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 102: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 103: barnabas.state.v1.MirrorOffsets
+	(*TrackMirrorAcls)(nil),        // 104: barnabas.state.v1.TrackMirrorAcls
+	(*Annotate)(nil),               // 105: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	5,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -8480,7 +9534,7 @@ var file_state_proto_depIdxs = []int32{
 	81,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	56,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
 	82,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	94,  // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	105, // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
 	86,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
 	87,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
 	88,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
@@ -8490,80 +9544,95 @@ var file_state_proto_depIdxs = []int32{
 	83,  // 53: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
 	84,  // 54: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
 	6,   // 55: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
-	0,   // 56: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	8,   // 57: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	7,   // 58: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	14,  // 59: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	14,  // 60: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	14,  // 61: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	14,  // 62: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	19,  // 63: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	20,  // 64: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	19,  // 65: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	26,  // 66: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	28,  // 67: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	30,  // 68: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	32,  // 69: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	33,  // 70: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	61,  // 71: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	20,  // 72: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	38,  // 73: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	42,  // 74: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	42,  // 75: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	5,   // 76: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	49,  // 77: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	5,   // 78: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	41,  // 79: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 80: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	42,  // 81: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 82: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	53,  // 83: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	53,  // 84: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	57,  // 85: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	58,  // 86: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	60,  // 87: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	62,  // 88: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	65,  // 89: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 90: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	61,  // 91: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 92: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 93: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 94: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	20,  // 95: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	63,  // 96: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	63,  // 97: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	63,  // 98: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	64,  // 99: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	64,  // 100: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	61,  // 101: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	67,  // 102: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	68,  // 103: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	69,  // 104: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	69,  // 105: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	70,  // 106: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	20,  // 107: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 108: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	59,  // 109: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	71,  // 110: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	66,  // 111: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	74,  // 112: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	71,  // 113: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	71,  // 114: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	77,  // 115: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	77,  // 116: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	80,  // 117: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	71,  // 118: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	85,  // 119: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	61,  // 120: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	54,  // 121: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	91,  // 122: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	61,  // 123: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	93,  // 124: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	94,  // 56: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
+	95,  // 57: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
+	96,  // 58: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
+	97,  // 59: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
+	99,  // 60: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
+	101, // 61: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	102, // 62: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	103, // 63: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	104, // 64: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	0,   // 65: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	8,   // 66: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	7,   // 67: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	14,  // 68: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	14,  // 69: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	14,  // 70: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	14,  // 71: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	19,  // 72: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	20,  // 73: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	19,  // 74: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	26,  // 75: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	28,  // 76: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	30,  // 77: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	32,  // 78: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	33,  // 79: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	61,  // 80: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	20,  // 81: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	38,  // 82: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	42,  // 83: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	42,  // 84: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	5,   // 85: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	49,  // 86: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	5,   // 87: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	41,  // 88: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 89: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	42,  // 90: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 91: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	53,  // 92: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	53,  // 93: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	57,  // 94: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	58,  // 95: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	60,  // 96: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	62,  // 97: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	65,  // 98: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 99: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	61,  // 100: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 101: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 102: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 103: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	20,  // 104: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	63,  // 105: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	63,  // 106: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	63,  // 107: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	64,  // 108: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	64,  // 109: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	61,  // 110: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	67,  // 111: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	68,  // 112: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	69,  // 113: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	69,  // 114: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	70,  // 115: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	20,  // 116: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 117: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	59,  // 118: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	71,  // 119: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	66,  // 120: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	74,  // 121: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	71,  // 122: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	71,  // 123: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	77,  // 124: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	77,  // 125: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	80,  // 126: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	71,  // 127: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	85,  // 128: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	61,  // 129: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	54,  // 130: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	91,  // 131: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	61,  // 132: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	93,  // 133: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	21,  // 134: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	98,  // 135: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	100, // 136: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	61,  // 137: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 138: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	53,  // 139: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	140, // [140:140] is the sub-list for method output_type
+	140, // [140:140] is the sub-list for method input_type
+	140, // [140:140] is the sub-list for extension type_name
+	140, // [140:140] is the sub-list for extension extendee
+	0,   // [0:140] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -8625,6 +9694,15 @@ func file_state_proto_init() {
 		(*Command_WriteSharePartition)(nil),
 		(*Command_SetShareOffsets)(nil),
 		(*Command_Part)(nil),
+		(*Command_PutMirror)(nil),
+		(*Command_DeleteMirror)(nil),
+		(*Command_MirrorTopic)(nil),
+		(*Command_PromoteTopics)(nil),
+		(*Command_RaiseMirrorEpochs)(nil),
+		(*Command_RequestRewind)(nil),
+		(*Command_CompleteRewind)(nil),
+		(*Command_MirrorOffsets)(nil),
+		(*Command_TrackMirrorAcls)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -8632,7 +9710,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   91,
+			NumMessages:   102,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,7 +23,24 @@ resources:
     memory: 512Mi
 
 # server.properties keys, for example num.partitions: 6. A change triggers a rolling restart.
+# Lists are joined with commas (super.users with semicolons), and the keys of nested maps with dots.
 config: {}
+
+# Access from outside Kubernetes, through a listener named EXTERNAL and one Service per broker.
+external:
+  # Setting hosts enables it. NodePort: one name or address that leads to the Kubernetes nodes, or one per broker.
+  # LoadBalancer: one DNS name per broker, which you point at that broker's load balancer.
+  hosts: []
+  # NodePort or LoadBalancer.
+  type: NodePort
+  # Broker n is reached on firstPort + n.
+  firstPort: 31092
+  # Security protocol of the listener. PLAINTEXT has no authentication; the others need ssl.* or sasl.* keys in config.
+  protocol: PLAINTEXT
+  # For example 31181: also exposes the ZooKeeper ports, and directs all ZooKeeper-based consumers to the external listener.
+  firstZooKeeperPort: 0
+  # Annotations of the Services.
+  annotations: {}
 
 # Name of a Secret with certificates or keytabs, mounted at /etc/barnabas/files.
 files: ""

@@ -16,7 +16,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
 
 {{- /* Kafka's listeners, which may be others than the default. */}}
 {{- define "barnabas.listeners" -}}
-{{ get .Values.config "listeners" | default "PLAINTEXT://:9092" }}
+{{ get .Values.config "listeners" | default "PLAINTEXT://:9092" | join "," }}
 {{- end }}
 
 {{- /* The name under which all others find the broker with this number: (list $ 0). */}}
@@ -28,6 +28,37 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
 {{- /* A value as a file of properties has it: Helm has large numbers as 1e+09. */}}
 {{- define "barnabas.value" -}}
 {{ if kindIs "string" . }}{{ . | replace "\\" "\\\\" | replace "\n" "\\n" }}{{ else }}{{ toJson . }}{{ end }}
+{{- end }}
+
+{{- /* Copies settings into a flat dict, joining nested keys and list items: (dict "into" $keys "prefix" "" "from" $map). */}}
+{{- define "barnabas.flatten" -}}
+{{- range $name, $value := .from }}
+  {{- $key := print $.prefix $name }}
+  {{- if kindIs "map" $value }}
+    {{- include "barnabas.flatten" (dict "into" $.into "prefix" (print $key ".") "from" $value) }}
+  {{- else if kindIs "slice" $value }}
+    {{- $items := list }}
+    {{- range $value }}
+      {{- if or (kindIs "map" .) (kindIs "slice" .) }}{{ fail (printf "config: the items of %s must be plain values" $key) }}{{ end }}
+      {{- $items = append $items (ternary . (toJson .) (kindIs "string" .)) }}
+    {{- end }}
+    {{- $_ := set $.into $key (join (ternary ";" "," (eq $key "super.users")) $items) }}
+  {{- else if not (kindIs "invalid" $value) }}
+    {{- $_ := set $.into $key $value }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The host:port at which clients outside Kubernetes reach the broker with this number: (list $ 0). */}}
+{{- define "barnabas.externalAddress" -}}
+{{- $external := (index . 0).Values.external }}
+{{- $number := index . 1 }}
+{{- $hosts := splitList "," (join "," $external.hosts) }}
+{{- $shared := and (eq (len $hosts) 1) (ne ($external.type | default "") "LoadBalancer") }}
+{{- if and (not $shared) (ge $number (len $hosts)) }}
+  {{- fail "external.hosts needs one host per broker, or a single host with type NodePort" }}
+{{- end }}
+{{- index $hosts (ternary 0 $number $shared) }}:{{ add ($external.firstPort | default 31092) $number }}
 {{- end }}
 
 {{- /* server.properties of one broker: (dict "top" $ "number" 0 "secret" "..."). The first three found the cluster, the others join it. */}}
@@ -59,8 +90,20 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "-" | 
 {{- else }}
   {{- $keys = merge $keys (dict "barnabas.directory.id" (printf "%s-%d" $name .number) "barnabas.voters" (join "," $founders)) }}
 {{- end }}
-{{- range $key, $value := $top.Values.config }}
-  {{- $_ := set $keys $key $value }}
+{{- include "barnabas.flatten" (dict "into" $keys "prefix" "" "from" $top.Values.config) }}
+{{- $service := printf "%s.%s" $name $top.Release.Namespace }}
+{{- $additions := dict "barnabas.console.hosts" (printf "%s,%s,%s.svc,%s.svc.cluster.local" $name $service $service $service) }}
+{{- $external := $top.Values.external | default dict }}
+{{- if $external.hosts }}
+  {{- $_ := set $additions "listeners" "EXTERNAL://:19092" }}
+  {{- $_ := set $additions "advertised.listeners" (print "EXTERNAL://" (include "barnabas.externalAddress" (list $top .number))) }}
+  {{- $_ := set $additions "listener.security.protocol.map" (print "EXTERNAL:" ($external.protocol | default "PLAINTEXT")) }}
+{{- end }}
+{{- range $key, $value := $additions }}
+  {{- $items := compact (list (get $keys $key) $value) }}
+  {{- /* ZooKeeper-based consumers use the first plaintext listener. */}}
+  {{- if $external.firstZooKeeperPort }}{{ $items = reverse $items }}{{ end }}
+  {{- $_ := set $keys $key (join "," $items) }}
 {{- end }}
 {{- range $key := keys $keys | sortAlpha }}
 {{ $key }}={{ include "barnabas.value" (get $keys $key) }}

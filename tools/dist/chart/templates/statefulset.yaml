@@ -16,7 +16,7 @@ spec:
       labels: {{- include "barnabas.selector" . | nindent 8 }}
       annotations:
         # Restarts the brokers when the configuration changes.
-        checksum/config: {{ toJson .Values.config | sha256sum }}
+        checksum/config: {{ toJson (list .Values.config .Values.external) | sha256sum }}
         prometheus.io/scrape: "true"
         prometheus.io/port: "8080"
     spec:

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// franzProducer returns an idempotent franz-go producer without compression, once the topic has accepted a record.
+func franzProducer(ctx context.Context, s *side, opts ...kgo.Opt) (*kgo.Client, error) {
+	c, err := s.data.client(append(opts, kgo.DefaultProduceTopic(s.data.name), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.ProduceSync(ctx, &kgo.Record{}).FirstErr(); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// franzProduce writes as fast as possible in batches of up to 1 MiB, with the Java client's 32 MiB of buffer.
+func franzProduce(ctx context.Context, b *bench, s *side) (result, error) {
+	c, err := franzProducer(ctx, s, kgo.ProducerBatchMaxBytes(1<<20), kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(32<<20/s.size))
+	if err != nil {
+		return result{}, err
+	}
+	defer c.Close()
+	work, value := newLoad(ctx), randomBytes(s.size)
+	acked := func(_ *kgo.Record, err error) {
+		if err != nil {
+			work.cancel(err)
+		} else {
+			work.records.Add(1)
+		}
+	}
+	work.client(func() error {
+		for work.ctx.Err() == nil {
+			c.Produce(ctx, &kgo.Record{Value: value}, acked)
+		}
+		return c.Flush(ctx)
+	})
+	return s.sample(work, b.length)
+}
+
+// franzLatency keeps one record in flight.
+func franzLatency(ctx context.Context, b *bench, s *side) (result, error) {
+	c, err := franzProducer(ctx, s, kgo.ProducerLinger(0))
+	if err != nil {
+		return result{}, err
+	}
+	defer c.Close()
+	value := randomBytes(s.size)
+	return s.timed(func() ([]time.Duration, error) {
+		return closedLoop(1, b.length, func(int, int) error { return c.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr() })
+	})
+}
+
+// franzConsume reads the topic from start to end with one consumer at a time.
+func franzConsume(ctx context.Context, b *bench, s *side) (result, error) {
+	total, err := s.count(ctx, s.data.name)
+	if err != nil {
+		return result{}, err
+	}
+	return s.metered(func() (int64, error) {
+		passes, err := closedLoop(1, b.length, func(int, int) error {
+			c, err := s.data.client(kgo.ConsumeTopics(s.data.name))
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			for left := total; left > 0 && err == nil; {
+				fetches := c.PollFetches(ctx)
+				left, err = left-int64(fetches.NumRecords()), fetches.Err()
+			}
+			return err
+		})
+		return total * int64(len(passes)), err
+	})
+}

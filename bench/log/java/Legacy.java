@@ -1,0 +1,80 @@
+import java.util.*;
+import kafka.consumer.Consumer;
+import kafka.consumer.ConsumerConfig;
+import kafka.javaapi.producer.Producer;
+import kafka.producer.KeyedMessage;
+import kafka.producer.ProducerConfig;
+
+/** Runs the Scala producer or the high-level consumer of Kafka 0.8.2 for each input line. */
+public class Legacy {
+    static final int PRODUCERS = 6;
+    static final int BATCH = 200; // the default of batch.num.messages
+
+    public static void main(String[] unused) throws Exception {
+        Thread.setDefaultUncaughtExceptionHandler((thread, e) -> {
+            e.printStackTrace();
+            System.exit(1);
+        });
+        org.apache.log4j.Logger.getRootLogger().setLevel(org.apache.log4j.Level.OFF);
+        for (Scanner in = new Scanner(System.in); in.hasNext(); System.out.println("closed")) {
+            if (in.next().equals("produce")) {
+                produce(in.next(), in.next(), in.nextLong(), in.nextInt(), in.next());
+            } else {
+                consume(in.next(), in.next(), in.nextLong());
+            }
+        }
+        System.exit(0);
+    }
+
+    /** Each producer sends one batch at a time to its own partition. */
+    static void produce(String brokers, String topic, long records, int size, String codec) throws Exception {
+        Properties p = new Properties();
+        p.putAll(Map.of("metadata.broker.list", brokers, "request.required.acks", "-1", "compression.codec", codec));
+        List<Thread> threads = new ArrayList<>();
+        Random random = new Random(1);
+        for (int partition = 0; partition < PRODUCERS; partition++) {
+            List<KeyedMessage<byte[], byte[]>> batch = new ArrayList<>();
+            while (batch.size() < BATCH) {
+                batch.add(new KeyedMessage<>(topic, null, partition, value(random, size)));
+            }
+            Producer<byte[], byte[]> producer = new Producer<>(new ProducerConfig(p));
+            threads.add(new Thread(() -> {
+                for (long sent = 0; sent < records / PRODUCERS; sent += BATCH) {
+                    producer.send(batch);
+                }
+                producer.close();
+            }));
+        }
+        System.out.println("start");
+        threads.forEach(Thread::start);
+        for (Thread t : threads) {
+            t.join();
+        }
+        System.out.println("end");
+    }
+
+    /** Returns JSON-like text with fixed field names and random numbers. */
+    static byte[] value(Random random, int size) {
+        StringBuilder text = new StringBuilder();
+        for (int field = 0; text.length() < size; field++) {
+            text.append("\"attribute_").append(field).append("\":").append(random.nextInt(1_000_000)).append(',');
+        }
+        return text.substring(0, size).getBytes();
+    }
+
+    /** Reads the topic in a new group. The time to join the group is not measured. */
+    static void consume(String zookeeper, String topic, long records) {
+        Properties p = new Properties();
+        p.putAll(Map.of("zookeeper.connect", zookeeper, "group.id", "bench-" + System.nanoTime(), "auto.offset.reset", "smallest",
+            "consumer.timeout.ms", "60000"));
+        var consumer = Consumer.createJavaConsumerConnector(new ConsumerConfig(p));
+        var messages = consumer.createMessageStreams(Map.of(topic, 1)).get(topic).get(0).iterator();
+        messages.hasNext();
+        System.out.println("start");
+        for (long n = 0; n < records; n++) {
+            messages.next().message();
+        }
+        System.out.println("end");
+        consumer.shutdown();
+    }
+}

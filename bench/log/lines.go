@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// line is one workload.
+type line struct {
+	name          string
+	systems       []string // the first is the baseline
+	run           step
+	fill          step  // if set, it writes once the topic that all rounds read
+	partitions    int32 // 0: no topic
+	size          int   // of a value, in bytes
+	producers     int
+	groups        int // each reads everything
+	codec         string
+	tail          bool // groups read while the records are produced
+	transactional bool
+}
+
+// step runs a workload against one system for about one round.
+type step func(context.Context, *bench, *side) (result, error)
+
+var (
+	againstKafka     = []string{kafka, barnabas}
+	byDurability     = []string{kafka, kafkaFlush, barnabas, unsynced}
+	againstOldKafka  = []string{oldKafka, barnabas}
+	againstZooKeeper = []string{zookeeper, barnabas}
+)
+
+// clientLines use real clients and run by default.
+var clientLines = []line{
+	{name: "java-1k", systems: againstKafka, run: producerPerformance, partitions: 6, size: 1024},
+	{name: "latency", systems: byDurability, run: franzLatency, partitions: 6, size: 1024},
+	{name: "franz-1k", systems: byDurability, run: franzProduce, partitions: 6, size: 1024},
+	{name: "franz-100", systems: againstKafka, run: franzProduce, partitions: 6, size: 100},
+	{name: "franz-consume", systems: againstKafka, run: franzConsume, fill: franzProduce, partitions: 6, size: 1024},
+	{name: "0.8.2-produce", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "none"},
+	{name: "0.8.2-produce-snappy", systems: againstOldKafka, run: legacyProduce, partitions: 6, size: 256, codec: "snappy"},
+	{name: "0.8.2-consume", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, partitions: 6, size: 256, codec: "none"},
+	{name: "0.8.2-consume-snappy", systems: againstOldKafka, run: legacyConsume, fill: legacyFill, partitions: 6, size: 256, codec: "snappy"},
+	{name: "znodes-32", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 32},
+	{name: "znodes-1", systems: againstZooKeeper, run: createZnodes, size: 100, producers: 1},
+}
+
+// generatorLines cover many partitions, many readers and transactions. All but the last two use the generator of load.go.
+var generatorLines = []line{
+	{name: "produce-100", systems: againstKafka, run: generate, partitions: 6, size: 100, producers: 4},
+	{name: "produce-1k", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 4},
+	{name: "produce-1k-transactional", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 4, transactional: true},
+	{name: "produce-100-600p", systems: againstKafka, run: generate, partitions: 600, size: 100, producers: 4},
+	{name: "consume-1k-20g", systems: againstKafka, run: generate, fill: franzProduce, partitions: 6, size: 1024, groups: 20},
+	{name: "tail-1k", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 1, groups: 1, tail: true},
+	{name: "tail-1k-20g", systems: againstKafka, run: generate, partitions: 6, size: 1024, producers: 1, groups: 20, tail: true},
+	{name: "transactions", systems: againstKafka, run: runTransactions, partitions: transactionPartitions, producers: 1},
+	{name: "transactions-32", systems: againstKafka, run: runTransactions, partitions: transactionPartitions, producers: 32},
+}
+
+func names(lines []line) string {
+	var all []string
+	for _, l := range lines {
+		all = append(all, l.name)
+	}
+	return strings.Join(all, ",")
+}
+
+// selectLines resolves the -lines and -systems flags.
+func selectLines(selected, systems string) (lines []line, err error) {
+	all := slices.Concat(clientLines, generatorLines)
+	for name := range strings.SplitSeq(selected, ",") {
+		at := slices.IndexFunc(all, func(l line) bool { return l.name == name })
+		if at < 0 {
+			return nil, fmt.Errorf("unknown workload %q; choose from %s", name, names(all))
+		}
+		l, possible := all[at], []string{all[at].systems[0], barnabas, unsynced, plain}
+		if l.systems[0] == kafka {
+			possible = append(possible, kafkaFlush)
+			if name != "java-1k" {
+				possible = append(possible, kafkaTLS, barnabasTLS)
+			}
+		}
+		if systems != "" {
+			l.systems = strings.Split(systems, ",")
+		}
+		for _, s := range l.systems {
+			if !slices.Contains(possible, s) {
+				return nil, fmt.Errorf("%s cannot run against %q; choose from %s", name, s, strings.Join(possible, ","))
+			}
+		}
+		lines = append(lines, l)
+	}
+	return lines, nil
+}

@@ -1,0 +1,247 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// bench is the state of one run.
+type bench struct {
+	options
+	clusters map[string][]system // by system name; one per binary for barnabas
+	drivers  map[string]*driver
+}
+
+// side is a system under one workload.
+type side struct {
+	system
+	line
+	data    topic
+	warmup  int // rounds
+	results []result
+}
+
+// result is one round.
+type result struct {
+	rate     float64       // operations per second
+	cpu      float64       // of all nodes, in ns per operation
+	p50, p99 time.Duration // 0 unless operations are timed individually
+	peak     int64         // resident bytes of all nodes
+}
+
+// A peer is warm once steadyRounds in a row have improved neither its best rate nor its lowest CPU cost by more than the tolerance.
+const (
+	steadyRounds = 3
+	tolerance    = 1.02
+)
+
+// warmUp runs rounds until the peer is warm, and returns how many it took.
+func warmUp(limit int, round func() (result, error)) (int, error) {
+	rate, cpu, steady := 0.0, math.Inf(1), 0
+	for n := 1; n <= limit; n++ {
+		r, err := round()
+		if err != nil {
+			return n, err
+		}
+		if steady++; r.rate > rate*tolerance || r.cpu*tolerance < cpu {
+			rate, cpu, steady = max(rate, r.rate), min(cpu, r.cpu), 0
+		}
+		if steady == steadyRounds {
+			return n, nil
+		}
+	}
+	return limit, fmt.Errorf("still improving after %d warm-up rounds; raise -warm or -time", limit)
+}
+
+// measure runs a workload against its systems and returns the table rows.
+func (b *bench) measure(ctx context.Context, l line) (_ string, err error) {
+	var sides []*side
+	for _, name := range l.systems {
+		systems, err := b.systems(ctx, name)
+		if err != nil {
+			return "", err
+		}
+		for _, s := range systems {
+			sides = append(sides, &side{system: s, line: l})
+		}
+	}
+	for _, s := range sides {
+		if err := b.prepare(ctx, s); err != nil {
+			return "", fmt.Errorf("%s: %w", s.Name, err)
+		}
+	}
+	for round := range b.rounds {
+		for i := range sides {
+			s := sides[(i+round)%len(sides)]
+			r, err := b.round(ctx, s, round == b.rounds-1)
+			if err != nil {
+				return "", fmt.Errorf("%s: %w", s.Name, err)
+			}
+			s.results = append(s.results, r)
+		}
+	}
+	rows := ""
+	for _, s := range sides {
+		if rows += row(s, sides[0]); l.fill != nil {
+			err = errors.Join(err, s.drop(ctx, s.data.name))
+		}
+	}
+	return rows, err
+}
+
+// prepare fills the topic of a read workload and warms the system up.
+func (b *bench) prepare(ctx context.Context, s *side) (err error) {
+	if s.fill != nil {
+		if s.data, err = s.topic(ctx, uniqueName(), s.partitions); err != nil {
+			return err
+		}
+		if _, err := s.fill(ctx, b, s); err != nil {
+			return err
+		}
+	}
+	switch {
+	case b.maxWarmup <= 0:
+	case s.Admin != nil: // barnabas has no JIT compiler
+		s.warmup = 1
+		_, err = b.round(ctx, s, false)
+	default:
+		s.warmup, err = warmUp(b.maxWarmup, func() (result, error) { return b.round(ctx, s, false) })
+	}
+	return err
+}
+
+func uniqueName() string { return fmt.Sprint("bench-", time.Now().UnixNano()) }
+
+// round runs the workload once. Write workloads get a new topic each time.
+func (b *bench) round(ctx context.Context, s *side, last bool) (r result, err error) {
+	if s.fill == nil && s.partitions > 0 {
+		if s.data, err = s.topic(ctx, uniqueName(), s.partitions); err != nil {
+			return r, err
+		}
+		defer func() { err = errors.Join(err, s.drop(ctx, s.data.name)) }()
+	}
+	syscall.Sync() // the previous system's dirty pages must not slow this one
+	profiled := make(chan error, 1)
+	if last && b.profile != "" && s.Admin != nil {
+		go func() {
+			profiled <- saveProfile(ctx, s.Admin[0], filepath.Join(b.profile, s.name+"-"+s.Name+".cpu"), b.length)
+		}()
+	} else {
+		profiled <- nil
+	}
+	r, err = s.run(ctx, b, s)
+	if err = errors.Join(err, <-profiled); err != nil {
+		return r, err
+	}
+	if b.verbose {
+		fmt.Fprintf(os.Stderr, "%s %s: %.0f/s, %.0f ns CPU, p50 %v, p99 %v\n", s.name, s.Name, r.rate, r.cpu, r.p50, r.p99)
+	}
+	r.peak, err = s.peak()
+	return r, err
+}
+
+// metered measures the rate and server CPU time of work, which returns its number of operations.
+func (s system) metered(work func() (int64, error)) (result, error) {
+	before, err := s.cpu()
+	if err != nil {
+		return result{}, err
+	}
+	start := time.Now()
+	n, err := work()
+	took := time.Since(start)
+	if err != nil {
+		return result{}, err
+	}
+	if n == 0 {
+		return result{}, errors.New("no operation completed in a round; raise -time")
+	}
+	after, err := s.cpu()
+	return result{rate: float64(n) / took.Seconds(), cpu: float64(after-before) / float64(n)}, err
+}
+
+// sample measures a running load after its ramp-up, and ends it.
+func (s system) sample(work *load, length time.Duration) (result, error) {
+	pause := func(d time.Duration) {
+		select {
+		case <-time.After(d):
+		case <-work.ctx.Done():
+		}
+	}
+	work.unready.Wait()
+	pause(length / 4)
+	r, err := s.metered(func() (int64, error) {
+		before := work.records.Load()
+		pause(length)
+		for end := time.Now().Add(startLimit); work.records.Load() == before && work.ctx.Err() == nil && time.Now().Before(end); {
+			pause(length) // a cold peer may need longer
+		}
+		return work.records.Load() - before, nil
+	})
+	return r, cmp.Or(work.end(), err)
+}
+
+// timed is metered for work that returns the duration of each operation.
+func (s system) timed(work func() ([]time.Duration, error)) (result, error) {
+	var took []time.Duration
+	r, err := s.metered(func() (_ int64, err error) {
+		took, err = work()
+		return int64(len(took)), err
+	})
+	if err == nil {
+		slices.Sort(took)
+		r.p50, r.p99 = took[len(took)/2], took[len(took)*99/100]
+	}
+	return r, err
+}
+
+// closedLoop has each client repeat op for the given time, and returns the durations.
+func closedLoop(clients int, length time.Duration, op func(client, n int) error) ([]time.Duration, error) {
+	took, errs := make([][]time.Duration, clients), make([]error, clients)
+	var running sync.WaitGroup
+	start := time.Now()
+	for i := range clients {
+		running.Go(func() {
+			for n := 0; errs[i] == nil && time.Since(start) < length; n++ {
+				at := time.Now()
+				errs[i] = op(i, n)
+				took[i] = append(took[i], time.Since(at))
+			}
+		})
+	}
+	running.Wait()
+	return slices.Concat(took...), errors.Join(errs...)
+}
+
+// saveProfile asks a node's admin port for a profile of so long.
+func saveProfile(ctx context.Context, admin, file string, length time.Duration) error {
+	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", admin, max(1, int(length.Seconds())))
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	f, err := os.Create(file)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, resp.Body)
+	return errors.Join(err, f.Close())
+}

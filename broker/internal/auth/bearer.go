@@ -1,0 +1,70 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/broker/oauthbearer"
+)
+
+// InvalidToken is what a client is told of a token that is no good. It confirms that, and then its login is refused with the same text.
+const InvalidToken = `{"status":"invalid_token"}`
+
+// TokenError is why a token is no good. That is for the log alone.
+type TokenError struct{ error }
+
+// ParseBearer reads `n,a=user,` and pairs such as `auth=Bearer <token>`, with %x01 before and behind each of them (RFC 7628). Strangers may send 64 KB of
+// that, for which regular expressions would take ten milliseconds.
+func ParseBearer(said string) (as, token string, ok bool) {
+	said, ended := strings.CutSuffix(said, "\x01\x01")
+	said, begun := strings.CutPrefix(said, "n,")
+	who, pairs, _ := strings.Cut(said, ",")
+	as, named := strings.CutPrefix(who, "a=")
+	pairs, paired := strings.CutPrefix(pairs, "\x01")
+	if !begun || !ended || !named && who != "" || !paired {
+		return "", "", false
+	}
+	for pair := range strings.SplitSeq(pairs, "\x01") {
+		key, value, _ := strings.Cut(pair, "=")
+		if key == "" || value == "" || !ConsistsOf(key, "") || strings.ContainsFunc(value, func(r rune) bool { return (r < ' ' || r > '~') && !strings.ContainsRune("\t\r\n", r) }) {
+			return "", "", false
+		}
+		scheme, text, _ := strings.Cut(value, " ")
+		if text = strings.TrimLeft(text, " "); token == "" && key == "auth" && strings.EqualFold(scheme, "bearer") && ConsistsOf(text, "0123456789-_.") {
+			token = text
+		}
+	}
+	return as, token, token != ""
+}
+
+// ConsistsOf says whether a text has nothing but letters, of those without accents, and some other characters.
+func ConsistsOf(s, others string) bool {
+	for i := range len(s) {
+		if c := s[i] | 0x20; (c < 'a' || c > 'z') && strings.IndexByte(others, s[i]) < 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// bearer takes what a client of OAUTHBEARER says.
+func (l *Session) bearer(ctx context.Context, said string) (answer []byte, who identity, err error) {
+	if l.Denied != nil { // whatever it says: a connection has one try
+		return nil, who, TokenError{l.Denied}
+	}
+	as, token, ok := ParseBearer(said)
+	if !ok {
+		return nil, who, ErrCredentials
+	}
+	if who.User, who.until, l.Denied = l.Config.Tokens.Judge(ctx, token, time.Now()); errors.Is(l.Denied, oauthbearer.ErrNoKeys) {
+		return nil, identity{}, l.Denied
+	} else if l.Denied != nil {
+		return []byte(InvalidToken), identity{}, nil
+	}
+	if as = saslName.Replace(as); as != "" && as != who.User {
+		return nil, identity{}, ErrCredentials
+	}
+	return nil, who, nil
+}

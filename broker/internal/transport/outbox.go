@@ -1,0 +1,185 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition"
+)
+
+// Responses that their clients have not taken yet share one bound of memory. Up to SmallFrame each has room
+// whatever the others hold, so that nobody stands still because of clients that do not read. What is larger gets a share of what is left:
+// a Fetch then returns less, and the client asks again.
+
+// Outbox gathers the responses of one connection.
+type Outbox struct {
+	Socket  *Socket
+	Pool    *memory.Semaphore
+	buf     *[]byte           // nil while there is nothing to write: idle connections hold no buffer
+	pieces  []partition.Piece // records that go between the bytes of buf
+	records int               // their size
+	read    []*[]byte         // buffers that they lie in
+	files   []*partition.Stretch
+	held    int64 // of the bound
+}
+
+var (
+	buffers = sync.Pool{New: func() any { return new([]byte) }}
+	large   memory.Buffers // for records on their way, either way
+)
+
+// Size returns the number of queued bytes.
+func (o *Outbox) Size() int {
+	if o.buf == nil {
+		return 0
+	}
+	return len(*o.buf) + o.records
+}
+
+// Append queues the response that encode appends, and returns the memory it takes.
+func (o *Outbox) Append(encode func([]byte, []partition.Piece) ([]byte, []partition.Piece)) int {
+	if o.buf == nil {
+		o.buf = buffers.Get().(*[]byte)
+	}
+	n, known := -len(*o.buf), len(o.pieces)
+	*o.buf, o.pieces = encode(*o.buf, o.pieces)
+	for _, p := range o.pieces[known:] {
+		o.records += p.Size()
+		n += len(p.Records)
+	}
+	return n + len(*o.buf)
+}
+
+// Hold takes over a loan until the queued responses are written.
+func (o *Outbox) Hold(l *Loan) {
+	o.held, o.read, o.files = o.held+l.held, append(o.read, l.read...), append(o.files, l.files...)
+}
+
+// Flush writes the queued responses.
+func (o *Outbox) Flush() error {
+	if o.buf == nil {
+		return nil
+	}
+	defer o.Drop()
+	if o.held > 0 {
+		o.Socket.sending.Store(o.Pool.Transfer(o.Size()))
+		defer o.Socket.sending.Store(nil)
+	}
+	return o.write()
+}
+
+// write writes the bytes and the records between them.
+func (o *Outbox) write() error {
+	var next net.Buffers
+	from := 0
+	for _, p := range o.pieces {
+		next, from = append(next, (*o.buf)[from:p.At]), p.At
+		if p.File == nil {
+			next = append(next, p.Records)
+			continue
+		}
+		if err := o.Socket.sendBuffers(next); err != nil {
+			return err
+		}
+		if err := o.Socket.send(func() (int, error) { return p.File.SendTo(o.Socket.raw) }); err != nil {
+			return err
+		}
+		next = nil
+	}
+	return o.Socket.sendBuffers(append(next, (*o.buf)[from:]))
+}
+
+// Drop forgets what was gathered.
+func (o *Outbox) Drop() {
+	if o.buf != nil && cap(*o.buf) <= memory.MaxRecycled {
+		*o.buf = (*o.buf)[:0]
+		buffers.Put(o.buf)
+	}
+	release(o.read, o.files)
+	clear(o.read)
+	clear(o.files)
+	clear(o.pieces)
+	o.buf, o.pieces, o.records, o.read, o.files = nil, o.pieces[:0], 0, o.read[:0], o.files[:0]
+	o.Pool.Release(o.held)
+	o.held = 0
+}
+
+// Loan is what the response to one request holds of the bound; it is the partition.Memory of a Fetch.
+type Loan struct {
+	Pool  *memory.Semaphore
+	Host  string // of the client
+	held  int64
+	read  []*[]byte
+	files []*partition.Stretch
+}
+
+// Hold takes a part of a file.
+func (l *Loan) Hold(s *partition.Stretch) { l.files = append(l.files, s) }
+
+// Buffer takes a buffer that others have used, unless it is small.
+func (l *Loan) Buffer(n int) []byte {
+	if n <= SmallFrame {
+		return make([]byte, n)
+	}
+	b := large.Get(n)
+	l.read = append(l.read, b)
+	return (*b)[:n]
+}
+
+// release gives back what an answer was made of.
+func release(read []*[]byte, files []*partition.Stretch) {
+	for _, s := range files {
+		s.Close()
+	}
+	for _, b := range read {
+		large.Put(b)
+	}
+}
+
+// Some lends a part of what is free.
+func (l *Loan) Some(n int) int {
+	if n <= SmallFrame {
+		return n
+	}
+	l.held = l.Pool.AcquireUpTo(int64(n))
+	return max(int(l.held), SmallFrame)
+}
+
+// Whole waits for n bytes. What was lent goes back first: those who wait must not hold what others wait for.
+func (l *Loan) Whole(ctx context.Context, n int) bool {
+	l.Drop()
+	want := min(int64(n), l.Pool.Size())
+	if n <= SmallFrame {
+		return true
+	}
+	if l.Pool.Acquire(ctx, l.Host, want) != nil {
+		return false
+	}
+	l.held = want
+	return true
+}
+
+// Drop gives back everything.
+func (l *Loan) Drop() {
+	release(l.read, l.files)
+	l.read, l.files = nil, nil
+	l.Keep(0)
+}
+
+// Keep gives back what the records of the response do not take.
+func (l *Loan) Keep(n int) {
+	if spare := l.held - int64(n); spare > 0 {
+		l.Pool.Release(spare)
+		l.held -= spare
+	}
+}
+
+// Cover raises the loan to n bytes without waiting, for a response that is larger than expected.
+func (l *Loan) Cover(n int) {
+	if more := int64(n) - l.held; n > SmallFrame && more > 0 {
+		l.Pool.Force(more)
+		l.held += more
+	}
+}

@@ -1,0 +1,107 @@
+package transport
+
+import (
+	"errors"
+	"reflect"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A decoded request may take 25 times the memory of its frame, and may wait for minutes.
+
+// Shape is where the values of a type have more than their own bytes.
+type Shape struct {
+	kind   reflect.Kind // String, Pointer, Slice, Struct; Map for unknown tags
+	size   int64        // of what a pointer or a slice has
+	of     *Shape       // of the same
+	fields []fieldShape
+}
+
+type fieldShape struct {
+	index      int
+	expression bool // it may be long, and is no name
+	*Shape
+}
+
+// ShapeOf is nil for types that have nothing more. Byte slices belong to the frame.
+func ShapeOf(t reflect.Type) *Shape {
+	s := &Shape{kind: t.Kind()}
+	switch {
+	case t == reflect.TypeFor[kmsg.Tags]():
+		s.kind = reflect.Map
+	case s.kind == reflect.String:
+	case s.kind == reflect.Pointer, s.kind == reflect.Slice && t.Elem().Kind() != reflect.Uint8:
+		s.size, s.of = int64(t.Elem().Size()), ShapeOf(t.Elem())
+	case s.kind == reflect.Struct:
+		for i := range t.NumField() {
+			if f := ShapeOf(t.Field(i).Type); f != nil {
+				s.fields = append(s.fields, fieldShape{i, strings.HasSuffix(t.Field(i).Name, "Regex"), f})
+			}
+		}
+	default:
+		return nil
+	}
+	return s
+}
+
+// A name may be said again for each item below it: in errors, in keys, in commands.
+const (
+	usualName    = 255      // bytes; no topic has more
+	mostRepeated = 16 << 20 // of one request
+)
+
+// tally is what a value has.
+type tally struct {
+	bytes    int64 // of memory, about
+	items    int64 // in its lists, at any depth
+	long     int64 // of a string: bytes beyond usualName
+	repeated int64 // such bytes, once for each item below them
+}
+
+func (t *tally) add(part tally) {
+	t.bytes, t.items, t.repeated = t.bytes+part.bytes, t.items+part.items, t.repeated+part.repeated
+}
+
+// shed takes the unknown tags out of a value, and counts the rest. Tags refer to the buffer of the frame, which holds the frames of other clients next.
+// Who kept or showed them would show those.
+func (s *Shape) shed(v reflect.Value) (t tally) {
+	if s == nil {
+		return t
+	}
+	switch s.kind {
+	case reflect.Map:
+		v.SetZero()
+	case reflect.String:
+		t.bytes, t.long = int64(v.Len()), int64(max(v.Len()-usualName, 0))
+	case reflect.Pointer:
+		if !v.IsNil() {
+			t = s.of.shed(v.Elem())
+			t.bytes += s.size
+		}
+	case reflect.Slice:
+		t.bytes, t.items = s.size*int64(v.Cap()), int64(v.Len())
+		for i := 0; s.of != nil && i < v.Len(); i++ {
+			t.add(s.of.shed(v.Index(i)))
+		}
+	default:
+		long := int64(0)
+		for _, f := range s.fields {
+			part := f.shed(v.Field(f.index))
+			if t.add(part); !f.expression {
+				long += part.long
+			}
+		}
+		t.repeated += long * t.items
+	}
+	return t
+}
+
+// Weigh removes the unknown tags of a decoded request and estimates its memory.
+func (s *Shape) Weigh(req kmsg.Request) (int64, error) {
+	t := s.shed(reflect.ValueOf(req))
+	if t.repeated > mostRepeated {
+		return 0, errors.New("a name is too long for the number of items listed under it")
+	}
+	return t.bytes, nil
+}

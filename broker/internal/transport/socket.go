@@ -1,0 +1,118 @@
+package transport
+
+import (
+	"bufio"
+	"crypto/tls"
+	"errors"
+	"net"
+	"os"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
+)
+
+// Socket is a client connection, with or without TLS.
+type Socket struct {
+	Conn    net.Conn        // plaintext
+	Wire    net.Conn        // Conn, or the connection below TLS
+	raw     syscall.RawConn // for sendfile; nil if unavailable
+	stall   time.Duration
+	sending atomic.Pointer[memory.Transfer] // the response being written, if it holds pool memory
+}
+
+// NewSocket wraps nc, in TLS unless secure is nil. Writes fail once the client has read nothing for stall.
+func NewSocket(nc net.Conn, secure *tls.Config, stall time.Duration) *Socket {
+	c := &Socket{Conn: nc, Wire: nc, stall: stall}
+	if secure != nil {
+		c.Conn = tlsfiles.Accept(patient{nc, c}, secure)
+	} else if s, ok := nc.(syscall.Conn); ok {
+		c.raw, _ = s.SyscallConn() // fails only if already closed
+	}
+	return c
+}
+
+// SendsFiles reports whether responses may contain file ranges.
+func (c *Socket) SendsFiles() bool { return c.raw != nil }
+
+// gathers is a connection that writes many pieces at once.
+type gathers interface {
+	WriteBuffers(b *net.Buffers) (int64, error)
+}
+
+func (c *Socket) sendBuffers(b net.Buffers) error {
+	if c.Conn != c.Wire {
+		return c.sendRecords(b)
+	}
+	return c.send(func() (int, error) {
+		if g, ok := c.Conn.(gathers); ok {
+			n, err := g.WriteBuffers(&b)
+			return int(n), err
+		}
+		n, err := b.WriteTo(c.Conn)
+		return int(n), err
+	})
+}
+
+// send calls write until all is written. write goes on where it stopped. A client that takes nothing is given up after the stall timeout, and one that takes
+// little after a moment when others wait for the memory. Both are a *Refusal.
+func (c *Socket) send(write func() (int, error)) error {
+	if c.Conn != c.Wire {
+		_, err := write() // patient sends it
+		return err
+	}
+	return c.sendPatiently(write)
+}
+
+func (c *Socket) sendPatiently(write func() (int, error)) error {
+	all, taken, look := c.sending.Load(), time.Now(), min(memory.ProgressInterval, c.stall)
+	for !all.TooSlow() {
+		_ = c.Wire.SetWriteDeadline(time.Now().Add(look))
+		n, err := write()
+		all.Advance(n)
+		if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return err
+		}
+		now := time.Now()
+		if n > 0 {
+			taken = now
+		}
+		if waited := now.Sub(taken); waited >= c.stall {
+			return Refuse("takes nothing", "the client has not read its responses for %v", waited.Round(time.Second/10))
+		}
+	}
+	return Refuse("takes little", "the client reads its responses too slowly while the response memory pool is full")
+}
+
+// patient is what TLS writes to. A TLS connection is at its end when one write of it was cut off, so it sees no write deadline.
+type patient struct {
+	net.Conn
+	c *Socket
+}
+
+func (p patient) Write(b []byte) (written int, err error) {
+	err = p.c.sendPatiently(func() (int, error) {
+		n, err := p.Conn.Write(b[written:])
+		written += n
+		return n, err
+	})
+	return written, err
+}
+
+func (patient) SetWriteDeadline(time.Time) error { return nil }
+
+// tlsRecord is what one record of TLS carries at most.
+const tlsRecord = 16 << 10
+
+// sendRecords gathers small pieces, since each write makes a record of its own.
+func (c *Socket) sendRecords(b net.Buffers) error {
+	to := bufio.NewWriterSize(c.Conn, tlsRecord)
+	for _, piece := range b {
+		if _, err := to.Write(piece); err != nil {
+			return err
+		}
+	}
+	return to.Flush()
+}

@@ -1,0 +1,62 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// readOnly returns the error for producers of an internal or mirrored topic, or nil. Every client treats its code as permanent.
+func readOnly(v *state.View, topic string) *fault {
+	if state.InternalTopic(topic) {
+		return faultOf(kerr.InvalidTopicException, "Cannot append to internal topic "+topic)
+	}
+	if t, ok := v.Topic(topic); ok && t.Mirror != "" {
+		return faultOf(kerr.InvalidTopicException, t.ReadOnlyReason())
+	}
+	return nil
+}
+
+// PlaceReplicas assigns the partitions that a new or existing topic lacks. A new one gets replicationFactor replicas, or the default for 0.
+func (s *Server) PlaceReplicas(topic string, partitions, replicationFactor int32) ([]*statepb.Assignment, error) {
+	v := s.deps.Views.View()
+	if t, ok := v.Topic(topic); ok {
+		added, f := morePartitions(v, t, &kmsg.CreatePartitionsRequestTopic{Count: max(partitions, t.Partitions)})
+		if f != nil {
+			return nil, f
+		}
+		return added, nil
+	}
+	plan, f := s.planTopic(v, &topicWish{name: topic, partitions: partitions, replication: int16(cmp.Or(replicationFactor, -1))})
+	if f != nil {
+		return nil, f
+	}
+	return plan.assignments, nil
+}
+
+// TopicSetting validates a topic setting, and returns its canonical value and whether that is the default of this node's configuration.
+func (s *Server) TopicSetting(name, value string) (canonical string, isDefault bool, err error) {
+	if def, ok := topicSetting(name); ok {
+		value = def.canonical(value)
+		isDefault = value == s.topicSynonyms(s.deps.Views.View(), def, nil, 1)[0].value
+	}
+	return value, isDefault, checkConfig(name, value, topicSetting, "topic")
+}
+
+// ChangeACL adds and removes entries of one resource pattern without authorization. The audit log names by as the principal.
+func (s *Server) ChangeACL(ctx context.Context, by string, p acl.Pattern, add, remove []acl.Entry) error {
+	f := s.handlers.changeList(ctx, &call{principal: by}, p, func(now []acl.Entry) []acl.Entry {
+		return append(slices.DeleteFunc(now, func(e acl.Entry) bool { return slices.Contains(remove, e) || slices.Contains(add, e) }), add...)
+	})
+	if f != nil {
+		return f
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package broker
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/broker/internal/transport"
+	"github.com/barnabas-mq/barnabas/partition"
+)
+
+// asksForMuch says that a request asks for all that there is, or for many things. Fetch and Produce have bounds of their own.
+func asksForMuch(req kmsg.Request) bool {
+	const many = 100
+	switch req := req.(type) {
+	case *kmsg.MetadataRequest:
+		return asksForAll(req) || len(req.Topics) > many
+	case *kmsg.DescribeLogDirsRequest:
+		return req.Topics == nil || len(req.Topics) > many
+	case *kmsg.ListGroupsRequest, *kmsg.ListTransactionsRequest, *kmsg.ListConfigResourcesRequest:
+		return true
+	case *kmsg.DescribeGroupsRequest:
+		return len(req.Groups) > many
+	case *kmsg.ConsumerGroupDescribeRequest:
+		return len(req.Groups) > many
+	case *kmsg.DescribeTransactionsRequest:
+		return len(req.TransactionalIDs) > many
+	case *kmsg.DescribeConfigsRequest:
+		return len(req.Resources) > many
+	}
+	return false
+}
+
+// An answer that is being made takes several times the memory of what is sent.
+const making = 8
+
+// expect waits until there is memory to make an answer that may be large, if the last one of its kind was. Only such answers wait for each
+// other. False: the client is gone.
+func (c *call) expect(ctx context.Context) bool {
+	return !c.large || c.lent.Whole(ctx, making*int(c.api.took.Load()))
+}
+
+// respond queues the response to a request, nil for none.
+func (c *conn) respond(cl *call, resp kmsg.Response) {
+	if resp != nil {
+		c.last = cl
+		n := c.out.Append(func(b []byte, p []partition.Piece) ([]byte, []partition.Piece) { return appendResponse(b, p, cl, resp) })
+		if cl.large {
+			cl.api.took.Store(int64(n))
+			cl.lent.Keep(n)
+		}
+		cl.lent.Cover(n)
+	}
+	c.out.Hold(&cl.lent)
+}
+
+// flush writes the queued responses and reports whether the connection is still usable.
+func (c *conn) flush() bool {
+	err := c.out.Flush()
+	if r, ok := errors.AsType[*transport.Refusal](err); ok {
+		c.logClosed(r.Reason, r.Message, c.last.clientID, c.last.api.key, c.last.version)
+	}
+	return err == nil
+}
+
+// appendResponse appends a framed response. ApiVersions keeps the old response header in every version, so that a client can
+// read the answer to a version that the server does not know (KIP-511).
+//
+// The records of a Fetch are not copied: they are returned, to be sent in between.
+func appendResponse(out []byte, pieces []partition.Piece, c *call, resp kmsg.Response) ([]byte, []partition.Piece) {
+	if bare, ok := resp.(bareToken); ok {
+		out = binary.BigEndian.AppendUint32(out, uint32(len(bare.SASLAuthBytes)))
+		return append(out, bare.SASLAuthBytes...), pieces
+	}
+	at := len(out)
+	out = append(out, 0, 0, 0, 0)
+	out = binary.BigEndian.AppendUint32(out, uint32(c.corr))
+	if resp.IsFlexible() && c.api.key != apiVersionsKey {
+		out = append(out, 0)
+	}
+	records, known := 0, len(pieces)
+	if f, ok := resp.(*fetchResponse); ok {
+		out, pieces = partition.AppendFetchResponse(out, f.FetchResponse, f.files, pieces)
+		for i := range pieces[known:] {
+			records += pieces[known+i].Size()
+		}
+	} else {
+		out = resp.AppendTo(out)
+	}
+	binary.BigEndian.PutUint32(out[at:], uint32(len(out)-at-4+records))
+	return out, pieces
+}

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+)
+
+// clientVariablePrefix starts the environment variables for security settings: BARNABAS_CLIENT_SASL_PASSWORD is sasl.password.
+const clientVariablePrefix = "BARNABAS_CLIENT_"
+
+// securityKeys are the client properties that readAccount uses, with Java's and librdkafka's names.
+var securityKeys = []string{
+	"security.protocol",
+	"sasl.mechanism", "sasl.mechanisms", "sasl.jaas.config", "sasl.username", "sasl.password", "sasl.oauthbearer.token.endpoint.url",
+	"sasl.kerberos.service.name", "sasl.kerberos.keytab", "sasl.kerberos.principal",
+	"ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password", "ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.key.password",
+	"ssl.truststore.type", "ssl.truststore.location", "ssl.truststore.password", "ssl.truststore.certificates",
+	"ssl.endpoint.identification.algorithm", "ssl.ca.location", "ssl.key.location", "ssl.certificate.location",
+}
+
+// clientProperties reads a properties file, if one is named, and applies the client variables in environ.
+func clientProperties(file string, environ []string) (map[string]string, error) {
+	settings := map[string]string{}
+	if file != "" {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		properties, err := javaconf.Properties(data)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+		for _, p := range properties {
+			settings[p.Key] = strings.TrimSpace(p.Value)
+		}
+	}
+	for _, variable := range environ {
+		name, value, _ := strings.Cut(variable, "=")
+		if key, ok := strings.CutPrefix(name, clientVariablePrefix); ok && value != "" {
+			settings[strings.ToLower(strings.ReplaceAll(key, "_", "."))] = value
+		}
+	}
+	return settings, nil
+}
+
+// warnIgnoredSettings reports the settings that neither secure the connection nor are among those that the command uses.
+func (a *app) warnIgnoredSettings(source string, settings map[string]string, used []string) {
+	protocol := strings.ToUpper(cmp.Or(settings["security.protocol"], "PLAINTEXT"))
+	var unsupported, inactive []string
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		switch {
+		case slices.Contains(used, key):
+		case !slices.Contains(securityKeys, key):
+			unsupported = append(unsupported, key)
+		case strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL_"), strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"):
+			inactive = append(inactive, key)
+		}
+	}
+	if len(unsupported) > 0 {
+		fmt.Fprintf(a.Err, "warning: %s: ignoring %s; check the spelling, or use this command's flags\n", source, strings.Join(unsupported, ", "))
+	}
+	if len(inactive) > 0 {
+		fmt.Fprintf(a.Err, "warning: %s: ignoring %s because security.protocol is %s\n", source, strings.Join(inactive, ", "), protocol)
+	}
+}

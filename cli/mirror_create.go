@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/request"
+)
+
+const mirrorCreateHelp = `The source is Kafka 0.8.2 or later, or barnabas. Records keep their offsets. New topics and partitions, topic settings and
+committed offsets follow automatically. The copies are read-only until "mirror promote" or "mirror failover".
+
+Patterns are regular expressions that match whole names, separated by commas.
+
+The contents of --from-config and of the files that it names are stored in the cluster's metadata. No command shows them.`
+
+func (a *app) mirrorCreate() *cobra.Command {
+	return a.mirrorConfigure(api.Create, "created", "Start to mirror another cluster into this one", mirrorCreateHelp, `  barnabas mirror create east --from east1:9092,east2:9092
+  barnabas mirror create old --from kafka1:9092 --from-zookeeper zk1:2181/kafka --topics 'orders,logs-.*'
+  barnabas mirror create west --from west1:9092 --failback`)
+}
+
+func (a *app) mirrorAlter() *cobra.Command {
+	return a.mirrorConfigure(api.Alter, "altered", "Change a mirror's settings or credentials",
+		"Settings without a flag keep their values. A topic that no longer matches is mirrored until it is promoted or deleted.",
+		"  barnabas mirror alter east --rate-limit 50MiB\n  barnabas mirror alter east --from-config east.properties")
+}
+
+// ifChanged returns a flag's value, or nil if the flag was not given.
+func ifChanged[T any](cmd *cobra.Command, name string, get func(string) (T, error)) *T {
+	if value, err := get(name); err == nil && cmd.Flags().Changed(name) {
+		return &value
+	}
+	return nil
+}
+
+func (a *app) mirrorConfigure(action api.Action, done, short, long, example string) *cobra.Command {
+	c := newMirrorCall(action, short, long, example, func(c *mirrorCall) error {
+		if err := a.readMirrorSettings(c); err != nil {
+			return err
+		}
+		if action == api.Create && c.req.Settings.From == nil {
+			return usagef("--from is required")
+		}
+		if c.req.Settings == (api.Settings{}) && c.req.Credentials == nil {
+			return usagef("specify at least one setting to change")
+		}
+		return a.runMirrorAction(done)(c)
+	})
+	f := c.Flags()
+	f.String("from", "", "brokers of the source, host:port,...")
+	f.String("from-zookeeper", "", "ZooKeeper of a Kafka source, host:port,...[/chroot], for offsets stored there and for topic settings before 0.11")
+	f.String("from-config", "", "Kafka client properties file with the TLS and SASL settings for the source")
+	f.StringArray("topics", nil, "`patterns` of the topics to copy (initially all but internal ones)")
+	f.StringArray("exclude-topics", nil, "`patterns` of topics to leave out")
+	f.StringArray("groups", nil, "`patterns` of the groups whose offsets are copied; '' for none (initially all)")
+	f.StringArray("exclude-groups", nil, "`patterns` of groups to leave out")
+	f.Bool("acls", false, "copy the ACLs of these topics and groups, and of transactional ids")
+	f.String("rate-limit", "", "bytes per second for the whole mirror, such as 50MiB; 0 for no limit")
+	f.Int32P("replication-factor", "r", 0, "replication factor of new topics; 0 for this cluster's default")
+	f.Bool("failback", false, "make local topics that were failed over to the source read-only, and copy only the difference")
+	c.dryRunFlag()
+	return c.Command
+}
+
+func (a *app) readMirrorSettings(c *mirrorCall) (err error) {
+	f := c.Flags()
+	text := func(name string) *string { return ifChanged(c.Command, name, f.GetString) }
+	patterns := func(name string) *string {
+		if all := ifChanged(c.Command, name, f.GetStringArray); all != nil {
+			return new(strings.Join(*all, ","))
+		}
+		return nil
+	}
+	c.req.Settings = api.Settings{From: text("from"), ZooKeeper: text("from-zookeeper"),
+		Topics: patterns("topics"), ExcludeTopics: patterns("exclude-topics"), Groups: patterns("groups"), ExcludeGroups: patterns("exclude-groups"),
+		ACLs: ifChanged(c.Command, "acls", f.GetBool), Failback: ifChanged(c.Command, "failback", f.GetBool), ReplicationFactor: ifChanged(c.Command, "replication-factor", f.GetInt32)}
+	if limit := text("rate-limit"); limit != nil {
+		rate, err := request.ParseByteRate(*limit)
+		if err != nil {
+			return usagef("--rate-limit %v", err)
+		}
+		c.req.Settings.BytesPerSecond = &rate
+	}
+	if file := text("from-config"); file != nil {
+		if c.req.Credentials, err = a.bundleCredentials(*file); err != nil {
+			return usagef("--from-config: %v", err)
+		}
+	}
+	return nil
+}
+
+// bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are for the local cluster and do not apply.
+func (a *app) bundleCredentials(file string) (json.RawMessage, error) {
+	settings, err := readClientSettings(file, nil)
+	if err != nil {
+		return nil, err
+	}
+	a.warnIgnoredSettings("--from-config", settings, nil)
+	maps.DeleteFunc(settings, func(key, _ string) bool { return !slices.Contains(securityKeys, key) })
+	_, bundle, err := clientauth.Load(settings)
+	if err == nil {
+		_, err = bundle.Open()
+	}
+	if err != nil {
+		return nil, err
+	}
+	encoded, err := json.Marshal(bundle)
+	if len(encoded) > api.MaxRequestBytes*9/10 {
+		return nil, errors.New("its key and trust stores exceed 500 KiB: keep only the certificates that the source needs")
+	}
+	return encoded, err
+}

@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/tell"
+)
+
+const mirrorLagHelp = `LAG counts the offsets that were not yet copied at the last contact with the source. TIME-LAG is the time since the copy last had
+everything; it also grows while the source is unreachable or the mirror is paused.`
+
+func knownNumber(n int64) string {
+	if n < 0 {
+		return api.Unknown
+	}
+	return strconv.FormatInt(n, 10)
+}
+
+func (a *app) mirrorList() *cobra.Command {
+	c := newMirrorCall(api.Describe, "List mirrors with their lag", mirrorLagHelp, "  barnabas mirror list", func(c *mirrorCall) error {
+		resp, err := c.send()
+		if err != nil {
+			return err
+		}
+		if a.output == "json" {
+			return a.json(append([]api.Mirror{}, resp.Mirrors...))
+		}
+		rows := [][]string{{"MIRROR", "STATE", "TOPICS", "LAG", "TIME-LAG", "SOURCE"}}
+		for _, m := range resp.Mirrors {
+			rows = append(rows, []string{m.Name, m.State, fmt.Sprint(m.Topics), knownNumber(m.LagRecords), api.Seconds(m.LagSeconds), *m.Settings.From})
+		}
+		return a.table(rows)
+	})
+	c.Use, c.Args = "list", cobra.NoArgs
+	return a.watchable(c.Command)
+}
+
+func (a *app) mirrorDescribe() *cobra.Command {
+	return a.watchable(newMirrorCall(api.Describe, "Show a mirror's settings, lag and problems", mirrorLagHelp, "  barnabas mirror describe east", func(c *mirrorCall) error {
+		resp, err := c.send()
+		switch {
+		case err != nil:
+			return err
+		case len(resp.Mirrors) != 1:
+			return notAdmin("mirror describe", c.admin.list)
+		case a.output == "json":
+			return a.json(resp.Mirrors[0])
+		}
+		return a.printMirror(&resp.Mirrors[0])
+	}).Command)
+}
+
+func (a *app) printMirror(m *api.Mirror) error {
+	set := m.Settings
+	line := func(show bool, label, value string) {
+		if show && value != "" {
+			a.printf("%-19s %s\n", label+":", value)
+		}
+	}
+	line(true, "Mirror", m.Name)
+	line(true, "State", m.State)
+	line(true, "Source", *set.From)
+	line(true, "Source ZooKeeper", *set.ZooKeeper)
+	line(true, "Topics", *set.Topics)
+	line(true, "Excluded topics", *set.ExcludeTopics)
+	line(true, "Groups", cmp.Or(*set.Groups, "(none)"))
+	line(true, "Excluded groups", *set.ExcludeGroups)
+	line(*set.ACLs, "ACLs", "copied")
+	line(*set.Failback, "Failback", "yes")
+	line(*set.BytesPerSecond > 0, "Rate limit", size(*set.BytesPerSecond)+"/s")
+	line(*set.ReplicationFactor > 0, "Replication factor", fmt.Sprint(*set.ReplicationFactor))
+	line(m.SyncSeconds >= 0, "Offsets", tell.Count(m.Groups, "group")+", copied "+api.Seconds(m.SyncSeconds)+" ago")
+	line(true, "Promoted topics", strings.Join(m.Promoted, ", "))
+	if len(m.Partitions) > 0 {
+		rows := [][]string{{"TOPIC", "PARTITION", "STATE", "END", "SOURCE-END", "LAG", "TIME-LAG"}}
+		for _, p := range m.Partitions {
+			rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), p.State, knownNumber(p.End), knownNumber(p.SourceEnd), knownNumber(p.LagRecords), api.Seconds(p.LagSeconds)})
+		}
+		a.printf("\n")
+		if err := a.table(rows); err != nil {
+			return err
+		}
+	}
+	if len(m.SetAside)+len(m.Notes)+len(m.Problems) > 0 {
+		a.printf("\n")
+	}
+	for _, s := range m.SetAside {
+		a.printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, tell.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
+	}
+	for _, note := range m.Notes {
+		a.printf("Note: %s\n", note)
+	}
+	for _, problem := range m.Problems {
+		a.printf("Problem: %s\n", problem)
+	}
+	return nil
+}

@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+)
+
+const mirrorPromoteHelp = `Stop the producers and consumers at the source first. The command waits until no record or offset has changed there for the
+quiet period, no transaction is open and the lag is zero. It then copies the offsets and makes the topics writable, all at once.
+If it times out, mirroring continues. The source stays writable.
+
+--dry-run checks once, and exits with status 1 if the topics are not ready.`
+
+const mirrorFailoverHelp = `The topics become writable with the records copied so far, and their open transactions are aborted. MISSING counts the offsets
+that the source was known to have beyond the copy. Whatever it accepted after the last contact is missing too.
+
+If the source is available, use "mirror promote", which loses nothing.`
+
+func (a *app) mirrorPromote() *cobra.Command {
+	var quiet, timeout time.Duration
+	c := newMirrorCall(api.Promote, "Make mirrored topics writable in a planned switch", mirrorPromoteHelp,
+		"  barnabas mirror promote east\n  barnabas mirror promote east --topics orders --dry-run", func(c *mirrorCall) error {
+			if quiet < time.Millisecond || quiet > api.MaxQuietPeriod || timeout <= 0 {
+				return usagef("--quiet-period must be between 1ms and %v, and --timeout positive", api.MaxQuietPeriod)
+			}
+			c.req.QuietMs = quiet.Milliseconds()
+			return a.awaitPromotion(c, time.Now().Add(timeout))
+		})
+	c.selectionFlags()
+	c.Flags().DurationVar(&quiet, "quiet-period", 6*time.Second, "how long the source must be unchanged; longer than the consumers' commit interval")
+	c.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "start no further attempt after this time")
+	return c.Command
+}
+
+func (a *app) awaitPromotion(c *mirrorCall, deadline time.Time) error {
+	var shown []string
+	for {
+		resp, err := c.send()
+		last := c.req.DryRun || time.Now().After(deadline)
+		switch {
+		case errors.Is(err, api.ErrUnavailable) && !last:
+			resp.Waiting = []string{api.ErrUnavailable.Error()}
+		case err != nil:
+			return err
+		case len(resp.Waiting) == 0:
+			return a.printMirrorResult(resp, "made "+topicSummary(resp)+" writable")
+		}
+		for _, why := range resp.Waiting {
+			if !slices.Contains(shown, why) {
+				fmt.Fprintf(a.Err, "not ready: %s\n", harmless(why))
+			}
+		}
+		if shown = resp.Waiting; last {
+			return errors.Join(a.printResult(resp, ""), errors.New("the topics are not ready; nothing was promoted, and mirroring continues"))
+		}
+		select {
+		case <-c.Context().Done():
+			return c.Context().Err()
+		case <-time.After(250 * time.Millisecond):
+		}
+	}
+}
+
+func (a *app) mirrorFailover() *cobra.Command {
+	c := newMirrorCall(api.Failover, "Make mirrored topics writable when the source is lost", mirrorFailoverHelp,
+		"  barnabas mirror failover east --dry-run\n  barnabas mirror failover east", func(c *mirrorCall) error {
+			resp, err := c.send()
+			if err != nil {
+				return err
+			}
+			if a.output != "json" && len(resp.Partitions) > 0 {
+				rows := [][]string{{"TOPIC", "PARTITION", "END", "MISSING", "LAST-CONTACT", "ABORTED-TRANSACTIONS"}}
+				for _, p := range resp.Partitions {
+					rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), knownNumber(p.End), knownNumber(p.LagRecords), api.Seconds(p.ContactSeconds), fmt.Sprint(p.OpenTransactions)})
+				}
+				if err := a.table(rows); err != nil {
+					return err
+				}
+				a.printf("\nRecords that the source accepted after the last contact are missing too.\n")
+			}
+			return a.printMirrorResult(resp, "made "+topicSummary(resp)+" writable")
+		})
+	c.selectionFlags()
+	return c.Command
+}

@@ -1,0 +1,196 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+const profileHelp = `Create or change a profile: the addresses and credentials of a cluster.
+
+The keys are bootstrap.servers, zookeeper.connect, admin.servers, isolation.level, and the security.protocol, ssl.* and sasl.*
+keys of Kafka's Java client or librdkafka. Profiles are stored unencrypted in ~/.config/barnabas/profiles (or the system's
+equivalent), readable only by you.
+
+Commands take their address and their client properties from the first of:
+  1. -b, --admin, --zookeeper and --command-config
+  2. the profile named by --profile
+  3. BARNABAS_BOOTSTRAP_SERVER, BARNABAS_ADMIN, BARNABAS_ZOOKEEPER and BARNABAS_COMMAND_CONFIG
+  4. the profile named by BARNABAS_PROFILE
+  5. the default profile ("barnabas profile use"), unless a flag or variable gave the address
+
+BARNABAS_CLIENT_* variables override single properties: BARNABAS_CLIENT_SASL_PASSWORD is sasl.password.`
+
+func (a *app) profileCommand() *cobra.Command {
+	return group("profile", "Manage saved addresses and credentials", a.profileSet(), a.profileUse(), a.profileList(), a.profileShow(), a.profileDelete())
+}
+
+func completeProfile(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	names, _ := profileNames() // completion cannot report errors
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+func isProfileKey(key string) bool {
+	return slices.Contains(securityKeys, key) || slices.Contains(profileKeys(), key)
+}
+
+func (a *app) profileSet() *cobra.Command {
+	var from string
+	var unset []string
+	cmd := &cobra.Command{Use: "set NAME [KEY=VALUE...]", Short: "Create or change a profile", Long: profileHelp, Args: cobra.MinimumNArgs(1),
+		Example: "  barnabas profile set prod bootstrap.servers=kafka1:9092,kafka2:9092\n  barnabas profile set prod --from-file client.properties",
+		RunE: func(_ *cobra.Command, args []string) error {
+			p, err := loadProfile(args[0])
+			if err != nil && !errors.Is(err, errNoProfile) {
+				return err
+			}
+			changes, err := a.profileChanges(from, args[1:])
+			if err != nil {
+				return err
+			}
+			if len(changes)+len(unset) == 0 {
+				return usagef("nothing to change: specify KEY=VALUE, --from-file or --unset")
+			}
+			maps.Copy(p.settings, changes)
+			for _, key := range unset {
+				if _, ok := p.settings[key]; !ok {
+					return usagef("--unset: profile %s has no %s", args[0], key)
+				}
+				delete(p.settings, key)
+			}
+			if err := writePrivateFile(p.file, formatProperties(p.settings)); err != nil {
+				return err
+			}
+			return a.printResult(map[string]string{"profile": args[0], "file": p.file}, "saved profile %s in %s\n", args[0], p.file)
+		}}
+	cmd.Flags().StringVar(&from, "from-file", "", "copy the settings of this client properties file")
+	cmd.Flags().StringArrayVar(&unset, "unset", nil, "remove this key; may be repeated")
+	return cmd
+}
+
+// profileChanges merges a file with KEY=VALUE arguments. Paths become absolute, because a profile is used from any directory.
+func (a *app) profileChanges(file string, pairs []string) (map[string]string, error) {
+	changes, err := clientProperties(file, nil)
+	if err != nil {
+		return nil, usagef("--from-file: %w", err)
+	}
+	if skipped := slices.DeleteFunc(slices.Sorted(maps.Keys(changes)), isProfileKey); len(skipped) > 0 {
+		fmt.Fprintf(a.Err, "warning: --from-file: ignoring %s\n", strings.Join(skipped, ", "))
+		maps.DeleteFunc(changes, func(key, _ string) bool { return !isProfileKey(key) })
+	}
+	for _, pair := range pairs {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok || !isProfileKey(key) {
+			return nil, usagef("%q: use KEY=VALUE with one of %s", key, strings.Join(slices.Concat(profileKeys(), securityKeys), ", "))
+		}
+		changes[key] = value
+	}
+	for key, value := range changes {
+		if (strings.HasSuffix(key, ".location") || strings.HasSuffix(key, ".keytab")) && value != "" && value != "probe" {
+			if changes[key], err = filepath.Abs(value); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return changes, nil
+}
+
+func (a *app) profileUse() *cobra.Command {
+	var none bool
+	cmd := &cobra.Command{Use: "use NAME", Short: "Select the default profile", Args: cobra.MaximumNArgs(1), ValidArgsFunction: completeProfile,
+		Example: "  barnabas profile use prod\n  barnabas profile use --none",
+		RunE: func(_ *cobra.Command, args []string) error {
+			if none == (len(args) == 1) {
+				return usagef("specify either a profile or --none")
+			}
+			name, message := "", "there is no default profile"
+			if !none {
+				name, message = args[0], "the default profile is "+args[0]
+				if _, err := loadProfile(name); err != nil {
+					return err
+				}
+			}
+			if err := setDefaultProfile(name); err != nil {
+				return err
+			}
+			return a.printResult(map[string]string{"default": name}, "%s\n", message)
+		}}
+	cmd.Flags().BoolVar(&none, "none", false, "use no profile by default")
+	return cmd
+}
+
+func (a *app) profileList() *cobra.Command {
+	return &cobra.Command{Use: "list", Short: "List profiles", Args: cobra.NoArgs, Example: "  barnabas profile list",
+		RunE: func(*cobra.Command, []string) error {
+			names, err := profileNames()
+			if err != nil {
+				return err
+			}
+			current, err := defaultProfile()
+			if err != nil {
+				return err
+			}
+			rows, all := [][]string{{"PROFILE", "DEFAULT", "BROKERS"}}, []map[string]any{}
+			for _, name := range names {
+				p, err := loadProfile(name)
+				if err != nil {
+					return err
+				}
+				mark := "no"
+				if name == current {
+					mark = "yes"
+				}
+				rows = append(rows, []string{name, mark, p.settings["bootstrap.servers"]})
+				all = append(all, map[string]any{"name": name, "default": name == current, "brokers": p.settings["bootstrap.servers"]})
+			}
+			if a.output == "json" {
+				return a.json(all)
+			}
+			return a.table(rows)
+		}}
+}
+
+func (a *app) profileShow() *cobra.Command {
+	return &cobra.Command{Use: "show NAME", Short: "Print a profile without its secrets", Args: cobra.ExactArgs(1), ValidArgsFunction: completeProfile,
+		Example: "  barnabas profile show prod",
+		RunE: func(_ *cobra.Command, args []string) error {
+			p, err := loadProfile(args[0])
+			if err != nil {
+				return err
+			}
+			for key := range p.settings {
+				if strings.HasSuffix(key, ".password") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
+					p.settings[key] = "[hidden]"
+				}
+			}
+			return a.printResult(p.settings, "%s", formatProperties(p.settings))
+		}}
+}
+
+func (a *app) profileDelete() *cobra.Command {
+	return &cobra.Command{Use: "delete NAME", Short: "Delete a profile", Args: cobra.ExactArgs(1), ValidArgsFunction: completeProfile,
+		Example: "  barnabas profile delete prod",
+		RunE: func(_ *cobra.Command, args []string) error {
+			p, err := loadProfile(args[0])
+			if errors.Is(err, ErrUsage) { // a malformed file can still be deleted
+				return err
+			}
+			current, err := defaultProfile()
+			if err == nil && current == args[0] {
+				err = setDefaultProfile("")
+			}
+			if err == nil {
+				err = os.Remove(p.file)
+			}
+			if err != nil {
+				return err
+			}
+			return a.printResult(map[string]string{"deleted": args[0]}, "deleted profile %s\n", args[0])
+		}}
+}

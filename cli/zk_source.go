@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"context"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cli/zkimport"
+)
+
+// ZooKeeperServers describes how to reach the ensemble of a connection string. configFile holds client properties, and settings
+// overrides them. authFile holds addauth credentials. Both files are optional.
+func ZooKeeperServers(connect, configFile, authFile string, settings map[string]string) (s zkimport.Servers, err error) {
+	var environ []string
+	for key, value := range settings {
+		environ = append(environ, clientVariablePrefix+key+"="+value)
+	}
+	who, err := readAccountWith(configFile, environ)
+	if err != nil {
+		return s, usagef("ZooKeeper client settings: %s", strings.TrimPrefix(err.Error(), "--command-config: "))
+	}
+	s.Addrs, s.Chroot = splitServers(connect)
+	for i, addr := range s.Addrs {
+		if _, _, err := net.SplitHostPort(addr); err != nil {
+			s.Addrs[i] = net.JoinHostPort(strings.Trim(addr, "[]"), "2181")
+		}
+	}
+	s.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		return who.dialZooKeeper(ctx, func(error) {})("tcp", addr, 10*time.Second)
+	}
+	s.Auth, err = readAuth(authFile)
+	return s, err
+}

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/cli"
+	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/internal/tell"
+)
+
+const migrateHelp = `Adopt a cluster of Kafka and ZooKeeper in place, or return it to Kafka.
+
+Run each step on every host, with the broker's unchanged server.properties. On a host that runs only ZooKeeper, use its zoo.cfg.
+
+  1. migrate check and migrate prepare, while Kafka serves
+  2. stop Kafka, then migrate adopt
+  3. stop ZooKeeper, then barnabas server
+  4. migrate finish to delete Kafka's files, or migrate rollback to return to Kafka
+
+Every command can be interrupted and run again. Run as root, it writes files as the owner of Kafka's.`
+
+const prepareHelp = `Verify and import the logs while Kafka serves, to keep the downtime short.
+
+Sealed segments are hard-linked and old message formats are converted, into a directory __barnabas-N inside each log directory.
+Retention frees no imported segment until the command is repeated, so repeat it regularly and just before the stop.
+
+The brokers' addresses, the secret, --source-version, --nodes and --override are remembered for the later steps.`
+
+const adoptHelp = `Complete the import after Kafka has stopped on all hosts.
+
+It reads the running ZooKeeper, or a stopped server's files. Later changes to znodes are not adopted, so use the files if other
+applications write to ZooKeeper. Kafka's and ZooKeeper's files are not modified, and Kafka can still start.
+
+The command does not wait for other hosts. The first "barnabas server" does, and opens its client ports when all brokers have started.`
+
+const rollbackHelp = `Return to Kafka with the records, topics and offsets written since the adoption.
+
+Stop barnabas on all hosts and start ZooKeeper. Run this on all brokers at the same time: they wait for each other. Start Kafka when
+it has succeeded everywhere. On a host where barnabas has never started, it only deletes the import.
+
+--dry-run also works while barnabas serves. It lists what the old release cannot hold and which clients need a restart.`
+
+const finishHelp = `Delete Kafka's files on this host, after which no rollback is possible. The node can keep running, and starts with the same command.
+
+With a zoo.cfg it deletes ZooKeeper's snapshots and transaction logs. After a rollback it deletes barnabas's files instead.`
+
+func migrateCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "migrate", Short: "Adopt a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
+		Example: "  barnabas migrate check --config /etc/kafka/server.properties",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd.AddCommand(migrateCheck(), migratePrepare(), migrateAdopt(), migrateRollback(), migrateFinish())
+	return cmd
+}
+
+func migrateCheck() *cobra.Command {
+	s := newMigrateStep("check", "Report what a migration needs and what blocks it", "")
+	s.Long = "Read the running cluster and report what a migration needs. Nothing is changed. The exit status is 1 if there are blockers."
+	s.importFlags()
+	return s.runs(func(h *migrate.Host) error {
+		report, err := h.Check(s.Context())
+		if err = s.print(report, err); err == nil && report.Blockers() > 0 {
+			err = fmt.Errorf("found %s", tell.Count(report.Blockers(), "blocker"))
+		}
+		return err
+	})
+}
+
+func migratePrepare() *cobra.Command {
+	s := newMigrateStep("prepare", "Import the logs while Kafka serves", " --secret-file secret")
+	s.Long = prepareHelp
+	s.importFlags()
+	rate := s.Flags().String("rate", "100MiB", "maximum bytes to read per second; 0 is unlimited")
+	return s.runs(func(h *migrate.Host) error {
+		bytesPerSecond, err := parseByteRate(*rate)
+		if err != nil {
+			return cli.Usage(err)
+		}
+		return s.print(h.Prepare(s.Context(), bytesPerSecond))
+	})
+}
+
+func migrateAdopt() *cobra.Command {
+	s := newMigrateStep("adopt", "Complete the import after Kafka has stopped", "", " --zookeeper-files /var/lib/zookeeper")
+	s.Long = adoptHelp
+	s.importFlags()
+	return s.runs(func(h *migrate.Host) error { return s.print(h.Adopt(s.Context())) })
+}
+
+func migrateRollback() *cobra.Command {
+	s := newMigrateStep("rollback", "Return to Kafka with everything written since the adoption", " --dry-run", "")
+	s.Long, s.asNode = rollbackHelp, true
+	s.sourceFlags()
+	dryRun := s.Flags().Bool("dry-run", false, "report what would be lost, and change nothing")
+	discard := s.Flags().Bool("discard", false, "keep Kafka's own files, without what was written to barnabas")
+	s.Flags().BoolVar(&s.yes, "yes", false, "do not ask before --discard")
+	s.MarkFlagsMutuallyExclusive("dry-run", "discard")
+	return s.runs(func(h *migrate.Host) error {
+		switch {
+		case *discard:
+			return s.print(h.Discard(s.confirm))
+		case *dryRun:
+			report, err := h.PreviewRollback(s.Context())
+			if err = s.print(report, err); err != nil {
+				return err
+			}
+			return report.Findings.Err()
+		}
+		return s.print(h.Rollback(s.Context()))
+	})
+}
+
+func migrateFinish() *cobra.Command {
+	s := newMigrateStep("finish", "Delete the old files", "")
+	s.Long, s.asNode = finishHelp, true
+	s.Flags().BoolVar(&s.yes, "yes", false, "do not ask for confirmation")
+	return s.runs(func(h *migrate.Host) error { return s.print(h.Finish(s.Context(), s.confirm)) })
+}

@@ -1,0 +1,222 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/barnabas-mq/barnabas/cli"
+	"github.com/barnabas-mq/barnabas/cli/devcluster"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/javaconf"
+	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/request"
+	"github.com/barnabas-mq/barnabas/internal/zkclient"
+)
+
+const (
+	migrateMemoryLimit = 200 << 20 // a soft limit: Kafka is using the machine
+	minSecretLength    = 22
+)
+
+// migrateStep is a subcommand of migrate with its flags.
+type migrateStep struct {
+	*cobra.Command
+	asNode bool // read the configuration as the adopted node does
+
+	file, secretFile, release      string
+	zooKeeperConfig, zooKeeperAuth string
+	overrides, nodes               []string
+	without                        []int32
+	yes                            bool
+	options                        migrate.Options
+
+	progress migrateProgress
+}
+
+func newMigrateStep(name, short string, exampleFlags ...string) *migrateStep {
+	var examples []string
+	for _, flags := range exampleFlags {
+		examples = append(examples, "  barnabas migrate "+name+" --config /etc/kafka/server.properties"+flags)
+	}
+	s := &migrateStep{Command: &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs, Example: strings.Join(examples, "\n")}}
+	s.Flags().StringVarP(&s.file, "config", "c", os.Getenv("BARNABAS_CONFIG"), "the broker's server.properties, or the zoo.cfg of a host without a broker")
+	s.Flags().StringArrayVar(&s.overrides, "override", nil, "set key=value, as with kafka-server-start; may be repeated")
+	return s
+}
+
+func (s *migrateStep) sourceFlags() {
+	f := s.Flags()
+	f.StringVar(&s.release, "source-version", "", "Kafka's release, such as 1.1.1 (default: detected)")
+	f.StringVar(&s.zooKeeperConfig, "zookeeper-config", "", "client properties for ZooKeeper (default: the broker's zookeeper.ssl.* and JAAS Client section)")
+	f.StringVar(&s.zooKeeperAuth, "zookeeper-auth", "", "file of addauth credentials, one per line, such as digest user:password")
+	f.Int32SliceVar(&s.without, "without", nil, "IDs of permanently lost brokers; the same on all hosts")
+	f.Lookup("without").DefValue = ""
+}
+
+func (s *migrateStep) importFlags() {
+	s.sourceFlags()
+	f := s.Flags()
+	f.StringVar(&s.secretFile, "secret-file", "", "file with a secret that all hosts share, such as the output of \"openssl rand -hex 16\"")
+	f.StringSliceVarP(&s.nodes, "nodes", "n", nil, "cluster ports of the brokers, ID@host:port,... (default: from ZooKeeper, while they run)")
+	f.StringSliceVar(&s.options.ZooKeeperFiles, "zookeeper-files", nil, "read a stopped ZooKeeper server's dataDir[,dataLogDir]")
+	f.StringVar(&s.options.Chroot, "chroot", "", "with a zoo.cfg, the chroot of the Kafka cluster if there are several")
+	f.BoolVar(&s.options.AcceptDataLoss, "accept-data-loss", false, "with --without, let an out-of-sync replica lead if no other is left")
+}
+
+func (s *migrateStep) runs(run func(*migrate.Host) error) *cobra.Command {
+	s.RunE = func(*cobra.Command, []string) error {
+		if !platform.Brokers {
+			return devcluster.ErrNoBrokers
+		}
+		if err := s.parseOptions(); err != nil {
+			return cli.Usage(err)
+		}
+		h, err := s.host()
+		if err != nil {
+			return cli.Usage(err)
+		}
+		if os.Getenv("GOMEMLIMIT") == "" {
+			defer debug.SetMemoryLimit(debug.SetMemoryLimit(migrateMemoryLimit))
+		}
+		s.progress.attach(h, s.ErrOrStderr())
+		if err := run(h); errors.Is(err, syscall.ENOSPC) {
+			return fmt.Errorf("migrate %s: %w (free disk space and repeat the command)", s.Name(), err)
+		} else if err != nil {
+			return fmt.Errorf("migrate %s: %w", s.Name(), err)
+		}
+		return nil
+	}
+	return s.Command
+}
+
+func (s *migrateStep) parseOptions() (err error) {
+	o := &s.options
+	if s.file == "" {
+		return errors.New("--config is required: pass the broker's server.properties")
+	}
+	if s.release != "" {
+		if o.Release, err = kafkameta.ParseRelease(s.release); err != nil {
+			return fmt.Errorf("--source-version: %w", err)
+		}
+	}
+	if s.secretFile != "" {
+		data, err := os.ReadFile(s.secretFile)
+		if err != nil {
+			return fmt.Errorf("--secret-file: %w", err)
+		}
+		if o.Secret = strings.TrimSpace(string(data)); len(o.Secret) < minSecretLength || !utf8.Valid(data) || strings.Contains(o.Secret, "${") {
+			return fmt.Errorf("--secret-file needs at least %d random letters or digits: create it with `openssl rand -hex 16`", minSecretLength)
+		}
+	}
+	for _, b := range slices.Compact(slices.Sorted(slices.Values(s.without))) {
+		o.Without = append(o.Without, id.BrokerID(b))
+	}
+	if o.AcceptDataLoss && o.Without == nil {
+		return errors.New("--accept-data-loss applies only with --without")
+	}
+	o.Overrides = map[string]string{}
+	for _, pair := range s.overrides {
+		key, value, _ := strings.Cut(pair, "=") // validated with the configuration
+		o.Overrides[strings.ToLower(strings.TrimSpace(key))] = value
+	}
+	o.Nodes, err = parseNodes(s.nodes)
+	return err
+}
+
+func parseNodes(items []string) (map[id.BrokerID]string, error) {
+	if len(items) == 0 {
+		return nil, nil
+	}
+	nodes := map[id.BrokerID]string{}
+	for _, item := range items {
+		text, addr, _ := strings.Cut(strings.TrimSpace(item), "@")
+		broker, err := strconv.ParseUint(text, 10, 31)
+		host, text, _ := net.SplitHostPort(addr)
+		if port, portErr := strconv.ParseUint(text, 10, 16); err != nil || portErr != nil || port == 0 || host == "" {
+			return nil, fmt.Errorf("--nodes: %q is not ID@host:port", item)
+		}
+		if nodes[id.BrokerID(broker)] != "" {
+			return nil, fmt.Errorf("--nodes lists broker %d twice", broker)
+		}
+		nodes[id.BrokerID(broker)] = addr
+	}
+	return nodes, nil
+}
+
+func parseByteRate(text string) (int64, error) {
+	rate, err := request.ParseByteRate(text)
+	if err != nil {
+		return 0, fmt.Errorf("--rate %w", err)
+	}
+	return rate, nil
+}
+
+// host reads the configuration from the same sources as the server.
+func (s *migrateStep) host() (*migrate.Host, error) {
+	keys := pflag.NewFlagSet("", pflag.ContinueOnError)
+	addKeyFlags(keys)
+	g, err := sources{file: s.file, environ: os.Environ(), flags: keys, overrides: s.overrides}.merge()
+	if err != nil {
+		return nil, err
+	}
+	file := &gathered{values: map[string]string{}}
+	if err := file.readFile(s.file); err != nil {
+		return nil, err
+	}
+	for key, value := range s.options.Overrides {
+		if inFile, ok := file.values[key]; ok && inFile != value {
+			fmt.Fprintf(s.ErrOrStderr(), "warning: %s also sets %s: repeat this --override with every later command, including the server\n", s.file, key)
+		}
+	}
+	h := &migrate.Host{Site: g.site, Options: s.options, File: s.file, Properties: map[string]string{}}
+	for key := range g.values {
+		h.Properties[key] = g.get(key)
+	}
+	if h.ConfigError = g.readZooCfg(); h.ConfigError == nil {
+		if s.asNode {
+			_, _ = g.site.Configure(g.values) // fails in the phases that do not need the node's settings
+		}
+		h.Config, h.ConfigError = g.parse(false)
+	}
+	var settings map[string]string
+	if s.zooKeeperConfig == "" {
+		settings = g.zooKeeperClient()
+	}
+	servers, err := cli.ZooKeeperServers(g.get("zookeeper.connect"), s.zooKeeperConfig, s.zooKeeperAuth, settings)
+	h.ZooKeeper = zkclient.Servers(servers)
+	return h, err
+}
+
+// zooKeeperClient returns the client properties with which Kafka connects to ZooKeeper.
+func (g *gathered) zooKeeperClient() map[string]string {
+	settings := map[string]string{"security.protocol": "PLAINTEXT"}
+	if strings.EqualFold(g.get("zookeeper.ssl.client.enable"), "true") {
+		settings["security.protocol"] = "SSL"
+		for key := range g.values {
+			if name, ok := strings.CutPrefix(key, "zookeeper.ssl."); ok {
+				settings["ssl."+name] = g.get(key)
+			}
+		}
+	}
+	if file := g.get(javaconf.JAASProperty); file != "" {
+		jaas, _ := javaconf.ReadJAAS(file, g.system) // an error is reported with the configuration
+		if options, _ := javaconf.Options(strings.Join(jaas["Client"], " ")); options["username"] != "" {
+			settings["security.protocol"] = "SASL_" + settings["security.protocol"]
+			settings["sasl.mechanism"], settings["sasl.username"], settings["sasl.password"] = "PLAIN", options["username"], options["password"]
+		}
+	}
+	return settings
+}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/node/config"
+)
+
+const healthTimeout = 4 * time.Second
+
+// checkHealth returns an error unless the local broker with this configuration is ready.
+func checkHealth(ctx context.Context, c config.Config) error {
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	defer cancel()
+	if c.AdminListen == "" { // the Kafka port opens once the broker is registered
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", localAddress(c.Listeners[0].Address()))
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+localAddress(c.AdminListen)+"/readyz", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // without HTTP_PROXY
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	reasons, err := io.ReadAll(io.LimitReader(resp.Body, maxLogged))
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(reasons))
+	}
+	return err
+}
+
+// localAddress turns a bind address into one to dial.
+func localAddress(bind string) string {
+	if host, port, err := net.SplitHostPort(bind); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		return net.JoinHostPort("127.0.0.1", port)
+	}
+	return bind
+}

@@ -1,0 +1,52 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+)
+
+const mirrorsPath = "/v1/mirrors"
+
+func (c *Console) registerMirrors(mux router) {
+	mux.HandleFunc("GET "+mirrorsPath, c.forThose(toSee, c.mirrors))
+	mux.HandleFunc("GET "+mirrorsPath+"/{name}", c.forThose(toSee, c.mirrors))
+	mux.HandleFunc("POST "+mirrorsPath+"/{name}/{action}", c.forThose(toChange, c.mirrors))
+}
+
+// readsOwnBody reports whether a request may carry key stores. Such a body is too large to read before authorization.
+func readsOwnBody(r *http.Request) bool {
+	return r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, mirrorsPath+"/")
+}
+
+func (c *Console) mirrors(w http.ResponseWriter, r *http.Request) {
+	if c.cfg.Mirrors == nil {
+		http.NotFound(w, r)
+		return
+	}
+	var req api.Request
+	if readsOwnBody(r) {
+		if !readBody(w, r, api.MaxRequestBytes) {
+			return
+		}
+		decoder := json.NewDecoder(r.Body)
+		decoder.DisallowUnknownFields()
+		if err := decoder.Decode(&req); err != nil && !errors.Is(err, io.EOF) {
+			reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
+			return
+		}
+	}
+	switch resp, err := c.cfg.Mirrors(r.Context(), r.PathValue("name"), cmp.Or(api.Action(r.PathValue("action")), api.Describe), req); {
+	case errors.Is(err, api.ErrUnavailable):
+		reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
+	case err != nil:
+		reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+	default:
+		reply(w, http.StatusOK, resp)
+	}
+}

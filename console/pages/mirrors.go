@@ -1,0 +1,105 @@
+package pages
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+)
+
+var (
+	mirrorsPage = page{"GET /mirrors", "mirrors", inTurn(showMirrors)}
+	mirrorPage  = page{"GET /mirrors/{mirror}", "mirror", inTurn(showMirror)}
+)
+
+// mirrorLagWarning is the lag, in seconds, that the cluster page and doctor report.
+const mirrorLagWarning = 60
+
+// mirrorDescriber is implemented by a Node that runs mirrors.
+type mirrorDescriber interface {
+	DescribeMirrors(ctx context.Context, name string) (*api.Response, error)
+}
+
+// describeMirrors returns one mirror, or all for "".
+func describeMirrors(v *visit, name string) ([]api.Mirror, error) {
+	if !v.mayDescribeCluster() {
+		return nil, forbidden(v, acl.OnCluster(acl.Describe))
+	}
+	node, ok := v.node.(mirrorDescriber)
+	if _, exists := v.view.Mirror(name); !ok || len(v.view.Mirrors()) == 0 || name != "" && !exists {
+		return nil, nil
+	}
+	resp, err := node.DescribeMirrors(v.Context(), name)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Mirrors, nil
+}
+
+func mirrorState(s string) cell {
+	if s == api.Mirroring || s == api.Promoted {
+		return inState(good, s)
+	}
+	return inState(care, s)
+}
+
+func showMirrors(v *visit) (string, any, error) {
+	rows, err := describeMirrors(v, "")
+	return "Mirrors", newList(v, "", "Mirrors", rows, func(m *api.Mirror) string { return m.Name }, []column[api.Mirror]{
+		{name: "Mirror", says: func(m *api.Mirror) cell { return linked(m.Name, link("mirrors", m.Name)) }},
+		{name: "State", says: func(m *api.Mirror) cell { return mirrorState(m.State) }},
+		{name: "Source", class: "wide", says: func(m *api.Mirror) cell { return text(*m.Settings.From) }},
+		{name: "Topics", class: "n wide", says: func(m *api.Mirror) cell { return text(number(m.Topics)) }},
+		{name: "Lag", class: "n", says: func(m *api.Mirror) cell { return numberOr(m.LagRecords, "–") }},
+		{name: "Time lag", class: "n", says: func(m *api.Mirror) cell { return text(api.Seconds(m.LagSeconds)) }},
+	}), err
+}
+
+type mirrorBody struct {
+	api.Mirror
+	Status cell
+	Synced string
+	Table  *list[api.Partition]
+}
+
+func showMirror(v *visit) (string, any, error) {
+	found, err := describeMirrors(v, v.PathValue("mirror"))
+	if err != nil {
+		return "", nil, err
+	}
+	if len(found) == 0 {
+		return "", nil, &fault{code: http.StatusNotFound, title: "Mirror not found", text: "This cluster has no mirror with that name."}
+	}
+	m := found[0]
+	return m.Name, mirrorBody{m, mirrorState(m.State), api.Seconds(m.SyncSeconds),
+		newList(v, "", "Partitions", m.Partitions, func(p *api.Partition) string { return p.Name() + " " + p.State }, []column[api.Partition]{
+			{name: "Partition", says: func(p *api.Partition) cell { return linked(p.Name(), link("topics", p.Topic)) }},
+			{name: "State", says: func(p *api.Partition) cell { return mirrorState(p.State) }},
+			{name: "End offset", class: "n wide", says: func(p *api.Partition) cell { return numberOr(p.End, "–") }},
+			{name: "Source end offset", class: "n wide", says: func(p *api.Partition) cell { return numberOr(p.SourceEnd, "–") }},
+			{name: "Lag", class: "n", sort: "lag", by: func(p *api.Partition) int64 { return p.LagRecords }, says: func(p *api.Partition) cell { return numberOr(p.LagRecords, "–") }},
+			{name: "Time lag", help: "Time since the copy had all of the source's records", class: "n", says: func(p *api.Partition) cell { return text(api.Seconds(p.LagSeconds)) }},
+		})}, nil
+}
+
+// mirrorTroubles lists the mirrors that would lose data in a failover.
+func mirrorTroubles(v *visit) (found []trouble) {
+	mirrors, err := describeMirrors(v, "")
+	if err != nil {
+		return []trouble{{care, "Mirrors", fmt.Sprintf("Their state is unknown: %v.", err)}}
+	}
+	for _, m := range mirrors {
+		problems := m.Problems
+		if m.State == api.Paused {
+			problems = []string{"Paused, so the copy is falling behind. Run `barnabas mirror resume " + m.Name + "`"}
+		} else if len(problems) == 0 && m.LagSeconds > mirrorLagWarning {
+			problems = []string{"The copy is " + api.Seconds(m.LagSeconds) + " behind. Check the rate limit and the network"}
+		}
+		for _, p := range problems {
+			found = append(found, trouble{care, "Mirror " + m.Name, p + "."})
+		}
+	}
+	return found
+}

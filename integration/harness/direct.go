@@ -1,0 +1,26 @@
+package harness
+
+import (
+	"context"
+	"net"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// Direct makes a client bypass Cluster.Net. It then acts as a client in the cluster's own data center, while cuts and delays of the end
+// "client" affect remote clients such as a mirror.
+func (c *Cluster) Direct() kgo.Opt {
+	listeners := map[string]string{}
+	if c.Net != nil {
+		for _, n := range c.Nodes {
+			listeners[n.Kafka] = strings.TrimPrefix(n.Property("listeners"), "PLAINTEXT://")
+		}
+	}
+	return kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if listener, ok := listeners[addr]; ok {
+			addr = listener
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	})
+}

@@ -1,0 +1,85 @@
+package mirroring
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
+)
+
+func TestFromKafka082(t *testing.T) {
+	t.Parallel()
+	fromKafkaWithZooKeeper(t, "0.8.2.2", kgo.MaxVersions(kversion.V0_8_2()))
+}
+
+func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo.Opt) {
+	acls := release.AtLeast("0.9.0.1")
+	kafka := reference.NewCluster(t, reference.Layout{Release: release, Brokers: 1, Chroot: "/kafka", Properties: func(*reference.Host) []string {
+		lines := []string{"auto.create.topics.enable=true", "offsets.topic.num.partitions=2", "super.users=User:ANONYMOUS"}
+		if release.AtLeast("2.8.2") {
+			return append(lines, "authorizer.class.name=kafka.security.authorizer.AclAuthorizer")
+		}
+		return append(lines, "authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer")
+	}})
+	kafka.StartZooKeeper()
+	for path, data := range map[string]string{
+		"/config/topics/orders":               `{"version":1,"config":{"retention.ms":"987654321"}}`,
+		"/consumers/legacy/offsets/orders/0":  "3",
+		"/consumers/billing/offsets/orders/0": "1", // from before it moved to Kafka's storage
+		"/kafka-acl/Topic/orders":             `{"version":1,"acls":[{"principal":"User:alice","permissionType":"Allow","operation":"Read","host":"*"}]}`,
+		"/brokers/topics/orders":              fmt.Sprintf(`{"version":1,"partitions":{"0":[%d],"1":[%[1]d]}}`, kafka.Brokers[0].ID),
+	} {
+		createZnode(t, kafka.ZooKeeperAddrs()[0], "/kafka"+path, data)
+	}
+	kafka.StartKafka(kafka.Brokers...)
+	to := moveFrom(connect(t, kafka.Bootstrap()[0], opts...), release, fmt.Sprintf("--acls=%t --from-zookeeper %s", acls, kafka.Connect()))
+	if out, err := barnabas(t, "zk", "get", "/consumers/legacy/offsets/orders/0", "-z", to.ZooKeeper()); strings.TrimSpace(out) != "3" {
+		t.Errorf("the offset znode: %s, %v", out, err)
+	}
+	if acls {
+		to.await("acl list", "User:alice")
+	}
+}
+
+// moveFrom mirrors the topic orders into a new cluster and promotes it. The source has at least the features of release.
+func moveFrom(from *site, release reference.Release, flags string) *site {
+	t := from.t
+	to := start(t, harness.Options{Properties: map[string]string{"authorizer.class.name": "kafka.security.auth.SimpleAclAuthorizer", "super.users": "User:ANONYMOUS"}})
+	testtool.Eventually(t, patience, func() error {
+		ends, err := from.admin.ListEndOffsets(from.ctx(), "orders")
+		return errors.Join(err, ends.Error())
+	})
+	from.produce("orders", strings.Repeat("compressible", 5), 50)
+	from.commit("billing", "orders", 20)
+	from.commit("simple", "orders", 5)
+	to.run("mirror create m --groups .*,simple --from " + from.addr + " " + flags)
+	to.awaitOffset("billing", "orders", 20)
+	to.awaitOffset("simple", "orders", 5)
+	if release.AtLeast("1.1.1") {
+		cl := from.newClient(kgo.TransactionalID("t"))
+		must(t, cl.BeginTransaction())
+		must(t, cl.ProduceSync(from.ctx(), records("orders", "aborted", 2)...).FirstErr())
+		must(t, cl.EndTransaction(from.ctx(), kgo.TryAbort))
+	}
+	if release.AtLeast("2.8.2") {
+		sameTopicID(from, to, "orders")
+	}
+	from.produce("orders", "b", 10)
+	from.commit("billing", "orders", 55)
+	to.run("mirror promote m --quiet-period 100ms --timeout 1m")
+	to.awaitOffset("billing", "orders", 55)
+	sameRecords(from, to, "orders", 60)
+	to.await("topic describe orders", `retention.ms\W+987654321`)
+	to.produce("orders", "c", 1)
+	if got := to.read("orders", 61)[60]; !strings.Contains(got, "=c0") {
+		t.Errorf("the first local record is %s", got)
+	}
+	return to
+}

@@ -1,0 +1,180 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// ask is what a follower says and wants.
+type ask struct {
+	replication.Position
+	stamp   time.Duration
+	stamped bool
+	sent    time.Duration
+	hw      id.Offset // that it knows
+}
+
+// news is what a leader answers.
+type news struct {
+	replication.Response
+	stamp time.Duration
+}
+
+func (r *replica) notLeader() news {
+	res := replication.NewResponse(r.id())
+	res.Code = kerr.NotLeaderForPartition.Code
+	return news{Response: res}
+}
+
+// parked is a fetch that waits for news.
+type parked struct {
+	from   lease.Member
+	ask    ask
+	until  time.Duration
+	answer func(news)
+}
+
+// fetch pulls from the leader, again and again: what it asks for says what is on disk here.
+func (r *replica) fetch(role int) {
+	if r.role != role {
+		return
+	}
+	sync := r.log.Sync
+	//plant:follower-unsynced sync = func() (id.Offset, error) { return r.log.LogEnd(), nil }
+	offset, err := sync() // it may have led, and appended
+	if err != nil {
+		panic(err)
+	}
+	self, leader := r.n.self, r.n.w.cluster[r.row.Leader]
+	pos := replication.Position{Key: r.id(), Epoch: r.row.LeaderEpoch, Offset: offset, LastEpoch: r.log.EpochAt(offset - 1), LogStart: r.log.LogStart()}
+	pos.Limit(1<<10, replication.Health{DiskFull: r.n.diskFull > 0})
+	a := ask{pos, r.stamp, r.stamped, r.n.clock(), r.hw}
+	if r.stamped {
+		r.past.Sent(r.row.Leader, a.sent)
+	}
+	answered := false
+	r.n.ask(&leader.machine, func(answer func(func())) {
+		leader.replicas[r.partition].fetched(self, a, func(x news) {
+			answer(func() {
+				if answered || r.role != role {
+					return
+				}
+				answered = true
+				if !r.applyFetch(pos, &x.Response) {
+					r.n.after(r.n.w.between(10*time.Millisecond, 250*time.Millisecond), func() { r.fetch(role) })
+					return
+				}
+				r.stamp, r.stamped = x.stamp, true
+				r.n.after(r.n.syncTakes(), func() { r.fetch(role) })
+			})
+		})
+	})
+	r.n.after(2*parkMost, func() { // the connection is lost
+		if !answered {
+			answered = true
+			r.fetch(role)
+		}
+	})
+}
+
+// applyFetch carries out the broker's own decision. false: back off.
+func (r *replica) applyFetch(pos replication.Position, res *replication.Response) bool {
+	d := replication.DecideFetch(replication.FollowerLog{Start: r.log.LogStart(), End: r.log.LogEnd(), FetchOffset: pos.Offset,
+		EpochEnd: replication.EpochEnd(r.log.EndOffsetForEpoch(res.Diverging.Epoch)), ReplacedBy: r.log.ReplacedBy(), Electable: r.row.HasCommitted(r.n.self.Broker)}, res)
+	var err error
+	switch d.Action {
+	case replication.Retry:
+		return false
+	case replication.Truncate:
+		if d.Offset < r.hw {
+			r.n.w.breaks("%s cuts partition %d to %d, below its high watermark %d", r.n.name, r.partition, d.Offset, r.hw)
+		}
+		_, err = r.log.TruncateTo(d.Offset)
+	case replication.Append, replication.NoRecords:
+		if d.Action == replication.Append && r.n.diskFull == 0 {
+			_, err = r.log.AppendAsFollower(slices.Clone(res.Records), r.n.clockMs())
+		}
+		r.hw, _ = res.Committed(r.hw, r.log.LogEnd())
+	default: // only retention, compaction or lost metadata justify the others
+		r.n.w.breaks("%s gives up its log of partition %d: %+v", r.n.name, r.partition, d)
+	}
+	if err != nil {
+		panic(err)
+	}
+	return true
+}
+
+// fetched takes in what a follower says, and answers when there is something new for it.
+func (r *replica) fetched(from lease.Member, a ask, answer func(news)) {
+	l := r.leads
+	//plant:older-epoch if l != nil { a.Epoch = max(a.Epoch, l.epoch) }
+	if l == nil || l.epoch != a.Epoch || l.followers[from.Broker] == nil {
+		answer(r.notLeader())
+		return
+	}
+	f, now := l.followers[from.Broker], r.n.clock()
+	if !f.Newer(from.Epoch, a.sent) {
+		return
+	}
+	f.Describe(&a.Position)
+	l.right.Fetched(from, a.stamp, a.stamped, now)
+	if !r.parts(a) && a.Offset <= r.log.LogEnd() {
+		d := r.decide()
+		d.Fetched(from, a.Offset)
+		r.advance()
+		r.considerISR()
+	}
+	p := &parked{from, a, r.n.w.now + parkMost, answer}
+	l.parked = append(l.parked, p)
+	r.tellFollowers()
+	r.n.after(parkMost, func() {
+		if r.leads == l {
+			r.tellFollowers()
+		}
+	})
+}
+
+func (r *replica) parts(a ask) bool {
+	return replication.Parts(a.LastEpoch, a.Offset, replication.EpochEnd(r.log.EndOffsetForEpoch(a.LastEpoch)))
+}
+
+// tellFollowers answers the fetches for which there is news, or whose time is over.
+func (r *replica) tellFollowers() {
+	l := r.leads
+	l.parked = slices.DeleteFunc(l.parked, func(p *parked) bool {
+		x := news{replication.NewResponse(r.id()), r.n.clock()}
+		x.LogStart = r.log.LogStart()
+		if r.hw >= l.took { // before, it does not say what is committed
+			x.HighWatermark = r.hw
+		}
+		switch end := r.log.EndOffsetForEpoch(p.ask.LastEpoch); {
+		case r.parts(p.ask):
+			if end.Epoch < 0 {
+				end = log.EpochEnd{Epoch: r.log.LatestEpoch(), End: r.log.LogEnd()}
+			}
+			x.Diverging = replication.EpochEnd(end)
+		case p.ask.Offset < r.log.LogEnd() && p.ask.MaxBytes > 0:
+			var err error
+			if x.Records, err = r.log.Read(log.Fetch{Offset: p.ask.Offset, MaxBytes: int(p.ask.MaxBytes), UpTo: log.All, MinOneBatch: true}); err != nil {
+				panic(err)
+			}
+		case p.ask.Offset > r.log.LogEnd():
+			r.n.w.breaks("a follower of partition %d has %d records, its leader %s %d, and nothing tells where they part", r.partition, p.ask.Offset, r.n.name, r.log.LogEnd())
+		case min(x.HighWatermark, p.ask.Offset) > p.ask.hw:
+		case r.n.w.now < p.until:
+			return false
+		case p.ask.MaxBytes > 0:
+			d := r.decide()
+			d.Parked(p.from, p.ask.sent)
+		}
+		p.answer(x)
+		return true
+	})
+}

@@ -1,0 +1,105 @@
+// Package clientauth turns the security settings of a Kafka client into a TLS configuration and a SASL mechanism.
+package clientauth
+
+import (
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/barnabas-mq/barnabas/internal/tlsfiles"
+)
+
+// Auth is how a client connects and authenticates.
+type Auth struct {
+	Protocol       string // security.protocol
+	Mechanism      string // sasl.mechanism
+	User, Password string
+	SASL           sasl.Mechanism // nil: none
+	TLS            *tls.Config    // nil: none
+}
+
+// Bundle holds settings with the contents of the files that they name, for use on another machine.
+type Bundle struct {
+	Settings map[string]string `json:"settings,omitempty"`
+	Files    map[string][]byte `json:"files,omitempty"` // by purpose, such as "keystore"
+}
+
+// Load interprets settings under Java's keys, and reads the local files that they name.
+func Load(settings map[string]string) (Auth, Bundle, error) {
+	l := loader{Bundle{settings, map[string][]byte{}}, true}
+	auth, err := l.load()
+	return auth, l.Bundle, err
+}
+
+// Open interprets a bundle. It reads no file, so a bundle cannot make a server use or disclose its own.
+func (b Bundle) Open() (Auth, error) { return loader{b, false}.load() }
+
+type loader struct {
+	Bundle
+	local bool
+}
+
+func (l loader) read(purpose, path string) (data []byte, err error) {
+	if l.local {
+		if l.Files[purpose], err = os.ReadFile(path); err != nil {
+			return nil, err
+		}
+	}
+	if len(l.Files[purpose]) == 0 {
+		return nil, fmt.Errorf("the %s file %s is empty", purpose, path)
+	}
+	return l.Files[purpose], nil
+}
+
+func (l loader) load() (auth Auth, err error) {
+	auth.Protocol = strings.ToUpper(cmp.Or(l.Settings["security.protocol"], "PLAINTEXT"))
+	switch auth.Protocol {
+	case "PLAINTEXT", "SSL":
+	case "SASL_PLAINTEXT", "SASL_SSL":
+		if auth.SASL, err = l.mechanism(); err != nil {
+			return auth, err
+		}
+		options := l.jaasOptions()
+		auth.User, auth.Password, auth.Mechanism = options["username"], options["password"], l.Settings["sasl.mechanism"]
+	default:
+		return auth, fmt.Errorf("security.protocol=%s is not one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL", auth.Protocol)
+	}
+	if strings.HasSuffix(auth.Protocol, "SSL") {
+		auth.TLS, err = l.tls()
+	}
+	return auth, err
+}
+
+func (l loader) tls() (*tls.Config, error) {
+	var pem string
+	if key := l.Settings["ssl.keystore.key"]; key != "" {
+		pem = l.Settings["ssl.keystore.certificate.chain"] + "\n" + key
+	}
+	keys, err := l.store("keystore", pem)
+	if err != nil {
+		return nil, err
+	}
+	trusted, err := l.store("truststore", l.Settings["ssl.truststore.certificates"])
+	if err != nil {
+		return nil, err
+	}
+	algorithm, set := l.Settings["ssl.endpoint.identification.algorithm"]
+	return tlsfiles.Client(tlsfiles.Config{KeyStore: keys, TrustStore: trusted, KeyPassword: l.Settings["ssl.key.password"]}, set && algorithm == "")
+}
+
+func (l loader) store(purpose, pem string) (tlsfiles.Store, error) {
+	prefix := "ssl." + purpose
+	s := tlsfiles.Store{Type: l.Settings[prefix+".type"], Location: l.Settings[prefix+".location"], Password: l.Settings[prefix+".password"], PEM: pem}
+	if pem == "" && s.Location != "" {
+		data, err := l.read(purpose, s.Location)
+		if err != nil {
+			return s, fmt.Errorf("%s: %w", prefix, err)
+		}
+		s.Content = string(data)
+	}
+	return s, nil
+}

@@ -1,0 +1,172 @@
+package kafkalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// Position is the range of offsets in a barnabas log, with its leader epochs.
+type Position struct {
+	Start  id.Offset        `json:"start"`
+	End    id.Offset        `json:"end"`
+	Epochs []log.EpochStart `json:"epochs"`
+}
+
+// ReadPosition describes a replica of a stopped node. It reads only the newest segment.
+func ReadPosition(dir string) (Position, error) {
+	e, err := log.ReadExtent(vfs.OS(), dir)
+	return Position{e.Start, e.End, e.Epochs}, err
+}
+
+// commonEnd returns the end of the latest leader epoch that both logs have, in the log where it is shorter (KIP-101), or 0.
+func (p Position) commonEnd(other Position) id.Offset {
+	for i, e := range slices.Backward(p.Epochs) {
+		if j := slices.IndexFunc(other.Epochs, func(o log.EpochStart) bool { return o.Epoch == e.Epoch }); j >= 0 {
+			return min(p.epochEnd(i), other.epochEnd(j))
+		}
+	}
+	return 0
+}
+
+func (p Position) epochEnd(i int) id.Offset {
+	if i+1 < len(p.Epochs) {
+		return p.Epochs[i+1].Start
+	}
+	return p.End
+}
+
+// ExportReplica names a replica to export.
+type ExportReplica struct {
+	Topic     string
+	Partition int32
+	TopicID   id.TopicID
+	Path      string
+	Format    Format
+	// Leader, unless nil, limits the export to the records that the leader has too.
+	Leader *Position
+}
+
+// GeneratedLog is a partition of one of Kafka's internal topics.
+type GeneratedLog struct {
+	Topic     string
+	Partition int32
+	TopicID   id.TopicID
+	Format    Format
+	Batches   []GeneratedBatch
+}
+
+// GeneratedBatch holds records whose offsets Export assigns. Transactional records form an open transaction of the given producer.
+type GeneratedBatch struct {
+	Records       []record.Record
+	Transactional bool
+	ProducerID    int64
+	ProducerEpoch int16
+}
+
+// ExportOptions controls Export.
+type ExportOptions struct {
+	// DryRun computes the result and writes nothing.
+	DryRun bool
+	// Progress, unless nil, receives byte counts. Calls are frequent and never concurrent.
+	Progress func(done, total int64)
+}
+
+// Exported describes a log written for Kafka.
+type Exported struct {
+	Topic     string    `json:"topic"`
+	Partition int32     `json:"partition"`
+	Start     id.Offset `json:"start"`
+	End       id.Offset `json:"end"`
+	// WrittenBytes excludes hard-linked segments.
+	WrittenBytes int64  `json:"writtenBytes"`
+	Losses       Losses `json:"losses"`
+}
+
+// Export durably writes a Kafka log directory, except for meta.properties. logDir is a staging directory: partition directories that
+// it already has are deleted. Sealed segments that Kafka can read unchanged are hard-linked.
+func Export(ctx context.Context, logDir string, replicas []ExportReplica, generated []GeneratedLog, opts ExportOptions) (results []Exported, err error) {
+	var fsys *vfs.Deferred
+	if !opts.DryRun {
+		if fsys, err = openStaging(logDir); err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, fsys.Close()) }()
+	}
+	progress := &meter{report: opts.Progress}
+	for _, r := range replicas {
+		progress.total += segmentBytes(r.Path)
+	}
+	results = make([]Exported, len(replicas)+len(generated))
+	err = forEach(ctx, len(results), func(ctx context.Context, _, i int) (err error) {
+		var e *logExport
+		if i < len(replicas) {
+			r := replicas[i]
+			for range maxAttempts { // during a dry run the node may be running, and deleting or compacting segments
+				e = newLogExport(fsys, logDir, id.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.TopicID, r.Format)
+				before, _ := readNames(r.Path)
+				err = e.replica(ctx, r, progress)
+				if after, _ := readNames(r.Path); err == nil || !opts.DryRun || slices.Equal(before, after) {
+					break
+				}
+			}
+		} else {
+			g := generated[i-len(replicas)]
+			e = newLogExport(fsys, logDir, id.TopicPartition{Topic: g.Topic, Partition: g.Partition}, g.TopicID, g.Format)
+			err = e.generate(g.Batches)
+		}
+		if results[i] = e.result; err != nil {
+			e.writer.abandon()
+			return fmt.Errorf("export %s-%d: %w", e.result.Topic, e.result.Partition, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	progress.advance(progress.total)
+	if opts.DryRun {
+		return results, nil
+	}
+	return results, errors.Join(writeCheckpoints(fsys, logDir, results), fsys.Flush())
+}
+
+func openStaging(logDir string) (*vfs.Deferred, error) {
+	if err := vfs.EnsureDir(vfs.OS(), logDir); err != nil {
+		return nil, err
+	}
+	if _, err := os.Stat(filepath.Join(logDir, ".lock")); err == nil {
+		return nil, fmt.Errorf("a broker has used %s, so it will not be overwritten; export into an empty directory", logDir)
+	}
+	existing, err := ListReplicas(logDir)
+	for _, path := range existing {
+		err = errors.Join(err, os.RemoveAll(path))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return vfs.DeferSyncs(vfs.OS(), logDir)
+}
+
+// writeCheckpoints marks all records as flushed and committed.
+func writeCheckpoints(fsys vfs.FS, logDir string, logs []Exported) error {
+	starts, ends := offsets{}, offsets{}
+	for _, l := range logs {
+		tp := id.TopicPartition{Topic: l.Topic, Partition: l.Partition}
+		starts[tp], ends[tp] = l.Start, l.End
+	}
+	for name, content := range map[string]offsets{recoveryPointFile: ends, highWatermarkFile: ends, logStartFile: starts} {
+		if err := vfs.WriteFileAtomic(fsys, filepath.Join(logDir, name), content.encode()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

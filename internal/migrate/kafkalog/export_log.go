@@ -1,0 +1,247 @@
+package kafkalog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"path/filepath"
+	"slices"
+	"sort"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// logExport converts the batches of one log to a Format.
+type logExport struct {
+	format  Format
+	topicID id.TopicID
+	writer  *kafkaWriter
+	codecs  *record.Codecs
+	buffer  []byte
+	result  Exported
+
+	// For formats without transactions: the transactions whose records are left out, by producer ID.
+	aborted   map[int64][]abortedTransaction
+	undecided openTransactions
+}
+
+func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topicID id.TopicID, format Format) *logExport {
+	if !format.TopicIDs {
+		topicID = id.TopicID{}
+	}
+	return &logExport{format: format, topicID: topicID, codecs: record.NewCodecs(0), result: Exported{Topic: tp.Topic, Partition: tp.Partition},
+		writer:  &kafkaWriter{fs: fsys, dir: filepath.Join(logDir, replicaName(tp)), open: openTransactions{}, producers: producerState{}},
+		aborted: map[int64][]abortedTransaction{}, undecided: openTransactions{}}
+}
+
+func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *meter) error {
+	extent, err := log.ReadExtent(vfs.OS(), r.Path)
+	if err != nil {
+		return err
+	}
+	e.result.Start, e.result.End = extent.Start, extent.End
+	if r.Leader != nil {
+		e.limitTo(Position{extent.Start, extent.End, extent.Epochs}.commonEnd(*r.Leader), r.Leader)
+	}
+	if e.format.Magic < 2 {
+		if err := e.findUncommitted(ctx, r); err != nil {
+			return err
+		}
+	}
+	current, active := id.Offset(-1), slices.Max(slices.Collect(maps.Keys(extent.Files)))
+	err = e.eachBatch(ctx, r.Path, func(segment id.Offset, b record.Batch) error {
+		progress.advance(int64(len(b)))
+		if segment != current {
+			base := segment
+			if e.format.Magic < 2 { // releases before 0.11 take the log start offset from the first file name
+				base = max(base, e.result.Start)
+			}
+			current = segment
+			if err := e.writer.roll(base, filepath.Join(r.Path, extent.Files[segment]), e.format.Magic == 2 && segment != active); err != nil {
+				return err
+			}
+		}
+		return e.add(b)
+	})
+	if err != nil {
+		return err
+	}
+	return e.close(extent.Epochs)
+}
+
+// limitTo lowers the end offset. A replica of which nothing remains begins at the leader's log start offset.
+func (e *logExport) limitTo(end id.Offset, leader *Position) {
+	if e.result.End = min(e.result.End, end); e.result.End <= e.result.Start {
+		e.result.Start, e.result.End = leader.Start, leader.Start
+	}
+}
+
+// eachBatch verifies the log in dir and calls fn for its batches below the end offset.
+func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment id.Offset, b record.Batch) error) error {
+	if e.result.Start == e.result.End {
+		return nil
+	}
+	found, err := log.Inspect(vfs.OS(), dir, func(segment id.Offset, _ int64, b record.Batch) error {
+		if err := ctx.Err(); err != nil || b.LastOffset() >= e.result.End || e.format.Magic < 2 && b.LastOffset() < e.result.Start {
+			return err
+		}
+		return fn(segment, b)
+	})
+	if err == nil && len(found.Damaged) > 0 && !found.Torn {
+		return fmt.Errorf("%w; start the cluster so that it restores the segment from another replica, then try again", found.Damaged[0])
+	}
+	return err
+}
+
+// findUncommitted finds the aborted and open transactions. In a format without markers their records would appear committed.
+func (e *logExport) findUncommitted(ctx context.Context, r ExportReplica) error {
+	err := e.eachBatch(ctx, r.Path, func(_ id.Offset, b record.Batch) error {
+		if t, aborted := e.undecided.update(b); aborted {
+			e.aborted[b.ProducerID()] = append(e.aborted[b.ProducerID()], t)
+		}
+		return nil
+	})
+	if r.Leader != nil && e.result.End < r.Leader.End { // only the leader knows how the open ones ended
+		e.limitTo(e.undecided.stableOffset(e.result.End), r.Leader)
+	}
+	return err
+}
+
+// generatedBatchBytes keeps generated batches far below Kafka's size limits.
+const generatedBatchBytes = 64 << 10
+
+func (e *logExport) generate(batches []GeneratedBatch) error {
+	for _, g := range batches {
+		h := record.PlainHeader()
+		h.LeaderEpoch = 0
+		if g.Transactional {
+			if e.format.Magic < 2 {
+				e.result.Losses.UndecidedRecords += int64(len(g.Records))
+				continue
+			}
+			h.Transactional, h.ProducerID, h.ProducerEpoch, h.BaseSequence = true, g.ProducerID, g.ProducerEpoch, 0
+		}
+		for records := slices.Clone(g.Records); len(records) > 0; {
+			n := 0
+			for size := 0; n < len(records) && size < generatedBatchBytes; n++ {
+				size += len(records[n].Key) + len(records[n].Value)
+				records[n].Offset = e.result.End + id.Offset(n)
+			}
+			b, err := e.codecs.Build(nil, h, records[:n])
+			if err == nil && e.result.End == 0 {
+				err = e.writer.roll(0, "", false)
+			}
+			if err == nil {
+				err = e.add(b)
+			}
+			if err != nil {
+				return err
+			}
+			records, e.result.End = records[n:], e.result.End+id.Offset(n)
+		}
+	}
+	e.result.Losses.Timestamps = 0 // the values carry the times that matter
+	return e.close([]log.EpochStart{{}})
+}
+
+func (e *logExport) close(epochs []log.EpochStart) error {
+	epochs = slices.DeleteFunc(slices.Clone(epochs), func(s log.EpochStart) bool { return s.Start >= e.result.End })
+	if e.format.Magic < 2 || e.result.Start == e.result.End {
+		epochs = nil
+	}
+	err := e.writer.close(e.result.End, epochs, e.topicID)
+	e.result.WrittenBytes = e.writer.written
+	return err
+}
+
+func (e *logExport) add(b record.Batch) (err error) {
+	if e.format.Magic < 2 && e.leavesOut(b) {
+		return nil
+	}
+	if b.IsControl() && b.Count() == 0 && !e.format.TopicIDs { // older releases fail on a marker that compaction has emptied
+		return e.writer.stopLinking()
+	}
+	codec := b.Codec()
+	if e.format.Uncompressed {
+		codec = record.None
+	} else if codec == record.Zstd && (!e.format.Zstd || e.format.Magic < 2) {
+		codec = record.Gzip
+	}
+	if codec != b.Codec() {
+		e.result.Losses.Recompressed += int64(b.Count())
+		if b, err = e.codecs.Recompress(b, codec); err != nil {
+			return err
+		}
+		if e.format.Magic == 2 && len(b) > e.maxMessageBytes() {
+			e.result.Losses.Oversized++
+		}
+		if err := e.writer.stopLinking(); err != nil {
+			return err
+		}
+	}
+	if e.format.Magic < 2 {
+		return e.downConvert(b)
+	}
+	return e.writer.appendBatch(b)
+}
+
+func (e *logExport) maxMessageBytes() int { return cmp.Or(e.format.MaxMessageBytes, math.MaxInt32) }
+
+// leavesOut reports whether a batch has no committed records, and counts the others.
+func (e *logExport) leavesOut(b record.Batch) bool {
+	if b.IsControl() || !b.IsTransactional() {
+		return b.IsControl()
+	}
+	if first, ok := e.undecided[b.ProducerID()]; ok && first <= b.BaseOffset() {
+		e.result.Losses.UndecidedRecords += int64(b.Count())
+		return true
+	}
+	aborted := e.aborted[b.ProducerID()]
+	i := sort.Search(len(aborted), func(i int) bool { return aborted[i].marker > b.BaseOffset() })
+	if i < len(aborted) && aborted[i].first <= b.BaseOffset() {
+		e.result.Losses.AbortedRecords += int64(b.Count())
+		return true
+	}
+	return false
+}
+
+func (e *logExport) downConvert(b record.Batch) error {
+	rules := record.DownRules{Magic: e.format.Magic, From: max(b.BaseOffset(), e.result.Start), MaxBytes: e.maxMessageBytes(), AtLeastOne: true}
+	timestamp, losses := record.NoTimestamp, &e.result.Losses
+	err := eachRecord(e.codecs, b, func(rec *record.Record) error {
+		if rec.Offset < rules.From {
+			return nil
+		}
+		if rec.HeaderCount() > 0 {
+			losses.Headers++
+		}
+		if b.ProducerID() >= 0 {
+			losses.ProducerIDs++
+		}
+		if rules.Magic > 0 {
+			timestamp = max(timestamp, rec.Timestamp)
+		} else if rec.Timestamp != record.NoTimestamp {
+			losses.Timestamps++
+		}
+		return nil
+	})
+	// A wrapper above the size limit becomes uncompressed messages, in several steps.
+	for err == nil && rules.From <= b.LastOffset() {
+		var down record.Down
+		if down, err = e.codecs.DownConvert(e.buffer[:0], b, rules); err != nil || len(down.Set) == 0 {
+			break
+		}
+		if len(down.Set) > rules.MaxBytes {
+			losses.Oversized++
+		}
+		size, _, _ := record.Peek(down.Set)
+		err = e.writer.append(down.Set, rules.From, record.LastMessage(down.Set[:size]), timestamp)
+		e.buffer, rules.From = down.Set, down.Next
+	}
+	return err
+}

@@ -1,0 +1,120 @@
+package kafkalog
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// export returns the partition directory that it wrote, after a dry run and a repetition with the same result.
+func (k *fakeBroker) export(format Format, leader *Position) (string, Exported) {
+	t, dir := k.t, filepath.Join(k.t.TempDir(), "kafka")
+	defer unchanged(t, k.Source)()
+	replicas := []ExportReplica{{Topic: "events", TopicID: eventsID, Path: k.imported(), Format: format, Leader: leader}}
+	planned, err := Export(t.Context(), dir, replicas, nil, ExportOptions{DryRun: true})
+	check(t, err)
+	if _, err := os.Stat(dir); err == nil {
+		t.Error("a dry run created the directory")
+	}
+	for range 2 {
+		if done, err := Export(t.Context(), dir, replicas, nil, ExportOptions{}); err != nil || !slices.Equal(done, planned) {
+			t.Fatalf("exported %+v, planned %+v: %v", done, planned, err)
+		}
+	}
+	return filepath.Join(dir, "events-0"), planned[0]
+}
+
+func TestExportFormats(t *testing.T) {
+	k := newBroker(t, 2)
+	k.produceTransactions()
+	k.header.Codec = record.Zstd
+	k.produce(1)
+	k.roll()
+	k.checkpoint(logStartFile, 1)
+	k.finish()
+	all, committed := []id.Offset{1, 2, 3, 4, 5, 9, 10, 12, 13, 14, 15}, []id.Offset{1, 4, 5, 14, 15}
+	v1 := Losses{Headers: 5, ProducerIDs: 2, AbortedRecords: 4, UndecidedRecords: 2, Recompressed: 2}
+	v0 := v1
+	v0.Timestamps = 5
+	for _, c := range []struct {
+		release, messageFormat string
+		offsets                []id.Offset
+		codec                  record.Codec
+		losses                 Losses
+	}{
+		{"3.9.1", "0.10.0", all, record.Zstd, Losses{}},
+		{"1.1.1", "", all, record.Gzip, Losses{Recompressed: 2}},
+		{"2.8.2", "0.10.0-IV1", committed, record.Gzip, v1},
+		{"0.9.0.1", "", committed, record.Gzip, v0},
+		{"0.8.2.2", "", committed, record.None, v0},
+	} {
+		format, err := FormatFor(c.release, c.messageFormat, true)
+		check(t, err)
+		dir, result := k.export(format, nil)
+		var offsets []id.Offset
+		var codec record.Codec
+		check(t, ReadRecords(t.Context(), dir, func(b record.Batch, r *record.Record) error {
+			if !b.IsControl() {
+				offsets, codec = append(offsets, r.Offset), b.Codec()
+			}
+			return nil
+		}))
+		if !slices.Equal(offsets, c.offsets) || codec != c.codec || result.Losses != c.losses || result.End != 16 || (result.WrittenBytes == 0) != (codec == record.Zstd) {
+			t.Errorf("%s: offsets %v, %v, %+v", c.release, offsets, codec, result)
+		}
+	}
+}
+
+func TestExportStopsAtDivergence(t *testing.T) {
+	k := newBroker(t, 2)
+	k.produce(5)
+	k.roll()
+	k.header.LeaderEpoch = 6
+	k.produce(5)
+	k.finish()
+	own, err := ReadPosition(k.imported())
+	check(t, err)
+	for want, leader := range map[int]Position{
+		20: own,
+		6:  {End: 30, Epochs: []log.EpochStart{{Epoch: 5}, {Epoch: 7, Start: 6}}},
+		0:  {End: 30, Epochs: []log.EpochStart{{Epoch: 7}}},
+	} {
+		dir, _ := k.export(Format{Magic: 2}, &leader)
+		sameRecords(t, readKafka(t, dir), k.records()[:want])
+	}
+}
+
+func TestExportGeneratedLog(t *testing.T) {
+	k := newBroker(t, 2)
+	records := slices.Repeat([]record.Record{{Key: []byte("k"), Value: make([]byte, 40<<10)}}, 5)
+	batches := []GeneratedBatch{{Records: records}, {Records: records[:1], Transactional: true, ProducerID: 3, ProducerEpoch: 2}}
+	_, err := Export(t.Context(), k.Source, nil, []GeneratedLog{{Topic: "events", Format: Format{Magic: 2}, Batches: batches}}, ExportOptions{})
+	check(t, err)
+	if s, _ := k.finish(); s.End != 6 || s.HighWatermark != 6 || !slices.Equal(s.Open, []log.OpenTransaction{{ProducerID: 3, Epoch: 2, First: 5}}) {
+		t.Errorf("summary %+v", s)
+	}
+}
+
+func TestDryRunDuringRetention(t *testing.T) {
+	k := newBroker(t, 2)
+	for range 3 {
+		k.produce(1)
+		k.roll()
+	}
+	k.finish()
+	l := openLog(t, k.imported())
+	options := ExportOptions{DryRun: true, Progress: func(_, _ int64) {
+		if err := l.SetLogStart(4, 0); err != nil {
+			t.Error(err)
+		}
+	}}
+	results, err := Export(t.Context(), t.TempDir(), []ExportReplica{{Path: k.imported(), Format: Format{Magic: 2}}}, nil, options)
+	if err != nil || results[0].Start != 4 {
+		t.Errorf("got %+v, %v", results, err)
+	}
+}

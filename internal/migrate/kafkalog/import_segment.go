@@ -1,0 +1,214 @@
+package kafkalog
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// errMustCopy reports that a segment cannot be used through a hard link.
+var errMustCopy = errors.New("segment cannot be linked")
+
+// segmentImport verifies and indexes one of Kafka's segments, and links, copies or converts it.
+type segmentImport struct {
+	*replicaImport
+	segment sourceSegment
+	input   *os.File
+	state   segmentState
+
+	// The part being written.
+	base     id.Offset
+	file     vfs.File
+	importer *log.Importer
+	digest   digestWriter
+}
+
+// link imports a sealed segment without copying it. The active segment is never linked: Kafka would append to it if it started again.
+func (s *segmentImport) link(previous *segmentState) error {
+	if s.segment.active() || s.segment.info.Size() == 0 {
+		return errMustCopy
+	}
+	var prefix [entryPrefixSize]byte
+	n, _ := s.input.ReadAt(prefix[:], 0) // copying reports read errors
+	if _, magic, err := record.Peek(prefix[:n]); err != nil || magic != 2 {
+		return errMustCopy
+	}
+	return s.importAll(previous, true)
+}
+
+func (s *segmentImport) importAll(previous *segmentState, linked bool) error {
+	s.abandon()
+	base := s.segment.base
+	s.state = segmentState{Base: base, Cursor: cursor{Offset: base}, Linked: linked, MaxProducerID: record.NoProducer, MaxCoordinatorEpoch: -1}
+	var before *log.ImportedSegment
+	if previous != nil {
+		before, s.state.Cursor.Epoch = &previous.lastPart().ImportedSegment, previous.Cursor.Epoch
+	}
+	if err := s.beginPart(base, before); err != nil {
+		return err
+	}
+	return s.importRest()
+}
+
+// synthesize writes a segment that has no source, with one batch or none.
+func (s *segmentImport) synthesize(base id.Offset, previous *log.ImportedSegment, b record.Batch) error {
+	s.state = segmentState{Base: base, Synthetic: true, MaxProducerID: record.NoProducer, MaxCoordinatorEpoch: -1}
+	err := s.beginPart(base, previous)
+	if err == nil && b != nil {
+		err = s.add(b, false)
+	}
+	if err != nil {
+		return err
+	}
+	return s.endPart()
+}
+
+// resume extends an earlier copy.
+func (s *segmentImport) resume(earlier segmentState) (err error) {
+	if !earlier.Cursor.validIn(s.input) {
+		return errChanged // truncated while earlier segments were imported
+	}
+	last := earlier.lastPart()
+	s.state = earlier
+	s.state.Parts = slices.Clone(earlier.Parts[:len(earlier.Parts)-1])
+	s.base, s.digest = last.Base, digestWriter{digestState: last.Digest, position: last.Size}
+	if s.importer, err = log.ResumeImport(s.target.fs, s.dir, last.ImportedSegment); err != nil {
+		return err
+	}
+	if s.file, err = s.target.fs.OpenRW(s.logPath(last.Base)); err != nil {
+		return err
+	}
+	if !last.intact(s.dir) {
+		if err := s.file.Truncate(last.Size); err != nil {
+			return err
+		}
+	}
+	s.output.Reset(spaceGuard{vfs.NewWriter(s.file, last.Size), s.dir})
+	return s.importRest()
+}
+
+func (s *segmentImport) beginPart(base id.Offset, previous *log.ImportedSegment) (err error) {
+	s.base, s.digest = base, digestWriter{}
+	if s.importer, err = log.BeginImport(s.target.fs, s.dir, base, previous); err != nil {
+		return err
+	}
+	path := s.logPath(base)
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // Create would truncate Kafka's file through a link
+		return err
+	}
+	if !s.state.Linked {
+		s.file, err = s.target.fs.Create(path)
+		s.output.Reset(spaceGuard{vfs.NewWriter(s.file, 0), s.dir})
+		return err
+	}
+	if os.Link(s.segment.path, path) != nil {
+		return errMustCopy
+	}
+	if info, err := os.Lstat(path); err != nil || !os.SameFile(info, s.segment.info) { // replaced meanwhile, or a symbolic link
+		return errMustCopy
+	}
+	s.file, err = s.target.fs.Open(path) // only to sync it, which Kafka may not have done
+	return err
+}
+
+// importRest imports the source from the cursor on.
+func (s *segmentImport) importRest() error {
+	r, size := s.reader, s.segment.info.Size()
+	r.reset(s.segment, s.input, size, s.state.Cursor, s.checkpoints.intactTo(s.tp))
+	for {
+		b, err := r.next()
+		if err != nil {
+			return err
+		}
+		if b == nil {
+			break
+		}
+		if err := s.add(b, r.hasEpoch); err != nil {
+			return err
+		}
+	}
+	if s.state.Linked {
+		if r.Position < size {
+			return errMustCopy
+		}
+		s.stats.LinkedBytes += size
+	}
+	s.tornBytes += r.torn
+	s.state.Cursor, s.state.ModTime = r.cursor, s.segment.info.ModTime().UnixNano()
+	return s.endPart()
+}
+
+func (s *segmentImport) add(b record.Batch, hasEpoch bool) error {
+	fits := s.importer.Fits(b)
+	if s.state.Linked && (!fits || !hasEpoch) {
+		return errMustCopy
+	}
+	if !fits {
+		if err := s.endPart(); err != nil {
+			return err
+		}
+		if err := s.beginPart(b.BaseOffset(), &s.state.lastPart().ImportedSegment); err != nil {
+			return err
+		}
+	}
+	s.importer.Add(b)
+	s.digest.add(b)
+	s.state.MaxProducerID = max(s.state.MaxProducerID, b.ProducerID())
+	if marker, ok := b.Marker(); ok {
+		s.state.MaxCoordinatorEpoch = max(s.state.MaxCoordinatorEpoch, marker.CoordinatorEpoch)
+	}
+	if !hasEpoch {
+		s.state.EpochlessTo = b.LastOffset() + 1
+	}
+	if s.state.Linked {
+		return nil
+	}
+	s.stats.WrittenBytes += int64(len(b))
+	_, err := s.output.Write(b)
+	return err
+}
+
+func (s *segmentImport) endPart() error {
+	if !s.state.Linked {
+		if err := s.output.Flush(); err != nil {
+			return err
+		}
+	}
+	if !s.state.Linked && !s.state.Synthetic {
+		// Retention and ListOffsets v0 use the file's time for records without a timestamp.
+		if err := os.Chtimes(s.file.Name(), time.Time{}, s.segment.info.ModTime()); err != nil {
+			return err
+		}
+	}
+	err := errors.Join(s.file.Sync(), s.file.Close())
+	if s.file = nil; err != nil {
+		return err
+	}
+	digestDir := s.target.digestDir(s.tp)
+	digest, err := s.digest.close(s.target.fs, filepath.Join(digestDir, segmentName(s.base, digestSuffix)))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errors.Join(log.ErrImportState, err)
+	}
+	if err != nil {
+		return err
+	}
+	imported, err := s.importer.Close()
+	s.state.Parts = append(s.state.Parts, part{imported, digest})
+	return errors.Join(err, s.target.fs.SyncDir(s.dir), s.target.fs.SyncDir(digestDir))
+}
+
+// abandon closes the file of an unfinished part.
+func (s *segmentImport) abandon() {
+	if s.file != nil {
+		_ = s.file.Close()
+		s.file = nil
+	}
+}

@@ -1,0 +1,189 @@
+package kafkalog
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/gob"
+	"errors"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+const (
+	// ProgressDir, in a target directory, holds the manifest and a directory of digest files for each replica. Only Prepare, Finish and
+	// Align need it. Once it is gone, they refuse to change the replicas.
+	ProgressDir = "migration.progress"
+	// manifestFile is a gob followed by its CRC-32. A build that imports differently must use another name.
+	manifestFile = "manifest.v1"
+	// commitInterval is how much finished work a kill can undo.
+	commitInterval = 10 * time.Second
+)
+
+// manifest records what has been imported into a target directory. Its values are replaced, never modified.
+type manifest map[id.TopicPartition]replicaState
+
+type replicaState struct {
+	Segments []segmentState
+	Summary  *Summary // set by Finish
+}
+
+// segmentState describes the import of one of Kafka's segments.
+type segmentState struct {
+	Base      id.Offset
+	Cursor    cursor // how far the source has been imported
+	ModTime   int64  // of the source, in nanoseconds
+	Linked    bool
+	Synthetic bool // the segment has no source
+	// Parts has several entries if the converted batches exceed the size or offset range of one segment.
+	Parts []part
+
+	EpochlessTo         id.Offset // end of the last batch that was stored without its leader epoch
+	MaxProducerID       int64
+	MaxCoordinatorEpoch int32
+}
+
+// part is a segment in the target directory.
+type part struct {
+	log.ImportedSegment
+	Digest digestState
+}
+
+func (s *segmentState) lastPart() *part { return &s.Parts[len(s.Parts)-1] }
+
+func (r replicaState) parts() (parts []part) {
+	for _, s := range r.Segments {
+		parts = append(parts, s.Parts...)
+	}
+	return parts
+}
+
+func (r replicaState) byBase() map[id.Offset]segmentState {
+	segments := make(map[id.Offset]segmentState, len(r.Segments))
+	for _, s := range r.Segments {
+		segments[s.Base] = s
+	}
+	return segments
+}
+
+// unchanged reports whether the source has the size and time that it had when it was imported completely.
+func (s *segmentState) unchanged(source sourceSegment) bool {
+	return source.info.Size() == s.Cursor.Position && source.info.ModTime().UnixNano() == s.ModTime
+}
+
+// isPrefixOf reports whether the source still begins with what was imported.
+func (s *segmentState) isPrefixOf(source sourceSegment) bool {
+	if !source.active() && s.Cursor.Offset > source.next {
+		return false
+	}
+	if !source.active() && s.unchanged(source) {
+		return true
+	}
+	f, _, err := openSegment(source)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+	return s.Cursor.validIn(f)
+}
+
+// readManifest returns an empty manifest if the file is missing or corrupt, so that everything is imported again.
+func readManifest(targetDir string) (manifest, error) {
+	data, err := os.ReadFile(filepath.Join(targetDir, ProgressDir, manifestFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	m, n := manifest{}, len(data)-crc32.Size
+	if n < 0 || crc32.ChecksumIEEE(data[:n]) != binary.BigEndian.Uint32(data[n:]) {
+		return m, nil
+	}
+	err = gob.NewDecoder(bytes.NewReader(data[:n])).Decode(&m)
+	return m, err
+}
+
+// target is a directory that replicas are imported into.
+type target struct {
+	Dir
+	fs *vfs.Deferred
+
+	committing sync.Mutex
+	committed  time.Time
+
+	mu       sync.Mutex
+	manifest manifest
+}
+
+func openTarget(dir Dir) (t *target, err error) {
+	if err := vfs.EnsureDir(vfs.OS(), filepath.Join(dir.Target, ProgressDir)); err != nil {
+		return nil, err
+	}
+	t = &target{Dir: dir, committed: time.Now()}
+	if t.manifest, err = readManifest(dir.Target); err != nil {
+		return nil, err
+	}
+	t.fs, err = vfs.DeferSyncs(vfs.OS(), dir.Target)
+	return t, err
+}
+
+func (t *target) replicaDir(tp id.TopicPartition) string {
+	return filepath.Join(t.Target, replicaName(tp))
+}
+
+func (t *target) digestDir(tp id.TopicPartition) string {
+	return filepath.Join(t.Target, ProgressDir, replicaName(tp))
+}
+
+func (t *target) state(tp id.TopicPartition) replicaState {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.manifest[tp]
+}
+
+func (t *target) setState(tp id.TopicPartition, state replicaState) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.manifest[tp] = state
+}
+
+// remove deletes an imported replica. Its digest directory, which marks it as imported, is deleted last.
+func (t *target) remove(tp id.TopicPartition) error {
+	t.mu.Lock()
+	delete(t.manifest, tp)
+	t.mu.Unlock()
+	if err := os.RemoveAll(t.replicaDir(tp)); err != nil {
+		return err
+	}
+	return errors.Join(os.RemoveAll(t.digestDir(tp)), t.fs.SyncDir(t.Target))
+}
+
+func (t *target) commitIfDue() error {
+	if !t.committing.TryLock() {
+		return nil
+	}
+	defer t.committing.Unlock()
+	if time.Since(t.committed) < commitInterval {
+		return nil
+	}
+	return t.commit()
+}
+
+// commit makes the imported files durable, and then the manifest that describes them.
+func (t *target) commit() error {
+	var encoded bytes.Buffer
+	t.mu.Lock()
+	err := gob.NewEncoder(&encoded).Encode(t.manifest)
+	t.mu.Unlock()
+	if err = errors.Join(err, t.fs.Flush()); err != nil {
+		return err
+	}
+	t.committed = time.Now()
+	data := binary.BigEndian.AppendUint32(encoded.Bytes(), crc32.ChecksumIEEE(encoded.Bytes()))
+	return vfs.WriteFileAtomic(vfs.OS(), filepath.Join(t.Target, ProgressDir, manifestFile), data)
+}

@@ -1,0 +1,250 @@
+package kafkalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+const (
+	bufferSize = 1 << 20
+	// entryPrefixSize covers the offset, length and magic byte, which are at the same positions in all formats.
+	entryPrefixSize = 17
+	// maxEntrySize is Kafka's default limit for a request. It bounds the memory that a corrupt length field can claim.
+	maxEntrySize = 100 << 20
+	// maxAttempts limits how often work is repeated because Kafka changed its files meanwhile.
+	maxAttempts = 5
+)
+
+// CorruptError reports invalid data in one of Kafka's segments.
+type CorruptError struct {
+	Path     string
+	Position int64
+	Offset   id.Offset
+	Cause    error
+}
+
+func (e *CorruptError) Error() string {
+	return fmt.Sprintf("segment %s is corrupt at byte %d (offset %d): %v. Kafka's files are unchanged. After a crash, start Kafka so that it recovers "+
+		"the log, and stop it cleanly. Otherwise, if another in-sync replica exists, stop this broker, move %s away and let Kafka replicate it again",
+		e.Path, e.Position, e.Offset, e.Cause, filepath.Dir(e.Path))
+}
+
+func (e *CorruptError) Unwrap() error { return e.Cause }
+
+// cursor is a position between two entries of a segment. An entry is a batch, a message or a compressed wrapper.
+type cursor struct {
+	Position int64
+	Offset   id.Offset      // the lowest that the next entry may have
+	Epoch    id.LeaderEpoch // the highest so far
+	// LastHeader is the beginning of the previous entry, at LastPosition. In every format it includes the offset and the checksum.
+	LastHeader   [26]byte
+	LastPosition int64
+}
+
+// validIn reports whether the previous entry is still in its place. Compaction moves it, and truncation removes or replaces it.
+func (c *cursor) validIn(f io.ReaderAt) bool {
+	if c.LastHeader == (cursor{}).LastHeader {
+		return true
+	}
+	header := c.LastHeader
+	if _, err := f.ReadAt(header[:1], c.Position-1); err != nil {
+		return false
+	}
+	_, err := f.ReadAt(header[:], c.LastPosition)
+	return err == nil && header == c.LastHeader
+}
+
+// reader reads a segment of any message format as verified v2 batches. It can be reused for many segments.
+type reader struct {
+	cursor
+	// magic is the stored format of the last batch, and hasEpoch reports whether it was stored with its leader epoch.
+	magic    int8
+	hasEpoch bool
+	// onRead, unless nil, is called with the size of each read.
+	onRead func(bytes int64) error
+
+	segment  sourceSegment
+	file     io.ReaderAt
+	size     int64
+	intactTo id.Offset
+	torn     int64 // bytes of an incomplete write at the end
+
+	codecs                    *record.Codecs
+	buffer, unread, converted []byte
+	readAhead                 int64
+}
+
+func newReader() *reader { return &reader{codecs: record.NewCodecs(0), readAhead: bufferSize} }
+
+func (r *reader) reset(s sourceSegment, file io.ReaderAt, size int64, from cursor, intactTo id.Offset) {
+	r.segment, r.file, r.size, r.cursor, r.intactTo = s, file, size, from, intactTo
+	r.unread, r.torn = nil, 0
+}
+
+// each calls fn for every batch of a segment.
+func (r *reader) each(s sourceSegment, intactTo id.Offset, fn func(record.Batch) error) error {
+	return r.eachAfter(Bookmark{}, s, intactTo, fn)
+}
+
+// eachAfter starts at a bookmark, if that is valid in this segment.
+func (r *reader) eachAfter(m Bookmark, s sourceSegment, intactTo id.Offset, fn func(record.Batch) error) error {
+	f, info, err := openSegment(s)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	if m.Segment != s.base || !m.Cursor.validIn(f) {
+		m.Cursor = cursor{Offset: s.base}
+	}
+	r.reset(s, f, info.Size(), m.Cursor, intactTo)
+	for {
+		b, err := r.next()
+		if b == nil {
+			return err
+		}
+		if err := fn(b); err != nil {
+			return err
+		}
+	}
+}
+
+// openSegment returns errChanged if the file is no longer the one that was listed.
+func openSegment(s sourceSegment) (*os.File, fs.FileInfo, error) {
+	f, err := os.Open(s.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%s: %w", s.path, errChanged)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	info, err := f.Stat()
+	if err == nil && s.info != nil && !os.SameFile(info, s.info) {
+		err = fmt.Errorf("%s: %w", s.path, errChanged)
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, f.Close())
+	}
+	return f, info, nil
+}
+
+// next returns the next batch, valid until the following call, or nil at the end of the segment. A batch without a leader epoch gets
+// that of the batch before it, or 0: replication relies on epochs to detect divergence.
+func (r *reader) next() (record.Batch, error) {
+	if r.Position >= r.size {
+		return nil, nil
+	}
+	b, size, err := r.decode()
+	if err != nil {
+		if _, invalid := record.Code(err); invalid {
+			return nil, r.invalidEntry(err)
+		}
+		return nil, err
+	}
+	if b.BaseOffset() < r.Offset || !r.segment.active() && b.LastOffset() >= r.segment.next {
+		return nil, r.corrupt(fmt.Errorf("offsets %d to %d are out of order", b.BaseOffset(), b.LastOffset()))
+	}
+	r.hasEpoch = b.LeaderEpoch() >= r.Epoch
+	r.cursor = cursor{Position: r.Position + size, Offset: b.LastOffset() + 1, Epoch: max(r.Epoch, b.LeaderEpoch()), LastPosition: r.Position}
+	copy(r.LastHeader[:], r.unread)
+	r.unread = r.unread[size:]
+	b.Assign(b.BaseOffset(), r.Epoch)
+	return b, nil
+}
+
+func (r *reader) decode() (b record.Batch, size int64, err error) {
+	if err := r.fill(entryPrefixSize); err != nil {
+		return nil, 0, err
+	}
+	if size, r.magic, err = record.Peek(r.unread); err != nil {
+		return nil, 0, err
+	}
+	if err := r.fill(size); err != nil {
+		return nil, 0, err
+	}
+	if b = r.unread[:size]; r.magic == 2 {
+		return b, size, b.Check()
+	}
+	r.converted, err = r.codecs.UpConvert(r.converted[:0], b, -1)
+	return r.converted, size, err
+}
+
+// fill buffers at least n bytes from the cursor on.
+func (r *reader) fill(n int64) error {
+	have, left := int64(len(r.unread)), r.size-r.Position
+	switch {
+	case have >= n:
+		return nil
+	case n > left:
+		return fmt.Errorf("%w: an entry of %d bytes is truncated after %d", record.ErrCorrupt, n, left)
+	case n > maxEntrySize:
+		return fmt.Errorf("%w: an entry has %d bytes, the limit is %d", record.ErrTooLarge, n, maxEntrySize)
+	}
+	want := min(max(n, r.readAhead), left)
+	if int64(len(r.buffer)) < want {
+		r.buffer = make([]byte, want)
+	}
+	copy(r.buffer, r.unread)
+	if _, err := r.file.ReadAt(r.buffer[have:want], r.Position+have); errors.Is(err, io.EOF) {
+		return fmt.Errorf("%s: %w", r.segment.path, errChanged)
+	} else if err != nil {
+		return err
+	}
+	if !r.validIn(r.file) { // a follower truncated the file and has refilled it since the last read
+		return fmt.Errorf("%s: %w", r.segment.path, errChanged)
+	}
+	r.unread = r.buffer[:want]
+	if r.onRead == nil {
+		return nil
+	}
+	return r.onRead(want - have)
+}
+
+// invalidEntry returns nil if the invalid bytes at the cursor are preallocated space, or a torn write that Kafka would discard too.
+func (r *reader) invalidEntry(cause error) error {
+	complete := r.Offset == r.segment.next || r.segment.active() && r.Offset >= r.intactTo
+	if !complete || errors.Is(cause, record.ErrTooLarge) || errors.Is(cause, record.ErrInvalidRecord) {
+		return r.corrupt(cause)
+	}
+	if len(r.unread) < entryPrefixSize || slices.Max(r.unread) > 0 {
+		r.torn = r.size - r.Position
+	}
+	return nil
+}
+
+func (r *reader) corrupt(cause error) error {
+	return &CorruptError{Path: r.segment.path, Position: r.Position, Offset: r.Offset, Cause: cause}
+}
+
+// ReadRecords calls fn for each record and transaction marker in one of Kafka's partition directories, in offset order. Kafka may be
+// running. The arguments are valid until fn returns.
+func ReadRecords(ctx context.Context, dir string, fn func(record.Batch, *record.Record) error) error {
+	return new(Bookmark).ReadRecords(ctx, dir, 0, fn)
+}
+
+func eachRecord(codecs *record.Codecs, b record.Batch, fn func(*record.Record) error) error {
+	if b.Count() == 0 {
+		return nil
+	}
+	records, err := codecs.Records(b)
+	if err != nil {
+		return err
+	}
+	var rec record.Record
+	for {
+		if more, err := records.Next(&rec); !more {
+			return err
+		}
+		if err := fn(&rec); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,184 @@
+package kafkalog
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sort"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// DirSurvey describes one of Kafka's log directories.
+type DirSurvey struct {
+	Source        string          `json:"source"`
+	CleanShutdown bool            `json:"cleanShutdown"`
+	Replicas      []ReplicaSurvey `json:"replicas"`
+	// Ignored names the directories that Kafka is deleting, is moving between disks or has set aside.
+	Ignored      []string `json:"ignored,omitempty"`
+	Bytes        int64    `json:"bytes"`
+	NeededBytes  int64    `json:"neededBytes"`
+	PendingBytes int64    `json:"pendingBytes"`
+	// FreeBytes is the space that the import may use on the target's disk, or -1 if it is unknown.
+	FreeBytes int64 `json:"freeBytes"`
+}
+
+// ReplicaSurvey describes one of Kafka's replicas.
+type ReplicaSurvey struct {
+	Topic     string     `json:"topic"`
+	Partition int32      `json:"partition"`
+	Path      string     `json:"path"`
+	TopicID   id.TopicID `json:"topicId,omitzero"`
+	Segments  int        `json:"segments"`
+	Bytes     int64      `json:"bytes"`
+	// Formats lists the message formats found at the beginning of the segments.
+	Formats []int `json:"formats"`
+	// PendingBytes have not been imported yet. NeededBytes estimates the disk space that importing them takes.
+	PendingBytes int64 `json:"pendingBytes"`
+	NeededBytes  int64 `json:"neededBytes"`
+}
+
+const (
+	surveySampleBytes = 16 << 10
+	// A segment's indexes and digests take up to 1/indexRatio of its size, and its small files a few blocks.
+	indexRatio      = 170
+	segmentOverhead = 32 << 10
+)
+
+var errSampled = errors.New("sample complete")
+
+// Survey estimates the work of importing a log directory from the first entries of each segment. It writes nothing.
+func Survey(ctx context.Context, dir Dir) (DirSurvey, error) {
+	survey := DirSurvey{Source: dir.Source, FreeBytes: -1}
+	replicas, ignored, err := dir.listSource()
+	if err != nil {
+		return survey, err
+	}
+	checkpoints, err := readCheckpoints(dir.Source)
+	if err != nil {
+		return survey, err
+	}
+	imported, err := readManifest(dir.Target)
+	if err != nil {
+		return survey, err
+	}
+	_, err = os.Stat(filepath.Join(dir.Source, cleanShutdownFile))
+	survey.CleanShutdown, survey.Ignored = err == nil, ignored
+	mount := platform.MountPoint(dir.Target)
+	if total, free := platform.DiskUsage(mount); total > 0 {
+		survey.FreeBytes = max(0, free-reservedBytes(total))
+	}
+	s := surveyor{reader: newReader(), checkpoints: checkpoints, imported: imported, canLink: mount == platform.MountPoint(dir.Source)}
+	s.reader.readAhead = surveySampleBytes
+	s.reader.onRead = func(int64) error { return ctx.Err() }
+	for _, tp := range sortedPartitions(replicas) {
+		replica, err := s.replica(tp, replicas[tp])
+		if errors.Is(err, fs.ErrNotExist) { // deleted meanwhile
+			continue
+		}
+		if err != nil {
+			return survey, err
+		}
+		survey.Replicas = append(survey.Replicas, replica)
+		survey.Bytes += replica.Bytes
+		survey.NeededBytes += replica.NeededBytes
+		survey.PendingBytes += replica.PendingBytes
+	}
+	return survey, nil
+}
+
+type surveyor struct {
+	reader      *reader
+	checkpoints checkpoints
+	imported    manifest
+	canLink     bool
+}
+
+func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, error) {
+	segments, err := listSegments(path, s.checkpoints.logStart[tp])
+	if err != nil {
+		return ReplicaSurvey{}, err
+	}
+	result := ReplicaSurvey{Topic: tp.Topic, Partition: tp.Partition, Path: path, Segments: len(segments)}
+	result.TopicID, _ = log.ReadMetadata(vfs.OS(), path) // Kafka writes it since 2.8
+	imported := s.imported[tp].byBase()
+	for _, segment := range segments {
+		size, growth, formats, err := s.sample(segment, s.checkpoints.intactTo(tp))
+		if err != nil {
+			return result, err
+		}
+		result.Bytes += size
+		result.Formats = append(result.Formats, formats...)
+		if isInternal(tp.Topic) {
+			continue
+		}
+		copied := !s.canLink || segment.active() || !slices.Equal(formats, []int{2})
+		if earlier, ok := imported[segment.base]; ok && earlier.isPrefixOf(segment) {
+			size, copied = max(0, size-earlier.Cursor.Position), true
+		} else {
+			result.NeededBytes += segmentOverhead
+		}
+		converted := int64(float64(size) * growth)
+		result.PendingBytes += size
+		result.NeededBytes += converted / indexRatio
+		if copied {
+			result.NeededBytes += converted
+		}
+	}
+	slices.Sort(result.Formats)
+	result.Formats = slices.Compact(result.Formats)
+	return result, nil
+}
+
+// sample returns the size of a segment without preallocated space, the factor by which conversion changes it, and the formats seen.
+func (s *surveyor) sample(segment sourceSegment, intactTo id.Offset) (size int64, growth float64, formats []int, err error) {
+	var stored, converted int64
+	err = s.reader.each(segment, intactTo, func(b record.Batch) error {
+		if magic := int(s.reader.magic); !slices.Contains(formats, magic) {
+			formats = append(formats, magic)
+		}
+		if stored, converted = s.reader.Position, converted+int64(len(b)); stored >= surveySampleBytes {
+			return errSampled
+		}
+		return nil
+	})
+	size, growth = stored, float64(max(converted, 1))/float64(max(stored, 1))
+	if errors.Is(err, errSampled) || errors.Is(err, errChanged) {
+		size, err = usedBytes(segment), nil
+	}
+	return size, growth, formats, err
+}
+
+// usedBytes estimates where the zeros begin with which log.preallocate fills the active segment.
+func usedBytes(segment sourceSegment) int64 {
+	size := segment.info.Size()
+	if !segment.active() {
+		return size
+	}
+	f, err := os.Open(segment.path)
+	if err != nil {
+		return size
+	}
+	defer func() { _ = f.Close() }()
+	zeros := func(position, n int64) bool {
+		block := make([]byte, n)
+		_, err := f.ReadAt(block, position)
+		return err == nil && slices.Max(block) == 0
+	}
+	if !zeros(size-surveySampleBytes, surveySampleBytes) {
+		return size
+	}
+	blocks := int(size / bufferSize) // larger than most records, which may consist of zeros
+	used := sort.Search(blocks, func(i int) bool { return zeros(int64(i)*bufferSize, bufferSize) })
+	if used == blocks {
+		return size
+	}
+	return int64(used) * bufferSize
+}

@@ -1,0 +1,50 @@
+package kafkameta
+
+import "cmp"
+
+// Default is a broker setting that keeps the source's behaviour.
+type Default struct {
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Reason string `json:"reason"`
+}
+
+const unlimited = "9223372036854775807"
+
+// sourceDefaults are Kafka's defaults that differ from barnabas's, in the releases [from, before). defaults_test.go compares them with
+// those recorded from Kafka's jars, and lists the differences that are not kept.
+var sourceDefaults = []struct {
+	from, before Release
+	inherits     string // the key whose value Kafka uses instead, if it is set
+	Default
+}{
+	{"", "", "", Default{"default.replication.factor", "1", "new topics get one replica"}},
+	{"", "", "", Default{"min.insync.replicas", "1", "acks=all succeeds with one in-sync replica"}},
+	{"", "3.7", "", Default{"strict.min.isr.enable", "false", "consumers keep reading while the ISR is below its minimum"}},
+	{"", "0.11", "", Default{"unclean.leader.election.enable", "true", "an out-of-sync replica may become the leader, which can lose records"}},
+	{"2.5", "", "", Default{"replica.lag.time.max.ms", "30000", "slow followers stay in the ISR as long as before"}},
+	{"", "1.0", "", Default{"delete.topic.enable", "false", "topics cannot be deleted"}},
+	{"", "0.9.0.1", "", Default{"log.cleaner.enable", "false", "compaction removes no records"}},
+	{"", "", "", Default{"log.segment.delete.delay.ms", "60000", "deleted segments stay on disk for a minute"}},
+	{"", "2.5", "", Default{"message.max.bytes", "1000012", "messages fit the default fetch size of old consumers"}},
+	{"", "", "log.message.timestamp.difference.max.ms", Default{"log.message.timestamp.after.max.ms", unlimited, "future timestamps are accepted as before"}},
+	{"0.11", "3.4", "transactional.id.expiration.ms", Default{"producer.id.expiration.ms", "604800000", "producer state lasts as long as transactional ids"}},
+	{"", "0.11", "", Default{"group.initial.rebalance.delay.ms", "0", "a new group does not wait for more members"}},
+	{"0.11", "", "", Default{"group.initial.rebalance.delay.ms", "3000", "a new group waits as long for more members"}},
+	{"", "2.1", "", Default{"barnabas.offsets.topic.format", "1", "existing tools can read __consumer_offsets"}},
+	{"", "", "", Default{"zookeeper.set.acl", "false", "tools that write to ZooKeeper need no new credentials"}},
+}
+
+// KeptDefaults returns the settings that make barnabas behave like a release where the properties leave them unset.
+func KeptDefaults(r Release, properties map[string]string) (kept []Default) {
+	for _, d := range sourceDefaults {
+		if _, set := properties[d.Key]; set || r.Before(d.from) || d.before != "" && !r.Before(d.before) {
+			continue
+		}
+		if d.inherits != "" {
+			d.Value = cmp.Or(properties[d.inherits], d.Value)
+		}
+		kept = append(kept, d.Default)
+	}
+	return kept
+}

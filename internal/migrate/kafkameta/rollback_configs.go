@@ -1,0 +1,113 @@
+package kafkameta
+
+import (
+	"cmp"
+	"maps"
+	"strconv"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// never is the first release of what no Kafka with ZooKeeper has.
+const never Release = "4.0"
+
+// entityTypes and quotaKeys have the first release that knows each name.
+var (
+	entityTypes = map[string]Release{"clients": "0.9", "brokers": "0.10.1", "users": "0.10.1", state.UserClientConfigs: "0.10.1", state.IPConfigs: "2.8",
+		state.GroupConfigs: never, state.ClientMetrics: never}
+	quotaKeys = byRelease(map[Release]string{"0.9": "producer_byte_rate consumer_byte_rate", "0.10.2": "SCRAM-SHA-256 SCRAM-SHA-512",
+		"0.11": "request_percentage", "2.7": "controller_mutation_rate", "2.8": "connection_creation_rate"})
+)
+
+// firstRelease is the first one that accepts a dynamic setting.
+func firstRelease(typ, name, key, value string) Release {
+	switch {
+	case key == "compression.type" && value == "zstd":
+		return "2.1"
+	case typ == "topics":
+		return cmp.Or(topicKeys[key], never)
+	case typ != "brokers":
+		return cmp.Or(quotaKeys[key], never)
+	case strings.HasPrefix(key, "barnabas."):
+		return never
+	case strings.HasSuffix(key, ".throttled.rate") && name != state.AllBrokers:
+		return "0.10.1"
+	case Release("1.1").Before(topicKeys[topicKeyOf(key)]):
+		return topicKeys[topicKeyOf(key)]
+	}
+	return "1.1"
+}
+
+// supported returns the settings of an entity that the release accepts or had before, and reports the others.
+func (p *planner) supported(typ, name string) map[string]string {
+	values := map[string]string{}
+	c, ok := p.view.Config(typ, name)
+	if !ok {
+		return values
+	}
+	for _, kv := range c.Entries {
+		old, had := p.Source.Config(typ, name)[kv.Name]
+		if had && old == kv.Value || !p.Release.Before(entityTypes[typ]) && !p.Release.Before(firstRelease(typ, name, kv.Name, kv.Value)) {
+			values[kv.Name] = kv.Value
+		} else {
+			p.cannotHold("settings", settingName(typ, name, kv.Name))
+		}
+	}
+	return values
+}
+
+func (p *planner) planConfigs() {
+	for typ := range entityTypes {
+		p.view.Configs(typ, func(c *state.Config) bool {
+			if values := p.supported(typ, c.Name); len(values) > 0 || p.Source.Config(typ, c.Name) != nil {
+				p.putJSON(configPath(typ, c.Name), configDoc{1, values})
+			}
+			return true
+		})
+	}
+}
+
+// topicConfig expresses a topic's settings so that the release deletes no record earlier than barnabas would.
+func (p *planner) topicConfig(topic string) map[string]string {
+	if Internal(topic) {
+		return p.internalConfig(topic)
+	}
+	values := p.supported("topics", topic)
+	if p.Release.Before("1.1") { // there are no dynamic broker defaults
+		for key := range topicKeys {
+			value, ok := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
+			if _, own := values[key]; ok && !own && !p.Release.Before(firstRelease("topics", topic, key, value)) {
+				values[key] = value
+				p.warn("cluster-wide defaults become settings of each existing topic", "put them in server.properties for new topics", state.BrokerSetting(key))
+			}
+		}
+	}
+	switch policy, set := values["cleanup.policy"]; {
+	case set && policy == "":
+		values["cleanup.policy"], values["retention.ms"], values["retention.bytes"] = "delete", "-1", "-1"
+	case strings.Contains(policy, ",") && p.Release.Before("0.10.1"):
+		values["cleanup.policy"] = "compact"
+		p.cannotHold("settings", settingName("topics", topic, "delete in cleanup.policy"))
+	}
+	for _, key := range []string{"retention.ms", "retention.bytes"} {
+		if values[key] == "-1" && p.Release.Before("0.9") { // it rejects negative values
+			values[key] = unlimited
+		}
+	}
+	return values
+}
+
+func (p *planner) internalConfig(topic string) map[string]string {
+	if values := p.Source.Config("topics", topic); values != nil {
+		return maps.Clone(values)
+	}
+	values := map[string]string{"cleanup.policy": "compact", "segment.bytes": "104857600"}
+	if topic == TransactionsTopic {
+		t, _ := findTopic(p.Topics, topic)
+		values["min.insync.replicas"] = strconv.Itoa(min(int(number(p.Properties, "transaction.state.log.min.isr", 2)), len(t.Partitions[0].Replicas)))
+		values["unclean.leader.election.enable"] = "false"
+	}
+	return values
+}

@@ -1,0 +1,28 @@
+package request
+
+import (
+	"testing"
+	"time"
+)
+
+func TestParseDuration(t *testing.T) {
+	for text, want := range map[string]time.Duration{"0": 0, "500ms": time.Second / 2, "7d": 168 * time.Hour, "1d12h": 36 * time.Hour, "0.5d": 12 * time.Hour} {
+		if got, err := ParseDuration(text); err != nil || got != want {
+			t.Errorf("%s: %v, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"", "5", "d", "-1d", "1d-1h", "1d2", "1h1d", "1..d", "106752d"} {
+		if got, err := ParseDuration(text); err == nil {
+			t.Errorf("%q: %v", text, got)
+		}
+	}
+}
+
+func TestTimeSpellings(t *testing.T) {
+	now := time.Date(2026, 2, 2, 0, 0, 0, 0, time.FixedZone("", 3600))
+	for _, text := range []string{"2d", "48h", "2026-01-31", "@2026-01-31", "2026-01-31 00:00", "2026-01-31T00:00:00.000", "2026-01-30T23:00:00Z", "@1769814000000"} {
+		if got, ok := ParseTime(text, now); !ok || got != 1769814000000 {
+			t.Errorf("%s: %d, %t", text, got, ok)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package vfs
+
+import (
+	"errors"
+	"math/rand/v2"
+	"testing"
+)
+
+func TestDeferredSyncsTakeEffectAtFlush(t *testing.T) {
+	for _, wholeVolume := range []bool{true, false} {
+		mem := NewMem(nil)
+		var fsys FS = mem
+		if !wholeVolume {
+			fsys = struct{ FS }{mem}
+		}
+		d, err := DeferSyncs(fsys, "/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		afterCrash := func() string {
+			crashed := mem.CrashClone(rand.New(rand.NewPCG(1, 1)), Crash{})
+			a, _ := ReadFile(crashed, "/dir/a")
+			b, _ := ReadFile(crashed, "/dir/b")
+			return string(a) + string(b)
+		}
+		err = errors.Join(EnsureDir(d, "/dir"), WriteTail(d, "/dir/a", 0, []byte("1xx")), WriteTail(d, "/dir/a", 1, []byte("2")),
+			WriteFileAtomic(d, "/dir/b", []byte("3")))
+		if got := afterCrash(); err != nil || got != "" {
+			t.Fatalf("before Flush: %q, %v", got, err)
+		}
+		if err := errors.Join(d.Flush(), d.Close()); err != nil || afterCrash() != "123" {
+			t.Errorf("whole volume %v: %q, %v", wholeVolume, afterCrash(), err)
+		}
+	}
+}

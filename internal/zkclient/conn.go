@@ -1,0 +1,245 @@
+package zkclient
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// wantedTimeout is the session timeout that is asked for.
+const wantedTimeout = 30 * time.Second
+
+// session is what a client keeps from one connection to the next. By it a server knows what the client has seen, and no write of the earlier connection
+// is carried out after one of the next.
+type session struct {
+	id       int64
+	password []byte
+	zxid     atomic.Int64 // the last that was seen
+}
+
+func newSession() *session { return &session{password: make([]byte, 16)} }
+
+// errExpired says that a session is over, and another is to be begun.
+var errExpired = errors.New("the session has expired")
+
+// Conn is one connection. Requests of several goroutines are under way at once; replies come in their order.
+type Conn struct {
+	*session
+	nc      net.Conn
+	in      *bufio.Reader
+	onEvent func(jute.Event) // called in order with the replies
+	silence time.Duration    // after which the server is given up; pings keep it from being silent
+
+	mu      sync.Mutex
+	xid     int32
+	waiting []waiter
+	err     error // why it has ended
+	ended   chan struct{}
+}
+
+type waiter struct {
+	xid   int32
+	reply chan<- Reply
+}
+
+// Request is the body of a request.
+type Request interface{ Append(b []byte) []byte }
+
+// Reply is a response without its header.
+type Reply struct {
+	Code jute.Code
+	Body []byte
+}
+
+// newConn begins a session on a connection, or goes on with it. It closes nc when that fails.
+func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthRequest, onEvent func(jute.Event)) (*Conn, error) {
+	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
+	defer stop()
+	c := &Conn{session: s, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), onEvent: onEvent, silence: wantedTimeout, ended: make(chan struct{})}
+	if err := c.begin(auth); err != nil {
+		_ = nc.Close()
+		return nil, err
+	}
+	go c.read()
+	go c.ping()
+	return c, nil
+}
+
+func (c *Conn) begin(auth []jute.AuthRequest) error {
+	hello := jute.ConnectRequest{LastZxidSeen: c.zxid.Load(), TimeoutMs: int32(wantedTimeout.Milliseconds()), SessionID: c.id, Password: c.password, HasReadOnly: true}
+	if err := c.send(hello.Append); err != nil {
+		return err
+	}
+	body, err := c.frame()
+	if err != nil {
+		return fmt.Errorf("no session: %w", err)
+	}
+	var welcome jute.ConnectResponse
+	if err := welcome.Decode(body); err != nil {
+		return fmt.Errorf("no session (%w): is that a ZooKeeper port?", err)
+	}
+	if welcome.TimeoutMs <= 0 {
+		return errExpired
+	}
+	c.id, c.password = welcome.SessionID, welcome.Password
+	c.silence = time.Duration(welcome.TimeoutMs) * time.Millisecond * 2 / 3
+	for _, a := range auth {
+		if err := c.send(func(b []byte) []byte {
+			return a.Append(jute.RequestHeader{Xid: jute.XidAuth, Op: jute.OpAuth}.Append(b))
+		}); err != nil {
+			return err
+		}
+		if body, err = c.frame(); err != nil {
+			return err
+		}
+		if h, _, err := jute.DecodeReply(body); err != nil || h.Err != jute.OK {
+			return fmt.Errorf("%w: addauth %s: %v", ErrLogin, a.Scheme, h.Err)
+		}
+	}
+	return nil
+}
+
+// ErrLogin says that a server does not let this client in. To try again would not help.
+var ErrLogin = errors.New("ZooKeeper authentication failed")
+
+func (c *Conn) send(body func([]byte) []byte) error {
+	b, start := jute.BeginFrame(nil)
+	_ = c.nc.SetWriteDeadline(time.Now().Add(wantedTimeout))
+	_, err := c.nc.Write(jute.EndFrame(body(b), start))
+	return err
+}
+
+// maxReply bounds an answer: the names below a node may take more than any request.
+const maxReply = 1 << 30
+
+// frame reads one. The server may take its time for it, but not be silent.
+func (c *Conn) frame() ([]byte, error) {
+	var size [4]byte
+	_ = c.nc.SetReadDeadline(time.Now().Add(c.silence))
+	if _, err := io.ReadFull(c.in, size[:]); err != nil {
+		return nil, err
+	}
+	n := binary.BigEndian.Uint32(size[:])
+	if n > maxReply {
+		return nil, fmt.Errorf("the server sent a frame of %d bytes: is that a ZooKeeper port?", n)
+	}
+	b := make([]byte, n)
+	for have := 0; have < len(b); {
+		_ = c.nc.SetReadDeadline(time.Now().Add(c.silence))
+		more, err := c.in.Read(b[have:])
+		if err != nil {
+			return nil, err
+		}
+		have += more
+	}
+	return b, nil
+}
+
+// read hands out what the server sends, until the connection ends.
+func (c *Conn) read() {
+	for {
+		body, err := c.frame()
+		var h jute.ReplyHeader
+		if err == nil {
+			h, body, err = jute.DecodeReply(body)
+		}
+		if err != nil {
+			c.end(fmt.Errorf("%s: %w", c.nc.RemoteAddr(), err))
+			return
+		}
+		switch h.Xid {
+		case jute.XidPing:
+		case jute.XidEvent:
+			var e jute.Event
+			if e.Decode(body) == nil && c.onEvent != nil {
+				c.onEvent(e)
+			}
+		default:
+			c.mu.Lock()
+			if len(c.waiting) == 0 || c.waiting[0].xid != h.Xid {
+				c.mu.Unlock()
+				c.end(fmt.Errorf("%s responded out of order", c.nc.RemoteAddr()))
+				return
+			}
+			w := c.waiting[0]
+			c.waiting = slices.Delete(c.waiting, 0, 1)
+			c.mu.Unlock()
+			c.zxid.Store(max(c.zxid.Load(), h.Zxid))
+			w.reply <- Reply{h.Err, body}
+		}
+	}
+}
+
+func (c *Conn) ping() {
+	beat := time.NewTicker(c.silence / 3)
+	defer beat.Stop()
+	for {
+		select {
+		case <-c.ended:
+			return
+		case <-beat.C:
+			c.mu.Lock()
+			err := c.send(jute.RequestHeader{Xid: jute.XidPing, Op: jute.OpPing}.Append)
+			c.mu.Unlock()
+			if err != nil {
+				c.end(err)
+			}
+		}
+	}
+}
+
+// Ended is closed when the connection is lost.
+func (c *Conn) Ended() <-chan struct{} { return c.ended }
+
+func (c *Conn) end(why error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err == nil {
+		c.err = why
+		_ = c.nc.Close()
+		close(c.ended)
+	}
+}
+
+// Close ends the session too, so that the server does not wait for it.
+func (c *Conn) Close() {
+	c.mu.Lock()
+	_ = c.send(jute.RequestHeader{Xid: c.xid + 1, Op: jute.OpClose}.Append)
+	c.mu.Unlock()
+	c.end(net.ErrClosed)
+}
+
+// Call asks one thing. An error means that the connection has ended, and with a write that nobody knows whether it was carried out.
+func (c *Conn) Call(ctx context.Context, op jute.Op, r Request) (Reply, error) {
+	answer := make(chan Reply, 1)
+	c.mu.Lock()
+	if c.err != nil {
+		defer c.mu.Unlock()
+		return Reply{}, c.err
+	}
+	c.xid++
+	c.waiting = append(c.waiting, waiter{c.xid, answer})
+	err := c.send(func(b []byte) []byte { return r.Append(jute.RequestHeader{Xid: c.xid, Op: op}.Append(b)) })
+	c.mu.Unlock()
+	if err != nil {
+		c.end(err)
+	}
+	select {
+	case a := <-answer:
+		return a, nil
+	case <-c.ended:
+		return Reply{}, c.err
+	case <-ctx.Done():
+		return Reply{}, ctx.Err()
+	}
+}

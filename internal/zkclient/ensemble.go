@@ -1,0 +1,201 @@
+package zkclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// Servers says how to reach the servers of one ensemble.
+type Servers struct {
+	Addrs  []string // host:port
+	Chroot string   // in front of every path; "" or as /a/b
+	Auth   []jute.AuthRequest
+	// Dial opens a connection, and logs in where that is part of it. An error of it, or of the connection, may wrap ErrLogin.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+}
+
+// patience is for how long an ensemble may answer nothing at all: it may be electing a leader, or be started again.
+const patience = 2 * time.Minute
+
+// Ensemble asks whichever of its servers answers. A lost connection is replaced, and what was asked on it is asked again: so a write may be
+// carried out twice, and each one here bears that.
+type Ensemble struct {
+	Servers
+	onEvent func(jute.Event)
+
+	mu   sync.Mutex
+	s    *session // nil: none has begun, or it has expired
+	c    *Conn
+	next int // server to try first
+
+	begun   bool // there was a session
+	refused int  // connections in a row
+}
+
+// NewEnsemble connects at the first request, starting with server number first. onEvent may be nil.
+func NewEnsemble(s Servers, first int, onEvent func(jute.Event)) *Ensemble {
+	return &Ensemble{Servers: s, next: first, onEvent: onEvent}
+}
+
+// Conn returns the connection, a new one where there is none.
+func (e *Ensemble) Conn(ctx context.Context) (*Conn, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.c != nil {
+		select {
+		case <-e.c.ended:
+		default:
+			return e.c, nil
+		}
+	}
+	addr := e.Addrs[e.next%len(e.Addrs)]
+	e.next++
+	ctx, cancel := context.WithTimeout(ctx, wantedTimeout)
+	defer cancel()
+	nc, err := e.Dial(ctx, addr)
+	if err != nil {
+		e.refused++
+		return nil, err
+	}
+	e.refused = 0
+	s := e.s
+	if s == nil {
+		s = newSession()
+	}
+	c, err := newConn(ctx, nc, s, e.Auth, e.onEvent)
+	if err != nil {
+		if errors.Is(err, errExpired) {
+			e.s = nil
+		}
+		return nil, fmt.Errorf("%s: %w", addr, err)
+	}
+	e.s, e.c, e.begun = s, c, true
+	return c, nil
+}
+
+// nobody tells whether there has never been a server: then the addresses are wrong.
+func (e *Ensemble) nobody() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return !e.begun && e.refused >= 2*len(e.Addrs)
+}
+
+// Close ends the session.
+func (e *Ensemble) Close() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.c != nil {
+		e.c.Close()
+	}
+}
+
+// Call asks until there is an answer.
+func (e *Ensemble) Call(ctx context.Context, op jute.Op, r Request) (Reply, error) {
+	for begun := time.Now(); ; {
+		c, err := e.Conn(ctx)
+		if err == nil {
+			var a Reply
+			a, err = c.Call(ctx, op, r)
+			switch {
+			case err != nil:
+			case a.Code == jute.ConnectionLoss, a.Code == jute.OperationTimeout, a.Code == jute.SessionExpired, a.Code == jute.SessionMoved:
+				err = fmt.Errorf("%s returned %v", c.nc.RemoteAddr(), a.Code)
+				c.end(err)
+			default:
+				return a, nil
+			}
+		}
+		switch {
+		case ctx.Err() != nil:
+			return Reply{}, ctx.Err()
+		case errors.Is(err, ErrLogin):
+			return Reply{}, err
+		case e.nobody():
+			return Reply{}, fmt.Errorf("no ZooKeeper server is reachable: %w", err)
+		case time.Since(begun) > patience:
+			return Reply{}, fmt.Errorf("no response from %s for %v: %v", strings.Join(e.Addrs, ","), patience, err)
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// At is a path with the chroot in front.
+func (s *Servers) At(path string) string {
+	if path == "/" && s.Chroot != "" {
+		return s.Chroot
+	}
+	return s.Chroot + path
+}
+
+// Sync has the server that is asked catch up with all that was written anywhere before.
+func (e *Ensemble) Sync(ctx context.Context) error {
+	_, err := e.Call(ctx, jute.OpSync, &jute.Path{Path: e.At("/")})
+	return err
+}
+
+// Node reads a znode with its ACL.
+func (e *Ensemble) Node(ctx context.Context, path string) (n Node, code jute.Code, err error) {
+	a, err := e.Call(ctx, jute.OpGetData, &jute.PathWatch{Path: e.At(path)})
+	if err != nil || a.Code != jute.OK {
+		return n, a.Code, err
+	}
+	d := jute.NewDecoder(a.Body)
+	n.Data = d.Bytes()
+	n.stat(d.Stat())
+	if err := d.Err(); err != nil {
+		return n, 0, fmt.Errorf("%s: getData: %w", path, err)
+	}
+	a, err = e.Call(ctx, jute.OpGetACL, &jute.Path{Path: e.At(path)})
+	if err != nil || a.Code != jute.OK {
+		return n, a.Code, err
+	}
+	d = jute.NewDecoder(a.Body)
+	n.ACL = d.ACLs()
+	return n, jute.OK, d.Err()
+}
+
+// Children returns the names of a znode's children and its sequence counter.
+func (e *Ensemble) Children(ctx context.Context, path string) (names []string, creates int32, code jute.Code, err error) {
+	a, err := e.Call(ctx, jute.OpGetChildren2, &jute.PathWatch{Path: e.At(path)})
+	if err != nil || a.Code != jute.OK {
+		return nil, 0, a.Code, err
+	}
+	d := jute.NewDecoder(a.Body)
+	names = d.Strings()
+	var n Node
+	n.stat(d.Stat())
+	return names, n.Creates, jute.OK, d.Err()
+}
+
+// Creates is how many children there ever were below a path; none where the path is not. ask is a call, of an ensemble or of one connection.
+func (s *Servers) Creates(ctx context.Context, ask func(context.Context, jute.Op, Request) (Reply, error), path string) (int32, error) {
+	a, err := ask(ctx, jute.OpExists, &jute.PathWatch{Path: s.At(path)})
+	if err != nil || a.Code != jute.OK {
+		return 0, err
+	}
+	d := jute.NewDecoder(a.Body)
+	var n Node
+	n.stat(d.Stat())
+	return n.Creates, d.Err()
+}
+
+func (n *Node) stat(s jute.Stat) {
+	n.Ephemeral, n.Children = s.EphemeralOwner != 0, s.NumChildren
+	n.Stat = Stat{s.Czxid, s.Mzxid, s.Pzxid, s.Ctime, s.Mtime, s.Version, s.Aversion}
+	n.Creates = int32(uint32(s.Cversion+s.NumChildren) >> 1) // DataNode.copyStat shows 2 x creates - children
+}
+
+// Dial is Servers.Dial for a server without TLS or SASL.
+func Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
+}

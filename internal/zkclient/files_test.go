@@ -1,0 +1,271 @@
+package zkclient
+
+import (
+	"bytes"
+	"fmt"
+	"hash/adler32"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+type quiet struct{}
+
+func (quiet) Printf(string, ...any) {}
+
+// seen is what matters of a tree.
+func (f *Files) seen() map[string]string {
+	all := map[string]string{}
+	for path, n := range f.nodes {
+		if !strings.HasPrefix(path, "/zookeeper") {
+			all[path] = fmt.Sprintf("%q null %v, %v, %d creates of which %d are left, ephemeral %v, container %v, %d ms", n.Data, n.Data == nil, n.ACL, n.Creates, len(n.names),
+				n.Ephemeral, n.Container, n.TTL)
+		}
+	}
+	return all
+}
+
+// The files of a ZooKeeper that was killed hold its tree: by the newest snapshot, which may be compressed, or by the whole log. A snapshot that is not whole
+// is passed over, a torn last entry of the log too, but not a damaged one.
+func TestFiles(t *testing.T) {
+	t.Parallel()
+	for _, packed := range []string{"", "gz", "snappy"} {
+		t.Run("snapshots "+packed, func(t *testing.T) {
+			t.Parallel()
+			old := reference.ZooKeeper(t, "extendedTypesEnabled=true", "snapCount=10", "snapshot.compression.method="+packed)
+			conn, _, err := zk.Connect([]string{old.Addr}, 20*time.Second, zk.WithLogInfo(false), zk.WithLogger(quiet{}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			open := zk.WorldACL(zk.PermAll)
+			must := func(_ any, err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			testtool.Eventually(t, 2*time.Minute, func() error { _, err := conn.Sync("/"); return err })
+			must(conn.Create("/q", []byte("first"), 0, open))
+			must(conn.CreateContainer("/c", nil, zk.FlagContainer, open))
+			must(conn.CreateTTL("/t", []byte{}, zk.FlagTTL, open, time.Hour))
+			must(conn.Create("/e", nil, zk.FlagEphemeral, open))
+			must(conn.Create("/closed", nil, 0, zk.DigestACL(zk.PermAll, "a", "b")))
+			for i := range 40 {
+				made, err := conn.Create("/q/n-", fmt.Append(nil, i), zk.FlagSequence, open)
+				must(made, err)
+				if i%2 == 0 {
+					must(nil, conn.Delete(made, 0))
+				}
+			}
+			must(conn.Multi(&zk.CreateRequest{Path: "/c/m", Data: []byte("m"), Acl: open}, &zk.SetDataRequest{Path: "/q", Data: []byte("second"), Version: -1}))
+			_, _ = conn.Multi(&zk.CreateRequest{Path: "/never", Acl: open}, &zk.DeleteRequest{Path: "/none", Version: -1})
+			must(conn.SetACL("/c/m", zk.WorldACL(zk.PermRead), -1))
+			testtool.Eventually(t, 2*time.Minute, func() error { // it makes none while it makes one
+				must(conn.Create("/pad-", nil, zk.FlagSequence, open))
+				if snaps, err := find([]string{filepath.Join(old.Dir, "data")}, "snapshot"); err != nil || len(snaps) < 3 {
+					return fmt.Errorf("%d snapshots, %v", len(snaps), err)
+				}
+				return nil
+			})
+			servers := Servers{Addrs: []string{old.Addr}, Dial: Dial}
+			readLive := func() (*Tree, error) {
+				e := NewEnsemble(servers, 0, nil)
+				t.Cleanup(e.Close) // not earlier: the log must end with /last
+				return e.Tree(t.Context())
+			}
+			live, err := readLive()
+			if err != nil || !slices.Equal(live.Unreadable, []string{"/closed"}) {
+				t.Fatalf("without credentials: %+v, %v", live, err)
+			}
+			servers.Auth = []jute.AuthRequest{{Scheme: "digest", Auth: []byte("a:b")}}
+			live, err = readLive()
+			must(nil, err)
+			must(conn.Create("/last", nil, 0, open))
+			old.Kill()
+
+			dir := filepath.Join(old.Dir, "data")
+			read := func() map[string]string {
+				t.Helper()
+				f, err := ReadFiles(dir)
+				must(nil, err)
+				stored := f.Tree()
+				for path, want := range live.Nodes {
+					if got := stored.Nodes[path]; path != "/" && !strings.HasPrefix(path, "/zookeeper") && got.Stat != want.Stat {
+						t.Errorf("%s has %+v in the files and %+v on the server", path, got.Stat, want.Stat)
+					}
+				}
+				return f.seen()
+			}
+			all := read()
+			same := func(by string, got map[string]string) {
+				t.Helper()
+				for path, want := range all {
+					if got[path] != want {
+						t.Errorf("by %s, %s is %s, want %s", by, path, got[path], want)
+					}
+				}
+				if len(got) != len(all) {
+					t.Errorf("by %s there are %d nodes, want %d", by, len(got), len(all))
+				}
+			}
+			anyone := jute.OpenACL
+			for path, want := range map[string]string{
+				"/q":            fmt.Sprintf(`"second" null false, %v, 40 creates of which 20 are left, ephemeral false, container false, 0 ms`, anyone),
+				"/q/n-00000039": "",
+				"/c":            fmt.Sprintf(`"" null true, %v, 1 creates of which 1 are left, ephemeral false, container true, 0 ms`, anyone),
+				"/t":            fmt.Sprintf(`"" null false, %v, 0 creates of which 0 are left, ephemeral false, container false, 3600000 ms`, anyone),
+				"/e":            fmt.Sprintf(`"" null true, %v, 0 creates of which 0 are left, ephemeral true, container false, 0 ms`, anyone),
+				"/c/m":          `"m" null false, [{1 world anyone}], 0 creates of which 0 are left, ephemeral false, container false, 0 ms`,
+				"/never":        "",
+			} {
+				if got := strings.Replace(all[path], "[]", fmt.Sprint(anyone), 1); got != want { // an open list may be none
+					t.Errorf("%s is %s, want %s", path, got, want)
+				}
+			}
+
+			snaps, err := find([]string{dir}, "snapshot")
+			must(nil, err)
+			logs, err := find([]string{dir}, "log")
+			must(nil, err)
+			if len(snaps) < 3 || len(logs) < 2 {
+				t.Fatalf("snapshots %v, logs %v: that tests little", snaps, logs)
+			}
+			if _, ext, _ := strings.Cut(filepath.Base(snaps[1].name), "."); packed != "" && !strings.HasSuffix(ext, "."+packed) {
+				t.Errorf("%s is not compressed", snaps[1].name)
+			}
+			newest := snaps[len(snaps)-1].name
+			b, err := os.ReadFile(newest)
+			must(nil, err)
+			must(nil, os.WriteFile(newest, b[:len(b)*2/3], 0o600))
+			same("the snapshot before the torn one", read())
+			for _, s := range snaps[1:] {
+				must(nil, os.Remove(s.name))
+			}
+			same("the log alone", read())
+
+			last := logs[len(logs)-1].name
+			b, err = os.ReadFile(last)
+			must(nil, err)
+			b = bytes.TrimRight(b, "\x00")
+			for _, torn := range [][]byte{b[:len(b)-3], append(slices.Clone(b[:len(b)-3]), make([]byte, 100)...)} {
+				must(nil, os.WriteFile(last, torn, 0o600))
+				got := read()
+				if got["/last"] != "" {
+					t.Error("what is torn is read")
+				}
+				got["/last"], got["/"] = all["/last"], all["/"]
+				same("a log with a torn last entry", got)
+			}
+			b, err = os.ReadFile(logs[0].name)
+			must(nil, err)
+			b[50] ^= 1
+			must(nil, os.WriteFile(logs[0].name, b, 0o600))
+			if _, err := ReadFiles(dir); err == nil || !strings.Contains(err.Error(), "corrupt") {
+				t.Errorf("a damaged log is read: %v", err)
+			}
+		})
+	}
+}
+
+// Clients are told twice the number of creates, less the children. Large ones do not fit into that, and can be told all the same.
+func TestCreatesOfAStat(t *testing.T) {
+	for _, creates := range []int32{0, 1, 2_000_000, 1 << 30, 1<<31 - 1} {
+		for _, children := range []int32{0, 1, 7} {
+			var n Node
+			if n.stat(jute.Stat{Cversion: creates*2 - children, NumChildren: children}); n.Creates != creates {
+				t.Errorf("%d creates and %d children are read as %d", creates, children, n.Creates)
+			}
+		}
+	}
+}
+
+// A snapshot is taken while clients write. It may have a node with a child and without its access list, which all come in the log after it.
+func TestLogAfterALaterSnapshot(t *testing.T) {
+	f := newFiles()
+	f.add("/a", &fileNode{names: map[string]bool{}, unlisted: true})
+	f.add("/a/b", &fileNode{names: map[string]bool{}})
+	f.add("/a/never", &fileNode{names: map[string]bool{}})
+	closed := []jute.ACL{{Perms: 31, Scheme: "digest", ID: "a:b"}}
+	write := func(op jute.Op, body []byte) {
+		t.Helper()
+		d := jute.NewDecoder(body)
+		if err := f.change(op, &d, 7); err != nil {
+			t.Fatal(err)
+		}
+	}
+	create := func(path string) {
+		t.Helper()
+		b := jute.AppendACLs(jute.AppendBytes(jute.AppendString(nil, path), []byte("x")), closed)
+		write(jute.OpCreate, jute.AppendInt(jute.AppendBool(b, false), 1))
+	}
+	create("/a")
+	create("/a/b")
+	write(jute.OpDelete, jute.AppendString(nil, "/a/b"))
+	write(jute.OpDelete, jute.AppendString(nil, "/a"))
+	create("/a")
+	create("/a/b")
+	if a := f.nodes["/a"]; a == nil || a.unlisted || !slices.Equal(a.ACL, closed) || len(a.names) != 1 || !a.names["b"] || f.nodes["/a/b"] == nil || f.nodes["/a/never"] != nil {
+		t.Errorf("%+v in %v", a, f.nodes)
+	}
+}
+
+// logOf is a log whose entries change nothing. Each has entrySize bytes.
+func logOf(zxids ...int64) []byte {
+	b := jute.AppendLong(jute.AppendInt(jute.AppendInt(nil, logMagic), 2), 0)
+	for _, zxid := range zxids {
+		entry := jute.AppendInt(jute.AppendLong(jute.AppendLong(make([]byte, 12), zxid), 0), int32(jute.OpError))
+		b = append(jute.AppendBytes(jute.AppendLong(b, int64(adler32.Checksum(entry))), entry), 'B')
+	}
+	return append(b, make([]byte, 1000)...)
+}
+
+const entrySize = 45
+
+// Files that lack changes are refused: nobody would notice which nodes are missing.
+func TestFilesThatLackChanges(t *testing.T) {
+	type files map[string][]byte
+	read := func(all files) error {
+		dir := t.TempDir()
+		empty := jute.AppendString(append(jute.AppendInt(nil, snapMagic), make([]byte, 20)...), "/")
+		all["snapshot.0"] = jute.AppendLong(empty, int64(adler32.Checksum(empty)))
+		for name, b := range all {
+			if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, err := ReadFiles(dir)
+		return err
+	}
+	if err := read(files{"log.1": logOf(1, 2), "log.3": logOf(3), "log.200000001": logOf(2<<32 + 1), "snapshot.2": nil, "snapshot.300000000": nil}); err != nil {
+		t.Errorf("whole logs of several leaders: %v", err)
+	}
+	for name, all := range map[string]files{
+		"the first log":                  {"log.3": logOf(3)},
+		"a log between others":           {"log.1": logOf(1, 2), "log.4": logOf(4)},
+		"the first log of a leader":      {"log.1": logOf(1, 2), "log.200000003": logOf(2<<32 + 3)},
+		"the log before a torn snapshot": {"log.1": logOf(1, 2), "snapshot.5": nil},
+	} {
+		if read(all) == nil {
+			t.Errorf("%s is not missed", name)
+		}
+	}
+	for at := range entrySize - 1 {
+		for _, bit := range []byte{0x01, 0x20, 0x80} {
+			b := logOf(1, 2, 3)
+			b[16+entrySize+at] ^= bit
+			if read(files{"log.1": b}) == nil {
+				t.Errorf("bit %#x of byte %d of an entry is wrong, and those after it are not missed", bit, at)
+			}
+		}
+	}
+}

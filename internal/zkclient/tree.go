@@ -1,0 +1,122 @@
+// Package zkclient is a pipelined client of Apache ZooKeeper and a reader of its data files, for tools that copy whole trees.
+package zkclient
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
+)
+
+// Node is one znode.
+type Node struct {
+	Data      []byte     // nil is null, which is not empty
+	ACL       []jute.ACL `json:",omitempty"` // empty: open
+	Creates   int32      `json:",omitempty"` // the number of the next sequential child
+	Children  int32      `json:",omitempty"`
+	Ephemeral bool       `json:",omitempty"`
+	// ZooKeeper records these two only in its files.
+	Container bool  `json:",omitempty"`
+	TTL       int64 `json:",omitempty"` // milliseconds
+	Stat
+}
+
+// Stat holds a znode's zxids, times and versions.
+type Stat struct {
+	Czxid, Mzxid, Pzxid int64
+	Ctime, Mtime        int64
+	Version, Aversion   int32
+}
+
+// Tree is a copy of all znodes of an ensemble.
+type Tree struct {
+	Zxid       int64           // every change up to this one is included
+	Live       bool            // read from a running server, so its ephemeral znodes are current
+	Nodes      map[string]Node // by path
+	Unreadable []string        // roots of the subtrees that are missing for lack of permission
+}
+
+func (t *Tree) add(path string, n Node) {
+	if slices.Equal(n.ACL, jute.OpenACL) {
+		n.ACL = nil
+	}
+	t.Nodes[path] = n
+}
+
+// Tree returns all znodes.
+func (f *Files) Tree() *Tree {
+	t := &Tree{Zxid: f.Zxid, Nodes: make(map[string]Node, len(f.nodes))}
+	for path := range f.nodes {
+		n, _ := f.Node(path)
+		t.add(path, n)
+		t.Zxid = max(t.Zxid, n.Mzxid, n.Pzxid)
+	}
+	return t
+}
+
+// ReadLive copies the tree of a running ensemble, regardless of s.Chroot. Writes made meanwhile may be missing.
+func ReadLive(ctx context.Context, s Servers) (*Tree, error) {
+	s.Chroot = ""
+	e := NewEnsemble(s, 0, nil)
+	defer e.Close()
+	return e.Tree(ctx)
+}
+
+// Tree copies all znodes, level by level.
+func (e *Ensemble) Tree(ctx context.Context) (*Tree, error) {
+	return e.PartialTree(ctx, func(string) bool { return true })
+}
+
+// PartialTree is Tree without the subtrees whose roots wants rejects.
+func (e *Ensemble) PartialTree(ctx context.Context, wants func(path string) bool) (*Tree, error) {
+	if err := e.Sync(ctx); err != nil {
+		return nil, err
+	}
+	c, err := e.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t := &Tree{Zxid: c.zxid.Load(), Live: true, Nodes: map[string]Node{}}
+	var mu sync.Mutex
+	for level := []string{"/"}; len(level) > 0; {
+		var next []string
+		err := Each(ctx, level, func(ctx context.Context, p string) error {
+			var names []string
+			n, code, err := e.Node(ctx, p)
+			if err == nil && code == jute.OK && n.Children > 0 {
+				names, n.Creates, code, err = e.Children(ctx, p)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err != nil || code == jute.NoNode:
+				return err
+			case code == jute.NoAuth || slices.ContainsFunc(n.ACL, masked):
+				t.Unreadable = append(t.Unreadable, p)
+			case code != jute.OK:
+				return fmt.Errorf("cannot read the znode %s: %v", p, code)
+			default:
+				t.add(p, n)
+				for _, name := range names {
+					if child := path.Join(p, name); wants(child) {
+						next = append(next, child)
+					}
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		level = next
+	}
+	slices.Sort(t.Unreadable)
+	return t, nil
+}
+
+// masked reports whether the server hid a digest from a client without ADMIN permission.
+func masked(a jute.ACL) bool { return a.Scheme == "digest" && strings.HasSuffix(a.ID, ":x") }

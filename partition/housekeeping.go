@@ -1,0 +1,94 @@
+package partition
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+)
+
+// housekeep shrinks ISRs, opens failed replicas again, repeats failed deletions, forgets idle producers, and notices a new incarnation.
+func (m *Manager) housekeep(ctx context.Context) {
+	_, epoch := m.env.Self()
+	expire := m.env.LogNow() + expireEvery.Milliseconds()
+	deletes := m.env.Clock.Boot() + m.cfg.RetryFailed
+	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
+		if _, e := m.env.Self(); e != epoch {
+			epoch = e
+			m.SelfChanged()
+		}
+		now := m.env.Clock.Boot()
+		if now >= deletes {
+			deletes = now + m.cfg.RetryFailed
+			for _, d := range m.deleter.TakeFailed() {
+				m.work.delete(d.Name, d.ID)
+				m.work.wake()
+			}
+		}
+		changed := m.replicas.Tick(now, m.sessions.Heartbeats())
+		m.jobs.Changed(changed)
+		m.toCheckpoint.Add(changed...)
+		m.beat.Notify()
+		if logNow := m.env.LogNow(); logNow >= expire {
+			expire = logNow + expireEvery.Milliseconds()
+			expiry := int64(m.env.Settings().Number("producer.id.expiration.ms", float64(m.cfg.ProducerExpiry.Milliseconds())))
+			m.jobs.ExpireProducers(logNow - expiry)
+		}
+	}
+}
+
+// expireEvery is how often idle producers are looked for.
+const expireEvery = 10 * time.Minute
+
+// keepEnds checkpoints the ends of the logs that have changed.
+func (m *Manager) keepEnds(ctx context.Context) {
+	failing := false
+	for m.beat.Wait(ctx) {
+		changed := m.toCheckpoint.Take()
+		err := m.replicas.Checkpoint(changed)
+		if err != nil && !failing {
+			m.env.Log.Warn("failed to checkpoint log end offsets; a loss of recent records from disk may go undetected",
+				slog.String("file", filepath.Join(m.cfg.EndsDir, logdir.CheckpointFile)), slog.Any("error", err))
+		}
+		if failing = err != nil; failing {
+			m.toCheckpoint.Add(changed...)
+		}
+	}
+}
+
+// watchDisks is the goroutine that looks at the disks, and finds those that are lost or full.
+func (m *Manager) watchDisks(ctx context.Context) {
+	reporter := maintenance.NewDirReporter(m.env, m.replicas, m.dirs)
+	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
+		m.dirs.Check()
+		reporter.Report()
+	}
+}
+
+// relieveDisks is the goroutine that gives away the leaderships of replicas that cannot write. It touches no disk, for one may hang.
+func (m *Manager) relieveDisks(ctx context.Context) {
+	var again <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.refused:
+		case <-again:
+		}
+		again = nil
+		if slices.ContainsFunc(m.dirs.All, (*logdir.Dir).RejectsWrites) {
+			pause := m.env.CheckEvery()
+			if _, more := m.replicas.TransferLeadership(ctx, "disk is full or rejects writes", (*replica.Replica).CannotWrite); more {
+				pause = min(pause, env.RetryBackoff) // some elections were refused: their partitions had just changed
+			}
+			again = time.After(pause)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+// Package env gives the parts of package partition access to the node: its settings, clock, disk, metadata and peers.
+package env
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Env holds no replica state. Its exported fields are constant, and documented at partition.Config and partition.Deps.
+type Env struct {
+	task.Group
+
+	UnsyncedAcks, ReadBelowMinISR, ReadNearby     bool
+	ReplicaLagMax, ReplicaFetchWait, RetryFailed  time.Duration
+	ReplicaFetchBytes, ReplicaReplyBytes, Workers int
+
+	FS          vfs.FS
+	Clock       clock.Clock
+	Log         *slog.Logger
+	Self        func() (id.BrokerID, id.BrokerEpoch)
+	Lease       func() lease.Lease
+	Disk        func(dir string) (total, usable int64)
+	Synced      func(time.Duration)
+	InitialView func() *state.View
+	Propose     func(context.Context, *statepb.Command) (*statepb.Result, error)
+	Call        func(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
+
+	current atomic.Pointer[state.View]
+}
+
+// SetView publishes newly applied metadata.
+func (e *Env) SetView(v *state.View) { e.current.Store(v) }
+
+// PinView makes View change only through SetView from now on.
+func (e *Env) PinView() { e.current.CompareAndSwap(nil, e.InitialView()) }
+
+// View is the newest view that was handed over; never nil after Run began.
+func (e *Env) View() *state.View {
+	if v := e.current.Load(); v != nil {
+		return v
+	}
+	return e.InitialView()
+}
+
+// Settings are those of this broker that were made while it ran.
+func (e *Env) Settings() state.BrokerSettings {
+	self, _ := e.Self()
+	return e.View().BrokerSettings(self)
+}
+
+// LogNow is the time that logs are told, in milliseconds: the cluster's, so that no jump of a wall clock expires a producer.
+func (e *Env) LogNow() int64 { return e.View().ClockMs() }
+
+// IsLive reports whether a broker is registered and not fenced.
+func (e *Env) IsLive(b id.BrokerID) bool {
+	row, ok := e.View().Broker(b)
+	return ok && row.Liveness == state.Live
+}
+
+// BrokerEpoch is the epoch of a broker's latest registration, or 0.
+func (e *Env) BrokerEpoch(b id.BrokerID) id.BrokerEpoch {
+	if row, ok := e.View().Broker(b); ok {
+		return row.Epoch
+	}
+	return 0
+}
+
+// CheckEvery is how often ISRs and failed replicas are looked at.
+func (e *Env) CheckEvery() time.Duration {
+	return min(max(e.ReplicaLagMax/4, 20*time.Millisecond), time.Second, max(e.RetryFailed/2, 20*time.Millisecond))
+}
+
+// ProposeTimeout bounds one attempt. A proposer's retries and the sequence settle the command; this only frees the goroutine.
+const ProposeTimeout = 10 * time.Second
+
+// RetryBackoff is the pause after an attempt without an answer, and after a refusal.
+const RetryBackoff = 200 * time.Millisecond
+
+// CatchUp returns when this broker knows what was committed before the call. Transactions whose records are in a log may still be unknown here.
+func (e *Env) CatchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, ProposeTimeout)
+	defer cancel()
+	_, err := e.Propose(ctx, &statepb.Command{Version: state.CommandVersion, Level: state.MinLevel, Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	return err
+}
+
+// PeerTimeout bounds one call to another broker during a leadership transfer or a shutdown.
+const PeerTimeout = 2 * time.Second

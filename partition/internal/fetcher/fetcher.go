@@ -1,0 +1,276 @@
+package fetcher
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// The backoff is short, because most errors come from a leader that applies its election later than its followers.
+const (
+	minBackoff = 10 * time.Millisecond
+	MaxBackoff = 250 * time.Millisecond
+)
+
+func nextBackoff(last time.Duration) time.Duration { return min(max(2*last, minBackoff), MaxBackoff) }
+
+// extraBackoffs is how many times longer to wait after a wasted request for so many partitions. Rebuilding a large one repeatedly would slow down
+// the failover that made it fail.
+func extraBackoffs(partitions int) int { return min(partitions/2000, 4) }
+
+// fetcher replicates from one leader on one goroutine: fetch, append, sync, fetch. Each fetch acknowledges what is synced.
+type fetcher[S Sink] struct {
+	env    *env.Env
+	cfg    Config[S]
+	leader id.BrokerID
+	source Source
+	wake   task.Signal
+	dirty  task.Pending[*partition[S]] // the source may not know their position, or that they were removed
+
+	mu       sync.Mutex
+	parts    map[S]*partition[S]
+	allDirty bool
+	changes  uint64             // counts interruptions
+	sent     time.Duration      // Boot time of the last fetch
+	cancel   context.CancelFunc // of the call in progress
+
+	// Only the goroutine uses the rest.
+	inSession    bool
+	members      map[state.TopicIDPartition]*partition[S] // that the source may have in the session
+	largestBatch int
+}
+
+type partition[S Sink] struct {
+	sink      S
+	requested atomic.Bool          // fetches may extend the leader's lease on it
+	confirmed bool                 // the source knows pos
+	pos       replication.Position // in the last request that named it
+	notBefore time.Time
+	backoff   time.Duration
+}
+
+func (p *partition[S]) backOff() {
+	p.backoff = nextBackoff(p.backoff)
+	p.notBefore = time.Now().Add(p.backoff)
+}
+
+// round is one fetch in preparation.
+type round[S Sink] struct {
+	Request
+	changes                 uint64
+	current, unfollowed     []*partition[S] // the dirty partitions
+	named, removed, delayed []*partition[S]
+	nextDue                 time.Duration // until the first delayed partition is due; 0: none
+}
+
+// interruptLocked makes the goroutine build a new request now.
+func (f *fetcher[S]) interruptLocked() {
+	f.changes++
+	if f.cancel != nil {
+		f.cancel()
+	}
+	f.wake.Notify()
+}
+
+func (f *fetcher[S]) run(ctx context.Context) {
+	for backoff := time.Duration(0); ctx.Err() == nil; {
+		err := f.fetch(ctx)
+		if err == nil {
+			backoff = 0
+			continue
+		}
+		f.env.Log.Debug("replica fetch failed", slog.Int("leader", int(f.leader)), slog.Any("error", err))
+		f.inSession, backoff = false, nextBackoff(backoff)
+		task.Sleep(ctx, time.Duration(extraBackoffs(len(f.members)))*MaxBackoff)
+		f.sleep(ctx, backoff)
+	}
+}
+
+// sleep waits for an interruption, at most for d unless that is 0.
+func (f *fetcher[S]) sleep(ctx context.Context, d time.Duration) {
+	if d > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, d)
+		defer cancel()
+	}
+	f.wake.Wait(ctx)
+}
+
+// fetch makes one request and applies its response. An interruption is no error.
+func (f *fetcher[S]) fetch(ctx context.Context) error {
+	r := f.collect()
+	again := slices.Concat(r.unfollowed, r.current) // unless the source confirms them
+	defer func() { f.dirty.Add(again...) }()
+	f.sync(r.current) // a former leader may have unsynced records
+	f.build(r)
+	if len(f.members) == 0 {
+		again = r.current
+		f.sleep(ctx, r.nextDue)
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	f.mu.Lock()
+	outdated := f.changes != r.changes
+	if !outdated {
+		f.cancel = cancel
+	}
+	f.mu.Unlock()
+	if outdated { // it must not cover a partition after Unfollow, nor wait without the new ones
+		for range 1 + extraBackoffs(len(again)) {
+			f.cfg.AwaitChanges(ctx)
+		}
+		return nil
+	}
+	var arena memory.Arena
+	res, err := f.source.Fetch(memory.WithArena(ctx, &arena), &r.Request)
+	if err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	}
+	defer arena.Release() // not after an error: an abandoned call may still use it
+	f.inSession = res.Session
+	for _, p := range r.named {
+		p.confirmed = true
+	}
+	for _, p := range r.removed {
+		if key := p.sink.Key(); f.members[key] == p {
+			delete(f.members, key)
+		}
+	}
+	again = append(r.delayed, f.apply(res.Partitions)...)
+	return nil
+}
+
+// collect takes the dirty partitions in no order, so that none is always behind those that fill the response.
+func (f *fetcher[S]) collect() *round[S] {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.sent = max(f.env.Clock.Boot(), f.sent+1)
+	r := &round[S]{Request: Request{Full: !f.inSession, Sent: f.sent}, changes: f.changes}
+	all := r.Full || f.allDirty
+	if f.allDirty = false; all {
+		r.current = slices.Collect(maps.Values(f.parts))
+	}
+	for _, p := range f.dirty.Take() {
+		if f.parts[p.sink] != p {
+			r.unfollowed = append(r.unfollowed, p)
+		} else if !all {
+			r.current = append(r.current, p)
+		}
+	}
+	return r
+}
+
+func (f *fetcher[S]) sync(parts []*partition[S]) {
+	var sinks []S
+	for _, p := range parts {
+		if p.sink.NeedsSync() {
+			sinks = append(sinks, p.sink)
+		}
+	}
+	f.cfg.Sync(sinks)
+}
+
+// build fills the request with what the source does not know yet.
+func (f *fetcher[S]) build(r *round[S]) {
+	if r.Full {
+		f.members = map[state.TopicIDPartition]*partition[S]{}
+	}
+	for _, p := range r.unfollowed {
+		f.remove(r, p)
+	}
+	now := time.Now()
+	r.Changed = make([]replication.Position, 0, len(r.current))
+	for _, p := range r.current {
+		if pos, ok := f.position(p, now, r.Sent); !ok {
+			r.delayed = append(r.delayed, p)
+			if wait := p.notBefore.Sub(now); r.nextDue == 0 || wait < r.nextDue {
+				r.nextDue = wait
+			}
+			f.remove(r, p)
+		} else if f.members[pos.Key] != p || !p.confirmed || p.pos != pos {
+			p.pos, p.confirmed, f.members[pos.Key] = pos, false, p
+			r.named, r.Changed = append(r.named, p), append(r.Changed, pos)
+		}
+	}
+	r.MaxWait, r.LargestBatch = f.env.ReplicaFetchWait, f.largestBatch
+	if r.nextDue > 0 {
+		r.MaxWait = min(r.MaxWait, r.nextDue+time.Millisecond)
+	}
+}
+
+// position returns false if the partition is delayed until p.notBefore.
+func (f *fetcher[S]) position(p *partition[S], now time.Time, boot time.Duration) (pos replication.Position, ok bool) {
+	maxBytes := f.env.ReplicaFetchBytes
+	if p.sink.Throttled() {
+		maxBytes = f.cfg.Throttle.Limit(maxBytes)
+		if delay := f.cfg.Throttle.Delay(boot); delay > 0 {
+			p.notBefore = now.Add(delay)
+		}
+	}
+	if now.Before(p.notBefore) {
+		return pos, false
+	}
+	if pos, ok = p.sink.Position(f.leader, int32(maxBytes)); !ok {
+		p.backOff() // its role is changing
+		return pos, false
+	}
+	p.requested.Store(true)
+	f.largestBatch = max(f.largestBatch, p.sink.LargestBatch())
+	return pos, true
+}
+
+// remove takes a partition out of the session, if it is there.
+func (f *fetcher[S]) remove(r *round[S], p *partition[S]) {
+	if key := p.sink.Key(); f.members[key] == p {
+		p.confirmed = false // even if this fetch is cancelled
+		r.removed, r.Removed = append(r.removed, p), append(r.Removed, key)
+	}
+}
+
+// apply makes all appends, then syncs them together. It returns the partitions of the response.
+func (f *fetcher[S]) apply(responses []replication.Response) (parts []*partition[S]) {
+	type result struct {
+		res   *replication.Response
+		wrote bool
+		err   error
+	}
+	var results []*result
+	for i := range responses {
+		if p := f.members[responses[i].Key]; p != nil {
+			parts, results = append(parts, p), append(results, &result{res: &responses[i]})
+		}
+	}
+	task.OnDisk(results, 1, func(it *result) { // a segment roll or a truncation syncs
+		p := f.members[it.res.Key]
+		it.wrote, it.err = p.sink.ApplyFetch(p.pos, it.res)
+	})
+	for i, it := range results {
+		p := parts[i]
+		if it.wrote && p.sink.Throttled() {
+			f.cfg.Throttle.Record(len(it.res.Records))
+		}
+		if it.err == nil {
+			p.backoff = 0
+			continue
+		}
+		p.backOff()
+		f.env.Log.Debug("replica fetch rejected", slog.Any("replica", p.sink), slog.Int("leader", int(f.leader)), slog.Int("epoch", int(p.pos.Epoch)), slog.Any("error", it.err))
+	}
+	f.sync(parts)
+	return parts
+}

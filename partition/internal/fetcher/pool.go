@@ -1,0 +1,112 @@
+// Package fetcher copies partitions from a Source to Sinks. It owns the fetch loop, backoff and throttling; what a response means is up to the Sink.
+package fetcher
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Sink is the local copy of a partition. It is called with no lock of this package held.
+type Sink interface {
+	comparable
+	Key() state.TopicIDPartition
+	// Position returns what to fetch, or false if the sink does not follow that broker now.
+	Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool)
+	// ApplyFetch applies the response to a position, and must not retain its records. After an error the partition backs off.
+	ApplyFetch(replication.Position, *replication.Response) (wrote bool, err error)
+	// NeedsSync reports whether Config.Sync must run before the next Position.
+	NeedsSync() bool
+	Throttled() bool
+	LargestBatch() int
+}
+
+// Config connects a Pool.
+type Config[S Sink] struct {
+	Source func(leader id.BrokerID) Source
+	Sync   func([]S)
+	// AwaitChanges returns when a burst of Follow and Unfollow calls is over.
+	AwaitChanges func(context.Context)
+	Throttle     *env.Throttle
+}
+
+// Pool runs one fetcher per leader.
+type Pool[S Sink] struct {
+	env *env.Env
+	cfg Config[S]
+
+	mu       sync.Mutex // taken before a fetcher's
+	fetchers map[id.BrokerID]*fetcher[S]
+}
+
+// NewPool returns a pool without fetchers.
+func NewPool[S Sink](e *env.Env, cfg Config[S]) *Pool[S] {
+	return &Pool[S]{env: e, cfg: cfg, fetchers: map[id.BrokerID]*fetcher[S]{}}
+}
+
+// Follow starts fetching a partition from a leader.
+func (p *Pool[S]) Follow(sink S, leader id.BrokerID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f := p.fetchers[leader]
+	if f == nil {
+		f = &fetcher[S]{env: p.env, cfg: p.cfg, leader: leader, source: p.cfg.Source(leader), parts: map[S]*partition[S]{}, wake: task.NewSignal()}
+		p.fetchers[leader] = f
+		p.env.Go(f.run)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.parts[sink] = &partition[S]{sink: sink}
+	f.dirty.Add(f.parts[sink])
+	f.interruptLocked()
+}
+
+// Unfollow stops fetching a partition. It returns, by leader, the Boot time of the last fetch that covered it, whether or not that fetch named it.
+func (p *Pool[S]) Unfollow(sink S) map[id.BrokerID]time.Duration {
+	last := map[id.BrokerID]time.Duration{}
+	p.each(func(f *fetcher[S]) {
+		if part := f.parts[sink]; part != nil {
+			if part.requested.Load() {
+				last[f.leader] = f.sent
+			}
+			delete(f.parts, sink)
+			f.dirty.Add(part)
+			f.interruptLocked()
+		}
+	})
+	return last
+}
+
+// Refresh makes the next fetch read a sink's position again. It is needed after changes that ApplyFetch did not make.
+func (p *Pool[S]) Refresh(sink S) {
+	p.each(func(f *fetcher[S]) {
+		if part := f.parts[sink]; part != nil {
+			f.dirty.Add(part)
+		}
+	})
+}
+
+// RefreshAll reads all positions again and sends the changes immediately.
+func (p *Pool[S]) RefreshAll() {
+	p.each(func(f *fetcher[S]) {
+		f.allDirty = true
+		f.interruptLocked()
+	})
+}
+
+// each calls fn with each fetcher locked.
+func (p *Pool[S]) each(fn func(*fetcher[S])) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, f := range p.fetchers {
+		f.mu.Lock()
+		fn(f)
+		f.mu.Unlock()
+	}
+}

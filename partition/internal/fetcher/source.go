@@ -1,0 +1,88 @@
+package fetcher
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Source is a broker to replicate from. One goroutine calls it.
+type Source interface {
+	// Fetch waits up to MaxWait for news on any partition of the session. A cancelled call may or may not have taken effect, and the next
+	// request repeats its changes. After any other error the next request is Full.
+	Fetch(context.Context, *Request) (Response, error)
+}
+
+// Request is an incremental fetch (KIP-227): a partition that it does not mention keeps its position.
+type Request struct {
+	Full         bool // starts a new session
+	Changed      []replication.Position
+	Removed      []state.TopicIDPartition // applied before Changed
+	MaxWait      time.Duration
+	Sent         time.Duration // Boot time; strictly increasing
+	LargestBatch int           // that a partition may hold
+}
+
+// Response lists the partitions that have news.
+type Response struct {
+	Partitions []replication.Response
+	Session    bool // the source remembers the positions; otherwise the next request is Full
+}
+
+// PeerSource fetches from another broker of this cluster.
+type PeerSource struct {
+	env     *env.Env
+	leader  id.BrokerID
+	stamp   *peerwire.Stamp // of the last response
+	session int32
+	epoch   int32 // responses received in the session
+}
+
+// NewPeerSource does not connect.
+func NewPeerSource(e *env.Env, leader id.BrokerID) *PeerSource {
+	return &PeerSource{env: e, leader: leader}
+}
+
+// Fetch implements Source.
+func (s *PeerSource) Fetch(ctx context.Context, req *Request) (Response, error) {
+	if req.Full {
+		s.session, s.epoch = 0, peerwire.InitialEpoch
+	}
+	res, err := s.call(ctx, req)
+	if err != nil {
+		if ctx.Err() == nil {
+			s.stamp = nil // the leader may be another process now
+		}
+		return Response{}, err
+	}
+	s.stamp = cmp.Or(res.Stamp, s.stamp)
+	if res.Code != 0 { // the leader does not know the session
+		return Response{}, nil
+	}
+	s.session = res.SessionID // always 0 from a leader without sessions
+	s.epoch++
+	return Response{Partitions: res.Partitions, Session: s.session != 0 && s.epoch > 0}, nil
+}
+
+// call allows a second per MiB of the largest batch, which arrives in one piece however slow the link is.
+func (s *PeerSource) call(ctx context.Context, req *Request) (*peerwire.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.env.ReplicaFetchWait+10*time.Second+time.Duration(req.LargestBatch>>20)*time.Second)
+	defer cancel()
+	self, _ := s.env.Self()
+	wire := peerwire.Request{Replica: self, SessionID: s.session, SessionEpoch: s.epoch, MaxWait: req.MaxWait, MaxBytes: s.env.ReplicaReplyBytes,
+		Sent: req.Sent, Stamp: s.stamp, Positions: req.Changed, Forgotten: req.Removed}
+	reply, err := s.env.Call(ctx, s.leader, peerwire.MethodFetch, wire.AppendTo(peerwire.Header()))
+	if err == nil {
+		reply, err = peerwire.Body(reply)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return peerwire.ReadResponse(reply)
+}

@@ -1,0 +1,237 @@
+package fetchsession
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// Fetch serves a follower's fetch, and waits until there is something new for it.
+func (ss *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Request) (*peerwire.Response, error) {
+	f := &fetch{FollowerFetch: replica.FollowerFetch{From: from, Sent: req.Sent, Arena: memory.ArenaFrom(ctx)}, env: ss.env, cache: ss, req: req}
+	if _, self := ss.env.Self(); req.Stamp != nil && req.Stamp.Epoch == self {
+		f.Stamp, f.Stamped = req.Stamp.At, true
+	}
+	res, err := f.serve(ctx)
+	if errors.Is(err, errNoSession) {
+		res = &peerwire.Response{Code: kerr.FetchSessionIDNotFound.Code}
+	} else if err != nil {
+		return nil, err
+	}
+	_, self := ss.env.Self()
+	res.Stamp = &peerwire.Stamp{Epoch: self, At: ss.env.Clock.Boot()}
+	return res, nil
+}
+
+// MaxWait bounds how long a follower's fetch is parked, whatever it asks: its fetches keep the right to serve, and its place
+// in the ISR. The next fetch, which acknowledges the reply, has the rest of lease.Duration to arrive.
+const MaxWait = lease.Duration * 2 / 3
+
+// replicaWait is how long to park a fetch that asks for so long. A long wait ends on the beat of the broker's reports, so that an
+// idle machine wakes up once for both.
+func (f *fetch) replicaWait(asked, now time.Duration) time.Duration {
+	wait := min(asked, MaxWait, f.env.ReplicaLagMax/2)
+	if wait >= 2*lease.ReportEvery {
+		wait -= (now + wait) % lease.ReportEvery
+	}
+	return wait
+}
+
+// sweepEvery is how often a fetch also counts for the active partitions that it does not name.
+func (f *fetch) sweepEvery() time.Duration { return min(lease.ReportEvery, f.env.CheckEvery()) }
+
+// fetch is one follower's fetch at its leader.
+type fetch struct {
+	replica.FollowerFetch
+	env   *env.Env
+	cache *Cache
+	s     *session
+	req   *peerwire.Request
+	named []*item
+	swept bool          // it has counted for all active partitions
+	delay time.Duration // until copies that are slowed down go on; 0: there are none
+}
+
+// serve parks the fetch as long as there is no news. It holds the session's turn, but not while it is parked.
+func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
+	s, err := f.cache.find(f.From, f.req, f.Sent)
+	if err != nil {
+		return nil, err
+	}
+	f.s = s
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	if s.id == 0 {
+		defer s.close()
+	}
+	if err := f.overtaken(); err != nil {
+		return nil, err
+	}
+	if f.named, err = s.update(f.cache.replicas, f.req); err != nil {
+		return nil, err
+	}
+	now := f.env.Clock.Boot()
+	if !f.sweep(now) {
+		for _, it := range f.named {
+			f.arrive(it, now)
+		}
+	}
+	f.cache.replicas.Beat(&s.heartbeat, &f.FollowerFetch, now)
+	p := replica.Waiter{Timeout: f.replicaWait(f.req.MaxWait, now)}
+	if f.req.SessionEpoch == peerwire.InitialEpoch || len(s.items) == 0 {
+		p.Timeout = 0 // the session itself is news
+	}
+	defer p.Close()
+	s.park(p.Signal())
+	for slept := false; ; slept = true {
+		out, news := f.read()
+		if news || p.Expired || p.Timeout <= 0 {
+			if slept {
+				f.leave()
+			}
+			return s.respond(out), nil
+		}
+		s.turn.Unlock()
+		alive := p.Sleep(ctx, f.idle())
+		s.turn.Lock()
+		if err := f.overtaken(); err != nil {
+			return nil, err
+		}
+		if !alive {
+			f.leave()
+			return nil, context.Cause(ctx)
+		}
+		f.sweep(f.env.Clock.Boot())
+	}
+}
+
+// overtaken: a later fetch of the session has arrived, or the session has ended.
+func (f *fetch) overtaken() error {
+	if f.cache.newest(f.s, f.Sent) {
+		return nil
+	}
+	return fmt.Errorf("%w: broker %d", ErrSuperseded, f.s.from.Broker)
+}
+
+// idle is how long the fetch is parked at most before it looks again.
+func (f *fetch) idle() time.Duration {
+	if f.delay > 0 {
+		return min(f.delay, f.unswept())
+	}
+	return f.unswept()
+}
+
+// unswept is how long until the fetch is to count for all active partitions.
+func (f *fetch) unswept() time.Duration {
+	if f.swept {
+		return replica.UntilWoken
+	}
+	return max(f.s.swept+f.sweepEvery()-f.env.Clock.Boot(), time.Millisecond)
+}
+
+// sweep has the fetch count for all active partitions, if it is time.
+func (f *fetch) sweep(now time.Duration) bool {
+	if f.swept || now-f.s.swept < f.sweepEvery() {
+		return false
+	}
+	f.swept, f.s.swept = true, now
+	for _, it := range f.s.peek() {
+		f.arrive(it, now)
+	}
+	return true
+}
+
+// leave notes the end of the fetch's being parked.
+func (f *fetch) leave() {
+	now := f.env.Clock.Boot()
+	f.cache.replicas.Beat(&f.s.heartbeat, &f.FollowerFetch, now)
+	if !f.swept {
+		for _, it := range f.named {
+			it.leave(f, now)
+		}
+		return
+	}
+	for _, it := range f.s.peek() {
+		it.leave(f, now)
+	}
+}
+
+func (it *item) leave(f *fetch, now time.Duration) {
+	if it.err == nil && it.pos.MaxBytes > 0 { // otherwise it did not wait because it was caught up
+		it.r.RecordWait(&f.FollowerFetch, it.pos.Epoch, now)
+	}
+}
+
+// read looks at whatever may have news, and returns what the follower does not know. news says that it is worth a reply: marks alone wait for the
+// next one, unless followers have readers.
+func (f *fetch) read() (out []replication.Response, news bool) {
+	f.delay = 0
+	left := f.env.ReplicaReplyBytes
+	if f.req.MaxBytes > 0 {
+		left = min(left, f.req.MaxBytes)
+	}
+	first := true
+	var again, sent []*item // those with records in this reply come last in the next
+	for _, it := range f.s.take() {
+		if f.s.items[it.key] != it {
+			continue // forgotten
+		}
+		part := replication.NewResponse(it.key)
+		// Once one partition has filled the reply, the rest is left out of it.
+		settled, err := false, it.err
+		if err == nil {
+			settled, err = it.r.ReadForFollower(&f.FollowerFetch, &it.pos, &part, left, first, &f.delay)
+		}
+		if err != nil {
+			part.Code = errcode.Code(err)
+		}
+		below := it.pos.LogStart < part.LogStart && part.LogStart <= it.pos.Offset // the follower has what was deleted here
+		tells := err != nil || len(part.Records) > 0 || part.Diverging.Epoch >= 0 || below
+		known := part.HighWatermark == it.hw && part.LogStart == it.start && part.StartPending == it.named
+		tells = tells || f.env.ReadNearby && part.HighWatermark > it.hw
+		if tells || !known {
+			out = append(out, part)
+		}
+		news = news || tells
+		first = first && len(part.Records) == 0
+		left -= len(part.Records)
+		switch {
+		case len(part.Records) > 0:
+			sent = append(sent, it)
+		case tells || !known || !settled || !it.r.TryIdle(&it.sub, &it.pos):
+			again = append(again, it)
+		}
+	}
+	for _, it := range append(again, sent...) {
+		f.s.activate(it, false)
+	}
+	return out, news
+}
+
+// respond makes the reply of what was read, and notes what the follower will know.
+func (s *session) respond(out []replication.Response) *peerwire.Response {
+	for i := range out {
+		it, part := s.items[out[i].Key], &out[i]
+		it.hw, it.start, it.named = part.HighWatermark, part.LogStart, part.StartPending
+		s.unconfirmed = append(s.unconfirmed, it)
+	}
+	return &peerwire.Response{SessionID: s.id, Partitions: out}
+}
+
+// arrive reports the follower's position to the replica.
+func (f *fetch) arrive(it *item, now time.Duration) {
+	if it.r != nil {
+		it.err = it.r.RecordFetch(&it.sub, &f.FollowerFetch, &it.pos, now)
+	}
+}

@@ -1,0 +1,227 @@
+package logdir
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// Replicas are spread over the directories of Config.Dirs, and a directory that is lost costs only those in it: they leave their ISRs and
+// leaderships as any replica does whose disk failed. Which directory a replica lies in is found by looking; that one is missing, and not new,
+// is known by its log end (checkpoint.go).
+
+// Dir is one log directory.
+type Dir struct {
+	env      *env.Env
+	events   *Events
+	Path     string
+	Number   int          // in Config.Dirs
+	replicas atomic.Int64 // directories of replicas in it
+
+	closed  *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first round
+	volume  vfs.Volume  // set before the reconciler runs; nil: it cannot be synced as a whole
+	kept    sync.Once   // see keep
+	synced  atomic.Bool // as a whole, and no log that this process wrote to was closed since
+	syncing sync.Mutex  // held while volume is synced: it tells an error once, and to one caller only
+	apart   atomic.Bool // volume is not synced any more: it has told an error, or may be another one than the directory is on now
+
+	deleteFailed atomic.Bool
+	deleting     sync.Mutex // held while files are removed
+
+	lost  atomic.Pointer[lostDisk]
+	check atomic.Bool // one of its replicas has failed: do the others work?
+
+	full  atomic.Pointer[fullDisk] // nil: records are taken
+	left  atomic.Int64             // bytes of records until the disk is looked at again
+	short time.Duration            // Boot time at which it last had no room; only Set.Check uses it
+
+	refusesUntil atomic.Int64 // Boot time up to which one of its replicas may count as refused
+}
+
+type lostDisk struct {
+	why   error
+	tried time.Duration // Boot time
+	final bool          // until the next start
+}
+
+// ErrOffline is in the error of each replica in a lost directory.
+var ErrOffline = errors.New("log directory is offline")
+
+// open makes the directory and ends interrupted deletions.
+func (d *Dir) open() error {
+	if err := vfs.EnsureDir(d.env.FS, d.Path); err != nil {
+		return err
+	}
+	d.FinishDeletes("deletion was interrupted by a broker restart")
+	if err := log.ForgetMoves(d.env.FS, d.Path); err != nil {
+		d.env.Log.Warn("failed to remove partial copies left by replica moves", slog.String("directory", d.Path), slog.Any("error", err))
+	}
+	var err error
+	if d.volume, err = vfs.OpenVolume(d.env.FS, d.Path); err != nil && !errors.Is(err, vfs.ErrNoVolume) {
+		return err
+	}
+	d.closed = log.ReadClosed(d.env.FS, d.Path)
+	names, err := d.env.FS.ReadDir(d.Path)
+	for _, name := range names {
+		if _, _, ok := ParseName(name); ok {
+			d.replicas.Add(1)
+		}
+	}
+	return err
+}
+
+// keep makes durable, once for all logs, what a kill has left of them in memory. false: each log is synced when it is opened.
+func (d *Dir) keep() bool {
+	d.kept.Do(func() {
+		if d.volume == nil {
+			return
+		}
+		err := d.volume.Sync()
+		d.synced.Store(err == nil)
+		if err != nil {
+			d.env.Log.Warn("file system sync failed", slog.String("directory", d.Path), slog.Any("error", err))
+		}
+	})
+	return d.synced.Load()
+}
+
+// Started is called when all logs were opened for the first time.
+func (d *Dir) Started() {
+	d.closed.Close()
+	d.closed = nil
+	d.kept.Do(func() {}) // from now on others sync the volume
+}
+
+// usable says why nothing can be opened in the directory. One that was unmounted is missing, and must not be made anew beside its disk.
+func (d *Dir) usable() error {
+	if lost := d.lost.Load(); lost != nil {
+		return lost.why
+	}
+	_, err := d.env.FS.Stat(d.Path)
+	return err
+}
+
+// lose stops all replicas in the directory.
+func (d *Dir) lose(why error, final bool) {
+	why = fmt.Errorf("%w: %w: %s: %w", errcode.ErrStorage, ErrOffline, d.Path, why)
+	if !d.lost.CompareAndSwap(nil, &lostDisk{why: why, tried: d.env.Clock.Boot(), final: final}) {
+		return
+	}
+	d.apart.Store(true)
+	d.env.Log.Error("log directory and its replicas are offline; the other directories remain in service", slog.String("directory", d.Path), slog.Any("error", why))
+	d.events.Offline(d, why)
+}
+
+// look finds out whether a directory is lost, or works again. The first is the node's own: it ends without it.
+func (d *Dir) look(now time.Duration) {
+	lost := d.lost.Load()
+	switch {
+	case d.Number == 0 || lost != nil && (lost.final || now-lost.tried < d.env.RetryFailed):
+	case lost != nil:
+		if err := d.try(); err != nil && !IsFull(err) {
+			d.lost.Store(&lostDisk{why: lost.why, tried: now})
+			return
+		}
+		d.env.Log.Info("log directory is back online", slog.String("directory", d.Path))
+		d.lost.Store(nil)
+	case d.check.Swap(false) || d.usable() != nil:
+		if err := d.try(); err != nil && !IsFull(err) {
+			d.lose(err, false)
+		}
+	}
+}
+
+// try writes as much as a batch or so: not every limit shows in what is free.
+func (d *Dir) try() error {
+	name := filepath.Join(d.Path, "barnabas.room")
+	err := vfs.WriteFileAtomic(d.env.FS, name, aBatch)
+	for _, n := range []string{name, name + ".tmp"} {
+		if gone := d.env.FS.Remove(n); !errors.Is(gone, vfs.ErrNotExist) {
+			err = errors.Join(err, gone)
+		}
+	}
+	return err
+}
+
+var aBatch = make([]byte, 1<<20)
+
+// SyncVolume syncs the whole file system. If it returns false, each log must be synced separately.
+func (d *Dir) SyncVolume() bool {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	if d.volume == nil || d.apart.Load() {
+		return false
+	}
+	err := d.volume.Sync()
+	if err != nil {
+		d.apart.Store(true)
+		d.env.Log.Warn("file system sync failed; syncing each log separately from now on", slog.String("directory", d.Path), slog.Any("error", err))
+	}
+	return err == nil
+}
+
+// Offline returns the error that took the directory out of service, or nil.
+func (d *Dir) Offline() error {
+	if lost := d.lost.Load(); lost != nil {
+		return lost.why
+	}
+	return nil
+}
+
+// Suspect schedules a write test, because one of the directory's replicas had an I/O error.
+func (d *Dir) Suspect() { d.check.Store(true) }
+
+// WriteRejected records a failed write that left its log intact. first says that the replica could write until now.
+func (d *Dir) WriteRejected(first bool) {
+	d.Suspect()
+	if d.refusesUntil.Store(int64(d.env.Clock.Boot() + d.env.RetryFailed)); first {
+		d.events.Unwritable()
+	}
+}
+
+// LogClosed records that a log was closed, possibly with unsynced data.
+func (d *Dir) LogClosed() { d.synced.Store(false) }
+
+// AddReplicas adjusts and returns the number of replica directories, which placement balances.
+func (d *Dir) AddReplicas(n int64) int64 { return d.replicas.Add(n) }
+
+// OpenClean opens a log from the record of a clean shutdown. It returns nil if the log needs recovery.
+func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
+	if err := d.usable(); err != nil {
+		return nil, err
+	}
+	l := d.closed.Open(d.env.FS, path, c, d.env.LogNow())
+	if l == nil || l.SyncedEnd() == l.LogEnd() {
+		return l, nil
+	}
+	if d.keep() {
+		l.SyncedTo(l.Mark())
+	} else if _, err := l.Sync(); err != nil {
+		_ = l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+// Recover opens or creates a log that OpenClean did not return.
+func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error) {
+	c.Synced = d.keep()
+	return log.Open(d.env.FS, path, c, d.env.LogNow())
+}
+
+// BeginShutdown starts the record of a clean shutdown. It returns nil if the directory is offline, or startup is incomplete and the previous record still applies.
+func (d *Dir) BeginShutdown() *log.Closing {
+	if d.Offline() != nil || d.closed != nil {
+		return nil
+	}
+	return log.CloseAll(d.env.FS, d.Path)
+}

@@ -1,0 +1,184 @@
+// Package logdir manages the log directories: their health, free space, replica placement and the checkpoint of log ends.
+package logdir
+
+import (
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Events are called when the state of a directory changes.
+type Events struct {
+	Offline      func(*Dir, error)
+	SpaceChanged func() // it became full, or accepts records again
+	Unwritable   func() // it became full, or rejected a write
+}
+
+// Set is all log directories of a broker.
+type Set struct {
+	All    []*Dir
+	Ends   *Checkpoint // set by Open
+	Events Events      // set before Open
+
+	env     *env.Env
+	placing sync.Mutex
+}
+
+// NewSet does not access the disk.
+func NewSet(e *env.Env, paths []string) *Set {
+	s := &Set{env: e}
+	for i, path := range paths {
+		s.All = append(s.All, &Dir{env: e, events: &s.Events, Path: path, Number: i})
+	}
+	return s
+}
+
+// Check detects directories that have failed, filled up or recovered.
+func (s *Set) Check() {
+	for _, d := range s.All {
+		now := s.env.Clock.Boot()
+		if d.look(now); d.Offline() == nil {
+			d.weigh(now)
+		}
+	}
+}
+
+// Close releases the directories and the checkpoint.
+func (s *Set) Close() error {
+	for _, d := range s.All {
+		d.closed.Close() // if startup did not finish
+		if d.volume != nil {
+			_ = d.volume.Close() // it was only read
+		}
+	}
+	return s.Ends.close()
+}
+
+// Open makes the directories ready. Without the first there is nothing.
+func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) {
+	for i, d := range s.All {
+		if why := offline(i); why != nil {
+			d.lose(why, true)
+		} else if err := d.open(); err != nil && i == 0 {
+			return err
+		} else if err != nil {
+			d.lose(err, false)
+		}
+	}
+	s.Ends, err = openCheckpoint(s.env.FS, checkpointDir)
+	return err
+}
+
+// Place finds the disk of a replica: where it is; else where it was lost; else, for a new one, where the fewest are.
+func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, requested func(id.TopicPartition) *Dir) *Dir {
+	if len(s.All) == 1 {
+		return s.All[0]
+	}
+	s.placing.Lock()
+	defer s.placing.Unlock()
+	var have []*Dir
+	var named, lost, fewest *Dir
+	told := s.assignedDir(state.TopicIDPartition{Topic: topic, Partition: tp.Partition})
+	for _, d := range s.All {
+		dir := filepath.Join(d.Path, Name(tp))
+		if d.lost.Load() != nil {
+			if lost == nil || d == told {
+				lost = d
+			}
+			continue
+		}
+		if _, err := s.env.FS.Stat(dir); !errors.Is(err, vfs.ErrNotExist) {
+			named = d // claimDir finds out whose it is
+			if got, err := log.ReadMetadata(s.env.FS, dir); err == nil && got == topic {
+				have = append(have, d)
+			}
+		}
+		if fewest == nil || d.worth().less(fewest.worth()) {
+			fewest = d
+		}
+	}
+	switch {
+	case len(have) > 0:
+		return s.longest(have, tp, topic, conf)
+	case named != nil:
+		return named
+	case lost != nil && (lost == told || s.Ends.Get(state.TopicIDPartition{Topic: topic, Partition: tp.Partition}).End > 0):
+		return lost
+	}
+	if d := requested(tp); d != nil { // by an operator
+		fewest = d
+	}
+	fewest.replicas.Add(1)
+	return fewest
+}
+
+// worth orders disks for a new replica: one that is full goes last.
+func (d *Dir) worth() worth { return worth{d.full.Load() != nil, d.replicas.Load()} }
+
+type worth struct {
+	full     bool
+	replicas int64
+}
+
+func (a worth) less(b worth) bool {
+	if a.full != b.full {
+		return b.full
+	}
+	return a.replicas < b.replicas
+}
+
+// longest chooses among several copies of one replica, and sets the others aside. Copies come about when a directory is taken out of log.dirs for a
+// while: the replica is then made anew in another.
+func (s *Set) longest(have []*Dir, tp id.TopicPartition, topic id.TopicID, conf log.Config) *Dir {
+	if len(have) == 1 {
+		return have[0]
+	}
+	best, most := have[0], replication.EpochEnd{Epoch: -1, End: -1}
+	for _, d := range have {
+		l, _, err := log.Open(s.env.FS, filepath.Join(d.Path, Name(tp)), conf, s.env.LogNow())
+		if err != nil {
+			s.env.Log.Error("failed to open a duplicate replica directory", slog.String("directory", d.Path), slog.Any("error", err))
+			continue
+		}
+		if end := replication.EndOf(l); most.Before(end) {
+			best, most = d, end
+		}
+		_ = l.Close() // it is opened again, or not used
+	}
+	for _, d := range have {
+		if d == best {
+			continue
+		}
+		to, err := log.SetAside(s.env.FS, filepath.Join(d.Path, Name(tp)), EncodeID(topic))
+		if err != nil {
+			s.env.Log.Error("failed to rename the shorter duplicate of a replica directory", slog.String("directory", d.Path), slog.Any("error", err))
+			continue
+		}
+		s.env.Log.Warn("renamed the shorter duplicate of a replica directory", slog.String("to", to), slog.String("kept", best.Path))
+	}
+	return best
+}
+
+// assignedDir is the disk that a replica lies in by the metadata; nil: that does not say, or names none of these.
+func (s *Set) assignedDir(k state.TopicIDPartition) *Dir {
+	self, _ := s.env.Self()
+	v := s.env.View()
+	row, ok := v.Broker(self)
+	if !ok || row.Dirs == nil {
+		return nil
+	}
+	path := row.Dirs[v.DirOf(self, k.Topic, k.Partition)].Path
+	if i := slices.IndexFunc(s.All, func(d *Dir) bool { return filepath.Dir(d.Path) == path }); i >= 0 {
+		return s.All[i]
+	}
+	return nil
+}

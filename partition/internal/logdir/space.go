@@ -1,0 +1,134 @@
+package logdir
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"syscall"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+)
+
+// The replicas on a full disk take no records. They give their leaderships to in-sync replicas that can write, and leave the ISRs in
+// which enough others remain, so that nobody elects them or waits for them. Where nobody can write the leader stays, for its readers.
+// All is as before once there has been room for Config.RetryFailed. Followers fetch on without records: what the leader deletes goes here too.
+
+// ReservedBytes is what records leave free of a disk, for all that must go on when it is full: the metadata log, whose files take up to 64 MiB each,
+// its snapshots, and retention. Of a small disk it is a twentieth, and a file of the metadata log half of that.
+const ReservedBytes = 128 << 20
+
+type fullDisk struct {
+	why error
+	at  time.Duration // Boot time
+}
+
+// Full says why the disk takes no records, as an ErrStorage; nil: it does.
+func (d *Dir) Full() error {
+	if full := d.full.Load(); full != nil {
+		return full.why
+	}
+	return nil
+}
+
+// Space tells the bytes of the disk's file system, and how many of them records may take; -1: unknown.
+func (d *Dir) Space() (total, usable int64) {
+	total, usable = d.env.Disk(d.Path)
+	switch {
+	case d.Full() != nil:
+		usable = 0
+	case usable >= 0:
+		usable = max(usable-kept(total), 0)
+	}
+	return total, usable
+}
+
+func kept(total int64) int64 { return min(ReservedBytes, total/20) }
+
+// Admit says whether n bytes of records may be written now.
+func (d *Dir) Admit(n int) error {
+	if d.Full() == nil && d.left.Add(-int64(n)) < 0 {
+		if why := d.lacks(0); why != nil {
+			d.MarkFull(why)
+		}
+	}
+	return d.Full()
+}
+
+// CompactionGuard gives room to a compaction, which tells the returned function of the bytes that it handles. It has to give up long before the disk counts as full: all replicas
+// of its partition would stop their disks at once, at each attempt. Where little is free it may take half of that, since it may be what makes room.
+func (d *Dir) CompactionGuard() func(n int) error {
+	total, usable := d.env.Disk(d.Path)
+	if total <= 0 || usable < 0 {
+		return func(int) error { return nil }
+	}
+	least, unseen := min(usable/2, 3*kept(total)), 0
+	return func(n int) error {
+		if unseen += n; unseen < lookEvery {
+			return nil
+		}
+		unseen = 0
+		if _, left := d.env.Disk(d.Path); left >= 0 && left < least {
+			return fmt.Errorf("%w: not enough space for the compacted segment: %d MiB were free in %s", errcode.ErrStorage, usable>>20, d.Path)
+		}
+		return nil
+	}
+}
+
+// lookEvery is after how many bytes a compaction looks at its disk again.
+const lookEvery = 1 << 20
+
+// lacks looks at the disk, and says what it lacks; more is asked for beyond what is kept free, as a multiple of it.
+func (d *Dir) lacks(more int64) error {
+	total, usable := d.env.Disk(d.Path)
+	if total <= 0 || usable < 0 {
+		d.left.Store(math.MaxInt64)
+		return nil
+	}
+	kept := kept(total)
+	d.left.Store((usable - kept) / 2) // others write there too
+	if usable < kept*(1+more) {
+		return fmt.Errorf("%w: %d MiB are free in %s, and %d MiB are reserved for metadata", errcode.ErrStorage, usable>>20, d.Path, kept>>20)
+	}
+	return nil
+}
+
+// MarkFull stops taking records.
+func (d *Dir) MarkFull(why error) {
+	if !d.full.CompareAndSwap(nil, &fullDisk{why, d.env.Clock.Boot()}) {
+		return
+	}
+	d.env.Log.Error("the disk is full; rejecting writes and transferring leadership to other in-sync replicas until space is freed",
+		slog.String("directory", d.Path), slog.Any("error", why))
+	d.events.SpaceChanged() // leaders hear of it now
+	d.events.Unwritable()
+}
+
+// RejectsWrites says that some replica on the disk may be unable to write.
+func (d *Dir) RejectsWrites() bool {
+	return d.Full() != nil || d.env.Clock.Boot() < time.Duration(d.refusesUntil.Load())
+}
+
+// IsFull says whether an error is the disk's for want of room.
+func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
+// weigh notices that the disk is full, or has had room again for a while.
+func (d *Dir) weigh(now time.Duration) {
+	full := d.full.Load()
+	if full == nil {
+		if why := d.lacks(0); why != nil {
+			d.MarkFull(why)
+		}
+		return
+	}
+	d.short = max(d.short, full.at)
+	if d.lacks(1) != nil || d.try() != nil {
+		d.short = now
+	}
+	if now-d.short >= d.env.RetryFailed {
+		d.env.Log.Info("disk space is available again; accepting writes", slog.String("directory", d.Path))
+		d.full.Store(nil)
+		d.events.SpaceChanged()
+	}
+}

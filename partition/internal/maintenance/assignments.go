@@ -1,0 +1,130 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// The metadata knows which directory a replica lies in, so that clients hear which replicas are lost with one (raftmeta/state/dirs.go). Whenever this broker
+// looks at its disks it compares what the metadata says with what is here. So it need not remember what it has told, and what was refused is told again.
+
+// DirReporter keeps the log directory assignments in the metadata up to date.
+type DirReporter struct {
+	env       *env.Env
+	replicas  *replica.Set
+	dirs      *logdir.Set
+	proposing atomic.Bool
+
+	// The last comparison that found nothing to correct.
+	checkedRow     *state.Broker
+	checkedUpdates uint64
+}
+
+// NewDirReporter returns a reporter that acts when Report is called.
+func NewDirReporter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *DirReporter {
+	return &DirReporter{env: e, replicas: replicas, dirs: dirs}
+}
+
+// MaxAssignments bounds the replicas that one command names.
+const MaxAssignments = 1000
+
+// Report corrects what the metadata says of the directories here.
+func (p *DirReporter) Report() {
+	if p.proposing.Load() {
+		return
+	}
+	cmds := p.Corrections()
+	if len(cmds) == 0 {
+		return
+	}
+	p.proposing.Store(true)
+	p.env.Go(func(ctx context.Context) {
+		defer p.proposing.Store(false)
+		for _, c := range cmds {
+			if !p.assign(ctx, c) {
+				return
+			}
+		}
+	})
+}
+
+func (p *DirReporter) assign(ctx context.Context, cmd *statepb.AssignReplicasToDirs) bool {
+	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
+	defer cancel()
+	res, err := p.env.Propose(ctx, &statepb.Command{
+		Version: state.CommandVersion, Level: state.DirsLevel, Body: &statepb.Command_AssignReplicasToDirs{AssignReplicasToDirs: cmd},
+	})
+	if err == nil && res.Code != statepb.Code_OK {
+		p.env.Log.Info("log directory assignment rejected", slog.String("code", res.Code.String()), slog.String("reason", res.Text))
+	}
+	return err == nil && res.Code == statepb.Code_OK
+}
+
+// Corrections is what the metadata has to be told, in the order of the commands.
+func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
+	updates := p.replicas.Updates()
+	self, epoch := p.env.Self()
+	v := p.env.View()
+	row, ok := v.Broker(self)
+	if !ok || epoch == 0 || row.Epoch != epoch || v.Level() < state.DirsLevel || len(p.dirs.All) == 1 && row.Dirs == nil {
+		return nil
+	}
+	var dirs []state.LogDir
+	var reported []*statepb.LogDir
+	if len(p.dirs.All) > 1 {
+		for _, d := range p.dirs.All {
+			dir := state.LogDir{Path: filepath.Dir(d.Path), Lost: d.Offline() != nil}
+			dirs, reported = append(dirs, dir), append(reported, &statepb.LogDir{Path: []byte(dir.Path), Lost: dir.Lost})
+		}
+	}
+	if row == p.checkedRow && updates == p.checkedUpdates && slices.Equal(row.Dirs, dirs) {
+		return nil
+	}
+	others := !slices.EqualFunc(row.Dirs, dirs, func(x, y state.LogDir) bool { return x.Path == y.Path }) // then nothing counts that was told before
+	wrong := slices.DeleteFunc(p.replicas.All(), func(r *replica.Replica) bool {
+		if others {
+			return r.Dir.Number == 0
+		}
+		return r.Dir.Number == v.DirOf(self, r.TopicID, r.ID.Partition)
+	})
+	if len(wrong) == 0 && slices.Equal(row.Dirs, dirs) {
+		p.checkedRow, p.checkedUpdates = row, updates
+		return nil
+	}
+	slices.SortFunc(wrong, func(a, b *replica.Replica) int {
+		return cmp.Or(cmp.Compare(a.Dir.Number, b.Dir.Number), state.CompareTopicIDs(a.TopicID, b.TopicID), cmp.Compare(a.ID.Partition, b.ID.Partition))
+	})
+	for len(cmds) == 0 || len(wrong) > 0 {
+		n := min(len(wrong), MaxAssignments)
+		cmds = append(cmds, &statepb.AssignReplicasToDirs{Broker: int32(self), BrokerEpoch: uint64(epoch), Dirs: reported, Replicas: inDirs(wrong[:n])})
+		wrong = wrong[n:]
+	}
+	return cmds
+}
+
+// inDirs says where sorted replicas lie.
+func inDirs(of []*replica.Replica) (out []*statepb.ReplicasInDir) {
+	for _, r := range of {
+		if n := len(out); n == 0 || out[n-1].Dir != int32(r.Dir.Number) {
+			out = append(out, &statepb.ReplicasInDir{Dir: int32(r.Dir.Number)})
+		}
+		dir := out[len(out)-1]
+		if n := len(dir.Partitions); n == 0 || id.TopicID(dir.Partitions[n-1].TopicId) != r.TopicID {
+			dir.Partitions = append(dir.Partitions, &statepb.TopicPartitions{TopicId: r.TopicID[:]})
+		}
+		topic := dir.Partitions[len(dir.Partitions)-1]
+		topic.Partitions = append(topic.Partitions, r.ID.Partition)
+	}
+	return out
+}

@@ -1,0 +1,155 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// CleanerConfig holds the current log.cleaner.* settings.
+type CleanerConfig struct {
+	Threads        int
+	Every          time.Duration
+	MemoryBytes    int64
+	BytesPerSecond float64
+}
+
+// Clean compacts logs, the one with the largest dirty part first.
+func (j *Jobs) Clean(ctx context.Context, config func() CleanerConfig) {
+	j.cleaning.Store(true)
+	j.toClean.Add(j.replicas.All()...)
+	c := config()
+	pace := &pace{}
+	beat := clock.NewBeat(j.env.Clock, c.Every)
+	defer beat.Stop()
+	busy := map[*replica.Replica]bool{}
+	var mu sync.Mutex
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-beat.C:
+		}
+		c = config()
+		beat.Every(c.Every)
+		beat.Next()
+		pace.perSecond = c.BytesPerSecond
+		j.toClean.Add(j.replicas.Active()...)
+		candidates := j.toClean.Take()
+		var wg sync.WaitGroup
+		for range c.Threads {
+			wg.Go(func() {
+				for ctx.Err() == nil {
+					mu.Lock()
+					r, upTo := j.dirtiest(candidates, busy)
+					if r != nil {
+						busy[r] = true
+					}
+					mu.Unlock()
+					if r == nil {
+						return
+					}
+					j.compact(ctx, r, upTo, c.MemoryBytes/int64(c.Threads), pace)
+					r.Touch()
+				}
+			})
+		}
+		wg.Wait()
+		clear(busy) // each log once a round
+	}
+}
+
+// dirtiest finds the log that gains most by a compaction, and up to where it may be compacted.
+func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Replica]bool) (best *replica.Replica, upTo id.Offset) {
+	now, most := j.wall.at(j.env.Clock.Boot()), 0.0
+	for _, r := range candidates {
+		conf := r.Config()
+		if !conf.Compacts || except[r] {
+			continue
+		}
+		l, hw := r.Compactable()
+		if l == nil {
+			continue
+		}
+		if conf.MaxLagMs != math.MaxInt64 {
+			if err := l.RollOlder(now-conf.MaxLagMs, j.env.LogNow()); err != nil {
+				r.Logger().Error("failed to roll the active segment for compaction", slog.Any("error", r.CheckError("roll a segment", l, err)))
+				j.toClean.Add(r)
+				continue
+			}
+		}
+		clean, dirty, since := l.Dirty(hw, compactsBefore(conf, now))
+		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64) && clean < l.Size() { // time alone can make it due
+			j.toClean.Add(r)
+		}
+		due := since >= 0 && now-since > conf.MaxLagMs
+		if ratio := float64(dirty) / float64(max(clean+dirty, 1)); dirty > 0 && (due || ratio > conf.DirtyRatio) && (best == nil || ratio > most) {
+			best, most, upTo = r, ratio, hw
+		}
+	}
+	return best, upTo
+}
+
+// compactsBefore is the time up to which records may be compacted; 0: whatever their time, be it in the future.
+func compactsBefore(c *replica.TopicConfig, now int64) int64 {
+	if c.MinLagMs == 0 {
+		return 0
+	}
+	return now - c.MinLagMs
+}
+
+func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, memory int64, p *pace) {
+	conf := r.Config()
+	l, deletesTo := r.BeginCompaction()
+	if l == nil {
+		return
+	}
+	now, hasRoom := j.wall.at(j.env.Clock.Boot()), r.Dir.CompactionGuard()
+	done, err := l.Compact(ctx, log.CompactRules{UpTo: upTo, WrittenBefore: compactsBefore(conf, now), Now: now, DeletesKept: conf.DeletesKeptMs, DeletesTo: deletesTo, MemoryBytes: memory,
+		Work: func(n int) error { return cmp.Or(hasRoom(n), p.wait(ctx, n)) }})
+	switch {
+	case ctx.Err() != nil, errors.Is(err, log.ErrClosed): // the replica was deleted, or has moved
+	case err != nil:
+		r.Logger().Error("log compaction failed", slog.Any("error", r.CheckError("compact", l, err)))
+	case done.To > done.From:
+		r.Logger().Info("log compacted", slog.Int64("from", int64(done.From)), slog.Int64("to", int64(done.To)),
+			slog.Int64("bytes", done.Before), slog.Int64("left", done.After))
+	}
+}
+
+// pace spreads work over time.
+type pace struct {
+	perSecond float64
+
+	mu   sync.Mutex
+	free time.Time // when what was done so far is paid for
+}
+
+func (p *pace) wait(ctx context.Context, bytes int) error {
+	if p.perSecond <= 0 {
+		return ctx.Err()
+	}
+	p.mu.Lock()
+	now := time.Now()
+	if p.free.Before(now) {
+		p.free = now
+	}
+	p.free = p.free.Add(time.Duration(float64(bytes) / p.perSecond * float64(time.Second)))
+	wait := p.free.Sub(now)
+	p.mu.Unlock()
+	if wait < time.Millisecond {
+		return ctx.Err()
+	}
+	task.Sleep(ctx, wait)
+	return ctx.Err()
+}

@@ -1,0 +1,216 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata does not know.
+// Its deletions must not run while replicas are being opened.
+type Deleter struct {
+	env       *env.Env
+	replicas  *replica.Set
+	dirs      *logdir.Set
+	left      task.Pending[leftLog]
+	undeleted task.Pending[DeletedTopic]
+
+	mu      sync.Mutex
+	unknown []UnknownDirectory
+}
+
+// UnknownDirectory is never deleted.
+type UnknownDirectory struct{ Path, Why string }
+
+// DeletedTopic is a topic whose deletion is committed.
+type DeletedTopic struct {
+	Name string
+	ID   id.TopicID
+}
+
+// NewDeleter returns a Deleter with nothing to do.
+func NewDeleter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *Deleter {
+	return &Deleter{env: e, replicas: replicas, dirs: dirs}
+}
+
+// SetAside records a directory that was renamed.
+func (x *Deleter) SetAside(path string) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.unknown = append(x.unknown, UnknownDirectory{path, whyAside})
+}
+
+// Reassigned queues the log of a closed replica for DeleteReassigned.
+func (x *Deleter) Reassigned(r *replica.Replica) { x.left.Add(leftLog{r.ID, r.TopicID, r.Dir}) }
+
+// TakeFailed returns the deletions to retry.
+func (x *Deleter) TakeFailed() []DeletedTopic {
+	for _, d := range x.dirs.All {
+		if d.TakeDeleteFailure() {
+			x.undeleted.Add(DeletedTopic{}) // any deletion also removes what was discarded earlier
+		}
+	}
+	return x.undeleted.Take()
+}
+
+// Unknown lists what was found in the data directory and belongs to nothing.
+func (x *Deleter) Unknown() []UnknownDirectory {
+	x.mu.Lock()
+	found := slices.Clone(x.unknown)
+	x.mu.Unlock()
+	return slices.DeleteFunc(found, func(u UnknownDirectory) bool { // an operator has removed it since, or its partition has come back
+		_, err := x.env.FS.Stat(u.Path)
+		return errors.Is(err, vfs.ErrNotExist) || x.whyUnknown(x.env.View(), filepath.Base(u.Path)) == ""
+	})
+}
+
+// leftLog is the log of a replica that was reassigned to other brokers. It is not open.
+type leftLog struct {
+	ID      id.TopicPartition
+	TopicID id.TopicID
+	Dir     *logdir.Dir
+}
+
+// DeleteReassigned deletes the logs of replicas that were reassigned to other brokers. Views from before this broker registered may be of long ago, and the
+// partition may have come back since: then the log stays.
+func (x *Deleter) DeleteReassigned() {
+	left := x.left.Take()
+	self, epoch := x.env.Self()
+	v := x.env.View()
+	if b, ok := v.Broker(self); !ok || epoch == 0 || b.Epoch < epoch {
+		return
+	}
+	used := map[*logdir.Dir]bool{}
+	for _, r := range left {
+		row, ok := v.Partition(r.ID.Topic, r.ID.Partition)
+		if !ok || slices.Contains(row.Replicas, self) || r.Dir.Offline() != nil {
+			continue
+		}
+		dir := filepath.Join(r.Dir.Path, logdir.Name(r.ID))
+		err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool {
+			return k == state.TopicIDPartition{Topic: r.TopicID, Partition: r.ID.Partition}
+		})
+		if err == nil {
+			err = log.Discard(x.env.FS, dir, logdir.EncodeID(r.TopicID))
+		}
+		if err != nil {
+			x.env.Log.Error("failed to delete the log of a reassigned replica", slog.String("directory", dir), slog.Any("error", err))
+			continue
+		}
+		r.Dir.AddReplicas(-1)
+		used[r.Dir] = true
+	}
+	for d := range used {
+		x.env.Go(func(context.Context) { d.FinishDeletes("replica was reassigned to another broker") })
+	}
+}
+
+// DeleteTopics removes what committed deletes name: the directories of those topic ids. What cannot be removed is tried again.
+func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
+	ids := make(map[id.TopicID]bool, len(deleted))
+	names := make(map[string]bool, len(deleted))
+	for _, d := range deleted {
+		ids[d.ID], names[d.Name] = true, true
+	}
+	for _, r := range x.replicas.All() {
+		if _, ok := ids[r.TopicID]; ok {
+			x.replicas.Close(r, (*log.Log).Abandon)
+		}
+	}
+	if err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { _, gone := ids[k.Topic]; return gone }); err != nil {
+		x.env.Log.Warn("failed to remove deleted topics from the log end checkpoint", slog.Any("error", err))
+	}
+	for _, d := range x.dirs.All {
+		if d.Offline() != nil {
+			x.undeleted.Add(deleted...)
+		} else if err := d.DeleteTopics(ids, names); err != nil {
+			x.env.Log.Error("failed to remove the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
+			x.undeleted.Add(deleted...)
+		}
+	}
+}
+
+// ScanUnknown names what is in the data directory and belongs to nothing. What was deleted or moved to others while this broker was away goes,
+// and so does a directory with nothing in it.
+func (x *Deleter) ScanUnknown(v *state.View) {
+	var found []UnknownDirectory
+	var missed []DeletedTopic
+	deleted := sync.OnceValue(v.Deleted)
+	for _, d := range x.dirs.All {
+		if d.Offline() != nil {
+			continue
+		}
+		names, err := x.env.FS.ReadDir(d.Path)
+		if err != nil {
+			x.env.Log.Error("failed to list log directory", slog.Any("error", err))
+			continue
+		}
+		for _, name := range names {
+			u := UnknownDirectory{filepath.Join(d.Path, name), x.whyUnknown(v, name)}
+			if u.Why == "" {
+				continue
+			}
+			t, err := log.ReadMetadata(x.env.FS, u.Path)
+			topic, partition, named := logdir.ParseName(name)
+			if err == nil && deleted()[t] {
+				missed = append(missed, DeletedTopic{topic, t})
+				continue
+			}
+			if named && log.IsBlank(x.env.FS, u.Path) && vfs.RemoveAll(x.env.FS, u.Path) == nil {
+				d.AddReplicas(-1)
+				continue
+			}
+			found = append(found, u)
+			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && remembers(v, tp, t) {
+				x.left.Add(leftLog{tp, t, d})
+			} else if !slices.Contains(x.unknown, u) { // only this goroutine writes it
+				x.env.Log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
+			}
+		}
+	}
+	x.mu.Lock()
+	x.unknown = found
+	x.mu.Unlock()
+	if len(missed) > 0 {
+		x.DeleteTopics(missed)
+	}
+	x.DeleteReassigned()
+}
+
+// remembers says that the metadata knows a partition of that topic, and all its moves. After a recovery it may have forgotten that a replica came here.
+func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
+	t, ok := v.Topic(tp.Topic)
+	row, ok2 := v.Partition(tp.Topic, tp.Partition)
+	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)
+}
+
+const whyAside = "left by an earlier topic of the same name, or a shorter or divergent duplicate of a replica"
+
+func (x *Deleter) whyUnknown(v *state.View, name string) string {
+	topic, partition, ok := logdir.ParseName(name)
+	if !ok {
+		if log.IsSetAside(name) {
+			return whyAside
+		}
+		return "" // not a partition's: other components have files here
+	}
+	if x.replicas.Find(id.TopicPartition{Topic: topic, Partition: partition}) != nil {
+		return ""
+	}
+	if _, ok := v.Topic(topic); !ok {
+		return "no such topic"
+	}
+	return "the partition is not assigned to this broker"
+}

@@ -1,0 +1,259 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"path/filepath"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// An operator moves replicas from one directory of a broker to another (KIP-113). The log is copied while it is in use. Then the reconciler closes it, copies
+// the rest, and opens it in its new place; clients of a leader ask again for a moment. A crash in between leaves both copies, and the longer one is
+// opened (logdir.Set.Place). What was not copied when the broker stopped has to be asked for again, as has a replica that is not here yet.
+
+// Mover moves replicas between log directories.
+type Mover struct {
+	env       *env.Env
+	replicas  *replica.Set
+	dirs      *logdir.Set
+	reconcile func(id.TopicPartition)
+
+	mu     sync.Mutex
+	wanted map[id.TopicPartition]*move
+	kick   task.Signal // there is one to copy
+}
+
+// move is one of them.
+type move struct {
+	to     *logdir.Dir
+	copied *log.Move // nil until the copy begins
+	pace   pace      // of the goroutine that copies
+	ready  bool      // for the reconciler
+}
+
+// NewMover returns a Mover that calls reconcile when a replica is ready for Finish.
+func NewMover(e *env.Env, replicas *replica.Set, dirs *logdir.Set, reconcile func(id.TopicPartition)) *Mover {
+	return &Mover{env: e, replicas: replicas, dirs: dirs, reconcile: reconcile, wanted: map[id.TopicPartition]*move{}, kick: task.NewSignal()}
+}
+
+// TakeDestination returns and forgets the directory requested for a replica that does not exist yet, or nil.
+func (ms *Mover) TakeDestination(tp id.TopicPartition) *logdir.Dir {
+	w := ms.want(tp)
+	if w == nil {
+		return nil
+	}
+	ms.Cancel(tp)
+	return w.to
+}
+
+// Progress is where a replica is being copied to, and how far that is.
+func (ms *Mover) Progress(tp id.TopicPartition) (dir string, bytes int64) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if w := ms.wanted[tp]; w != nil && w.copied != nil {
+		return filepath.Dir(w.to.Path), w.copied.Bytes()
+	}
+	return "", 0
+}
+
+// want returns the move of a replica.
+func (ms *Mover) want(tp id.TopicPartition) *move {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	return ms.wanted[tp]
+}
+
+// Cancel forgets the move of a replica.
+func (ms *Mover) Cancel(tp id.TopicPartition) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	ms.dropLocked(tp)
+}
+
+func (ms *Mover) dropLocked(tp id.TopicPartition) {
+	w := ms.wanted[tp]
+	delete(ms.wanted, tp)
+	if w != nil && w.ready { // else who copies finds out
+		_ = w.copied.GiveUp() // or the next start does it
+	}
+}
+
+// take returns the move of a replica that has been copied, and forgets it.
+func (ms *Mover) take(tp id.TopicPartition) *move {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	w := ms.wanted[tp]
+	if w == nil || !w.ready {
+		return nil
+	}
+	delete(ms.wanted, tp)
+	return w
+}
+
+// nextMove returns a replica that is here and has not been copied.
+func (ms *Mover) nextMove() (r *replica.Replica, w *move) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	for tp, w := range ms.wanted {
+		if r := ms.replicas.Find(tp); r != nil && w.copied == nil {
+			return r, w
+		}
+	}
+	return nil, nil
+}
+
+// Run copies logs, one after the other.
+func (ms *Mover) Run(ctx context.Context) {
+	for ms.kick.Wait(ctx) {
+		for r, w := ms.nextMove(); r != nil && ctx.Err() == nil; r, w = ms.nextMove() {
+			if err := ms.copyAhead(ctx, r, w); err != nil {
+				if ctx.Err() == nil && !errors.Is(err, errMoveOver) {
+					ms.Cancel(r.ID)
+					r.Logger().Error("failed to move the replica; it remains in its current log directory", slog.String("directory", r.Dir.Path), slog.String("wanted", w.to.Path), slog.Any("error", err))
+				}
+				continue
+			}
+			ms.reconcile(r.ID)
+		}
+	}
+}
+
+var errMoveOver = errors.New("the move was cancelled or its destination changed")
+
+// moveRate is how many bytes a second may be copied between directories.
+func (ms *Mover) moveRate() float64 {
+	return max(1, ms.env.Settings().Number("replica.alter.log.dirs.io.max.bytes.per.second", math.MaxInt64))
+}
+
+// throttleMove waits for as long as so many bytes may take. Each second it looks whether the rate has changed, or the move is over.
+func (ms *Mover) throttleMove(ctx context.Context, tp id.TopicPartition, w *move, bytes int) {
+	for bytes > 0 && ctx.Err() == nil && ms.want(tp) == w {
+		w.pace.perSecond = ms.moveRate()
+		part := int(min(float64(bytes), w.pace.perSecond))
+		_ = w.pace.wait(ctx, part) // the caller looks at ctx
+		bytes -= part
+	}
+}
+
+// copyAhead copies what is not written any more, so that little is left for the end.
+func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (err error) {
+	st := r.Status()
+	l := st.Log
+	if l == nil || st.CorruptFrom >= 0 {
+		return fmt.Errorf("%w: the log is corrupt or not open", errcode.ErrStorage)
+	}
+	copied, err := log.BeginMove(ms.env.FS, r.Path, w.to.Path, logdir.EncodeID(r.TopicID))
+	if err != nil {
+		return err
+	}
+	ms.mu.Lock()
+	w.copied = copied
+	ms.mu.Unlock()
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, copied.GiveUp())
+		}
+	}()
+	work := func(bytes int) error {
+		ms.throttleMove(ctx, r.ID, w, bytes)
+		if ms.want(r.ID) != w {
+			return errMoveOver
+		}
+		return errors.Join(ctx.Err(), w.to.Admit(bytes))
+	}
+	// Each time there is only what came during the last. A throttle may keep that large, and clients wait while the rest is copied: so it goes on.
+	for round := 0; round < 10 || ms.moveRate() < math.MaxInt64; round++ {
+		before := copied.Bytes()
+		if err := l.Roll(ms.env.LogNow()); err != nil {
+			return err
+		}
+		r.Touch()
+		if err := copied.Ahead(l, work); err != nil {
+			return err
+		}
+		if copied.Bytes()-before <= littleLeft {
+			break
+		}
+	}
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if ms.wanted[r.ID] != w {
+		return errMoveOver
+	}
+	w.ready = true
+	return nil
+}
+
+// littleLeft is how many bytes may be copied while the replica is closed.
+const littleLeft = 16 << 20
+
+// Finish closes a replica that was copied, and leaves its log where it is to be opened; false: there is nothing to finish.
+func (ms *Mover) Finish(ctx context.Context, r *replica.Replica) bool {
+	w := ms.take(r.ID)
+	if w == nil {
+		return false
+	}
+	ms.replicas.Close(r, (*log.Log).Close)
+	err := w.copied.End(func(bytes int) error { return errors.Join(ctx.Err(), w.to.Admit(bytes)) })
+	if err == nil {
+		err = log.Discard(ms.env.FS, r.Path, logdir.EncodeID(r.TopicID))
+	} else {
+		err = errors.Join(err, w.copied.GiveUp())
+	}
+	if err != nil {
+		r.Logger().Error("failed to complete a replica move between log directories", slog.String("from", r.Dir.Path), slog.String("to", w.to.Path), slog.Any("error", err))
+		return true
+	}
+	r.Dir.AddReplicas(-1)
+	w.to.AddReplicas(1)
+	r.Logger().Info("replica moved to another directory", slog.String("from", r.Dir.Path), slog.String("to", w.to.Path), slog.Int64("bytes", w.copied.Bytes()))
+	ms.env.Go(func(context.Context) { r.Dir.FinishDeletes("replica was moved to another log directory") })
+	return true
+}
+
+// Move requests a move. See partition.Manager.MoveReplica.
+func (ms *Mover) Move(topic string, partition int32, dir string) error {
+	var to *logdir.Dir
+	for _, d := range ms.dirs.All {
+		if filepath.Dir(d.Path) == filepath.Clean(dir) {
+			to = d
+		}
+	}
+	if to == nil {
+		return fmt.Errorf("%w: %s", errcode.ErrLogDirNotFound, dir)
+	}
+	if err := to.Offline(); err != nil {
+		return err
+	}
+	tp := id.TopicPartition{Topic: topic, Partition: partition}
+	if _, ok := ms.env.View().Partition(topic, partition); !ok {
+		return fmt.Errorf("%w: %s-%d", errcode.ErrUnknownTopicOrPartition, topic, partition)
+	}
+	r := ms.replicas.Find(tp)
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if was := ms.wanted[tp]; was != nil && was.to == to {
+		return nil
+	}
+	ms.dropLocked(tp)
+	if r != nil && r.Dir == to {
+		return nil
+	}
+	ms.wanted[tp] = &move{to: to}
+	if r == nil {
+		return fmt.Errorf("%w: %s-%d", errcode.ErrReplicaNotAvailable, topic, partition)
+	}
+	ms.kick.Notify()
+	return nil
+}

@@ -1,0 +1,164 @@
+// Package maintenance runs the background work on logs: retention, compaction, scrubbing, moves between directories and deletion.
+package maintenance
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// Jobs are retention, compaction and scrubbing. Each runs on a goroutine of its own.
+type Jobs struct {
+	env      *env.Env
+	replicas *replica.Set
+	wall     wall
+	damaged  task.Signal
+
+	// The replicas that each job has to look at in its next round.
+	toRetain, toClean, toExpire task.Pending[*replica.Replica]
+	cleaning                    atomic.Bool // Clean runs
+}
+
+// NewJobs starts nothing.
+func NewJobs(e *env.Env, replicas *replica.Set) *Jobs {
+	j := &Jobs{env: e, replicas: replicas, damaged: task.NewSignal()}
+	j.wall.begin(e.Clock)
+	return j
+}
+
+// ObserveClock records the Raft leader's wall clock, in milliseconds.
+func (j *Jobs) ObserveClock(ms int64) { j.wall.heard(ms, j.env.Clock.Boot()) }
+
+// FoundCorruption makes the scrubber checkpoint the position of corrupt data.
+func (j *Jobs) FoundCorruption() { j.damaged.Notify() }
+
+// Changed queues replicas whose log, role or configuration may have changed. Others are not visited until something in them is due.
+func (j *Jobs) Changed(replicas []*replica.Replica) {
+	j.toRetain.Add(replicas...)
+	j.toExpire.Add(replicas...)
+	if j.cleaning.Load() {
+		j.toClean.Add(replicas...)
+	}
+}
+
+// ExpireProducers forgets the producers last seen before a time.
+func (j *Jobs) ExpireProducers(before int64) {
+	for _, r := range j.toExpire.Take() {
+		if st := r.Status(); st.Log != nil && st.Role != replica.Closed {
+			if st.Log.ExpireProducers(before); len(st.Log.Producers()) > 0 {
+				j.toExpire.Add(r)
+			}
+		}
+	}
+}
+
+// never is the expiry time of a log that only a change can make deletable.
+const never int64 = math.MaxInt64
+
+// Retain deletes the expired segments of the partitions that this broker leads.
+func (j *Jobs) Retain(ctx context.Context, interval time.Duration) {
+	expiries, earliest := map[*replica.Replica]int64{}, never
+	for range task.Ticks(ctx, j.env.Clock, interval) {
+		j.wall.watch(j.env.Clock.Now().UnixMilli(), j.env.Clock.Boot(), j.env.Log)
+		now := j.wall.at(j.env.Clock.Boot())
+		if now >= earliest {
+			earliest = never
+			for r, at := range expiries {
+				if now >= at {
+					j.toRetain.Add(r)
+				} else {
+					earliest = min(earliest, at)
+				}
+			}
+		}
+		j.toRetain.Add(j.replicas.Active()...)
+		for _, r := range j.toRetain.Take() {
+			if ctx.Err() != nil {
+				return
+			}
+			next, err := deleteOld(r, now)
+			if err != nil {
+				r.Logger().Error("failed to delete expired segments", slog.Any("error", err))
+			}
+			if expiries[r], earliest = next, min(earliest, next); next == never {
+				delete(expiries, r)
+			}
+		}
+	}
+}
+
+// expiry is the earliest time at which tooOld may become true for a segment.
+func expiry(c *replica.TopicConfig, s log.SegmentInfo, now int64) int64 {
+	next := never
+	for _, from := range []int64{s.MaxTimestamp, s.ModTime} {
+		if at := from + c.RetentionMs; c.RetentionMs >= 0 && at >= now { // an overflow is negative
+			next = min(next, at)
+		}
+	}
+	return next
+}
+
+// deleteOld deletes what retention does not keep: whole segments below the high watermark, from the oldest on. It returns when to look again.
+// Times are in milliseconds.
+func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
+	snapshot, err := r.BeginRead(-1, false)
+	l, hw, conf := snapshot.Log, snapshot.HighWatermark, r.Config()
+	if err != nil || !conf.Deletes || conf.RetentionMs < 0 && conf.RetentionBytes < 0 || r.Mirror() != "" {
+		return never, nil
+	}
+	//plant:deleted-above hw++
+	segments, err := l.Segments()
+	if err != nil {
+		return now, r.CheckError("list segments", l, err)
+	}
+	size, start := int64(0), l.LogStart()
+	for _, s := range segments {
+		size += s.Size
+	}
+	to, gone, why, next := start, int64(0), "", never
+	for i, s := range segments {
+		if s.Size == 0 {
+			continue // the newest one, or one whose file was lost: it goes with the next
+		}
+		end := l.LogEnd()
+		if i+1 < len(segments) {
+			end = segments[i+1].Base
+		}
+		reason := tooOld(conf, l, s, now)
+		if reason == "" && conf.RetentionBytes >= 0 && size-gone-s.Size >= conf.RetentionBytes {
+			reason = fmt.Sprintf("the partition has %d bytes, retention.bytes is %d", size, conf.RetentionBytes)
+		}
+		if reason == "" || end > hw {
+			next = expiry(conf, s, now) // a higher high watermark counts as a change
+			break
+		}
+		to, gone, why = end, gone+s.Size, reason
+	}
+	if to == start {
+		return next, nil
+	}
+	return now, r.RaiseLogStart(to, why)
+}
+
+// tooOld says why a segment is past retention.ms; "" if it is not. What counts is its newest record. One without a timestamp, or with one of the
+// Progress, counts by when the file was last written. Old producers write such records, perhaps long after another one wrote the newest timestamp.
+func tooOld(c *replica.TopicConfig, l *log.Log, s log.SegmentInfo, now int64) string {
+	past := func(ms int64) bool { return c.RetentionMs >= 0 && now-ms > c.RetentionMs }
+	newest, what := s.MaxTimestamp, "the segment's newest timestamp is"
+	if newest == record.NoTimestamp || newest > now || past(newest) && !past(s.ModTime) && l.HasUntimed(s.Base) {
+		newest, what = s.ModTime, "the segment was last modified at"
+	}
+	if !past(newest) {
+		return ""
+	}
+	return fmt.Sprintf("%s %s, retention.ms is %d", what, time.UnixMilli(newest).UTC().Format(time.RFC3339), c.RetentionMs)
+}

@@ -1,0 +1,183 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Bytes that nobody reads may have changed, and are found only when the other replicas have lost theirs too. So every replica reads all of
+// its log again every few days, slowly, with the checks that every read has. What it finds damaged it gets from another replica (CheckError).
+// How far it has come is noted beside the log ends, so that a restart does not begin anew.
+
+const (
+	scrubChunk = 1 << 20
+	scrubNote  = time.Minute // how often its place is written down
+	scrubFile  = "scrubbed"
+)
+
+// scrubbed is how far a pass has come: all replicas before at, and that one up to offset. Between two passes at is zero.
+type scrubbed struct {
+	began  int64 // wall clock, milliseconds
+	at     state.TopicIDPartition
+	offset id.Offset
+}
+
+func (s scrubbed) String() string {
+	return fmt.Sprintf("barnabas scrubbed 1\n%d %s %d %d\n", s.began, logdir.EncodeID(s.at.Topic), s.at.Partition, s.offset)
+}
+
+// parseScrubbed: what cannot be read says that nothing was done.
+func parseScrubbed(text string) (s scrubbed) {
+	var topic string
+	if _, err := fmt.Sscanf(text, "barnabas scrubbed 1\n%d %s %d %d\n", &s.began, &topic, &s.at.Partition, &s.offset); err != nil {
+		return scrubbed{}
+	}
+	if s.at.Topic = logdir.DecodeID(topic); s.String() != text {
+		return scrubbed{}
+	}
+	return s
+}
+
+func compareKeys(a, b state.TopicIDPartition) int {
+	return cmp.Or(strings.Compare(string(a.Topic[:]), string(b.Topic[:])), cmp.Compare(a.Partition, b.Partition))
+}
+
+// Scrub is the goroutine that reads all logs again.
+func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, interval time.Duration) {
+	name := filepath.Join(dir, scrubFile)
+	text, _ := vfs.ReadFile(j.env.FS, name) // without it a pass begins
+	s := scrubber{Jobs: j, name: name, pace: pace{perSecond: float64(bytesPerSecond)}, scrubbed: parseScrubbed(string(text))}
+	for ctx.Err() == nil {
+		if s.at == (state.TopicIDPartition{}) {
+			now := j.wall.at(j.env.Clock.Boot())
+			if wait := interval - time.Duration(now-s.began)*time.Millisecond; wait > 0 && wait <= interval {
+				select {
+				case <-ctx.Done():
+				case <-j.damaged:
+					s.note()
+				case <-time.After(min(wait, time.Hour)): // a machine may sleep
+				}
+				continue
+			}
+			s.began = now
+		}
+		r := s.notBefore(s.at)
+		if r == nil {
+			s.at, s.offset = state.TopicIDPartition{}, 0
+			s.note()
+			continue
+		}
+		if key := r.Key(); key != s.at {
+			s.at, s.offset = key, 0
+		}
+		s.read(ctx, r)
+		s.verifyAborted(ctx, r)
+		if ctx.Err() == nil {
+			s.at.Partition++
+			s.offset = 0
+		}
+	}
+	s.note()
+}
+
+type scrubber struct {
+	scrubbed
+	*Jobs
+	name  string
+	noted time.Duration // Boot time
+	pace  pace
+	buf   []byte
+	queue []*replica.Replica // the rest of this pass, sorted
+}
+
+// note writes down where the next start goes on. That is not behind damage that is still there: nothing else remembers it.
+func (s *scrubber) note() {
+	s.noted = s.env.Clock.Boot()
+	next := s.scrubbed
+	for _, r := range s.replicas.Active() {
+		at := r.Status().CorruptFrom
+		if at >= 0 && (next.at == state.TopicIDPartition{} || cmp.Or(compareKeys(r.Key(), next.at), cmp.Compare(at, next.offset)) < 0) {
+			next.at, next.offset = r.Key(), at
+		}
+	}
+	if err := vfs.WriteFileAtomic(s.env.FS, s.name, []byte(next.String())); err != nil {
+		s.env.Log.Debug("failed to checkpoint log scrub progress", slog.Any("error", err))
+	}
+}
+
+func (s *scrubber) buffer(size int) []byte {
+	if cap(s.buf) < size {
+		s.buf = make([]byte, size)
+	}
+	return s.buf[:size]
+}
+
+// notBefore is the first replica from a key on.
+func (s *scrubber) notBefore(k state.TopicIDPartition) *replica.Replica {
+	if len(s.queue) == 0 {
+		s.queue = slices.DeleteFunc(s.replicas.All(), func(r *replica.Replica) bool { return compareKeys(r.Key(), k) < 0 })
+		slices.SortFunc(s.queue, func(a, b *replica.Replica) int { return compareKeys(a.Key(), b.Key()) })
+	}
+	if len(s.queue) == 0 {
+		return nil
+	}
+	first := s.queue[0]
+	s.queue[0], s.queue = nil, s.queue[1:]
+	return first
+}
+
+// verifyAborted compares the log's lists of aborted transactions with its records.
+func (s *scrubber) verifyAborted(ctx context.Context, r *replica.Replica) {
+	l := r.HealthyLog()
+	if l == nil {
+		return
+	}
+	n, err := l.MendAborted(func() error { return s.pace.wait(ctx, scrubChunk) })
+	if n > 0 {
+		r.Logger().Error("rebuilt outdated transaction indexes; consumers may have read aborted records as committed", slog.Int("files", n))
+	}
+	if err != nil && ctx.Err() == nil {
+		_ = r.CheckError("verify transaction indexes", l, err)
+	}
+}
+
+// read reads a log from s.offset to its end, or to the first damage.
+func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
+	for ctx.Err() == nil {
+		l := r.HealthyLog()
+		if l == nil {
+			return
+		}
+		s.offset = max(s.offset, l.LogStart())
+		data, err := l.Read(log.Fetch{Offset: s.offset, MaxBytes: scrubChunk, UpTo: log.All, MinOneBatch: true, Buffer: s.buffer})
+		if errors.Is(err, log.ErrOffsetOutOfRange) && s.offset < l.LogStart() {
+			continue // deleted meanwhile
+		}
+		if err != nil {
+			_ = r.CheckError("scrub the log", l, err) // which has told it
+			return
+		}
+		if len(data) == 0 {
+			return
+		}
+		s.offset = log.LastOffset(data) + 1
+		if s.env.Clock.Boot()-s.noted > scrubNote {
+			s.note()
+		}
+		_ = s.pace.wait(ctx, len(data))
+	}
+}

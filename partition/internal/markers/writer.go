@@ -1,0 +1,184 @@
+// Package markers writes the transaction markers of the partitions that this broker leads (docs/design/transactions.md).
+package markers
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Writer appends markers and reports them to the metadata log once they are replicated.
+type Writer struct {
+	env                       *env.Env
+	replicas                  *replica.Set
+	suspects                  task.Pending[id.TopicPartition] // may have hanging transactions
+	write, reportDue, inspect task.Signal
+
+	mu      sync.Mutex
+	due     map[id.TopicPartition][]string // transactional ids
+	written []*statepb.WrittenMarkers
+}
+
+// NewWriter returns a Writer that queues work until Start.
+func NewWriter(e *env.Env, replicas *replica.Set) *Writer {
+	return &Writer{env: e, replicas: replicas, due: map[id.TopicPartition][]string{}, write: task.NewSignal(), reportDue: task.NewSignal(), inspect: task.NewSignal()}
+}
+
+// Start runs the background goroutines.
+func (w *Writer) Start() {
+	w.env.Go(w.writeMarkers)
+	w.env.Go(w.reportMarkers)
+	w.env.Go(w.endHanging)
+}
+
+// Add queues the markers of transactions that have ended.
+func (w *Writer) Add(tp id.TopicPartition, transactionalIDs ...string) {
+	w.mu.Lock()
+	w.due[tp] = append(w.due[tp], transactionalIDs...)
+	w.mu.Unlock()
+	w.write.Notify()
+}
+
+func (w *Writer) takeDue() map[id.TopicPartition][]string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	due := w.due
+	w.due = map[id.TopicPartition][]string{}
+	return due
+}
+
+func (w *Writer) report(written ...*statepb.WrittenMarkers) {
+	w.mu.Lock()
+	w.written = append(w.written, written...)
+	w.mu.Unlock()
+	w.reportDue.Notify()
+}
+
+func (w *Writer) takeWritten() []*statepb.WrittenMarkers {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	written := w.written
+	w.written = nil
+	return written
+}
+
+// AddMissing queues all markers that a partition lacks, for a new leader of it.
+func (w *Writer) AddMissing(r *replica.Replica) {
+	var lacks []string
+	w.env.View().MarkersDue(r.Key(), func(t *state.Transaction) bool {
+		lacks = append(lacks, t.ID)
+		return true
+	})
+	if len(lacks) > 0 {
+		w.Add(r.ID, lacks...)
+	}
+}
+
+// writeMarkers ends transactions in the logs that this broker leads. A partition that waits for its followers holds no other up.
+func (w *Writer) writeMarkers(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for w.write.Wait(ctx) {
+		for tp, ids := range w.takeDue() {
+			running.Go(func() { w.writeMarkersOf(ctx, tp, ids) })
+		}
+	}
+}
+
+// markerWait is how long replicas may take before the leader looks again whether it still leads.
+const markerWait = 10 * time.Second
+
+func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, transactionalIDs []string) {
+	transactionalIDs = slices.Compact(slices.Sorted(slices.Values(transactionalIDs))) // a new leader may have been told of one twice
+	for ctx.Err() == nil {
+		r := w.replicas.Find(tp)
+		if r == nil {
+			return // the next leader finds them in the metadata
+		}
+		var written []*statepb.WrittenMarkers
+		a, err := r.AppendMarkers(func(v *state.View, l *log.Log) (lacks []log.Marker) {
+			lacks, written = replication.MarkersDue(v, r.Key(), transactionalIDs, l.OpenTransaction)
+			return lacks
+		})
+		if err == nil {
+			a.Wait(ctx, markerWait)
+			err = a.Result(0, nil)
+		}
+		if err == nil {
+			w.report(written...)
+			return
+		}
+		if r.Status().Role != replica.Leading {
+			return
+		}
+		r.Logger().Debug("failed to write transaction markers; will retry", slog.Int("transactions", len(transactionalIDs)), slog.Any("error", err))
+		task.Sleep(ctx, env.RetryBackoff)
+	}
+}
+
+// reportMarkers puts into the metadata which markers are written. What comes while a command is under way goes into the next one.
+func (w *Writer) reportMarkers(ctx context.Context) {
+	for w.reportDue.Wait(ctx) {
+		written := w.takeWritten()
+		for len(written) > 0 && ctx.Err() == nil {
+			n := portion(written)
+			cmd := &statepb.Command{Version: state.CommandVersion, Level: state.TransactionsLevel,
+				Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: Merge(written[:n])}}}
+			once, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
+			res, err := w.env.Propose(once, cmd)
+			cancel()
+			if err == nil && res.Code == statepb.Code_OK {
+				written = written[n:]
+				continue
+			}
+			w.env.Log.Debug("failed to report written transaction markers; will retry", slog.Any("error", err), slog.String("code", res.GetCode().String()))
+			task.Sleep(ctx, env.RetryBackoff)
+		}
+	}
+}
+
+// maxReportBytes is how many bytes of written markers go into a command: half of what an entry of the metadata log holds.
+const maxReportBytes = 512 << 10
+
+// portion returns how many of the written markers go into the next command.
+func portion(written []*statepb.WrittenMarkers) int {
+	size := 0
+	for i, w := range written {
+		if size += proto.Size(w); size > maxReportBytes {
+			return max(i, 1)
+		}
+	}
+	return len(written)
+}
+
+// Merge makes one item of all partitions of a transaction: each item costs a new row.
+func Merge(written []*statepb.WrittenMarkers) []*statepb.WrittenMarkers {
+	type transaction struct {
+		id       string
+		producer state.ProducerEpoch
+		began    uint64
+	}
+	by := map[transaction]*statepb.WrittenMarkers{}
+	for _, w := range written {
+		key := transaction{w.Id, state.ProducerEpoch{ID: w.Producer, Epoch: int16(w.Epoch)}, w.Began}
+		if by[key] == nil {
+			by[key] = &statepb.WrittenMarkers{Id: w.Id, Producer: w.Producer, Epoch: w.Epoch, Began: w.Began}
+		}
+		by[key].Partitions = append(by[key].Partitions, w.Partitions...)
+	}
+	return slices.Collect(maps.Values(by))
+}

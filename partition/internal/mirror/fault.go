@@ -1,0 +1,79 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/mirror/source"
+)
+
+// Fault codes appear in JSON and in metric labels.
+const (
+	faultUnreachable    = "unreachable"
+	faultAuthentication = "authentication"
+	faultAuthorization  = "authorization"
+	faultDeleted        = "deleted"
+	faultRecreated      = "recreated"
+	faultDiverged       = "diverged"
+	faultRetention      = "retention"
+	faultCorrupt        = "corrupt"
+	faultLocal          = "local"
+)
+
+// fault is why a partition is not being copied. It is retried, and clears when the cause is gone.
+type fault struct {
+	code, reason string
+	transient    bool // it also occurs during an ordinary leader election
+}
+
+func (f *fault) Error() string { return f.reason }
+
+func faultf(code, format string, args ...any) *fault {
+	return &fault{code, fmt.Sprintf(format, args...), code == faultUnreachable || code == faultLocal}
+}
+
+func (s *sink) resyncCommand() string {
+	return fmt.Sprintf("`barnabas mirror resume %s --resync --topics %s`", s.mirror, s.replica.ID.Topic)
+}
+
+func (s *sink) diverged(evidence string) *fault {
+	return faultf(faultDiverged, "the source lost records in an unclean election, or its topic was recreated (%s): fail over to keep this copy, or run %s "+
+		"to set the differing records aside and follow the source", evidence, s.resyncCommand())
+}
+
+func (s *sink) overtaken(end, start id.Offset) *fault {
+	return faultf(faultRetention, "the source deleted offsets %d to %d before they were copied: fail over to keep this copy, or run %s "+
+		"to set it aside and continue at %d", end, start-1, s.resyncCommand(), start)
+}
+
+func (s *sink) corrupt(offset id.Offset, err error) *fault {
+	return faultf(faultCorrupt, "the source has an invalid batch at offset %d (%v): move the source partition's leadership to an intact replica", offset, err)
+}
+
+func local(err error) *fault {
+	return faultf(faultLocal, "cannot write the copy (%v): run `barnabas cluster doctor` on this cluster", err)
+}
+
+var (
+	errDeleted   = faultf(faultDeleted, "the source no longer has this partition: the copy is kept; fail over to make it writable, or delete it")
+	errRecreated = faultf(faultRecreated, "the source topic was recreated with another topic ID: fail over to keep the copy, or delete the copy to mirror the new topic")
+)
+
+// asFault explains the failure of a request to the source.
+func asFault(err error) *fault {
+	if f, ok := errors.AsType[*fault](err); ok {
+		return f
+	}
+	switch {
+	case source.IsAuthError(err):
+		return faultf(faultAuthentication, "the source rejected the mirror's credentials (%v): replace them with `barnabas mirror alter --from-config`", err)
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return faultf(faultAuthorization, "the source denied access: allow the mirror's principal Read and Describe on the topic")
+	case errors.Is(err, kerr.CorruptMessage):
+		return faultf(faultCorrupt, "the source cannot read its log (%v): move the source partition's leadership to an intact replica", err)
+	}
+	return faultf(faultUnreachable, "cannot fetch from the source (%v): check its brokers, their advertised listeners and the mirror's certificates", err)
+}

@@ -1,0 +1,110 @@
+package mirror
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	refreshInterval = 5 * time.Second // of the source's metadata, without errors
+	stepInterval    = time.Second
+	minStepInterval = 100 * time.Millisecond
+)
+
+// link is this broker's share of one mirror. Its goroutine keeps a session with the source open.
+type link struct {
+	env    *env.Env
+	name   string
+	retire func(*link) bool
+	wake   task.Signal
+	stale  atomic.Bool // a route is missing or has failed
+	needs  task.Pending[need]
+
+	mu    sync.Mutex // taken before a replica's
+	sinks map[state.TopicIDPartition]*sink
+}
+
+func (l *link) add(r *replica.Replica) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s := l.sinks[r.Key()]; s == nil || s.replica != r {
+		now := l.env.Clock.Boot()
+		l.sinks[r.Key()] = &sink{env: l.env, mirror: l.name, replica: r, link: l, contact: now, caughtUp: now, sourceEnd: -1}
+		l.stale.Store(true)
+	}
+	l.wake.Notify()
+}
+
+// current drops the partitions that this broker no longer leads for the mirror, and returns the others.
+func (l *link) current() []*sink {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.sinks, func(_ state.TopicIDPartition, s *sink) bool {
+		return s.replica.Mirror() != l.name || s.replica.Status().Role != replica.Leading
+	})
+	return slices.Collect(maps.Values(l.sinks))
+}
+
+func (l *link) size() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.sinks)
+}
+
+func (l *link) fail(key state.TopicIDPartition, err error) {
+	l.mu.Lock()
+	s := l.sinks[key]
+	l.mu.Unlock()
+	if s != nil {
+		s.fail(err)
+	}
+}
+
+func (l *link) staleRoutes() {
+	l.stale.Store(true)
+	l.wake.Notify()
+}
+
+func (l *link) run(ctx context.Context) {
+	var s *session
+	defer func() { s.close() }()
+	for task.Sleep(ctx, minStepInterval) {
+		sinks := l.current()
+		if l.retire(l) {
+			return
+		}
+		l.raiseCounters(ctx)
+		m, ok := l.env.View().Mirror(l.name)
+		if !ok {
+			continue
+		}
+		var err error
+		if s == nil || !s.client.Serves(m) {
+			s.close()
+			s, err = openSession(ctx, l, m)
+		}
+		if err == nil {
+			err = s.step(ctx, m, sinks)
+		}
+		if err != nil && ctx.Err() == nil {
+			s.close() // the source may come back as another release
+			s = nil
+			for _, sink := range sinks {
+				sink.fail(err)
+			}
+			task.Sleep(ctx, stepInterval)
+		}
+		wait, cancel := context.WithTimeout(ctx, stepInterval)
+		l.wake.Wait(wait)
+		cancel()
+	}
+}

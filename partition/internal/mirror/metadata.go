@@ -1,0 +1,91 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// Counters are raised further than needed, so that the source's next elections and producers cost no metadata write.
+const (
+	epochMargin    = 100
+	producerMargin = 10_000
+)
+
+// need is a partition that waits for higher counters.
+type need struct {
+	sink *sink
+	counters
+}
+
+func (s *sink) mayCopy() bool {
+	m, ok := s.env.View().Mirror(s.mirror)
+	return ok && !m.Paused && !s.replica.Row().RewindPending && s.replica.Mirror() == s.mirror
+}
+
+// reserve reports whether the metadata's counters are beyond those of some batches. If not, it has them raised.
+func (s *sink) reserve(epoch id.LeaderEpoch, c counters) bool {
+	v := s.env.View()
+	if _, coordinator := v.Controller(); c.leaderEpoch < epoch && c.producerID < v.NextProducerID() && c.coordinatorEpoch <= coordinator {
+		return true
+	}
+	s.link.needs.Add(need{s, c})
+	s.link.wake.Notify()
+	return false
+}
+
+// raiseCounters serves all waiting partitions with one command.
+func (l *link) raiseCounters(ctx context.Context) {
+	needs, cmd := l.needs.Take(), &statepb.RaiseMirrorEpochs{}
+	if len(needs) == 0 {
+		return
+	}
+	for _, n := range needs {
+		r := n.sink.replica
+		part := &statepb.MirrorEpoch{TopicId: r.TopicID[:], Partition: r.ID.Partition}
+		if n.leaderEpoch >= r.Row().LeaderEpoch {
+			part.LeaderEpoch = int32(max(n.leaderEpoch, n.leaderEpoch+epochMargin)) // near the overflow it is refused
+		}
+		cmd.Partitions = append(cmd.Partitions, part)
+		cmd.NextProducerId, cmd.CoordinatorEpoch = max(cmd.NextProducerId, n.producerID+producerMargin), max(cmd.CoordinatorEpoch, n.coordinatorEpoch)
+	}
+	res, err := propose(ctx, l.env, &statepb.Command{Body: &statepb.Command_RaiseMirrorEpochs{RaiseMirrorEpochs: cmd}})
+	for i, n := range needs {
+		if err != nil {
+			n.sink.fail(err)
+		} else if i < len(res.Parts) && res.Parts[i].Code != statepb.Code_OK {
+			n.sink.fail(local(errors.New(res.Parts[i].Text)))
+		}
+	}
+}
+
+// reportRewind ends a rewind, and with it the leader epoch.
+func (s *sink) reportRewind(ctx context.Context, epoch id.LeaderEpoch) error {
+	self, _ := s.env.Self()
+	r, out := s.replica, s.unreported
+	_, err := propose(ctx, s.env, &statepb.Command{Body: &statepb.Command_CompleteRewind{CompleteRewind: &statepb.CompleteRewind{
+		TopicId: r.TopicID[:], Partition: r.ID.Partition, LeaderEpoch: int32(epoch),
+		FromOffset: int64(out.from), ToOffset: int64(out.to), Records: out.records, Broker: int32(self), File: out.dir}}})
+	if err == nil {
+		s.unreported = saved{}
+	}
+	return err
+}
+
+func propose(ctx context.Context, e *env.Env, cmd *statepb.Command) (*statepb.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
+	defer cancel()
+	cmd.Version, cmd.Level = state.CommandVersion, state.Release02Level
+	res, err := e.Propose(ctx, cmd)
+	if err == nil && res.Code != statepb.Code_OK {
+		err = errors.New(res.Text)
+	}
+	if err != nil {
+		return nil, local(err)
+	}
+	return res, nil
+}

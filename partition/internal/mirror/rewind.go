@@ -1,0 +1,178 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// A failback or resync rewinds each partition to the last record that the source provably has, and saves the rest in segment files.
+
+const (
+	probeBytes       = 64 << 10
+	savedSegmentSize = 1 << 30
+)
+
+// saved describes the records that a rewind removed.
+type saved struct {
+	from, to id.Offset
+	records  int64
+	dir      string
+}
+
+// reader returns some batches from the one that holds an offset, or from the next.
+type reader func(id.Offset) ([]byte, error)
+
+// commonEnd finds, by bisection of [start, end), the end of the last batch that both logs have. It returns 0 if there is none.
+func commonEnd(ours, theirs reader, start, end id.Offset) (common id.Offset, err error) {
+	for at := end - 1; start < end; at = start + (end-start)/2 { // usually nothing diverged, and the first probe shows it
+		a, err := ours(at)
+		if err != nil {
+			return 0, err
+		}
+		b, err := theirs(at)
+		if err != nil {
+			return 0, err
+		}
+		switch matched, differs := compare(a, b); {
+		case matched <= at:
+			end = at
+		case differs:
+			return matched, nil
+		default:
+			common, start = matched, matched
+		}
+	}
+	return common, nil
+}
+
+func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	snap, err := s.replica.BeginMirror()
+	if err != nil {
+		return local(err)
+	}
+	if !s.replica.Row().RewindPending {
+		return nil
+	}
+	l := snap.Log
+	bounds := []replication.Response{{Key: s.Key(), Code: replication.CodeOffsetOutOfRange}}
+	if err := source.addWatermarks(ctx, bounds); err != nil {
+		return err
+	} else if bounds[0].Code != replication.CodeOffsetOutOfRange {
+		return kerr.ErrorForCode(bounds[0].Code)
+	}
+	ours := func(at id.Offset) ([]byte, error) {
+		b, err := l.Read(log.Fetch{Offset: at, MaxBytes: probeBytes, UpTo: log.All, MinOneBatch: true})
+		if err != nil {
+			return nil, local(s.replica.CheckError("compare with the mirror's source", l, err))
+		}
+		return b, nil
+	}
+	keep, err := commonEnd(ours, s.probe(ctx, source), max(l.LogStart(), bounds[0].LogStart), min(l.LogEnd(), bounds[0].HighWatermark))
+	if err != nil {
+		return err
+	}
+	out, err := s.save(snap, ours, max(keep, l.LogStart()))
+	if err != nil {
+		return local(err)
+	}
+	if out.from < out.to {
+		s.unreported = out
+		s.replica.Logger().Warn("set aside records that the mirror's source does not have; inspect them with barnabas log dump", slog.String("mirror", s.mirror),
+			slog.Int64("firstOffset", int64(out.from)), slog.Int64("lastOffset", int64(out.to-1)), slog.Int64("records", out.records), slog.String("directory", out.dir))
+	}
+	if keep < l.ReplacedBy() { // compaction dropped common records in favour of diverged ones
+		keep = 0
+	}
+	if keep < l.LogEnd() {
+		if err := s.replica.RewindMirrored(snap.Epoch, keep); err != nil {
+			return local(err)
+		}
+	}
+	s.succeed(point{}, 0, true)
+	return s.reportRewind(ctx, snap.Epoch)
+}
+
+func (s *sink) probe(ctx context.Context, source fetcher.Source) reader {
+	return func(at id.Offset) ([]byte, error) {
+		for size := int64(probeBytes); ; {
+			res, err := source.Fetch(ctx, &fetcher.Request{Changed: []replication.Position{{Key: s.Key(), Offset: at, MaxBytes: int32(size)}}})
+			if err != nil {
+				return nil, err
+			}
+			if len(res.Partitions) != 1 {
+				return nil, kerr.ThrottlingQuotaExceeded
+			}
+			if err := kerr.ErrorForCode(res.Partitions[0].Code); err != nil {
+				return nil, err
+			}
+			batches, need, err := decode(res.Partitions[0].Records)
+			if len(batches) == 0 && err != nil {
+				return nil, s.corrupt(at, err)
+			}
+			if need <= size || need > peerwire.MaxBatchBytes {
+				return batches, nil
+			}
+			size = need
+		}
+	}
+}
+
+// save durably copies the log from an offset on into a directory that nothing deletes.
+func (s *sink) save(snap replica.Snapshot, read reader, at id.Offset) (saved, error) {
+	out := saved{from: at, to: snap.Log.LogEnd()}
+	if at >= out.to {
+		return out, nil
+	}
+	out.dir = filepath.Join(filepath.Dir(s.replica.Dir.Path), "diverged", fmt.Sprint(s.env.Clock.Now().UTC().Format("2006-01-02"), "-epoch-", snap.Epoch), s.String())
+	err := vfs.EnsureDir(s.env.FS, out.dir)
+	for err == nil && at < out.to {
+		at, err = s.saveSegment(&out, read, at)
+	}
+	return out, errors.Join(err, s.env.FS.SyncDir(out.dir))
+}
+
+func (s *sink) saveSegment(out *saved, read reader, at id.Offset) (next id.Offset, err error) {
+	batches, err := read(at)
+	if err != nil || len(batches) == 0 {
+		return out.to, err
+	}
+	f, err := s.env.FS.Create(filepath.Join(out.dir, fmt.Sprintf("%020d.log", record.Batch(batches).BaseOffset())))
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, f.Sync(), f.Close()) }()
+	for size := int64(0); len(batches) > 0 && size < savedSegmentSize; {
+		if err := s.replica.Dir.Admit(len(batches)); err != nil {
+			return 0, err
+		}
+		if _, err := f.WriteAt(batches, size); err != nil {
+			return 0, err
+		}
+		size += int64(len(batches))
+		for b := range each(batches) {
+			if at = b.LastOffset() + 1; !b.IsControl() {
+				out.records += int64(b.Count())
+			}
+		}
+		if batches, err = read(at); err != nil {
+			return 0, err
+		}
+	}
+	return at, nil
+}

@@ -1,0 +1,204 @@
+package mirror
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/mirror/source"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	fetchWait       = 500 * time.Millisecond
+	metadataTimeout = 15 * time.Second
+	parallelRewinds = 8
+)
+
+// session is a client of the source, with a fetcher for each of its brokers. The link's goroutine assigns partitions to them.
+type session struct {
+	link     *link
+	client   *source.Client
+	scope    *env.Env // owns the goroutines
+	cancel   context.CancelFunc
+	fetchers *fetcher.Pool[*sink]
+
+	routes    atomic.Pointer[map[state.TopicIDPartition]route]
+	rate      atomic.Int64 // bytes per second
+	rewinding atomic.Bool
+	refreshed time.Time
+	following map[*sink]id.BrokerID
+}
+
+func openSession(ctx context.Context, l *link, m *state.Mirror) (*session, error) {
+	client, err := source.Dial(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	s := &session{link: l, client: client, scope: &env.Env{Clock: l.env.Clock, Log: l.env.Log, ReplicaFetchWait: fetchWait, ReplicaFetchBytes: responseBytes / 2}}
+	ctx, s.cancel = context.WithCancel(ctx)
+	s.scope.Start(ctx)
+	s.fetchers = fetcher.NewPool(s.scope, fetcher.Config[*sink]{
+		Source:       func(b id.BrokerID) fetcher.Source { return s.source(client, b) },
+		Sync:         func([]*sink) {}, // the source needs no acknowledgement
+		AwaitChanges: func(context.Context) {},
+		Throttle:     s.scope.NewThrottle(func() float64 { return float64(s.rate.Load()) }),
+	})
+	return s, nil
+}
+
+// close accepts a nil session.
+func (s *session) close() {
+	if s != nil {
+		s.cancel()
+		s.scope.Wait()
+		s.client.Close()
+	}
+}
+
+func (s *session) source(client *source.Client, b id.BrokerID) *kafkaSource {
+	return &kafkaSource{broker: client.Broker(int32(b)), route: s.route, failed: s.link.fail}
+}
+
+func (s *session) route(key state.TopicIDPartition) (route, bool) {
+	r, ok := (*s.routes.Load())[key]
+	return r, ok
+}
+
+// step brings routes, fetchers and rewinds up to date.
+func (s *session) step(ctx context.Context, m *state.Mirror, sinks []*sink) error {
+	if s.link.stale.Swap(false) || time.Since(s.refreshed) > refreshInterval {
+		if err := s.refresh(ctx, m, sinks); err != nil {
+			return err
+		}
+	}
+	s.rate.Store(share(s.link.env.View(), m, len(sinks)))
+	wanted := map[*sink]id.BrokerID{}
+	var rewinds []*sink
+	for _, sink := range sinks {
+		if r, ok := s.route(sink.Key()); ok && sink.mayCopy() {
+			wanted[sink] = r.leader
+		} else if ok && !m.Paused && sink.replica.Row().RewindPending {
+			rewinds = append(rewinds, sink)
+		}
+	}
+	for sink, was := range s.following {
+		if leader, ok := wanted[sink]; !ok || leader != was {
+			s.fetchers.Unfollow(sink)
+			delete(s.following, sink)
+		}
+	}
+	for sink, leader := range wanted {
+		if _, ok := s.following[sink]; !ok {
+			sink.interrupt()
+			s.fetchers.Follow(sink, leader)
+		}
+	}
+	s.following = wanted
+	if len(rewinds) > 0 && !s.rewinding.Swap(true) {
+		s.scope.Go(func(ctx context.Context) { s.rewind(ctx, m, rewinds) })
+	}
+	return nil
+}
+
+// share divides a mirror's rate limit by the number of partitions that each broker leads.
+func share(v *state.View, m *state.Mirror, led int) int64 {
+	if m.BytesPerSecond <= 0 {
+		return math.MaxInt64
+	}
+	total := 0
+	for _, t := range v.MirroredTopics(m.Name) {
+		total += int(t.Partitions)
+	}
+	return int64(float64(m.BytesPerSecond) * float64(led) / float64(max(total, 1)))
+}
+
+// refresh reads the source's metadata. A partition without a route gets a fault.
+func (s *session) refresh(ctx context.Context, m *state.Mirror, sinks []*sink) error {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	topics := map[string]*kmsg.MetadataResponseTopic{}
+	for _, sink := range sinks {
+		topics[sink.replica.ID.Topic] = nil
+	}
+	res, err := s.client.Metadata(ctx, slices.Collect(maps.Keys(topics)))
+	if err != nil {
+		return err
+	}
+	for i, t := range res.Topics {
+		if t.Topic != nil {
+			topics[*t.Topic] = &res.Topics[i]
+		}
+	}
+	routes, byLeader := map[state.TopicIDPartition]route{}, map[id.BrokerID][]route{}
+	for _, sink := range sinks {
+		if local, ok := s.link.env.View().TopicByID(sink.replica.TopicID); !ok {
+			continue
+		} else if r, err := findRoute(topics[local.Name], sink.replica.ID, local.SourceID); err != nil {
+			sink.fail(err)
+		} else {
+			routes[sink.Key()], byLeader[r.leader] = r, append(byLeader[r.leader], r)
+		}
+	}
+	s.routes.Store(&routes)
+	s.refreshed = time.Now()
+	if m.Paused { // no fetch reports the lag
+		for leader, routes := range byLeader {
+			ends, _ := listOffsets(ctx, s.client.Broker(int32(leader)), routes, latest) // a failure shows as time since the last contact
+			for _, sink := range sinks {
+				if end, ok := ends[sink.replica.ID]; ok {
+					sink.observe(end, sink.replica.Status().HighWatermark)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.TopicID) (route, error) {
+	switch {
+	case t == nil || t.ErrorCode == kerr.UnknownTopicOrPartition.Code:
+		return route{}, errDeleted
+	case t.ErrorCode != 0:
+		return route{}, kerr.ErrorForCode(t.ErrorCode)
+	case sourceID != id.TopicID{} && t.TopicID != [16]byte{} && t.TopicID != sourceID:
+		return route{}, errRecreated
+	}
+	i := slices.IndexFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == tp.Partition })
+	if i < 0 {
+		return route{}, errDeleted
+	}
+	p := t.Partitions[i]
+	if p.Leader < 0 {
+		return route{}, kerr.LeaderNotAvailable
+	}
+	return route{tp, t.TopicID, id.BrokerID(p.Leader), id.LeaderEpoch(p.LeaderEpoch)}, nil
+}
+
+// rewind uses a client of its own, whose requests do not queue behind long polls.
+func (s *session) rewind(ctx context.Context, m *state.Mirror, sinks []*sink) {
+	defer s.rewinding.Store(false)
+	client, dialErr := source.Dial(ctx, m)
+	if dialErr == nil {
+		defer client.Close()
+	}
+	task.InParallel(sinks, parallelRewinds, func(sink *sink) {
+		err := dialErr
+		if r, ok := s.route(sink.Key()); ok && err == nil {
+			err = sink.rewind(ctx, s.source(client, r.leader))
+		}
+		if err != nil && ctx.Err() == nil {
+			sink.fail(err)
+		}
+	})
+}

@@ -1,0 +1,304 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	minFetchBytes = 64 << 10
+	// faultRetry is the pause before a stopped partition is tried again.
+	faultRetry = 2 * time.Second
+	// faultGrace is how long a transient fault stays out of the status.
+	faultGrace = 10 * time.Second
+)
+
+// point is a log end in one local leader epoch.
+type point struct {
+	epoch id.LeaderEpoch
+	end   id.Offset
+}
+
+// sink is the local leader of a mirrored partition, as a fetcher.Sink. Nothing in it has to survive a change of leader.
+type sink struct {
+	env     *env.Env
+	mirror  string
+	replica *replica.Replica
+	link    *link
+
+	// writing orders rewinds, and the responses of two fetchers while the source's leader changes.
+	writing    sync.Mutex
+	unreported saved // by a rewind that the metadata does not know yet
+
+	mu sync.Mutex // never held across I/O
+	// verified is the log end that is known to continue the source's log. At any other, a fetch overlaps the last batch to compare it.
+	verified point
+	skipTo   id.Offset // where an empty copy starts, if the source has deleted earlier records
+	pending  id.Offset // the next fetch waits for the high watermark to reach this, so that followers keep up
+	need     int32     // size of an entry that did not fit into a response
+	// mismatch: the logs have differed, so the absence of records to compare is not enough to continue.
+	mismatch            *fault
+	fault               *fault
+	faultSince, retryAt time.Duration // these and the next are Boot times
+	contact, caughtUp   time.Duration
+	sourceEnd           id.Offset
+}
+
+func (s *sink) String() string              { return s.replica.String() }
+func (s *sink) Key() state.TopicIDPartition { return s.replica.Key() }
+func (s *sink) NeedsSync() bool             { return false }
+func (s *sink) Throttled() bool             { return true }
+func (s *sink) LargestBatch() int           { return 0 }
+
+// Position implements fetcher.Sink. Tail.End is the log end.
+func (s *sink) Position(_ id.BrokerID, maxBytes int32) (replication.Position, bool) {
+	snap, err := s.replica.BeginMirror()
+	if err != nil {
+		s.fail(local(err))
+		return replication.Position{}, false
+	}
+	// Sources before 0.10.1 have no limit per response.
+	maxBytes = min(maxBytes, int32(max(4*responseBytes/max(s.link.size(), 1), minFetchBytes)))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	end := snap.Log.LogEnd()
+	pos := replication.Position{Key: s.Key(), Epoch: snap.Epoch, Offset: end, Tail: replication.Tail{End: end}, MaxBytes: max(maxBytes, s.need, record.HeaderSize)}
+	if end == 0 {
+		pos.Offset = s.skipTo
+	} else if s.verified != (point{snap.Epoch, end}) {
+		pos.Offset--
+	}
+	return pos, s.env.Clock.Boot() >= s.retryAt && snap.HighWatermark >= min(s.pending, end)
+}
+
+// ApplyFetch implements fetcher.Sink.
+func (s *sink) ApplyFetch(pos replication.Position, res *replication.Response) (wrote bool, err error) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	snap, err := s.replica.BeginRead(pos.Epoch, false)
+	if err != nil || snap.Log.LogEnd() != pos.Tail.End || !s.mayCopy() {
+		return false, errNotYet
+	}
+	if res.Code != 0 && res.Code != replication.CodeOffsetOutOfRange {
+		err = kerr.ErrorForCode(res.Code)
+	} else if s.observe(res.HighWatermark, -1); res.Code != 0 {
+		err = s.outOfRange(snap, pos.Offset, res)
+	} else {
+		err = s.copy(snap, pos.Offset, res)
+	}
+	if err == nil {
+		end := snap.Log.LogEnd()
+		s.succeed(point{snap.Epoch, end}, pos.Tail.End, end > pos.Tail.End || end >= res.HighWatermark)
+		s.observe(res.HighWatermark, end)
+	} else if !errors.Is(err, errNotYet) {
+		s.fail(err)
+	}
+	return len(res.Records) > 0, err
+}
+
+// errNotYet makes the fetcher try again shortly. It is not a fault.
+var errNotYet = errors.New("the response cannot be applied yet")
+
+func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replication.Response) error {
+	end := snap.Log.LogEnd()
+	switch {
+	case res.HighWatermark < end:
+		return s.diverged(fmt.Sprintf("it ends at offset %d, the copy at %d", res.HighWatermark, end))
+	case end == 0 && res.LogStart > 0 && res.LogStart >= res.HighWatermark:
+		b, err := placeholder(res.LogStart)
+		if err != nil {
+			return err
+		}
+		return s.append(snap, b)
+	case end == 0:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.skipTo = res.LogStart
+		return errNotYet
+	case res.LogStart > end:
+		return s.overtaken(end, res.LogStart)
+	case res.LogStart == end && asked < end:
+		return s.unproven()
+	}
+	return kerr.OffsetOutOfRange // in range by now: compare the logs again
+}
+
+func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Response) error {
+	l := snap.Log
+	batches, need, invalid := decode(res.Records)
+	if need > peerwire.MaxBatchBytes {
+		need, invalid = 0, fmt.Errorf("its size is %d bytes", need)
+	}
+	s.mu.Lock()
+	s.need = int32(need)
+	s.mu.Unlock()
+	if len(batches) == 0 && invalid != nil {
+		return s.corrupt(asked, invalid)
+	}
+	if asked < l.LogEnd() {
+		if err := s.verify(l, batches, res.HighWatermark); err != nil {
+			return err
+		}
+	}
+	if err := s.append(snap, from(batches, l.LogEnd())); err != nil {
+		return err
+	}
+	if invalid != nil {
+		return s.corrupt(l.LogEnd(), invalid)
+	}
+	if start := min(res.LogStart, snap.HighWatermark); start > l.LogStart() {
+		if err := s.replica.RaiseLogStart(start, "the mirror's source deleted them"); err != nil {
+			return local(err)
+		}
+	}
+	return nil
+}
+
+// verify compares the log's last batch with the source's response for its last offset.
+func (s *sink) verify(l *log.Log, theirs []byte, sourceEnd id.Offset) error {
+	end := l.LogEnd()
+	if len(theirs) == 0 {
+		if sourceEnd < end {
+			f := s.diverged(fmt.Sprintf("it ends at offset %d, the copy at %d", sourceEnd, end))
+			f.transient = true // a new leader's high watermark lags for a moment
+			return f
+		}
+		return errNotYet // other partitions filled the response, or the batch was too large
+	}
+	if l.LogStart() == end {
+		return s.unproven()
+	}
+	ours, err := l.Read(log.Fetch{Offset: end - 1, UpTo: log.All, MinOneBatch: true})
+	if err != nil {
+		return local(s.replica.CheckError("compare with the mirror's source", l, err))
+	}
+	switch matched, differs := compare(ours, theirs); {
+	case differs:
+		return s.diverged(fmt.Sprintf("the records at offset %d differ", end-1))
+	case matched == 0:
+		return s.unproven()
+	}
+	return nil
+}
+
+// unproven decides whether to continue when the logs have no record in common to compare.
+func (s *sink) unproven() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mismatch != nil {
+		return s.mismatch
+	}
+	return nil
+}
+
+func (s *sink) append(snap replica.Snapshot, batches []byte) error {
+	if len(batches) == 0 {
+		return nil
+	}
+	next, records := snap.Log.LogEnd(), 0
+	if record.Batch(batches).BaseOffset() < next {
+		return s.diverged(fmt.Sprintf("the copy ends at offset %d, inside one of its batches", next))
+	}
+	for b := range each(batches) {
+		if b.BaseOffset() < next || len(b) > peerwire.MaxBatchBytes { // no checksum covers the offset
+			return s.corrupt(next, fmt.Errorf("it has base offset %d and %d bytes", b.BaseOffset(), len(b)))
+		}
+		next, records = b.LastOffset()+1, records+b.Count()
+	}
+	if !s.reserve(snap.Epoch, normalize(batches, snap.Log.EpochAt(snap.Log.LogEnd()-1))) {
+		return errNotYet
+	}
+	if err := s.replica.AppendMirrored(snap.Epoch, batches); err != nil {
+		return local(err)
+	}
+	s.replica.Traffic.Written.Add(int64(len(batches)))
+	s.replica.Traffic.Records.Add(int64(records))
+	return nil
+}
+
+// observe records the source's high watermark, and whether a copy that ends at end has caught up.
+func (s *sink) observe(sourceEnd, end id.Offset) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sourceEnd, s.contact = sourceEnd, s.env.Clock.Boot()
+	if end >= sourceEnd {
+		s.caughtUp = s.contact
+	}
+}
+
+// succeed records that the logs match. Only progress clears a fault: the batch after the compared one may still be corrupt.
+func (s *sink) succeed(at point, previousEnd id.Offset, progress bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.verified, s.pending, s.mismatch, s.retryAt = at, previousEnd, nil, 0
+	if !progress {
+		return
+	}
+	if s.fault != nil && !s.fault.transient {
+		s.replica.Logger().Info("mirroring resumed", slog.String("mirror", s.mirror))
+	}
+	s.fault = nil
+}
+
+// fail records a fault. The source may be another broker or another log by the next fetch, so that one compares.
+func (s *sink) fail(err error) {
+	f := asFault(err)
+	if f.code == faultUnreachable {
+		s.link.staleRoutes()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f.code == faultDiverged && !f.transient {
+		s.mismatch = f
+	}
+	if !f.transient {
+		s.retryAt = s.env.Clock.Boot() + faultRetry
+		if s.fault == nil || s.fault.code != f.code {
+			s.replica.Logger().Warn("mirroring stopped", slog.String("mirror", s.mirror), slog.String("reason", f.reason))
+		}
+	}
+	if s.fault == nil {
+		s.faultSince = s.env.Clock.Boot()
+	} else if !s.fault.transient {
+		s.faultSince = s.env.Clock.Boot() - faultGrace
+	}
+	s.fault, s.verified = f, point{}
+}
+
+// interrupt makes the next fetch compare the logs.
+func (s *sink) interrupt() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.verified = point{}
+}
+
+func (s *sink) status() (Status, bool) {
+	snap, err := s.replica.BeginRead(-1, false)
+	if err != nil || s.replica.Mirror() != s.mirror {
+		return Status{}, false
+	}
+	st := Status{Mirror: s.mirror, Topic: s.replica.ID.Topic, Partition: s.replica.ID.Partition, End: snap.Log.LogEnd(), HighWatermark: snap.HighWatermark,
+		LastStable: snap.Log.FirstUnstable(snap.HighWatermark), OpenTransactions: len(snap.Log.OpenTransactions())}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.env.Clock.Boot()
+	st.SourceEnd, st.SinceContact, st.SinceCaughtUp = s.sourceEnd, now-s.contact, now-s.caughtUp
+	if f := s.fault; f != nil && (!f.transient || now-s.faultSince >= faultGrace) {
+		st.Fault, st.Reason = f.code, f.reason
+	}
+	return st, true
+}

@@ -1,0 +1,161 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/fetcher"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	responseBytes  = 8 << 20
+	requestTimeout = time.Minute
+
+	earliest, latest = -2, -1 // timestamps in ListOffsets
+)
+
+// route is where the source cluster serves a partition.
+type route struct {
+	id.TopicPartition
+	topicID id.TopicID // zero before Kafka 2.8
+	leader  id.BrokerID
+	epoch   id.LeaderEpoch // -1 before Kafka 2.1
+}
+
+// kafkaSource fetches from one broker of the source cluster as a consumer does, so it receives nothing above the high watermark.
+type kafkaSource struct {
+	broker   kmsg.Requestor
+	route    func(state.TopicIDPartition) (route, bool)
+	failed   func(state.TopicIDPartition, error)
+	startsAt time.Time // when log start offsets were last listed
+}
+
+// Fetch implements fetcher.Source. Records are as the source sent them, in any format. A response with OFFSET_OUT_OF_RANGE has both watermarks.
+func (s *kafkaSource) Fetch(ctx context.Context, req *fetcher.Request) (fetcher.Response, error) {
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	parts, err := s.fetch(limited, req)
+	if err == nil {
+		err = s.addWatermarks(limited, parts)
+	}
+	if err != nil && ctx.Err() == nil {
+		for _, pos := range req.Changed {
+			s.failed(pos.Key, err)
+		}
+	}
+	return fetcher.Response{Partitions: parts}, err
+}
+
+func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []replication.Response, err error) {
+	wire := kmsg.NewPtrFetchRequest()
+	wire.ReplicaID, wire.MaxWaitMillis, wire.MinBytes, wire.MaxBytes = -1, int32(req.MaxWait.Milliseconds()), 1, responseBytes
+	index, local := map[string]int{}, map[string]id.TopicID{}
+	names := map[id.TopicID]string{}
+	for _, pos := range req.Changed {
+		r, ok := s.route(pos.Key)
+		if !ok {
+			continue
+		}
+		if _, ok := index[r.Topic]; !ok {
+			index[r.Topic], local[r.Topic], names[r.topicID] = len(wire.Topics), pos.Key.Topic, r.Topic
+			wire.Topics = append(wire.Topics, kmsg.FetchRequestTopic{Topic: r.Topic, TopicID: r.topicID})
+		}
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch = r.Partition, int64(pos.Offset), pos.MaxBytes, int32(r.epoch)
+		t := &wire.Topics[index[r.Topic]]
+		t.Partitions = append(t.Partitions, p)
+	}
+	if len(wire.Topics) == 0 {
+		return nil, kerr.LeaderNotAvailable
+	}
+	res, err := wire.RequestWith(ctx, s.broker)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range res.Topics {
+		if t.Topic == "" {
+			t.Topic = names[t.TopicID]
+		}
+		for _, p := range t.Partitions {
+			part := replication.NewResponse(state.TopicIDPartition{Topic: local[t.Topic], Partition: p.Partition})
+			part.Code, part.Records, part.HighWatermark, part.LogStart = p.ErrorCode, p.RecordBatches, id.Offset(p.HighWatermark), id.Offset(p.LogStartOffset)
+			parts = append(parts, part)
+		}
+	}
+	return parts, kerr.ErrorForCode(res.ErrorCode)
+}
+
+// addWatermarks supplies what a fetch response lacks: the valid range after OFFSET_OUT_OF_RANGE, and now and then the log start offset of
+// sources before 0.11.
+func (s *kafkaSource) addWatermarks(ctx context.Context, parts []replication.Response) error {
+	due := time.Since(s.startsAt) > refreshInterval
+	if due {
+		s.startsAt = time.Now()
+	}
+	var routes []route
+	var incomplete []*replication.Response
+	for i := range parts {
+		p := &parts[i]
+		if p.Code != replication.CodeOffsetOutOfRange && (p.Code != 0 || p.LogStart >= 0 || !due) {
+			continue
+		}
+		if r, ok := s.route(p.Key); ok {
+			routes, incomplete = append(routes, r), append(incomplete, p)
+		} else {
+			p.Code = kerr.NotLeaderForPartition.Code
+		}
+	}
+	if len(routes) == 0 {
+		return nil
+	}
+	starts, errStarts := listOffsets(ctx, s.broker, routes, earliest)
+	ends, errEnds := listOffsets(ctx, s.broker, routes, latest)
+	for i, p := range incomplete {
+		start, hasStart := starts[routes[i].TopicPartition]
+		end, hasEnd := ends[routes[i].TopicPartition]
+		if p.LogStart = start; !hasStart || !hasEnd {
+			p.Code = kerr.OffsetNotAvailable.Code
+		} else if p.Code != 0 {
+			p.HighWatermark = end
+		}
+	}
+	return errors.Join(errStarts, errEnds)
+}
+
+// listOffsets leaves out the partitions that have an error.
+func listOffsets(ctx context.Context, to kmsg.Requestor, routes []route, timestamp int64) (map[id.TopicPartition]id.Offset, error) {
+	req, index := kmsg.NewPtrListOffsetsRequest(), map[string]int{}
+	req.ReplicaID = -1
+	for _, r := range routes {
+		if _, ok := index[r.Topic]; !ok {
+			index[r.Topic] = len(req.Topics)
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Topic})
+		}
+		t := &req.Topics[index[r.Topic]]
+		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: r.Partition, CurrentLeaderEpoch: int32(r.epoch), Timestamp: timestamp, MaxNumOffsets: 1})
+	}
+	res, err := req.RequestWith(ctx, to)
+	if err != nil {
+		return nil, fmt.Errorf("list offsets: %w", err)
+	}
+	offsets := map[id.TopicPartition]id.Offset{}
+	for _, t := range res.Topics {
+		for _, p := range t.Partitions {
+			if len(p.OldStyleOffsets) > 0 {
+				p.Offset = p.OldStyleOffsets[0]
+			}
+			if p.ErrorCode == 0 && p.Offset >= 0 {
+				offsets[id.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = id.Offset(p.Offset)
+			}
+		}
+	}
+	return offsets, nil
+}

@@ -1,0 +1,194 @@
+// Package peerwire encodes the replication calls between brokers.
+package peerwire
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// The calls on the cluster port, and the largest batch that they carry. Package partition documents them.
+const (
+	MethodFetch      = "replica.fetch"
+	MethodFinalFetch = "replica.final-fetch"
+	MethodCheck      = "replica.check"
+	MaxBatchBytes    = 100 << 20
+)
+
+// Request is a follower's fetch.
+type Request struct {
+	Replica                 id.BrokerID
+	SessionID, SessionEpoch int32
+	MaxWait                 time.Duration
+	MaxBytes                int
+	Sent                    time.Duration // the follower's Boot time
+	Stamp                   *Stamp        // of the last response; nil: none
+	Positions               []replication.Position
+	Forgotten               []state.TopicIDPartition
+}
+
+// Response is the leader's response.
+type Response struct {
+	SessionID  int32
+	Code       int16
+	Stamp      *Stamp
+	Partitions []replication.Response
+}
+
+// Header returns the bytes that precede the bodies of MethodFetch.
+func Header() []byte { return binary.BigEndian.AppendUint16(nil, Version) }
+
+// Body checks and removes the Header.
+func Body(payload []byte) ([]byte, error) {
+	if len(payload) < 2 || binary.BigEndian.Uint16(payload) != Version {
+		return nil, fmt.Errorf("malformed message of %d bytes, expected version %d", len(payload), Version)
+	}
+	return payload[2:], nil
+}
+
+// AppendTo appends the request's body.
+func (r *Request) AppendTo(dst []byte) []byte {
+	req := kmsg.NewPtrFetchRequest()
+	req.Version, req.ReplicaID, req.SessionID, req.SessionEpoch = Version, int32(r.Replica), r.SessionID, r.SessionEpoch
+	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, int32(r.MaxBytes), int32(r.MaxWait.Milliseconds())
+	if r.Stamp != nil {
+		r.Stamp.put(&req.UnknownTags)
+	}
+	setNumber(&req.UnknownTags, tagSent, int64(r.Sent))
+	for _, key := range r.Forgotten {
+		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: key.Topic, Partitions: []int32{key.Partition}})
+	}
+	topics := map[id.TopicID]int{}
+	for i := range r.Positions {
+		addPosition(req, topics, &r.Positions[i])
+	}
+	return req.AppendTo(dst)
+}
+
+// ReadRequest decodes a request's body.
+func ReadRequest(body []byte) (*Request, error) {
+	req := kmsg.FetchRequest{Version: Version}
+	if err := req.ReadFrom(body); err != nil {
+		return nil, err
+	}
+	r := &Request{Replica: id.BrokerID(req.ReplicaID), SessionID: req.SessionID, SessionEpoch: req.SessionEpoch, MaxBytes: int(req.MaxBytes),
+		MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond, Sent: time.Duration(max(readNumber(&req.UnknownTags, tagSent), 0)), Stamp: readStamp(&req.UnknownTags)}
+	for _, t := range req.ForgottenTopics {
+		for _, p := range t.Partitions {
+			r.Forgotten = append(r.Forgotten, state.TopicIDPartition{Topic: t.TopicID, Partition: p})
+		}
+	}
+	for _, t := range req.Topics {
+		for i := range t.Partitions {
+			r.Positions = append(r.Positions, readPosition(t.TopicID, &t.Partitions[i]))
+		}
+	}
+	return r, nil
+}
+
+// Message converts the response for encoding. The records are not copied.
+func (r *Response) Message() *kmsg.FetchResponse {
+	res := &kmsg.FetchResponse{Version: Version, SessionID: r.SessionID, ErrorCode: r.Code}
+	for i, p := range r.Partitions {
+		if i == 0 || p.Key.Topic != r.Partitions[i-1].Key.Topic {
+			res.Topics = append(res.Topics, kmsg.FetchResponseTopic{TopicID: p.Key.Topic})
+		}
+		part := kmsg.NewFetchResponseTopicPartition()
+		part.Partition, part.ErrorCode, part.RecordBatches = p.Key.Partition, p.Code, p.Records
+		part.HighWatermark, part.LastStableOffset, part.LogStartOffset = int64(p.HighWatermark), int64(p.HighWatermark), int64(p.LogStart)
+		part.DivergingEpoch.Epoch, part.DivergingEpoch.EndOffset = int32(p.Diverging.Epoch), int64(p.Diverging.End)
+		if p.StartPending {
+			part.UnknownTags.Set(tagStartNamed, nil)
+		}
+		setNumber(&part.UnknownTags, tagDeletesFrom, int64(p.DeletesFrom))
+		setNumber(&part.UnknownTags, tagEpochBefore, int64(p.EpochBefore))
+		setNumber(&part.UnknownTags, tagReplacedBy, int64(p.ReplacedBy))
+		topic := &res.Topics[len(res.Topics)-1]
+		topic.Partitions = append(topic.Partitions, part)
+	}
+	if r.Stamp != nil {
+		r.Stamp.put(&res.UnknownTags)
+	}
+	return res
+}
+
+// ReadResponse decodes a response's body, to which the records keep pointing.
+func ReadResponse(body []byte) (*Response, error) {
+	res := kmsg.FetchResponse{Version: Version}
+	if err := res.ReadFrom(body); err != nil {
+		return nil, err
+	}
+	r := &Response{SessionID: res.SessionID, Code: res.ErrorCode, Stamp: readStamp(&res.UnknownTags)}
+	for _, t := range res.Topics {
+		for _, p := range t.Partitions {
+			tags := &p.UnknownTags
+			r.Partitions = append(r.Partitions, replication.Response{
+				Key: state.TopicIDPartition{Topic: t.TopicID, Partition: p.Partition}, Code: p.ErrorCode, Records: p.RecordBatches,
+				HighWatermark: id.Offset(p.HighWatermark), LogStart: id.Offset(p.LogStartOffset), StartPending: hasTag(tags, tagStartNamed),
+				Diverging:   replication.EpochEnd{Epoch: id.LeaderEpoch(p.DivergingEpoch.Epoch), End: id.Offset(p.DivergingEpoch.EndOffset)},
+				DeletesFrom: id.Offset(readNumber(tags, tagDeletesFrom)), ReplacedBy: id.Offset(readNumber(tags, tagReplacedBy)),
+				EpochBefore: id.LeaderEpoch(readNumber(tags, tagEpochBefore)),
+			})
+		}
+	}
+	return r, nil
+}
+
+// addPosition puts a position into a request. topics are where the request has its topics.
+func addPosition(req *kmsg.FetchRequest, topics map[id.TopicID]int, a *replication.Position) {
+	key := a.Key
+	part := kmsg.NewFetchRequestTopicPartition()
+	part.Partition, part.CurrentLeaderEpoch, part.FetchOffset = key.Partition, int32(a.Epoch), int64(a.Offset)
+	part.LastFetchedEpoch, part.LogStartOffset, part.PartitionMaxBytes = int32(a.LastEpoch), int64(a.LogStart), a.MaxBytes
+	if a.Leave {
+		part.UnknownTags.Set(tagLeave, nil)
+	}
+	if a.Fit {
+		part.UnknownTags.Set(tagFit, nil)
+	}
+	if a.Tail.End > 0 {
+		setNumber(&part.UnknownTags, tagTail, int64(a.Tail.Sum))
+	}
+	t, ok := topics[key.Topic]
+	if !ok {
+		t = len(req.Topics)
+		topics[key.Topic] = t
+		topic := kmsg.NewFetchRequestTopic()
+		topic.TopicID = key.Topic
+		req.Topics = append(req.Topics, topic)
+	}
+	req.Topics[t].Partitions = append(req.Topics[t].Partitions, part)
+}
+
+func readPosition(topic id.TopicID, part *kmsg.FetchRequestTopicPartition) replication.Position {
+	pos := replication.Position{
+		Key:   state.TopicIDPartition{Topic: topic, Partition: part.Partition},
+		Epoch: id.LeaderEpoch(part.CurrentLeaderEpoch), Offset: id.Offset(part.FetchOffset), LastEpoch: id.LeaderEpoch(part.LastFetchedEpoch),
+		LogStart: id.Offset(part.LogStartOffset), MaxBytes: part.PartitionMaxBytes,
+		Leave: hasTag(&part.UnknownTags, tagLeave), Fit: hasTag(&part.UnknownTags, tagFit),
+	}
+	if sum := readNumber(&part.UnknownTags, tagTail); sum >= 0 {
+		pos.Tail = replication.Tail{End: pos.Offset, Sum: uint32(sum)}
+	}
+	return pos
+}
+
+// Epochs of a request that are none of a session's, as in KIP-227.
+const (
+	InitialEpoch = 0
+	NoSession    = -1
+)
+
+// CheckRequest is the fixed part of a MethodCheck request.
+type CheckRequest struct {
+	Topic     id.TopicID
+	Partition int32
+	Epoch     id.LeaderEpoch
+	Offset    id.Offset
+}

@@ -1,0 +1,202 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Append writes under the replica's order, wakes its followers, and enters the wait for the ack.
+func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata bool, a *Acks, i int) (log.Appended, error) {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	r.mu.Lock()
+	err := r.writableLocked()
+	all := a.all
+	if err == nil && all && len(r.s.isr) < r.minISRLocked() {
+		err = fmt.Errorf("%w: %s has %d in sync, %d required", errcode.ErrNotEnoughReplicas, r, len(r.s.isr), r.minISRLocked())
+	}
+	if err == nil && !all {
+		err = r.admitOneLocked()
+	}
+	l, epoch := r.s.log, r.s.epoch
+	r.mu.Unlock()
+	if err == nil {
+		err = r.Dir.Admit(len(batches))
+	}
+	if err == nil {
+		if err = r.inTransaction(l, batches, transactionalID); err != nil {
+			err = a.judge(r, epoch, err, staleMetadata)
+		}
+	}
+	if err != nil {
+		return log.Appended{}, err
+	}
+	out, err := l.AppendAsLeader(batches, epoch, r.env.LogNow())
+	if err != nil {
+		if err = r.checkDiskOfAppend(l, err); errors.Is(err, errcode.ErrOutOfOrderSequence) || errors.Is(err, errcode.ErrInvalidProducerEpoch) {
+			err = a.judge(r, epoch, err, false)
+		}
+		return out, err
+	}
+	if out.Duplicate {
+		if err := r.checkRepeated(l, out.Base); err != nil {
+			return log.Appended{}, err
+		}
+	}
+	r.mu.Lock()
+	if !out.Duplicate && len(batches) > 0 {
+		r.wakeFollowersLocked()
+		if r.env.UnsyncedAcks {
+			r.advanceLocked()
+		}
+	}
+	if all && len(batches) > 0 {
+		r.awaitLocked(epoch, out.Last+1, a, i)
+	} else if a.one && len(batches) > 0 {
+		r.acknowledgeOneLocked(epoch, out.Last+1, a, i)
+	}
+	r.s.refusal = nil
+	r.mu.Unlock()
+	if !out.Duplicate && len(batches) > 0 {
+		r.requestSync()
+	}
+	return out, nil
+}
+
+// LogStartForProducer is the log start, or -1 if the next leader may begin lower. A new leader takes records before it serves consumers.
+// alone: no follower takes part in the answer, so a leader that was replaced would give it too. Its successor may begin higher.
+func (r *Replica) LogStartForProducer(alone bool) id.Offset {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.role != Leading || r.unagreedLocked() > 0 {
+		return -1
+	}
+	start := r.s.log.LogStart()
+	if alone {
+		if _, err := r.leaseLocked(r.env.Clock.Boot()); err != nil {
+			return -1
+		}
+	}
+	return start
+}
+
+// checkRepeated reads the batch that another one seems to repeat. A start takes sequences from headers that it does not check. After a changed bit, a new batch
+// would be acknowledged and not written.
+func (r *Replica) checkRepeated(l *log.Log, at id.Offset) error {
+	_, err := l.Read(log.Fetch{Offset: at, UpTo: log.All, MinOneBatch: true})
+	if corrupt := (*log.CorruptError)(nil); !errors.As(err, &corrupt) {
+		return nil // it may be deleted
+	}
+	return r.CheckError("verify a duplicate batch", l, err)
+}
+
+// checkDiskOfAppend is CheckError for errors that may be the client's. What the disk refused, after which the log is as it was, is answered;
+// with nobody to hand over to the replica goes on leading, since its readers are not harmed.
+func (r *Replica) checkDiskOfAppend(l *log.Log, err error) error {
+	if l.Failed() != nil {
+		// appendMu is held, which fail does not take.
+		r.fail("append", err)
+		return fmt.Errorf("%w: %w", errcode.ErrStorage, err)
+	}
+	err = errcode.FromLog(err)
+	if errcode.Code(err) == errcode.ErrStorage.Code {
+		r.refusedByDisk(err)
+	}
+	return err
+}
+
+// verdict is an answer that a producer may not survive. It is given only by who surely led when it was found, which Wait looks at: a leader that was
+// replaced may answer consumers for a while, but its successor takes records at once, and may have those that seem to be missing here.
+type verdict struct {
+	error
+	r     *Replica
+	epoch id.LeaderEpoch
+}
+
+const verdictWait = time.Second // for the metadata to say who leads
+
+// judge makes it. A broker that is behind the metadata has none to give.
+func (a *Acks) judge(r *Replica, epoch id.LeaderEpoch, err error, behind bool) error {
+	if behind {
+		return r.doubt(errors.New("this broker's metadata may be stale"), err)
+	}
+	//plant:replaced-judges return err
+	a.judges = true
+	return &verdict{err, r, epoch}
+}
+
+func (r *Replica) doubt(why, verdict error) error {
+	return fmt.Errorf("%w: %s cannot validate producer state: %w: %v", errcode.ErrNotLeader, r, why, verdict)
+}
+
+// What a leader does for transactions (docs/design/transactions.md). It learns from the metadata alone which are open and which have ended.
+// Both are looked at under appendMu, so no record lands behind the marker of its transaction.
+
+// inTransaction says why a batch may not be appended: it belongs to a transaction that is not open here. appendMu is held.
+func (r *Replica) inTransaction(l *log.Log, batches []byte, transactionalID string) error {
+	b, _, err := record.Next(batches)
+	if err != nil || !b.IsTransactional() {
+		return nil // what is wrong with it the log says
+	}
+	if b.IsControl() {
+		return fmt.Errorf("%w: %s: clients cannot write control batches", record.ErrInvalidRecord, r)
+	}
+	if transactionalID == "" {
+		return fmt.Errorf("%w: %s: a transactional batch requires a transactional ID", errcode.ErrTransactionState, r)
+	}
+	p := state.ProducerEpoch{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}
+	t, ok := r.env.View().Transaction(transactionalID)
+	switch {
+	case !ok || t.Producer.ID != p.ID && t.Former != p:
+		return fmt.Errorf("%w: %s: transactional id %q does not belong to producer %d", errcode.ErrUnknownProducer, r, transactionalID, p.ID)
+	case t.Producer != p:
+		return fmt.Errorf("%w: %s: transactional id %q has epoch %d now, not %d", errcode.ErrInvalidProducerEpoch, r, transactionalID, t.Producer.Epoch, p.Epoch)
+	case !t.Takes(p, r.Key()):
+		return fmt.Errorf("%w: %s is not in an open transaction of %q", errcode.ErrTransactionState, r, transactionalID)
+	}
+	if epoch, _, open := l.OpenTransaction(p.ID); open && epoch < p.Epoch { // its marker was lost, and it would end as this one does
+		r.host.AbortHanging(r.ID)
+		return fmt.Errorf("%w: %s is still aborting an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
+	}
+	return nil
+}
+
+// AppendMarkers ends transactions in the log: those that due finds, which is called under appendMu. What it returns waits until all in-sync replicas
+// have the markers, those from before included.
+func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*Acks, error) {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	r.mu.Lock()
+	err := r.writableLocked()
+	l, epoch := r.s.log, r.s.epoch
+	r.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	v := r.env.View()
+	_, coordinator := v.Controller()
+	for _, marker := range due(v, l) {
+		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Clock.Now().UnixMilli()
+		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {
+			return nil, r.checkDiskOfAppend(l, err)
+		}
+	}
+	a := NewAcks(r.env, 1, -1)
+	r.mu.Lock()
+	r.wakeFollowersLocked()
+	if r.env.UnsyncedAcks {
+		r.advanceLocked()
+	}
+	r.awaitLocked(epoch, l.LogEnd(), a, 0)
+	r.mu.Unlock()
+	a.Seal()
+	r.requestSync()
+	return a, nil
+}

@@ -1,0 +1,193 @@
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// A replica in the ISR promises to have every committed record. Its disk may have broken that promise while the broker was down:
+// a directory was lost, or put back from an older copy. So whoever opened its log anew is no proof of anything by itself, until it
+// has followed a leader up to the high watermark. Elected before that, it compares first: it waits for its followers' fetches, which
+// say how far their logs reach, and hands over to one that has more. Nothing is appended, shown or cut before.
+
+// comparison is what a leader whose log may not be whole knows of the other replicas' logs.
+type comparison struct {
+	heard   map[id.BrokerID]replication.EpochEnd
+	unclean bool // by an unclean election: what is left leads
+	unsure  bool // nobody knows who has the longest log
+	told    bool // the log says that it has lost records
+	awaits  bool // the log says whom it waits for
+	astray  bool // metadata was lost, and no replica that it knows has records
+	since   time.Duration
+}
+
+// unsure reports whether nobody knows who has the longest log. An operator's unclean election ends that.
+func (r *Replica) unsure(v *state.View, row *state.Partition) bool {
+	if v.Level() >= state.UnsureLevel {
+		return row.Unsure
+	}
+	return !row.Unclean && state.Leapt(r.s.log.LatestEpoch(), row.LeaderEpoch)
+}
+
+// awaitedLocked lists the replicas that the partition waits for without a limit: since metadata was lost, one that is away may have the longest log.
+func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
+	row, c := r.row.Load(), r.s.lead.compare
+	var heard map[id.BrokerID]replication.EpochEnd
+	if c != nil {
+		heard = c.heard
+	}
+	var awaited func(id.BrokerID) bool
+	switch {
+	case row.MetadataLost && (c != nil || row.Leader == id.NoBroker):
+		awaited = v.Away
+	case c != nil && c.unsure && v.Level() < state.UnsureLevel: // whether a leader has begun since is not known
+		awaited = v.Awaited
+	default:
+		return nil
+	}
+	for _, b := range row.Replicas {
+		if _, ok := heard[b]; !ok && awaited(b) {
+			brokers = append(brokers, b)
+		}
+	}
+	return brokers
+}
+
+// recordLogEndLocked takes in what a follower's fetch says of its log.
+func (r *Replica) recordLogEndLocked(from id.BrokerID, theirs replication.EpochEnd) {
+	if r.s.lead.compare != nil {
+		r.s.lead.compare.heard[from] = theirs
+		r.compareLocked()
+	}
+}
+
+// compareLocked ends the comparison once enough is known. In doubt who has the most, all live replicas are heard, and those awaited. Else another member of
+// the ISR, or an eligible replica, is enough: one disk may be wounded, not two. If there is no other, this log is the only one that has all, and must do, unless
+// it is known to have lost records: then the longest log of all replicas is the best that there is, or of all live ones where unclean.leader.election.enable
+// is on. A replica that lost records does not begin by that setting: its operator may still have the disk.
+func (r *Replica) compareLocked() {
+	if r.s.role != Leading || r.s.lead.compare == nil || r.s.lead.resigning {
+		return
+	}
+	self, _ := r.env.Self()
+	own, lost, doubt := replication.EndOf(r.s.log), r.s.lostBelow > 0, r.s.lead.compare.unclean || r.s.lead.compare.unsure
+	best, inISR := self, self // who has the longest log
+	longest, longestInISR := own, own
+	now, v := r.env.Clock.Boot(), r.env.View()
+	awaited := r.awaitedLocked(v)
+	if len(awaited) > 0 {
+		r.s.lead.compare.since = now // when they are back, they have as long as all others
+	}
+	patient := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
+	members, missing, silent := 0, 0, 0 // silent: live or coming back, and not heard yet
+	for _, b := range r.s.replicas {
+		theirs, heard := r.s.lead.compare.heard[b]
+		if b == self {
+			continue
+		}
+		if !heard {
+			missing++
+			if slices.Contains(awaited, b) || patient && (r.env.IsLive(b) || v.Awaited(b)) {
+				silent++
+			}
+			continue
+		}
+		if longest.Before(theirs) {
+			best, longest = b, theirs
+		}
+		if (slices.Contains(r.s.isr, b) || slices.Contains(r.s.eligible, b)) && theirs.End >= 0 {
+			members++
+			if longestInISR.Before(theirs) {
+				inISR, longestInISR = b, theirs
+			}
+		}
+	}
+	if r.astrayLocked(lost && silent == 0 && longest.End <= 0) {
+		return
+	}
+	switch all := doubt && silent == 0 && (r.s.lead.compare.unclean || !lost) || lost && missing == 0 && len(r.s.replicas) > 1; {
+	case inISR != self:
+		r.yieldLocked(inISR, own, longestInISR)
+	case !doubt && (members > 0 || len(r.s.isr) == 1 && !lost):
+		r.beginLocked()
+	case (all || lost && silent == 0 && r.conf.Load().Unclean) && best != self:
+		r.yieldLocked(best, own, longest)
+	case all:
+		r.beginLocked()
+	case lost && len(awaited) == 0 && !r.s.lead.compare.told:
+		r.s.lead.compare.told = true
+		r.Logger().Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
+			"Restore its directory, start the other brokers, or accept the data loss with kafka-leader-election.sh --election-type unclean",
+			slog.Int64("end", int64(own.End)), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
+	case len(awaited) > 0 && !r.s.lead.compare.awaits:
+		r.s.lead.compare.awaits = true
+		r.Logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
+			"kafka-leader-election.sh --election-type unclean", slog.Any("brokers", awaited))
+	}
+}
+
+// astrayLocked reports whether the partition waits for an operator to say where its records are. empty: this replica has lost its log, and no other has records.
+// Metadata that is older than a move names only brokers that have deleted theirs.
+func (r *Replica) astrayLocked(empty bool) bool {
+	c := r.s.lead.compare
+	astray := empty && r.row.Load().MetadataLost
+	if astray && !c.astray {
+		r.Logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
+			"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
+	}
+	c.astray = astray
+	return astray
+}
+
+// yieldLocked hands over to a replica with a longer log.
+func (r *Replica) yieldLocked(to id.BrokerID, own, longest replication.EpochEnd) {
+	r.Logger().Warn("transferring leadership to a replica with a longer log", slog.Int("broker", int(to)),
+		slog.Int64("end", int64(own.End)), slog.Int64("longest", int64(longest.End)))
+	r.s.lead.resigning = true
+	r.resign(r.s.epoch, to)
+}
+
+// beginLocked: this replica leads from here on.
+func (r *Replica) beginLocked() {
+	if r.s.lostBelow > 0 {
+		r.Logger().Warn("becoming leader with an incomplete log", slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)))
+	}
+	r.s.lead.compare = nil
+	r.wholeLocked()
+	r.advanceLocked()
+	r.s.hwWatch.wake()
+	r.wakeFollowersLocked()
+	r.host.AbortHanging(r.ID)
+	r.considerISRLocked(r.env.Clock.Boot())
+}
+
+// compareWithout goes on with the comparison after the one who was to lead has died.
+func (r *Replica) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.role == Leading && r.s.epoch == epoch && r.s.lead.compare != nil {
+		delete(r.s.lead.compare.heard, dead)
+		r.s.lead.resigning = false
+		r.compareLocked()
+	}
+}
+
+// wholeLocked: the log has every committed record that there is.
+func (r *Replica) wholeLocked() { r.s.whole, r.s.lostBelow = true, 0 }
+
+// lostAll as lostBelow: how much is gone is not known.
+const lostAll = log.All
+
+func lostText(below id.Offset) string {
+	if below == lostAll {
+		return "unknown"
+	}
+	return fmt.Sprint(below)
+}

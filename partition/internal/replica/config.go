@@ -1,0 +1,80 @@
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// TopicConfig is what a topic's configuration row comes to. Never written to after it was made.
+type TopicConfig struct {
+	MaxMessageBytes                   int
+	MaxRecordBytes                    int // max.decompressed.message.bytes; 0: no limit
+	Compression                       record.Compression
+	MinISR                            int // 0: by replica count
+	TimestampType                     record.TimestampType
+	Before, After                     int64 // how far a timestamp may be in the past and in the future, ms
+	Deletes, Compacts                 bool  // cleanup.policy
+	DirtyRatio                        float64
+	Unclean                           bool // unclean.leader.election.enable
+	DeletesKeptMs, MinLagMs, MaxLagMs int64
+	RetentionMs                       int64 // -1: unlimited, as retentionBytes
+	RetentionBytes                    int64
+	DeleteDelay                       time.Duration       // file.delete.delay.ms
+	ThrottledIn, ThrottledOut         ThrottledPartitions // follower. and leader.replication.throttled.replicas
+	Log                               log.Config
+}
+
+// ThrottledPartitions are the partitions of a topic whose replica at this broker is listed: * for all, or with a comma before and after each.
+type ThrottledPartitions string
+
+func (t ThrottledPartitions) has(partition int32) bool {
+	return t == "*" || t != "" && strings.Contains(string(t), fmt.Sprintf(",%d,", partition))
+}
+
+// ParseThrottled reads a list of partition:broker, or *.
+func ParseThrottled(text string, self id.BrokerID) ThrottledPartitions {
+	if strings.TrimSpace(text) == "*" {
+		return "*"
+	}
+	t := ThrottledPartitions("")
+	for item := range strings.SplitSeq(text, ",") {
+		var partition int32
+		var broker id.BrokerID
+		if n, _ := fmt.Sscanf(strings.TrimSpace(item), "%d:%d", &partition, &broker); n == 2 && broker == self {
+			t += ThrottledPartitions(fmt.Sprintf(",%d,", partition))
+		}
+	}
+	return t
+}
+
+// Throttled says whether this follower only copies, and is listed as one to be slowed down.
+func (r *Replica) Throttled() bool {
+	conf := r.conf.Load()
+	if conf == nil || !conf.ThrottledIn.has(r.ID.Partition) {
+		return false
+	}
+	self, _ := r.env.Self()
+	return !r.row.Load().HasCommitted(self)
+}
+
+// Configure applies a topic configuration to the open log.
+func (r *Replica) Configure(conf *TopicConfig) {
+	old := r.conf.Swap(conf)
+	if old == conf || *old == *conf {
+		return
+	}
+	if err := r.s.log.SetConfig(conf.Log); err != nil {
+		r.Logger().Warn("failed to apply the new log configuration; keeping the previous one", slog.Any("error", err))
+	}
+	r.mu.Lock()
+	r.advanceLocked() // min.insync.replicas may be lower now
+	r.compareLocked() // and an unclean election allowed
+	r.considerISRLocked(r.env.Clock.Boot())
+	r.mu.Unlock()
+}

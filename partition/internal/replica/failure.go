@@ -1,0 +1,167 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// fail stops the replica after a disk error: it answers ErrNotLeader and fetches no more until it is opened again. It logs once.
+func (r *Replica) fail(what string, cause error) {
+	r.mu.Lock()
+	if r.s.role == Failed || r.s.role == Closed {
+		r.mu.Unlock()
+		return
+	}
+	if !errors.Is(cause, logdir.ErrOffline) { // which has a line for all
+		r.Logger().Error("replica is offline after a disk error", slog.String("operation", what), slog.Any("error", cause),
+			slog.String("role", r.s.role.String()), slog.Duration("retry", r.env.RetryFailed))
+	}
+	led, epoch := r.s.role == Leading, r.s.epoch
+	r.failLocked(cause)
+	r.mu.Unlock()
+	r.requestISRRemoval()
+	if logdir.IsFull(cause) {
+		r.Dir.MarkFull(errcode.FromLog(cause))
+	}
+	if led {
+		r.resign(epoch, id.NoBroker)
+	}
+}
+
+// refusedByDisk notes an append that the disk refused and the log survived. A full disk concerns all replicas on it (package logdir). After any other
+// error this replica alone does as they do, for Config.RetryFailed or until a write succeeds.
+func (r *Replica) refusedByDisk(err error) {
+	if logdir.IsFull(err) {
+		r.Dir.MarkFull(err)
+		return
+	}
+	r.mu.Lock()
+	now := r.env.Clock.Boot()
+	known, logged := r.refusesLocked(), now < r.s.retryAt
+	if !logged {
+		r.s.retryAt = now + r.env.RetryFailed
+	}
+	r.s.refusal = err
+	r.touchLocked()
+	role := r.s.role
+	r.mu.Unlock()
+	if !logged {
+		r.Logger().Error("disk write failed; existing records are intact", slog.String("role", role.String()), slog.Any("error", err))
+	}
+	r.Dir.WriteRejected(!known)
+}
+
+// refusesLocked says that the disk has refused the last write of this replica, a short while ago.
+func (r *Replica) refusesLocked() bool {
+	return r.s.refusal != nil && r.env.Clock.Boot() < r.s.retryAt
+}
+
+// CannotWrite says that its leadership is for another to have.
+func (r *Replica) CannotWrite() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Dir.Full() != nil || r.refusesLocked()
+}
+
+// requestISRRemoval lets a failed replica tell its leader that it has no log: no write or deletion is to wait for it, nor a leader that compares logs.
+func (r *Replica) requestISRRemoval() {
+	r.unfollow()
+	row := r.row.Load()
+	if self, _ := r.env.Self(); row.Leader != self && row.Leader != id.NoBroker {
+		r.host.Fetchers.Follow(r, row.Leader)
+	}
+}
+
+func (r *Replica) failLocked(cause error) {
+	r.Dir.Suspect()
+	r.leaveRoleLocked(fmt.Errorf("%w: %s is offline: %w", errcode.ErrNotLeader, r, cause))
+	r.s.role, r.s.failure = Failed, cause
+	r.s.retryAt = r.env.Clock.Boot() + r.env.RetryFailed
+}
+
+// CheckError translates an error of the log, and fails the replica if the log cannot go on. Damage that a read found is noted and
+// logged: what is damaged is never served; a leader resigns if another can take over, else the rest goes on; and the replica is
+// repaired from its leader once it is out of the ISR.
+func (r *Replica) CheckError(what string, l *log.Log, err error) error {
+	if err == nil {
+		return nil
+	}
+	if l.Failed() != nil {
+		r.fail(what, err)
+		return fmt.Errorf("%w: %w", errcode.ErrStorage, err)
+	}
+	var corrupt *log.CorruptError
+	if errors.As(err, &corrupt) {
+		r.recordCorruption(what, l, corrupt)
+	}
+	return errcode.FromLog(err)
+}
+
+func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.CorruptError) {
+	r.mu.Lock()
+	first := r.s.damagedAt < 0 || corrupt.Offset < r.s.damagedAt
+	if first {
+		r.s.damagedAt = corrupt.Offset
+		r.touchLocked()
+	}
+	led, epoch, further := r.s.role == Leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
+	r.mu.Unlock()
+	if first || led && further {
+		if err := l.Roll(r.env.LogNow()); l.Failed() != nil { // after a kill the newest segment may be cut where it is damaged, and this may be the only copy
+			r.fail("roll a corrupt segment", err)
+		}
+	}
+	if led && further { // before it resigns: as a follower it cuts this log
+		from := l.SoundFrom(corrupt.Offset)
+		r.mu.Lock()
+		if r.s.damagedAt >= 0 {
+			r.s.soundFrom = max(r.s.soundFrom, from)
+		}
+		r.mu.Unlock()
+	}
+	if first {
+		if led {
+			r.resign(epoch, id.NoBroker)
+		} else { // it may be out of the ISR already
+			r.host.Reconcile(r.ID)
+			r.host.Fetchers.Refresh(r)
+		}
+		r.host.FoundCorruption()
+		r.Logger().Error("log corruption detected; the affected records are not served", slog.String("operation", what), slog.Any("error", corrupt))
+	}
+}
+
+// damageLocked tells an operator of damage, and of the way past it where no other replica is in sync.
+func (r *Replica) damageLocked() string {
+	text := fmt.Sprintf("corrupt from offset %d", r.s.damagedAt)
+	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.damagedAt, r.s.log.LogStart()) {
+		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records, or delete them and ALL OLDER records: "+
+			"barnabas topic trim %s:%d --to %d", r.ID.Topic, r.ID.Partition, r.s.soundFrom)
+	}
+	return text
+}
+
+// HealthyLog is the log of a replica; nil if it is closed, or known to be damaged.
+func (r *Replica) HealthyLog() *log.Log {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.damagedAt >= 0 || r.s.role == Failed || r.s.role == Closed {
+		return nil
+	}
+	return r.s.log
+}
+
+// FailDir stops the replicas of a directory that went offline.
+func (s *Set) FailDir(d *logdir.Dir, why error) {
+	for _, r := range s.All() {
+		if r.Dir == d {
+			r.fail("access the log directory", why)
+		}
+	}
+}

@@ -1,0 +1,216 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// Position returns what to fetch from a leader, or false if the replica does not follow it now.
+func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Position, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if row := r.row.Load(); r.s.role == Failed && row.Leader == leader { // it has no log, and only asks to leave the ISR
+		return replication.Position{Key: r.Key(), Epoch: row.LeaderEpoch, Offset: -1, LastEpoch: -1, LogStart: -1, Leave: true}, true
+	}
+	if r.s.role != Following || r.s.leader != leader {
+		return replication.Position{}, false
+	}
+	pos := r.positionLocked(r.syncedEnd(r.s.log), !r.s.compared)
+	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.refusesLocked(), DeleteFailed: r.s.startRefused,
+		Incomplete: r.s.damagedAt >= 0 || r.s.lostBelow > 0})
+	return pos, true
+}
+
+func (r *Replica) positionLocked(offset id.Offset, withTail bool) replication.Position {
+	l := r.s.log
+	pos := replication.Position{Key: r.Key(), Epoch: r.s.epoch, Offset: offset, LastEpoch: l.EpochAt(offset - 1), LogStart: l.LogStart(), Generation: r.s.generation}
+	if withTail {
+		if tail := l.Tail(); tail.End == offset {
+			pos.Tail = replication.Tail(tail)
+		}
+	}
+	return pos
+}
+
+// NeedsSync reports whether a follower has records that its Position may not acknowledge yet.
+func (r *Replica) NeedsSync() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.s.role == Following && r.syncedEnd(r.s.log) < r.s.log.LogEnd()
+}
+
+// LargestBatch is the topic's max.message.bytes.
+func (r *Replica) LargestBatch() int { return r.conf.Load().MaxMessageBytes }
+
+// ApplyFetch carries out replication.DecideFetch, unless the role or the log has changed since pos. After an error the fetcher backs off.
+func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Response) (wrote bool, err error) {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	r.mu.Lock()
+	l, role, stale := r.s.log, r.s.role, r.s.epoch != pos.Epoch || r.s.generation != pos.Generation
+	r.mu.Unlock()
+	self, _ := r.env.Self()
+	electable := r.row.Load().HasCommitted(self)
+	switch {
+	case role == Failed && part.Code == replication.CodeOffsetOutOfRange && !electable:
+		r.unfollow() // the leader has begun, and no longer waits for this replica
+		return false, nil
+	case role == Failed:
+		return false, errors.New("waiting for removal from the ISR")
+	case role != Following || stale:
+		return false, nil
+	}
+	own := replication.FollowerLog{Start: l.LogStart(), End: l.LogEnd(), FetchOffset: pos.Offset, Electable: electable, OnlyCopy: r.mayBeOnlyCopy(l)}
+	own.OpenTransactions = own.End < part.DeletesFrom && len(l.OpenTransactions()) > 0
+	if part.Diverging.Epoch >= 0 {
+		own.EpochEnd, own.ReplacedBy = replication.EpochEnd(l.EndOffsetForEpoch(part.Diverging.Epoch)), l.ReplacedBy()
+	}
+	switch d := replication.DecideFetch(own, part); d.Action {
+	case replication.Retry:
+		return false, errors.New(d.Reason)
+	case replication.SetAside, replication.Discard:
+		return false, r.requestRebuild(&rebuild{keep: d.Action == replication.SetAside, why: d.Reason, from: d.Offset, to: own.End})
+	case replication.Reset:
+		if d.Reason != "" {
+			r.Logger().Warn(d.Reason, slog.Int64("end", int64(own.End)), slog.Int64("leaderStart", int64(d.Offset)))
+		}
+		if err := r.reset(l, d.Offset); err != nil {
+			return false, err
+		}
+		return false, r.learnEpochBefore(l, part)
+	case replication.Truncate:
+		return false, r.truncate(l, d)
+	case replication.Append, replication.ResetAndAppend:
+		wrote, err = r.appendFetched(l, d, part) // if it fails, the leader's deletions are still applied
+	}
+	return wrote, errors.Join(err, r.followWatermarks(l, part, err == nil), r.learnEpochBefore(l, part))
+}
+
+// appendFetched writes a response's records. appendMu is held.
+func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replication.Response) (wrote bool, err error) {
+	if err = r.Dir.Admit(len(part.Records)); err == nil && d.Action == replication.ResetAndAppend {
+		err = r.reset(l, d.Offset)
+	}
+	if err == nil {
+		err = l.FilledFrom(part.DeletesFrom, part.ReplacedBy)
+	}
+	if err != nil {
+		return false, err
+	}
+	if !r.env.UnsyncedAcks && !r.env.ReadNearby && !r.Config().Compacts { // earlier appends are synced, and nothing will read them
+		l.TrimPageCache()
+	}
+	before := l.LogEnd()
+	_, err = l.AppendAsFollower(part.Records, r.env.LogNow())
+	wrote = l.LogEnd() > before
+	if last := l.LogEnd() - 1; l.Failed() == nil && errors.Is(err, log.ErrStaleEpoch) && !wrote && last >= l.LogStart() {
+		// The leader's epochs never fall. So the disk has changed that of the last batch here, which no checksum covers.
+		r.recordCorruption("append fetched records", l, &log.CorruptError{Dir: r.Path, Segment: l.BaseOf(last), Offset: last, Cause: err})
+	} else if l.Failed() == nil && (errors.Is(err, record.ErrCorrupt) || errors.Is(err, log.ErrNotContiguous) || errors.Is(err, log.ErrStaleEpoch)) {
+		r.Logger().Error("rejected an invalid batch from the leader", slog.Any("error", err))
+	} else if err != nil {
+		if err = r.CheckError("append fetched records", l, err); l.Failed() == nil && errcode.Code(err) == errcode.ErrStorage.Code {
+			r.refusedByDisk(err)
+		}
+	} else {
+		r.mu.Lock()
+		r.s.refusal = nil
+		r.mu.Unlock()
+	}
+	return wrote, err
+}
+
+// learnEpochBefore gives an empty log the epoch in which it ends, if the reply tells it. Else only its end would count when logs are compared. appendMu is held.
+func (r *Replica) learnEpochBefore(l *log.Log, part *replication.Response) error {
+	if part.EpochBefore < 0 {
+		return nil
+	}
+	return r.CheckError("checkpoint a leader epoch", l, l.SetEpochBefore(part.LogStart, part.EpochBefore))
+}
+
+// reset empties a log, and lets it begin at an offset. appendMu is held.
+func (r *Replica) reset(l *log.Log, at id.Offset) error {
+	return r.CheckError("reset the log", l, r.cut(at, func() error { return l.TruncateFullyAndStartAt(at, r.env.LogNow()) }))
+}
+
+// followWatermarks takes over the leader's marks as far as the log reaches. matches: it has nothing that the leader does not have.
+func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, matches bool) error {
+	start := part.LogStart
+	r.mu.Lock()
+	r.touchLocked()
+	r.s.compared = true
+	r.s.startRefused = r.s.startRefused && start > l.LogStart()
+	if !part.StartPending {
+		r.s.startAgreed = start
+	}
+	hw, caughtUp := part.Committed(r.s.hw, l.LogEnd())
+	if hw > r.s.hw {
+		r.s.hw = hw
+		r.s.hwWatch.wake()
+	}
+	if matches && caughtUp {
+		r.s.marked = true
+		if !r.s.whole {
+			r.wholeLocked()
+		}
+	}
+	r.mu.Unlock()
+	if start <= l.LogStart() || start > l.LogEnd() {
+		return nil
+	}
+	err := r.CheckError("advance the log start offset", l, r.setLogStart(l, start, "the leader advanced its log start offset"))
+	refused := l.LogStart() < start
+	r.mu.Lock()
+	r.s.startRefused = refused
+	if err == nil && matches {
+		r.s.refusal = nil
+	}
+	r.mu.Unlock()
+	if refused && l.Failed() == nil && errcode.Code(err) == errcode.ErrStorage.Code {
+		r.refusedByDisk(err) // so it asks to leave the ISR, all of which the leader waits for
+	}
+	return err
+}
+
+// truncate removes the records that the leader does not have. appendMu is held.
+func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
+	to, oldEnd := d.Offset, l.LogEnd()
+	if err := r.cut(to, func() error { _, err := l.TruncateTo(to); return err }); err != nil {
+		return r.CheckError("truncate", l, err)
+	}
+	if d.Reason != "" {
+		r.Logger().Warn(d.Reason, slog.Int64("end", int64(oldEnd)))
+	} else {
+		r.reportTruncation(l.LogEnd(), oldEnd)
+	}
+	got := l.LogEnd()
+	r.mu.Lock()
+	r.s.whole = r.s.whole && r.s.hw <= got
+	r.s.hw = min(r.s.hw, got)
+	r.mu.Unlock()
+	return nil
+}
+
+// reportTruncation logs and counts the removal of the offsets in [from, to), which the leader does not have.
+func (r *Replica) reportTruncation(from, to id.Offset) {
+	if from >= to || r.Mirror() != "" { // the source has the records, or the leader has set them aside
+		return
+	}
+	r.mu.Lock()
+	hw, leader, epoch := r.s.hw, r.s.leader, r.s.epoch
+	r.mu.Unlock()
+	level, message := slog.LevelWarn, "log truncated to match the leader; records acknowledged with acks=1 in this range are lost"
+	if from < hw { // only after an unclean election or a recovery
+		level, message = slog.LevelError, "log truncated below the high watermark to match the leader; committed records in this range are lost"
+	}
+	r.counts.truncated.Add(int64(to - from))
+	r.Logger().Log(context.Background(), level, message, slog.Int64("firstOffset", int64(from)), slog.Int64("lastOffset", int64(to-1)),
+		slog.Int64("highWatermark", int64(hw)), slog.Int("leader", int(leader)), slog.Int("leaderEpoch", int(epoch)))
+}

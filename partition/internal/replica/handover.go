@@ -1,0 +1,120 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// maxGiven is how many leaderships go with one command.
+const maxGiven = 1024
+
+// TransferLeadership hands over those of the chosen replicas that others can lead; again says that there is more to do soon.
+func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*Replica) bool) (given int, again bool) {
+	var elections []*statepb.Election
+	asked := map[id.BrokerID]bool{}
+	answers := func(b id.BrokerID) bool {
+		if _, known := asked[b]; !known {
+			asked[b] = s.answers(ctx, b)
+		}
+		return asked[b]
+	}
+	for _, r := range s.All() {
+		if !chosen(r) {
+			continue
+		}
+		row, writers := r.writers()
+		i := slices.IndexFunc(writers, answers)
+		if i < 0 {
+			continue
+		}
+		if again = len(elections) == maxGiven; again {
+			break
+		}
+		elections = append(elections, &statepb.Election{TopicId: r.TopicID[:], Partition: r.ID.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(writers[i])})
+	}
+	if len(elections) == 0 {
+		return 0, false
+	}
+	given = s.elect(ctx, elections...)
+	if given > 0 {
+		s.env.Log.Info("transferred partition leadership", slog.Int("partitions", given), slog.Int("remaining", len(elections)-given), slog.String("reason", why))
+	}
+	return given, again || given < len(elections)
+}
+
+// writers are the other live members of the ISR that can write, by their last fetches, longest log first; none if this replica does
+// not lead. It leads on until an election is applied, and stays in the ISR, which its own fetches ask the next leader to leave.
+func (r *Replica) writers() (row *state.Partition, can []id.BrokerID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	row = r.row.Load()
+	if r.leadsLocked(-1) != nil || r.s.lead.resigning {
+		return row, nil
+	}
+	var need id.Offset // after a disk fault, any successor is better than none
+	if r.leaving.Load() {
+		need = r.s.lead.acked
+	}
+	return row, new(r.leaderLocked(0)).Successors(need)
+}
+
+// FollowersBehind lists the brokers that could be elected for a partition led here although they lack acknowledged records.
+// Those outside the ISR lose their eligibility.
+func (s *Set) FollowersBehind() []id.BrokerID {
+	behind, now := map[id.BrokerID]bool{}, s.env.Clock.Boot()
+	for _, r := range s.All() {
+		r.mu.Lock()
+		for b := range r.s.lead.followers {
+			if r.lacksAckedLocked(b) {
+				behind[b] = true
+				r.considerISRLocked(now)
+			}
+		}
+		r.mu.Unlock()
+	}
+	return slices.Sorted(maps.Keys(behind))
+}
+
+// lacksAckedLocked reports whether this replica leads, and a follower that can be elected may lack acknowledged records.
+func (r *Replica) lacksAckedLocked(b id.BrokerID) bool {
+	return r.leadsLocked(-1) == nil && new(r.leaderLocked(0)).Behind(b, r.s.lead.acked, r.s.hw)
+}
+
+// isStopping reports whether an incarnation of another broker has announced its shutdown.
+func (s *shared) isStopping(peer lease.Member) bool {
+	epoch, ok := s.stoppingPeers.Load(peer.Broker)
+	return ok && epoch.(id.BrokerEpoch) == peer.Epoch
+}
+
+// BeginShutdown makes acks=1 writes wait for the followers from now on.
+func (s *Set) BeginShutdown() { s.leaving.Store(true) }
+
+// ShuttingDown reports whether BeginShutdown was called.
+func (s *Set) ShuttingDown() bool { return s.leaving.Load() }
+
+// PeerStopping records another broker's controlled shutdown, and reports whether it must keep replicating for now.
+func (s *Set) PeerStopping(from id.BrokerID, epoch id.BrokerEpoch) (wait bool) {
+	s.stoppingPeers.Store(from, epoch)
+	self, _ := s.env.Self()
+	now := s.env.Clock.Boot()
+	for _, r := range s.All() {
+		r.mu.Lock()
+		if f := r.s.lead.followers[from]; f != nil {
+			f.Stopping = true
+			if r.lacksAckedLocked(from) {
+				wait = true
+				r.considerISRLocked(now)
+			}
+		}
+		wait = wait || r.s.role == Following && r.row.Load().Leader == self // elected, and may still need the sender's last records
+		r.mu.Unlock()
+	}
+	return wait
+}

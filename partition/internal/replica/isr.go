@@ -1,0 +1,197 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// isrChange is an AlterPartition that was asked for and is not answered. It is repeated until there is an answer: an unknown
+// outcome may still come true.
+type isrChange struct {
+	base   id.PartitionEpoch // the row it was decided on
+	isr    []id.BrokerID
+	epochs []id.BrokerEpoch // of isr; 0: not checked
+	waited bool             // earlier leaders were waited out, which the row does not say yet
+	begun  bool             // it has compared its log with the others', and the ISR has all of it, which the row does not say yet
+	alone  bool             // what happens from here on is only on the ISR: nobody else is eligible
+}
+
+// lagClock is a replication.LagClock for many goroutines.
+type lagClock struct {
+	mu    sync.Mutex
+	clock replication.LagClock
+}
+
+func newLagClock(boot, most time.Duration) lagClock {
+	return lagClock{clock: replication.NewLagClock(boot, most)}
+}
+
+func (c *lagClock) at(boot time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.clock.At(boot)
+}
+
+func (c *lagClock) check(boot time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.clock.Check(boot)
+}
+
+// noteFetchLocked takes in what a follower's fetch says, at its receipt: it has synced everything below offset, of the epoch
+// that the caller has checked.
+func (r *Replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp time.Duration, stamped bool, now time.Duration) {
+	f := r.s.lead.followers[from.Broker]
+	if f == nil || from.Epoch < f.Epoch {
+		return // not a replica, or a dead incarnation
+	}
+	r.s.lead.right.Fetched(from, stamp, stamped, now)
+	leader := r.leaderLocked(now)
+	lacked := f.End < leader.Took // then another follower may have been kept in the ISR
+	leader.Fetched(from, offset)
+	r.advanceLocked()
+	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lacked || r.row.Load().GraceNeeded { // else it is the housekeeper's: who lags does not fetch
+		r.considerISRLocked(now)
+	}
+}
+
+// considerISRLocked decides on one change of the ISR, if one is due and none is under way.
+func (r *Replica) considerISRLocked(now time.Duration) {
+	if r.s.role != Leading || r.s.lead.pending != nil || now < r.s.lead.proposeAfter || r.s.lead.compare != nil && (r.s.lostBelow > 0 || r.s.lead.compare.unsure) {
+		return
+	}
+	row := r.row.Load()
+	if row.Epoch != r.s.rowEpoch { // it would be rejected; adopting the new row calls this again
+		return
+	}
+	mayServe := func() bool {
+		_, no := r.leaseLocked(now)
+		return no == nil
+	}
+	leader := r.leaderLocked(now)
+	isr := leader.NextISR(r.s.hw, mayServe)
+	waited := row.GraceNeeded && mayServe()
+	alone := r.s.lead.compare == nil && leader.GoesAlone(isr, r.s.hw, r.s.lead.start)
+	begun := (row.Unclean || row.Unsure) && r.s.lead.compare == nil && r.env.View().Level() >= state.BegunLevel &&
+		r.s.hw >= r.s.lead.epochStart // else another of the ISR that led next would lack some of it, and not look for it
+	if slices.Equal(isr, r.s.isr) && !waited && !begun && !alone {
+		return
+	}
+	r.s.lead.pending = &isrChange{base: r.s.rowEpoch, isr: isr, epochs: leader.Epochs(isr), waited: waited, begun: begun,
+		alone: alone || len(isr) >= leader.MinISR}
+	r.touchLocked()
+	r.propose(r.s.epoch, r.s.lead.pending)
+}
+
+// maxProposals bounds the ISR changes in flight. A returning broker causes one per partition, and they must not delay other metadata writes or time out.
+const maxProposals = 1024
+
+// propose sends a change of the ISR until it is answered or moot, on a goroutine of its own.
+func (r *Replica) propose(epoch id.LeaderEpoch, c *isrChange) {
+	r.env.Go(func(ctx context.Context) {
+		for r.proposeOnce(ctx, epoch, c) {
+			if !task.Sleep(ctx, env.RetryBackoff) {
+				return
+			}
+		}
+	})
+}
+
+// proposeOnce makes one attempt; again says that its outcome is unknown and still matters.
+func (r *Replica) proposeOnce(ctx context.Context, epoch id.LeaderEpoch, c *isrChange) (again bool) {
+	r.proposals <- struct{}{}
+	defer func() { <-r.proposals }()
+	r.mu.Lock()
+	moot := r.s.lead.pending != c
+	was := r.s.isr
+	r.mu.Unlock()
+	if moot {
+		return false
+	}
+	self, selfEpoch := r.env.Self()
+	cmd := &statepb.AlterPartition{
+		TopicId: r.TopicID[:], Partition: r.ID.Partition, Broker: int32(self), BrokerEpoch: uint64(selfEpoch),
+		LeaderEpoch: int32(epoch), PartitionEpoch: int32(c.base), Waited: c.waited, Begun: c.begun, Alone: c.alone,
+	}
+	for i, b := range c.isr {
+		cmd.Isr = append(cmd.Isr, int32(b))
+		cmd.IsrEpochs = append(cmd.IsrEpochs, uint64(c.epochs[i]))
+	}
+	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
+	defer cancel()
+	res, err := r.env.Propose(ctx, &statepb.Command{
+		Version: state.CommandVersion, Level: state.MinLevel, Body: &statepb.Command_AlterPartition{AlterPartition: cmd},
+	})
+	if err != nil {
+		return true
+	}
+	if res.Code == statepb.Code_OK {
+		r.Logger().Info("ISR changed", slog.Any("from", was), slog.Any("to", c.isr), slog.Uint64("partitionEpoch", res.Epoch))
+	} else {
+		r.Logger().Info("ISR change rejected", slog.Any("from", was), slog.Any("to", c.isr), slog.String("code", res.Code.String()), slog.String("reason", res.Text))
+	}
+	// Answered: an earlier attempt of unknown outcome is either this one (the sequence) or older than what the view shows now.
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.lead.pending == c {
+		r.s.lead.pending = nil
+		if res.Code != statepb.Code_OK {
+			r.s.lead.proposeAfter = r.env.Clock.Boot() + env.RetryBackoff
+		}
+	}
+	if row := r.row.Load(); r.s.role == Leading && row.LeaderEpoch == r.s.epoch {
+		r.adoptLocked(row)
+	}
+	return false
+}
+
+// adoptLocked takes over a newer row of the epoch that the replica leads or follows.
+func (r *Replica) adoptLocked(row *state.Partition) {
+	if row.Epoch <= r.s.rowEpoch {
+		return
+	}
+	if r.s.role == Leading {
+		r.counts.isrChanged(r.s.isr, row.ISR)
+	}
+	if !slices.Equal(r.s.replicas, row.Replicas) {
+		r.wakeFollowersLocked()
+	}
+	r.s.rowEpoch, r.s.isr, r.s.eligible, r.s.replicas = row.Epoch, row.ISR, row.Eligible, row.Replicas
+	if r.s.role != Leading {
+		return
+	}
+	if p := r.s.lead.pending; p != nil && p.base < row.Epoch {
+		r.s.lead.pending = nil
+	}
+	r.trackLocked()
+	r.compareLocked()
+	r.advanceLocked()
+	r.considerISRLocked(r.env.Clock.Boot())
+	r.startsChangedLocked()
+	r.s.hwWatch.wake() // the right to serve may have come
+}
+
+// trackLocked keeps what is known of the other replicas.
+func (r *Replica) trackLocked() {
+	if r.s.lead.followers == nil {
+		r.s.lead.followers = map[id.BrokerID]*replication.Follower{}
+	}
+	leader := r.leaderLocked(r.env.Clock.Boot())
+	leader.Track()
+}
+
+// LagLimit is how long a follower may lag.
+func (s *shared) LagLimit() time.Duration {
+	return replication.LagLimit(s.env.ReplicaLagMax, time.Duration(s.lastSync.Load()))
+}

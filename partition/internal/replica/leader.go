@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/memory"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// FollowerFetch is what a follower's fetch states for all partitions of its session.
+type FollowerFetch struct {
+	Arena   *memory.Arena // for the records of the response
+	From    lease.Member
+	Sent    time.Duration // by the follower's clock
+	Stamp   time.Duration // this broker's Boot time in the last response that the follower received
+	Stamped bool
+}
+
+// RecordWait records that a fetch was parked until now, which does not count as lag.
+func (r *Replica) RecordWait(f *FollowerFetch, epoch id.LeaderEpoch, now time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.leadsLocked(epoch) == nil {
+		new(r.leaderLocked(now)).Parked(f.From, f.Sent)
+	}
+}
+
+// RecordFetch updates a follower's progress and the leader's lease. It clears a Tail that matches the log.
+func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replication.Position, now time.Duration) error {
+	from := f.From
+	r.compareTail(pos)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.endIdleLocked(sub)
+	//plant:older-epoch pos.Epoch = max(pos.Epoch, r.s.epoch)
+	if err := r.electedLocked(pos.Epoch); err != nil {
+		return err
+	}
+	follower := r.s.lead.followers[from.Broker]
+	if follower == nil {
+		return fmt.Errorf("%w: broker %d is not a replica of the partition %s", errcode.ErrUnknownTopicOrPartition, from.Broker, r)
+	}
+	if !follower.Newer(from.Epoch, f.Sent) {
+		return nil
+	}
+	oldStart := follower.Start
+	if follower.Describe(pos); follower.Start != oldStart {
+		r.startsChangedLocked()
+	}
+	follower.Stopping = r.isStopping(from)
+	if _, diverged := divergence(r.s.log, pos); !diverged && pos.Offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, pos) {
+		r.noteFetchLocked(from, pos.Offset, f.Stamp, f.Stamped, now)
+	} else {
+		r.s.lead.right.Fetched(from, f.Stamp, f.Stamped, now)
+	}
+	r.recordLogEndLocked(from.Broker, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset})
+	return nil
+}
+
+// compareTail forgets a tail that the log does not contradict. So the disk is read for it once, and not under the replica's lock.
+func (r *Replica) compareTail(pos *replication.Position) {
+	if pos.Tail.End == 0 {
+		return
+	}
+	r.mu.Lock()
+	l, err := r.s.log, r.electedLocked(pos.Epoch)
+	r.mu.Unlock()
+	if err == nil && !l.Contradicts(log.Tail(pos.Tail)) {
+		pos.Tail = replication.Tail{}
+	}
+}
+
+// skipsLocked says that a follower's log is empty, and begins above this one. It has no record that could tell where the two part. After an unclean
+// election it would never get what this leader wrote below, and have the others delete that when it leads. So it starts anew, unless it may lead already.
+func (r *Replica) skipsLocked(b id.BrokerID, pos *replication.Position) bool {
+	if pos.LastEpoch >= 0 || pos.LogStart != pos.Offset || pos.Offset <= max(r.s.log.LogStart(), r.s.lead.start) {
+		return false
+	}
+	leader := r.leaderLocked(0)
+	return !leader.Counts(b)
+}
+
+// divergence says where a follower's log leaves the leader's (KIP-595). If only the last batch shows it, the follower cuts that off. The epoch before it
+// tells the rest.
+func divergence(l *log.Log, pos *replication.Position) (log.EpochEnd, bool) {
+	if end := l.EndOffsetForEpoch(pos.LastEpoch); replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(end)) {
+		return end, true
+	}
+	return log.EpochEnd{Epoch: max(pos.LastEpoch, 0), End: pos.Offset - 1}, l.Contradicts(log.Tail(pos.Tail))
+}
+
+// ReadForFollower fills in a response with up to left bytes, or one larger batch if it is the first. settled means that there is nothing more to send
+// until the replica wakes its subscribers. If the follower is throttled, delay is set to the remaining time.
+func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, out *replication.Response, left int, first bool, delay *time.Duration) (settled bool, err error) {
+	follower := f.From.Broker
+	l, err := r.LeaderLog(pos.Epoch)
+	if err != nil {
+		return false, err
+	}
+	r.mu.Lock()
+	start := max(l.LogStart(), r.s.lead.start)
+	out.LogStart, out.StartPending = start, start > r.s.startAgreed
+	skips := r.leadsLocked(pos.Epoch) == nil && r.skipsLocked(follower, pos)
+	r.mu.Unlock()
+	if end, diverged := divergence(l, pos); diverged {
+		if end.Epoch < 0 { // an epoch newer than ours, and we lead: the follower cuts it all off
+			end = log.EpochEnd{Epoch: l.LatestEpoch(), End: l.LogEnd()}
+		}
+		out.Diverging = replication.EpochEnd(end)
+		return false, nil
+	}
+	outside := pos.Offset < l.LogStart() || pos.Offset > l.LogEnd() || skips
+	if start > 0 && (outside || pos.LastEpoch < 0) {
+		out.EpochBefore = l.EpochAt(start - 1)
+	}
+	if outside {
+		return false, fmt.Errorf("%w: %s has offsets %d to %d, requested %d", errcode.ErrOffsetOutOfRange, r, l.LogStart(), l.LogEnd(), pos.Offset)
+	}
+	slowed := r.conf.Load().ThrottledOut.has(r.ID.Partition) && !r.row.Load().HasCommitted(follower)
+	if slowed {
+		*delay = r.copyOut.Delay(r.env.Clock.Boot())
+	}
+	if pos.Offset < l.LogEnd() && pos.MaxBytes > 0 && (left > 0 || first) && !(slowed && *delay > 0) {
+		limit := min(left, int(pos.MaxBytes))
+		if slowed {
+			limit = r.copyOut.Limit(limit)
+		}
+		if out.Records, err = l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}); err != nil {
+			return false, r.CheckError("replica fetch", l, err)
+		}
+		if size := len(out.Records); size > max(peerwire.MaxBatchBytes, limit) { // of an earlier build: no reply could carry it, nor those of others with it
+			out.Records = nil
+			return false, fmt.Errorf("%w: %s has a batch of %d bytes at offset %d", record.ErrTooLarge, r, size, pos.Offset)
+		}
+		if slowed {
+			r.copyOut.Record(len(out.Records))
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.leadsLocked(pos.Epoch); err != nil {
+		out.Records = nil
+		return false, err
+	}
+	if from := l.DeletesFrom(); pos.Offset < from { // asked after the read: what was read may lack them
+		if leader := r.leaderLocked(0); leader.Lacks(follower) {
+			out.Records = nil
+			if !leader.Counts(follower) { // else it keeps what it has until it is out of the ISR
+				out.Diverging = replication.EpochEnd{Epoch: max(pos.LastEpoch, 0), End: l.LogStart()}
+				out.DeletesFrom = from
+			}
+			return false, nil
+		}
+		out.DeletesFrom = from
+	}
+	if by := l.ReplacedBy(); pos.Offset < by {
+		out.ReplacedBy = by
+	}
+	if r.s.hw >= r.s.lead.epochStart { // before, it does not say what is committed, and a follower that reaches it is not whole
+		out.HighWatermark = r.s.hw
+	}
+	return pos.Offset == l.LogEnd() && out.HighWatermark == pos.Offset, nil
+}

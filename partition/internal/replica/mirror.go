@@ -1,0 +1,107 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// The leader of a mirrored partition writes only what it fetched from the source cluster (docs/design/mirroring.md). Mirroring starts and ends
+// with a new leader epoch, so a write that names its epoch cannot cross either boundary.
+
+// Mirror returns the name of the mirror that writes this partition, or "".
+func (r *Replica) Mirror() string {
+	if t, ok := r.env.View().Topic(r.ID.Topic); ok && t.ID == r.TopicID {
+		return t.Mirror
+	}
+	return ""
+}
+
+// writableLocked checks that the replica leads a partition that is not mirrored.
+func (r *Replica) writableLocked() error {
+	if err := r.leadsLocked(-1); err != nil || !r.s.lead.mirrored {
+		return err
+	}
+	// Retriable, because it only happens while mirroring starts or ends. Otherwise package broker has rejected the request.
+	return fmt.Errorf("%w: %s is mirrored", errcode.ErrNotLeader, r)
+}
+
+// BeginMirror returns the log once mirrored records can be committed: enough replicas are in sync, and each has matched its log with this one.
+func (r *Replica) BeginMirror() (Snapshot, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.leadsLocked(-1); err != nil {
+		return Snapshot{}, err
+	}
+	if !new(r.leaderLocked(0)).Acknowledges() {
+		return Snapshot{}, fmt.Errorf("%w: %s is waiting for its followers", errcode.ErrNotEnoughReplicas, r)
+	}
+	return Snapshot{Replica: r, Log: r.s.log, HighWatermark: r.s.hw, Epoch: r.s.epoch}, nil
+}
+
+// mirroredLog returns the log if the replica leads a mirrored partition in that epoch. appendMu is held.
+func (r *Replica) mirroredLog(epoch id.LeaderEpoch) (*log.Log, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.s.lead.mirrored {
+		return nil, fmt.Errorf("%w: %s is not mirrored in leader epoch %d", errcode.ErrNotLeader, r, epoch)
+	}
+	return r.s.log, r.leadsLocked(epoch)
+}
+
+// AppendMirrored writes batches with their offsets and leader epochs, which must be below epoch. Batches before an invalid one are kept.
+func (r *Replica) AppendMirrored(epoch id.LeaderEpoch, batches []byte) error {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	l, err := r.mirroredLog(epoch)
+	if err == nil {
+		err = r.Dir.Admit(len(batches))
+	}
+	if err != nil {
+		return err
+	}
+	if l.LatestEpoch() == epoch { // it will have no records, and must not be checkpointed ahead of lower epochs
+		_, err = l.TruncateTo(l.LogEnd())
+	}
+	if err == nil {
+		_, err = l.AppendMirrored(batches, r.env.LogNow())
+	}
+	r.mu.Lock()
+	r.wakeFollowersLocked()
+	if r.env.UnsyncedAcks {
+		r.advanceLocked()
+	}
+	if err == nil {
+		r.s.refusal = nil
+	}
+	r.mu.Unlock()
+	r.requestSync()
+	if err != nil {
+		return r.checkDiskOfAppend(l, err)
+	}
+	return nil
+}
+
+// RewindMirrored removes the records from an offset on, committed ones included. The caller appends nothing before the next leader epoch, in
+// which the followers truncate too.
+func (r *Replica) RewindMirrored(epoch id.LeaderEpoch, to id.Offset) error {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	l, err := r.mirroredLog(epoch)
+	if err != nil {
+		return err
+	}
+	if to <= l.LogStart() {
+		err = r.reset(l, to)
+	} else {
+		err = r.CheckError("truncate", l, r.cut(to, func() error { _, err := l.TruncateTo(to); return err }))
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.s.hw, r.s.startAgreed = min(r.s.hw, l.LogEnd()), min(r.s.startAgreed, l.LogStart())
+	r.s.lead.start = min(r.s.lead.start, l.LogStart())
+	r.wakeFollowersLocked()
+	return err
+}

@@ -1,0 +1,250 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Open opens or creates a replica. rolledBack says that its directory was restored from an older copy.
+func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition, conf *TopicConfig, dir *logdir.Dir, rolledBack bool) *Replica {
+	r := &Replica{shared: s.shared, ID: tp, TopicID: topic, Dir: dir, Path: filepath.Join(dir.Path, logdir.Name(tp)), Traffic: s.counts.of(topic)}
+	r.row.Store(row)
+	r.conf.Store(conf)
+	r.s = replicaState{epoch: -1, rowEpoch: -1, leader: id.NoBroker, overEpoch: -1, damagedAt: -1, refused: -1, followed: lease.NewFollowing(s.began)}
+	r.appendMu.Lock()
+	r.open(conf, rolledBack)
+	r.appendMu.Unlock()
+	s.mu.Lock()
+	s.replicas[tp] = r
+	s.mu.Unlock()
+	// A row applied before the replica could be found fences it too.
+	s.Fence(s.env.View(), tp, topic)
+	return r
+}
+
+// open opens the log; appendMu is held. On an error the replica has failed and is tried again.
+func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
+	var found log.Recovery
+	had := r.dirs.Ends.Get(r.Key())
+	c := conf.Log
+	c.EpochsBelow, c.StartsAt = r.row.Load().LeaderEpoch+1, had.Start
+	if !had.Lost {
+		c.DurableTo = had.End
+	}
+	var unsure, missing bool
+	l, err := r.Dir.OpenClean(r.Path, c)
+	if err == nil && l == nil {
+		if unsure, err = r.claimDir(); err == nil {
+			missing = r.missing()
+			l, found, err = r.Dir.Recover(r.Path, c)
+		}
+	}
+	var lost id.Offset
+	if err == nil {
+		lost = found.LostBelow
+		if had.End > l.LogEnd() {
+			lost = max(lost, had.End)
+		}
+		if unsure || missing || rolledBack {
+			lost = lostAll
+		}
+		if lost > 0 {
+			if err = r.noteLoss(l.LogStart(), lost); err != nil {
+				_ = l.Close()
+			}
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil {
+		if !errors.Is(err, logdir.ErrOffline) && (r.s.role != Failed || r.s.failure == nil || r.s.failure.Error() != err.Error()) {
+			r.Logger().Error("failed to open log", slog.Any("error", err), slog.Duration("retry", r.env.RetryFailed))
+		}
+		r.failLocked(err)
+		return
+	}
+	r.s.log, r.s.role, r.s.failure, r.s.damagedAt, r.s.soundFrom = l, Idle, nil, -1, 0
+	r.s.generation++
+	r.s.hw = max(min(r.s.hw, l.LogEnd()), l.LogStart())
+	for _, d := range found.Damaged {
+		if r.s.damagedAt < 0 || d.Offset < r.s.damagedAt {
+			r.s.damagedAt = d.Offset
+		}
+	}
+	r.s.whole, r.s.lostBelow = false, lost
+	if missing {
+		r.Logger().Warn("the log of an assigned replica is missing after metadata recovery; fetching it from the other replicas")
+	} else if lost > 0 {
+		r.Logger().Error("acknowledged records are missing from this replica's disk; fetching them from the other replicas", slog.Int64("end", int64(l.LogEnd())),
+			slog.String("below", lostText(r.s.lostBelow)))
+	}
+}
+
+// missing: metadata was lost, and what is left of it has a replica here that the disk has not. The partition may have moved away since.
+func (r *Replica) missing() bool {
+	if !r.row.Load().MetadataLost {
+		return false
+	}
+	_, err := r.env.FS.Stat(r.Path)
+	return errors.Is(err, vfs.ErrNotExist)
+}
+
+// claimDir sees to it that the directory of the replica's name is the replica's: that of an earlier topic of this name is renamed. If
+// partition.metadata names no topic that was ever here, but this replica had records, the file is damaged and is written anew; so it is where
+// nobody had any. unsure: the file cannot be read or is gone, and nothing tells whose the records are, so the directory is renamed too, though
+// it may have been the replica's.
+func (r *Replica) claimDir() (unsure bool, err error) {
+	got, err := log.ReadMetadata(r.env.FS, r.Path)
+	if err == nil && got == r.TopicID {
+		return false, nil
+	}
+	if other, ok := r.env.View().TopicByID(got); err == nil && ok && other.Name != r.ID.Topic && strings.EqualFold(other.Name, r.ID.Topic) {
+		return false, fmt.Errorf("%w: %s belongs to topic %s, because the file system is case-insensitive; use a case-sensitive file system or another topic name", errcode.ErrStorage, r.Path, other.Name)
+	}
+	gone := errors.Is(err, vfs.ErrNotExist)
+	unsure = gone || errors.Is(err, log.ErrNoTopicID)
+	if err != nil && !unsure {
+		return false, err
+	}
+	unused := false
+	if unsure {
+		if unused, err = log.IsNew(r.env.FS, r.Path); err != nil || unused && gone {
+			return false, err
+		}
+	}
+	if unused || r.dirs.Ends.Get(r.Key()).End > 0 && (unsure || !r.dirs.Ends.HasTopic(got)) {
+		r.Logger().Warn("rewriting corrupt partition.metadata")
+		return false, log.WriteMetadata(r.env.FS, r.Path, r.TopicID)
+	}
+	if unsure {
+		got = r.TopicID // only to tell the directory from others that are set aside
+	}
+	to, err := log.SetAside(r.env.FS, r.Path, logdir.EncodeID(got))
+	if err != nil {
+		return false, err
+	}
+	r.Logger().Warn("renamed a partition directory whose topic ID does not match", slog.String("to", to), slog.Bool("topicIdUnreadable", unsure))
+	r.host.SetAside(to)
+	return unsure, nil
+}
+
+// reopenIfDue opens a failed replica again.
+func (r *Replica) reopenIfDue(conf *TopicConfig, rolledBack bool) {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	r.mu.Lock()
+	due := r.s.role == Failed && r.env.Clock.Boot() >= r.s.retryAt
+	l := r.s.log
+	if due {
+		r.s.log, r.s.epoch, r.s.rowEpoch = nil, -1, -1 // it begins as if it were new
+	}
+	r.mu.Unlock()
+	if !due {
+		return
+	}
+	r.Dir.LogClosed()
+	if l != nil {
+		_ = l.Close() // it has failed, which was logged; what it holds is found again by Open
+	}
+	r.open(conf, rolledBack)
+	if r.s.log != nil {
+		r.Logger().Info("log reopened after a disk error", slog.Int64("end", int64(r.s.log.LogEnd())))
+	}
+}
+
+// Inherit makes a replica the same one as before its move: whom it followed, and where it may not lead, still counts. A leader asks for the next epoch.
+func (r *Replica) Inherit(moved *Replica, row *state.Partition) {
+	self, _ := r.env.Self()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.s.followed, r.s.overEpoch = moved.s.followed, moved.s.overEpoch
+	if r.s.role == Idle && row.Leader == self && row.LeaderEpoch == r.s.overEpoch {
+		r.s.refused = row.LeaderEpoch
+		r.resign(row.LeaderEpoch, self)
+	}
+}
+
+// Close closes a replica that is not this broker's any more. Its directory stays.
+func (s *Set) Close(r *Replica, closing func(*log.Log) error) {
+	s.mu.Lock()
+	if s.replicas[r.ID] == r {
+		delete(s.replicas, r.ID)
+	}
+	s.mu.Unlock()
+	r.unfollow()
+	r.Dir.LogClosed()
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	r.mu.Lock()
+	r.leaveRoleLocked(fmt.Errorf("%w: %s", errcode.ErrUnknownTopicOrPartition, r))
+	r.s.role = Closed
+	l := r.s.log
+	r.mu.Unlock()
+	if l != nil {
+		if err := closing(l); err != nil && !errors.Is(err, log.ErrClosed) {
+			r.Logger().Error("log not closed cleanly", slog.Any("error", err))
+		}
+	}
+}
+
+// StopServing answers whoever waits.
+func (s *Set) StopServing() {
+	for _, r := range s.All() {
+		r.appendMu.Lock()
+		r.mu.Lock()
+		r.leaveRoleLocked(fmt.Errorf("%w: %w", errcode.ErrNotLeader, errcode.ErrStopped))
+		r.s.role = Closed
+		r.mu.Unlock()
+		r.appendMu.Unlock()
+	}
+}
+
+// CloseLogs closes the logs in order, and notes for the next start how they are.
+func (s *Set) CloseLogs() (synced bool) {
+	var lacking atomic.Bool
+	SyncAll(slices.DeleteFunc(s.All(), func(r *Replica) bool { return r.s.log == nil || r.s.log.SyncedEnd() == r.s.log.LogEnd() }))
+	closing := map[*logdir.Dir]*log.Closing{}
+	for _, d := range s.dirs.All {
+		if d.Offline() != nil {
+			lacking.Store(true)
+		} else if c := d.BeginShutdown(); c != nil {
+			closing[d] = c
+		}
+	}
+	task.InParallel(s.All(), s.env.Workers, func(r *Replica) {
+		r.appendMu.Lock()
+		defer r.appendMu.Unlock()
+		if r.s.log == nil {
+			lacking.Store(true) // nobody knows what it has
+			return
+		}
+		shut := r.s.log.Close
+		if c := closing[r.Dir]; c != nil && r.s.damagedAt < 0 {
+			shut = func() error { return c.Close(r.s.log) }
+		}
+		if err := errors.Join(shut(), r.s.log.Failed()); err != nil {
+			r.Logger().Error("log not closed cleanly", slog.Any("error", err))
+			lacking.Store(true)
+		}
+	})
+	for d, c := range closing {
+		if err := c.End(); err != nil {
+			s.env.Log.Warn("failed to record a clean shutdown; the logs will be scanned at the next start", slog.String("directory", d.Path), slog.Any("error", err))
+		}
+	}
+	return !lacking.Load()
+}

@@ -1,0 +1,77 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Snapshot is a log and its high watermark in one leader epoch. Whatever is read from it may be returned only after Confirm.
+type Snapshot struct {
+	Replica       *Replica
+	Log           *log.Log
+	HighWatermark id.Offset
+	Epoch         id.LeaderEpoch
+	Follower      bool
+	AgreedStart   id.Offset // no electable replica's log starts below this; set by Confirm
+}
+
+// BeginRead checks the role and the client's leader epoch (-1: none). allowFollower also admits an in-sync follower (KIP-392).
+func (r *Replica) BeginRead(epoch id.LeaderEpoch, allowFollower bool) (Snapshot, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Snapshot{Replica: r, Log: r.s.log, HighWatermark: r.s.hw, Epoch: r.s.epoch, Follower: r.s.role == Following}, r.readableLocked(allowFollower, epoch)
+}
+
+// Confirm checks, after the read, that the epoch is unchanged and that a leader holds its lease. With an error, retry is when another
+// attempt may succeed; 0: the client should get the error now.
+func (s *Snapshot) Confirm() (retry time.Duration, err error) {
+	r := s.Replica
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.readableLocked(s.Follower, -1) != nil || r.s.epoch != s.Epoch {
+		return 0, fmt.Errorf("%w: the leader of %s changed", errcode.ErrNotLeader, r)
+	}
+	if s.AgreedStart = r.s.startAgreed; r.s.role != Leading {
+		return 0, nil
+	}
+	return r.visibleLocked(s.HighWatermark)
+}
+
+// readableLocked says whether a consumer may read here: from a leader, or from a follower that is in sync and hears of the cluster. One that does not would
+// keep its readers from what is new for as long as they do not ask the leader. One that has not heard of this leader what is committed might show less
+// than was shown before.
+func (r *Replica) readableLocked(allowFollower bool, epoch id.LeaderEpoch) error {
+	if r.s.role != Following || !allowFollower {
+		return r.leadsLocked(epoch)
+	}
+	if err := r.epochLocked(epoch); err != nil {
+		return err
+	}
+	self, _ := r.env.Self()
+	_, leased := r.env.Lease().Held(r.env.Clock.Boot())
+	if row := r.row.Load(); row.LeaderEpoch != r.s.epoch || !slices.Contains(row.ISR, self) || !leased || !r.s.marked || r.s.damagedAt >= 0 {
+		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync", errcode.ErrNotLeader, r, row.Leader)
+	}
+	return nil
+}
+
+// PreferredReplica is the replica that a client should read from in place of this leader; nil: none. Followers of builds of level 1 refuse consumers, and franz-go
+// would ask one again and again for half an hour after its node has gone back.
+func (r *Replica) PreferredReplica(rack, listener string, offset id.Offset) *id.BrokerID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.role != Leading || !r.env.ReadNearby || r.env.View().Level() < state.NearbyLevel {
+		return nil
+	}
+	leader := r.leaderLocked(r.env.Clock.Boot())
+	if b := leader.Nearby(rack, listener, offset); b != id.NoBroker {
+		return &b
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// A follower's log that diverges from the leader's is usually truncated. In two cases it must not be.
+// The follower gets a new directory instead, and is filled anew. One rename takes the old one away, so a crash leaves all of it or nothing.
+
+// rebuild is a follower's wish for a new directory.
+type rebuild struct {
+	epoch    id.LeaderEpoch // of the leader from whose log it diverges
+	keep     bool           // the old directory is set aside, not deleted
+	why      string
+	from, to id.Offset // the range that the leader does not have, if known
+}
+
+var errRebuild = errors.New("the replica is waiting to be rebuilt")
+
+// mayBeOnlyCopy reports whether a reassignment has found a log here whose records are from before metadata was lost.
+func (r *Replica) mayBeOnlyCopy(l *log.Log) bool {
+	self, _ := r.env.Self()
+	row := r.row.Load()
+	return slices.Contains(row.Adding, self) && !row.HasCommitted(self) && l.LogStart() < l.LogEnd() && state.Leapt(l.LatestEpoch(), row.LeaderEpoch)
+}
+
+// requestRebuild leaves it to the reconciler, which alone opens and closes logs. appendMu is held.
+func (r *Replica) requestRebuild(w *rebuild) error {
+	r.mu.Lock()
+	w.epoch, r.s.rebuild = r.s.epoch, w
+	r.mu.Unlock()
+	r.host.Reconcile(r.ID)
+	return errRebuild
+}
+
+// RebuildIfRequested takes a follower's directory away if it has asked for that, and reports whether the replica is to be opened again.
+func (s *Set) RebuildIfRequested(r *Replica, row *state.Partition, cancelMove func(id.TopicPartition)) bool {
+	r.mu.Lock()
+	w := r.s.rebuild
+	r.s.rebuild = nil
+	r.mu.Unlock()
+	if self, _ := s.env.Self(); w == nil || w.epoch != row.LeaderEpoch || row.HasCommitted(self) {
+		return false
+	}
+	cancelMove(r.ID)
+	s.Close(r, (*log.Log).Close)
+	if err := r.removeDir(w); err != nil {
+		r.Logger().Error("failed to remove a divergent log; will retry", slog.Any("error", err))
+		return true
+	}
+	r.reportTruncation(w.from, w.to)
+	r.Dir.AddReplicas(-1)
+	if err := s.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { return k == r.Key() }); err != nil { // the new log counts as one that has lost records then
+		r.Logger().Warn("failed to remove a discarded log from the log end checkpoint", slog.Any("error", err))
+	}
+	return true
+}
+
+func (r *Replica) removeDir(w *rebuild) error {
+	unique := fmt.Sprint(logdir.EncodeID(r.TopicID), "-", r.env.LogNow())
+	if !w.keep {
+		if err := log.Discard(r.env.FS, r.Path, unique); err != nil {
+			return err
+		}
+		r.Logger().Warn("discarded the log; rebuilding the replica from the leader", slog.String("reason", w.why))
+		r.env.Go(func(context.Context) { r.Dir.FinishDeletes(w.why) })
+		return nil
+	}
+	to, err := log.SetAside(r.env.FS, r.Path, unique)
+	if err != nil {
+		return err
+	}
+	r.Logger().Warn("renamed a log that diverges from the leader's; inspect it with barnabas log dump", slog.String("to", to), slog.String("reason", w.why))
+	r.host.SetAside(to)
+	return nil
+}

@@ -1,0 +1,276 @@
+// Package replica owns the state of this broker's replicas: roles, ISR, watermarks, log writes and repair.
+//
+// A Replica has two locks, taken in this order: appendMu, to write the log or change the role, then mu, for its fields and never across I/O.
+// Neither is visible outside the package. Decisions are made by the pure package replication.
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Role is what a replica does.
+type Role uint8
+
+const (
+	// Idle: no leader is known, or this incarnation may not lead the row's epoch. Everything is answered ErrNotLeader.
+	Idle Role = iota
+	// Following: a fetcher pulls from the leader.
+	Following
+	// Leading: appends and answers, within the right to serve.
+	Leading
+	// Failed: the disk failed; nothing is written or served until the replica is opened again.
+	Failed
+	// Closed: closed for good (deleted, or the manager stopped).
+	Closed
+)
+
+func (r Role) String() string {
+	return [...]string{"idle", "following", "leading", "failed", "gone"}[r]
+}
+
+// Replica is this broker's copy of one partition.
+type Replica struct {
+	*shared
+	// The exported fields never change.
+	ID      id.TopicPartition
+	TopicID id.TopicID
+	Dir     *logdir.Dir
+	Path    string
+	Traffic *Traffic
+
+	// row is the newest applied row; role decisions follow it, but what it fences is fenced at once.
+	row  atomic.Pointer[state.Partition]
+	conf atomic.Pointer[TopicConfig]
+
+	// appendMu is held by whoever writes the log or changes the role. The log pointer changes only under it and mu.
+	appendMu  sync.Mutex
+	repairing repair // under appendMu: the one that runs
+
+	countedBytes int64 // its share of Traffic.Stored; only Tick uses it
+
+	mu sync.Mutex
+	s  replicaState
+}
+
+// replicaState is guarded by replica.mu.
+type replicaState struct {
+	log        *log.Log
+	ticksLeft  uint8  // 0: not in the active list
+	generation uint32 // counts how often log was opened
+	role       Role
+	epoch      id.LeaderEpoch    // of the role
+	rowEpoch   id.PartitionEpoch // of the row that isr is from
+	leader     id.BrokerID
+	replicas   []id.BrokerID
+	isr        []id.BrokerID
+	eligible   []id.BrokerID
+	hw         id.Offset
+	followed   lease.Following
+	// startAgreed: the log of each replica that may lead begins here or above, as far as this run has heard (retention.go).
+	startAgreed id.Offset
+	// startRefused: this follower's disk has not taken the leader's log start.
+	startRefused  bool
+	hwWatch       watchers        // consumers: the high watermark, the right to serve or the role changed
+	subscriptions []*Subscription // followers: the log end or the role changed
+	// startWatch: the log start of a follower has risen, or the role changed.
+	startWatch watchers
+	failure    error
+	refusal    error          // why the disk refused the last append or log start (not for want of room); nil once one succeeded
+	overEpoch  id.LeaderEpoch // this process may not lead at or below it: what followers have of that epoch may not be here
+	damagedAt  id.Offset      // bytes from here on are damaged; -1: none
+	soundFrom  id.Offset      // behind the last damage that it has met as the leader; 0: not known
+	retryAt    time.Duration  // Boot time at which a failed replica is opened again, or a refusing disk is told of again
+	whole      bool           // the log has every committed record, as far as this run can know (compare.go)
+	compared   bool           // the leader of this epoch has found the last batch here to be its own (log.Tail)
+	marked     bool           // this follower has heard what its leader takes for committed, and has it
+	lostBelow  id.Offset      // records up to here were durable and are gone; 0: none known
+	cutting    bool           // the log is being shortened: how far it reaches is noted by whoever does it
+	rebuild    *rebuild       // asked for, and not yet looked at (rebuild.go)
+	refused    id.LeaderEpoch // the last leadership refused, so that it is logged once
+
+	lead leadState // meaningful while leading
+}
+
+// leadState is what only a leader has.
+type leadState struct {
+	newest     id.BrokerEpoch // of the other replicas' brokers at the takeover: one above it has registered since
+	epochStart id.Offset      // log end at the takeover: the high watermark is not shown below it
+	tookStart  id.Offset      // log start at the takeover: nothing is shown before it is agreed
+	start      id.Offset      // where the log is to begin, once the whole ISR does (retention.go)
+	why        string         // what is below is to go
+	followers  map[id.BrokerID]*replication.Follower
+	pending    *isrChange
+	right      *lease.Leading
+	severed    time.Duration // since when there is no right to serve; 0: there is
+	acks       []*ackWait    // ascending offsets
+	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1. acksOneEnd includes the writes that still wait.
+	acked, acksOneEnd id.Offset
+	// superseded: the next leader has made its final fetch (takeover.go), possibly before the election is applied here.
+	superseded bool
+	// mirrored: in this epoch only a mirror writes (mirror.go).
+	mirrored bool
+	// resigning: leadership is being handed over, nothing is served any more.
+	resigning bool
+	// compare, unless nil: nobody knows yet whether this log is whole, and nothing is appended, shown or replicated.
+	compare *comparison
+	// proposeAfter is the Boot time before which no change of the ISR is proposed, after a refusal.
+	proposeAfter time.Duration
+}
+
+// leaderLocked is what this leader decides on. now is a Boot time that was just read; where all replicas are in sync nobody is measured by it.
+func (r *Replica) leaderLocked(now time.Duration) replication.Leader {
+	r.readHeartbeatsLocked()
+	self, epoch := r.env.Self()
+	l := replication.Leader{
+		Self: lease.Member{Broker: self, Epoch: epoch}, Replicas: r.s.replicas, ISR: r.s.isr, Eligible: r.s.eligible, Followers: r.s.lead.followers,
+		Start: r.s.log.LogStart(), DeletesFrom: r.s.log.DeletesFrom(), End: r.s.log.LogEnd(), Synced: r.syncedEnd(r.s.log), Took: r.s.lead.epochStart,
+		Named: r.s.lead.start, Unagreed: r.unagreedLocked(),
+		MinISR: r.minISRLocked(), Lag: r.lag.at(now), LagMax: r.LagLimit(), View: r.env.View(),
+		AcksOneEnd: r.s.lead.acksOneEnd, Stopping: r.leaving.Load(), ReadBelowMinISR: r.env.ReadBelowMinISR,
+	}
+	if p := r.s.lead.pending; p != nil {
+		l.Asked = p.isr
+	}
+	return l
+}
+
+// LeaderLog returns the open log if the replica leads and nothing newer is known. epoch is the caller's idea of the leader
+// epoch, -1 for none (KIP-320).
+func (r *Replica) LeaderLog(epoch id.LeaderEpoch) (*log.Log, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.s.log, r.leadsLocked(epoch)
+}
+
+// leadsLocked checks role and epochs, and that the leader may begin.
+func (r *Replica) leadsLocked(epoch id.LeaderEpoch) error {
+	if err := r.electedLocked(epoch); err != nil {
+		return err
+	}
+	if r.s.lead.compare != nil {
+		return fmt.Errorf("%w: %s is comparing its log with the other replicas", errcode.ErrNotLeader, r)
+	}
+	return nil
+}
+
+// electedLocked checks role and epochs.
+func (r *Replica) electedLocked(epoch id.LeaderEpoch) error {
+	if err := r.epochLocked(epoch); err != nil {
+		return err
+	}
+	if row := r.row.Load(); r.s.role != Leading || row.LeaderEpoch != r.s.epoch {
+		return fmt.Errorf("%w: %s (%v at epoch %d, leader %d)", errcode.ErrNotLeader, r, r.s.role, row.LeaderEpoch, row.Leader)
+	}
+	return nil
+}
+
+// epochLocked checks that the replica is there, and what a client takes for the leader's epoch; -1: it does not say.
+func (r *Replica) epochLocked(epoch id.LeaderEpoch) error {
+	row := r.row.Load()
+	known := max(row.LeaderEpoch, r.s.epoch)
+	switch {
+	case row == deletedRow || r.s.role == Closed:
+		return fmt.Errorf("%w: %s is deleted or closed", r.goneLocked(), r)
+	case epoch >= 0 && epoch > known:
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", errcode.ErrUnknownLeaderEpoch, r, known, epoch)
+	case epoch >= 0 && epoch < known:
+		return fmt.Errorf("%w: %s is at leader epoch %d, the request has %d", errcode.ErrFencedLeaderEpoch, r, known, epoch)
+	}
+	return nil
+}
+
+func (r *Replica) goneLocked() error {
+	if r.row.Load() == deletedRow {
+		return errcode.ErrUnknownTopicOrPartition
+	}
+	return errcode.ErrNotLeader
+}
+
+func (r *Replica) String() string { return fmt.Sprintf("%s-%d", r.ID.Topic, r.ID.Partition) }
+
+// syncedEnd is the end that counts for replication.
+func (r *Replica) syncedEnd(l *log.Log) id.Offset {
+	//plant:follower-unsynced condition r.s.role == Following
+	if r.env.UnsyncedAcks {
+		return l.LogEnd()
+	}
+	return l.SyncedEnd()
+}
+
+// advanceLocked raises the high watermark and the agreed log start as far as they may be, and settles the acks that waited for it. Those wait for enough replicas too.
+func (r *Replica) advanceLocked() {
+	r.touchLocked()
+	if r.s.role != Leading || r.s.lead.compare != nil || r.row.Load().LeaderEpoch != r.s.epoch { // the next leader may count on others than this one
+		return
+	}
+	var now time.Duration
+	if len(r.s.isr) < len(r.s.replicas) {
+		now = r.env.Clock.Boot()
+	}
+	leader := r.leaderLocked(now)
+	if hw := leader.HighWatermark(); hw > r.s.hw {
+		r.s.hw = hw
+		r.s.hwWatch.wake()
+		if r.env.ReadNearby {
+			r.wakeFollowersLocked() // followers have readers who wait for this
+		}
+	}
+	if r.s.startAgreed < leader.Start && leader.CommonStart(leader.Start) == leader.Start {
+		r.s.startAgreed = leader.Start
+		r.s.hwWatch.wake()
+		r.wakeFollowersLocked()
+	}
+	r.noteSyncedLocked(leader.Synced)
+	r.releaseOnesLocked(&leader)
+	n := 0
+	for n < len(r.s.lead.acks) && r.s.lead.acks[n].need <= r.s.hw && (n > 0 || leader.Acknowledges()) {
+		r.s.lead.acks[n].settle(nil)
+		n++
+	}
+	r.s.lead.acks = slices.Delete(r.s.lead.acks, 0, n)
+}
+
+func (r *Replica) minISRLocked() int { return r.row.Load().MinISR(r.conf.Load().MinISR) }
+
+// leaveRoleLocked answers whoever waits and forgets what belonged to the role. An epoch that was led is over.
+func (r *Replica) leaveRoleLocked(why error) {
+	if r.s.role == Leading {
+		r.s.overEpoch = max(r.s.overEpoch, r.s.epoch)
+	}
+	for _, a := range r.s.lead.acks {
+		a.settle(why)
+	}
+	r.s.lead, r.s.marked = leadState{}, false
+	r.s.hwWatch.wake()
+	r.wakeFollowersLocked()
+	r.s.startWatch.wake()
+}
+
+// Key identifies the partition by topic ID.
+func (r *Replica) Key() state.TopicIDPartition {
+	return state.TopicIDPartition{Topic: r.TopicID, Partition: r.ID.Partition}
+}
+
+// Row returns the partition's latest metadata.
+func (r *Replica) Row() *state.Partition { return r.row.Load() }
+
+// Config returns the topic's configuration.
+func (r *Replica) Config() *TopicConfig { return r.conf.Load() }
+
+// Logger adds the partition to each message.
+func (r *Replica) Logger() *slog.Logger {
+	return r.env.Log.With(slog.String("topic", r.ID.Topic), slog.Int("partition", int(r.ID.Partition)))
+}

@@ -1,0 +1,164 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// Retention. The leader alone decides what is too old or too much. Followers take the new log start over with their next fetch, and delete what is
+// below; the leader does so last, and tells them that the start is agreed. A new leader serves no consumer until its log start is agreed.
+
+// RaiseLogStart deletes everything below an offset, on the followers first. So no later leader's log starts lower than this leader has shown.
+func (r *Replica) RaiseLogStart(to id.Offset, why string) error {
+	r.mu.Lock()
+	if r.leadsLocked(-1) == nil && to > r.s.lead.start {
+		r.s.lead.start, r.s.lead.why = to, why
+	}
+	r.wakeFollowersLocked()
+	r.mu.Unlock()
+	return r.deleteAgreed()
+}
+
+// deleteAgreed deletes what the other members of the ISR have deleted.
+func (r *Replica) deleteAgreed() error {
+	r.appendMu.Lock()
+	r.mu.Lock()
+	l, to, why := r.s.log, r.agreedStartLocked(), r.s.lead.why
+	r.mu.Unlock()
+	var err error
+	if to >= 0 {
+		err = r.setLogStart(l, to, why)
+	}
+	r.appendMu.Unlock()
+	r.mu.Lock()
+	r.advanceLocked()
+	r.s.startWatch.wake()
+	r.mu.Unlock()
+	return r.CheckError("delete old segments", l, err)
+}
+
+// agreedStartLocked is where the log is to begin by the leader's wish and every other member of the ISR has it begin; -1: where it does.
+func (r *Replica) agreedStartLocked() id.Offset {
+	if r.leadsLocked(-1) != nil {
+		return -1
+	}
+	leader := r.leaderLocked(0)
+	to := leader.CommonStart(r.s.lead.start)
+	if to <= r.s.log.LogStart() {
+		return -1
+	}
+	return to
+}
+
+// startsChangedLocked: a follower has raised its log start, or the ISR is another.
+func (r *Replica) startsChangedLocked() {
+	r.s.startWatch.wake()
+	if r.agreedStartLocked() >= 0 {
+		r.env.Go(func(context.Context) { _ = r.deleteAgreed() })
+	}
+}
+
+// setLogStart raises the log start where it is remembered: in the log, and for the case that it is wounded. appendMu is held.
+func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
+	from, size := l.LogStart(), l.Size()
+	err := r.beginAt(l, to)
+	if l.Size() < size {
+		r.removeDeleted(l, l.FirstBase())
+	}
+	if err == nil {
+		r.Logger().Info("old records deleted", slog.Int64("from", int64(from)), slog.Int64("to", int64(to)), slog.Int64("bytes", size-l.Size()), slog.String("reason", why))
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if max(r.s.damagedAt+1, r.s.soundFrom) <= min(l.LogStart(), l.FirstBase()) { // damage has gone with its segment
+		r.s.damagedAt, r.s.soundFrom = -1, 0
+	}
+	return err
+}
+
+// removeDeleted removes the files of deleted segments after file.delete.delay.ms; sooner if the disk is full, or the broker stops.
+func (r *Replica) removeDeleted(l *log.Log, below id.Offset) {
+	delay := r.conf.Load().DeleteDelay
+	r.env.Go(func(ctx context.Context) {
+		due := time.NewTimer(delay)
+		defer due.Stop()
+		for waits := true; waits && r.Dir.Full() == nil; {
+			select {
+			case <-ctx.Done():
+				waits = false
+			case <-due.C:
+				waits = false
+			case <-time.After(r.env.RetryFailed):
+			}
+		}
+		if err := l.RemoveDeleted(below); err != nil {
+			r.Logger().Error("failed to remove the files of deleted segments; will retry", slog.Any("error", err))
+		}
+	})
+}
+
+// DeleteBelow raises the log start, and returns what it is to be.
+func (r *Replica) DeleteBelow(offset id.Offset) (id.Offset, error) {
+	r.mu.Lock()
+	err := r.leadsLocked(-1)
+	l, hw := r.s.log, r.s.hw
+	if err == nil {
+		_, err = r.visibleLocked(hw)
+	}
+	r.mu.Unlock()
+	switch {
+	case err != nil:
+		return 0, err
+	case r.Mirror() != "":
+		return 0, fmt.Errorf("%w: %s is mirrored: delete the records at the source", errcode.ErrPolicyViolation, r)
+	case r.conf.Load().Compacts && !r.conf.Load().Deletes:
+		return 0, fmt.Errorf("%w: cleanup.policy of %s is compact", errcode.ErrPolicyViolation, r.ID.Topic)
+	case offset == -1:
+		offset = hw
+	case offset < 0 || offset > hw:
+		return 0, fmt.Errorf("%w: the high watermark of %s is %d, cannot delete up to offset %d", errcode.ErrOffsetOutOfRange, r, hw, offset)
+	}
+	if offset > l.LogStart() {
+		return offset, r.RaiseLogStart(offset, "DeleteRecords request")
+	}
+	return offset, nil
+}
+
+// LowWatermark is where the log begins at all replicas that are live or in sync. The leader's begins there after those in sync.
+func (r *Replica) LowWatermark() (id.Offset, error) {
+	r.appendMu.Lock() // whoever raises the start holds it until the file of log ends has it too
+	defer r.appendMu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.leadsLocked(-1); err != nil {
+		return 0, err
+	}
+	leader := r.leaderLocked(0)
+	return leader.LowWatermark(r.TopicID, r.ID.Partition), nil
+}
+
+// Compactable returns the log and the offset below which it may be compacted, or nil if it must be left alone.
+func (r *Replica) Compactable() (*log.Log, id.Offset) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.damagedAt >= 0 || r.s.role != Following && r.leadsLocked(-1) != nil {
+		return nil, 0
+	}
+	return r.s.log, r.s.hw
+}
+
+// BeginCompaction returns the log, if it is open, and the offset below which tombstones and markers may be removed.
+func (r *Replica) BeginCompaction() (*log.Log, id.Offset) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.s.role == Leading {
+		return r.s.log, new(r.leaderLocked(0)).DeletesTo()
+	}
+	return r.s.log, log.All
+}

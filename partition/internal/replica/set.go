@@ -1,0 +1,168 @@
+package replica
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/internal/logdir"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// Fetchers replicate from leaders. They are called without Replica.mu.
+type Fetchers interface {
+	Follow(r *Replica, leader id.BrokerID)
+	// Unfollow returns, by leader, the Boot time of the last fetch that may have extended its lease.
+	Unfollow(r *Replica) map[id.BrokerID]time.Duration
+	Refresh(r *Replica)
+	RefreshAll()
+}
+
+// Host is what replicas ask of the rest of the broker. None of its functions may block or lock a replica.
+type Host struct {
+	Fetchers        Fetchers
+	Reconcile       func(id.TopicPartition)
+	WriteMarkers    func(*Replica) // those that the metadata lists as missing
+	AbortHanging    func(id.TopicPartition)
+	FoundCorruption func()
+	SetAside        func(path string) // a directory was renamed, and is left to the operator
+}
+
+// shared is the state that all replicas of a broker have in common.
+type shared struct {
+	env       *env.Env
+	host      Host
+	dirs      *logdir.Set
+	began     time.Duration // Boot time since which the cluster port has been open
+	lag       lagClock
+	counts    counts
+	proposals chan struct{} // semaphore of maxProposals
+	active    activeList
+	updates   atomic.Uint64
+	copyOut   *env.Throttle
+
+	unsynced task.Pending[*Replica]
+	syncDue  task.Signal
+	lastSync atomic.Int64 // duration of the latest sync
+
+	leaving       atomic.Bool // a controlled shutdown has begun
+	stoppingPeers sync.Map    // id.BrokerID -> the id.BrokerEpoch that announced its shutdown
+}
+
+// Set is the open replicas of a broker. Only one goroutine at a time may open, update or close the replica of a partition.
+type Set struct {
+	*shared
+	mu       sync.RWMutex
+	replicas map[id.TopicPartition]*Replica
+}
+
+// NewSet returns an empty set.
+func NewSet(e *env.Env, dirs *logdir.Set) *Set {
+	return &Set{replicas: map[id.TopicPartition]*Replica{}, shared: &shared{env: e, dirs: dirs, syncDue: task.NewSignal(), proposals: make(chan struct{}, maxProposals),
+		lag: newLagClock(e.Clock.Boot(), 2*e.CheckEvery()), copyOut: e.Throttle("leader.replication.throttled.rate")}}
+}
+
+// Start must be called before the first replica is opened.
+func (s *Set) Start(host Host) {
+	s.host, s.began = host, s.env.Clock.Boot()
+	s.env.Go(s.syncLoop)
+}
+
+// ByKey finds the replica that another broker asks for.
+func (s *Set) ByKey(key state.TopicIDPartition) (*Replica, error) {
+	topic, ok := s.env.View().TopicByID(key.Topic)
+	if !ok {
+		return nil, fmt.Errorf("%w: topic id %s", errcode.ErrUnknownTopicOrPartition, key.Topic)
+	}
+	return s.LookupID(topic.Name, key.Topic, key.Partition)
+}
+
+// All returns the replicas in no order.
+func (s *Set) All() []*Replica {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	out := make([]*Replica, 0, len(s.replicas))
+	for _, r := range s.replicas {
+		out = append(out, r)
+	}
+	return out
+}
+
+// Find returns the replica or nil.
+func (s *Set) Find(tp id.TopicPartition) *Replica {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.replicas[tp]
+}
+
+// Lookup finds the replica of a partition, or says which error a client is to see.
+func (s *Set) Lookup(topic string, partition int32) (*Replica, error) {
+	if r := s.Find(id.TopicPartition{Topic: topic, Partition: partition}); r != nil {
+		return r, nil
+	}
+	if _, ok := s.env.View().Partition(topic, partition); ok {
+		return nil, fmt.Errorf("%w: %s-%d has no open replica on this broker", errcode.ErrNotLeader, topic, partition)
+	}
+	return nil, fmt.Errorf("%w: %s-%d", errcode.ErrUnknownTopicOrPartition, topic, partition)
+}
+
+// LookupID is Lookup for a topic that its client may know by an id; a zero id stands for any topic of the name. A topic that was
+// made again under the name is another one.
+func (s *Set) LookupID(topic string, tid id.TopicID, partition int32) (*Replica, error) {
+	if tid == (id.TopicID{}) {
+		return s.Lookup(topic, partition)
+	}
+	if topic == "" {
+		return nil, fmt.Errorf("%w: %s", errcode.ErrUnknownTopicID, tid)
+	}
+	r, err := s.Lookup(topic, partition)
+	if err == nil && r.TopicID != tid {
+		return nil, fmt.Errorf("%w: %s (topic %s has ID %s)", errcode.ErrUnknownTopicID, tid, topic, r.TopicID)
+	}
+	return r, err
+}
+
+// Fence hands a replica its newest row, so that what it answers by an older one stops now; the role follows later.
+func (s *Set) Fence(v *state.View, tp id.TopicPartition, topic id.TopicID) {
+	r := s.Find(tp)
+	if r == nil || r.TopicID != topic {
+		return
+	}
+	if row, ok := v.Partition(tp.Topic, tp.Partition); ok {
+		if t, ok := v.Topic(tp.Topic); ok && t.ID == topic {
+			r.fence(row)
+			return
+		}
+	}
+	r.fence(deletedRow)
+}
+
+// fence never goes back: the reconciler may hand over a row that is older than one just applied.
+func (r *Replica) fence(row *state.Partition) {
+	for {
+		old := r.row.Load()
+		if old.Epoch >= row.Epoch || r.row.CompareAndSwap(old, row) {
+			return
+		}
+	}
+}
+
+// deletedRow is the row of a partition that has none.
+var deletedRow = &state.Partition{Leader: id.NoBroker, LeaderEpoch: 1<<31 - 1, Epoch: 1<<31 - 1}
+
+// FenceTopic stops the replicas of a deleted topic from serving.
+func (s *Set) FenceTopic(c *state.Change) {
+	for p := range c.Partition { // of a deleted topic: how many it had
+		if r := s.Find(id.TopicPartition{Topic: c.Topic, Partition: p}); r != nil && r.TopicID == c.TopicID {
+			r.fence(deletedRow)
+		}
+	}
+}
+
+// Updates counts the calls of Update. While it stays the same, no replica was added or reassigned.
+func (s *Set) Updates() uint64 { return s.updates.Load() }

@@ -1,0 +1,110 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// Status is a consistent copy of a replica's state, for reports and estimates. Clients are served from a Snapshot.
+type Status struct {
+	Role          Role
+	Epoch         id.LeaderEpoch
+	Log           *log.Log // nil: not open
+	HighWatermark id.Offset
+	CorruptFrom   id.Offset // -1: no known corruption
+	LostRecords   bool
+	Problem       error         // why it is offline, or cannot read or write
+	Awaited       []id.BrokerID // brokers that must return after a metadata recovery
+	Waiters       int           // parked consumer fetches
+
+	// The rest is set on leaders only.
+	UnderMinISR bool
+	ProposedISR []id.BrokerID
+	FollowerLag int64 // records that the slowest live follower is behind
+	NoRecords   bool  // after a metadata recovery, no replica has the partition's records
+}
+
+// Status does not access the disk.
+func (r *Replica) Status() Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	st := Status{Role: r.s.role, Epoch: r.s.epoch, Log: r.s.log, HighWatermark: r.s.hw, CorruptFrom: r.s.damagedAt, LostRecords: r.s.lostBelow > 0,
+		Problem: cmp.Or(r.s.failure, r.s.refusal), Awaited: r.awaitedLocked(r.env.View()), Waiters: len(r.s.hwWatch),
+		UnderMinISR: r.s.role == Leading && len(r.s.isr) < r.minISRLocked(), NoRecords: r.s.lead.compare != nil && r.s.lead.compare.astray}
+	if r.s.failure == nil && r.s.damagedAt >= 0 {
+		st.Problem = errors.New(r.damageLocked())
+	}
+	if p := r.s.lead.pending; p != nil {
+		st.ProposedISR = p.isr
+	}
+	for b, f := range r.s.lead.followers {
+		if f.End >= 0 && r.env.IsLive(b) {
+			st.FollowerLag = max(st.FollowerLag, int64(r.s.log.LogEnd()-f.End))
+		}
+	}
+	return st
+}
+
+// Leadership returns the first offset of the leader epoch and the high watermark, if the replica leads.
+func (r *Replica) Leadership() (start, hw id.Offset, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.s.lead.epochStart, r.s.hw, r.s.role == Leading
+}
+
+// counts are what has happened here since the start, for those who watch.
+type counts struct {
+	topics       sync.Map     // id.TopicID -> *traffic
+	left, joined atomic.Int64 // ISR shrinks and expansions
+	truncated    atomic.Int64 // records removed to match a leader
+}
+
+// Traffic is shared by the replicas of a topic. So it does not fall when one of them moves away.
+type Traffic struct{ Written, Read, Records, Rejected, Stored atomic.Int64 }
+
+func (c *counts) of(topic id.TopicID) *Traffic {
+	t, _ := c.topics.LoadOrStore(topic, new(Traffic))
+	return t.(*Traffic)
+}
+
+// isrChanged is called by the leader. A replica that was just opened knows no ISR from before.
+func (c *counts) isrChanged(before, now []id.BrokerID) {
+	if len(before) == 0 {
+		return
+	}
+	stayed := 0
+	for _, b := range now {
+		if slices.Contains(before, b) {
+			stayed++
+		}
+	}
+	c.left.Add(int64(len(before) - stayed))
+	c.joined.Add(int64(len(now) - stayed))
+}
+
+// Traffic is that of each topic here since the start. It forgets the topics that were deleted.
+func (s *Set) Traffic() map[string]*Traffic {
+	out := map[string]*Traffic{}
+	for key, value := range s.counts.topics.Range {
+		if topic, ok := s.env.View().TopicByID(key.(id.TopicID)); ok {
+			out[topic.Name] = value.(*Traffic)
+		} else {
+			s.counts.topics.Delete(key)
+		}
+	}
+	return out
+}
+
+// TruncatedRecords counts the offsets removed from replicas on this broker because the leader does not have them.
+func (s *Set) TruncatedRecords() int64 { return s.counts.truncated.Load() }
+
+// ISRChanges is how often a replica has left, and has joined, the ISR of a partition that this broker led or took over.
+func (s *Set) ISRChanges() (left, joined int64) {
+	return s.counts.left.Load(), s.counts.joined.Load()
+}

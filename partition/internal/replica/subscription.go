@@ -1,0 +1,130 @@
+package replica
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// A fetch restates the position of every partition in its session. For a follower that is caught up, the leader records this once per session,
+// in a Heartbeat. The replica reads the heartbeat when it next needs the follower's lag or its own lease.
+
+// Heartbeat is the latest fetch of a session.
+type Heartbeat struct {
+	last atomic.Pointer[beat]
+	idle atomic.Int64 // subscriptions that depend on it
+}
+
+type beat struct {
+	FollowerFetch
+	boot, lag time.Duration // when it arrived or stopped waiting
+}
+
+// Beat records a fetch for the idle subscriptions of its session. Partitions that it removes or names must have been passed to Unsubscribe or
+// RecordFetch before, because it says nothing about their previous positions.
+func (s *Set) Beat(h *Heartbeat, f *FollowerFetch, now time.Duration) {
+	h.last.Store(&beat{*f, now, s.lag.at(now)})
+}
+
+// overdue reports whether idle replicas may have to shrink their ISR, or have lost their lease.
+func (s *Set) overdue(h *Heartbeat, now time.Duration) bool {
+	if h.idle.Load() == 0 {
+		return false
+	}
+	last := h.last.Load()
+	_, leased := s.env.Lease().Held(now)
+	return s.lag.at(now)-last.lag > s.env.ReplicaLagMax || !leased && (!last.Stamped || now >= last.Stamp+lease.Duration)
+}
+
+func (s *Set) wakeIdle(h *Heartbeat) {
+	for _, r := range s.All() {
+		r.mu.Lock()
+		for _, sub := range r.s.subscriptions {
+			if sub.Heartbeat == h {
+				r.endIdleLocked(sub)
+				sub.Wake()
+			}
+		}
+		r.mu.Unlock()
+	}
+}
+
+// Subscription connects a replica to a follower's fetch session.
+type Subscription struct {
+	Heartbeat *Heartbeat
+	// Wake is called, with the replica locked, when there may be something new for the follower. The session must then call RecordFetch
+	// regularly until TryIdle succeeds.
+	Wake func()
+
+	idle *beat // the last one applied; nil: not idle. Guarded by Replica.mu.
+}
+
+// Subscribe adds the replica to a session.
+func (r *Replica) Subscribe(sub *Subscription) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.s.subscriptions = append(r.s.subscriptions, sub)
+}
+
+// Unsubscribe removes the replica from a session.
+func (r *Replica) Unsubscribe(sub *Subscription) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.endIdleLocked(sub)
+	r.s.subscriptions = slices.DeleteFunc(r.s.subscriptions, func(s *Subscription) bool { return s == sub })
+}
+
+// TryIdle lets the Heartbeat stand in for RecordFetch, if the follower is known to have the whole log.
+func (r *Replica) TryIdle(sub *Subscription, pos *replication.Position) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := sub.Heartbeat.last.Load()
+	f := r.s.lead.followers[last.From.Broker]
+	if f == nil || r.leadsLocked(pos.Epoch) != nil || f.Epoch != last.From.Epoch || f.End != pos.Offset || f.End != r.s.log.LogEnd() {
+		return false
+	}
+	if sub.idle == nil {
+		sub.Heartbeat.idle.Add(1)
+	}
+	r.applyBeatLocked(sub, last)
+	r.touchLocked()
+	return true
+}
+
+// readHeartbeatsLocked brings the idle followers up to date.
+func (r *Replica) readHeartbeatsLocked() {
+	for _, sub := range r.s.subscriptions {
+		if last := sub.Heartbeat.last.Load(); sub.idle != nil && sub.idle != last {
+			r.applyBeatLocked(sub, last)
+		}
+	}
+}
+
+func (r *Replica) applyBeatLocked(sub *Subscription, b *beat) {
+	sub.idle = b
+	if f := r.s.lead.followers[b.From.Broker]; f != nil && f.Epoch == b.From.Epoch && f.Newer(b.From.Epoch, b.Sent) {
+		f.Idle(b.lag)
+		r.s.lead.right.Fetched(b.From, b.Stamp, b.Stamped, b.boot)
+	}
+}
+
+func (r *Replica) endIdleLocked(sub *Subscription) {
+	r.touchLocked()
+	if sub.idle != nil {
+		r.readHeartbeatsLocked()
+		sub.idle = nil
+		sub.Heartbeat.idle.Add(-1)
+	}
+}
+
+// wakeFollowersLocked is called when the log, the replica set or the role has changed.
+func (r *Replica) wakeFollowersLocked() {
+	r.touchLocked()
+	for _, sub := range r.s.subscriptions {
+		r.endIdleLocked(sub)
+		sub.Wake()
+	}
+}

@@ -1,0 +1,124 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/env"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// A preferred leader election or a reassignment replaces a leader that is still acknowledging acks=1 writes. So before the new leader begins its
+// epoch, it fetches the rest of the previous leader's log. That request also stops further appends there. For replication this is the same as one
+// more fetch in the previous epoch. If it fails, the new leader begins with what it has, as after a crash.
+
+// FetchFromPredecessors makes the final fetches for those of the partitions that this broker is about to lead.
+func (s *Set) FetchFromPredecessors(ctx context.Context, v *state.View, partitions []id.TopicPartition) {
+	self, _ := s.env.Self()
+	byLeader := map[id.BrokerID][]*Replica{}
+	for _, tp := range partitions {
+		r := s.Find(tp)
+		row, ok := v.Partition(tp.Topic, tp.Partition)
+		if r == nil || !ok || row.Leader != self {
+			continue
+		}
+		r.mu.Lock()
+		if r.s.role == Following && r.s.epoch+1 == row.LeaderEpoch && r.s.whole && slices.Contains(row.ISR, r.s.leader) {
+			byLeader[r.s.leader] = append(byLeader[r.s.leader], r)
+		}
+		r.mu.Unlock()
+	}
+	var calls sync.WaitGroup
+	for leader, replicas := range byLeader {
+		calls.Go(func() {
+			for more := true; more; {
+				var err error
+				if more, err = s.finalFetch(ctx, leader, replicas); err != nil {
+					s.env.Log.Info("taking over without a final fetch from the previous leader", slog.Int("broker", int(leader)), slog.Any("error", err))
+				}
+			}
+		})
+	}
+	calls.Wait()
+}
+
+// finalFetch makes one call, and reports whether a log has grown, in which case more records may remain.
+func (s *Set) finalFetch(ctx context.Context, leader id.BrokerID, replicas []*Replica) (more bool, err error) {
+	type pending struct {
+		r   *Replica
+		log *log.Log
+		end replication.EpochEnd
+	}
+	req, sent := peerwire.Request{Replica: id.NoBroker, SessionEpoch: peerwire.NoSession}, map[state.TopicIDPartition]pending{}
+	for _, r := range replicas {
+		r.mu.Lock()
+		if r.s.role == Following {
+			pos := r.positionLocked(r.s.log.LogEnd(), true)
+			req.Positions, sent[pos.Key] = append(req.Positions, pos), pending{r, r.s.log, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset}}
+		}
+		r.mu.Unlock()
+	}
+	ctx, cancel := context.WithTimeout(ctx, env.PeerTimeout)
+	defer cancel()
+	reply, err := s.env.Call(ctx, leader, peerwire.MethodFinalFetch, req.AppendTo(nil))
+	if err != nil {
+		return false, err
+	}
+	res, err := peerwire.ReadResponse(reply)
+	if err != nil {
+		return false, err
+	}
+	for _, part := range res.Partitions {
+		if p, ok := sent[part.Key]; ok {
+			p.r.appendFinal(p.log, p.end, part.Records)
+			more = more || p.log.LogEnd() > p.end.End
+		}
+	}
+	return more, nil
+}
+
+// appendFinal appends the records of a final fetch, unless the regular fetcher has changed the log since the request.
+func (r *Replica) appendFinal(l *log.Log, end replication.EpochEnd, batches []byte) {
+	r.appendMu.Lock()
+	defer r.appendMu.Unlock()
+	if replication.EndOf(l) != end {
+		return
+	}
+	err := r.Dir.Admit(len(batches))
+	if err == nil {
+		_, err = l.AppendAsFollower(batches, r.env.LogNow())
+		err = r.CheckError("append fetched records", l, err)
+	}
+	if err != nil {
+		r.Logger().Warn("failed to append the previous leader's last records", slog.Any("error", err))
+	}
+}
+
+// ReadFinal stops appends in the requested epoch and returns the records that the successor lacks. It returns none unless this process led that
+// epoch, and the successor's log is a prefix of this one with all committed records.
+func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
+	r.mu.Lock()
+	leads := r.s.role == Leading && r.s.epoch == pos.Epoch
+	if leads {
+		r.s.lead.superseded = true
+	}
+	l, usable := r.s.log, (leads || r.s.role == Following && r.s.overEpoch == pos.Epoch) && r.s.whole && pos.Offset >= r.s.hw
+	r.mu.Unlock()
+	if !usable || pos.Offset >= l.LogEnd() {
+		return nil
+	}
+	if _, diverged := divergence(l, &pos); diverged {
+		return nil
+	}
+	batches, err := l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: maxBytes, UpTo: log.All, MinOneBatch: true})
+	if r.CheckError("replica fetch", l, err) != nil || r.row.Load().LeaderEpoch > pos.Epoch+1 { // the log may be following a later leader by now
+		return nil
+	}
+	return batches
+}

@@ -1,0 +1,257 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// ErrImportState is returned when the files of an earlier import are missing or corrupt. The import must start again.
+var ErrImportState = errors.New("files of an earlier import are missing or corrupt")
+
+// ImportedSegment describes a segment that an Importer has indexed. The caller stores it to resume or complete the import.
+type ImportedSegment struct {
+	Base, End id.Offset
+	Size      int64
+	Epochs    []EpochStart
+	// CompactedTo is the end of the last batch that shows signs of compaction, or 0.
+	CompactedTo id.Offset
+	Tail        Tail
+
+	FirstTimestamp, MaxTimestamp int64
+	MaxTimestampOffset           id.Offset
+
+	IndexEntries, TimeEntries int64
+	IndexedTimestamp          int64 // of the last time index entry
+	UnindexedBytes            int64 // since the last index entry
+
+	Transactional bool // the segment has a transaction index
+	Aborted       int
+	// OpenBefore and OpenAfter list the producers with an open transaction at Base and at End, in ascending order.
+	OpenBefore, OpenAfter []int64
+}
+
+// Files returns the names of the segment's files, the .log file first.
+func (s *ImportedSegment) Files() []string {
+	names := []string{segmentPath("", s.Base, logSuffix), segmentPath("", s.Base, indexSuffix), segmentPath("", s.Base, timeIndexSuffix),
+		segmentPath("", s.End, producersSuffix)}
+	if s.Transactional {
+		names = append(names, segmentPath("", s.Base, txnIndexSuffix))
+	}
+	return names
+}
+
+func (s *ImportedSegment) active() active {
+	return active{base: s.Base, size: s.Size, firstTS: s.FirstTimestamp, maxTimestamp: maxTimestamp{s.MaxTimestamp, s.MaxTimestampOffset}, tail: s.Tail}
+}
+
+// Importer writes the indexes and the producer state of one segment whose .log file the caller writes or links. Resuming a segment
+// costs only the new batches. Imported producers count as last seen at time 0.
+type Importer struct {
+	log     *Log // holds the producer state; it is not open
+	segment ImportedSegment
+	active  active // index has only new entries; times has the last stored entry and the new ones
+}
+
+// BeginImport starts a segment at base. previous is the segment before it, or nil.
+func BeginImport(fsys vfs.FS, dir string, base id.Offset, previous *ImportedSegment) (*Importer, error) {
+	l, err := importedLog(fsys, dir, previous)
+	if err != nil {
+		return nil, err
+	}
+	im := &Importer{log: l, active: newActive(base, nil, 0)}
+	im.segment = ImportedSegment{Base: base, End: base, OpenBefore: im.openProducers()}
+	im.active.times = []timeEntry{{timestamp: record.NoTimestamp}}
+	return im, nil
+}
+
+// ResumeImport continues a segment. Whatever was added to its indexes after s was returned is discarded.
+func ResumeImport(fsys vfs.FS, dir string, s ImportedSegment) (*Importer, error) {
+	l, err := importedLog(fsys, dir, &s)
+	if err != nil {
+		return nil, err
+	}
+	s.Epochs = slices.Clone(s.Epochs)
+	im := &Importer{log: l, segment: s, active: s.active()}
+	im.active.times = []timeEntry{{timestamp: s.IndexedTimestamp}}
+	im.active.aborted, err = importedAborted(fsys, dir, &s)
+	return im, err
+}
+
+// importedLog returns an unopened log with the producer state at the end of a segment.
+func importedLog(fsys vfs.FS, dir string, s *ImportedSegment) (*Log, error) {
+	l := &Log{fs: fsys, dir: dir}
+	l.writer.producers = producers{}
+	if s == nil {
+		return l, nil
+	}
+	path := segmentPath(dir, s.End, producersSuffix)
+	data, err := vfs.ReadFile(fsys, path)
+	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+		return nil, err
+	}
+	state, ok := decodeSnapshot(data)
+	if !ok {
+		return nil, fmt.Errorf("%w: %s", ErrImportState, path)
+	}
+	l.writer.producers, l.writer.transactional = state.producers, state.transactional
+	l.unstable.become(restored(state.producers, state.ended))
+	return l, nil
+}
+
+func importedAborted(fsys vfs.FS, dir string, s *ImportedSegment) ([]aborted, error) {
+	if s.Aborted == 0 {
+		return nil, nil
+	}
+	entries, err := readAborted(fsys, dir, s.Base)
+	if len(entries) < s.Aborted {
+		return nil, errors.Join(fmt.Errorf("%w: %s", ErrImportState, segmentPath(dir, s.Base, txnIndexSuffix)), err)
+	}
+	return entries[:s.Aborted], nil
+}
+
+func (im *Importer) openProducers() (ids []int64) {
+	for _, t := range im.log.OpenTransactions() {
+		ids = append(ids, t.ProducerID)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Fits reports whether the segment's indexes can address b.
+func (im *Importer) Fits(b record.Batch) bool {
+	return im.active.size+int64(len(b)) <= math.MaxInt32 && b.LastOffset()-im.active.base <= math.MaxInt32
+}
+
+// Add indexes the next batch. It must have passed Check and Fits, and neither its offset nor its leader epoch may go back.
+func (im *Importer) Add(b record.Batch) {
+	s := &im.segment
+	if b.BaseOffset() > s.End || tailOf(b) == (Tail{}) {
+		s.CompactedTo = b.LastOffset() + 1
+	}
+	if n := len(s.Epochs); n == 0 || s.Epochs[n-1].Epoch < b.LeaderEpoch() {
+		s.Epochs = append(s.Epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()})
+	}
+	s.UnindexedBytes = im.active.add(b, s.UnindexedBytes, defaultIndexInterval)
+	im.log.note(&im.active, b, 0)
+	s.End = b.LastOffset() + 1
+}
+
+// Close writes the segment's indexes and then the producer state. The caller syncs the directory.
+func (im *Importer) Close() (ImportedSegment, error) {
+	l, a, s := im.log, &im.active, im.segment
+	err := vfs.WriteTail(l.fs, segmentPath(l.dir, s.Base, indexSuffix), s.IndexEntries*indexEntrySize, encodeIndex(a.index))
+	if err != nil {
+		return s, err
+	}
+	// The file ends with an entry for the largest timestamp. TimeEntries does not count it, so a resumed import overwrites it.
+	times := appendTime(slices.Clip(a.times), a.base, a.maxTimestamp)[1:]
+	if err := vfs.WriteTail(l.fs, segmentPath(l.dir, s.Base, timeIndexSuffix), s.TimeEntries*timeEntrySize, encodeTimes(times)); err != nil {
+		return s, err
+	}
+	s.IndexEntries += int64(len(a.index))
+	s.TimeEntries += int64(len(a.times) - 1)
+	s.IndexedTimestamp = a.times[len(a.times)-1].timestamp
+	s.Size, s.Tail, s.FirstTimestamp, s.MaxTimestamp, s.MaxTimestampOffset = a.size, a.tail, a.firstTS, a.maxTS, a.maxTSOffset
+	s.Transactional, s.Aborted, s.OpenAfter = l.writer.transactional, len(a.aborted), im.openProducers()
+	if s.Transactional {
+		if err := writeAborted(l.fs, l.dir, s.Base, a.aborted); err != nil {
+			return s, err
+		}
+	}
+	state := snapshot{l.writer.producers, s.Transactional, l.unstable.unsettled()}
+	return s, vfs.ReplaceFile(l.fs, segmentPath(l.dir, s.End, producersSuffix), state.encode())
+}
+
+// ImportedLog describes a log whose segments have all been imported.
+type ImportedLog struct {
+	TopicID id.TopicID
+	Start   id.Offset
+	// CleanedTo is the offset below which each key is known to occur only once.
+	CleanedTo id.Offset
+	// Segments has at least one entry. The last becomes the active segment and must not be hard-linked.
+	Segments []ImportedSegment
+}
+
+// Epochs returns the log's leader epochs.
+func (il *ImportedLog) Epochs() (epochs []EpochStart) {
+	for i := range il.Segments {
+		for _, e := range il.Segments[i].Epochs {
+			if n := len(epochs); n == 0 || epochs[n-1].Epoch < e.Epoch {
+				epochs = append(epochs, e)
+			}
+		}
+	}
+	return cutEpochsBelow(epochs, il.Start)
+}
+
+// CompactedTo returns the offset below which compaction may have removed or rewritten batches, or 0.
+func (il *ImportedLog) CompactedTo() id.Offset {
+	to, _ := il.compaction()
+	return to
+}
+
+func (il *ImportedLog) compaction() (to id.Offset, betweenSegments bool) {
+	to = il.CleanedTo
+	for i := range il.Segments {
+		s := &il.Segments[i]
+		to = max(to, s.CompactedTo)
+		if i > 0 && il.Segments[i-1].End < s.Base {
+			to, betweenSegments = max(to, s.Base), true
+		}
+	}
+	return to, betweenSegments
+}
+
+// CompleteImport leaves an imported log as a clean shutdown would, so that it opens without a scan. It returns the open transactions.
+func (c *Closing) CompleteImport(dir string, il ImportedLog) ([]OpenTransaction, error) {
+	last := &il.Segments[len(il.Segments)-1]
+	l, err := importedLog(c.fs, dir, last)
+	if err != nil {
+		return nil, err
+	}
+	v := &view{start: il.Start, end: last.End, active: last.active(), epochs: il.Epochs()}
+	if v.active.index, v.active.times, err = loadIndexes(c.fs, dir, last.Base, last.Size); err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", ErrImportState, dir, err)
+	}
+	if v.active.aborted, err = importedAborted(c.fs, dir, last); err != nil {
+		return nil, err
+	}
+	l.writer.transactional = slices.ContainsFunc(il.Segments, func(s ImportedSegment) bool { return s.Transactional })
+	l.writer.txnIndexed, l.writer.bytesSince, l.writer.cfg.TopicID = l.writer.transactional, last.UnindexedBytes, il.TopicID
+	for i := range il.Segments {
+		s := &il.Segments[i]
+		if l.writer.transactional && !s.Transactional {
+			if err := writeAborted(c.fs, dir, s.Base, nil); err != nil {
+				return nil, err
+			}
+		}
+		if s != last {
+			a := s.active()
+			v.sealed = append(v.sealed, a.seal(il.Segments[i+1].Base))
+			v.sealed[i].aborted = s.Aborted
+		}
+	}
+	if to, betweenSegments := il.compaction(); to > 0 {
+		l.loose.Store(betweenSegments)
+		if err := l.noteReplaced(il.CleanedTo, to, to); err != nil {
+			return nil, err
+		}
+	}
+	clean := checkpoint{start: v.start, recovery: v.end, clean: true, activeBase: last.Base, activeSize: last.Size, epochs: sumOfEpochs(v.epochs)}
+	if err := errors.Join(WriteMetadata(c.fs, dir, il.TopicID), l.writeEpochs(v.epochs), l.writeCheckpoint(clean)); err != nil {
+		return nil, err
+	}
+	description, err := l.describe(v)
+	if err != nil {
+		return nil, err
+	}
+	c.add(filepath.Base(dir), description)
+	return l.OpenTransactions(), nil
+}

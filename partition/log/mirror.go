@@ -1,0 +1,29 @@
+package log
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// AppendMirrored is AppendAsFollower for a leader that copies another cluster's partition. Its followers compare their logs with this one, not
+// with the source's, so an epoch that begins in a compaction gap does not raise DeletesFrom.
+func (l *Log) AppendMirrored(batches []byte, now int64) (Appended, error) {
+	return l.appendNumbered(batches, now, true)
+}
+
+// ForgetProducersBefore drops the sequence numbers of batches from earlier leader epochs. Those of a formerly mirrored partition belong to
+// another cluster's producers, and would make a local producer with the same ID look like a duplicate.
+func (l *Log) ForgetProducersBefore(epoch id.LeaderEpoch) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	maps.DeleteFunc(l.writer.producers, func(_ int64, p *producer) bool {
+		known := len(p.batches)
+		p.batches = slices.DeleteFunc(p.batches, func(b producerBatch) bool { return l.EpochAt(b.last) < epoch })
+		if len(p.batches) < known {
+			l.writer.settled = false
+		}
+		return known > 0 && len(p.batches) == 0 && p.open == nil
+	})
+}

@@ -1,0 +1,26 @@
+package log
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/platform"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+const (
+	cachedTail   = 4 << 20 // stays cached for the consumers that arrive after a leader change
+	evictionStep = 2 << 20 // the largest folio on common systems; the kernel evicts only whole ones
+)
+
+// TrimPageCache advises the kernel to evict all but the tail of the active segment. It is for synced logs that have no readers: appends then
+// reuse the same few pages and do not displace those of other logs.
+func (l *Log) TrimPageCache() {
+	a := &l.view.Load().active
+	to := (a.size - cachedTail) / evictionStep * evictionStep
+	if to <= 0 || l.evictedTo.Swap(to) == to {
+		return
+	}
+	if fd, err := vfs.Duplicate(a.log); err == nil {
+		defer vfs.Track("evict", a.log.Name()).Done()
+		platform.Evict(fd, to)
+		platform.CloseDuplicate(fd)
+	}
+}

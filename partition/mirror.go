@@ -1,0 +1,29 @@
+package partition
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// MirrorStatus is the progress of a mirrored partition.
+type MirrorStatus struct {
+	Mirror, Topic                  string
+	Partition                      int32
+	End, HighWatermark, LastStable id.Offset // of the copy
+	SourceEnd                      id.Offset // the source's high watermark at the last contact; -1: unknown
+	OpenTransactions               int
+	// SinceCaughtUp and SinceContact count at most from when this broker became the leader.
+	SinceCaughtUp, SinceContact time.Duration
+	// Fault is empty, or one of unreachable, authentication, authorization, deleted, recreated, diverged, retention, corrupt and local.
+	// Reason gives its cause and remedy.
+	Fault, Reason string
+}
+
+// MirrorStatus lists the mirrored partitions that this broker leads, in no order.
+func (m *Manager) MirrorStatus() (all []MirrorStatus) {
+	for _, st := range m.mirrors.Status() {
+		all = append(all, MirrorStatus(st))
+	}
+	return all
+}

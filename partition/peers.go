@@ -1,0 +1,90 @@
+package partition
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
+	"github.com/barnabas-mq/barnabas/partition/replication"
+)
+
+// MethodFetch is the name of the replica fetch on the cluster port.
+const MethodFetch = peerwire.MethodFetch
+
+// HandleReplicaFetch answers MethodFetch: a follower's fetch, parked until there is something new for it. from and fromEpoch are
+// the peer's broker and incarnation. Errors: ErrStaleBrokerEpoch (a newer incarnation has registered), ErrInvalidRequest for
+// bytes that are no such fetch, fetchsession.ErrSuperseded; those of a partition are in the reply, as Kafka's codes.
+func (m *Manager) HandleReplicaFetch(ctx context.Context, from id.BrokerID, fromEpoch id.BrokerEpoch, payload []byte) (net.Buffers, error) {
+	if newest := m.env.BrokerEpoch(from); fromEpoch < newest {
+		return nil, fmt.Errorf("%w: broker %d fetched at epoch %d, current epoch is %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
+	}
+	var req *peerwire.Request
+	body, err := peerwire.Body(payload)
+	if err == nil {
+		req, err = peerwire.ReadRequest(body)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: replica fetch: %w", ErrInvalidRequest, err)
+	}
+	if m.replicas.ShuttingDown() && req.SessionID == 0 && len(req.Positions) == 0 { // the sender is probing for a successor
+		return nil, ErrStopped
+	}
+	res, err := m.sessions.Fetch(ctx, lease.Member{Broker: from, Epoch: fromEpoch}, req)
+	if err != nil {
+		return nil, err
+	}
+	return Buffers(AppendFetchResponse(slices.Grow(peerwire.Header(), 64+64*len(res.Partitions)), res.Message(), nil, nil)), nil
+}
+
+// MethodFinalFetch is a new leader's last fetch from its predecessor. Request and response are bodies of Fetch at peerwire.Version, without a session.
+// The request names the previous leader epoch. The response lists only partitions that have records.
+const MethodFinalFetch = peerwire.MethodFinalFetch
+
+// HandleFinalFetch serves MethodFinalFetch.
+func (m *Manager) HandleFinalFetch(payload []byte) ([]byte, error) {
+	req, err := peerwire.ReadRequest(payload)
+	if err != nil {
+		return nil, fmt.Errorf("%w: final fetch: %w", ErrInvalidRequest, err)
+	}
+	var res peerwire.Response
+	left := m.cfg.ReplicaReplyBytes
+	for _, pos := range req.Positions {
+		part := replication.NewResponse(pos.Key)
+		if r, err := m.replicas.ByKey(pos.Key); err == nil && left > 0 {
+			part.Records = r.ReadFinal(pos, left)
+		}
+		if len(part.Records) > 0 {
+			left -= len(part.Records)
+			res.Partitions = append(res.Partitions, part)
+		}
+	}
+	return res.Message().AppendTo(nil), nil
+}
+
+// MethodCheck is the call by which a corrupt follower has its leader verify a range. Its payload is a peerwire.CheckRequest, and behind it perhaps batches. The reply is 8 bytes: the
+// offset to ask for next. If that is the same one, the leader has damage there.
+const MethodCheck = peerwire.MethodCheck
+
+// HandleCheck answers MethodCheck.
+func (m *Manager) HandleCheck(payload []byte) ([]byte, error) {
+	var req peerwire.CheckRequest
+	n, err := binary.Decode(payload, binary.BigEndian, &req)
+	if err != nil {
+		return nil, fmt.Errorf("%w: malformed log check request of %d bytes", ErrInvalidRequest, len(payload))
+	}
+	topic, ok := m.env.View().TopicByID(req.Topic)
+	if !ok {
+		return nil, fmt.Errorf("%w: %s", ErrUnknownTopicID, req.Topic)
+	}
+	r, err := m.replicas.LookupID(topic.Name, req.Topic, req.Partition)
+	if err != nil {
+		return nil, err
+	}
+	next, err := r.Verify(req.Epoch, req.Offset, payload[n:])
+	return binary.BigEndian.AppendUint64(nil, uint64(next)), err
+}

@@ -1,0 +1,197 @@
+package partition
+
+import (
+	"fmt"
+	"iter"
+	"path/filepath"
+	"slices"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/log"
+)
+
+// Replaced says that this node leads the partition by what it knows, but is cut off, and that another one has had time to take over.
+func (m *Manager) Replaced(topic string, n int32) bool {
+	r := m.replicas.Find(id.TopicPartition{Topic: topic, Partition: n})
+	return r != nil && r.Replaced()
+}
+
+// Awaited lists the partitions that are not served before certain brokers are back, since metadata was lost, and those brokers.
+func (m *Manager) Awaited() (partitions []id.TopicPartition, brokers []id.BrokerID) {
+	for _, r := range m.replicas.Active() {
+		if awaited := r.Status().Awaited; len(awaited) > 0 {
+			partitions, brokers = append(partitions, r.ID), append(brokers, awaited...)
+		}
+	}
+	slices.Sort(brokers)
+	return partitions, slices.Compact(brokers)
+}
+
+// Astray lists the partitions that are not served because their records are on none of their replicas, since metadata was lost.
+func (m *Manager) Astray() (partitions []id.TopicPartition) {
+	for _, r := range m.replicas.Active() {
+		if r.Status().NoRecords {
+			partitions = append(partitions, r.ID)
+		}
+	}
+	return partitions
+}
+
+// Failed is how many replicas cannot use their logs, and why one of them cannot. They are tried again, and others lead meanwhile.
+func (m *Manager) Failed() (n int, why error) {
+	for _, r := range m.replicas.Active() {
+		if st := r.Status(); st.Role == replica.Failed {
+			if n++; why == nil {
+				why = fmt.Errorf("%s: %w", r, st.Problem)
+			}
+		}
+	}
+	return n, why
+}
+
+// Sound says that each replica here has its log open, and misses none of the records that it is known to have had.
+func (m *Manager) Sound() bool {
+	return !slices.ContainsFunc(m.replicas.All(), func(r *replica.Replica) bool {
+		st := r.Status()
+		return st.Log == nil || st.Role == replica.Failed || st.CorruptFrom >= 0 || st.LostRecords
+	})
+}
+
+// DiskInfo describes a directory of replicas.
+type DiskInfo struct {
+	Dir           string // as in log.dirs
+	Total, Usable int64  // bytes of its file system, and how many of them records may take; -1: unknown
+	// Lost says why its replicas cannot be used, Full why they take no records, both as an ErrStorage; nil: they can, they do.
+	Lost, Full error
+}
+
+// Disks lists Config.Dirs.
+func (m *Manager) Disks() []DiskInfo {
+	out := make([]DiskInfo, len(m.dirs.All))
+	for i, d := range m.dirs.All {
+		out[i] = DiskInfo{Dir: filepath.Dir(d.Path), Total: -1, Usable: -1, Full: d.Full()}
+		if out[i].Lost = d.Offline(); out[i].Lost == nil {
+			out[i].Total, out[i].Usable = d.Space()
+		}
+	}
+	return out
+}
+
+// LogInfo describes a replica on this broker's disk.
+type LogInfo struct {
+	id.TopicPartition
+	TopicID id.TopicID
+	Dir     string // as in DiskInfo
+	Future  string // the directory to which it is being copied; "": none
+	Copied  int64  // bytes that are there
+	Role    string // leading, following, idle, failed
+	Size    int64  // bytes of its segments
+	Lag     int64  // records that the replica knows to be behind: a follower's end below the high watermark
+	TooFew  bool   // it leads, and fewer than min.insync.replicas are in sync
+	// FollowerLag is, on the leader, how many records its slowest live follower is behind the log end.
+	FollowerLag int64
+	// LogStart, HighWatermark and LogEnd as this replica knows them, for reports and metrics: no promise to a consumer.
+	LogStart, HighWatermark, LogEnd id.Offset
+	Failure                         error // why it stopped, or what it cannot serve; shows in JSON as its text
+}
+
+// failure is an error that encodes as its text.
+type failure string
+
+func (f failure) Error() string { return string(f) }
+
+// DescribeLogs lists every replica here, in no order.
+func (m *Manager) DescribeLogs() []LogInfo { return slices.Collect(m.Logs(nil)) }
+
+// Logs describes one replica after the other, of those that are wanted; nil: all. A list of 10,000 would take megabytes.
+func (m *Manager) Logs(wanted func(id.TopicPartition) bool) iter.Seq[LogInfo] {
+	return func(yield func(LogInfo) bool) {
+		for _, r := range m.replicas.All() {
+			if (wanted == nil || wanted(r.ID)) && !yield(m.describe(r)) {
+				return
+			}
+		}
+	}
+}
+
+func (m *Manager) describe(r *replica.Replica) LogInfo {
+	st := r.Status()
+	info := LogInfo{TopicPartition: r.ID, TopicID: r.TopicID, Dir: filepath.Dir(r.Dir.Path), Role: st.Role.String(), TooFew: st.UnderMinISR, FollowerLag: st.FollowerLag}
+	info.Future, info.Copied = m.moves.Progress(r.ID)
+	if l := st.Log; l != nil {
+		info.Size, info.LogStart, info.HighWatermark, info.LogEnd = l.Size(), l.LogStart(), st.HighWatermark, l.LogEnd()
+		info.Lag = max(int64(st.HighWatermark-info.LogEnd), 0)
+	}
+	if st.Problem != nil {
+		info.Failure = failure(st.Problem.Error())
+	}
+	return info
+}
+
+// ProducerInfo describes a producer that a log knows.
+type ProducerInfo = log.ProducerInfo
+
+// Producers lists the producers that a replica here knows. Followers answer too.
+func (m *Manager) Producers(topic string, partition int32) ([]ProducerInfo, error) {
+	r, err := m.replicas.Lookup(topic, partition)
+	if err != nil {
+		return nil, err
+	}
+	l := r.Status().Log
+	if l == nil {
+		return nil, fmt.Errorf("%w: %s is not open", ErrNotLeader, r)
+	}
+	return l.Producers(), nil
+}
+
+// Traffic counts what clients have produced and fetched.
+type Traffic struct {
+	Written, Read int64 // bytes
+	Records       int64 // records appended
+	Rejected      int64 // bytes of batches that were too large or invalid
+}
+
+// Traffic is that of each topic here since the start. It forgets the topics that were deleted.
+func (m *Manager) Traffic() map[string]Traffic {
+	out := map[string]Traffic{}
+	for topic, t := range m.replicas.Traffic() {
+		out[topic] = Traffic{Written: t.Written.Load(), Read: t.Read.Load(), Records: t.Records.Load(), Rejected: t.Rejected.Load()}
+	}
+	return out
+}
+
+// TruncatedRecords counts the offsets removed from replicas on this broker because the leader does not have them.
+// A log does not record the acks setting, so this is an upper bound on the acknowledged records lost.
+func (m *Manager) TruncatedRecords() int64 {
+	return m.replicas.TruncatedRecords()
+}
+
+// ISRChanges is how often a replica has left, and has joined, the ISR of a partition that this broker led or took over.
+func (m *Manager) ISRChanges() (left, joined int64) {
+	return m.replicas.ISRChanges()
+}
+
+// UnknownDirectory is something in the data directory that the metadata does not know. It is never deleted.
+type UnknownDirectory struct {
+	Path string
+	Why  string
+}
+
+// Unknown lists what was found in the data directory and belongs to nothing.
+func (m *Manager) Unknown() []UnknownDirectory {
+	var out []UnknownDirectory
+	for _, u := range m.deleter.Unknown() {
+		out = append(out, UnknownDirectory(u))
+	}
+	return out
+}
+
+// StoredBytes returns the size of each topic's logs on this broker, about a second late. Unlike Logs, it visits no replica.
+func (m *Manager) StoredBytes() map[string]int64 {
+	out := map[string]int64{}
+	for topic, t := range m.replicas.Traffic() {
+		out[topic] = t.Stored.Load()
+	}
+	return out
+}

@@ -1,3 +1,0 @@
-module github.com/coreos/etcd
-
-go 1.26
