@@ -8,6 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/barnabas-mq/barnabas/cli/verify/check"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
@@ -29,19 +33,36 @@ func readyzReports(n *harness.Node, status int, text string) error {
 
 func TestControllerWithHungDiskWithdrawsAndReturns(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Nodes: 3, Struck: true})
+	c := harness.Start(t, harness.Options{Nodes: 3, Struck: true, Proxied: true})
 	harness.CreateTopic(t, c.Brokers(), "t", 3, 3, nil)
 	harness.AwaitInSync(t, c.Brokers(), "t")
 	p := harness.Produce(t, c.Brokers(), "t", new(check.History), harness.ProducerOptions{Interval: 10 * time.Millisecond})
 	p.AwaitAcks(t, 10)
 	hung := c.Node(harness.Controller(t, c.Brokers()))
+	// This client caches its coordinator, and has no topic whose errors would refresh its metadata.
+	transactional := harness.Client(t, c.Brokers(), kgo.MetadataMaxAge(time.Hour))
+	initProducer := func() error {
+		req := kmsg.NewPtrInitProducerIDRequest()
+		req.TransactionalID, req.TransactionTimeoutMillis = kmsg.StringPtr("idle"), 60_000
+		resp, err := req.RequestWith(t.Context(), transactional)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	}
+	testtool.Eventually(t, time.Minute, initProducer)
 	hung.Strike("disk=hung")
 	testtool.Eventually(t, time.Minute, func() error { return readyzReports(hung, http.StatusServiceUnavailable, "is stalled") })
 	awaitStatus(t, hung, "/healthz", http.StatusServiceUnavailable)
 	p.AwaitAcks(t, p.Acked()+30)
+	testtool.Eventually(t, time.Minute, initProducer)
 	hung.Strike("")
 	awaitStatus(t, hung, "/readyz?insync", http.StatusOK)
 	harness.AwaitInSync(t, c.Brokers(), "t")
+	testtool.Eventually(t, time.Minute, func() error {
+		_, err := transactional.Broker(int(hung.ID)).Request(t.Context(), kmsg.NewPtrApiVersionsRequest())
+		return err
+	})
 }
 
 func TestWaitForLeaseIgnoresRefusedConnections(t *testing.T) {

@@ -119,6 +119,7 @@ func Prepare(t testing.TB, o Options) *Cluster {
 			name := fmt.Sprint(i + 1)
 			peers[i] = c.link(t, "cluster", name, peers[i], proxy.ClusterPeer(names))
 			kafka[i] = c.link(t, "kafka", name, kafka[i], proxy.Always("client"))
+			c.Net.ForwardRefusals("kafka", name)
 		}
 	}
 	clusterID := rand.Text()[:22]

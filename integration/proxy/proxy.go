@@ -46,6 +46,8 @@ type port struct {
 	identify           Identify
 	listener           net.Listener        // nil while down
 	conns              map[net.Conn]string // both sides of every connection, with the end that opened it
+	forwardsRefusals   bool
+	reached            bool // the target has accepted a connection since the last Down
 }
 
 // New returns a network without links.
@@ -126,6 +128,7 @@ func (n *Network) Down(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, p := range n.ports {
+		p.reached = p.reached && p.name != name
 		if p.name == name && p.listener != nil {
 			p.listener.Close()
 			p.listener = nil
@@ -214,6 +217,7 @@ func (n *Network) serve(p *port, in net.Conn) {
 	out, err := net.DialTimeout("tcp", p.target, time.Second)
 	if err != nil {
 		in.(*net.TCPConn).SetLinger(0) // nobody listens: a reset is the nearest to a refusal
+		n.refuseLikeTarget(p)
 		return
 	}
 	defer n.forget(p, out)
@@ -256,6 +260,7 @@ func (n *Network) remember(p *port, opener string, conns ...net.Conn) bool {
 	for _, c := range conns {
 		p.conns[c] = opener
 	}
+	p.reached = p.reached || p.listener != nil
 	return !n.closed && p.listener != nil
 }
 

@@ -92,7 +92,7 @@ func (l *Limit) Listener(ln net.Listener) net.Listener { return l.BoundedListene
 func (l *Limit) BoundedListener(ln net.Listener, most int) net.Listener {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	bounded := &listener{Listener: ln, limit: l, most: most, closed: make(chan struct{})}
+	bounded := &listener{Listener: ln, socket: ln, limit: l, most: most, closed: make(chan struct{})}
 	l.listeners = append(l.listeners, bounded)
 	return bounded
 }
@@ -105,8 +105,9 @@ type listener struct {
 	closed chan struct{}
 
 	// guarded by limit.mu
-	has    int       // connections
-	looked time.Time // when all were last asked for an idle one
+	socket net.Listener // replaces Listener after a suspension; nil during one
+	has    int          // connections
+	looked time.Time    // when all were last asked for an idle one
 	silent silence
 }
 
@@ -162,12 +163,14 @@ func (ln *listener) gainsLocked(c *conn) bool {
 
 func (ln *listener) Close() error {
 	ln.once.Do(func() { close(ln.closed) })
-	return ln.Listener.Close()
+	ln.limit.mu.Lock()
+	defer ln.limit.mu.Unlock()
+	return ln.unbindLocked()
 }
 
 func (ln *listener) Accept() (net.Conn, error) {
 	for {
-		nc, err := ln.Listener.Accept()
+		nc, err := ln.acceptNext()
 		if err != nil {
 			return nil, err
 		}
@@ -203,19 +206,6 @@ func (l *Limit) admit(nc net.Conn, from *listener) *conn {
 		case <-from.closed:
 			return nil
 		}
-	}
-}
-
-// Suspend with true closes all connections, and every new one until it is called with false. It does not block.
-func (l *Limit) Suspend(suspended bool) {
-	if was := l.suspended.Swap(suspended); was || !suspended {
-		return
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for c := range l.all {
-		l.leaveLocked(c)
-		go c.Conn.Close() // Close waits for a sendfile that is blocked on the disk
 	}
 }
 

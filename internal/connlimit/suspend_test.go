@@ -1,30 +1,38 @@
 package connlimit
 
 import (
+	"errors"
 	"io"
+	"log/slog"
 	"net"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-func TestSuspendClosesExistingAndNewConnections(t *testing.T) {
+func TestSuspendClosesConnectionsAndRefusesNewOnes(t *testing.T) {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := New(Config{Max: 1, PerIP: 1})
+	l := New(Config{Max: 1, PerIP: 1, Log: slog.Default()})
 	ln := l.Listener(tcp)
 	defer ln.Close()
+	ended := make(chan error, 1)
 	go func() {
-		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {
+		c, err := ln.Accept()
+		for ; err == nil; c, err = ln.Accept() {
 			_, _ = c.Write([]byte{1})
 		}
+		ended <- err
 	}()
-	connect := func() net.Conn {
-		c, err := net.Dial("tcp", tcp.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+	connect := func() (c net.Conn) {
+		testtool.Eventually(t, time.Minute, func() (err error) {
+			c, err = net.Dial("tcp", tcp.Addr().String())
+			return err
+		})
 		t.Cleanup(func() { c.Close() })
 		_ = c.SetDeadline(time.Now().Add(time.Minute))
 		return c
@@ -39,7 +47,14 @@ func TestSuspendClosesExistingAndNewConnections(t *testing.T) {
 	expect(first, nil)
 	l.Suspend(true)
 	expect(first, io.EOF)
-	expect(connect(), io.EOF)
+	if _, err := net.Dial("tcp", tcp.Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Fatalf("dial while suspended: %v, want a refusal", err)
+	}
 	l.Suspend(false)
 	expect(connect(), nil)
+	l.Suspend(true)
+	ln.Close()
+	if err := <-ended; !errors.Is(err, net.ErrClosed) {
+		t.Errorf("Accept after Close: %v", err)
+	}
 }
