@@ -33,6 +33,14 @@ func (f *fold) begin() {
 	f.ok(create("/consumers/g0/ids/g0_a", `{"version":1,"subscription":{"t0":1},"pattern":"static","timestamp":"1"}`))
 }
 
+// beginTransaction opens a transaction. Random commands seldom get far enough to end one otherwise.
+func (f *fold) beginTransaction() {
+	f.ok(&pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: &pb.InitTransactionalId{Id: "x0", Producer: -1, Epoch: -1, TimeoutMs: 1000}}})
+	t, _ := f.s.View().Transaction("x0")
+	f.ok(&pb.Command{Body: &pb.Command_AddToTransaction{AddToTransaction: &pb.AddToTransaction{Id: t.ID, Producer: t.Producer.ID, Epoch: int32(t.Producer.Epoch),
+		Partitions: []*pb.TopicPartitions{{TopicId: topicID(100), Partitions: []int32{0}}}}}})
+}
+
 func (d drawer) n(label string, lo, hi int) int32 {
 	return int32(rapid.IntRange(lo, hi).Draw(d.T, label))
 }

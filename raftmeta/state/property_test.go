@@ -32,6 +32,8 @@ func TestEqualLogsEqualStates(t *testing.T) {
 		b.begin()
 		a.beginMirror()
 		b.beginMirror()
+		a.beginTransaction()
+		b.beginTransaction()
 		for range rapid.IntRange(1, 60).Draw(rt, "entries") {
 			var cmds []*pb.Command
 			for range rapid.IntRange(1, 4).Draw(rt, "commands") {
