@@ -70,10 +70,10 @@ type Config struct {
 	// TickEvery is how often an idle leader moves the cluster clock; at most 10 s. Default 5 s.
 	TickEvery time.Duration
 	// SnapshotBytes is the least size of the log since the last snapshot that makes a new one; it also grows with the state:
-	// max(SnapshotBytes, 2 x the last snapshot). Default 4 MiB, which bounds the replay at startup. TrailingBytes of log stay behind.
-	// Default half of SnapshotBytes, and at least 32 MiB unless SnapshotBytes is below its default.
+	// max(SnapshotBytes, 2 x the last snapshot). Default 4 MiB, which bounds the replay at startup. TrailingBytes of log stay behind,
+	// up to 50,000 entries. Default half of SnapshotBytes, and at least 32 MiB unless SnapshotBytes is below its default.
 	SnapshotBytes, TrailingBytes int64
-	// SegmentBytes is the size of a file of the log. Default 64 MiB, and less on a small disk.
+	// SegmentBytes is the size of a file of the log. Default 16 MiB, and less on a small disk.
 	SegmentBytes int
 	// Disk tells how large the disk is that holds a name, and how much of it is free; -1 if it is not known. Default platform.DiskUsage.
 	Disk func(name string) (total, free int64)

@@ -468,14 +468,15 @@ func (n *Node) onRestore(st *state.State) {
 // runSnapshots takes a snapshot when the log since the last one has outgrown it, and leaves TrailingBytes of log behind.
 func (n *Node) runSnapshots() {
 	var again <-chan time.Time
+	full := n.full
 	for {
 		select {
 		case <-n.stopped:
 			return
-		case <-n.full:
+		case <-full:
 		case <-again:
 		}
-		again = nil
+		full, again = n.full, nil
 		// Nodes have the same log: each voter takes its snapshot a fifth later than the one before, so that they do not all do it
 		// at the same time.
 		if n.fsm.bytes.Load() < n.limit.Load()+n.limit.Load()/5*int64(n.rank("")) {
@@ -483,7 +484,7 @@ func (n *Node) runSnapshots() {
 		}
 		if err := n.snapshot(); err != nil {
 			n.cfg.Logger.Warn("failed to take a snapshot; retrying", "error", err)
-			again = time.After(snapshotRetry)
+			full, again = nil, time.After(snapshotRetry) // every further entry signals n.full
 		}
 	}
 }
@@ -497,10 +498,19 @@ func (i *instance) setTrailingLogs(entries uint64) error {
 	return i.r.ReloadConfig(k)
 }
 
+// maxTrailingEntries bounds the startup time: every retained entry is verified, and raft-wal reads 64 KiB for even the smallest.
+const maxTrailingEntries = 50_000
+
+// trailingEntries converts a byte budget to a number of entries, given the size of the recent ones.
+func trailingEntries(budget, recentBytes, recentEntries int64) uint64 {
+	average := max(recentBytes/max(recentEntries, 1), 1)
+	return uint64(min(max(budget/average, 1), maxTrailingEntries))
+}
+
 func (n *Node) snapshot() error {
 	i := n.inst.Load()
 	bytes, entries := n.fsm.bytes.Load(), n.fsm.entries.Load()
-	if err := i.setTrailingLogs(uint64(max(n.cfg.TrailingBytes/max(bytes/max(entries, 1), 1), 1))); err != nil {
+	if err := i.setTrailingLogs(trailingEntries(n.cfg.TrailingBytes, bytes, entries)); err != nil {
 		return fmt.Errorf("raftmeta: trailing logs: %w", err)
 	}
 	missing := n.limit.Load() == 0 // see snapshotDamaged

@@ -20,7 +20,7 @@ import (
 
 const (
 	logCacheEntries = 256
-	walSegmentBytes = 64 << 20
+	walSegmentBytes = 16 << 20 // raft-wal scans the last segment at startup, with two reads per entry
 	damagedSuffix   = ".damaged"
 )
 
