@@ -73,7 +73,8 @@ type opener struct {
 	scanned     epochScan
 	scannedFrom id.Offset
 	// epochsOnDisk is what the file says; nil if there is none that can be read.
-	epochsOnDisk []EpochStart
+	epochsOnDisk  []EpochStart
+	epochsCorrupt bool
 }
 
 func (o *opener) open() (err error) {
@@ -144,7 +145,7 @@ func (o *opener) open() (err error) {
 		return nil
 	}
 	stale := false // the checkpoint has the checksum of another file of epochs
-	if !slices.Equal(o.v.epochs, o.epochsOnDisk) {
+	if o.epochFileOutdated() {
 		stale = o.cp.epochs != 0
 		if err := spare(l.writeEpochs(o.v.epochs)); err != nil {
 			return err
@@ -160,6 +161,16 @@ func (o *opener) open() (err error) {
 		return nil // the next Open scans as little
 	}
 	return spare(l.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end}))
+}
+
+// epochFileOutdated reports whether Open must rewrite the epoch file. As in a running log, the file may lack the epochs that begin in the
+// active segment: every recovery scans that segment, and a roll or Close writes them.
+func (o *opener) epochFileOutdated() bool {
+	epochs, stored := o.v.epochs, len(o.epochsOnDisk)
+	if o.epochsCorrupt || stored >= len(epochs) {
+		return !slices.Equal(epochs, o.epochsOnDisk)
+	}
+	return !slices.Equal(epochs[:stored], o.epochsOnDisk) || epochs[stored].Start < o.v.active.base
 }
 
 // cheapScan is how many bytes are scanned in the time that a checkpoint takes to be written.
@@ -617,7 +628,7 @@ func (o *opener) loadEpochs() error {
 	}
 	switch {
 	case errors.Is(err, errBadEpochs) || errors.Is(err, vfs.ErrNotExist):
-		epochs = nil
+		epochs, o.epochsCorrupt = nil, errors.Is(err, errBadEpochs)
 		v := o.v
 		var all epochScan
 		if err := l.headers(&v, 0, all.add); err != nil {
