@@ -5,12 +5,19 @@ package mirroring
 import (
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
+
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
+func TestFromKafka082(t *testing.T) {
+	fromKafkaWithZooKeeper(t, "0.8.2.2", kgo.MaxVersions(kversion.V0_8_2()))
+}
+
 func TestFromLaterReleases(t *testing.T) {
-	for _, release := range []reference.Release{"0.10.2.2", "1.1.1", "3.9.1"} {
+	for _, release := range []reference.Release{"0.10.2.2", "3.9.1"} {
 		t.Run(string(release), func(t *testing.T) { fromKafkaWithZooKeeper(t, release) })
 	}
 }

@@ -7,16 +7,15 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/testtool/reference"
 )
 
-func TestFromKafka082(t *testing.T) {
+func TestFromKafka111(t *testing.T) {
 	t.Parallel()
-	fromKafkaWithZooKeeper(t, "0.8.2.2", kgo.MaxVersions(kversion.V0_8_2()))
+	fromKafkaWithZooKeeper(t, "1.1.1")
 }
 
 func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo.Opt) {
