@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"testing"
@@ -15,7 +14,7 @@ func TestDemo(t *testing.T) {
 		t.Skip("runs whole clusters: not in the short run")
 	}
 	bin := filepath.Join(t.TempDir(), "barnabas")
-	if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/barnabas").CombinedOutput(); err != nil {
+	if out, err := testtool.BuildCommand(t, bin).CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
 	for _, c := range []struct {

@@ -523,7 +523,7 @@ func barnabas(t *testing.T) string {
 		if built.dir, built.err = os.MkdirTemp("", "barnabas-test-"); built.err != nil {
 			return
 		}
-		if out, err := exec.Command("go", "build", "-o", filepath.Join(built.dir, "barnabas"), "../../cmd/barnabas").CombinedOutput(); err != nil {
+		if out, err := testtool.BuildCommand(t, filepath.Join(built.dir, "barnabas")).CombinedOutput(); err != nil {
 			built.err = fmt.Errorf("build: %w\n%s", err, out)
 		}
 	})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -9,7 +10,10 @@ import (
 // TestHistories plays the same histories each time: a change that has nothing to do with a fault is not refused for it. `make simulate` plays others.
 func TestHistories(t *testing.T) {
 	const sideBySide = 2
-	histories := uint64(190) // two minutes of one processor
+	histories := uint64(64)
+	if os.Getenv("BARNABAS_LONG") != "" {
+		histories = 190 // two minutes of one processor
+	}
 	if testing.Short() {
 		histories = 4
 	}
