@@ -472,7 +472,7 @@ func (a *app) topicTrim() *cobra.Command {
 					o.Error, o.Begins = r.Err.Error(), nil
 				}
 				if errors.Is(r.Err, kerr.PolicyViolation) { // this answer has no room for a reason
-					o.Error = errorText(r.Err, "the topic's cleanup.policy is compact, so only compaction can delete its records")
+					o.Error = errorText(r.Err, "either the topic's cleanup.policy is compact, or it is mirrored and must be trimmed at its source (see `barnabas mirror list`)")
 				}
 				out = append(out, o)
 			}

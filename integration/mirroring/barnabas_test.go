@@ -59,6 +59,7 @@ func TestMetadataFollows(t *testing.T) {
 		}
 	}
 	checkReadOnly(to, "orders")
+	to.fails("topic trim orders --to 1", "trimmed at its source")
 	to.fails("mirror delete m", "read-only topics")
 	to.fails("mirror failover m --topics orders,typo", "matches no topic")
 	to.fails("mirror promote m --quiet-period 10ms --timeout 1ms", "taken: not copied")

@@ -21,7 +21,8 @@ func TestFromKafka111(t *testing.T) {
 func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo.Opt) {
 	acls := release.AtLeast("0.9.0.1")
 	kafka := reference.NewCluster(t, reference.Layout{Release: release, Brokers: 1, Chroot: "/kafka", Properties: func(*reference.Host) []string {
-		lines := []string{"auto.create.topics.enable=true", "offsets.topic.num.partitions=2", "super.users=User:ANONYMOUS"}
+		lines := []string{"auto.create.topics.enable=true", "offsets.topic.num.partitions=2", "super.users=User:ANONYMOUS",
+			"message.max.bytes=3000000", "replica.fetch.max.bytes=3000000"}
 		if release.AtLeast("2.8.2") {
 			return append(lines, "authorizer.class.name=kafka.security.authorizer.AclAuthorizer")
 		}
@@ -41,6 +42,9 @@ func fromKafkaWithZooKeeper(t *testing.T, release reference.Release, opts ...kgo
 	to := moveFrom(connect(t, kafka.Bootstrap()[0], opts...), release, fmt.Sprintf("--acls=%t --from-zookeeper %s", acls, kafka.Connect()))
 	if out, err := barnabas(t, "zk", "get", "/consumers/legacy/offsets/orders/0", "-z", to.ZooKeeper()); strings.TrimSpace(out) != "3" {
 		t.Errorf("the offset znode: %s, %v", out, err)
+	}
+	if release.AtLeast("1.1.1") {
+		to.await("topic describe orders", `max.message.bytes=3000000`)
 	}
 	if acls {
 		to.await("acl list", "User:alice")

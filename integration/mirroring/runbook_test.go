@@ -20,7 +20,8 @@ func TestRunbook(t *testing.T) {
 	east, west := start(t, harness.Options{}), start(t, harness.Options{Nodes: 3})
 	guide, err := os.ReadFile(filepath.Join(testtool.Root(t), "docs/guide/mirroring.md"))
 	must(t, err)
-	addresses := strings.NewReplacer("east1:9092", east.addr, "west1:9092", west.addr, "east1:8080", east.Nodes[0].Admin, "west1:8080", west.Nodes[0].Admin)
+	addresses := strings.NewReplacer("east1:9092", east.addr, "east2:9092", east.addr, "west1:9092", west.addr, "west2:9092", west.addr,
+		"east1:8080", east.Nodes[0].Admin, "west1:8080", west.Nodes[0].Admin)
 	follow := func(heading string) (output string) {
 		t.Helper()
 		block := regexp.MustCompile("(?s)### " + heading + "\n.*?```sh\n(.*?)```").FindSubmatch(guide)[1]

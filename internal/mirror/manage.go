@@ -117,6 +117,9 @@ func (s *Service) inspect(ctx context.Context, m *state.Mirror, resp *api.Respon
 	if len(resp.Topics) == 0 && len(r.problems) == 0 {
 		r.notes.add("topics", "none at the source matches yet; patterns are regular expressions, and the mirror sees only topics that it may describe")
 	}
+	if len(m.Servers) == 1 && r.remote.Brokers() > 1 {
+		r.notes.add("--from", "has one address, and a node that restarts while it is down cannot find the source: list several brokers, or use a load balancer")
+	}
 	resp.Warnings = append(r.problems.lines(), r.notes.lines()...)
 	return nil
 }

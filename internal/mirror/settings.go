@@ -3,6 +3,7 @@ package mirror
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -10,6 +11,18 @@ import (
 
 // inheritedSettings decide which records a topic keeps. The copy gets the source's value even if that is a broker default there.
 var inheritedSettings = []string{"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", "message.timestamp.type"}
+
+// stockMaxMessageBytes is Kafka's default since 2.5. Earlier defaults are slightly lower.
+const stockMaxMessageBytes = 1048588
+
+// followsSource reports whether a broker default of the source becomes a setting of the copy.
+func followsSource(name, value string) bool {
+	if name == "max.message.bytes" { // producers that rely on a raised limit must work after a failover
+		limit, err := strconv.Atoi(value)
+		return err == nil && limit > stockMaxMessageBytes
+	}
+	return slices.Contains(inheritedSettings, name)
+}
 
 // clusterSpecific reports whether a setting is about one cluster's replicas or storage. The mirror neither copies nor removes it.
 func clusterSpecific(name string) bool {
@@ -25,7 +38,7 @@ func (r *round) settingChanges(p topicPlan) (changes []*statepb.ConfigEntry) {
 	want := map[string]string{}
 	for name, value := range p.settings.Values {
 		inherited := p.settings.Inherited[name]
-		if clusterSpecific(name) || inherited && !slices.Contains(inheritedSettings, name) {
+		if clusterSpecific(name) || inherited && !followsSource(name, value) {
 			continue
 		}
 		if value, isDefault, err := r.Local.TopicSetting(name, value); err != nil {

@@ -25,6 +25,9 @@ type Cluster struct {
 	hasOffsetsTopic bool
 }
 
+// Brokers returns the number of live brokers.
+func (c *Cluster) Brokers() int { return len(c.brokers) }
+
 // Topic is a topic at the source.
 type Topic struct {
 	ID          id.TopicID // zero before Kafka 2.8
