@@ -57,7 +57,7 @@ func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 				return
 			}
 			if who.Principal == authorizer.Anonymous && !c.may(r, who, toSee(r)) {
-				c.refuse(w, r, http.StatusUnauthorized, "authentication required: use a password, or a client certificate over HTTPS")
+				c.refuse(w, r, http.StatusUnauthorized, "authentication required: use a password, or a client certificate over HTTPS (--command-config on the command line)")
 				return
 			}
 			v.Client, v.Authorizer = who, c.cfg.Access.Authorizer
@@ -72,7 +72,7 @@ func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
 	named := c.forVisitors(func(w http.ResponseWriter, r *http.Request) {
 		if c.cfg.Access != nil && VisitorOf(r).Principal == authorizer.Anonymous {
-			c.refuse(w, r, http.StatusUnauthorized, "changes require authentication: use a password, or a client certificate over HTTPS")
+			c.refuse(w, r, http.StatusUnauthorized, "changes require authentication: use a password, or a client certificate over HTTPS (--command-config on the command line)")
 			return
 		}
 		page(w, r)
