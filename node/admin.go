@@ -192,7 +192,7 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	case has && n.autoInitialized.Load() && user == "" && n.access() == nil:
 		// Scripts run `cluster init` after starting a container. With authentication, the join token in the response needs a permission.
 		return n.clusterID(), nil
-	case has || n.dir.ClusterID != "":
+	case has || n.dir.clusterID() != "":
 		return "", errors.New("this data directory belongs to a cluster already")
 	}
 	if lost := n.lostData(); lost != "" {

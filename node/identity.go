@@ -11,6 +11,7 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -36,6 +37,8 @@ type dataDir struct {
 	// keepsLog: whatever was acknowledged before the next registration is here.
 	keepsLog bool
 	more     []*dataDir // the other log.dirs in use (disks.go)
+
+	clusterMu sync.Mutex // guards ClusterID, which registration sets while other goroutines run
 }
 
 func (d *dataDir) raft() string       { return filepath.Join(d.path, "raft") }
@@ -160,11 +163,20 @@ func (d *dataDir) create(want identity) error {
 
 // joined remembers the cluster that the directory belongs to from now on.
 func (d *dataDir) joined(clusterID string) error {
-	if d.ClusterID == clusterID {
+	if d.clusterID() == clusterID {
 		return nil
 	}
+	d.clusterMu.Lock()
 	d.ClusterID = clusterID
+	d.clusterMu.Unlock()
 	return d.save()
+}
+
+// clusterID returns ClusterID, and is safe to call concurrently with joined.
+func (d *dataDir) clusterID() string {
+	d.clusterMu.Lock()
+	defer d.clusterMu.Unlock()
+	return d.ClusterID
 }
 
 // livesAt remembers where other nodes dial this one.

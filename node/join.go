@@ -30,7 +30,7 @@ func (n *node) join(ctx context.Context) error {
 	if len(n.cfg.Join) == 0 || len(n.cfg.Voters) > 0 {
 		return nil
 	}
-	if n.dir.ClusterID != "" {
+	if n.dir.clusterID() != "" {
 		n.findAstray(ctx)
 		return nil
 	}
@@ -85,7 +85,7 @@ func (n *node) findAstray(ctx context.Context) {
 	for _, seed := range n.cfg.Join {
 		if _, err := n.cluster.Probe(ctx, cluster.ToAddr(seed)); errors.Is(err, cluster.ErrOtherCluster) {
 			why := fmt.Sprintf("cannot join %s: data directory %s belongs to cluster %s, and that node to another one; to join it, start with an empty log.dirs",
-				seed, n.dir.path, n.dir.ClusterID)
+				seed, n.dir.path, n.dir.clusterID())
 			n.astray.note(why)
 			n.log.Warn(why)
 			return

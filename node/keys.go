@@ -304,8 +304,8 @@ func (n *node) ask(ctx context.Context, send func(ctx context.Context, key []byt
 	if err := json.Unmarshal(answer, &g); err != nil {
 		return err
 	}
-	if n.dir.ClusterID != "" && n.dir.ClusterID != g.ClusterID {
-		return fmt.Errorf("the data directory %s belongs to cluster %s, and the join token is for %s", n.dir.path, n.dir.ClusterID, g.ClusterID)
+	if n.dir.clusterID() != "" && n.dir.clusterID() != g.ClusterID {
+		return fmt.Errorf("the data directory %s belongs to cluster %s, and the join token is for %s", n.dir.path, n.dir.clusterID(), g.ClusterID)
 	}
 	n.keysMu.Lock()
 	defer n.keysMu.Unlock()

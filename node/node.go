@@ -163,7 +163,7 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 			return nil, err
 		}
 	}
-	n.member, n.noted = n.dir.ClusterID != "", n.dir.leavers()
+	n.member, n.noted = n.dir.clusterID() != "", n.dir.leavers()
 	if n.blank, err = n.dir.isBlank(); err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	}
 	n.cluster, err = cluster.New(cluster.Config{
 		Keys: keys, Closed: cfg.Token != "", Standing: n.standing,
-		Listen: cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.ClusterID, cfg.ClusterID),
+		Listen: cfg.ClusterListen, Advertise: cfg.ClusterAdvertise, Directory: n.dir.Directory, ClusterID: cmp.Or(n.dir.clusterID(), cfg.ClusterID),
 		Incarnation: incarnation(), Version: cfg.Version, MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, Logger: log.With("component", "cluster"),
 	})
 	if err != nil {

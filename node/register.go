@@ -122,7 +122,7 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 	if err := n.dir.joined(n.raft.View().ClusterID()); err != nil {
 		return nil, err
 	}
-	n.cluster.SetClusterID(n.dir.ClusterID)
+	n.cluster.SetClusterID(n.dir.clusterID())
 	return &registration{id.BrokerID(res.Value), id.BrokerEpoch(res.Epoch)}, nil
 }
 
