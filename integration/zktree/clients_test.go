@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -47,11 +48,16 @@ func TestOldClientsReadTheTree(t *testing.T) {
 		var offsets kadm.Offsets
 		offsets.AddOffset("orders", 0, 0, -1)
 		must(t, admin.CommitAllOffsets(t.Context(), "ledger", offsets))
-		out := consume(t, testtool.Kafka111, "--topic", state.OffsetsTopic, "--consumer-property", "exclude.internal.topics=false",
-			"--formatter", "kafka.coordinator.group.GroupMetadataManager$OffsetsMessageFormatter")
-		if !strings.Contains(out, "[ledger,orders,0]") {
-			t.Errorf("read %q", out)
-		}
+		// Group records, for which this formatter prints nothing, may precede the offset.
+		consumer := testtool.Start(t, "consumer", testtool.JavaCommand(t.Context(), t, testtool.Kafka111, "kafka.tools.ConsoleConsumer",
+			"--zookeeper", c.ZooKeeper(), "--from-beginning", "--topic", state.OffsetsTopic, "--consumer-property", "exclude.internal.topics=false",
+			"--formatter", "kafka.coordinator.group.GroupMetadataManager$OffsetsMessageFormatter"))
+		testtool.Eventually(t, 2*time.Minute, func() error {
+			if !strings.Contains(consumer.Tail(1000), "[ledger,orders,0]") {
+				return errors.New("the consumer has not printed the committed offset")
+			}
+			return nil
+		})
 	})
 	t.Run("wildcard consumers read only the other topics", func(t *testing.T) {
 		must(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("first")}).FirstErr())
