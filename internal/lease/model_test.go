@@ -313,7 +313,7 @@ var scripts = []struct {
 	{"a voter's lease rests on its own votes when the Raft leader dies", func(w *world) {
 		l, v := w.raftLeader(), w.nodes[voters-1]
 		switch {
-		case l == nil || l != v && !l.leads(v.id):
+		case l == nil || l.id >= voters || l != v && !l.leads(v.id): // the script needs one of the initial voters to lead
 			return
 		case l == v:
 			w.killFor(l, 3*time.Second)
@@ -343,7 +343,7 @@ var scripts = []struct {
 	}},
 	{"two more vote, and they elect the next Raft leader", func(w *world) {
 		l := w.raftLeader()
-		if l == nil || l.voters() != voters {
+		if l == nil || l.id >= voters || l.voters() != voters {
 			return
 		}
 		v := w.nodes[(l.id+1)%voters]
