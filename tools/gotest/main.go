@@ -140,6 +140,8 @@ func lastWords(lines []string) string {
 func (r *report) close(strict bool) bool {
 	for k := range r.output {
 		fmt.Fprintf(r.out, "not ended: %s %s\n", k.pkg, k.test)
+		r.failed++
+		r.faults = append(r.faults, fmt.Sprintf("%s %s: interrupted by a panic or timeout", k.pkg, k.test))
 		r.dump(k)
 	}
 	slices.SortFunc(r.times, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })

@@ -35,7 +35,8 @@ func TestReportKeepsWhatMatters(t *testing.T) {
 	}
 	got := out.String()
 	for _, want := range []string{"bad.go:1: broken", "ok  \tp\t0.1s", "not an event", "not ended: p TestHung\nwaiting",
-		"skipped: p TestLacking: x.go:1: needs kcat", "   2.5 s p TestGood\nfailed: p TestBad: bad.go:1: broken\n", "tests: 2 passed, 1 failed, 1 skipped"} {
+		"skipped: p TestLacking: x.go:1: needs kcat", "   2.5 s p TestGood\nfailed: p TestBad: bad.go:1: broken\n",
+		"failed: p TestHung: interrupted", "tests: 2 passed, 2 failed, 1 skipped"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("output lacks %q:\n%s", want, got)
 		}
