@@ -2,7 +2,9 @@ package harness
 
 import (
 	"context"
+	"errors"
 	"net"
+	"os"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -10,6 +12,9 @@ import (
 
 // Direct makes a client bypass Cluster.Net. It then acts as a client in the cluster's own data center, while cuts and delays of the end
 // "client" affect remote clients such as a mirror.
+//
+// A killed node appears as a dial timeout. franz-go retries those, whereas two refused coordinator lookups in a row fail a request,
+// whatever its retry settings.
 func (c *Cluster) Direct() kgo.Opt {
 	listeners := map[string]string{}
 	if c.Net != nil {
@@ -21,6 +26,10 @@ func (c *Cluster) Direct() kgo.Opt {
 		if listener, ok := listeners[addr]; ok {
 			addr = listener
 		}
-		return new(net.Dialer).DialContext(ctx, network, addr)
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if failed, ok := errors.AsType[*net.OpError](err); ok && ctx.Err() == nil {
+			failed.Err = os.ErrDeadlineExceeded
+		}
+		return conn, err
 	})
 }
