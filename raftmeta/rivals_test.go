@@ -70,6 +70,19 @@ func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
 	}
 }
 
+// A recovery takes its term from the clock, so a discarded one can leave a non-voter many terms ahead of the cluster.
+func TestDiscardedRecoveryWithAFastClockRejoins(t *testing.T) {
+	t.Parallel()
+	c := recoveredOn(t, state.MaxLevel, 1)
+	c.recover(c.ids[0], 24*time.Hour)
+	c.start(c.ids[1], nil)
+	c.start(c.ids[2], nil)
+	c.write(2)
+	late := c.start(c.ids[0], nil)
+	eventually(t, "it exits to discard its log", func() bool { return late.Err() != nil })
+	c.check()
+}
+
 // Neither leads before they have met. The newer metadata goes on.
 func TestNewerOfTwoRecoveredNodesGoesOn(t *testing.T) {
 	t.Parallel()

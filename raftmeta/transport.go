@@ -298,9 +298,26 @@ func (p *port) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.App
 			p.fed[id] = q.PrevLogEntry + uint64(len(q.Entries))
 			p.fedMu.Unlock()
 		}
+		if err == nil && r.Term > q.Term && r.LastLog == 0 {
+			p.adoptTerm(r)
+		}
 		if err == nil || !p.feeds(id, q.Term) || !p.pauseBeforeRetry() {
 			return err
 		}
+	}
+}
+
+// adoptTerm raises Raft's term to that of a member that discarded its log after `cluster recover`, and whose term may be far ahead.
+//
+// Raft steps down on such a response but keeps its term, and a non-voter sends no request from which to learn it. The cluster would
+// need one election for each term in between. A vote request with an empty log raises the term and is never granted.
+// A member that has a log may belong to another recovery, which must not be overtaken this way (rivals.go).
+func (p *port) adoptTerm(r *raft.AppendEntriesResponse) {
+	request := &raft.RequestVoteRequest{RPCHeader: r.RPCHeader, Term: r.Term, LeadershipTransfer: true}
+	select {
+	case p.rpc <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:
+	case <-p.held:
+	case <-p.quit:
 	}
 }
 
