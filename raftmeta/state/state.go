@@ -92,7 +92,9 @@ const (
 	RisingEpochsLevel = 5
 	// Release02Level enables every change of the metadata and of stored formats that version 0.1.0 cannot read.
 	Release02Level = 6
-	newestLevel    = Release02Level
+	// Release03Level enables every change of the metadata and of stored formats that version 0.2.0 cannot read.
+	Release03Level = 7
+	newestLevel    = Release03Level
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
 	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
