@@ -29,6 +29,11 @@ func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
 	}
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
+	return l.truncate(v, offset)
+}
+
+// truncate is TruncateTo with the writer lock and syncMu held.
+func (l *Log) truncate(v *view, offset id.Offset) (id.Offset, error) {
 	switch {
 	case offset >= v.end:
 		next := *v
@@ -38,15 +43,15 @@ func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
 	case offset < v.start:
 		return offset, l.restartAt(v, offset, 0)
 	}
-	end, err := l.cut(v, offset)
+	end, err := l.cut(v, offset, l.removeSegment)
 	if err != nil {
 		return 0, l.fail(fmt.Sprintf("truncate to %d", offset), err)
 	}
 	return end, nil
 }
 
-// cut does the work of TruncateTo for an offset in the log.
-func (l *Log) cut(v *view, offset id.Offset) (id.Offset, error) {
+// cut does the work of TruncateTo for an offset in the log. dispose takes whole segments away.
+func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) error) (id.Offset, error) {
 	i := v.find(offset)
 	v, err := l.unshareSealed(v, i)
 	if err != nil {
@@ -78,7 +83,7 @@ func (l *Log) cut(v *view, offset id.Offset) (id.Offset, error) {
 	l.writer.recoveryPoint, l.writer.bytesSince = recovery, since
 	l.synced.Store(min(l.synced.Load(), int64(next.end)))
 	if i < len(v.sealed) {
-		if err := l.removeFrom(v, i+1); err != nil {
+		if err := v.removeFrom(i+1, dispose); err != nil {
 			return 0, err
 		}
 	}
@@ -162,11 +167,11 @@ func (l *Log) reopenAt(v *view, i int, offset id.Offset, resume bool) (a active,
 
 // removeFrom removes segment i of a former view, and all later ones. Newest first, each durable before the next: whatever a crash leaves has no hole.
 // After an error their files are closed all the same, for no view has them any more.
-func (l *Log) removeFrom(v *view, i int) error {
+func (v *view) removeFrom(i int, dispose func(id.Offset, vfs.File) error) error {
 	var err error
 	remove := func(base id.Offset, f vfs.File) {
 		if err == nil {
-			err = l.removeSegment(base, f)
+			err = dispose(base, f)
 		}
 		if err != nil {
 			_ = f.Close()
@@ -318,7 +323,7 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	next := view{gen: v.gen + 1, start: offset, end: offset, active: newActive(offset, nil, now)}
 	l.synced.Store(int64(offset))
 	l.publish(&next)
-	if err := l.removeFrom(v, 0); err != nil {
+	if err := v.removeFrom(0, l.removeSegment); err != nil {
 		return err
 	}
 	if err := l.forget(); err != nil {

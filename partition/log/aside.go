@@ -1,0 +1,123 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// Aside describes the offsets in [From, To) that TruncateAside moved out of a log.
+type Aside struct {
+	Dir      string // readable by Inspect; empty if there was nothing to keep
+	From, To id.Offset
+}
+
+// TruncateAside is TruncateTo, but keeps the removed bytes, corrupt ones included, in the sibling
+// directory <log>.<unique>-stray. Successive truncations with the same unique share a directory
+// if their ranges are adjacent. Otherwise it gets a numbered name: nothing is overwritten.
+//
+// Whole segments are renamed, so at most one segment is copied. admit, unless nil, may refuse the
+// size of that copy. If the copy is refused or fails, the log is unchanged and remains usable.
+// After a crash each record is in the log, in the directory or in both, provided that renames are
+// atomic, as they are on journaling and copy-on-write file systems.
+func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes int64) error) (Aside, error) {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	v, err := l.writable()
+	if err != nil {
+		return Aside{}, err
+	}
+	if offset < 0 {
+		return Aside{}, fmt.Errorf("%w: cannot truncate to %d", ErrOffsetOutOfRange, offset)
+	}
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	from := max(offset, v.start)
+	if from >= v.end {
+		_, err := l.truncate(v, offset)
+		return Aside{}, err
+	}
+	if _, err := l.syncLocked(); err != nil {
+		return Aside{}, err
+	}
+	dir, err := l.asideDir(unique, v.end)
+	if err == nil {
+		err = l.copyAside(v, from, dir, admit)
+	}
+	if err != nil {
+		return Aside{}, fmt.Errorf("set aside offsets %d to %d of %s: %w", from, v.end-1, l.dir, err)
+	}
+	end, err := l.cut(v, from, func(base id.Offset, f vfs.File) error { return l.moveSegment(base, f, dir) })
+	if err != nil {
+		return Aside{}, l.fail(fmt.Sprintf("truncate to %d", offset), err)
+	}
+	if offset < end {
+		_, err = l.truncate(l.view.Load(), offset)
+	}
+	return Aside{Dir: dir, From: end, To: v.end}, err
+}
+
+// asideDir chooses a directory that has no segments, or whose first segment begins at end.
+func (l *Log) asideDir(unique string, end id.Offset) (string, error) {
+	for n, name := 2, unique; ; n, name = n+1, fmt.Sprint(unique, ".", n) {
+		dir := marked(l.dir, name, straySuffix)
+		bases, err := offsetsOf(l.fs, dir, logSuffix)
+		if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			return "", err
+		}
+		if len(bases) == 0 || bases[0] == end {
+			return dir, nil
+		}
+	}
+}
+
+// copyAside durably copies into dir what cut removes from the segment that holds offset.
+func (l *Log) copyAside(v *view, offset id.Offset, dir string, admit func(int64) error) error {
+	i := v.find(offset)
+	kept, base, _, err := l.reopenAt(v, i, offset, true)
+	size := l.reader(v, i).size
+	if err == nil && admit != nil {
+		err = admit(size - kept.size)
+	}
+	if err == nil {
+		err = vfs.EnsureDir(l.fs, dir)
+	}
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{metadataFile, compactedFile} {
+		data, err := vfs.ReadFile(l.fs, filepath.Join(l.dir, name))
+		if err == nil {
+			err = vfs.ReplaceFile(l.fs, filepath.Join(dir, name), data)
+		}
+		if err != nil && !errors.Is(err, vfs.ErrNotExist) {
+			return err
+		}
+	}
+	path := segmentPath(dir, base, logSuffix)
+	if err = copyTail(l.fs, path+".tmp", kept.log, kept.size, size); err == nil {
+		err = l.fs.Rename(path+".tmp", path)
+	}
+	if err != nil {
+		_ = l.fs.Remove(path + ".tmp") // the next attempt overwrites it otherwise
+		return err
+	}
+	return l.fs.SyncDir(dir)
+}
+
+// moveSegment is removeSegment, but moves the records into dir.
+func (l *Log) moveSegment(base id.Offset, f vfs.File, dir string) error {
+	size, err := f.Size()
+	if err == nil && size > 0 { // an empty active segment would replace the one set aside before
+		if err = l.fs.Rename(segmentPath(l.dir, base, logSuffix), segmentPath(dir, base, logSuffix)); err == nil {
+			err = l.fs.SyncDir(dir)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return l.removeSegment(base, f)
+}
