@@ -61,6 +61,10 @@ type plan struct {
 	Without  []id.BrokerID          `json:"without,omitempty"`
 	Hostname string                 `json:"hostname,omitempty"` // that Kafka advertised by default
 
+	ExcludedTopics []string `json:"excludedTopics,omitempty"`
+	// CorruptSegments are imported without their invalid batches. Each is TOPIC-PARTITION/FILE.
+	CorruptSegments []string `json:"corruptSegments,omitempty"`
+
 	Secret    string            `json:"secret,omitempty"`
 	Overrides map[string]string `json:"overrides,omitempty"`
 	Derived   map[string]string `json:"derived"`
