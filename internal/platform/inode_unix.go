@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"os/user"
 	"strconv"
@@ -17,7 +18,16 @@ import (
 // InodeOf takes a result of package os.
 func InodeOf(info fs.FileInfo) Inode {
 	s := info.Sys().(*syscall.Stat_t)
-	return Inode{UID: int(s.Uid), GID: int(s.Gid), Links: int(s.Nlink), Allocated: s.Blocks * 512}
+	return Inode{UID: int(s.Uid), GID: int(s.Gid), Device: uint64(s.Dev), Number: s.Ino, Links: int(s.Nlink), Allocated: s.Blocks * 512}
+}
+
+// FreeInodes returns how many more files fit on the file system of path, or -1 if it has no known limit.
+func FreeInodes(path string) int64 {
+	var s unix.Statfs_t
+	if err := unix.Statfs(path, &s); err != nil || s.Files == 0 {
+		return -1
+	}
+	return int64(min(s.Ffree, math.MaxInt64))
 }
 
 // LockRecord takes the POSIX lock that Java's FileChannel.tryLock takes, or returns ErrLocked. Closing any of this process's
