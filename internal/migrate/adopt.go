@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -75,7 +76,7 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 		if offer.Share, err = kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, in.plan.Node, h.logDirs()); err != nil {
 			return nil, err
 		}
-		if err := writePacked(h.file(offerFile), offer); err != nil {
+		if err := errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree)); err != nil {
 			return nil, err
 		}
 	}

@@ -131,7 +131,7 @@ func (s *Site) oldSystem() string {
 
 // oldFiles lists what an adopted node keeps only for a rollback.
 func (s *Site) oldFiles() ([]string, error) {
-	paths := append([]string{s.file(stampFile), s.file(offerFile), s.file(adoptionFile), s.file(sharesDir)}, s.record.ZooKeeperDirs...)
+	paths := append([]string{s.file(stampFile), s.file(offerFile), s.file(znodesFile), s.file(adoptionFile), s.file(sharesDir)}, s.record.ZooKeeperDirs...)
 	for _, d := range s.disks {
 		if paths = append(paths, d.work(retiredDir), d.work(kafkalog.ProgressDir)); s.ZooKeeperOnly || !d.exists {
 			continue

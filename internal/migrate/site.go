@@ -32,6 +32,7 @@ const (
 
 	recordFile   = "state.json"
 	offerFile    = "offer.json.gz"
+	znodesFile   = "znodes.json.gz"
 	stampFile    = "kafka.json"
 	adoptionFile = "adoption.json.gz"
 	rollbackFile = "rollback.json.gz"

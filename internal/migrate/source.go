@@ -16,6 +16,7 @@ import (
 
 // inspection is the source cluster as one host sees it.
 type inspection struct {
+	tree     *zkclient.Tree
 	cluster  *kafkameta.Cluster
 	plan     plan     // has no Peers or Derived if there is a ConfigError
 	findings Findings // includes the cluster's, and the ConfigError
@@ -41,6 +42,7 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 	if err != nil {
 		return nil, err
 	}
+	in.tree = tree
 	if in.plan.Chroot, err = h.chroot(tree); err != nil {
 		return nil, err
 	}
