@@ -37,7 +37,7 @@ var topicSettings = []setting{
 	{"max.decompressed.message.bytes", kmsg.ConfigTypeInt, "2147483639", within(1, 2147483639), "Maximum size of one record in a compressed batch, after decompression."},
 	{"max.message.bytes", kmsg.ConfigTypeInt, "1048588", within(0, partition.MaxBatchBytes), "Maximum size of a record batch, both as produced and after recompression."},
 	{"message.downconversion.enable", kmsg.ConfigTypeBoolean, "true", boolean, noEffect + "Records are always down-converted for old consumers."},
-	{"message.format.version", kmsg.ConfigTypeString, "3.0-IV1", anything, noEffect + "Batches are always stored in message format 2."},
+	{"message.format.version", kmsg.ConfigTypeString, "3.0-IV1", anything, "With a version before 0.10.1, retention and the compaction lag also count from the last write to a segment. Batches are always stored in message format 2."},
 	{"message.timestamp.after.max.ms", kmsg.ConfigTypeLong, "3600000", within(0, maxInt64), "How far a record's timestamp may be ahead of the broker's clock."},
 	{"message.timestamp.before.max.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "How far a record's timestamp may be behind the broker's clock."},
 	{"message.timestamp.difference.max.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "How far a record's timestamp may differ from the broker's clock. The before and after limits take precedence."},

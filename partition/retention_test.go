@@ -82,12 +82,16 @@ func TestRetentionByTime(t *testing.T) {
 // What retention must not do, and what it does with odd timestamps.
 func TestRetentionOfOddTimestamps(t *testing.T) {
 	for name, c := range map[string]struct {
-		when  time.Duration // of the record, from now
-		jump  time.Duration // of this broker's clock
-		after time.Duration // it is gone by then, and not a minute before
+		when   time.Duration // of the record, from now
+		jump   time.Duration // of this broker's clock
+		after  time.Duration // it is gone by then, and not a minute before
+		format string        // log.message.format.version
 	}{
 		"of 1970":                          {when: -time.Duration(time.Now().UnixNano()), after: time.Second},
-		"in a far future":                  {when: 50 * 365 * 24 * time.Hour, after: time.Hour},
+		"in the future":                    {when: 2 * time.Hour, after: 3 * time.Hour},
+		"old, in format 0.9.0":             {when: -2 * time.Hour, format: "0.9.0", after: time.Hour},
+		"old, in format 0.10.0":            {when: -2 * time.Hour, format: "0.10.0-IV1", after: time.Hour},
+		"old, in format 0.10.1":            {when: -2 * time.Hour, format: "0.10.1", after: time.Second},
 		"a clock that jumps ahead":         {jump: 10 * time.Hour, after: time.Hour},
 		"a clock that jumps back":          {jump: -10 * time.Hour, after: time.Hour},
 		"one that is older than retention": {when: -2 * time.Hour, after: time.Second},
@@ -97,9 +101,9 @@ func TestRetentionOfOddTimestamps(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cfg := keeping
 				cfg.RetentionMs = time.Hour.Milliseconds()
+				cfg.BrokerDefaults = map[string]string{"log.message.format.version": c.format}
 				cl := newCluster(t, 1, cfg)
 				cl.createTopic("t", 1, []int32{1})
-				cl.setConfig("t", "message.timestamp.after.max.ms", "9000000000000000000")
 				cl.setConfig("t", "message.timestamp.after.max.ms", "9000000000000000000")
 				b := cl.leader("t", 0)
 				b.conf("t", func(c *replica.TopicConfig) bool { return c.After > time.Hour.Milliseconds() })

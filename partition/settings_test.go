@@ -55,6 +55,7 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 	for name, tt := range map[string]struct {
 		settings []string
 		first    time.Duration // timestamp of the first record, from now
+		skew     time.Duration // added to all timestamps
 		plain    bool          // the records have no timestamps, as those of old producers
 		after    time.Duration // it stays so long; 0: it goes at once
 	}{
@@ -62,6 +63,8 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 		"min.compaction.lag.ms": {settings: []string{"segment.bytes", "100", "min.compaction.lag.ms", hour, "min.cleanable.dirty.ratio", "0"}, after: time.Hour},
 		"min.compaction.lag.ms, without timestamps": {settings: []string{"segment.bytes", "100", "min.compaction.lag.ms", hour, "min.cleanable.dirty.ratio", "0"}, plain: true,
 			after: time.Hour},
+		"min.compaction.lag.ms, in an old format": {settings: []string{"segment.bytes", "100", "min.compaction.lag.ms", hour, "min.cleanable.dirty.ratio", "0",
+			"message.format.version", "0.9.0"}, skew: -24 * time.Hour, after: time.Hour},
 		"max.compaction.lag.ms":          {settings: []string{"max.compaction.lag.ms", hour}, after: time.Hour},
 		"a timestamp of the future":      {settings: []string{"segment.bytes", "100", "message.timestamp.after.max.ms", "90000000"}, first: 24 * time.Hour},
 		"min.cleanable.dirty.ratio of 1": {settings: []string{"segment.bytes", "100", "min.cleanable.dirty.ratio", "1"}, after: math.MaxInt64},
@@ -75,7 +78,7 @@ func TestWhenRecordsAreCompacted(t *testing.T) {
 				b.conf("t", func(c *replica.TopicConfig) bool { return c.Compacts })
 				write := func(key string, when time.Time) {
 					t.Helper()
-					rec := record.Record{Timestamp: when.UnixMilli(), Key: []byte(key), Value: []byte("v")}
+					rec := record.Record{Timestamp: when.Add(tt.skew).UnixMilli(), Key: []byte(key), Value: []byte("v")}
 					if tt.plain {
 						rec.Timestamp = record.NoTimestamp
 					}

@@ -85,6 +85,8 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 		}
 	}
 	number("retention.ms", -1, math.MaxInt64, func(n int64) { c.RetentionMs = n })
+	format, _ := orStatic("message.format.version") // Kafka before 0.10.1 ages segments by file time
+	c.AgesByFile = strings.HasPrefix(format, "0.8") || strings.HasPrefix(format, "0.9") || strings.HasPrefix(format, "0.10.0")
 	number("retention.bytes", -1, math.MaxInt64, func(n int64) { c.RetentionBytes = n })
 	number("file.delete.delay.ms", 0, math.MaxInt64, func(n int64) {
 		c.DeleteDelay = time.Duration(min(n, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond

@@ -192,6 +192,7 @@ var specs = []spec{
 	{name: "log.cleaner.delete.retention.ms", kind: kMillis, def: "86400000", min: 0, max: maxInt64, help: "Time that tombstones remain readable after compaction."},
 	{name: "log.cleaner.min.compaction.lag.ms", kind: kMillis, def: "0", min: 0, max: maxInt64, help: "Minimum age of a record before it can be compacted."},
 	{name: "log.cleaner.max.compaction.lag.ms", kind: kMillis, def: "9223372036854775807", min: 1, max: maxInt64, clamp: true, help: "Maximum time that a closed segment remains ineligible for compaction."},
+	{name: "log.message.format.version", kind: kText, help: "With a version before 0.10.1, retention and the compaction lag also count from the last write to a segment. Batches are always stored in message format 2."},
 	{name: "log.message.timestamp.before.max.ms", kind: kMillis, def: "9223372036854775807", min: 0, max: maxInt64, help: "Maximum time by which a record's timestamp may precede the broker's clock."},
 	{name: "log.message.timestamp.after.max.ms", kind: kMillis, def: "3600000", min: 0, max: maxInt64, help: "Maximum time by which a record's timestamp may be ahead of the broker's clock."},
 	{name: "log.message.timestamp.difference.max.ms", kind: kMillis, max: maxInt64, added: true, help: "Default for both log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms."},
@@ -299,5 +300,4 @@ var specs = []spec{
 	{name: "broker.id.generation.enable", kind: kBool, unmet: "the cluster always assigns an ID if node.id is unset"},
 	{name: "reserved.broker.max.id", kind: kText, unmet: whyNoNeed},
 	{name: "inter.broker.protocol.version", kind: kText, unmet: "the cluster uses feature levels instead: see `barnabas cluster level`"},
-	{name: "log.message.format.version", kind: kText, unmet: "batches are stored in format 2 and converted for old clients"},
 }

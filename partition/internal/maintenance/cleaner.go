@@ -88,6 +88,9 @@ func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Repli
 				continue
 			}
 		}
+		if conf.AgesByFile && conf.MinLagMs > 0 {
+			hw = modifiedBefore(l, hw, compactsBefore(conf, now))
+		}
 		clean, dirty, since := l.Dirty(hw, compactsBefore(conf, now))
 		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64) && clean < l.Size() { // time alone can make it due
 			j.toClean.Add(r)
@@ -98,6 +101,21 @@ func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Repli
 		}
 	}
 	return best, upTo
+}
+
+// modifiedBefore lowers upTo to the first uncompacted segment whose file is newer than before.
+func modifiedBefore(l *log.Log, upTo id.Offset, before int64) id.Offset {
+	segments, err := l.Segments()
+	if err != nil {
+		return 0 // the next round tries again
+	}
+	clean, _, _ := l.Dirty(upTo, 0)
+	for _, s := range segments {
+		if clean -= s.Size; clean < 0 && s.ModTime > before {
+			return min(upTo, s.Base)
+		}
+	}
+	return upTo
 }
 
 // compactsBefore is the time up to which records may be compacted; 0: whatever their time, be it in the future.

@@ -137,6 +137,10 @@ func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
 		if reason == "" && conf.RetentionBytes >= 0 && size-gone-s.Size >= conf.RetentionBytes {
 			reason = fmt.Sprintf("the partition has %d bytes, retention.bytes is %d", size, conf.RetentionBytes)
 		}
+		if reason == "" && s.MaxTimestamp > now && conf.RetentionMs >= 0 && now-s.ModTime > conf.RetentionMs {
+			r.Logger().Warn("a future timestamp keeps a segment from expiring; delete its records or set retention.bytes",
+				slog.Int64("segment", int64(s.Base)), slog.Int64("timestamp", s.MaxTimestamp))
+		}
 		if reason == "" || end > hw {
 			next = expiry(conf, s, now) // a higher high watermark counts as a change
 			break
@@ -149,12 +153,13 @@ func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
 	return now, r.RaiseLogStart(to, why)
 }
 
-// tooOld says why a segment is past retention.ms; "" if it is not. What counts is its newest record. One without a timestamp, or with one of the
-// Progress, counts by when the file was last written. Old producers write such records, perhaps long after another one wrote the newest timestamp.
+// tooOld returns why a segment is past retention.ms, or "". As in Kafka, its largest timestamp
+// decides, even one in the future. If it has records without a timestamp, or the topic has an old
+// message format, the file must be that old too.
 func tooOld(c *replica.TopicConfig, l *log.Log, s log.SegmentInfo, now int64) string {
 	past := func(ms int64) bool { return c.RetentionMs >= 0 && now-ms > c.RetentionMs }
 	newest, what := s.MaxTimestamp, "the segment's newest timestamp is"
-	if newest == record.NoTimestamp || newest > now || past(newest) && !past(s.ModTime) && l.HasUntimed(s.Base) {
+	if newest == record.NoTimestamp || past(newest) && !past(s.ModTime) && (c.AgesByFile || l.HasUntimed(s.Base)) {
 		newest, what = s.ModTime, "the segment was last modified at"
 	}
 	if !past(newest) {

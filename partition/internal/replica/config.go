@@ -24,6 +24,7 @@ type TopicConfig struct {
 	Unclean                           bool // unclean.leader.election.enable
 	DeletesKeptMs, MinLagMs, MaxLagMs int64
 	RetentionMs                       int64 // -1: unlimited, as retentionBytes
+	AgesByFile                        bool  // a segment is no older than its file, whatever its timestamps
 	RetentionBytes                    int64
 	DeleteDelay                       time.Duration       // file.delete.delay.ms
 	ThrottledIn, ThrottledOut         ThrottledPartitions // follower. and leader.replication.throttled.replicas
