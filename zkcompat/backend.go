@@ -89,6 +89,8 @@ type Result struct {
 	Reason string // of a refusal that is worth a log line
 	// Stale: nothing was written, since the list has changed that the write was judged by. It is to be judged again.
 	Stale bool
+
+	zxid id.ZXID // for the reply header; 0: that of the published tree
 }
 
 // ErrSessionGone means that a session does not exist, or its password differs.

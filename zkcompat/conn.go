@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/kerberos"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -71,7 +73,8 @@ type conn struct {
 	answering bool
 	lease     lease.Session
 	traffic   traffic
-	unheard   bool // run waits, and reads no frame
+	zxid      id.ZXID // no reply carries a lower one
+	unheard   bool    // run waits, and reads no frame
 	draining  bool
 	flushing  bool
 	putting   bool // flush waits for the client, not for the leader
@@ -221,7 +224,7 @@ func (c *conn) receive(body []byte) error {
 			return errors.New("ping arrived too late to guarantee the session; the client must reconnect")
 		}
 		if c.room() {
-			c.reply(jute.XidPing, jute.OK)
+			c.replyToPing()
 		}
 		return nil
 	}
@@ -401,10 +404,31 @@ func (c *conn) reply(xid int32, code jute.Code) {
 // replyWith appends a reply made from the published tree: head decides on it, body (when the code is OK) appends what
 // follows the header. The gate is held for reading throughout, so that every event of the tree is ahead of it.
 func (c *conn) replyWith(head func(Tree) (int32, jute.Code), body func([]byte) []byte) {
+	c.replyAt(0, head, body)
+}
+
+// replyAt is replyWith for a write with a zxid of its own. Zero stands for the published tree's.
+func (c *conn) replyAt(zxid id.ZXID, head func(Tree) (int32, jute.Code), body func([]byte) []byte) {
 	c.s.gate.RLock()
 	defer c.s.gate.RUnlock()
 	xid, code := head(c.s.tree)
-	c.replyLocked(c.s.tree, xid, code, body)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed && !c.last {
+		c.frameLocked(cmp.Or(zxid, c.s.tree.Zxid()), xid, code, body)
+	}
+}
+
+// replyToPing repeats the last zxid if the ping overtakes a request, whose reply may be older than
+// the published tree.
+func (c *conn) replyToPing() {
+	var zxid id.ZXID
+	c.mu.Lock()
+	if len(c.queue) > 0 {
+		zxid = c.zxid
+	}
+	c.mu.Unlock()
+	c.replyAt(zxid, func(Tree) (int32, jute.Code) { return jute.XidPing, jute.OK }, nil)
 }
 
 // answer appends a reply that may take long to make. begin decides on it, with the gate held. body makes it from the same tree, while others may change the
@@ -429,27 +453,19 @@ func (c *conn) answer(begin func(Tree) (int32, jute.Code), body func(Tree, []byt
 		return
 	}
 	c.countLocked(-len(held))
-	c.frameLocked(t, xid, code, func(b []byte) []byte { return append(b, made...) })
+	c.frameLocked(t.Zxid(), xid, code, func(b []byte) []byte { return append(b, made...) })
 	c.saidLocked(append(c.out, held...))
 }
 
-// replyLocked appends a reply made from t, the published tree. Gate held.
-func (c *conn) replyLocked(t Tree, xid int32, code jute.Code, body func([]byte) []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.closed && !c.last {
-		c.frameLocked(t, xid, code, body)
-	}
-}
-
-func (c *conn) frameLocked(t Tree, xid int32, code jute.Code, body func([]byte) []byte) {
+func (c *conn) frameLocked(zxid id.ZXID, xid int32, code jute.Code, body func([]byte) []byte) {
+	c.zxid = max(c.zxid, zxid)
 	b, start := jute.BeginFrame(c.out)
-	b = jute.ReplyHeader{Xid: xid, Zxid: int64(t.Zxid()), Err: code}.Append(b)
+	b = jute.ReplyHeader{Xid: xid, Zxid: int64(c.zxid), Err: code}.Append(b)
 	if (code == jute.OK || code == jute.AuthFailed) && body != nil { // see refuseLogin
 		b = body(b)
 	}
 	c.s.stats.sent.Add(1)
-	c.traffic.sent, c.traffic.zxid = c.traffic.sent+1, int64(t.Zxid())
+	c.traffic.sent, c.traffic.zxid = c.traffic.sent+1, int64(c.zxid)
 	c.saidLocked(jute.EndFrame(b, start))
 }
 

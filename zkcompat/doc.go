@@ -10,7 +10,7 @@
 //   - A watch event before any reply that shows the change: Server.gate. An update appends its events to the
 //     connections and publishes its tree under the write lock; a reply is made from a tree and appended under the
 //     read lock.
-//   - zxids never fall: every reply carries the zxid of the published tree at the moment it is appended.
+//   - zxids never fall: the reply to a write carries the zxid of that write, and others that of the published tree.
 //   - Reads after an own write: the write's reply waits until the published tree has its index.
 //   - Ephemerals end with their session: that is one command of the state; here the connection is closed after the
 //     events of that command.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
 // figure is something that monitoring reads: by a four-letter word under its short name, at the admin port under its long one.
@@ -51,10 +52,26 @@ func (s *Server) monitor() []figure {
 	}
 	if mode == "leader" {
 		followers := len(v.LiveBrokers()) - 1
+		add("followers", followers) // ZooKeeper 3.6 renamed it to learners
 		add("learners", followers)
 		add("synced_followers", followers)
+		add("pending_syncs", s.pendingSyncs())
 	}
 	return out
+}
+
+// pendingSyncs counts the sync requests that are waiting at this node.
+func (s *Server) pendingSyncs() (n int) {
+	s.eachConn(func(c *conn) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for _, r := range c.queue {
+			if r.Op == jute.OpSync {
+				n++
+			}
+		}
+	})
+	return n
 }
 
 // settings are those of ZooKeeper's configuration that mean something here.

@@ -84,6 +84,10 @@ func (c *conn) catchUp(zxid int64) error {
 	if err := c.s.await(ctx, func(t Tree) bool { return int64(t.Zxid()) >= zxid }); err != nil {
 		return fmt.Errorf("client has seen zxid 0x%x, which is ahead of this node; it must try another server", zxid)
 	}
+	current := c.s.published().Zxid()
+	c.mu.Lock()
+	c.zxid = current
+	c.mu.Unlock()
 	return nil
 }
 

@@ -90,7 +90,7 @@ func (m multi) respond(orders []order, results []Result) {
 			c.noteWrite(&orders[i], &results[i])
 		}
 	}
-	c.replyWith(func(t Tree) (int32, jute.Code) {
+	c.replyAt(last.zxid, func(t Tree) (int32, jute.Code) {
 		for i := range results {
 			orders[i].finish(t, c.observer(), &results[i])
 		}
@@ -138,7 +138,8 @@ func (m multi) carryOut(ws []Write) (results []Result, ok bool) {
 		}
 		return e.examine(t, w)
 	})
-	if ok = c.settled(m.r, outcome(results), err); ok && outcome(results).Code == jute.OK {
+	if ok = c.settled(m.r, outcome(results), err); ok && outcome(results).Code == jute.OK && len(registrations) > 0 {
+		results[len(results)-1].zxid = 0  // the reply also vouches for the generation
 		_, _, ok = m.await(registrations) // now until a generation shows them
 	}
 	return results, ok
@@ -422,6 +423,7 @@ func (t *transaction) settle(ws []Write, r *statepb.Result) bool {
 			t.results[p.write].Index = id.Index(r.Index)
 		}
 		t.tellRepeats(ws)
+		t.results[len(t.results)-1].zxid = id.ZXID(r.Zxid)
 		return true
 	}
 	refused := t.parts[r.Value]

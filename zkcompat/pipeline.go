@@ -2,6 +2,7 @@ package zkcompat
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -183,6 +184,14 @@ func (p *pipeline) propose(ctx context.Context) (whole Result, results [][]Resul
 			for j, part := range r.Parts {
 				results[i] = append(results[i], result(plans[j], part))
 			}
+		}
+	}
+	// A refusal has no zxid. It takes the one before the next change, so that zxids never fall.
+	before := all.Zxid
+	for i, r := range slices.Backward(all.Parts) {
+		last := &results[i][len(results[i])-1]
+		if last.zxid = id.ZXID(before); r.Code == statepb.Code_OK && r.Zxid != 0 {
+			last.zxid, before = id.ZXID(r.Zxid), r.Zxid-1
 		}
 	}
 	return Result{Code: codeOf(all.Code), Index: id.Index(all.Index)}, results, nil

@@ -434,6 +434,9 @@ func planned(w Write) ztree.Write {
 
 func result(plan ztree.Plan, r *statepb.Result) Result {
 	res := Result{Code: codeOf(r.Code), Index: id.Index(r.Index), Path: r.Path, Stat: plan.Stat(r)}
+	if !plan.Coordinator { // a held write also vouches for what it waited for, such as a generation
+		res.zxid = id.ZXID(r.Zxid)
+	}
 	if r.Code == plan.Known {
 		res.Code = jute.OK
 	}

@@ -53,7 +53,7 @@ func TestWriteIsToldItsOwnVersion(t *testing.T) {
 				Type: "clients", Name: name, ZnodeVersion: -1, RemoveRow: deleted}}}
 			m, _ := c.call(jute.OpSetData, &jute.SetDataRequest{Path: "/config/clients/" + name, Data: []byte(noSettings), Version: version})
 			d := jute.NewDecoder(m.body)
-			if st := d.Stat(); m.Err != jute.OK || st.Version != 1 || st.Mzxid == 0 || st.Mzxid >= m.Zxid {
+			if st := d.Stat(); m.Err != jute.OK || st.Version != 1 || st.Mzxid != m.Zxid || st.Mzxid >= int64(n.View().ZXID()) {
 				t.Errorf("setData at version %d, deleted afterwards %v: %v, %+v at zxid %d", version, deleted, m.Err, st, m.Zxid)
 			}
 		}

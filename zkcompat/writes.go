@@ -123,7 +123,7 @@ func (c *conn) write(r request) {
 // respondToWrite sends the result of a write that this node has applied.
 func (c *conn) respondToWrite(r request, o *order, res Result) {
 	c.noteWrite(o, &res)
-	c.replyWith(func(t Tree) (int32, jute.Code) {
+	c.replyAt(res.zxid, func(t Tree) (int32, jute.Code) {
 		o.finish(t, c.observer(), &res)
 		return r.Xid, res.Code
 	}, func(b []byte) []byte { return o.append(b, &res) })
