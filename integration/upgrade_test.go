@@ -38,11 +38,20 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	}
 }
 
-// A cluster of the last release is upgraded and rolled back under load. After a second upgrade its feature level is raised, which
+// A cluster of each release is upgraded and rolled back under load. After a second upgrade its feature level is raised, which
 // migrates its data, and it restarts from that.
 func TestUpgradeFromReleaseAndRollback(t *testing.T) {
 	t.Parallel()
-	released, releasedReplay := releasedBuild(t)
+	for version, commit := range map[string]string{"0.1.0": harness.FirstReleaseCommit, "0.2.0": harness.ReleasedCommit} {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			upgradeFromRelease(t, commit)
+		})
+	}
+}
+
+func upgradeFromRelease(t *testing.T, commit string) {
+	released, releasedReplay := harness.OfCommit(t, commit)
 	c := upgradeAndBack(t, released, releasedReplay)
 	for _, n := range c.Nodes {
 		n.Use(harness.Binary(t, false))
@@ -56,7 +65,7 @@ func TestUpgradeFromReleaseAndRollback(t *testing.T) {
 		_, err := os.Stat(filepath.Join(raftDir(n), "stable.db"))
 		return err
 	}
-	if migrated(c.Node(1)) == nil {
+	if commit == harness.FirstReleaseCommit && migrated(c.Node(1)) == nil {
 		t.Error("term and vote were migrated before the feature level was raised")
 	}
 	outputOf(t, harness.Binary(t, false), "cluster", "level", "-a", c.Node(1).Admin)

@@ -23,8 +23,8 @@ if [ ! -e "$api" ]; then
 fi
 
 report=$("$dir/bin/apidiff" -m -incompatible "$api" "$module" 2> >(grep -v '^Ignoring internal package' >&2))
-# MaxLevel is the newest feature level, so it rises by design.
-if grep -v -e '^$' -e '/raftmeta/state\.MaxLevel: value changed' <<<"$report"; then
+# These constants name the newest feature level, version and release, so they change by design.
+if grep -Ev -e '^$' -e '/(raftmeta/state\.MaxLevel|cli\.Version|integration/harness\.ReleasedCommit): value changed' <<<"$report"; then
 	echo "apidiff: these changes break programs written against commit $release; keep the old identifiers as aliases or wrappers" >&2
 	exit 1
 fi

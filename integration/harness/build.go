@@ -95,8 +95,11 @@ func Earlier(t testing.TB) (barnabas, replay string) {
 	return OfCommit(t, earlierBuild)
 }
 
-// ReleasedCommit is version 0.1.0. Programs written against it and data written by it must keep working.
-const ReleasedCommit = "5a20c002960833fb8f4ece0c41e68523a24685ce"
+// FirstReleaseCommit is version 0.1.0.
+const FirstReleaseCommit = "5a20c002960833fb8f4ece0c41e68523a24685ce"
+
+// ReleasedCommit is the latest release, 0.2.0. Programs written against it and data written by it must keep working.
+const ReleasedCommit = "bf0b818a6b174b2a6d6a2ffede0de26f534c0f18"
 
 // NeedCommit skips the test in a shallow clone or source archive that lacks the commit.
 func NeedCommit(t testing.TB, commit string) {
