@@ -62,7 +62,7 @@ func (h *partitionHandlers) fetch(ctx context.Context, c *call, req *kmsg.FetchR
 func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.FetchRequest) *fetchResponse {
 	resp := &fetchResponse{FetchResponse: req.ResponseKind().(*kmsg.FetchResponse)}
 	fr := partition.FetchRequest{
-		Version: req.Version, Client: partition.Client{Conn: c.conn, ClientID: state.ClientKey(text(c.clientID)), Host: c.host},
+		Version:  req.Version,
 		MaxWait:  c.fetchWait(req.MaxWaitMillis),
 		MinBytes: int(max(req.MinBytes, 0)), MaxBytes: h.cfg.FetchMaxBytes, Isolation: partition.Isolation(req.IsolationLevel),
 	}
@@ -76,7 +76,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 	if rests {                   // it hears where the partitions end: else it would think that it has read all
 		fr.MaxWait, most = 0, 0
 	}
-	withheld, refused := 0, 0
+	refused := 0
 	names := topicNames(h.deps.Views.View(), req)
 	if req.Version >= 3 {
 		fr.MaxBytes = min(fr.MaxBytes, int(max(req.MaxBytes, 1)))
@@ -89,10 +89,6 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		}
 		for j := range req.Topics[i].Partitions {
 			p := &req.Topics[i].Partitions[j]
-			if h.withheld(asker, c, names[i], p.Partition) {
-				withheld++
-				continue
-			}
 			fr.Items = append(fr.Items, partition.FetchItem{
 				Topic: names[i], TopicID: req.Topics[i].TopicID, Partition: p.Partition, Offset: id.Offset(p.FetchOffset),
 				LeaderEpoch: id.LeaderEpoch(p.CurrentLeaderEpoch), MaxBytes: int(min(max(p.PartitionMaxBytes, 0), most)),
@@ -105,16 +101,7 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		begun := time.Now()
 		results = h.deps.Partitions.Fetch(ctx, &fr)
 		c.spent.disk, c.spent.parked = time.Since(begun)-fr.Waited, fr.Waited
-	case withheld > 0: // it gets nothing, at the pace of one who waits for records
-		counted := waiting(ctx)
-		wait := time.NewTimer(fr.MaxWait)
-		defer wait.Stop()
-		select {
-		case <-ctx.Done():
-		case <-wait.C:
-		}
-		counted()
-		c.spent.parked = fr.MaxWait
+		c.spent.parked += h.delayFetch(ctx, c, fr.Items, results)
 	case refused > 0:
 	default: // a client that gives up a session; there is nothing to wait for
 		return resp
@@ -129,12 +116,11 @@ func (h *partitionHandlers) fetchNamed(ctx context.Context, c *call, req *kmsg.F
 		t.Topic, t.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
 		for j := range req.Topics[i].Partitions {
 			p := &req.Topics[i].Partitions[j]
-			r := partition.FetchResult{HighWatermark: id.Offset(p.FetchOffset), LastStable: id.Offset(p.FetchOffset)}
+			r := partition.FetchResult{HighWatermark: -1, LastStable: -1, LogStart: -1}
 			if len(asked) > 0 && asked[0].Topic == names[i] && asked[0].TopicID == t.TopicID && asked[0].Partition == p.Partition {
-				if !h.withheld(asker, c, names[i], p.Partition) { // it may have been meanwhile
-					r = results[0]
-				}
-				asked, results = asked[1:], results[1:]
+				r, asked, results = results[0], asked[1:], results[1:]
+			} else if forbidden == 0 { // authorized only since the read
+				forbidden = kerr.TopicAuthorizationFailed.Code
 			}
 			if rests {
 				r.Records, r.File, r.Aborted = nil, nil, nil
@@ -189,32 +175,6 @@ type fetchResponse struct {
 	*kmsg.FetchResponse
 	files []*partition.Stretch
 }
-
-// withheld reports whether a connection gets nothing from a partition now; to its client it looks as if nothing came. It is fenced: it
-// was of a znode consumer whose session expired, and the partition has a new owner. Or it fetches under the name of a
-// group of znode consumers, as old JVM consumers do, whose members have just been told to release the partition: what it fetched now its
-// client would throw away, but for what its iterator happens to hold when it commits, which the next owner would then read again. A client that may
-// not read the group is none of its members, whatever it calls itself.
-func (h *partitionHandlers) withheld(who *asker, c *call, topic string, partition int32) bool {
-	v := h.deps.Views.View()
-	mayRead := func(group string) bool { return who.can(need{acl.Read, acl.Group, group}) }
-	if v.GivesUp(c.clientID, c.host, topic, partition) && v.GateOn(c.clientID, state.GateWithhold) && mayRead(c.clientID) {
-		h.paused.Add(1)
-		return true
-	}
-	if !v.AnyFence() {
-		return false
-	}
-	b, ok := v.Broker(h.cfg.ID)
-	if !ok {
-		return false
-	}
-	f := v.Fence(h.cfg.ID, b.Epoch, c.conn, topic, partition)
-	return f != nil && mayRead(f.Group)
-}
-
-// Paused counts the fetches of a partition that were answered without records because its owner was to release it.
-func (s *Server) Paused() int64 { return s.handlers.paused.Load() }
 
 func fetchedPartition(req *kmsg.FetchRequest, n int32, r *partition.FetchResult) kmsg.FetchResponseTopicPartition {
 	p := kmsg.NewFetchResponseTopicPartition()

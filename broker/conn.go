@@ -58,6 +58,7 @@ type conn struct {
 	unparked  time.Time    // when the last request was answered that wanted to wait; only the writer uses it
 
 	fetchCursor id.TopicPartition // only the writer uses it
+	fetchGate   connGate
 }
 
 // software is what a client says that it is (KIP-511).
@@ -265,7 +266,7 @@ func (c *conn) accept(ctx context.Context, f *transport.Frame) (slot, error) {
 		api: a, version: f.Version, corr: f.CorrelationID, listener: c.listener, login: c.login, addr: c.addr, host: c.host, conn: c.id, files: c.sock.SendsFiles(), arrived: time.Now(),
 		lent: transport.Loan{Pool: c.srv.unsent, Host: c.host}, limited: c.srv.throttle.quotas().Any() && (c.login == nil || c.login.User != ""), // who has not logged in is nobody yet
 	}
-	cl.fetchCursor = &c.fetchCursor
+	cl.fetchCursor, cl.fetchGate = &c.fetchCursor, &c.fetchGate
 	sl := slot{call: cl, bytes: int64(len(f.Body))}
 	if f.Version < 0 || f.Version > a.max { // only ApiVersions gets here
 		cl.version = 0

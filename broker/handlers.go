@@ -3,7 +3,6 @@ package broker
 import (
 	"log/slog"
 	"sync"
-	"sync/atomic"
 
 	"github.com/barnabas-mq/barnabas/broker/telemetry"
 	"github.com/barnabas-mq/barnabas/internal/loglimit"
@@ -41,7 +40,7 @@ type partitionHandlers struct {
 	*broker
 	transactions *transactionHandlers
 	sessions     fetchSessions
-	paused       atomic.Int64 // fetches of partitions, see Server.Paused
+	delays       fetchDelays
 }
 
 // transactionHandlers give producers their ids, and begin and end transactions.

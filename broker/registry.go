@@ -76,6 +76,7 @@ type call struct {
 	waited  atomic.Int64  // of that, for others
 
 	fetchCursor *id.TopicPartition // of its connection: see partition.FetchRequest.Cursor
+	fetchGate   *connGate          // of its connection
 }
 
 // Frame caps. Only Produce carries much; the others are lists of names and numbers, for which this is tens of thousands.

@@ -12,15 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/barnabas-mq/barnabas/groupcoord/fetchgate"
 	"github.com/barnabas-mq/barnabas/integration/harness"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// TestFrozenOldMember has one of two consumers stand still until its session has expired and the other has taken over. When it wakes up,
-// its connections are there as before, and it does not know: it gets none of the records that came meanwhile, for they were cut off before
-// the partitions were given away; then it joins again. No record is read by both. Old consumers that set no client id give the group's; some
-// have one of their own, and with kafka-node and pykafka all have the same. Whoever else reads a partition on this machine under that client
-// id is not cut off; then nobody is.
+// TestFrozenOldMember freezes one of two consumers until its session has expired and the other has taken over.
+// When it wakes, it gets none of the missed records while it is fenced. It then rejoins, and both members read
+// their partitions, as does a simple consumer with the same address and client ID.
 func TestFrozenOldMember(t *testing.T) {
 	t.Parallel()
 	to := newTarget(t)
@@ -52,7 +51,7 @@ func frozenOldMember(t *testing.T, to target, d dialect, topic, beside string, l
 	}
 	until := func(check func() error) { t.Helper(); testtool.Eventually(t, memberLimit, check) }
 	until(func() error { return g.whole(conn, admin, 2) })
-	fill(t, to.brokers, topic, 0, perPartition) // each commits what it has now: that tells whose connections are whose
+	fill(t, to.brokers, topic, 0, perPartition)
 	until(func() error { return g.has(t, 0, perPartition, g.members...) })
 	until(func() error { return g.committed(admin, perPartition) })
 	reads := func(int64) {}
@@ -98,35 +97,22 @@ func frozenOldMember(t *testing.T, to target, d dialect, topic, beside string, l
 	until(func() error { return g.has(t, perPartition, 2*perPartition, b) })
 	until(func() error { return g.committed(admin, 2*perPartition) })
 	reads(2 * perPartition)
+	woken := time.Now()
 	if err := a.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
+	}
+	for to.cluster != nil && !lowers {
+		time.Sleep(100 * time.Millisecond)
+		records, _ := a.received(t)
+		if time.Since(woken) >= fetchgate.MaxDelay {
+			break
+		}
+		if slices.ContainsFunc(records, func(r spot) bool { return r.offset >= perPartition }) {
+			t.Fatalf("%v after waking, the member has records that its successor had committed", time.Since(woken))
+		}
 	}
 	until(func() error { return g.whole(conn, admin, 2) })
 	fill(t, to.brokers, topic, 2*perPartition, 3*perPartition)
 	until(func() error { return g.has(t, 2*perPartition, 3*perPartition, a, b) })
 	reads(3 * perPartition)
-	// One member may get a record twice. An old consumer rebalances several times after a new session, and each time it may
-	// commit while a record is on its way to the application.
-	ofA, _ := a.received(t)
-	ofB, _ := b.received(t)
-	both := slices.DeleteFunc(ofA, func(r spot) bool {
-		return r.offset < perPartition || beside != "" && r.partition == 0 || !slices.Contains(ofB, r)
-	})
-	if len(both) > 0 && !lowers {
-		t.Errorf("both members read %d records that came after the freeze: %v", len(both), both)
-	}
-	cut := 0
-	if to.cluster != nil {
-		for p := range groupPartitions {
-			if slices.ContainsFunc(to.cluster.Nodes, func(n *harness.Node) bool { // one that is slow to be cut off is told of again
-				return n.Logged("fencing an expired member's connections", "group="+topic+" ", fmt.Sprintf("partition=%d", p)) > 0
-			}) {
-				cut++
-			}
-		}
-	}
-	t.Logf("cut off from %d partitions", cut)
-	if want := groupPartitions / 2; to.cluster != nil && (beside == "" && cut < want || beside != "" && (cut == 0 || cut >= want)) {
-		t.Errorf("the frozen member was cut off from %d partitions", cut)
-	}
 }

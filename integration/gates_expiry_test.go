@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,73 +14,34 @@ import (
 // shortSession is the session timeout of members that vanish.
 const shortSession = 6 * time.Second
 
-// gateQuiet is how long a member is left in peace to see that no gate ends its session: what would is due 4 s after its generation is
-// complete, which is 2 s after a claim of it was refused.
-const gateQuiet = 8 * time.Second
+// gateQuiet is how long a member is left in peace to see that no gate ends its session: the ghost gate acts when the generation
+// is complete, 10 s after its publication.
+const gateQuiet = 11 * time.Second
 
-// fetching is a connection that fetches a partition from its beginning, where there is a record, again and again. One goroutine, until the
-// scene ends or it is closed.
-type fetching struct {
-	s         *scene
-	partition int32
-	mu        sync.Mutex
-	wire      *wire
-	gone      chan struct{}
-}
-
-func (s *scene) fetches(client string, partition int32) *fetching {
+// fetcher opens a connection and returns a function that fetches a partition's first record over it.
+// That fails the scene unless the record arrives with the true high watermark.
+func (s *scene) fetcher(client string, partition int32) func() {
 	at, _ := s.coordinator()
 	conn, err := net.DialTimeout("tcp", at.Kafka, time.Minute)
 	if err != nil {
 		s.fatal("%v", err)
 	}
-	f := &fetching{s: s, partition: partition, wire: &wire{Conn: conn, client: client}, gone: make(chan struct{})}
-	s.members.Go(func() {
-		defer conn.Close()
-		for {
-			select {
-			case <-s.quit:
-				return
-			case <-f.gone:
-				return
-			case <-time.After(50 * time.Millisecond):
-				f.gets()
-			}
+	s.t.Cleanup(func() { conn.Close() })
+	w := &wire{Conn: conn, client: client}
+	return func() {
+		req := kmsg.NewPtrFetchRequest()
+		req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 4, -1, 100, 1, 1<<20
+		t, p := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
+		t.Topic, p.Partition, p.PartitionMaxBytes = lostTopic, partition, 1<<20
+		t.Partitions = append(t.Partitions, p)
+		req.Topics = append(req.Topics, t)
+		resp, err := w.ask(req)
+		if err != nil {
+			s.fatal("a fetch by %q: %v", client, err)
 		}
-	})
-	if !f.gets() {
-		s.fatal("a connection of %q gets no records", client)
-	}
-	return f
-}
-
-// gets fetches once, and reports whether there were records.
-func (f *fetching) gets() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 4, -1, 100, 1, 1<<20
-	t, p := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
-	t.Topic, p.Partition, p.PartitionMaxBytes = lostTopic, f.partition, 1<<20
-	t.Partitions = append(t.Partitions, p)
-	req.Topics = append(req.Topics, t)
-	resp, err := f.wire.ask(req)
-	if err != nil {
-		f.s.fatal("a fetch by %q: %v", f.wire.client, err)
-	}
-	got := resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]
-	if got.ErrorCode != 0 {
-		f.s.fatal("a fetch by %q: code %d", f.wire.client, got.ErrorCode)
-	}
-	return len(got.RecordBatches) > 0
-}
-
-func (f *fetching) close() { close(f.gone) }
-
-// must fails the scene unless the connection gets records, or gets none.
-func (f *fetching) must(records bool, when string) {
-	if f.gets() != records {
-		f.s.fatal("%s: a connection of %q gets records: %v", when, f.wire.client, !records)
+		if got := resp.(*kmsg.FetchResponse).Topics[0].Partitions[0]; got.ErrorCode != 0 || len(got.RecordBatches) == 0 || got.HighWatermark != 1 {
+			s.fatal("a fetch by %q: %+v", client, got)
+		}
 	}
 }
 
@@ -132,61 +92,32 @@ func (s *scene) orphaned(a, b *oldConsumer) {
 	b.lists(b)
 }
 
-// gateReservation has a connection from the machine of a member that expired go on fetching for a while, though not under the group's name.
-// Other scenes' connections, from the same machine, fetch another partition.
-func gateReservation(s *scene, off bool) {
-	a, b := s.twins(2 * shortSession) // longer than any claim is held
-	f := s.fetches("other", 2)
-	s.orphaned(a, b)
-	done := s.later(func() error { return b.create("claim", b.owner(2), []byte(b.id+"-0")) })
-	if !off {
-		s.pending("the claim of a partition that is still fetched", done)
-		f.close()
-	}
-	if err := <-done; err != nil {
-		s.fatal("the claim of what nobody owns: %v", err)
-	}
-}
-
-// gateFence has the connection of a member that expired go on fetching while another takes over, until its member is back.
-func gateFence(s *scene, off bool) {
+// gateFence fetches over the connection of a member that expired and was replaced.
+func gateFence(s *scene, _ bool) {
 	a, b := s.twins(shortSession)
-	f := s.fetches(s.group, 3)
+	fetch := s.fetcher(s.group, 3)
+	fetch()
 	s.orphaned(a, b)
-	begun := time.Now()
 	b.claim(3)
-	kept := time.Since(begun)
-	for range 5 {
-		f.must(off, "its partition has a new owner")
-	}
-	s.fetches(s.group, 3).close() // the new owner's gets records
-	if off {
-		return
-	}
-	s.t.Logf("the claim of a partition that is still fetched was held for %v, session timeout %v", kept.Round(time.Millisecond), shortSession)
-	for p := range int32(lostPartitions - 1) {
-		b.claim(p)
-	}
-	again := s.oldConsumer("a", true)
-	again.register()
-	b.drop(3)
-	again.claim(3)
-	f.must(true, "the partition is its member's again")
+	b.writeOffset(3, 1)
+	s.fetcher(s.group, 3)() // the new owner
+	fetch()
+	fetch()
 }
 
-// gatePause has a member that was told to release a partition go on fetching it.
-func gatePause(s *scene, off bool) {
+// gatePause fetches a partition that its owner was asked to release.
+func gatePause(s *scene, _ bool) {
 	s.mkdirs()
 	a, b := s.oldConsumer("a", true), s.oldConsumer("b", true)
 	a.register()
 	a.claims()
-	own, other := s.fetches(s.group, 3), s.fetches("other", 3)
+	own, other := s.fetcher(s.group, 2), s.fetcher("other", 2)
+	own()
+	other()
 	b.register()
-	own.must(off, "its owner is to release the partition")
-	other.must(true, "it is not of the group")
-	a.drop(3)
-	b.claim(3)
-	own.must(true, "the partition was released and claimed")
+	own()
+	own()
+	other()
 }
 
 // gateGhost has a member give up after a refusal.

@@ -28,25 +28,23 @@ type gateCase struct {
 	times      float64 // by how much the gate's count rises; 0: at all
 	held       time.Duration
 	play       func(s *scene, off bool)
-	with       []string // gates that are used once more when it is on
-	besides    []string // and that are when it is off too
+	besides    []string // other gates that it uses once
 }
 
 var gateCases = []gateCase{
-	{"barrier", "barrier", 0, 100 * time.Millisecond, gateBarrier, nil, nil},
-	{"claim", "claim, released", 1, gateWait / 2, func(s *scene, off bool) { gateClaim(s, off, true) }, nil, nil},
-	{"claim", "claim, never released", 1, 7 * time.Second, func(s *scene, off bool) { gateClaim(s, off, false) }, nil, nil},
-	{"offset", "offset, by znode", 1, gateWait / 2, func(s *scene, off bool) { gateOffset(s, false) }, nil, nil},
-	{"offset", "offset, by OffsetFetch", 1, gateWait / 2, func(s *scene, off bool) { gateOffset(s, true) }, nil, nil},
-	{"reservation", "reservation", 1, gateWait / 2, gateReservation, []string{"claim"}, nil},
-	{"delete", "delete", 1, 0, gateDelete, nil, nil},
-	{"ghost", "ghost, gave up", 1, 0, gateGhost, nil, []string{"claim"}},
-	{"ghost", "ghost, squats", 1, 0, gateSquatter, nil, nil},
-	{"commit", "commit", 1, 0, gateCommit, nil, nil},
-	{"dialect", "dialect", 1, 8 * time.Second, gateDialect, nil, nil},
-	{"fence", "fence", 0, 0, gateFence, nil, []string{"claim", "reservation"}},
-	{"pause", "pause", 0, 0, gatePause, nil, nil},
-	{"load", "load", 0, 100 * time.Millisecond, gateLoad, nil, nil},
+	{"barrier", "barrier", 0, 100 * time.Millisecond, gateBarrier, nil},
+	{"claim", "claim, released", 1, gateWait / 2, func(s *scene, off bool) { gateClaim(s, off, true) }, nil},
+	{"claim", "claim, never released", 1, time.Second, func(s *scene, off bool) { gateClaim(s, off, false) }, nil},
+	{"offset", "offset, by znode", 1, gateWait / 2, func(s *scene, off bool) { gateOffset(s, false) }, nil},
+	{"offset", "offset, by OffsetFetch", 1, gateWait / 2, func(s *scene, off bool) { gateOffset(s, true) }, nil},
+	{"delete", "delete", 1, 0, gateDelete, nil},
+	{"ghost", "ghost, gave up", 1, 0, gateGhost, []string{"claim"}},
+	{"ghost", "ghost, squats", 1, 0, gateSquatter, nil},
+	{"commit", "commit", 1, 0, gateCommit, nil},
+	{"dialect", "dialect", 1, 8 * time.Second, gateDialect, nil},
+	{"fence", "fence", 1, time.Second, gateFence, nil},
+	{"pause", "pause", 1, gateWait, gatePause, nil},
+	{"load", "load", 0, 100 * time.Millisecond, gateLoad, nil},
 }
 
 // TestGatesAreCounted meets each gate in a group of its own: it holds, within its bound, and the node's metrics say so; switched off for a
@@ -61,7 +59,7 @@ func TestGatesAreCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for try := 1; ; try++ { // in a pause of the machine a reservation ends before it is met
+	for try := 1; ; try++ { // in a pause of the machine a hold ends before it is met
 		wrong := countGates(t, c, try)
 		if len(wrong) == 0 || t.Failed() {
 			return
@@ -83,9 +81,6 @@ func countGates(t *testing.T, c *harness.Cluster, try int) (wrong []string) {
 	for _, g := range gateCases {
 		want[g.gate] += g.times
 		held[g.gate] += g.held
-		for _, other := range g.with {
-			want[other]++
-		}
 		for _, other := range g.besides {
 			want[other]++
 			besides[other]++
@@ -271,7 +266,7 @@ func gateClaim(s *scene, off, released bool) {
 		}
 	default:
 		err := <-done
-		if took := time.Since(begun); !errors.Is(err, errNodeExists) || took < 7*time.Second {
+		if took := time.Since(begun); !errors.Is(err, errNodeExists) || took < time.Second {
 			s.fatal("the claim of a partition that is not released: %v after %v", err, took)
 		}
 	}

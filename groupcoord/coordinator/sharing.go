@@ -270,9 +270,6 @@ func (c *sharing) Partitions(group string, t *state.Topic) []int32 {
 // Free is group's.
 func (c *sharing) Free(group string, t id.TopicID, partition int32) bool {
 	topic := c.TopicName(t)
-	if c.zookeeper.Fencing(group, id.TopicPartition{Topic: topic, Partition: partition}) {
-		return false
-	}
 	if !c.hasConsumers(group) && !c.View.HasOwners(group) {
 		return true
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/barnabas-mq/barnabas/groupcoord/zookeeper"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -126,10 +125,10 @@ func TestJoinIsBoundFromItsRequestOn(t *testing.T) {
 	w.pass(time.Second)
 	begun := w.now
 	b := w.add("g_b", state.DialectJVM, "t:1")
-	b.waited = 6 * time.Second
+	b.waited = time.Second
 	b.start()
-	if waited := w.published(t, time.Minute) - begun + b.waited; waited < zookeeper.JoinBound || waited > zookeeper.JoinBound+100*time.Millisecond {
-		t.Errorf("a join was held for %v, want %v", waited, zookeeper.JoinBound)
+	if waited := w.published(t, time.Minute) - begun + b.waited; waited < 1500*time.Millisecond || waited > 1600*time.Millisecond {
+		t.Errorf("a join was held for %v, want a quarter of its session timeout", waited)
 	}
 }
 
@@ -173,8 +172,7 @@ func TestNoConsumerBesideThoseThatCannotShare(t *testing.T) {
 	}
 }
 
-// What is reserved for the last consumer by ZooKeeper is nobody else's, though nothing else is left of it. Then the others have everything.
-func TestReservedIsNobodyElses(t *testing.T) {
+func TestKafkaMemberTakesOverFromAnExpiredConsumer(t *testing.T) {
 	w := newMixedGroup(t)
 	w.topic("t", 4)
 	w.add("g_a", state.DialectJVM, "t:1").start()
@@ -183,11 +181,6 @@ func TestReservedIsNobodyElses(t *testing.T) {
 	w.want(t, "shared", "M1 t[2 3]; g_a t[0 1]")
 	crash(w.zkGroup, "g_a")
 	w.pass(2 * time.Second)
-	if row, _ := w.s.View().Legacy("g"); len(row.Reserved) != 2 || len(row.Members) != 0 {
-		t.Fatalf("reserved %v, members %v", row.Reserved, row.Members)
-	}
-	w.want(t, "reserved", "M1 t[2 3]; nobody t[0 1]")
-	w.pass(10 * time.Second)
 	w.want(t, "alone", "M1 t[0 1 2 3]")
 }
 

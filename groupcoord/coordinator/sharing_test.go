@@ -521,7 +521,7 @@ func (w *mixedGroup) steady() bool {
 // let in when the znode is gone.
 func TestUpgradeBesideAStaleOwner(t *testing.T) {
 	w := newMixedGroup(t)
-	w.topic("t", 2)
+	w.unreadTopic("t", 2)
 	for _, dir := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/g/owners", "/consumers/g/owners/t"} {
 		w.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
 	}

@@ -86,7 +86,7 @@ func TestClaimThatCameSecondIsHeld(t *testing.T) {
 			}
 			continue
 		}
-		p.ending(begun, 8*time.Second, "a: NODE_EXISTS")
+		p.ending(begun, handover, "a: NODE_EXISTS")
 	}
 }
 
@@ -119,7 +119,7 @@ func TestRepeatedClaim(t *testing.T) {
 		{"its own, not repeated", "a", "0", "a-0", true, "a: NODE_EXISTS", "a: NODE_EXISTS"},
 		{"of another thread", "a", "0", "a-1", false, "a: NODE_EXISTS", "a: NODE_EXISTS"},
 		{"of another session", "b", "0", "a-0", false, "a: NODE_EXISTS", ""}, // it is held
-		{"of another session, by another name", "b", "1-0", "a-0", false, "a: NODE_EXISTS", ""},
+		{"of another session, by another name", "b", "1-0", "a-0", false, "a: OK", "a: OK"},
 		{"of no session", "", "0", "a-0", false, "a: NODE_EXISTS", "a: NODE_EXISTS"},
 	} {
 		for _, off := range []bool{true, false} {
@@ -190,34 +190,12 @@ func TestClaimIsRefusedAtItsBound(t *testing.T) {
 		seen = res.Index
 		reply(name, r, resp, res)
 	}
-	p.ending(begun, 8*time.Second, "b: NODE_EXISTS")
+	p.ending(begun, handover, "b: NODE_EXISTS")
 	if seen != uint64(p.index) {
 		t.Errorf("the refusal is answered from index %d, the state is at %d", seen, p.index)
 	}
 	p.tellAll("delete a of=t/0", "delete a of=t/1", "claim b of=t/0", "claim c of=t/1")
-	p.accounts("claim 1x, 8000 ms")
-}
-
-// What a claim waited for a reservation is counted under its gate too, and nothing else is.
-func TestReservationIsCounted(t *testing.T) {
-	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
-	p.advance(time.Second)
-	p.tellAll("claim b of=t/0", "claim c of=t/1")
-	p.advance(time.Second)
-	p.coordinator.Config.Fetching = func(id.TopicPartition) []core.Fetcher { return p.fetching }
-	p.tellAll("fetches x client=other", "expire a")
-	p.advance(2 * time.Second)
-	p.answers("the partitions are fetched", "")
-	p.tellAll("disconnects x")
-	p.advance(300 * time.Millisecond)
-	if got := p.owners(); got != "t/0=b-0 t/1=c-0" {
-		t.Fatalf("owners: %s", got)
-	}
-	c, r := p.gates[state.GateClaim], p.gates[state.GateReservation]
-	if c.n != 2 || r.n != 2 || r.total < 4*time.Second || c.total-r.total != 2*time.Second {
-		t.Errorf("claims that were held for a second by the owner and then for its reservation are counted as %v, and %v of it", c, r)
-	}
+	p.accounts("claim 1x, 1500 ms")
 }
 
 // With the gate of claims off, a claim is refused at once, and who gives up then is made to join anew as after a hold.
@@ -235,40 +213,6 @@ func TestExpiredAfterARefusalAtOnce(t *testing.T) {
 	}
 }
 
-// Two that wait for each other's partitions: the younger of them goes on at once, whether they claim or read.
-func TestYoungerOfACycleGoesOn(t *testing.T) {
-	for _, verb := range []string{"claim", "read"} {
-		p := twoMembers(t)
-		p.tellAll("claim a of=t/0", "claim b of=t/1", "session c", "register c")
-		p.advance(time.Second)
-		p.tellAll("write a of=t/0 offset=1", "write b of=t/1 offset=1")
-		p.tell(parse(verb + " a of=t/1"))
-		p.answers("the first", "")
-		p.tell(parse(verb + " b of=t/0"))
-		p.answers("the second", map[string]string{"claim": "b: NODE_EXISTS", "read": "b: OK"}[verb])
-		p.tellAll("delete b of=t/1")
-		if len(p.open) > 0 {
-			t.Errorf("%s: the other waits on after the release", verb)
-		}
-		p.advance(20 * time.Second)
-		if n := p.gates[map[string]state.Gate{"claim": state.GateClaim, "read": state.GateOffset}[verb]].n; n != 2 {
-			t.Errorf("%s: two were held, %d are counted", verb, n)
-		}
-	}
-}
-
-// A member that registers anew waits for the generation, and so for those who claim: who claims what it has does not wait for it.
-func TestClaimOfWhatAJoinerHas(t *testing.T) {
-	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "claim b of=t/1", "session c", "register c")
-	p.advance(time.Second)
-	p.said()
-	p.tell(parse(`reregister a as={"version":1,"subscription":{"t":2},"pattern":"static","timestamp":"1"}`))
-	p.answers("a generation is being claimed", "")
-	p.tell(parse("claim b of=t/0"))
-	p.answers("a waits for b", "b: NODE_EXISTS")
-}
-
 // A read that has nothing to wait for is answered at once; one that is held is, at the latest, when its bound is over.
 func TestReadIsAnswered(t *testing.T) {
 	p := twoMembers(t)
@@ -278,7 +222,7 @@ func TestReadIsAnswered(t *testing.T) {
 	for _, c := range []struct {
 		verb, name string
 		bound      time.Duration
-	}{{"read", "b", 8 * time.Second}, {"fetch-offset", "x", 2 * time.Second}} {
+	}{{"read", "b", handover}, {"fetch-offset", "x", handover}} {
 		p := twoMembers(t)
 		p.tellAll("claim a of=t/0", "session c", "register c")
 		p.advance(time.Second)
@@ -324,25 +268,28 @@ func TestClaimOfWhatAKafkaMemberKeepsIsNoReservation(t *testing.T) {
 
 // ---- bounds ----
 
-// A session's claims of one attempt are held for 8 s in all; who was refused and asks a second later makes another attempt.
-func TestClaimsOfAnAttemptShareABound(t *testing.T) {
-	p := claiming(t, readsT)
-	p.takes("a", "t/0")
-	p.takes("a", "t/1")
+// handover is how long the requests of a generation wait for previous owners.
+const handover = 1500 * time.Millisecond
+
+// Holds do not add up over partitions, members, kinds of request or attempts.
+func TestHoldsOfAGenerationShareOneLimit(t *testing.T) {
+	p := twoMembers(t)
+	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
+	p.advance(time.Second)
 	p.said()
 	begun := p.now
-	p.tell(parse("claim b of=t/0"))
-	p.advance(5 * time.Second)
+	p.tell(parse("read b of=t/0"))
+	p.advance(time.Second)
 	p.tellAll("delete a of=t/0")
 	p.tell(parse("claim b of=t/1"))
-	p.ending(begun, 8*time.Second, "b: NODE_EXISTS")
-	p.advance(begun + 9*time.Second - p.now)
-	p.tell(parse("claim b of=t/1"))
-	p.answers("the same attempt", "b: NODE_EXISTS")
-	p.advance(time.Millisecond)
-	begun = p.now
-	p.tell(parse("claim b of=t/1"))
-	p.ending(begun, 8*time.Second, "b: NODE_EXISTS")
+	p.ending(begun, handover, "b: NODE_EXISTS")
+	for range 3 {
+		p.advance(2 * time.Second)
+		for _, request := range []string{"fetch-offset x", "read b", "claim b", "claim c"} {
+			p.tell(parse(request + " of=t/1"))
+		}
+		p.answers("a later attempt", "x: OK, b: OK, b: NODE_EXISTS, c: NODE_EXISTS")
+	}
 }
 
 // What binds clients is in docs/design/zookeeper-groups.md, in seconds.
@@ -395,7 +342,6 @@ func (p *zkScript) copier() (commit *pb.Command) {
 		c.Level = state.TransactionsLevel
 		return c
 	}
-	p.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: state.TransactionsLevel}}})
 	r := p.must(transactional(&pb.Command{Body: &pb.Command_InitTransactionalId{InitTransactionalId: &pb.InitTransactionalId{
 		Id: "copier", Producer: -1, Epoch: -1, TimeoutMs: 60_000}}}))
 	p.must(transactional(&pb.Command{Body: &pb.Command_StageOffsets{StageOffsets: &pb.StageOffsets{
@@ -425,21 +371,21 @@ func TestClaimWaitsForTransaction(t *testing.T) {
 		p.tell(parse("claim a of=t/0"))
 		p.tell(parse("claim b of=t/1"))
 		p.answers("the other partition is free", "b: OK")
-		p.advance(7 * time.Second)
+		p.advance(time.Second)
 		p.answers("the transaction is open", "")
 		if ends == "committed" {
 			p.must(commit)
 			p.answers("it has ended", "a: OK")
 			continue
 		}
-		p.ending(begun, 8*time.Second, "a: OK")
+		p.ending(begun, handover, "a: OK")
 		p.aborted(true)
 	}
 }
 
 // JVM consumers read an offset before they claim: that waits as well, whether they read the znode or ask the coordinator.
 func TestReadWaitsForTransaction(t *testing.T) {
-	for verb, bound := range map[string]time.Duration{"read": 8 * time.Second, "fetch-offset": 2 * time.Second} {
+	for verb, bound := range map[string]time.Duration{"read": handover, "fetch-offset": 2 * time.Second} {
 		for _, ends := range []string{"committed", "never"} {
 			p := claiming(t, readsT)
 			commit := p.copier()
@@ -465,6 +411,6 @@ func TestClaimAbortsNoOwnersTransaction(t *testing.T) {
 	p.copier()
 	begun := p.now
 	p.tell(parse("claim a of=t/0"))
-	p.ending(begun, 8*time.Second, "a: NODE_EXISTS")
+	p.ending(begun, handover, "a: NODE_EXISTS")
 	p.aborted(false)
 }

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -159,6 +158,7 @@ func TestPykafkaGenerationOfATopicThatGrows(t *testing.T) {
 	p.topic("t", 2)
 	p.tellAll("session a", "session b", "register a as=t", "register b as=t")
 	p.advance(time.Second)
+	p.tellAll("commit k of=t/2 offset=0") // or the new partition would be published immediately
 	p.topic("t", 3)
 	for name, node := range map[string]string{"a": "1-0", "b": "1-1"} {
 		claim := &pb.ClaimOwner{Group: "g", Topic: "t", Name: node, Data: []byte(name), Ephemeral: true}
@@ -316,7 +316,7 @@ func TestNobodyIsExpiredForTheGenerationBefore(t *testing.T) {
 	p.tellAll("claim a of=t/0", "claim a of=t/1", "session c", "register c")
 	p.advance(time.Second)
 	p.tell(parse("claim b of=t/0"))
-	p.advance(8 * time.Second)
+	p.advance(2 * time.Second)
 	p.tellAll("session d", "register d")
 	p.advance(4 * time.Second)
 	if p.number() != 3 {
@@ -334,7 +334,7 @@ func TestBudgetIsOfAGeneration(t *testing.T) {
 	p.tellAll("claim a of=t/0", "session c", "register c")
 	p.advance(time.Second)
 	p.tell(parse("claim b of=t/0"))
-	p.advance(6 * time.Second)
+	p.advance(time.Second)
 	p.tellAll("delete a of=t/0", "delete b of=t/0", "claim a of=t/0", "claim a of=t/1", "session d", "register d")
 	for p.number() == 2 {
 		p.advance(10 * time.Millisecond)
@@ -342,7 +342,7 @@ func TestBudgetIsOfAGeneration(t *testing.T) {
 	p.said()
 	begun := p.now
 	p.tell(parse("claim b of=t/0"))
-	p.ending(begun, 8*time.Second, "b: NODE_EXISTS")
+	p.ending(begun, handover, "b: NODE_EXISTS")
 }
 
 // claiming is generation 2, of which nothing is claimed.
@@ -402,18 +402,11 @@ func (p *zkScript) cancel(name string) {
 
 // The end of a reservation whose command was lost is proposed again: partitions would be kept for ever.
 func TestLostReleaseIsRepeated(t *testing.T) {
-	p := twoMembers(t)
-	p.tellAll("claim a of=t/0", "expire a")
+	p := twoMembersAt(t, state.Release02Level)
+	p.tellAll("claim a of=t/0")
 	p.hold = true
-	lost := false
-	for end := p.now + 10*time.Second; p.now < end && !lost; p.advance(100 * time.Millisecond) {
-		lost = slices.ContainsFunc(p.held, func(a core.Action) bool { return a.Propose.GetReleaseOwners() != nil })
-		if !lost {
-			p.release()
-			p.hold = true
-		}
-	}
-	if len(p.held) != 1 || !lost {
+	p.tellAll("expire a")
+	if len(p.held) != 1 || p.held[0].Propose.GetReleaseOwners() == nil {
 		t.Fatalf("proposed: %v", p.held)
 	}
 	p.lose = "dropped"
@@ -473,20 +466,15 @@ func TestWhoseLastClaimWasGivenUpIsExpired(t *testing.T) {
 // What a gate holds goes on at once when the gate is switched off.
 func TestGateOffEndsItsWaits(t *testing.T) {
 	for gate, c := range map[string]struct{ ask, want string }{
-		"claim":       {"claim b of=t/0", "b: NODE_EXISTS"},
-		"offset":      {"read b of=t/0", "b: OK"},
-		"barrier":     {"register d", "d: OK"},
-		"dialect":     {"register d as=t", ""}, // held for the generation now
-		"reservation": {"claim b of=t/1", "b: OK"},
+		"claim":   {"claim b of=t/0", "b: NODE_EXISTS"},
+		"offset":  {"read b of=t/0", "b: OK"},
+		"barrier": {"register d", "d: OK"},
+		"dialect": {"register d as=t", ""}, // held for the generation now
 	} {
 		p := twoMembers(t)
 		p.tellAll("session c", "register c", "session d", "session e", "register e") // e's registration is the change
 		p.tellAll("claim a of=t/0", "session f", "register f", "claim f of=t/1")
 		p.advance(time.Second)
-		if gate == "reservation" {
-			p.tellAll("expire f")
-			p.advance(time.Second)
-		}
 		p.said()
 		p.tell(parse(c.ask))
 		p.answers(gate+" is on", "")
@@ -532,9 +520,27 @@ func TestProposalsHaveNumbersOfTheirOwn(t *testing.T) {
 		numbers[a.Request] = true
 		kinds[fmt.Sprintf("%T", a.Propose.Body)]++
 	}
-	for kind, n := range map[string]int{"*statepb.Command_PublishGeneration": 1, "*statepb.Command_ExplainRefusal": 1, "*statepb.Command_ReleaseOwners": 2} {
+	for kind, n := range map[string]int{"*statepb.Command_PublishGeneration": 1, "*statepb.Command_ExplainRefusal": 1} {
 		if kinds[kind] != n {
 			t.Errorf("under way are %v, want %d of %s", kinds, n, kind)
+		}
+	}
+}
+
+// The join that has waited longest has its generation in time, though it came to this coordinator last.
+func TestJoinsBoundIsOfTheOldest(t *testing.T) {
+	p := twoMembers(t)
+	p.tellAll("session c", "register c")
+	p.pass(time.Second) // a generation that nobody claims
+	for name, waited := range map[string]time.Duration{"d": time.Second, "e": 12500 * time.Millisecond} {
+		p.tellAll("session " + name)
+		p.ask(name, core.Request{Waited: waited, Repeat: true, Command: &pb.Command{Origin: p.origin(name), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{
+			Path: "/consumers/g/ids/" + name, Data: []byte(`{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`), Ephemeral: true}}}})
+	}
+	begun := p.now
+	for p.waits("d") || p.waits("e") {
+		if p.pass(100 * time.Millisecond); p.now-begun > time.Second {
+			t.Fatalf("a join that had waited for 12.5 s waits for %v more", p.now-begun)
 		}
 	}
 }

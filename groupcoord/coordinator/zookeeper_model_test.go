@@ -26,7 +26,6 @@ import (
 type zkGroup struct {
 	*stage
 	members   []*zkMember
-	fetching  []core.Fetcher
 	events    int // sent to members
 	failures  int // attempts that failed
 	gaveUp    []string
@@ -75,16 +74,34 @@ type zkMember struct {
 	waited  time.Duration // at coordinators before
 }
 
-func newZKGroup(t testing.TB) *zkGroup {
+func newZKGroup(t testing.TB) *zkGroup { return newZKGroupAt(t, 1) }
+
+func newZKGroupAt(t testing.TB, level uint32) *zkGroup {
 	p := &zkGroup{}
 	p.stage = newStage(t, core.Config{InitialDelay: -1})
 	p.apply(&pb.Command{Body: &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{DirectoryId: "d", Nonce: "n", WantedId: 1, MinLevel: 1, MaxLevel: state.MaxLevel}}})
 	p.onReply = func(name string, r core.Request, _ kmsg.Response, res *pb.Result) { p.replied(name, r, res) }
 	p.onApply = p.applied
+	if level > 1 {
+		p.must(&pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: level}}})
+	}
 	return p
 }
 
+// topic creates or grows a topic. Before the group has members, it also commits offsets, as if the group had run before.
 func (p *zkGroup) topic(name string, partitions int) {
+	p.unreadTopic(name, partitions)
+	if g := p.row(); p.s.View().HasConsumers("g") || g != nil && len(g.Members) > 0 {
+		return
+	}
+	commit := &pb.CommitOffsets{Group: "g", Generation: -1, From: pb.OffsetOrigin_ORIGIN_KAFKA}
+	for n := range int32(partitions) {
+		commit.Items = append(commit.Items, &pb.OffsetItem{Topic: name, Partition: n, RetentionMs: -1})
+	}
+	p.must(&pb.Command{Body: &pb.Command_CommitOffsets{CommitOffsets: commit}})
+}
+
+func (p *zkGroup) unreadTopic(name string, partitions int) {
 	var as []*pb.Assignment
 	for range partitions {
 		as = append(as, &pb.Assignment{Replicas: []int32{1}})

@@ -7,7 +7,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/barnabas-mq/barnabas/groupcoord/zookeeper"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -16,7 +15,7 @@ import (
 // bound, members' views are whole, and when all is calm every partition is owned as the members compute it.
 func TestZooKeeperProperty(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		p := newZKGroup(t)
+		p := newZKGroupAt(t, rapid.SampledFrom([]uint32{state.Release02Level, state.Release03Level}).Draw(rt, "level"))
 		p.check = func() { p.checkOwners(rt); p.checkBounds(rt) }
 		p.topic("t", rapid.IntRange(1, 7).Draw(rt, "partitions of t"))
 		p.topic("u", rapid.IntRange(1, 4).Draw(rt, "partitions of u"))
@@ -108,17 +107,10 @@ func (p *zkGroup) checkOwners(rt *rapid.T) {
 	}
 }
 
-// checkBounds: nothing waits longer than its bound, however many coordinators held it; the last one may need a moment to know.
+// checkBounds: nothing waits longer than a third of its 6 s session timeout, however many coordinators held it.
 func (p *zkGroup) checkBounds(rt *rapid.T) {
 	for r, req := range p.open {
-		bound := zookeeper.ClaimBound
-		if req.Command.GetClaimOwner() == nil && req.Command.GetAwaitOffsets() == nil {
-			bound = zookeeper.JoinBound
-		}
-		if req.Waited > 0 {
-			bound = max(bound, req.Waited+zookeeper.ReportsBegin)
-		}
-		if waited := req.Waited + p.now - p.asked[r]; waited > bound+time.Second {
+		if waited := req.Waited + p.now - p.asked[r]; waited > 2*time.Second {
 			rt.Fatalf("%s has waited for %s: %v\n%s", p.names[r], waited, req.Command, p.out.String())
 		}
 	}

@@ -9,15 +9,16 @@ import (
 
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // two sessions that are members of a complete generation.
-func twoMembers(t *testing.T) *zkScript {
+func twoMembers(t *testing.T) *zkScript { return twoMembersAt(t, state.Release03Level) }
+
+func twoMembersAt(t *testing.T, level uint32) *zkScript {
 	t.Helper()
-	p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}}
+	p := &zkScript{zkGroup: newZKGroupAt(t, level), raw: map[string]int64{}}
 	p.topic("t", 2)
 	for _, text := range []string{"session a", "session b", "register a", "register b"} {
 		p.tell(parse(text))
@@ -45,59 +46,6 @@ func TestClaimBehindAClaimUnderWay(t *testing.T) {
 	p.apply(&pb.Command{Origin: p.origin("a"), Body: &pb.Command_DeleteZnode{DeleteZnode: &pb.DeleteZnode{Path: "/consumers/g/owners/t/0", Version: -1}}})
 	if out := p.out.String(); !strings.Contains(out, "b: OK") {
 		t.Fatal(out)
-	}
-}
-
-// The connections of an expired member get nothing more from the moment on at which its partition has a new owner.
-func TestFenceComesWithTheNewOwner(t *testing.T) {
-	p := twoMembers(t)
-	p.coordinator.Config.Fetching = func(id.TopicPartition) []core.Fetcher { return p.fetching }
-	p.tell(parse("claim a of=t/0"))
-	p.tell(parse("fetches a conn=7"))
-	p.tell(parse("expire a"))
-	p.pass(500 * time.Millisecond)
-	p.tell(parse("claim b of=t/0"))
-	for end := p.now + 10*time.Second; p.owners() != "t/0=b-0"; p.advance(10 * time.Millisecond) {
-		if p.now > end {
-			t.Fatal("the reservation never ends", p.out.String())
-		}
-	}
-	p.advance(10 * time.Millisecond)
-	if !p.s.View().AnyFence() {
-		t.Fatal("the connection still gets records, and the partition has another owner\n", p.out.String())
-	}
-}
-
-// In a mixed group too nobody is given a partition that a connection of its expired owner still fetches.
-func TestFenceComesBeforeAKafkaOwner(t *testing.T) {
-	w := newMixedGroup(t)
-	w.topic("t", 4)
-	w.add("g_a", state.DialectJVM, "t:1").start()
-	w.consumer("M1", "t").start()
-	w.pass(10 * time.Second)
-	w.want(t, "before", "M1 t[2 3]; g_a t[0 1]")
-	w.coordinator.Config.Fetching = func(id.TopicPartition) []core.Fetcher { return w.fetching }
-	w.fetching = []core.Fetcher{{Broker: 1, Epoch: 1, Conn: 7, ClientID: "g", Host: "10.0.0.1"}}
-	oneOwner := w.check
-	topic, _ := w.s.View().Topic("t")
-	w.check = func() {
-		oneOwner()
-		v := w.s.View()
-		for n := range int32(2) {
-			row, _ := v.Group("g")
-			held := slices.ContainsFunc(row.Members, func(m *state.Member) bool { return m.Consumer != nil && m.Consumer.Held(topic.ID, n) })
-			if held && v.Fence(1, 1, 7, "t", n) == nil {
-				t.Fatalf("t-%d was given away, and a connection of its last owner still fetches it", n)
-			}
-		}
-	}
-	m := w.member("g_a")
-	m.quit(true)
-	m.paused = true
-	for end := w.now + 30*time.Second; w.modern("M1").owned[id.TopicPartition{Topic: "t", Partition: 0}] == false; w.pass(100 * time.Millisecond) {
-		if w.now > end {
-			t.Fatalf("the partitions of the dead consumer are never given away\n%s", w.out.String())
-		}
 	}
 }
 

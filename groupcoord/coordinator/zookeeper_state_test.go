@@ -66,7 +66,7 @@ func (p *zkScript) reserved() string {
 
 // Of an expired member's partitions those are kept that have a number, and each until it is released, or claimed by the same consumer.
 func TestWhatIsReserved(t *testing.T) {
-	p := twoMembers(t)
+	p := twoMembersAt(t, state.Release02Level)
 	p.topic("u", 1)
 	p.coordinator = nil // nobody ends reservations
 	p.owner("a", "t/0", "a-0")
@@ -128,7 +128,7 @@ func TestWhatIsReserved(t *testing.T) {
 
 // A member that was registered in several groups leaves its partitions in each.
 func TestReservationsOfTwoGroups(t *testing.T) {
-	p := twoMembers(t)
+	p := twoMembersAt(t, state.Release02Level)
 	p.coordinator = nil
 	for _, dir := range []string{"", "/ids", "/owners", "/owners/t"} {
 		p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/h" + dir, Null: true}}})
@@ -232,7 +232,7 @@ func TestCommitFromTheOwnersHost(t *testing.T) {
 // What a member by Kafka's protocol holds a consumer by ZooKeeper may write as long as it was the last to do so.
 func TestWriteOfWhatAKafkaMemberHolds(t *testing.T) {
 	w := newMixedGroup(t)
-	w.topic("t", 4)
+	w.unreadTopic("t", 4)
 	a := w.add("g_a", state.DialectJVM, "t:1")
 	a.start()
 	w.pass(time.Second)
@@ -289,7 +289,7 @@ func TestWhichReadWaits(t *testing.T) {
 	p.tellAll("gates g off=", "delete a of=t/0", "claim a of=t/0")
 	waits("b", false, "it was claimed anew")
 	p.tellAll("expire a")
-	waits("b", true, "it is reserved")
+	waits("b", false, "its owner has expired")
 	p.tellAll("claim b of=t/1")
 	p.advance(12 * time.Second)
 	waits("", false, "the generation is complete, and nothing is reserved")
@@ -311,7 +311,7 @@ func TestWhoGivesUp(t *testing.T) {
 		p.topic("t", 2)
 		p.tellAll("session a", "session b", "session c")
 		for _, dir := range []string{"", "/ids", "/owners", "/owners/t"} {
-			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g" + dir, Null: true}}})
+			p.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g" + dir, Null: true}}})
 		}
 		p.joinsAs("a", "a", c.as, false)
 		p.joinsAs("b", "b", c.as, false)
@@ -347,7 +347,7 @@ func TestWhoGivesUp(t *testing.T) {
 // Each item of a commit to a mixed group is judged by who owns its partition.
 func TestItemsOfACommitToAMixedGroup(t *testing.T) {
 	w := newMixedGroup(t)
-	w.topic("t", 4)
+	w.unreadTopic("t", 4)
 	w.add("g_a", state.DialectJVM, "t:1").start()
 	w.pass(time.Second)
 	m, c := w.consumer("M1", "t"), w.consumer("C1", "t")

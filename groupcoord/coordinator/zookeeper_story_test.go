@@ -20,19 +20,7 @@ import (
 // teller tells a story of consumers by ZooKeeper: members that act by themselves, and sessions that do what the story says.
 type zkScript struct {
 	*zkGroup
-	raw    map[string]int64         // sessions by name
-	frozen map[uint64]time.Duration // connections that ask for nothing more, since when
-}
-
-// fetches is who fetches, as the brokers report it.
-func (p *zkScript) fetches() []core.Fetcher {
-	all := append(slices.Clone(p.fetching), core.Fetcher{Broker: 1, Epoch: 1, Closed: true})
-	for i := range all {
-		if since, ok := p.frozen[all[i].Conn]; ok {
-			all[i].Idle = p.now - since
-		}
-	}
-	return all
+	raw map[string]int64 // sessions by name
 }
 
 var dialects = map[string]state.Dialect{"jvm": state.DialectJVM, "kafka-node": state.DialectKafkaNode, "pykafka": state.DialectPykafka}
@@ -92,20 +80,6 @@ func (p *zkScript) tell(l line) {
 	case "gates":
 		p.must(&pb.Command{Body: &pb.Command_SetConfig{SetConfig: &pb.SetConfig{Type: state.GroupConfigs, Name: "g", ZnodeVersion: -1,
 			Entries: []*pb.ConfigEntry{{Name: state.GatesOff, Value: l.kv["off"]}}}}})
-	case "fetches": // a connection of a member
-		p.fetching = append(p.fetching, core.Fetcher{Broker: 1, Epoch: 1, Conn: uint64(l.num("conn", 1)), ClientID: l.str("client", "g"), Host: l.str("host", "10.0.0.1")})
-	case "closes": // a connection, and the broker remembers it
-		i := slices.IndexFunc(p.fetching, func(f core.Fetcher) bool { return f.Conn == uint64(l.num("conn", 1)) })
-		p.fetching[i].Closed, p.fetching[i].End = true, id.Offset(l.num("end", 0))
-	case "freezes": // the process that has a connection
-		p.frozen[uint64(l.num("conn", 1))] = p.now
-	case "disconnects":
-		p.fetching = slices.DeleteFunc(p.fetching, func(f core.Fetcher) bool { return f.Conn == uint64(l.num("conn", 1)) })
-	case "fenced":
-		p.s.View().Fences(func(f *state.Fence) bool {
-			p.say("connection %d, %s-%d, was %s's", f.Conn, f.Topic, f.Partition, f.Member)
-			return true
-		})
 	default:
 		p.tellRaw(l, topic, n)
 	}
@@ -197,12 +171,7 @@ func (p *zkScript) tellRaw(l line, topic string, n int32) {
 // it. What members that act by themselves are granted is not told.
 func TestZooKeeperStories(t *testing.T) {
 	stories(t, "testdata/zookeeper/*.txt", func(t *testing.T, text string) func(line) string {
-		p := &zkScript{zkGroup: newZKGroup(t), raw: map[string]int64{}, frozen: map[uint64]time.Duration{}}
-		p.coordinator.Config.Fetching = func(id.TopicPartition) []core.Fetcher { return p.fetches() }
-		p.cfg.Fetching = p.coordinator.Config.Fetching
-		if strings.Contains(text, "# nobody knows who fetches") {
-			p.coordinator.Config.Fetching, p.cfg.Fetching = nil, nil
-		}
+		p := &zkScript{zkGroup: newZKGroupAt(t, state.Release03Level), raw: map[string]int64{}}
 		p.onReply = func(name string, r core.Request, _ kmsg.Response, res *pb.Result) { p.replied(name, r, res) }
 		return func(l line) string {
 			p.out.Reset()

@@ -120,7 +120,9 @@ type Config struct {
 	// 200 ms, below 0 none.
 	Settle time.Duration
 
-	// Fetching lists the client connections that fetch a partition or did, as the brokers report them; nil: nobody knows.
+	// Fetching lists the client connections that fetch a partition or did.
+	//
+	// Deprecated: the coordinator does not call it; brokers apply fences on their own.
 	Fetching func(id.TopicPartition) []Fetcher
 
 	// Silence is for how long nothing has been heard of a ZooKeeper session, as the brokers report; nil: nobody knows.

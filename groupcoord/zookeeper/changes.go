@@ -38,12 +38,38 @@ func (c *Groups) look(g *group) {
 	c.desire(g)
 	switch {
 	case g.want.digest == g.digest:
-		g.since, g.why, g.deaths = core.Never, nil, false
+		g.since, g.why, g.deaths, g.urgent = core.Never, nil, false, false
+		return
 	case g.since == core.Never:
 		g.since, g.last = c.Now, c.Now
 	case g.want.digest != before && !(g.deaths && g.died == c.Now):
 		g.last = c.Now
 	}
+	g.urgent = g.urgent || c.delaySkipsRecords(g)
+}
+
+// delaySkipsRecords reports whether the next generation assigns a partition that has neither an owner nor
+// a committed offset. Its consumer starts at the log end by default, and skips what arrives until then.
+func (c *Groups) delaySkipsRecords(g *group) bool {
+	for _, name := range g.want.topics {
+		t, ok := c.View.Topic(name)
+		if !ok {
+			continue
+		}
+		first := int32(0)
+		if shown, _ := g.row.Topic(name); shown.ID == t.ID && !g.row.Complete && !g.gone {
+			first = shown.Partitions // the current members are claiming these
+		}
+		for p := first; p < t.Partitions; p++ {
+			if o, ok := c.View.Offset(g.name, name, p); ok && o.Offset >= 0 {
+				continue
+			}
+			if has := c.View.Holding(g.name, name, p); has.Owner == nil && !has.ByMember() {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // desire makes want from the raw tree.
@@ -165,6 +191,9 @@ func (g *group) because(cause, text string) {
 
 // memberCame and memberLeft remember what people will be told of the next generation.
 func (c *Groups) memberCame(g *group, memberID string, p parsed) {
+	if memberID == g.expired { // it keeps fetching its former partitions until its registration returns
+		g.expired, g.urgent = "", g.urgent || g.row != nil && g.row.Complete
+	}
 	cause := "join"
 	if g.row.Shows(memberID) != nil {
 		cause = "registration"
@@ -173,24 +202,19 @@ func (c *Groups) memberCame(g *group, memberID string, p parsed) {
 	g.because(cause, c.who(memberID, p.reg, p.owner)+map[string]string{"join": " joined", "registration": " registered again"}[cause])
 }
 
-func (c *Groups) memberLeft(g *group, memberID string, session id.SessionID) {
+func (c *Groups) memberLeft(g *group, memberID string, session id.SessionID, expired bool) {
 	if _, alive := c.View.Session(session); alive {
 		g.because("leave", state.Clip(memberID)+" left")
 		c.noteUnregistered(g, session, memberID)
-	} else if reserved(g, c.View, session) {
+	} else if expired {
 		g.because("expired", fmt.Sprintf("the session of %s expired", state.Clip(memberID)))
-		g.deaths, g.died = true, c.Now
+		g.deaths, g.died, g.expired = true, c.Now, memberID
 	} else {
 		g.because("leave", fmt.Sprintf("the session of %s ended", state.Clip(memberID)))
 	}
 	if row, ok := c.View.Legacy(g.name); ok && !row.Complete && row.Shows(memberID) != nil {
 		g.gone = true
 	}
-}
-
-func reserved(g *group, v *state.View, session id.SessionID) bool {
-	row, ok := v.Legacy(g.name)
-	return ok && slices.ContainsFunc(row.Reserved, func(r *state.Reservation) bool { return r.Session == session })
 }
 
 // Rebalance asks for another generation, for a reason that people are told.

@@ -3,29 +3,34 @@ package zookeeper
 import (
 	"bytes"
 	"slices"
-	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Claims are creates of owner znodes. One that meets an older claim, or a reservation, waits for its end instead of being refused:
-// a refusal costs a JVM consumer one of four attempts and all that it has claimed already.
+// A claim is the creation of an owner znode. One that meets another owner waits for the release, because
+// a refusal costs a JVM consumer one of four attempts and all that it has claimed so far.
 
 // claimTries bounds how often a claim that looked free and was refused is proposed again.
 const claimTries = 5
 
+// claim holds the claims of libraries that back off after a refusal. wvanbergen/kafka retries every
+// second instead, and a hold would block the other partitions that share its session.
 func (c *Groups) claim(g *group, h *parked) {
-	if !c.View.GateOn(g.name, state.GateClaim) {
+	c.look(g)
+	member, _ := c.View.MemberOf(h.session, g.name)
+	h.reg, h.until = g.regs[member], c.deadline(h, ClaimBound)
+	if !c.holdsClaim(g, h) {
 		c.carryOut(h)
 		return
 	}
-	if _, waits := c.blocked(g, h); waits {
-		c.budget(g, h, ClaimBound)
-	}
 	c.park(&g.claims, h)
 	c.turn(g)
+}
+
+func (c *Groups) holdsClaim(g *group, h *parked) bool {
+	return h.partition >= 0 && h.reg.ok && h.reg.reg.Dialect != state.DialectWvanbergen && c.View.GateOn(g.name, state.GateClaim)
 }
 
 func (c *Groups) claimSettled(g *group, h *parked, res *statepb.Result) {
@@ -38,9 +43,6 @@ func (c *Groups) claimSettled(g *group, h *parked, res *statepb.Result) {
 	if res.Code == statepb.Code_NODE_EXISTS && h.tries < claimTries {
 		if _, waits := c.blocked(g, h); waits {
 			h.tries++
-			if h.until == 0 {
-				c.budget(g, h, ClaimBound)
-			}
 			c.park(&g.claims, h)
 			return
 		}
@@ -63,32 +65,27 @@ func ownClaim(v *state.View, cmd *statepb.Command) (path string, own bool) {
 	return state.GroupDir(c.Group) + "/owners/" + c.Topic + "/" + c.Name, own
 }
 
-// blocked tells whether a claim waits, and for which session (0: for nobody that could wait itself).
+// blocked reports whether a claim must wait, and for which session (0: not for a session).
 func (c *Groups) blocked(g *group, h *parked) (by id.SessionID, waits bool) {
-	if h.partition < 0 || !c.View.GateOn(g.name, state.GateClaim) {
+	if !c.holdsClaim(g, h) {
 		return 0, false
 	}
 	topic := state.OwnersTopic(h.topic)
-	has := c.View.Holding(g.name, topic, h.partition)
-	member, _ := c.View.MemberOf(h.session, g.name)
-	switch {
-	case has.ByMember():
+	if has := c.View.Holding(g.name, topic, h.partition); has.ByMember() || has.Reserved != nil {
 		return 0, true
-	case has.Owner != nil:
-		return has.Session(), has.Session() != 0 && has.Session() != h.session
-	case has.Reserved != nil && c.View.GateOn(g.name, state.GateReservation):
-		return 0, member != has.Reserved.Member
 	}
-	if _, staged := c.View.OffsetStaged(g.name, topic, h.partition); staged {
-		return 0, true // the offset that its member would read is not decided
+	if owner, ok := c.View.Owner(g.name, h.topic, h.req.Command.GetClaimOwner().Name); ok {
+		by = owner.Stat.Session()
+		return by, by != 0 && by != h.session
 	}
-	return 0, len(c.unfenced(g, id.TopicPartition{Topic: topic, Partition: h.partition}, member)) > 0
+	_, staged := c.View.OffsetStaged(g.name, topic, h.partition) // the member would read an undecided offset
+	return 0, staged
 }
 
-// turnClaims grants what is free, the oldest claim first, and refuses what has waited too long or for itself.
+// turnClaims grants what is free, the oldest claim first, and refuses what has waited too long.
 func (c *Groups) turnClaims(g *group) {
 	for _, h := range slices.Clone(g.claims) {
-		if h.until != 0 && h.until <= c.Now {
+		if h.until <= c.Now {
 			h.due = true
 		}
 		if !g.looksAt(h, &c.Cost) {
@@ -96,17 +93,17 @@ func (c *Groups) turnClaims(g *group) {
 			continue
 		}
 		by, waits := c.blocked(g, h)
-		taken := h.partition >= 0 && c.isTaken(g.name, h.topic, h.partition)
+		taken := c.isTaken(g.name, h.topic, h.partition)
 		if !waits && !taken {
 			g.dropClaim(h)
 			c.stopWaiting(h)
 			c.carryOut(h)
 			continue
 		}
-		if h.until == 0 { // it looked free, and another claim of the partition is under way
-			c.budget(g, h, ClaimBound)
+		if by != 0 {
+			c.limitHandover(g, h)
 		}
-		if h.until <= c.Now && c.abortFor(g, h, abortBound, &statepb.OwnedPartition{Topic: state.OwnersTopic(h.topic), Partition: h.partition}) {
+		if h.until <= c.Now && c.abortFor(g, h, &statepb.OwnedPartition{Topic: state.OwnersTopic(h.topic), Partition: h.partition}) {
 			continue
 		}
 		if h.until <= c.Now {
@@ -115,24 +112,12 @@ func (c *Groups) turnClaims(g *group) {
 		}
 		c.wakeForClaim(g, h)
 		h.waited = true
-		if waits && by == 0 && g.row.Reservation(h.topic, h.partition) != nil {
-			h.kept = min(h.kept, c.Now)
-		}
-		if h.check {
-			h.check = false
-			if young := c.cycle(h, by); young != nil {
-				c.breakCycle(young)
-			}
-		}
 	}
 }
 
-// abortBound is how much longer a claim waits for a transaction that is being aborted. Old consumers bear it (docs/design/zookeeper-groups.md).
-const abortBound = time.Second
-
 // abortFor ends the transactions that decide about offsets of free partitions, when a request has waited too long for them. Their producers were members
 // of the group and have lost the partitions. What somebody still has is not free, and its transaction is not in the way.
-func (c *Groups) abortFor(g *group, h *parked, bound time.Duration, of ...*statepb.OwnedPartition) bool {
+func (c *Groups) abortFor(g *group, h *parked, of ...*statepb.OwnedPartition) bool {
 	if h.aborts {
 		return false
 	}
@@ -149,7 +134,7 @@ func (c *Groups) abortFor(g *group, h *parked, bound time.Duration, of ...*state
 	if len(ended) == 0 {
 		return false
 	}
-	h.aborts, h.until = true, c.Now+bound
+	h.aborts, h.until = true, c.Now+abortBound
 	g.wake(h.until)
 	return true
 }

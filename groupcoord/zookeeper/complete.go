@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -18,7 +17,7 @@ func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 	g.row, g.number = row, row.Generation()
 	g.missing, g.gone, g.began, g.claimedAt, g.claimedBy, g.granted = nil, false, c.Now, c.Now, "", 0
 	maps.DeleteFunc(g.failed, func(_ id.SessionID, f *failedMember) bool { return !f.unregistered })
-	clear(g.budget)
+	g.handoverEnds = 0
 	c.readPublished(g, row)
 	g.digest, g.read = c.shownDigest(g), nil
 	if g.number == 0 || row.Withdrawn {
@@ -34,6 +33,8 @@ func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 	g.gone = slices.ContainsFunc(shown, func(reg state.Registration) bool {
 		return reg.Pattern != "static" && (c.cfg.Sees != nil || !understands(reg))
 	})
+	// JVM consumers do not rebalance when a topic is deleted.
+	g.gone = g.gone || row.IDs.Pzxid != row.Zxid && slices.ContainsFunc(row.Topics, func(t state.ShownTopic) bool { return t.Partitions == 0 })
 	g.missing = predict.Set{}
 	c.countMissing(g)
 }
@@ -116,16 +117,7 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 		return
 	}
 	tp := id.TopicPartition{Topic: state.OwnersTopic(p.Topic), Partition: n}
-	for _, h := range g.claims {
-		h.check = h.check || h.partition == n && state.OwnersTopic(h.topic) == tp.Topic
-	}
 	g.dueFor(tp.Topic, n)
-	if z, ok := c.View.Owner(g.name, p.Topic, p.Name); ok && kind == state.ZnodeCreated {
-		g.owned[tp] = ownedSince{z.Stat.Czxid, c.Now}
-	}
-	if g.fetchers[tp] != nil {
-		g.fenceAt = c.Now // connections of the one before are cut off at once
-	}
 	row, ok := c.View.Legacy(g.name)
 	if !ok || g.row == nil || row.Number != g.number || g.missing == nil {
 		return
@@ -149,7 +141,7 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 }
 
 func (c *Groups) turnCompletion(g *group) {
-	if g.row == nil || g.row.Number == 0 || g.row.Complete || g.row.Withdrawn || g.putting != 0 || g.retryAt != core.Never && g.retryAt > c.Now {
+	if g.row == nil || g.row.Number == 0 || g.row.Complete || g.row.Withdrawn || !c.mayPut(g) {
 		return
 	}
 	waited, why := c.Now-g.began, g.claimedBy
@@ -169,7 +161,6 @@ func (c *Groups) turnCompletion(g *group) {
 		}
 		return
 	}
-	g.retryAt = core.Never
 	c.put(g, &statepb.Command{Body: &statepb.Command_CompleteGeneration{CompleteGeneration: &statepb.CompleteGeneration{
 		Group: g.name, Generation: g.row.Number,
 		Rebalance: &statepb.Rebalance{WaitedMs: waited.Milliseconds(), WaitedFor: why, Holds: g.gatesUsed()}}}})

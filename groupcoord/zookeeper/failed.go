@@ -23,8 +23,10 @@ type failedMember struct {
 // GaveUpAfter is two back-offs of a JVM consumer (rebalance.backoff.ms): one that was silent for longer after a refusal has given up.
 const GaveUpAfter = 4 * time.Second
 
+// claimFailed tracks only JVM consumers. Other libraries report the failure to the application, and may
+// share their session with other consumers.
 func (c *Groups) claimFailed(g *group, h *parked) {
-	if member, ok := c.View.MemberOf(h.session, g.name); ok {
+	if member, ok := c.View.MemberOf(h.session, g.name); ok && h.reg.reg.Dialect == state.DialectJVM {
 		g.failed[h.session] = &failedMember{memberID: member, at: c.Now}
 	}
 }
@@ -58,7 +60,7 @@ func (c *Groups) turnFailed(g *group) {
 			g.wake(f.at + GaveUpAfter)
 		case !alive || len(g.missing) == 0 || !c.View.GateOn(g.name, state.GateGaveUp), c.ownsAny(s, g.name):
 			delete(g.failed, s)
-		case c.waiting[s] != nil:
+		case c.waiting[s] != nil, c.dying(g): // another member's expiry will make it try again
 			f.at = c.Now
 			g.wake(c.Now + GaveUpAfter)
 		case f.at+GaveUpAfter > c.Now:
@@ -93,10 +95,11 @@ func (c *Groups) findUnregistered(g *group) {
 	})
 }
 
-// ownsAny reports whether a session has a partition of a group.
+// ownsAny reports whether a session has claimed a partition of a group as a JVM consumer.
 func (c *Groups) ownsAny(s id.SessionID, group string) bool {
 	return slices.ContainsFunc(c.View.Ephemerals(s), func(path string) bool {
 		p := state.ParsePath(path)
-		return p.Kind == state.PathOwner && p.Group == group
+		z, ok := c.View.Znode(path)
+		return p.Kind == state.PathOwner && p.Group == group && ok && z.Dialect == state.DialectJVM
 	})
 }

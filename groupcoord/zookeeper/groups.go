@@ -1,20 +1,20 @@
-// Package zookeeper keeps the groups of consumers by ZooKeeper: those of Kafka 0.8.1 to 1.1, kafka-node, pykafka and wvanbergen/kafka. PURE.
+// Package zookeeper coordinates groups of ZooKeeper-based consumers: those of Kafka 0.8.1 to 1.1,
+// kafka-node, pykafka and wvanbergen/kafka. PURE.
 //
-// Such consumers register below /consumers/<group>/ids, read the list of members, compute which partitions are theirs, and claim these by owner
-// znodes. When they see different lists, two want the same partition, and after four failed attempts a consumer gives up. So they are not shown the
-// tree as it is, but the published generation (state.Legacy): the members with their registrations, the partitions of their topics and, with a
-// pattern, the list of topics. Everybody else sees the tree. The life of a generation:
+// Such consumers register below /consumers/<group>/ids, read the member list, compute their partitions
+// and claim them by creating owner znodes. If they read different lists, their claims conflict. Members
+// therefore read a published generation (state.Legacy) instead of the live tree. A generation is:
 //
-//	changed   consumers would be shown something else than what is published (changes.go)
-//	published no more changes are expected, and the generation before is complete: each consumer gets one event (publish.go)
-//	complete  every partition is claimed, or nobody will claim the rest (complete.go)
+//	pending    the live tree differs from the published generation (changes.go)
+//	published  each member gets one watch event (publish.go)
+//	complete   every partition is claimed, or nobody will claim the rest (complete.go)
 //
-// A request that cannot be answered well yet is parked (parked.go): a registration until its generation is published (joins.go), a claim until
-// the partition is free (claims.go), a read of an offset until the last owner has committed (offsets.go). Sessions that wait for each other are
-// found by cycles.go. What a dead consumer had stays reserved until its connections are gone (reservations.go), or are cut off (fences.go).
-// Consumers that gave up are made to join again (failed.go).
+// Some requests are held (parked.go): a registration until its generation is published (joins.go), a
+// claim until the partition is free (claims.go), and an offset read until the previous owner has
+// committed (offsets.go). When a hold reaches its limit (limits.go), the client gets ZooKeeper's
+// response. Requests of unknown client libraries are not held.
 //
-// All of this is memory of the term. A new coordinator gets the requests again from the nodes, and finds the rest in the state.
+// All state here lasts for one Raft term. Nodes repeat their requests at a new coordinator.
 package zookeeper
 
 import (
@@ -29,24 +29,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
-)
-
-// How long things are waited for.
-const (
-	SettleAfter    = 300 * time.Millisecond  // after the last change
-	settleDeaths   = 700 * time.Millisecond  // after a session's end, when nobody knows which others are silent: they end by and by, each after its last ping
-	SettleAtMost   = 3 * time.Second         // after the first
-	settleInBurst  = 800 * time.Millisecond  // after the last change, when a member joins within SettleAtMost of a generation: more will come
-	settleInStream = 1200 * time.Millisecond // likewise, when several have joined since: a process starts slower than another
-	SilenceBeat    = 100 * time.Millisecond  // how often silent sessions are looked at, while a crash settles
-	CompleteWithin = 10 * time.Second        // after the publish
-	completeDeaths = 1 * time.Second         // after the last claim, once a member died: what is still missing was its share
-	JoinBound      = 13 * time.Second        // then a generation of its own
-	ClaimBound     = 8 * time.Second
-	// OffsetFetch: the JVM consumer's socket gives up at 10 s, but at 3 s when the broker that it asked for its coordinator is the
-	// coordinator (ClientUtils.channelToOffsetManager keeps that channel), and then it asks again, for ever.
-	FetchBound   = 2 * time.Second
-	attemptPause = time.Second // after a refusal: who asks later makes another attempt
 )
 
 // Others is what a group's members by Kafka's protocols mean for its consumers by ZooKeeper. These are shown placeholders that stand for the
@@ -103,7 +85,7 @@ type group struct {
 	changes
 	generation
 	requests
-	leftovers
+	failed map[id.SessionID]*failedMember
 }
 
 // changes are those since the last publish.
@@ -118,6 +100,8 @@ type changes struct {
 	why      []reason
 	deaths   bool          // ends of sessions by silence are among them
 	died     time.Duration // the last one
+	expired  string        // the member whose session expired last
+	urgent   bool          // publish without batching
 }
 
 // generation is how far the published one has been claimed.
@@ -136,24 +120,14 @@ type generation struct {
 
 // requests are those that are parked, each list in the order of their arrival.
 type requests struct {
-	joins       []*parked
-	claims      []*parked
-	reads       []*parked
-	disagreeing []*parked     // registrations that do not agree with the members that are there
-	coming      []comer       // those of transactions that were let in: their nodes write them
-	filterComes time.Duration // until then a registration with a topic filter may be on its way into the log
-	used        map[state.Gate]gateUse
-	budget      map[spender]time.Duration // when a session began to wait
-}
-
-// leftovers are what consumers had that died, or gave up.
-type leftovers struct {
-	failed   map[id.SessionID]*failedMember
-	releases map[id.SessionID]core.RequestID      // of what is reserved for a session: in flight
-	fetchers map[id.TopicPartition]*reservedFetch // of partitions that are, or were, reserved
-	owned    map[id.TopicPartition]ownedSince
-	fenced   bool          // connections are
-	fenceAt  time.Duration // fences are looked at no sooner
+	joins        []*parked
+	claims       []*parked
+	reads        []*parked
+	disagreeing  []*parked     // registrations that do not agree with the members that are there
+	coming       []comer       // those of transactions that were let in: their nodes write them
+	filterComes  time.Duration // until then a registration with a topic filter may be on its way into the log
+	used         map[state.Gate]gateUse
+	handoverEnds time.Duration // see limitHandover; 0: no request has waited in this generation
 }
 
 // Load finds the groups at the start of the term.
@@ -177,10 +151,10 @@ func (c *Groups) Load() {
 func (c *Groups) group(name string) *group {
 	g := c.groups[name]
 	if g == nil {
-		g = &group{name: name, next: core.Never, retryAt: core.Never, publishAt: core.Never,
-			changes:   changes{stale: true, since: core.Never, regs: map[string]parsed{}, fresh: map[string]parsed{}},
-			requests:  requests{used: map[state.Gate]gateUse{}, budget: map[spender]time.Duration{}},
-			leftovers: leftovers{failed: map[id.SessionID]*failedMember{}, releases: map[id.SessionID]core.RequestID{}, fetchers: map[id.TopicPartition]*reservedFetch{}, owned: map[id.TopicPartition]ownedSince{}}}
+		g = &group{name: name, next: core.Never, publishAt: core.Never,
+			changes:  changes{stale: true, since: core.Never, regs: map[string]parsed{}, fresh: map[string]parsed{}},
+			requests: requests{used: map[state.Gate]gateUse{}},
+			failed:   map[id.SessionID]*failedMember{}}
 		c.groups[name] = g
 		row, _ := c.View.Legacy(name)
 		c.beginGeneration(g, row)
@@ -190,7 +164,7 @@ func (c *Groups) group(name string) *group {
 
 // Request takes a request of a consumer; false: it is none.
 func (c *Groups) Request(r core.Request) bool {
-	h := &parked{req: r, proposal: r.Command, session: id.SessionID(r.Command.GetOrigin().GetSession()), since: c.Now - r.Waited, kept: core.Never}
+	h := &parked{req: r, proposal: r.Command, session: id.SessionID(r.Command.GetOrigin().GetSession()), since: c.Now - r.Waited}
 	c.order++
 	h.order = c.order
 	if parts := r.Command.GetMulti().GetParts(); len(parts) == 1 {
@@ -221,7 +195,7 @@ func (c *Groups) Request(r core.Request) bool {
 		c.Do(core.Action{Request: r.ID, Reply: &statepb.Result{Code: statepb.Code_INVALID, Text: path + " is not a group member registration", Index: uint64(c.View.Index())}})
 		return true
 	}
-	h.group, h.memberID, h.until = p.Group, p.Name, h.since+JoinBound
+	h.group, h.memberID, h.until = p.Group, p.Name, c.deadline(h, JoinBound)
 	data := r.Command.GetCreateZnode().GetData()
 	if set := r.Command.GetSetZnode(); set != nil {
 		data = set.Data
@@ -241,7 +215,6 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 		if g.putting == r {
 			g.putting = 0
 		}
-		maps.DeleteFunc(g.releases, func(_ id.SessionID, release core.RequestID) bool { return release == r })
 		switch res.Code {
 		case statepb.Code_STALE_TERM: // unknown: what the state then shows decides
 			g.retryAt = c.Now + core.RetryAfter
@@ -269,7 +242,12 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 
 // Changed follows the state.
 func (c *Groups) Changed(changes []state.Change) {
-	touched := map[string]bool{}
+	touched, expired := map[string]bool{}, map[id.SessionID]bool{}
+	for i := range changes {
+		if changes[i].Expired {
+			expired[changes[i].Session] = true
+		}
+	}
 	for i := range changes {
 		ch := &changes[i]
 		switch ch.Kind {
@@ -284,7 +262,7 @@ func (c *Groups) Changed(changes []state.Change) {
 				g.stale = true
 				g.dueOf(p.Name, ch.Session)
 				if ch.Kind == state.ZnodeDeleted {
-					c.memberLeft(g, p.Name, ch.Session)
+					c.memberLeft(g, p.Name, ch.Session, expired[ch.Session])
 				}
 				touched[p.Group] = true
 			case state.PathOwner:
@@ -363,11 +341,10 @@ func (c *Groups) turn(g *group) {
 	g.next = core.Never
 	c.look(g)
 	g.all = g.all || c.waitsForOthers(g)
-	c.turnReservations(g)
+	c.turnLeftovers(g)
 	c.turnCompletion(g)
 	c.turnPublish(g)
 	c.turnJoins(g)
-	c.turnFences(g)
 	c.turnClaims(g)
 	c.turnReads(g)
 	c.turnComing(g)
@@ -381,21 +358,29 @@ func (c *Groups) turn(g *group) {
 	if g.next != core.Never {
 		c.At(g.next)
 	}
-	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.disagreeing)+len(g.coming)+len(g.failed)+len(g.fetchers) == 0 && !g.fenced && g.putting == 0 && len(g.releases) == 0 && g.since == core.Never
+	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.disagreeing)+len(g.coming)+len(g.failed) == 0 && g.putting == 0 && g.retryAt <= c.Now && g.since == core.Never
 	if idle && len(g.want.members) == 0 && (g.row == nil || len(g.row.Members)+len(g.row.Reserved) == 0) && !c.isAsked(g.name) && !c.filters.promised[g.name] {
 		delete(c.groups, g.name)
 	}
 }
 
-// waitsForOthers reports whether requests may wait for what no change of the group's own znodes tells of: members by Kafka's protocol, and
-// connections that are fenced.
+// waitsForOthers reports whether requests may wait for Kafka-protocol members, whose progress
+// changes none of the group's znodes.
 func (c *Groups) waitsForOthers(g *group) bool {
 	head, ok := c.View.Group(g.name)
-	return len(g.fetchers) > 0 || ok && len(head.Members) > 0 || c.others.Share(g.name)
+	return ok && len(head.Members) > 0 || c.others.Share(g.name)
 }
 
 // wake has a group looked at again at a moment.
 func (g *group) wake(at time.Duration) { g.next = min(g.next, at) }
+
+// mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
+func (c *Groups) mayPut(g *group) bool {
+	if g.retryAt > c.Now {
+		g.wake(g.retryAt)
+	}
+	return g.putting == 0 && g.retryAt <= c.Now
+}
 
 // put proposes a command that changes a group: one at a time.
 func (c *Groups) put(g *group, cmd *statepb.Command) {

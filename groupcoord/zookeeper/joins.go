@@ -15,7 +15,7 @@ import (
 // join lets a registration into the tree. Its reply is parked until a generation shows it (joinSettled).
 func (c *Groups) join(g *group, h *parked) {
 	if c.disagrees(g, h) != "" {
-		h.gate, h.until = state.GateDialect, h.since+CompleteWithin
+		h.gate = state.GateDialect
 		c.park(&g.disagreeing, h)
 		c.turn(g)
 		return
@@ -85,11 +85,8 @@ func (c *Groups) isShown(g *group, h *parked) bool {
 
 func (c *Groups) turnJoins(g *group) {
 	g.joins = slices.DeleteFunc(g.joins, func(h *parked) bool {
-		if !g.looksAt(h, &c.Cost) || !c.isShown(g, h) {
+		if (!g.looksAt(h, &c.Cost) || !c.isShown(g, h)) && c.mayHold(g, h) {
 			h.waited = true
-			if h.until > c.Now { // or members by Kafka's protocol are waited for
-				g.wake(h.until)
-			}
 			return false
 		}
 		c.answer(g, h, h.result)
@@ -131,16 +128,16 @@ func (c *Groups) disagrees(g *group, h *parked) string {
 func (c *Groups) turnDisagreeing(g *group) {
 	for _, h := range slices.Clone(g.disagreeing) {
 		why := c.disagrees(g, h)
-		if why != "" && h.until > c.Now {
+		if why != "" && c.Now < h.since+CompleteWithin && c.mayHold(g, h) {
 			h.waited = true
-			g.wake(h.until)
+			g.wake(h.since + CompleteWithin)
 			continue
 		}
 		i := slices.Index(g.disagreeing, h)
 		g.disagreeing = slices.Delete(g.disagreeing, i, i+1)
 		if why == "" {
 			c.stopWaiting(h)
-			h.gate, h.until = "", c.Now+JoinBound
+			h.gate = ""
 			c.letIn(g, h)
 			continue
 		}

@@ -22,22 +22,14 @@ type parked struct {
 
 	proposal  *statepb.Command // when its turn has come
 	memberID  string           // of a join
-	reg       parsed           // of a join: what it registers
+	reg       parsed           // what a join registers, or the registration of a claim's member
 	result    *statepb.Result
 	topic     string // of a claim, as in its path
 	partition int32
 	tries     int
-	check     bool          // for a cycle of waits
-	due       bool          // what it waits for may have come: look at it
-	waited    bool          // it was not answered at once
-	kept      time.Duration // since when a reservation keeps it waiting; never: none does
-	aborts    bool          // the transaction that a claim waited for
-}
-
-// spender is a session at one of the gates: what it waits there for one partition after the other it waits for in all.
-type spender struct {
-	session id.SessionID
-	gate    state.Gate
+	due       bool // what it waits for may have come: look at it
+	waited    bool // it was not answered at once
+	aborts    bool // the transaction that a claim waited for
 }
 
 // gateUse is how much a gate was used for a generation.
@@ -52,11 +44,11 @@ type takenKey struct {
 	partition    int32
 }
 
-// park keeps a request until it can be answered. Its session waits from now on: see cycle.
+// park keeps a request until it can be answered.
 func (c *Groups) park(list *[]*parked, h *parked) {
 	i, _ := slices.BinarySearchFunc(*list, h, func(a, b *parked) int { return a.order - b.order })
 	*list = slices.Insert(*list, i, h)
-	h.check, h.due = true, true
+	h.due = true
 	if h.session != 0 {
 		c.waiting[h.session] = h
 	}
@@ -109,25 +101,6 @@ func (c *Groups) stopWaiting(h *parked) {
 	}
 }
 
-// budget bounds a request by what its session has waited at the gate already in this attempt. What a new coordinator would have to refuse at
-// once has until it can know what the brokers report.
-func (c *Groups) budget(g *group, h *parked, bound time.Duration) {
-	h.until = h.since + bound
-	if h.session == 0 {
-		return
-	}
-	if w := h.req.Waited; w > 0 {
-		h.until = max(h.until, h.since+w+ReportsBegin)
-	}
-	k := spender{h.session, h.gate}
-	began, ok := g.budget[k]
-	if !ok || began+bound+attemptPause < c.Now {
-		began = h.until - bound
-		g.budget[k] = began
-	}
-	h.until = min(h.until, began+bound)
-}
-
 // looksAt reports whether a request that waits is to be looked at in this turn.
 func (g *group) looksAt(h *parked, work *Work) bool {
 	if !h.due && !g.all {
@@ -167,14 +140,7 @@ func (c *Groups) spent(g *group, h *parked) {
 	if !h.waited {
 		return
 	}
-	c.count(g, h.gate, c.Now-h.since)
-	if h.kept != core.Never {
-		c.count(g, state.GateReservation, c.Now-h.kept)
-	}
-}
-
-func (c *Groups) count(g *group, gate state.Gate, held time.Duration) {
-	u := g.used[gate]
-	g.used[gate] = gateUse{u.n + 1, u.total + held}
-	c.Do(core.Action{Count: &core.Count{Gate: string(gate), Held: held}})
+	u, held := g.used[h.gate], c.Now-h.since
+	g.used[h.gate] = gateUse{u.n + 1, u.total + held}
+	c.Do(core.Action{Count: &core.Count{Gate: string(h.gate), Held: held}})
 }

@@ -21,10 +21,7 @@ func (c *Groups) turnPublish(g *group) {
 	on := c.showsGenerations(g)
 	shown := g.row != nil && g.row.Number > 0 && !g.row.Withdrawn
 	switch {
-	case g.putting != 0:
-		return
-	case g.retryAt != core.Never && g.retryAt > c.Now:
-		g.wake(g.retryAt)
+	case !c.mayPut(g):
 		return
 	case !on && (!shown || g.since == core.Never): // what members do not know yet they are told first
 		if shown {
@@ -35,9 +32,11 @@ func (c *Groups) turnPublish(g *group) {
 		return
 	}
 	at := c.settlesAt(g)
-	waits := g.row != nil && g.row.Number > 0 && !g.row.Complete && !g.row.Withdrawn
-	if waits {
-		at = core.Never // turnCompletion comes first; but nobody waits for ever
+	switch {
+	case g.urgent || !on:
+		at = c.Now
+	case shown && !g.row.Complete: // let the members finish, unless their claims have stalled
+		at = max(g.since+maxDelay, g.claimedAt+SettleAfter)
 	}
 	for _, h := range g.joins { // the first to come here need not have waited longest
 		at = min(at, h.until)
@@ -75,14 +74,13 @@ func (c *Groups) settlesAt(g *group) time.Duration {
 	case c.dying(g):
 		at = max(at, c.Now+SilenceBeat)
 	}
-	return min(at, g.since+SettleAtMost)
+	return min(at, g.since+maxDelay)
 }
 
-// dying reports whether members' sessions are about to end: clients that live are heard of every third of their timeout.
+// dying reports whether members' sessions are about to end.
 func (c *Groups) dying(g *group) bool {
 	for _, p := range g.regs {
-		s, ok := c.View.Session(id.SessionID(p.owner))
-		if ok && c.cfg.Silence(s.ID) > time.Duration(s.TimeoutMs)*time.Millisecond/2 {
+		if c.silent(id.SessionID(p.owner)) {
 			return true
 		}
 	}
@@ -90,7 +88,6 @@ func (c *Groups) dying(g *group) bool {
 }
 
 func (c *Groups) publish(g *group, withdraw bool) {
-	g.retryAt = core.Never
 	number := int32(1)
 	if g.row != nil {
 		number = g.row.Number + 1
@@ -140,7 +137,7 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 
 // began tells of a generation that was published in this term.
 func (c *Groups) began(g *group) {
-	g.why, g.deaths = nil, false
+	g.since, g.why, g.deaths, g.urgent = core.Never, nil, false, false
 	g.stale = true
 	g.publishAt = c.Now
 	if g.number == 0 {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/groupcoord/predict"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -59,12 +58,6 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 func (c *Groups) Claiming(group string) bool {
 	g := c.groups[group]
 	return g != nil && (len(g.claims) > 0 || c.claimsTell(g))
-}
-
-// Fencing reports whether connections are to be cut off from a partition before anybody else is given it.
-func (c *Groups) Fencing(group string, tp id.TopicPartition) bool {
-	g := c.groups[group]
-	return g != nil && len(c.unfenced(g, tp, "")) > 0
 }
 
 // Recount has a group's claims counted anew: other partitions fall to placeholders.

@@ -263,7 +263,7 @@ func (s *State) lateParts(c *statepb.CommitOffsets) []*statepb.Result {
 		if !ok || ses.Host == "" || ses.Host == host || !has || o.By == c.By || o.Mzxid <= z.Stat.Czxid {
 			continue
 		}
-		if hostOf(o.By) != ses.Host && o.By != s.committer(z.Stat.EphemeralOwner, c.Group) {
+		if hostOf(o.By) != ses.Host && o.By != s.committer(z.Stat.EphemeralOwner, c.Group) || !s.protectsOffset(c.Group, z) {
 			continue
 		}
 		parts = refusePart(parts, len(c.Items), i, s.refuse(statepb.Code_OFFSET_STALE, "%s-%d belongs to %s, who has committed since", it.Topic, it.Partition, Clip(z.Data)))
@@ -283,7 +283,7 @@ func (s *State) lateWrite(session int64, member string, p Path) (*Offset, bool) 
 		return o, ok && o.By != member
 	}
 	z := who.owner(p.Group, p.Topic, p.Partition)
-	return o, ok && z != nil && z.Stat.EphemeralOwner != session && o.By != member && o.Mzxid > z.Stat.Czxid
+	return o, ok && z != nil && z.Stat.EphemeralOwner != session && o.By != member && o.Mzxid > z.Stat.Czxid && s.protectsOffset(p.Group, z)
 }
 
 // hostOf is the address in who committed by Kafka's protocol: client id@address.

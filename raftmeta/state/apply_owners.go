@@ -2,13 +2,13 @@ package state
 
 import (
 	"slices"
-
-	// Who may have a partition of a group. Whatever the coordinator planned, these checks see to it that a partition has one holder: see Holding.
 	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
+
+// These checks give a partition at most one holder, whatever the coordinator planned: see Holding.
 
 // claimOwner makes an owner znode if nobody has it: at most one owner per name at every index.
 func (s *State) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.Result {
@@ -43,10 +43,12 @@ func (s *State) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 	return nil
 }
 
-// checkClaim sees to it that a partition has one owner, whatever its node is called: nil lets the claim in.
+// checkClaim rejects, below Release03Level, a claim of a partition that is reserved or has an owner
+// znode under another name. From that level only equal names conflict, as in ZooKeeper: pykafka puts
+// the leader's ID in the name and abandons the znode when leadership moves.
 func (s *State) checkClaim(session int64, c *statepb.ClaimOwner) *statepb.Result {
 	partition, _ := claimPartition(c.Name)
-	if partition < 0 {
+	if partition < 0 || s.meta.Level >= Release03Level {
 		return nil
 	}
 	var taken *statepb.Result
@@ -119,10 +121,22 @@ func (s *State) guardDelete(session int64, p Path, z *Znode) *statepb.Result {
 		return nil
 	}
 	member, ok := s.memberOf(session, p.Group)
-	if !ok || string(z.Data) == member || strings.HasPrefix(string(z.Data), member+"-") {
+	if !ok || string(z.Data) == member || strings.HasPrefix(string(z.Data), member+"-") || !s.gatesApply(session, p.Group) {
 		return nil
 	}
 	return s.refuse(statepb.Code_NO_NODE, "%s belongs to another member", GroupDir(p.Group)+"/owners/"+p.Topic+"/"+p.Name)
+}
+
+// gatesApply reports whether a session's writes are subject to its group's gates. From
+// Release03Level, members of unknown client libraries get plain ZooKeeper behavior.
+func (s *State) gatesApply(session int64, group string) bool {
+	return s.meta.Level < Release03Level || memberDialect(s.ephemerals.rows, s.znodes.rows, session, group) != DialectUnknown
+}
+
+// protectsOffset reports whether the commit gate may rely on an owner znode. One of pykafka may have
+// been abandoned, and would then block the commits of the actual owner.
+func (s *State) protectsOffset(group string, owner *Znode) bool {
+	return s.meta.Level < Release03Level || owner.Dialect != DialectPykafka && s.gatesApply(owner.Stat.EphemeralOwner, group)
 }
 
 // owned is what a session has in groups: found before its nodes go.

@@ -59,7 +59,7 @@ func (s *State) closeSession(c *statepb.CloseSession, expired bool) *statepb.Res
 	zx := s.zxid()
 	prefix := keyU64(uint64(ses.ID))
 	var kept []owned
-	if expired {
+	if expired && s.meta.Level < Release03Level {
 		kept = s.ownedBy(ses)
 	}
 	keys, _ := s.ephemerals.collect(prefix)
@@ -69,7 +69,7 @@ func (s *State) closeSession(c *statepb.CloseSession, expired bool) *statepb.Res
 	}
 	s.sessions.del(prefix)
 	s.reserve(kept)
-	s.changed(Change{Kind: SessionEnded, ZXID: zx, Session: ses.ID, Broker: ses.Broker})
+	s.changed(Change{Kind: SessionEnded, ZXID: zx, Session: ses.ID, Broker: ses.Broker, Expired: expired})
 	return &statepb.Result{Zxid: int64(zx)}
 }
 

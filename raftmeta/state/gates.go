@@ -10,13 +10,13 @@ const (
 	GateGenerations Gate = "barrier"     // generations: held joins, merged events, one view for all
 	GateClaim       Gate = "claim"       // creates of owners wait for the release
 	GateOffset      Gate = "offset"      // members' reads of offsets wait for the release
-	GateReservation Gate = "reservation" // partitions of an expired session are kept a while
+	GateReservation Gate = "reservation" // below Release03Level, an expired session's partitions take one more entry to become free
 	GateDelete      Gate = "delete"      // owners are deleted by their own sessions and by tools only
 	GateGaveUp      Gate = "ghost"       // sessions of members that gave up are expired
 	GateDialect     Gate = "dialect"     // members that cannot agree are refused
 	GateCommit      Gate = "commit"      // late commits of members that lost a partition are not applied
-	GateFence       Gate = "fence"       // connections of an expired member fetch nothing more from partitions with a new owner
-	GateWithhold    Gate = "pause"       // connections under the group's name fetch nothing from partitions that their owners are to release
+	GateFence       Gate = "fence"       // the first fetches of a member that wakes after its session expired are delayed
+	GateWithhold    Gate = "pause"       // fetches with the group's client ID are delayed while the owner releases its partitions
 	GateLoad        Gate = "load"        // sessions that spin are slowed down
 )
 

@@ -30,9 +30,12 @@ func (v *View) Holding(group, topic string, partition int32) (h Holding) {
 	h.Member, h.ByLeader = r.member(group, topic, partition)
 	row, _ := v.Legacy(group)
 	for _, dir := range []string{topic, "b'" + topic + "'"} {
-		if h.Owner == nil {
-			h.Owner = r.owner(group, dir, partition)
-		}
+		r.owners(group, dir, partition, func(_ string, z *Znode) bool {
+			if h.Owner == nil || z.Stat.Czxid > h.Owner.Stat.Czxid { // pykafka abandons older ones
+				h.Owner = z
+			}
+			return true
+		})
 		if h.Reserved == nil {
 			h.Reserved = row.Reservation(dir, partition)
 		}
@@ -59,8 +62,8 @@ func (v *View) consumerOf(group string, owner *Znode) string {
 func (v *View) Claimed(group string) map[string]map[string][]int32 {
 	claimed := map[string]map[string][]int32{}
 	v.GroupOwners(group, func(dir, name string, z *Znode) {
-		partition, _ := claimPartition(name)
-		if partition < 0 {
+		partition, pykafka := claimPartition(name)
+		if partition < 0 || pykafka && v.superseded(group, OwnersTopic(dir), partition, z) {
 			return
 		}
 		consumer, topic := v.consumerOf(group, z), OwnersTopic(dir)
@@ -72,6 +75,12 @@ func (v *View) Claimed(group string) map[string]map[string][]int32 {
 		}
 	})
 	return claimed
+}
+
+// superseded reports whether a partition has a newer owner znode than z.
+func (v *View) superseded(group, topic string, partition int32, z *Znode) bool {
+	newest := v.Holding(group, topic, partition).Owner
+	return newest != nil && newest.Stat.Czxid > z.Stat.Czxid
 }
 
 // HasOwners reports whether a group has owner znodes, those of tools included.
@@ -211,18 +220,27 @@ func (s *State) moveClaims(ses *Session, from string) {
 	})
 }
 
-// ClaimedFrom reports whether a consumer by ZooKeeper at a host owns a partition, in a group that would cut it off when its session expires.
+// ClaimedFrom reports whether ClaimsFrom finds a claim.
 func (v *View) ClaimedFrom(host, topic string, partition int32) (claimed bool) {
+	v.ClaimsFrom(host, topic, partition, func(string, *Session) { claimed = true })
+	return claimed
+}
+
+// ClaimsFrom calls fn for each session at a host that owns a partition in a group whose fence gate is on.
+func (v *View) ClaimsFrom(host, topic string, partition int32, fn func(group string, owner *Session)) {
 	if v.claims.size() == 0 {
-		return false
+		return
 	}
 	prefix := claimsOf(host, topic, partition)
 	walkKeys(v.claims.rows, prefix, func(key string, _ *marker) bool {
-		group, _, _ := strings.Cut(key[len(prefix):], "\x00")
-		claimed = v.GateOn(group, GateFence)
-		return !claimed
+		group, path, _ := strings.Cut(key[len(prefix):], "\x00")
+		if z, ok := v.Znode(path); ok && v.GateOn(group, GateFence) {
+			if owner, ok := v.Session(z.Stat.Session()); ok {
+				fn(group, owner)
+			}
+		}
+		return true
 	})
-	return claimed
 }
 
 // OffsetAwaited reports whether a member's read of an offset is to wait: another session owns the partition since before the

@@ -42,6 +42,7 @@ type ShownTopic struct {
 }
 
 // Reservation keeps a partition from everybody but the consumer whose session expired while it had it.
+// Only logs below Release03Level create reservations, and the coordinator releases them immediately.
 type Reservation struct {
 	Topic     string // as in the owner's path: pykafka may write b'topic'
 	Name      string // of the owner znode
@@ -261,6 +262,22 @@ func memberOf(ephemerals *tree[*marker], session int64, group string) (memberID 
 	return memberID, ok
 }
 
+// MemberDialect returns the client library of a session's registration in a group. It is
+// DialectUnknown if the session has no registration or ParseRegistration rejects it.
+func (v *View) MemberDialect(s id.SessionID, group string) Dialect {
+	return memberDialect(v.ephemerals.rows, v.znodes.rows, int64(s), group)
+}
+
+func memberDialect(ephemerals *tree[*marker], znodes *tree[*Znode], session int64, group string) Dialect {
+	member, registered := memberOf(ephemerals, session, group)
+	z, ok := znodes.Get(znodeKey(GroupDir(group) + "/ids/" + member))
+	if !registered || !ok {
+		return DialectUnknown
+	}
+	reg, _ := ParseRegistration(z.Data)
+	return reg.Dialect
+}
+
 // GroupsOf calls fn for each group that a session is a member of, ascending, until it returns false.
 func (v *View) GroupsOf(s id.SessionID, fn func(group string) bool) {
 	if s == 0 {
@@ -275,6 +292,7 @@ func (v *View) GroupsOf(s id.SessionID, fn func(group string) bool) {
 }
 
 // Generation returns the generation that a session is shown as a member of a group, nil when it sees the raw tree.
+// Members of unknown client libraries always see the raw tree.
 func (v *View) Generation(s id.SessionID, group string) *Legacy {
 	if v.legacies.size() == 0 || s == 0 {
 		return nil
@@ -283,7 +301,7 @@ func (v *View) Generation(s id.SessionID, group string) *Legacy {
 	if !ok || g.Number == 0 || g.Withdrawn {
 		return nil
 	}
-	if _, ok := v.MemberOf(s, group); !ok {
+	if member, ok := v.MemberOf(s, group); !ok || g.Shows(member) == nil && v.MemberDialect(s, group) == DialectUnknown {
 		return nil
 	}
 	return g

@@ -90,6 +90,7 @@ func TestGenerations(t *testing.T) {
 // The partitions of an expired session are nobody else's until they are released; those of a closed one are free.
 func TestReservations(t *testing.T) {
 	f := newFold(t)
+	f.s.meta.Level = Release02Level // the last with reservations
 	f.broker(1, "n")
 	who := f.consumers("g", "a", "b", "c")
 	f.ok(claimAs(who["a"], "0", "a-0"))

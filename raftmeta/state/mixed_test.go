@@ -64,6 +64,7 @@ func codes(r *pb.Result, n int) []pb.Code {
 // Whatever the coordinator proposes: a partition has one owner, of one kind.
 func TestAPartitionHasOneOwnerOfAllKinds(t *testing.T) {
 	f, who := mixedFold(t)
+	f.s.meta.Level = Release02Level // the last with reservations
 	holders := func(want string) {
 		t.Helper()
 		got := ""

@@ -134,6 +134,7 @@ type Change struct {
 	Partition int32
 	Broker    id.BrokerID
 	Session   id.SessionID // of Session kinds; of ZnodeDeleted: whose ephemeral it was
+	Expired   bool         // of SessionEnded: the session timed out instead of being closed
 }
 
 // ChangeKind tells which fields of a Change are set.

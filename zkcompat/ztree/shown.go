@@ -21,11 +21,12 @@ func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	return g.Zxid, true
 }
 
-// Unlimited tells whether o is no member of a group, or of one whose load gate is off.
+// Unlimited reports whether the load gate does not apply to o: it is not a member of a group, the
+// gate is off, or its client library is unknown.
 func (v View) Unlimited(o Observer) bool {
 	unlimited := true
 	v.s.GroupsOf(o.Session, func(group string) bool {
-		unlimited = !v.s.GateOn(group, state.GateLoad)
+		unlimited = !v.s.GateOn(group, state.GateLoad) || v.s.MemberDialect(o.Session, group) == state.DialectUnknown
 		return !unlimited
 	})
 	return unlimited

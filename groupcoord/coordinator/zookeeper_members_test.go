@@ -10,97 +10,6 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ---- reservations ----
-
-// A connection is known by its broker's incarnation too: those of others have the same numbers.
-func TestReservationIsNotForAnotherBrokersConnection(t *testing.T) {
-	for _, other := range []core.Fetcher{{Broker: 2, Epoch: 1, Conn: 7}, {Broker: 1, Epoch: 2, Conn: 7}, {Broker: 1, Epoch: 1, Conn: 8}} {
-		p := twoMembers(t)
-		p.coordinator.Config.Fetching = func(id.TopicPartition) []core.Fetcher { return p.fetching }
-		p.tellAll("claim a of=t/0", "fetches a conn=7 client=mine")
-		p.advance(time.Second)
-		p.tellAll("expire a")
-		p.advance(2 * time.Second)
-		if g, _ := p.s.View().Legacy("g"); len(g.Reserved) != 1 {
-			t.Fatalf("reserved %v while a connection fetches", g.Reserved)
-		}
-		other.ClientID, other.Host = "mine", "10.0.0.1"
-		p.fetching = []core.Fetcher{other}
-		p.advance(300 * time.Millisecond)
-		if g, _ := p.s.View().Legacy("g"); len(g.Reserved) != 0 {
-			t.Errorf("the connection has gone, and the partition is kept for %+v", other)
-		}
-	}
-}
-
-// keptFor is how long a partition stays reserved for a session that has expired, while what p tells fetches goes on; at most 10 s.
-func (p *zkScript) keptFor() time.Duration {
-	for begun := p.now; ; p.advance(50 * time.Millisecond) {
-		if g, _ := p.s.View().Legacy("g"); len(g.Reserved) == 0 || p.now-begun > 10*time.Second {
-			return p.now - begun
-		}
-	}
-}
-
-// expiring is a with a partition and a session of 6 s, just before that expires.
-func expiring(t *testing.T) *zkScript {
-	t.Helper()
-	p := twoMembers(t)
-	p.frozen = map[uint64]time.Duration{}
-	p.coordinator.Config.Fetching = func(id.TopicPartition) []core.Fetcher { return p.fetches() }
-	p.cfg.Fetching = p.coordinator.Config.Fetching
-	p.tellAll("claim a of=t/0")
-	p.advance(10 * time.Second)
-	return p
-}
-
-// A partition is kept as long as a connection goes on that may be the member's: of its machine, or under the group's name; and no longer than
-// a session lasts. Those of strangers keep nothing. One that stands still keeps it if it cannot be cut off.
-func TestWhoKeepsAReservation(t *testing.T) {
-	for _, c := range []struct {
-		fetches string
-		idle    time.Duration // since its last fetch, as reports tell
-		off     string
-		kept    bool
-	}{
-		{"fetches a host=10.0.0.9 client=other", 0, "", false},
-		{"fetches a host=10.0.0.9 client=g", 0, "", true},
-		{"fetches a host=10.0.0.1 client=other", 0, "", true},
-		{"fetches a host=10.0.0.1 client=g", 5 * time.Second, "", true}, // reports refresh it so often
-		{"fetches a host=10.0.0.1 client=g", 7 * time.Second, "", false},
-		{"fetches a host=10.0.0.1 client=g", 7 * time.Second, "fence", true},
-		{"fetches a host=10.0.0.1 client=g", 0, "reservation", false},
-	} {
-		p := expiring(t)
-		p.tellAll(c.fetches, "gates g off="+c.off)
-		p.fetching[0].Idle = c.idle
-		p.tellAll("expire a")
-		if kept := p.keptFor(); c.kept && (kept < 6*time.Second || kept > 6100*time.Millisecond) || !c.kept && kept > time.Second {
-			t.Errorf("%+v: kept for %v", c, kept)
-		}
-	}
-}
-
-// Reports of who fetches come late: by a beat as ever, and to a new coordinator by as long as brokers need to find it.
-func TestReservationWaitsForReports(t *testing.T) {
-	p := expiring(t)
-	p.tellAll("expire a")
-	p.advance(300 * time.Millisecond)
-	p.tellAll("fetches a client=other")
-	if kept := p.keptFor(); kept < 5*time.Second {
-		t.Errorf("kept for %v though a connection goes on that was reported 300 ms later", kept)
-	}
-
-	p = expiring(t)
-	p.tellAll("expire a")
-	p.failover()
-	p.advance(1500 * time.Millisecond)
-	p.tellAll("fetches a client=other")
-	if kept := p.keptFor(); kept < 4*time.Second {
-		t.Errorf("kept for %v by a new coordinator though a connection goes on that was reported to it after 1.5 s", kept)
-	}
-}
-
 // ---- members that are made to join anew ----
 
 func (p *zkScript) lives(name string) bool {
@@ -145,9 +54,9 @@ func TestUnregisteredOwnersAreExpired(t *testing.T) {
 func TestWhoGaveUpHasItsTime(t *testing.T) {
 	for _, c := range []struct {
 		does []string
-		ends time.Duration // after its claim, which is refused after 8 s; 0: never
+		ends time.Duration // after its claim; not before the generation is complete; 0: never
 	}{
-		{nil, 12 * time.Second}, {[]string{"claim b of=t/1"}, 13 * time.Second},
+		{nil, 10 * time.Second}, {[]string{"claim b of=t/1"}, 13 * time.Second},
 		{[]string{"delete a of=t/0", "delete a of=t/1", "claim a of=t/0", "claim a of=t/1"}, 0}, {[]string{"gates g off=ghost"}, 0},
 	} {
 		p := twoMembers(t)
@@ -182,7 +91,7 @@ func TestRegistrationsOfTwoLibrariesAtOnce(t *testing.T) {
 		p.topic("t", 2)
 		p.tellAll("session a", "session x")
 		for _, dir := range []string{"/consumers/g", "/consumers/g/ids", "/consumers/other", "/consumers/other/ids"} {
-			p.must(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
+			p.apply(&pb.Command{Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: dir, Null: true}}})
 		}
 		p.hold = true
 		p.ask("a", core.Request{Command: &pb.Command{Origin: p.origin("a"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{

@@ -1,0 +1,98 @@
+package broker
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/groupcoord"
+	"github.com/barnabas-mq/barnabas/groupcoord/fetchgate"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// delayPoll is how often a delayed response is checked against the metadata.
+const delayPoll = 10 * time.Millisecond
+
+// connGate is a connection's fetch gate with its clock. Only the connection's writer uses it.
+type connGate struct {
+	fetchgate.Conn
+	origin    time.Time
+	positions []fetchgate.Position // reused
+}
+
+// fetchDelays tracks the delayed responses of all connections.
+type fetchDelays struct {
+	mu     sync.Mutex
+	active map[uint64]fetchgate.Delay // by connection
+	counts map[state.Gate]groupcoord.GateCount
+}
+
+// begin registers a delay and returns the function that ends it.
+func (f *fetchDelays) begin(conn uint64, d *fetchgate.Delay) (end func()) {
+	begun := time.Now()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.active == nil {
+		f.active, f.counts = map[uint64]fetchgate.Delay{}, map[state.Gate]groupcoord.GateCount{}
+	}
+	f.active[conn] = *d
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.active, conn)
+		count := f.counts[d.Gate]
+		f.counts[d.Gate] = groupcoord.GateCount{Times: count.Times + 1, Held: count.Held + time.Since(begun)}
+	}
+}
+
+// FetchDelays returns the fetch responses that a gate is delaying, and the totals of finished delays.
+func (s *Server) FetchDelays() ([]fetchgate.Delay, map[state.Gate]groupcoord.GateCount) {
+	f := &s.handlers.delays
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Collect(maps.Values(f.active)), maps.Clone(f.counts)
+}
+
+// Paused counts the fetch responses that the pause gate has delayed.
+func (s *Server) Paused() int64 {
+	_, counts := s.FetchDelays()
+	return counts[state.GateWithhold].Times
+}
+
+// delayFetch blocks while a gate delays the response, and returns how long that was. A client that may
+// not read the group cannot be one of its members, and is not delayed.
+func (h *partitionHandlers) delayFetch(ctx context.Context, c *call, items []partition.FetchItem, results []partition.FetchResult) time.Duration {
+	g, v, begun := c.fetchGate, h.deps.Views.View(), time.Now()
+	if g == nil { // a request from within the process
+		return 0
+	}
+	if g.origin.IsZero() {
+		g.origin = begun
+	}
+	g.positions = g.positions[:0]
+	records := false
+	for i, r := range results {
+		if r.Err == nil {
+			tp := id.TopicPartition{Topic: items[i].Topic, Partition: items[i].Partition}
+			g.positions = append(g.positions, fetchgate.Position{TopicPartition: tp, Offset: items[i].Offset})
+			records = records || len(r.Records) > 0 || r.File != nil
+		}
+	}
+	now := begun.Sub(g.origin)
+	g.Observe(v, fetchgate.Fetch{ClientID: c.clientID, Host: c.host, Arrived: c.arrived.Sub(g.origin), Positions: g.positions}, now)
+	d := g.Delayed(v, now)
+	if d == nil || !records || !h.asker(c).can(need{acl.Read, acl.Group, d.Group}) {
+		return 0
+	}
+	defer h.delays.begin(c.conn, d)()
+	defer waiting(ctx)()
+	for ctx.Err() == nil && g.Delayed(h.deps.Views.View(), time.Since(g.origin)) != nil {
+		time.Sleep(delayPoll)
+	}
+	return time.Since(begun)
+}

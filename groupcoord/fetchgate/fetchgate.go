@@ -1,0 +1,155 @@
+// Package fetchgate decides when a broker delays a fetch response to spare a ZooKeeper-based group
+// duplicates. PURE.
+//
+// A fetch names no group member, so both gates guess, and any guess may be wrong. They therefore only
+// delay a response and never change it. A delay lasts at most MaxDelay, and is followed by at least as
+// long without one.
+//
+//   - The fence gate covers a member that wakes after its session expired. Until its ZooKeeper client
+//     reconnects, it fetches records that the new owner has already processed.
+//   - The pause gate covers a member that is about to commit and release its partitions. It might
+//     process further records after that commit.
+//
+// All state belongs to one Conn, which is not safe for concurrent use.
+package fetchgate
+
+import (
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	// MaxDelay is the duration of a fence. ZooKeeper's Java client reconnects within 1 s, or within 2 s
+	// if it knows only one server.
+	MaxDelay = 1900 * time.Millisecond
+	// maxPause limits the wait for an owner to release its partitions.
+	maxPause = time.Second
+)
+
+// Position is a partition of a fetch and the requested offset.
+type Position struct {
+	id.TopicPartition
+	Offset id.Offset
+}
+
+// Fetch is a request whose response is ready.
+type Fetch struct {
+	ClientID, Host string
+	Arrived        time.Duration // monotonic
+	Positions      []Position
+}
+
+// Delay describes why responses are delayed.
+type Delay struct {
+	Gate       state.Gate
+	Group      string
+	Partitions []id.TopicPartition
+
+	host  string
+	until time.Duration
+}
+
+// claim is a fetched partition that a session at the connection's host owns.
+type claim struct {
+	id.TopicPartition
+	group string
+	owner *state.Session
+}
+
+// Conn is the gate state of one client connection. The zero value is ready for use.
+type Conn struct {
+	// As of the previous fetch:
+	answered   time.Duration
+	claims     []claim
+	generation int32 // of the group that the client ID names
+
+	delay *Delay // the latest, which may be over
+}
+
+// Observe records a fetch, and starts a delay if a gate applies to it.
+func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
+	group, _ := v.Legacy(f.ClientID)
+	if c.delay == nil || now >= c.delay.until+MaxDelay {
+		if c.delay = c.fence(v, f, now); c.delay == nil {
+			c.delay = c.pause(v, group, f, now)
+		}
+	}
+	c.answered, c.generation, c.claims = now, group.Generation(), c.claims[:0]
+	for _, p := range f.Positions {
+		v.ClaimsFrom(f.Host, p.Topic, p.Partition, func(group string, owner *state.Session) {
+			if v.Generation(owner.ID, group) != nil || v.MemberDialect(owner.ID, group) != state.DialectUnknown {
+				c.claims = append(c.claims, claim{p.TopicPartition, group, owner})
+			}
+		})
+	}
+}
+
+// Delayed returns the reason why a response with records must wait, or nil if it may be sent.
+// The result is never modified.
+func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
+	d := c.delay
+	if d == nil || now >= d.until || !v.GateOn(d.Group, d.Gate) {
+		return nil
+	}
+	if d.Gate == state.GateWithhold && !slices.ContainsFunc(d.Partitions, func(p id.TopicPartition) bool {
+		return v.GivesUp(d.Group, d.host, p.Topic, p.Partition)
+	}) {
+		return nil
+	}
+	return d
+}
+
+// fence applies if the connection was silent while a session at its host ended, and now fetches a
+// partition that has passed from that session to another member.
+func (c *Conn) fence(v *state.View, f Fetch, now time.Duration) *Delay {
+	lost := map[id.TopicPartition]string{} // to the group
+	for _, cl := range c.claims {
+		if f.Arrived-c.answered < time.Duration(cl.owner.TimeoutMs)*time.Millisecond/2 {
+			continue
+		}
+		if _, alive := v.Session(cl.owner.ID); !alive {
+			lost[cl.TopicPartition] = cl.group
+		}
+	}
+	var d *Delay
+	for _, p := range f.Positions {
+		group, ok := lost[p.TopicPartition]
+		if !ok || !takenOver(v, group, p) {
+			continue
+		}
+		if d == nil {
+			d = &Delay{Gate: state.GateFence, Group: group, until: now + MaxDelay}
+		}
+		d.Partitions = append(d.Partitions, p.TopicPartition)
+	}
+	return d
+}
+
+// takenOver reports whether a partition has an owner that is probably not the fetcher. An owner that
+// reuses its predecessor's connection starts at the committed offset.
+func takenOver(v *state.View, group string, p Position) bool {
+	holding := v.Holding(group, p.Topic, p.Partition)
+	committed, ok := v.Offset(group, p.Topic, p.Partition)
+	return (holding.Owner != nil || holding.ByMember()) && (!ok || committed.Offset != p.Offset)
+}
+
+// pause applies if the client ID names a group, which is the JVM consumer's default, and that group's
+// member list has changed since the previous fetch. Not every change of topics causes a rebalance.
+func (c *Conn) pause(v *state.View, g *state.Legacy, f Fetch, now time.Duration) *Delay {
+	if g == nil || c.generation == 0 || g.Number == c.generation || g.IDs.Pzxid != g.Zxid {
+		return nil
+	}
+	d := &Delay{Gate: state.GateWithhold, Group: g.Group, host: f.Host, until: now + maxPause}
+	for _, p := range f.Positions {
+		if v.GivesUp(g.Group, f.Host, p.Topic, p.Partition) {
+			d.Partitions = append(d.Partitions, p.TopicPartition)
+		}
+	}
+	if len(d.Partitions) == 0 {
+		return nil
+	}
+	return d
+}

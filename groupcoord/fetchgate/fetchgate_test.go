@@ -1,0 +1,147 @@
+package fetchgate
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const (
+	host = "10.0.0.1"
+	jvm  = `{"version":1,"subscription":{"t":1},"pattern":"static","timestamp":"1"}`
+)
+
+// group is group g, which reads partition t-0, and one connection from its members' host.
+type group struct {
+	t     *testing.T
+	state *state.State
+	now   time.Duration
+	conn  Conn
+	owner *pb.Origin
+}
+
+func newGroup(t *testing.T, registration string) *group {
+	g := &group{t: t, state: state.New()}
+	g.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.Release03Level}}})
+	for _, dir := range []string{"", "/ids", "/owners", "/owners/t", "/offsets", "/offsets/t"} {
+		g.create(nil, dir, "")
+	}
+	g.create(nil, "/offsets/t/0", "100")
+	g.claim(g.join(registration))
+	g.fetch("g", 0)
+	return g
+}
+
+func (g *group) apply(c *pb.Command) *pb.Result {
+	c.Version = state.CommandVersion
+	entry, _ := proto.Marshal(&pb.Entry{Commands: []*pb.Command{c}})
+	r := g.state.Apply(g.state.View().Index()+1, 1, entry).Settled[0].Result
+	if r.Code != pb.Code_OK {
+		g.t.Fatalf("%v: %v", c, r)
+	}
+	return r
+}
+
+func (g *group) create(o *pb.Origin, path, data string) {
+	g.apply(&pb.Command{Origin: o, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g" + path, Data: []byte(data), Ephemeral: o != nil}}})
+}
+
+// join registers a member and, if its library is known, publishes a generation with it.
+func (g *group) join(registration string) *pb.Origin {
+	r := g.apply(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: host}}})
+	o, name := &pb.Origin{Session: r.Value, AttachEpoch: r.Epoch}, fmt.Sprint(r.Value)
+	g.create(o, "/ids/"+name, registration)
+	if row, _ := g.state.View().Legacy("g"); registration == jvm {
+		g.apply(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: &pb.PublishGeneration{Group: "g", Generation: row.Generation() + 1, Members: []string{name}}}})
+	}
+	return o
+}
+
+func (g *group) claim(o *pb.Origin) {
+	g.owner = o
+	g.apply(&pb.Command{Origin: o, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "t", Name: "0", Ephemeral: true}}})
+}
+
+func (g *group) expire() {
+	g.apply(&pb.Command{Body: &pb.Command_ExpireSessions{ExpireSessions: &pb.ExpireSessions{Sessions: []*pb.CloseSession{{Session: g.owner.Session, AttachEpoch: g.owner.AttachEpoch}}}}})
+}
+
+func (g *group) observe(clientID string, offset id.Offset) {
+	g.conn.Observe(g.state.View(), Fetch{clientID, host, g.now, []Position{{id.TopicPartition{Topic: "t"}, offset}}}, g.now)
+}
+
+// fetch returns the delay of one response, up to a minute.
+func (g *group) fetch(clientID string, offset id.Offset) time.Duration {
+	begun := g.now
+	for g.observe(clientID, offset); g.conn.Delayed(g.state.View(), g.now) != nil && g.now < begun+time.Minute; {
+		g.now += 50 * time.Millisecond
+	}
+	return g.now - begun
+}
+
+func TestFence(t *testing.T) {
+	for name, c := range map[string]struct {
+		registration string
+		silence      time.Duration
+		successor    bool
+		offset       id.Offset
+		want         time.Duration
+	}{
+		"woken member":                   {jvm, 10 * time.Second, true, 50, MaxDelay},
+		"reader that kept fetching":      {jvm, time.Second, true, 50, 0},
+		"successor, same connection":     {jvm, 10 * time.Second, true, 100, 0},
+		"woken member without successor": {jvm, 10 * time.Second, false, 50, 0},
+		"unknown library":                {"{}", 10 * time.Second, true, 50, 0},
+	} {
+		g := newGroup(t, c.registration)
+		g.now += c.silence
+		if g.expire(); c.successor {
+			g.claim(g.join(c.registration))
+		}
+		if first, next := g.fetch("app", c.offset), g.fetch("app", c.offset); first != c.want || next != 0 {
+			t.Errorf("%s: delayed by %v and then %v, want %v once", name, first, next, c.want)
+		}
+	}
+}
+
+func TestPauseEndsWithTheRelease(t *testing.T) {
+	g := newGroup(t, jvm)
+	g.join(jvm)
+	if g.observe("g", 0); g.conn.Delayed(g.state.View(), g.now) == nil {
+		t.Fatal("no pause before the release")
+	}
+	if g.expire(); g.conn.Delayed(g.state.View(), g.now) != nil {
+		t.Error("the pause outlasts the release")
+	}
+}
+
+func TestDelaysAreBoundedAndSpaced(t *testing.T) {
+	random, g := rand.New(rand.NewPCG(1, 1)), newGroup(t, jvm)
+	delays, lastEnd := 0, -time.Hour
+	for range 1000 {
+		switch random.IntN(3) {
+		case 0:
+			g.join(jvm)
+		case 1:
+			g.expire()
+			g.claim(g.join(jvm))
+		}
+		g.now += time.Duration(random.IntN(4000)) * time.Millisecond
+		begun := g.now
+		if delay := g.fetch("g", 0); delay >= 2*time.Second || delay > 0 && begun-lastEnd < MaxDelay {
+			t.Fatalf("a delay of %v, %v after the previous one", delay, begun-lastEnd)
+		} else if delay > 0 {
+			delays, lastEnd = delays+1, g.now
+		}
+	}
+	if delays < 100 {
+		t.Errorf("only %d delays", delays)
+	}
+}

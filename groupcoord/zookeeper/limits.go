@@ -1,0 +1,66 @@
+package zookeeper
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// maxDelay limits how much later than on ZooKeeper a member learns of a change, and how long a
+// generation's claims and offset reads wait for previous owners. It leaves 0.5 s of the promised 2 s
+// for metadata commits.
+const maxDelay = 1500 * time.Millisecond
+
+// Batching of changes into generations.
+const (
+	SettleAfter    = 300 * time.Millisecond  // quiet time after the last change
+	settleInBurst  = 800 * time.Millisecond  // the same in a burst of joins
+	settleInStream = 1200 * time.Millisecond // the same once several joins of a burst are waiting
+	SettleAtMost   = 3 * time.Second         // a join this soon after a generation is part of a burst
+	settleDeaths   = 700 * time.Millisecond  // quiet time after a session expiry, without Config.Silence
+	SilenceBeat    = 100 * time.Millisecond  // polling interval of Config.Silence
+	CompleteWithin = 10 * time.Second        // a generation counts as complete this long after its publication
+	completeDeaths = 1 * time.Second         // or this long after the last claim, if some claims may never come
+)
+
+// Upper limits of holds. The session timeout and maxDelay usually end a hold sooner.
+const (
+	JoinBound  = 13 * time.Second
+	ClaimBound = 8 * time.Second
+	// FetchBound applies to OffsetFetch. If a JVM consumer found the coordinator on the first broker that
+	// it asked, it times out after 3 s and retries forever (ClientUtils.channelToOffsetManager).
+	FetchBound = 2 * time.Second
+	// abortBound extends a hold while the transaction that blocks it is aborted.
+	abortBound = 300 * time.Millisecond
+)
+
+// deadline returns when a request must be answered. ZooKeeper's C client sends no pings while a request
+// is outstanding, and tolerates a third of the session timeout. A quarter leaves time for a commit.
+func (c *Groups) deadline(h *parked, bound time.Duration) time.Duration {
+	if s, ok := c.View.Session(h.session); ok {
+		bound = min(bound, time.Duration(s.TimeoutMs)*time.Millisecond/4)
+	}
+	return h.since + bound
+}
+
+// limitHandover bounds a request that waits for another consumer's release. All such requests of a
+// generation share one window, so that delays do not add up over partitions and retries.
+func (c *Groups) limitHandover(g *group, h *parked) {
+	if g.handoverEnds == 0 || !c.showsGenerations(g) && c.Now > g.handoverEnds+CompleteWithin {
+		g.handoverEnds = c.Now + maxDelay
+	}
+	h.until = min(h.until, g.handoverEnds)
+}
+
+// silent reports whether a session has missed a ping. Clients send one every third of their timeout.
+func (c *Groups) silent(session id.SessionID) bool {
+	s, ok := c.View.Session(session)
+	return ok && c.cfg.Silence != nil && c.cfg.Silence(session) > time.Duration(s.TimeoutMs)*time.Millisecond/2
+}
+
+// mayHold reports whether a registration may still be held. Past its deadline, that requires a client
+// that keeps sending pings.
+func (c *Groups) mayHold(g *group, h *parked) bool {
+	g.wake(max(h.until, c.Now+SilenceBeat))
+	return c.Now < h.until || !c.silent(h.session)
+}

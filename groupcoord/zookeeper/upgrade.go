@@ -1,0 +1,52 @@
+package zookeeper
+
+import (
+	"time"
+
+	"github.com/barnabas-mq/barnabas/groupcoord/core"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// How long version 0.2.0 waited for the brokers' fetch reports.
+//
+// Deprecated: the coordinator does not use fetch reports.
+const (
+	ReportsSettle = 500 * time.Millisecond
+	ReportsBegin  = 2 * time.Second
+)
+
+// Fencing reports whether a partition must be fenced before it is assigned, which is never the case.
+//
+// Deprecated: brokers apply fences on their own; see package fetchgate.
+func (c *Groups) Fencing(group string, tp id.TopicPartition) bool { return false }
+
+// turnLeftovers removes reservations, which Apply creates below state.Release03Level, and the fences
+// that a coordinator of version 0.2.0 stored.
+func (c *Groups) turnLeftovers(g *group) {
+	if !c.mayPut(g) {
+		return
+	}
+	if g.row != nil && len(g.row.Reserved) > 0 {
+		release := &statepb.ReleaseOwners{Group: g.name, Session: int64(g.row.Reserved[0].Session)}
+		for _, r := range g.row.Reserved {
+			if int64(r.Session) == release.Session {
+				release.Owned = append(release.Owned, &statepb.OwnedPartition{Topic: r.Topic, Partition: r.Partition})
+			}
+		}
+		c.put(g, &statepb.Command{Body: &statepb.Command_ReleaseOwners{ReleaseOwners: release}})
+		return
+	}
+	var fenced []*statepb.FencedFetch
+	c.View.Fences(func(f *state.Fence) bool {
+		if f.Group == g.name {
+			conn := core.Fetcher{Broker: f.Broker, Epoch: f.Epoch, Conn: f.Conn}
+			fenced = append(fenced, conn.From(id.TopicPartition{Topic: f.Topic, Partition: f.Partition}))
+		}
+		return true
+	})
+	if len(fenced) > 0 {
+		c.put(g, &statepb.Command{Body: &statepb.Command_FenceFetches{FenceFetches: &statepb.FenceFetches{Group: g.name, Lift: true, Fetches: fenced}}})
+	}
+}
