@@ -8,14 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/coordinator"
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 	"github.com/barnabas-mq/barnabas/groupcoord/topicfilter"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // newCoordinator is the group coordinator's of one term.
 func (n *node) newCoordinator() core.Coordinator {
 	cfg := groupsConfig(n.cfg.Groups, n.cfg.Topics.MaxMetadataBytes)
-	cfg.Fetching, cfg.Silence = n.fetching, n.controller.Silence
+	cfg.Silence = n.controller.Silence
 	if n.authorizer != nil {
 		cfg.Sees = n.sees
 	}
@@ -32,21 +31,6 @@ func (n *node) sees(v *state.View, who acl.Client) func(topic string) bool {
 	return func(topic string) bool { return a.Allowed(rules, who, acl.Describe, acl.Topic, topic) }
 }
 
-// fetching is who fetches a partition, or did, as the brokers have reported it to this node, which leads.
-func (n *node) fetching(tp id.TopicPartition) []core.Fetcher {
-	lines, now := n.collector.Fetching(tp), n.clock.Boot()
-	v := n.raft.View()
-	out := make([]core.Fetcher, 0, len(lines))
-	for _, l := range lines {
-		if b, ok := v.Broker(l.Broker); !ok || b.Liveness != state.Live || b.Epoch != l.Epoch {
-			continue // with the process its connections are gone
-		}
-		out = append(out, core.Fetcher{Broker: l.Broker, Epoch: l.Epoch, Conn: l.Conn, ClientID: l.ClientID, Host: l.Host, Idle: now - l.Last,
-			Closed: l.Closed, End: l.End})
-	}
-	return out
-}
-
 // groupCounts is what the coordinator's terms on this node did, and what its ZooKeeper port did for groups.
 func (n *node) groupCounts() groupcoord.Counts {
 	c := n.groups.Counts()
@@ -60,7 +44,10 @@ func (n *node) groupCounts() groupcoord.Counts {
 		add(g, times, 0)
 	}
 	if kafka := n.kafka.Load(); kafka != nil {
-		add(state.GateWithhold, kafka.Paused(), 0)
+		_, counts := kafka.FetchDelays()
+		for g, count := range counts {
+			add(g, count.Times, count.Held)
+		}
 	}
 	st := n.zk.Stats()
 	add(state.GateLoad, st.Slowed, st.SlowedFor)

@@ -62,7 +62,7 @@ func (n *node) assembleLeading() {
 		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.reportingEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("component", "cluster"),
 		// Partitions are fenced before a view can be read, so they follow the state up to the view.
 		Applied:  func() id.Index { return n.raft.View().Index() },
-		Sessions: n.touches, Fetches: n.fetches,
+		Sessions: n.touches,
 	})
 }
 
@@ -109,14 +109,3 @@ func (n *node) provenDead(b id.BrokerID, e id.BrokerEpoch, asked time.Duration) 
 }
 
 func (n *node) lease() lease.Lease { return n.reporter.Lease() }
-
-// fetches is who fetches what from this broker, as a report tells it.
-func (n *node) fetches() []cluster.Fetch {
-	now := n.clock.Boot()
-	infos := n.parts.Fetches()
-	out := make([]cluster.Fetch, len(infos))
-	for i, f := range infos {
-		out[i] = cluster.Fetch{Conn: f.Conn, ClientID: f.ClientID, Host: f.Host, TopicPartition: f.TopicPartition, Age: now - f.Last, Closed: f.Closed, End: f.End}
-	}
-	return out
-}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Client is who fetches.
@@ -16,7 +15,7 @@ type Client struct {
 	Host     string // remote address without the port
 }
 
-// FetchInfo says who fetches what, for broker reports and for the fencing of dead legacy members.
+// FetchInfo says who fetches what. Only requests that name a Client are recorded; the broker's do not.
 type FetchInfo struct {
 	Client
 	id.TopicPartition
@@ -29,7 +28,6 @@ type FetchInfo struct {
 
 // fetchedReplica is what the registry needs of a replica.
 type fetchedReplica interface {
-	Row() *state.Partition
 	Leadership() (start, hw id.Offset, ok bool)
 }
 
@@ -54,7 +52,6 @@ const maxClosed = 8
 type clientConn struct {
 	client  Client
 	fetches map[id.TopicPartition]time.Duration // Boot time of the last request
-	claims  map[id.TopicPartition]claim         // only those that its host has ever claimed while it fetched them
 }
 
 // fetched notes a request. Only partitions that exist are: a client may name any.
@@ -63,13 +60,6 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 		return
 	}
 	client, c := req.Client, &m.clients
-	var claimed []bool
-	if req.nearby() { // not under the lock, which all fetches take
-		claimed = make([]bool, len(req.Items))
-		for i := range req.Items {
-			claimed[i] = m.env.View().ClaimedFrom(client.Host, req.Items[i].Topic, req.Items[i].Partition)
-		}
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conns == nil {
@@ -84,11 +74,8 @@ func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
 	for i := range req.Items {
 		it := &req.Items[i]
 		tp := id.TopicPartition{Topic: it.Topic, Partition: it.Partition}
-		if r, ok := c.find(tp); ok {
+		if _, ok := c.find(tp); ok {
 			conn.fetches[tp] = now
-			if req.nearby() {
-				it.bound = conn.bind(tp, claimed[i], r.Row().LeaderEpoch, now)
-			}
 		}
 	}
 }

@@ -82,8 +82,6 @@ type FetchItem struct {
 	Offset      id.Offset
 	LeaderEpoch id.LeaderEpoch // the client's current leader epoch, -1: not checked (KIP-320)
 	MaxBytes    int
-
-	bound bound // set by Fetch
 }
 
 // FetchResult answers one item. The marks are -1 with an error.
@@ -238,14 +236,11 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 		return failedResult(err), 0
 	}
 	s, err := r.BeginRead(item.LeaderEpoch, req.nearby())
-	if err == nil && s.Follower && item.bound.goesBack {
-		err = fmt.Errorf("%w: a ZooKeeper-based consumer at %s owns %s and must fetch from the leader", ErrNotLeader, req.Client.Host, r)
-	}
 	if err != nil {
 		return failedResult(err), 0
 	}
 	var nearby *id.BrokerID
-	if req.nearby() && !item.bound.stays {
+	if req.nearby() {
 		nearby = r.PreferredReplica(req.Rack, req.Listener, item.Offset)
 	}
 	l, hw := s.Log, s.HighWatermark

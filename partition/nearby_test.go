@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // A consumer is sent to the replica in its rack, and reads there what is committed, as soon as that replica hears of it. A follower that may lack something sends
@@ -77,68 +76,4 @@ func testReadingNearby(t *testing.T) {
 	if err := fetch(near, 11, rack, 0, 0).Err; !errors.Is(err, ErrNotLeader) {
 		t.Errorf("without a lease: %v", err)
 	}
-}
-
-// A consumer by ZooKeeper reads what it owns from the leader, and stays there when its session has expired: no fence would follow it to another connection.
-func TestOwnersByZooKeeperReadFromTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := quick
-		cfg.ReadNearby = true
-		c := newCluster(t, 3, cfg)
-		c.createTopic("t", 1, []int32{1, 2, 3})
-		leader := c.leader("t", 0)
-		near := c.brokers[leader.id%3+1]
-		mustProduce(t, leader, "t", 0, "v")
-		member, stranger := Client{Conn: 7, ClientID: "app", Host: "10.0.0.1"}, Client{Conn: 8, ClientID: "app", Host: "10.0.0.2"}
-		meets := func(b *broker, who Client) string {
-			res := b.m.Fetch(t.Context(), &FetchRequest{Version: 11, Rack: fmt.Sprint("rack-", near.id), Listener: "L", Client: who,
-				Items: []FetchItem{{Topic: "t", LeaderEpoch: -1, MaxBytes: 1 << 20}}})[0]
-			switch {
-			case errors.Is(res.Err, ErrNotLeader):
-				return "sent back"
-			case res.Nearby != nil:
-				return "sent on"
-			case len(res.Records) > 0:
-				return "served"
-			}
-			return fmt.Sprintf("%+v", res)
-		}
-		want := func(when string, who Client, atLeader, atFollower string) {
-			t.Helper()
-			synctest.Wait()
-			if l, f := meets(leader, who), meets(near, who); l != atLeader || f != atFollower {
-				t.Errorf("%s: %s by the leader and %s by the follower, want %s and %s", when, l, f, atLeader, atFollower)
-			}
-		}
-		eventually(t, "the follower to know what is committed", func() bool { return meets(near, member) == "served" })
-		want("before the claim", member, "sent on", "served")
-
-		for _, dir := range []string{"", "/owners", "/owners/t"} {
-			c.do(&statepb.Command{Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: "/consumers/g" + dir}}})
-		}
-		session := c.do(&statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: member.Host}}})
-		c.do(&statepb.Command{Origin: &statepb.Origin{Session: session.Value, AttachEpoch: session.Epoch},
-			Body: &statepb.Command_ClaimOwner{ClaimOwner: &statepb.ClaimOwner{Group: "g", Topic: "t", Name: "0", Data: []byte("a-0"), Ephemeral: true}}})
-		want("the owner", member, "served", "sent back")
-		want("at another address", stranger, "sent on", "served")
-		time.Sleep(sendBackFor)
-		want("the owner, if a leader goes on sending it", member, "served", "served")
-
-		former := leader
-		if leader = c.brokers[near.id%3+1]; !c.elect("t", 0, leader.id) {
-			t.Fatal("no election")
-		}
-		mustProduce(t, c.leader("t", 0), "t", 0, "v")
-		eventually(t, "the followers to know what is committed", func() bool { return meets(near, stranger) == "served" && meets(former, stranger) == "served" })
-		want("under the next leader", member, "served", "sent back")
-		if got := meets(former, member); got != "sent back" { // a client that names no leader epoch hears of the election in no other way
-			t.Errorf("the owner is %s by the former leader", got)
-		}
-		time.Sleep(sendBackFor)
-
-		c.do(&statepb.Command{Body: &statepb.Command_ExpireSessions{ExpireSessions: &statepb.ExpireSessions{
-			Sessions: []*statepb.CloseSession{{Session: session.Value, AttachEpoch: session.Epoch}}}}})
-		want("expired", member, "served", "served")
-		want("a new connection from there", Client{Conn: 9, Host: member.Host}, "sent on", "served")
-	})
 }
