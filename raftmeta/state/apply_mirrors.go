@@ -65,15 +65,21 @@ func (s *State) mirrorTopic(c *statepb.MirrorTopic) *statepb.Result {
 	if r != nil {
 		return r
 	}
-	if c.Topic == nil || InternalTopic(c.Topic.Name) || m.Paused || m.Finished || m.HasPromoted(c.Topic.Name) {
+	old, exists := s.topics.get(c.Topic.GetName())
+	promoted := m.HasPromoted(c.Topic.GetName())
+	if c.Topic == nil || InternalTopic(c.Topic.Name) || m.Paused || m.Finished || promoted && (exists || s.meta.Level < Release03Level) {
 		return s.refuse(statepb.Code_INVALID, "mirror %s does not copy topic %s", m.Name, c.Topic.GetName())
 	}
-	old, exists := s.topics.get(c.Topic.Name)
 	takeOver := exists && m.Failback && old.Mirror == "" && string(old.ID[:]) == string(c.Topic.TopicId)
 	if takeOver {
 		s.abortTransactionsOn(old.ID)
 	} else if r := s.createTopic(c.Topic); r.Code != statepb.Code_OK {
 		return r
+	}
+	if promoted {
+		next := *m
+		next.Promoted = slices.DeleteFunc(slices.Clone(m.Promoted), func(name string) bool { return name == c.Topic.Name })
+		s.mirrors.put(next.Name, &next)
 	}
 	old, _ = s.topics.get(c.Topic.Name)
 	t := *old
@@ -144,6 +150,12 @@ func (s *State) promoteTopics(c *statepb.PromoteTopics) *statepb.Result {
 	}
 	m := *old
 	m.Promoted, m.Finished = sortedUnion(m.Promoted, names), m.Finished || c.Finish
+	if m.Finished {
+		m.Checkpoint = nil
+	}
+	if !slices.ContainsFunc(s.mirroredTopics(m.Name), s.failingOver) {
+		m.Failover = nil
+	}
 	s.mirrors.put(m.Name, &m)
 	s.changed(Change{Kind: MirrorChanged, Name: m.Name})
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
@@ -221,7 +233,7 @@ func (s *State) completeRewind(c *statepb.CompleteRewind) *statepb.Result {
 	if r != nil {
 		return r
 	}
-	if !old.RewindPending || int32(old.LeaderEpoch) != c.LeaderEpoch {
+	if !old.RewindPending && !s.failingOver(t) || int32(old.LeaderEpoch) != c.LeaderEpoch {
 		return s.refuse(statepb.Code_STALE, "%s-%d has no rewind pending in leader epoch %d", t.Name, c.Partition, c.LeaderEpoch)
 	}
 	p := *old

@@ -217,6 +217,9 @@ func (s *State) finish(t *Transaction, commit, nextEpoch bool) {
 	if commit {
 		t.Phase = Committed
 	}
+	if s.meta.Level >= Release03Level {
+		t.Decided = s.index
+	}
 	if nextEpoch {
 		t.Marker.Epoch++
 		s.nextEpoch(t)

@@ -56,9 +56,14 @@ type Mirror struct {
 	Name    string
 	Version uint64 // rises with each change of the settings
 	MirrorSettings
-	Promoted   []string // sorted topics that were made writable and are never mirrored again
+	Promoted   []string // sorted topics that were made writable; they are mirrored again only once deleted
 	Finished   bool     // the whole mirror was promoted, so it adds no topics
-	CopiedACLs []string // sorted keys of the ACLs that the mirror created
+	CopiedACLs []string // sorted keys of the ACLs that follow the source
+
+	// Checkpoint is the latest consistent state of the source that the copy contains, or nil.
+	Checkpoint *statepb.MirrorCheckpoint
+	// Failover is the state to which a failover in progress rolls its topics back, or nil.
+	Failover *statepb.MirrorCheckpoint
 }
 
 // HasPromoted reports whether the mirror has made a topic writable.
@@ -95,6 +100,8 @@ func (m *Mirror) encode(e *enc) {
 	textList(e, 16, m.Promoted)
 	e.flag(17, m.Finished)
 	textList(e, 18, m.CopiedACLs)
+	encodeCheckpoint(e, 19, m.Checkpoint)
+	encodeCheckpoint(e, 20, m.Failover)
 }
 
 func (m *Mirror) decode(d *dec) {
@@ -136,6 +143,10 @@ func (m *Mirror) decode(d *dec) {
 			m.Finished = d.flag()
 		case 18:
 			m.CopiedACLs = append(m.CopiedACLs, d.str())
+		case 19:
+			m.Checkpoint = decodeCheckpoint(d)
+		case 20:
+			m.Failover = decodeCheckpoint(d)
 		default:
 			d.unknown()
 		}

@@ -33,7 +33,7 @@ func (v *View) MirroredOffsetChanges(c *statepb.MirrorOffsets) []*statepb.Offset
 func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, nowMs int64) (items []*statepb.OffsetItem) {
 	for _, item := range c.Items {
 		topic, ok := t.topics.get(item.Topic)
-		if !ok || topic.Mirror == "" || topic.Mirror != c.Mirror || item.Offset < 0 {
+		if !ok || topic.Mirror == "" || topic.Mirror != c.Mirror || item.Offset < 0 || t.failingOver(topic) && !c.Failover {
 			continue
 		}
 		if p, ok := partitionIn(t.partitions.rows, item.Topic, item.Partition); ok && !p.RewindPending && t.replacesOffset(c, topic, item, nowMs) {

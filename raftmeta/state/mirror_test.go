@@ -65,6 +65,7 @@ func init() {
 		c.GetMirrorOffsets().Share = d.yes("share")
 		return c
 	}
+	kinds["set_mirror_checkpoint"] = func(d drawer) *pb.Command { return checkpointOfCopy(200, d.yes("failover")) }
 	kinds["track_mirror_acls"] = func(d drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_TrackMirrorAcls{TrackMirrorAcls: &pb.TrackMirrorAcls{Mirror: "m", Add: []string{d.name("a", 2)}, Remove: []string{d.name("a", 2)}}}}
 	}
@@ -117,4 +118,28 @@ func TestMirroredOffsetsYieldToLocalProgress(t *testing.T) {
 	check("idle here and behind", 8, 8)
 	f.ok(promoted(topicID(1), 0))
 	check("promoted", 20, 8)
+}
+
+func checkpointOfCopy(topic byte, failover bool) *pb.Command {
+	c := &pb.MirrorCheckpoint{Topics: []*pb.CheckpointTopic{{Name: "copy", TopicId: topicID(topic), Partitions: []*pb.CheckpointPartition{{End: 7}}}}}
+	return &pb.Command{Body: &pb.Command_SetMirrorCheckpoint{SetMirrorCheckpoint: &pb.SetMirrorCheckpoint{Mirror: "m", Checkpoint: c, Failover: failover}}}
+}
+
+func TestFailoverFreezesMirroredOffsets(t *testing.T) {
+	f := newFold(t)
+	f.begin()
+	f.ok(newMirror(false))
+	f.ok(mirrored(mkTopic("copy", 1, []int32{1})))
+	f.ok(checkpointOfCopy(1, true))
+	f.s = roundTrip(t, f.s)
+	f.want(pb.Code_STALE, checkpointOfCopy(1, false))
+	restored := mirroredOffset("g", "copy", 3)
+	restored.GetMirrorOffsets().Failover = true
+	f.ok(restored)
+	f.ok(mirroredOffset("g", "copy", 9))
+	if o, _ := f.s.View().Offset("g", "copy", 0); o.Offset != 3 {
+		t.Errorf("offset %d, want 3", o.Offset)
+	}
+	f.ok(promoted(topicID(1), 0))
+	f.ok(checkpointOfCopy(1, false))
 }

@@ -519,6 +519,8 @@ func (s *State) body(c *statepb.Command, session int64) *statepb.Result {
 		return s.completeRewind(b.CompleteRewind)
 	case *statepb.Command_MirrorOffsets:
 		return s.mirrorOffsets(b.MirrorOffsets)
+	case *statepb.Command_SetMirrorCheckpoint:
+		return s.setMirrorCheckpoint(b.SetMirrorCheckpoint)
 	case *statepb.Command_TrackMirrorAcls:
 		return s.trackMirrorACLs(b.TrackMirrorAcls)
 	case *statepb.Command_Part:

@@ -72,6 +72,8 @@ type Transaction struct {
 	Groups []string
 	// Marker is the producer that the markers name.
 	Marker ProducerEpoch
+	// Decided is the entry that ended the last transaction; 0 below Release03Level.
+	Decided id.Index
 }
 
 // MarkersMissing says that the transaction has ended and the next one cannot begin yet.
@@ -108,6 +110,7 @@ func (t *Transaction) encode(e *enc) {
 		e.put(11, []byte(g))
 	}
 	e.sub(12, t.Marker.encode)
+	e.u64(13, uint64(t.Decided))
 }
 
 func (t *Transaction) decode(d *dec) {
@@ -139,6 +142,8 @@ func (t *Transaction) decode(d *dec) {
 			t.Groups = append(t.Groups, d.str())
 		case 12:
 			d.sub(t.Marker.decode)
+		case 13:
+			t.Decided = id.Index(d.u64())
 		default:
 			d.unknown()
 		}

@@ -470,6 +470,7 @@ type Command struct {
 	//	*Command_CompleteRewind
 	//	*Command_MirrorOffsets
 	//	*Command_TrackMirrorAcls
+	//	*Command_SetMirrorCheckpoint
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1126,6 +1127,15 @@ func (x *Command) GetTrackMirrorAcls() *TrackMirrorAcls {
 	return nil
 }
 
+func (x *Command) GetSetMirrorCheckpoint() *SetMirrorCheckpoint {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetMirrorCheckpoint); ok {
+			return x.SetMirrorCheckpoint
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -1378,6 +1388,10 @@ type Command_TrackMirrorAcls struct {
 	TrackMirrorAcls *TrackMirrorAcls `protobuf:"bytes,138,opt,name=track_mirror_acls,json=trackMirrorAcls,proto3,oneof"`
 }
 
+type Command_SetMirrorCheckpoint struct {
+	SetMirrorCheckpoint *SetMirrorCheckpoint `protobuf:"bytes,139,opt,name=set_mirror_checkpoint,json=setMirrorCheckpoint,proto3,oneof"` // level 7
+}
+
 func (*Command_Bootstrap) isCommand_Body() {}
 
 func (*Command_Tick) isCommand_Body() {}
@@ -1501,6 +1515,8 @@ func (*Command_CompleteRewind) isCommand_Body() {}
 func (*Command_MirrorOffsets) isCommand_Body() {}
 
 func (*Command_TrackMirrorAcls) isCommand_Body() {}
+
+func (*Command_SetMirrorCheckpoint) isCommand_Body() {}
 
 // Part is a piece of a command that is too large for one entry: an encoded Command, cut. The pieces of one follow each other in the log, and the
 // last one comes to what the command comes to. A piece is OUT_OF_ORDER_SEQUENCE when one before it is missing.
@@ -8437,6 +8453,7 @@ type MirrorOffsets struct {
 	From          OffsetOrigin           `protobuf:"varint,3,opt,name=from,proto3,enum=barnabas.state.v1.OffsetOrigin" json:"from,omitempty"`
 	Share         bool                   `protobuf:"varint,4,opt,name=share,proto3" json:"share,omitempty"` // start offsets of a share group
 	Items         []*OffsetItem          `protobuf:"bytes,5,rep,name=items,proto3" json:"items,omitempty"`
+	Failover      bool                   `protobuf:"varint,6,opt,name=failover,proto3" json:"failover,omitempty"` // also applies to topics that a failover has frozen; level 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8506,6 +8523,279 @@ func (x *MirrorOffsets) GetItems() []*OffsetItem {
 	return nil
 }
 
+func (x *MirrorOffsets) GetFailover() bool {
+	if x != nil {
+		return x.Failover
+	}
+	return false
+}
+
+// SetMirrorCheckpoint replaces a mirror's checkpoint, or begins or cancels a failover.
+type SetMirrorCheckpoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mirror        string                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Checkpoint    *MirrorCheckpoint      `protobuf:"bytes,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // absent: remove it
+	Failover      bool                   `protobuf:"varint,3,opt,name=failover,proto3" json:"failover,omitempty"`    // freeze the checkpoint's topics and roll them back to it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetMirrorCheckpoint) Reset() {
+	*x = SetMirrorCheckpoint{}
+	mi := &file_state_proto_msgTypes[100]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMirrorCheckpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMirrorCheckpoint) ProtoMessage() {}
+
+func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[100]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
+func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{100}
+}
+
+func (x *SetMirrorCheckpoint) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *SetMirrorCheckpoint) GetCheckpoint() *MirrorCheckpoint {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return nil
+}
+
+func (x *SetMirrorCheckpoint) GetFailover() bool {
+	if x != nil {
+		return x.Failover
+	}
+	return false
+}
+
+// MirrorCheckpoint is a state of a mirror's source to which the copy can be rolled back.
+type MirrorCheckpoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`               // local wall clock when the source was read
+	Zxid          int64                  `protobuf:"varint,2,opt,name=zxid,proto3" json:"zxid,omitempty"`                                 // of this cluster at that time
+	Exact         bool                   `protobuf:"varint,3,opt,name=exact,proto3" json:"exact,omitempty"`                               // offsets and ends include the same transactions
+	Topics        []*CheckpointTopic     `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`                              // sorted by name
+	OtherTopics   []string               `protobuf:"bytes,5,rep,name=other_topics,json=otherTopics,proto3" json:"other_topics,omitempty"` // sorted; they existed, but are not covered
+	Groups        []*MirrorOffsets       `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorCheckpoint) Reset() {
+	*x = MirrorCheckpoint{}
+	mi := &file_state_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorCheckpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorCheckpoint) ProtoMessage() {}
+
+func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
+func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *MirrorCheckpoint) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *MirrorCheckpoint) GetZxid() int64 {
+	if x != nil {
+		return x.Zxid
+	}
+	return 0
+}
+
+func (x *MirrorCheckpoint) GetExact() bool {
+	if x != nil {
+		return x.Exact
+	}
+	return false
+}
+
+func (x *MirrorCheckpoint) GetTopics() []*CheckpointTopic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *MirrorCheckpoint) GetOtherTopics() []string {
+	if x != nil {
+		return x.OtherTopics
+	}
+	return nil
+}
+
+func (x *MirrorCheckpoint) GetGroups() []*MirrorOffsets {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type CheckpointTopic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TopicId       []byte                 `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"` // of the copy
+	Partitions    []*CheckpointPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`          // by number
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointTopic) Reset() {
+	*x = CheckpointTopic{}
+	mi := &file_state_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointTopic) ProtoMessage() {}
+
+func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
+func (*CheckpointTopic) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *CheckpointTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CheckpointTopic) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *CheckpointTopic) GetPartitions() []*CheckpointPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+type CheckpointPartition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         int64                  `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`   // the source's log start offset; the copy deletes nothing from here on
+	Stable        int64                  `protobuf:"varint,2,opt,name=stable,proto3" json:"stable,omitempty"` // no transaction that is open at end began below this; the copy compacts no further
+	End           int64                  `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`       // commit markers from here on are not part of the checkpoint
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointPartition) Reset() {
+	*x = CheckpointPartition{}
+	mi := &file_state_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointPartition) ProtoMessage() {}
+
+func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
+func (*CheckpointPartition) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *CheckpointPartition) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *CheckpointPartition) GetStable() int64 {
+	if x != nil {
+		return x.Stable
+	}
+	return 0
+}
+
+func (x *CheckpointPartition) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
 // TrackMirrorAcls records which ACLs a mirror has created, so that it deletes no others.
 type TrackMirrorAcls struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8518,7 +8808,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8530,7 +8820,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8543,7 +8833,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{100}
+	return file_state_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -8577,7 +8867,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8589,7 +8879,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8602,7 +8892,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{101}
+	return file_state_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Annotate) GetNote() string {
@@ -8620,7 +8910,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\x93&\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xf2&\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -8697,7 +8987,8 @@ const file_state_proto_rawDesc = "" +
 	"\x0erequest_rewind\x18\x87\x01 \x01(\v2 .barnabas.state.v1.RequestRewindH\x00R\rrequestRewind\x12M\n" +
 	"\x0fcomplete_rewind\x18\x88\x01 \x01(\v2!.barnabas.state.v1.CompleteRewindH\x00R\x0ecompleteRewind\x12J\n" +
 	"\x0emirror_offsets\x18\x89\x01 \x01(\v2 .barnabas.state.v1.MirrorOffsetsH\x00R\rmirrorOffsets\x12Q\n" +
-	"\x11track_mirror_acls\x18\x8a\x01 \x01(\v2\".barnabas.state.v1.TrackMirrorAclsH\x00R\x0ftrackMirrorAclsB\x06\n" +
+	"\x11track_mirror_acls\x18\x8a\x01 \x01(\v2\".barnabas.state.v1.TrackMirrorAclsH\x00R\x0ftrackMirrorAcls\x12]\n" +
+	"\x15set_mirror_checkpoint\x18\x8b\x01 \x01(\v2&.barnabas.state.v1.SetMirrorCheckpointH\x00R\x13setMirrorCheckpointB\x06\n" +
 	"\x04body\"`\n" +
 	"\x04Part\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\x04R\acommand\x12\x16\n" +
@@ -9294,13 +9585,37 @@ const file_state_proto_rawDesc = "" +
 	"\tto_offset\x18\x05 \x01(\x03R\btoOffset\x12\x18\n" +
 	"\arecords\x18\x06 \x01(\x03R\arecords\x12\x16\n" +
 	"\x06broker\x18\a \x01(\x05R\x06broker\x12\x12\n" +
-	"\x04file\x18\b \x01(\tR\x04file\"\xbd\x01\n" +
+	"\x04file\x18\b \x01(\tR\x04file\"\xd9\x01\n" +
 	"\rMirrorOffsets\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x123\n" +
 	"\x04from\x18\x03 \x01(\x0e2\x1f.barnabas.state.v1.OffsetOriginR\x04from\x12\x14\n" +
 	"\x05share\x18\x04 \x01(\bR\x05share\x123\n" +
-	"\x05items\x18\x05 \x03(\v2\x1d.barnabas.state.v1.OffsetItemR\x05items\"S\n" +
+	"\x05items\x18\x05 \x03(\v2\x1d.barnabas.state.v1.OffsetItemR\x05items\x12\x1a\n" +
+	"\bfailover\x18\x06 \x01(\bR\bfailover\"\x8e\x01\n" +
+	"\x13SetMirrorCheckpoint\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12C\n" +
+	"\n" +
+	"checkpoint\x18\x02 \x01(\v2#.barnabas.state.v1.MirrorCheckpointR\n" +
+	"checkpoint\x12\x1a\n" +
+	"\bfailover\x18\x03 \x01(\bR\bfailover\"\xee\x01\n" +
+	"\x10MirrorCheckpoint\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x12\n" +
+	"\x04zxid\x18\x02 \x01(\x03R\x04zxid\x12\x14\n" +
+	"\x05exact\x18\x03 \x01(\bR\x05exact\x12:\n" +
+	"\x06topics\x18\x04 \x03(\v2\".barnabas.state.v1.CheckpointTopicR\x06topics\x12!\n" +
+	"\fother_topics\x18\x05 \x03(\tR\votherTopics\x128\n" +
+	"\x06groups\x18\x06 \x03(\v2 .barnabas.state.v1.MirrorOffsetsR\x06groups\"\x88\x01\n" +
+	"\x0fCheckpointTopic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12F\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\v2&.barnabas.state.v1.CheckpointPartitionR\n" +
+	"partitions\"U\n" +
+	"\x13CheckpointPartition\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x16\n" +
+	"\x06stable\x18\x02 \x01(\x03R\x06stable\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x03R\x03end\"S\n" +
 	"\x0fTrackMirrorAcls\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\tR\x06mirror\x12\x10\n" +
 	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
@@ -9378,7 +9693,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -9484,8 +9799,12 @@ var file_state_proto_goTypes = []any{
 	(*RequestRewind)(nil),          // 101: barnabas.state.v1.RequestRewind
 	(*CompleteRewind)(nil),         // 102: barnabas.state.v1.CompleteRewind
 	(*MirrorOffsets)(nil),          // 103: barnabas.state.v1.MirrorOffsets
-	(*TrackMirrorAcls)(nil),        // 104: barnabas.state.v1.TrackMirrorAcls
-	(*Annotate)(nil),               // 105: barnabas.state.v1.Annotate
+	(*SetMirrorCheckpoint)(nil),    // 104: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 105: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 106: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 107: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 108: barnabas.state.v1.TrackMirrorAcls
+	(*Annotate)(nil),               // 109: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	5,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
@@ -9534,7 +9853,7 @@ var file_state_proto_depIdxs = []int32{
 	81,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
 	56,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
 	82,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	105, // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	109, // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
 	86,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
 	87,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
 	88,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
@@ -9552,87 +9871,92 @@ var file_state_proto_depIdxs = []int32{
 	101, // 61: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
 	102, // 62: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
 	103, // 63: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	104, // 64: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	0,   // 65: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	8,   // 66: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	7,   // 67: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	14,  // 68: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	14,  // 69: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	14,  // 70: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	14,  // 71: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	19,  // 72: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	20,  // 73: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	19,  // 74: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	26,  // 75: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	28,  // 76: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	30,  // 77: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	32,  // 78: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	33,  // 79: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	61,  // 80: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	20,  // 81: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	38,  // 82: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	42,  // 83: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	42,  // 84: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	5,   // 85: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	49,  // 86: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	5,   // 87: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	41,  // 88: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 89: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	42,  // 90: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 91: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	53,  // 92: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	53,  // 93: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	57,  // 94: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	58,  // 95: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	60,  // 96: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	62,  // 97: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	65,  // 98: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 99: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	61,  // 100: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 101: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 102: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 103: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	20,  // 104: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	63,  // 105: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	63,  // 106: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	63,  // 107: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	64,  // 108: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	64,  // 109: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	61,  // 110: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	67,  // 111: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	68,  // 112: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	69,  // 113: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	69,  // 114: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	70,  // 115: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	20,  // 116: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 117: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	59,  // 118: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	71,  // 119: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	66,  // 120: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	74,  // 121: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	71,  // 122: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	71,  // 123: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	77,  // 124: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	77,  // 125: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	80,  // 126: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	71,  // 127: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	85,  // 128: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	61,  // 129: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	54,  // 130: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	91,  // 131: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	61,  // 132: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	93,  // 133: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	21,  // 134: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	98,  // 135: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	100, // 136: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	61,  // 137: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 138: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	53,  // 139: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	140, // [140:140] is the sub-list for method output_type
-	140, // [140:140] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	108, // 64: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	104, // 65: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	0,   // 66: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	8,   // 67: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	7,   // 68: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	14,  // 69: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	14,  // 70: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	14,  // 71: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	14,  // 72: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	19,  // 73: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	20,  // 74: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	19,  // 75: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	26,  // 76: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	28,  // 77: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	30,  // 78: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	32,  // 79: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	33,  // 80: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	61,  // 81: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	20,  // 82: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	38,  // 83: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	42,  // 84: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	42,  // 85: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	5,   // 86: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	49,  // 87: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	5,   // 88: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	41,  // 89: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 90: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	42,  // 91: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 92: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	53,  // 93: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	53,  // 94: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	57,  // 95: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	58,  // 96: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	60,  // 97: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	62,  // 98: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	65,  // 99: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 100: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	61,  // 101: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 102: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	61,  // 103: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 104: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	20,  // 105: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	63,  // 106: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	63,  // 107: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	63,  // 108: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	64,  // 109: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	64,  // 110: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	61,  // 111: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	67,  // 112: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	68,  // 113: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	69,  // 114: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	69,  // 115: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	70,  // 116: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	20,  // 117: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 118: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	59,  // 119: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	71,  // 120: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	66,  // 121: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	74,  // 122: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	71,  // 123: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	71,  // 124: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	77,  // 125: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	77,  // 126: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	80,  // 127: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	71,  // 128: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	85,  // 129: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	61,  // 130: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	54,  // 131: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	91,  // 132: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	61,  // 133: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	93,  // 134: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	21,  // 135: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	98,  // 136: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	100, // 137: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	61,  // 138: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 139: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	53,  // 140: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	105, // 141: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	106, // 142: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	103, // 143: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	107, // 144: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	145, // [145:145] is the sub-list for method output_type
+	145, // [145:145] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -9703,6 +10027,7 @@ func file_state_proto_init() {
 		(*Command_CompleteRewind)(nil),
 		(*Command_MirrorOffsets)(nil),
 		(*Command_TrackMirrorAcls)(nil),
+		(*Command_SetMirrorCheckpoint)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -9710,7 +10035,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   102,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
