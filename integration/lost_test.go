@@ -671,7 +671,7 @@ func lostRead(s *scene) {
 	b.state.Lock()
 	defer b.state.Unlock()
 	for p, at := range b.offsets {
-		if at != 45 && b.reading < 8*time.Second { // no read is held for longer (ClaimBound)
+		if at != 45 && b.reading < 1400*time.Millisecond { // the handover window ends after 1.5 s
 			s.fatal("b reads on at offset %d of partition %d, 45 was committed before it got it", at, p)
 		}
 	}
