@@ -61,7 +61,7 @@ func (s *State) createTopic(c *statepb.CreateTopic) *statepb.Result {
 		return r
 	}
 	t := &Topic{Name: c.Name, ID: id.TopicID(c.TopicId)}
-	if _, ok := s.names.get(string(t.ID[:])); ok {
+	if _, ok := s.names.get(string(t.ID[:])); ok || s.deletedTopic(c.TopicId) != nil {
 		return s.refuse(statepb.Code_INVALID, "topic id %s is in use", t.ID)
 	}
 	if !c.KeepConfig || !s.hasConfig("topics", c.Name) {
@@ -108,8 +108,10 @@ func (s *State) checkAssignments(as []*statepb.Assignment) *statepb.Result {
 
 // addPartitions appends partitions to a topic's chunks and puts the topic's row.
 func (s *State) addPartitions(t *Topic, as []*statepb.Assignment, zx id.ZXID) {
+	recovered := s.recoveredEpoch(t)
 	for _, a := range as {
 		p := &Partition{ControllerEpoch: s.meta.ControllerEpoch, Leader: id.NoBroker, Czxid: zx, Mzxid: zx, Ctime: s.wallMs, Mtime: s.wallMs}
+		p.LeaderEpoch, p.UncleanEpoch, p.Unsure = recovered, recovered, recovered > 0
 		for _, r := range a.Replicas {
 			b := id.BrokerID(r)
 			p.Replicas = append(p.Replicas, b)
@@ -143,6 +145,12 @@ func (s *State) deleteTopic(c *statepb.DeleteTopic) *statepb.Result {
 	if !ok || len(c.TopicId) > 0 && string(c.TopicId) != string(t.ID[:]) {
 		return s.refuse(statepb.Code_UNKNOWN_TOPIC, "topic %s does not exist", c.Name)
 	}
+	return s.removeTopic(t, s.deleteDelayMs(t.Name, c.DefaultDelayMs))
+}
+
+// removeTopic deletes a topic, which remains restorable for delayMs.
+func (s *State) removeTopic(t *Topic, delayMs int64) *statepb.Result {
+	s.keepRestorable(t, delayMs)
 	zx := s.zxid()
 	keys, chunks := s.partitions.collect(keyName(t.Name))
 	for i, k := range keys {
@@ -223,6 +231,9 @@ func (s *State) partition(topic string, p int32) (*Partition, bool) {
 // putPartition replaces a partition's row: its epoch and its state znode's version go up by one.
 func (s *State) putPartition(t *Topic, n int32, p *Partition, zx id.ZXID) {
 	p.Epoch++
+	if (p.Unclean || p.Unsure) && s.meta.Level >= Release03Level {
+		p.UncleanEpoch = p.LeaderEpoch
+	}
 	p.Mzxid, p.Mtime, p.ControllerEpoch = zx, s.wallMs, s.meta.ControllerEpoch
 	key := partitionsKey(t.Name, n)
 	old, _ := s.partitions.get(key)

@@ -25,6 +25,8 @@ func (f *fold) begin() {
 	for n := range int32(3) {
 		f.broker(n+1, "nonce0")
 	}
+	f.ok(mkTopic("t1", 101, []int32{1, 2}))
+	f.ok(&pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: "t1", DefaultDelayMs: 1000}}})
 	f.ok(mkTopic("t0", 100, []int32{1, 2, 3}, []int32{2, 3}, []int32{3}))
 	f.ok(session())
 	for _, path := range []string{"/a", "/a/b", "/consumers/g0", "/consumers/g0/ids", "/consumers/g0/owners", "/consumers/g0/owners/t0", "/consumers/g0/owners/t1"} {
@@ -91,6 +93,10 @@ func (d drawer) topic() (name string, row *Topic) {
 		row = &Topic{Name: name, Partitions: 1}
 	}
 	return name, row
+}
+
+func (d drawer) deletedTopic() []byte {
+	return rapid.SampledFrom(append(d.v.DeletedTopics(), &DeletedTopic{})).Draw(d.T, "deleted topic").Topic.ID[:]
 }
 
 // parts are partitions of a topic that a consumer member is given.
@@ -171,6 +177,17 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 	"bootstrap": func(drawer) *pb.Command { // a repeat
 		return &pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "anotheranotheranothera", Level: 1}}}
 	},
+	"undelete_topic": func(d drawer) *pb.Command {
+		return &pb.Command{Body: &pb.Command_UndeleteTopic{UndeleteTopic: &pb.UndeleteTopic{TopicId: d.deletedTopic(), Replace: d.yes("replace")}}}
+	},
+	"release_deleted_replicas": func(d drawer) *pb.Command {
+		return &pb.Command{Body: &pb.Command_ReleaseDeletedReplicas{ReleaseDeletedReplicas: &pb.ReleaseDeletedReplicas{
+			TopicId: d.deletedTopic(), Broker: d.n("broker", 1, 3), Partitions: []int32{d.n("partition", 0, 3)}}}}
+	},
+	"lower_offsets": func(d drawer) *pb.Command {
+		at := d.sharePartition()
+		return &pb.Command{Body: &pb.Command_LowerOffsets{LowerOffsets: &pb.LowerOffsets{TopicId: at.TopicId, Partition: at.Partition, LeaderEpoch: at.LeaderEpoch, LogEnd: at.Start}}}
+	},
 	"tick": func(drawer) *pb.Command { return &pb.Command{Body: &pb.Command_Tick{Tick: &pb.Tick{}}} },
 	"raise_level": func(drawer) *pb.Command {
 		return &pb.Command{Body: &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: 1}}}
@@ -199,7 +216,7 @@ var kinds = map[protoreflect.Name]func(d drawer) *pb.Command{
 		return mkTopic(d.name("t", 2), byte(d.n("id", 0, 9)), []int32{d.n("r1", 1, 3), d.n("r2", 1, 3)}, []int32{d.n("r3", 1, 3)})
 	},
 	"delete_topic": func(d drawer) *pb.Command {
-		return &pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Name: d.name("t", 2)}}}
+		return &pb.Command{Body: &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{DefaultDelayMs: int64(d.n("delay", 0, 3)) * 200, Name: d.name("t", 2)}}}
 	},
 	"create_partitions": func(d drawer) *pb.Command {
 		name, t := d.topic()

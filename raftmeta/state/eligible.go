@@ -58,6 +58,7 @@ func (p *Partition) promote(b id.BrokerID) {
 // replica, and compares its log with theirs.
 func (s *State) forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool) {
 	//plant:empty-disk return
+	s.forgetDeletedReplicas(b, replaced)
 	gone := []id.BrokerID{b}
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		p := *old

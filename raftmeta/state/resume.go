@@ -3,6 +3,7 @@ package state
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -97,16 +98,21 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 		fenced.Liveness = Fenced
 		s.brokers.put(keyU32(uint32(b.ID)), &fenced)
 	}
-	s.eachPartition(func(t *Topic, n int32, old *Partition) {
-		p := *old
+	resume := func(p *Partition) {
 		p.Leader, p.GraceNeeded = id.NoBroker, true
 		p.Unsure = s.meta.Level >= UnsureLevel
 		p.MetadataLost = p.Unsure
 		p.LeaderEpoch = id.LeaderEpoch(next.epoch(int32(p.LeaderEpoch)))
 		p.Epoch = id.PartitionEpoch(next.epoch(int32(p.Epoch)))
 		p.goOnAlone() // the ISR may have done so since
+	}
+	s.eachPartition(func(t *Topic, n int32, old *Partition) {
+		p := *old
+		resume(&p)
 		s.putPartition(t, n, &p, zx)
 	})
+	s.changeDeletedPartitions(resume)
+	s.writeConfig("brokers", AllBrokers, []*statepb.ConfigEntry{{Name: RetentionPaused, Value: "true"}}, false)
 	s.view.Groups(func(old *Group) bool {
 		if old.Generation > 0 {
 			s.putRow(old.leapt(next.epoch(old.Generation) - old.Generation))
@@ -160,4 +166,27 @@ func leaptEpoch(epoch, by int32) int32 {
 		return epoch
 	}
 	return epoch + by
+}
+
+// RetentionPaused is the cluster-wide setting that stops retention, compaction and the expiry of
+// deleted topics. Resume sets it, because outdated settings could delete the only copy of records.
+const RetentionPaused = "barnabas.retention.paused"
+
+// RetentionPaused reports the setting of that name.
+func (v *View) RetentionPaused() bool { return v.retentionPaused() }
+
+func (t *tables) retentionPaused() bool {
+	text, _ := t.brokerSettings(id.NoBroker).Get(RetentionPaused)
+	return strings.EqualFold(strings.TrimSpace(text), "true")
+}
+
+// recoveredEpoch is the first leader epoch of a partition that is added to a topic, if the topic
+// went through a recovery, and otherwise 0. The lost metadata may have had that partition, so its
+// leader must look for existing logs, in an epoch above theirs.
+func (s *State) recoveredEpoch(t *Topic) id.LeaderEpoch {
+	first, ok := s.partition(t.Name, 0)
+	if !ok || s.meta.Level < Release03Level || len(s.meta.Recoveries) == 0 || t.Mirror != "" || !Leapt(0, first.LeaderEpoch) {
+		return 0
+	}
+	return first.LeaderEpoch
 }

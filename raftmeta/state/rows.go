@@ -385,6 +385,9 @@ type Partition struct {
 	Unsure bool
 	// MetadataLost: it was lost, and no leader has begun since. Then a replica that is away may have the longest log too.
 	MetadataLost bool
+	// UncleanEpoch is the latest leader epoch that was Unclean or Unsure. Committed records of earlier
+	// epochs may be missing from the leader's log. It is 0 below Release03Level.
+	UncleanEpoch id.LeaderEpoch
 	Czxid, Mzxid id.ZXID // of the state znode
 	Ctime, Mtime int64
 
@@ -417,6 +420,7 @@ func (p *Partition) encode(e *enc) {
 	if p.Rewind != nil {
 		e.sub(21, p.Rewind.encode)
 	}
+	e.i64(30, int64(p.UncleanEpoch))
 }
 
 // Reassigned says whether the partition is getting other replicas.
@@ -491,6 +495,8 @@ func (p *Partition) decode(d *dec) {
 		case 21:
 			p.Rewind = new(Rewind)
 			d.sub(p.Rewind.decode)
+		case 30:
+			p.UncleanEpoch = id.LeaderEpoch(d.i32())
 		default:
 			d.unknown()
 		}
@@ -627,7 +633,8 @@ type Offset struct {
 	Czxid, Mzxid id.ZXID
 	Ctime, Mtime int64
 	Version      int32
-	spelling     string // the znode's data, if that is not the shortest form of Offset ("007")
+	spelling     string    // the znode's data, if that is not the shortest form of Offset ("007")
+	LoweredFrom  id.Offset // the value that LowerOffsets replaced; 0 after the next commit
 }
 
 func (o *Offset) encode(e *enc) {
@@ -646,6 +653,7 @@ func (o *Offset) encode(e *enc) {
 	e.i64(13, o.Mtime)
 	e.i64(14, int64(o.Version))
 	e.str(15, o.spelling)
+	e.i64(16, int64(o.LoweredFrom))
 }
 
 func (o *Offset) decode(d *dec) {
@@ -681,6 +689,8 @@ func (o *Offset) decode(d *dec) {
 			o.Version = d.i32()
 		case 15:
 			o.spelling = d.str()
+		case 16:
+			o.LoweredFrom = id.Offset(d.i64())
 		default:
 			d.unknown()
 		}

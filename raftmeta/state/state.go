@@ -291,6 +291,7 @@ func (s *State) Apply(index id.Index, term id.Term, data []byte) Applied {
 	s.index, s.term, s.changes = index, term, make([]Change, 0, len(entry.Commands)) // most make one
 	s.meta.ClockMs += int64(min(entry.ClockStepMs, maxClockStepMs))
 	s.wallMs, s.meta.WallMs = entry.WallMs, entry.WallMs
+	s.expireDeletedTopics()
 	settled := make([]Settled, len(entry.Commands))
 	for i, c := range entry.Commands {
 		settled[i] = Settled{BrokerEpoch: c.BrokerEpoch, Seq: c.Seq, Result: s.command(c)}
@@ -425,6 +426,12 @@ func (s *State) body(c *statepb.Command, session int64) *statepb.Result {
 		return s.createTopic(b.CreateTopic)
 	case *statepb.Command_DeleteTopic:
 		return s.deleteTopic(b.DeleteTopic)
+	case *statepb.Command_UndeleteTopic:
+		return s.undeleteTopic(b.UndeleteTopic)
+	case *statepb.Command_ReleaseDeletedReplicas:
+		return s.releaseDeletedReplicas(b.ReleaseDeletedReplicas)
+	case *statepb.Command_LowerOffsets:
+		return s.lowerOffsets(b.LowerOffsets)
 	case *statepb.Command_CreatePartitions:
 		return s.createPartitions(b.CreatePartitions)
 	case *statepb.Command_AlterPartition:

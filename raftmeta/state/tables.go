@@ -36,6 +36,8 @@ type tables struct {
 	deleted table[marker, *marker] // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
 	inDirs  table[inDirs, *inDirs] // by inDirsKey: replicas that do not lie in the first directory of their broker
 
+	restorable table[DeletedTopic, *DeletedTopic] // by DeletedTopic.key
+
 	claims table[marker, *marker] // by claimKey: the owner znodes of sessions
 
 	mirrors table[Mirror, *Mirror] // by name
@@ -82,6 +84,7 @@ func (t *tables) all() []registered {
 		{21, ifAny, &t.inDirs},
 		{22, private, &t.claims},
 		{23, ifAny, &t.mirrors},
+		{24, ifAny, &t.restorable},
 	}
 }
 

@@ -461,6 +461,9 @@ type Command struct {
 	//	*Command_WriteSharePartition
 	//	*Command_SetShareOffsets
 	//	*Command_Part
+	//	*Command_UndeleteTopic
+	//	*Command_ReleaseDeletedReplicas
+	//	*Command_LowerOffsets
 	//	*Command_PutMirror
 	//	*Command_DeleteMirror
 	//	*Command_MirrorTopic
@@ -1046,6 +1049,33 @@ func (x *Command) GetPart() *Part {
 	return nil
 }
 
+func (x *Command) GetUndeleteTopic() *UndeleteTopic {
+	if x != nil {
+		if x, ok := x.Body.(*Command_UndeleteTopic); ok {
+			return x.UndeleteTopic
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReleaseDeletedReplicas() *ReleaseDeletedReplicas {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ReleaseDeletedReplicas); ok {
+			return x.ReleaseDeletedReplicas
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetLowerOffsets() *LowerOffsets {
+	if x != nil {
+		if x, ok := x.Body.(*Command_LowerOffsets); ok {
+			return x.LowerOffsets
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutMirror() *PutMirror {
 	if x != nil {
 		if x, ok := x.Body.(*Command_PutMirror); ok {
@@ -1352,6 +1382,18 @@ type Command_Part struct {
 	Part *Part `protobuf:"bytes,120,opt,name=part,proto3,oneof"` // level 2
 }
 
+type Command_UndeleteTopic struct {
+	UndeleteTopic *UndeleteTopic `protobuf:"bytes,125,opt,name=undelete_topic,json=undeleteTopic,proto3,oneof"` // 125 to 127: level 7
+}
+
+type Command_ReleaseDeletedReplicas struct {
+	ReleaseDeletedReplicas *ReleaseDeletedReplicas `protobuf:"bytes,126,opt,name=release_deleted_replicas,json=releaseDeletedReplicas,proto3,oneof"`
+}
+
+type Command_LowerOffsets struct {
+	LowerOffsets *LowerOffsets `protobuf:"bytes,127,opt,name=lower_offsets,json=lowerOffsets,proto3,oneof"`
+}
+
 type Command_PutMirror struct {
 	PutMirror *PutMirror `protobuf:"bytes,130,opt,name=put_mirror,json=putMirror,proto3,oneof"` // 130 to 138: level 6
 }
@@ -1497,6 +1539,12 @@ func (*Command_WriteSharePartition) isCommand_Body() {}
 func (*Command_SetShareOffsets) isCommand_Body() {}
 
 func (*Command_Part) isCommand_Body() {}
+
+func (*Command_UndeleteTopic) isCommand_Body() {}
+
+func (*Command_ReleaseDeletedReplicas) isCommand_Body() {}
+
+func (*Command_LowerOffsets) isCommand_Body() {}
 
 func (*Command_PutMirror) isCommand_Body() {}
 
@@ -2653,11 +2701,12 @@ func (x *CreateTopic) GetMost() int32 {
 }
 
 type DeleteTopic struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	TopicId       []byte                 `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"` // empty: whatever has the name
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TopicId        []byte                 `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`                         // empty: whatever has the name
+	DefaultDelayMs int64                  `protobuf:"varint,3,opt,name=default_delay_ms,json=defaultDelayMs,proto3" json:"default_delay_ms,omitempty"` // level 7: the proposer's log.segment.delete.delay.ms
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DeleteTopic) Reset() {
@@ -2704,6 +2753,204 @@ func (x *DeleteTopic) GetTopicId() []byte {
 	return nil
 }
 
+func (x *DeleteTopic) GetDefaultDelayMs() int64 {
+	if x != nil {
+		return x.DefaultDelayMs
+	}
+	return 0
+}
+
+// UndeleteTopic restores a topic within its delete delay. The result's value counts the restored offsets.
+type UndeleteTopic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Replace       bool                   `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"` // delete a topic that has taken the name, so that it can be restored in turn
+	Most          int32                  `protobuf:"varint,3,opt,name=most,proto3" json:"most,omitempty"`       // as in CreateTopic
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndeleteTopic) Reset() {
+	*x = UndeleteTopic{}
+	mi := &file_state_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndeleteTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndeleteTopic) ProtoMessage() {}
+
+func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndeleteTopic.ProtoReflect.Descriptor instead.
+func (*UndeleteTopic) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *UndeleteTopic) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *UndeleteTopic) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+func (x *UndeleteTopic) GetMost() int32 {
+	if x != nil {
+		return x.Most
+	}
+	return 0
+}
+
+// ReleaseDeletedReplicas precedes the removal of a deleted topic's logs before its delay has passed.
+type ReleaseDeletedReplicas struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Broker        int32                  `protobuf:"varint,2,opt,name=broker,proto3" json:"broker,omitempty"`
+	Partitions    []int32                `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseDeletedReplicas) Reset() {
+	*x = ReleaseDeletedReplicas{}
+	mi := &file_state_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseDeletedReplicas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseDeletedReplicas) ProtoMessage() {}
+
+func (x *ReleaseDeletedReplicas) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseDeletedReplicas.ProtoReflect.Descriptor instead.
+func (*ReleaseDeletedReplicas) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ReleaseDeletedReplicas) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *ReleaseDeletedReplicas) GetBroker() int32 {
+	if x != nil {
+		return x.Broker
+	}
+	return 0
+}
+
+func (x *ReleaseDeletedReplicas) GetPartitions() []int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// LowerOffsets moves the groups that are beyond the end of a partition's log back to it.
+type LowerOffsets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	LeaderEpoch   int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	LogEnd        int64                  `protobuf:"varint,4,opt,name=log_end,json=logEnd,proto3" json:"log_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LowerOffsets) Reset() {
+	*x = LowerOffsets{}
+	mi := &file_state_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LowerOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LowerOffsets) ProtoMessage() {}
+
+func (x *LowerOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_state_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LowerOffsets.ProtoReflect.Descriptor instead.
+func (*LowerOffsets) Descriptor() ([]byte, []int) {
+	return file_state_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *LowerOffsets) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *LowerOffsets) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *LowerOffsets) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *LowerOffsets) GetLogEnd() int64 {
+	if x != nil {
+		return x.LogEnd
+	}
+	return 0
+}
+
 type CreatePartitions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2718,7 +2965,7 @@ type CreatePartitions struct {
 
 func (x *CreatePartitions) Reset() {
 	*x = CreatePartitions{}
-	mi := &file_state_proto_msgTypes[19]
+	mi := &file_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2977,7 @@ func (x *CreatePartitions) String() string {
 func (*CreatePartitions) ProtoMessage() {}
 
 func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[19]
+	mi := &file_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2990,7 @@ func (x *CreatePartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitions.ProtoReflect.Descriptor instead.
 func (*CreatePartitions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{19}
+	return file_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreatePartitions) GetName() string {
@@ -2808,7 +3055,7 @@ type AlterPartition struct {
 
 func (x *AlterPartition) Reset() {
 	*x = AlterPartition{}
-	mi := &file_state_proto_msgTypes[20]
+	mi := &file_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +3067,7 @@ func (x *AlterPartition) String() string {
 func (*AlterPartition) ProtoMessage() {}
 
 func (x *AlterPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[20]
+	mi := &file_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +3080,7 @@ func (x *AlterPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartition.ProtoReflect.Descriptor instead.
 func (*AlterPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{20}
+	return file_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AlterPartition) GetTopicId() []byte {
@@ -2922,7 +3169,7 @@ type ElectLeaders struct {
 
 func (x *ElectLeaders) Reset() {
 	*x = ElectLeaders{}
-	mi := &file_state_proto_msgTypes[21]
+	mi := &file_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2934,7 +3181,7 @@ func (x *ElectLeaders) String() string {
 func (*ElectLeaders) ProtoMessage() {}
 
 func (x *ElectLeaders) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[21]
+	mi := &file_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2947,7 +3194,7 @@ func (x *ElectLeaders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectLeaders.ProtoReflect.Descriptor instead.
 func (*ElectLeaders) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{21}
+	return file_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ElectLeaders) GetElections() []*Election {
@@ -2975,7 +3222,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_state_proto_msgTypes[22]
+	mi := &file_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2987,7 +3234,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[22]
+	mi := &file_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3000,7 +3247,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{22}
+	return file_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Election) GetTopicId() []byte {
@@ -3062,7 +3309,7 @@ type ReassignPartitions struct {
 
 func (x *ReassignPartitions) Reset() {
 	*x = ReassignPartitions{}
-	mi := &file_state_proto_msgTypes[23]
+	mi := &file_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3074,7 +3321,7 @@ func (x *ReassignPartitions) String() string {
 func (*ReassignPartitions) ProtoMessage() {}
 
 func (x *ReassignPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[23]
+	mi := &file_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3087,7 +3334,7 @@ func (x *ReassignPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignPartitions.ProtoReflect.Descriptor instead.
 func (*ReassignPartitions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{23}
+	return file_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReassignPartitions) GetReassignments() []*Reassignment {
@@ -3108,7 +3355,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_state_proto_msgTypes[24]
+	mi := &file_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3367,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[24]
+	mi := &file_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3380,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{24}
+	return file_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Reassignment) GetTopicId() []byte {
@@ -3167,7 +3414,7 @@ type CompleteReassignments struct {
 
 func (x *CompleteReassignments) Reset() {
 	*x = CompleteReassignments{}
-	mi := &file_state_proto_msgTypes[25]
+	mi := &file_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3179,7 +3426,7 @@ func (x *CompleteReassignments) String() string {
 func (*CompleteReassignments) ProtoMessage() {}
 
 func (x *CompleteReassignments) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[25]
+	mi := &file_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3192,7 +3439,7 @@ func (x *CompleteReassignments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteReassignments.ProtoReflect.Descriptor instead.
 func (*CompleteReassignments) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{25}
+	return file_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CompleteReassignments) GetReassigned() []*Reassigned {
@@ -3213,7 +3460,7 @@ type Reassigned struct {
 
 func (x *Reassigned) Reset() {
 	*x = Reassigned{}
-	mi := &file_state_proto_msgTypes[26]
+	mi := &file_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3225,7 +3472,7 @@ func (x *Reassigned) String() string {
 func (*Reassigned) ProtoMessage() {}
 
 func (x *Reassigned) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[26]
+	mi := &file_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3238,7 +3485,7 @@ func (x *Reassigned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassigned.ProtoReflect.Descriptor instead.
 func (*Reassigned) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{26}
+	return file_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Reassigned) GetTopicId() []byte {
@@ -3275,7 +3522,7 @@ type AssignReplicasToDirs struct {
 
 func (x *AssignReplicasToDirs) Reset() {
 	*x = AssignReplicasToDirs{}
-	mi := &file_state_proto_msgTypes[27]
+	mi := &file_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3534,7 @@ func (x *AssignReplicasToDirs) String() string {
 func (*AssignReplicasToDirs) ProtoMessage() {}
 
 func (x *AssignReplicasToDirs) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[27]
+	mi := &file_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3547,7 @@ func (x *AssignReplicasToDirs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicasToDirs.ProtoReflect.Descriptor instead.
 func (*AssignReplicasToDirs) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{27}
+	return file_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AssignReplicasToDirs) GetBroker() int32 {
@@ -3341,7 +3588,7 @@ type LogDir struct {
 
 func (x *LogDir) Reset() {
 	*x = LogDir{}
-	mi := &file_state_proto_msgTypes[28]
+	mi := &file_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3353,7 +3600,7 @@ func (x *LogDir) String() string {
 func (*LogDir) ProtoMessage() {}
 
 func (x *LogDir) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[28]
+	mi := &file_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3366,7 +3613,7 @@ func (x *LogDir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDir.ProtoReflect.Descriptor instead.
 func (*LogDir) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{28}
+	return file_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LogDir) GetPath() []byte {
@@ -3393,7 +3640,7 @@ type ReplicasInDir struct {
 
 func (x *ReplicasInDir) Reset() {
 	*x = ReplicasInDir{}
-	mi := &file_state_proto_msgTypes[29]
+	mi := &file_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3652,7 @@ func (x *ReplicasInDir) String() string {
 func (*ReplicasInDir) ProtoMessage() {}
 
 func (x *ReplicasInDir) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[29]
+	mi := &file_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3665,7 @@ func (x *ReplicasInDir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicasInDir.ProtoReflect.Descriptor instead.
 func (*ReplicasInDir) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{29}
+	return file_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReplicasInDir) GetDir() int32 {
@@ -3451,7 +3698,7 @@ type SetConfig struct {
 
 func (x *SetConfig) Reset() {
 	*x = SetConfig{}
-	mi := &file_state_proto_msgTypes[30]
+	mi := &file_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3463,7 +3710,7 @@ func (x *SetConfig) String() string {
 func (*SetConfig) ProtoMessage() {}
 
 func (x *SetConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[30]
+	mi := &file_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3476,7 +3723,7 @@ func (x *SetConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfig.ProtoReflect.Descriptor instead.
 func (*SetConfig) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{30}
+	return file_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetConfig) GetType() string {
@@ -3545,7 +3792,7 @@ type AllocateProducerIds struct {
 
 func (x *AllocateProducerIds) Reset() {
 	*x = AllocateProducerIds{}
-	mi := &file_state_proto_msgTypes[31]
+	mi := &file_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3804,7 @@ func (x *AllocateProducerIds) String() string {
 func (*AllocateProducerIds) ProtoMessage() {}
 
 func (x *AllocateProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[31]
+	mi := &file_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3817,7 @@ func (x *AllocateProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIds.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIds) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{31}
+	return file_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AllocateProducerIds) GetBroker() int32 {
@@ -3599,7 +3846,7 @@ type CreateSession struct {
 
 func (x *CreateSession) Reset() {
 	*x = CreateSession{}
-	mi := &file_state_proto_msgTypes[32]
+	mi := &file_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3611,7 +3858,7 @@ func (x *CreateSession) String() string {
 func (*CreateSession) ProtoMessage() {}
 
 func (x *CreateSession) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[32]
+	mi := &file_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3624,7 +3871,7 @@ func (x *CreateSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSession.ProtoReflect.Descriptor instead.
 func (*CreateSession) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{32}
+	return file_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CreateSession) GetTimeoutMs() int32 {
@@ -3668,7 +3915,7 @@ type AttachSession struct {
 
 func (x *AttachSession) Reset() {
 	*x = AttachSession{}
-	mi := &file_state_proto_msgTypes[33]
+	mi := &file_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3927,7 @@ func (x *AttachSession) String() string {
 func (*AttachSession) ProtoMessage() {}
 
 func (x *AttachSession) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[33]
+	mi := &file_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3940,7 @@ func (x *AttachSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachSession.ProtoReflect.Descriptor instead.
 func (*AttachSession) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{33}
+	return file_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AttachSession) GetSession() int64 {
@@ -3741,7 +3988,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_state_proto_msgTypes[34]
+	mi := &file_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +4000,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[34]
+	mi := &file_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +4013,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{34}
+	return file_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CloseSession) GetSession() int64 {
@@ -3792,7 +4039,7 @@ type ExpireSessions struct {
 
 func (x *ExpireSessions) Reset() {
 	*x = ExpireSessions{}
-	mi := &file_state_proto_msgTypes[35]
+	mi := &file_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3804,7 +4051,7 @@ func (x *ExpireSessions) String() string {
 func (*ExpireSessions) ProtoMessage() {}
 
 func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[35]
+	mi := &file_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3817,7 +4064,7 @@ func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSessions.ProtoReflect.Descriptor instead.
 func (*ExpireSessions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{35}
+	return file_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ExpireSessions) GetSessions() []*CloseSession {
@@ -3838,7 +4085,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_state_proto_msgTypes[36]
+	mi := &file_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3850,7 +4097,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[36]
+	mi := &file_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3863,7 +4110,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{36}
+	return file_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Origin) GetSession() int64 {
@@ -3892,7 +4139,7 @@ type Judged struct {
 
 func (x *Judged) Reset() {
 	*x = Judged{}
-	mi := &file_state_proto_msgTypes[37]
+	mi := &file_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3904,7 +4151,7 @@ func (x *Judged) String() string {
 func (*Judged) ProtoMessage() {}
 
 func (x *Judged) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[37]
+	mi := &file_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3917,7 +4164,7 @@ func (x *Judged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Judged.ProtoReflect.Descriptor instead.
 func (*Judged) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{37}
+	return file_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Judged) GetPath() string {
@@ -3952,7 +4199,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_state_proto_msgTypes[38]
+	mi := &file_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3964,7 +4211,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[38]
+	mi := &file_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3977,7 +4224,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{38}
+	return file_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Acl) GetPerms() int32 {
@@ -4019,7 +4266,7 @@ type CreateZnode struct {
 
 func (x *CreateZnode) Reset() {
 	*x = CreateZnode{}
-	mi := &file_state_proto_msgTypes[39]
+	mi := &file_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4278,7 @@ func (x *CreateZnode) String() string {
 func (*CreateZnode) ProtoMessage() {}
 
 func (x *CreateZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[39]
+	mi := &file_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4291,7 @@ func (x *CreateZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateZnode.ProtoReflect.Descriptor instead.
 func (*CreateZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{39}
+	return file_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateZnode) GetPath() string {
@@ -4128,7 +4375,7 @@ type DeleteZnode struct {
 
 func (x *DeleteZnode) Reset() {
 	*x = DeleteZnode{}
-	mi := &file_state_proto_msgTypes[40]
+	mi := &file_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4387,7 @@ func (x *DeleteZnode) String() string {
 func (*DeleteZnode) ProtoMessage() {}
 
 func (x *DeleteZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[40]
+	mi := &file_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4400,7 @@ func (x *DeleteZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteZnode.ProtoReflect.Descriptor instead.
 func (*DeleteZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{40}
+	return file_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeleteZnode) GetPath() string {
@@ -4187,7 +4434,7 @@ type RemoveUnused struct {
 
 func (x *RemoveUnused) Reset() {
 	*x = RemoveUnused{}
-	mi := &file_state_proto_msgTypes[41]
+	mi := &file_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4199,7 +4446,7 @@ func (x *RemoveUnused) String() string {
 func (*RemoveUnused) ProtoMessage() {}
 
 func (x *RemoveUnused) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[41]
+	mi := &file_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4212,7 +4459,7 @@ func (x *RemoveUnused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUnused.ProtoReflect.Descriptor instead.
 func (*RemoveUnused) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{41}
+	return file_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RemoveUnused) GetPaths() []string {
@@ -4236,7 +4483,7 @@ type SetZnode struct {
 
 func (x *SetZnode) Reset() {
 	*x = SetZnode{}
-	mi := &file_state_proto_msgTypes[42]
+	mi := &file_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4495,7 @@ func (x *SetZnode) String() string {
 func (*SetZnode) ProtoMessage() {}
 
 func (x *SetZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[42]
+	mi := &file_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4508,7 @@ func (x *SetZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetZnode.ProtoReflect.Descriptor instead.
 func (*SetZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{42}
+	return file_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetZnode) GetPath() string {
@@ -4317,7 +4564,7 @@ type SetAcl struct {
 
 func (x *SetAcl) Reset() {
 	*x = SetAcl{}
-	mi := &file_state_proto_msgTypes[43]
+	mi := &file_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4329,7 +4576,7 @@ func (x *SetAcl) String() string {
 func (*SetAcl) ProtoMessage() {}
 
 func (x *SetAcl) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[43]
+	mi := &file_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4342,7 +4589,7 @@ func (x *SetAcl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAcl.ProtoReflect.Descriptor instead.
 func (*SetAcl) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{43}
+	return file_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SetAcl) GetPath() string {
@@ -4379,7 +4626,7 @@ type Multi struct {
 
 func (x *Multi) Reset() {
 	*x = Multi{}
-	mi := &file_state_proto_msgTypes[44]
+	mi := &file_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4391,7 +4638,7 @@ func (x *Multi) String() string {
 func (*Multi) ProtoMessage() {}
 
 func (x *Multi) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[44]
+	mi := &file_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4404,7 +4651,7 @@ func (x *Multi) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Multi.ProtoReflect.Descriptor instead.
 func (*Multi) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{44}
+	return file_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Multi) GetParts() []*Command {
@@ -4440,7 +4687,7 @@ type PipelineStep struct {
 
 func (x *PipelineStep) Reset() {
 	*x = PipelineStep{}
-	mi := &file_state_proto_msgTypes[45]
+	mi := &file_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4452,7 +4699,7 @@ func (x *PipelineStep) String() string {
 func (*PipelineStep) ProtoMessage() {}
 
 func (x *PipelineStep) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[45]
+	mi := &file_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4465,7 +4712,7 @@ func (x *PipelineStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineStep.ProtoReflect.Descriptor instead.
 func (*PipelineStep) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{45}
+	return file_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PipelineStep) GetCommand() *Command {
@@ -4499,7 +4746,7 @@ type CheckZnode struct {
 
 func (x *CheckZnode) Reset() {
 	*x = CheckZnode{}
-	mi := &file_state_proto_msgTypes[46]
+	mi := &file_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4758,7 @@ func (x *CheckZnode) String() string {
 func (*CheckZnode) ProtoMessage() {}
 
 func (x *CheckZnode) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[46]
+	mi := &file_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4771,7 @@ func (x *CheckZnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckZnode.ProtoReflect.Descriptor instead.
 func (*CheckZnode) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{46}
+	return file_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CheckZnode) GetPath() string {
@@ -4552,7 +4799,7 @@ type RaiseCounter struct {
 
 func (x *RaiseCounter) Reset() {
 	*x = RaiseCounter{}
-	mi := &file_state_proto_msgTypes[47]
+	mi := &file_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4564,7 +4811,7 @@ func (x *RaiseCounter) String() string {
 func (*RaiseCounter) ProtoMessage() {}
 
 func (x *RaiseCounter) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[47]
+	mi := &file_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4577,7 +4824,7 @@ func (x *RaiseCounter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseCounter.ProtoReflect.Descriptor instead.
 func (*RaiseCounter) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{47}
+	return file_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RaiseCounter) GetPath() string {
@@ -4612,7 +4859,7 @@ type ClaimOwner struct {
 
 func (x *ClaimOwner) Reset() {
 	*x = ClaimOwner{}
-	mi := &file_state_proto_msgTypes[48]
+	mi := &file_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4624,7 +4871,7 @@ func (x *ClaimOwner) String() string {
 func (*ClaimOwner) ProtoMessage() {}
 
 func (x *ClaimOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[48]
+	mi := &file_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4637,7 +4884,7 @@ func (x *ClaimOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimOwner.ProtoReflect.Descriptor instead.
 func (*ClaimOwner) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{48}
+	return file_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ClaimOwner) GetGroup() string {
@@ -4718,7 +4965,7 @@ type OffsetItem struct {
 
 func (x *OffsetItem) Reset() {
 	*x = OffsetItem{}
-	mi := &file_state_proto_msgTypes[49]
+	mi := &file_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4730,7 +4977,7 @@ func (x *OffsetItem) String() string {
 func (*OffsetItem) ProtoMessage() {}
 
 func (x *OffsetItem) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[49]
+	mi := &file_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4743,7 +4990,7 @@ func (x *OffsetItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetItem.ProtoReflect.Descriptor instead.
 func (*OffsetItem) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{49}
+	return file_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OffsetItem) GetTopic() string {
@@ -4812,7 +5059,7 @@ type CommitOffsets struct {
 
 func (x *CommitOffsets) Reset() {
 	*x = CommitOffsets{}
-	mi := &file_state_proto_msgTypes[50]
+	mi := &file_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4824,7 +5071,7 @@ func (x *CommitOffsets) String() string {
 func (*CommitOffsets) ProtoMessage() {}
 
 func (x *CommitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[50]
+	mi := &file_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4837,7 +5084,7 @@ func (x *CommitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsets.ProtoReflect.Descriptor instead.
 func (*CommitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{50}
+	return file_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CommitOffsets) GetGroup() string {
@@ -4914,7 +5161,7 @@ type DeleteOffsets struct {
 
 func (x *DeleteOffsets) Reset() {
 	*x = DeleteOffsets{}
-	mi := &file_state_proto_msgTypes[51]
+	mi := &file_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4926,7 +5173,7 @@ func (x *DeleteOffsets) String() string {
 func (*DeleteOffsets) ProtoMessage() {}
 
 func (x *DeleteOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[51]
+	mi := &file_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4939,7 +5186,7 @@ func (x *DeleteOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsets.ProtoReflect.Descriptor instead.
 func (*DeleteOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{51}
+	return file_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DeleteOffsets) GetGroup() string {
@@ -4976,7 +5223,7 @@ type ExpireOffsets struct {
 
 func (x *ExpireOffsets) Reset() {
 	*x = ExpireOffsets{}
-	mi := &file_state_proto_msgTypes[52]
+	mi := &file_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5235,7 @@ func (x *ExpireOffsets) String() string {
 func (*ExpireOffsets) ProtoMessage() {}
 
 func (x *ExpireOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[52]
+	mi := &file_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5248,7 @@ func (x *ExpireOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireOffsets.ProtoReflect.Descriptor instead.
 func (*ExpireOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{52}
+	return file_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ExpireOffsets) GetGroup() string {
@@ -5036,7 +5283,7 @@ type ExpiredOffset struct {
 
 func (x *ExpiredOffset) Reset() {
 	*x = ExpiredOffset{}
-	mi := &file_state_proto_msgTypes[53]
+	mi := &file_state_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5295,7 @@ func (x *ExpiredOffset) String() string {
 func (*ExpiredOffset) ProtoMessage() {}
 
 func (x *ExpiredOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[53]
+	mi := &file_state_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5308,7 @@ func (x *ExpiredOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredOffset.ProtoReflect.Descriptor instead.
 func (*ExpiredOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{53}
+	return file_state_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ExpiredOffset) GetTopic() string {
@@ -5095,7 +5342,7 @@ type GroupProtocol struct {
 
 func (x *GroupProtocol) Reset() {
 	*x = GroupProtocol{}
-	mi := &file_state_proto_msgTypes[54]
+	mi := &file_state_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5354,7 @@ func (x *GroupProtocol) String() string {
 func (*GroupProtocol) ProtoMessage() {}
 
 func (x *GroupProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[54]
+	mi := &file_state_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5367,7 @@ func (x *GroupProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupProtocol.ProtoReflect.Descriptor instead.
 func (*GroupProtocol) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{54}
+	return file_state_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GroupProtocol) GetName() string {
@@ -5157,7 +5404,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_state_proto_msgTypes[55]
+	mi := &file_state_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5416,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[55]
+	mi := &file_state_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5429,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{55}
+	return file_state_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GroupMember) GetId() string {
@@ -5289,7 +5536,7 @@ type ConsumerMember struct {
 
 func (x *ConsumerMember) Reset() {
 	*x = ConsumerMember{}
-	mi := &file_state_proto_msgTypes[56]
+	mi := &file_state_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5301,7 +5548,7 @@ func (x *ConsumerMember) String() string {
 func (*ConsumerMember) ProtoMessage() {}
 
 func (x *ConsumerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[56]
+	mi := &file_state_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5314,7 +5561,7 @@ func (x *ConsumerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerMember.ProtoReflect.Descriptor instead.
 func (*ConsumerMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{56}
+	return file_state_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ConsumerMember) GetEpoch() int32 {
@@ -5405,7 +5652,7 @@ type TopicPartitions struct {
 
 func (x *TopicPartitions) Reset() {
 	*x = TopicPartitions{}
-	mi := &file_state_proto_msgTypes[57]
+	mi := &file_state_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5417,7 +5664,7 @@ func (x *TopicPartitions) String() string {
 func (*TopicPartitions) ProtoMessage() {}
 
 func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[57]
+	mi := &file_state_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5430,7 +5677,7 @@ func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartitions.ProtoReflect.Descriptor instead.
 func (*TopicPartitions) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{57}
+	return file_state_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TopicPartitions) GetTopicId() []byte {
@@ -5475,7 +5722,7 @@ type StreamsMember struct {
 
 func (x *StreamsMember) Reset() {
 	*x = StreamsMember{}
-	mi := &file_state_proto_msgTypes[58]
+	mi := &file_state_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5734,7 @@ func (x *StreamsMember) String() string {
 func (*StreamsMember) ProtoMessage() {}
 
 func (x *StreamsMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[58]
+	mi := &file_state_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5747,7 @@ func (x *StreamsMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsMember.ProtoReflect.Descriptor instead.
 func (*StreamsMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{58}
+	return file_state_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StreamsMember) GetEpoch() int32 {
@@ -5597,7 +5844,7 @@ type StreamsTasks struct {
 
 func (x *StreamsTasks) Reset() {
 	*x = StreamsTasks{}
-	mi := &file_state_proto_msgTypes[59]
+	mi := &file_state_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5609,7 +5856,7 @@ func (x *StreamsTasks) String() string {
 func (*StreamsTasks) ProtoMessage() {}
 
 func (x *StreamsTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[59]
+	mi := &file_state_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5622,7 +5869,7 @@ func (x *StreamsTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTasks.ProtoReflect.Descriptor instead.
 func (*StreamsTasks) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{59}
+	return file_state_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *StreamsTasks) GetActive() []*StreamsTask {
@@ -5650,7 +5897,7 @@ type StreamsTask struct {
 
 func (x *StreamsTask) Reset() {
 	*x = StreamsTask{}
-	mi := &file_state_proto_msgTypes[60]
+	mi := &file_state_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5662,7 +5909,7 @@ func (x *StreamsTask) String() string {
 func (*StreamsTask) ProtoMessage() {}
 
 func (x *StreamsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[60]
+	mi := &file_state_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5675,7 +5922,7 @@ func (x *StreamsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTask.ProtoReflect.Descriptor instead.
 func (*StreamsTask) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{60}
+	return file_state_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *StreamsTask) GetSubtopology() string {
@@ -5712,7 +5959,7 @@ type ShareMember struct {
 
 func (x *ShareMember) Reset() {
 	*x = ShareMember{}
-	mi := &file_state_proto_msgTypes[61]
+	mi := &file_state_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5724,7 +5971,7 @@ func (x *ShareMember) String() string {
 func (*ShareMember) ProtoMessage() {}
 
 func (x *ShareMember) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[61]
+	mi := &file_state_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5737,7 +5984,7 @@ func (x *ShareMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareMember.ProtoReflect.Descriptor instead.
 func (*ShareMember) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{61}
+	return file_state_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ShareMember) GetTopics() []string {
@@ -5782,7 +6029,7 @@ type StreamsGroup struct {
 
 func (x *StreamsGroup) Reset() {
 	*x = StreamsGroup{}
-	mi := &file_state_proto_msgTypes[62]
+	mi := &file_state_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +6041,7 @@ func (x *StreamsGroup) String() string {
 func (*StreamsGroup) ProtoMessage() {}
 
 func (x *StreamsGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[62]
+	mi := &file_state_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +6054,7 @@ func (x *StreamsGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsGroup.ProtoReflect.Descriptor instead.
 func (*StreamsGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{62}
+	return file_state_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *StreamsGroup) GetTopology() *StreamsTopology {
@@ -5855,7 +6102,7 @@ type StreamsTopology struct {
 
 func (x *StreamsTopology) Reset() {
 	*x = StreamsTopology{}
-	mi := &file_state_proto_msgTypes[63]
+	mi := &file_state_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5867,7 +6114,7 @@ func (x *StreamsTopology) String() string {
 func (*StreamsTopology) ProtoMessage() {}
 
 func (x *StreamsTopology) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[63]
+	mi := &file_state_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5880,7 +6127,7 @@ func (x *StreamsTopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTopology.ProtoReflect.Descriptor instead.
 func (*StreamsTopology) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{63}
+	return file_state_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StreamsTopology) GetEpoch() int32 {
@@ -5911,7 +6158,7 @@ type StreamsSubtopology struct {
 
 func (x *StreamsSubtopology) Reset() {
 	*x = StreamsSubtopology{}
-	mi := &file_state_proto_msgTypes[64]
+	mi := &file_state_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5923,7 +6170,7 @@ func (x *StreamsSubtopology) String() string {
 func (*StreamsSubtopology) ProtoMessage() {}
 
 func (x *StreamsSubtopology) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[64]
+	mi := &file_state_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5936,7 +6183,7 @@ func (x *StreamsSubtopology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsSubtopology.ProtoReflect.Descriptor instead.
 func (*StreamsSubtopology) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{64}
+	return file_state_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *StreamsSubtopology) GetId() string {
@@ -5993,7 +6240,7 @@ type StreamsTopic struct {
 
 func (x *StreamsTopic) Reset() {
 	*x = StreamsTopic{}
-	mi := &file_state_proto_msgTypes[65]
+	mi := &file_state_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6005,7 +6252,7 @@ func (x *StreamsTopic) String() string {
 func (*StreamsTopic) ProtoMessage() {}
 
 func (x *StreamsTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[65]
+	mi := &file_state_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6018,7 +6265,7 @@ func (x *StreamsTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsTopic.ProtoReflect.Descriptor instead.
 func (*StreamsTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{65}
+	return file_state_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StreamsTopic) GetName() string {
@@ -6058,7 +6305,7 @@ type StreamsCopartition struct {
 
 func (x *StreamsCopartition) Reset() {
 	*x = StreamsCopartition{}
-	mi := &file_state_proto_msgTypes[66]
+	mi := &file_state_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6317,7 @@ func (x *StreamsCopartition) String() string {
 func (*StreamsCopartition) ProtoMessage() {}
 
 func (x *StreamsCopartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[66]
+	mi := &file_state_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6330,7 @@ func (x *StreamsCopartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamsCopartition.ProtoReflect.Descriptor instead.
 func (*StreamsCopartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{66}
+	return file_state_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *StreamsCopartition) GetTopics() []string {
@@ -6113,7 +6360,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_state_proto_msgTypes[67]
+	mi := &file_state_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6125,7 +6372,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[67]
+	mi := &file_state_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6138,7 +6385,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{67}
+	return file_state_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Rebalance) GetGeneration() int32 {
@@ -6243,7 +6490,7 @@ type PutGroup struct {
 
 func (x *PutGroup) Reset() {
 	*x = PutGroup{}
-	mi := &file_state_proto_msgTypes[68]
+	mi := &file_state_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6255,7 +6502,7 @@ func (x *PutGroup) String() string {
 func (*PutGroup) ProtoMessage() {}
 
 func (x *PutGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[68]
+	mi := &file_state_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6268,7 +6515,7 @@ func (x *PutGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutGroup.ProtoReflect.Descriptor instead.
 func (*PutGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{68}
+	return file_state_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PutGroup) GetGroup() string {
@@ -6387,7 +6634,7 @@ type DeleteGroup struct {
 
 func (x *DeleteGroup) Reset() {
 	*x = DeleteGroup{}
-	mi := &file_state_proto_msgTypes[69]
+	mi := &file_state_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6399,7 +6646,7 @@ func (x *DeleteGroup) String() string {
 func (*DeleteGroup) ProtoMessage() {}
 
 func (x *DeleteGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[69]
+	mi := &file_state_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6412,7 +6659,7 @@ func (x *DeleteGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroup.ProtoReflect.Descriptor instead.
 func (*DeleteGroup) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{69}
+	return file_state_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DeleteGroup) GetGroup() string {
@@ -6440,7 +6687,7 @@ type Placeholder struct {
 
 func (x *Placeholder) Reset() {
 	*x = Placeholder{}
-	mi := &file_state_proto_msgTypes[70]
+	mi := &file_state_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6452,7 +6699,7 @@ func (x *Placeholder) String() string {
 func (*Placeholder) ProtoMessage() {}
 
 func (x *Placeholder) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[70]
+	mi := &file_state_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6465,7 +6712,7 @@ func (x *Placeholder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placeholder.ProtoReflect.Descriptor instead.
 func (*Placeholder) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{70}
+	return file_state_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Placeholder) GetId() string {
@@ -6504,7 +6751,7 @@ type PublishGeneration struct {
 
 func (x *PublishGeneration) Reset() {
 	*x = PublishGeneration{}
-	mi := &file_state_proto_msgTypes[71]
+	mi := &file_state_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6516,7 +6763,7 @@ func (x *PublishGeneration) String() string {
 func (*PublishGeneration) ProtoMessage() {}
 
 func (x *PublishGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[71]
+	mi := &file_state_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6529,7 +6776,7 @@ func (x *PublishGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishGeneration.ProtoReflect.Descriptor instead.
 func (*PublishGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{71}
+	return file_state_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PublishGeneration) GetGroup() string {
@@ -6621,7 +6868,7 @@ type CompleteGeneration struct {
 
 func (x *CompleteGeneration) Reset() {
 	*x = CompleteGeneration{}
-	mi := &file_state_proto_msgTypes[72]
+	mi := &file_state_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6633,7 +6880,7 @@ func (x *CompleteGeneration) String() string {
 func (*CompleteGeneration) ProtoMessage() {}
 
 func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[72]
+	mi := &file_state_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6646,7 +6893,7 @@ func (x *CompleteGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteGeneration.ProtoReflect.Descriptor instead.
 func (*CompleteGeneration) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{72}
+	return file_state_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CompleteGeneration) GetGroup() string {
@@ -6680,7 +6927,7 @@ type OwnedPartition struct {
 
 func (x *OwnedPartition) Reset() {
 	*x = OwnedPartition{}
-	mi := &file_state_proto_msgTypes[73]
+	mi := &file_state_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6692,7 +6939,7 @@ func (x *OwnedPartition) String() string {
 func (*OwnedPartition) ProtoMessage() {}
 
 func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[73]
+	mi := &file_state_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6705,7 +6952,7 @@ func (x *OwnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedPartition.ProtoReflect.Descriptor instead.
 func (*OwnedPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{73}
+	return file_state_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *OwnedPartition) GetTopic() string {
@@ -6734,7 +6981,7 @@ type ReleaseOwners struct {
 
 func (x *ReleaseOwners) Reset() {
 	*x = ReleaseOwners{}
-	mi := &file_state_proto_msgTypes[74]
+	mi := &file_state_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6746,7 +6993,7 @@ func (x *ReleaseOwners) String() string {
 func (*ReleaseOwners) ProtoMessage() {}
 
 func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[74]
+	mi := &file_state_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6759,7 +7006,7 @@ func (x *ReleaseOwners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseOwners.ProtoReflect.Descriptor instead.
 func (*ReleaseOwners) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{74}
+	return file_state_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReleaseOwners) GetGroup() string {
@@ -6796,7 +7043,7 @@ type AwaitOffsets struct {
 
 func (x *AwaitOffsets) Reset() {
 	*x = AwaitOffsets{}
-	mi := &file_state_proto_msgTypes[75]
+	mi := &file_state_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6808,7 +7055,7 @@ func (x *AwaitOffsets) String() string {
 func (*AwaitOffsets) ProtoMessage() {}
 
 func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[75]
+	mi := &file_state_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6821,7 +7068,7 @@ func (x *AwaitOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitOffsets.ProtoReflect.Descriptor instead.
 func (*AwaitOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{75}
+	return file_state_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AwaitOffsets) GetGroup() string {
@@ -6858,7 +7105,7 @@ type FencedFetch struct {
 
 func (x *FencedFetch) Reset() {
 	*x = FencedFetch{}
-	mi := &file_state_proto_msgTypes[76]
+	mi := &file_state_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6870,7 +7117,7 @@ func (x *FencedFetch) String() string {
 func (*FencedFetch) ProtoMessage() {}
 
 func (x *FencedFetch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[76]
+	mi := &file_state_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6883,7 +7130,7 @@ func (x *FencedFetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FencedFetch.ProtoReflect.Descriptor instead.
 func (*FencedFetch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{76}
+	return file_state_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FencedFetch) GetBroker() int32 {
@@ -6934,7 +7181,7 @@ type FenceFetches struct {
 
 func (x *FenceFetches) Reset() {
 	*x = FenceFetches{}
-	mi := &file_state_proto_msgTypes[77]
+	mi := &file_state_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6946,7 +7193,7 @@ func (x *FenceFetches) String() string {
 func (*FenceFetches) ProtoMessage() {}
 
 func (x *FenceFetches) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[77]
+	mi := &file_state_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6959,7 +7206,7 @@ func (x *FenceFetches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceFetches.ProtoReflect.Descriptor instead.
 func (*FenceFetches) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{77}
+	return file_state_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FenceFetches) GetGroup() string {
@@ -7001,7 +7248,7 @@ type ExplainRefusal struct {
 
 func (x *ExplainRefusal) Reset() {
 	*x = ExplainRefusal{}
-	mi := &file_state_proto_msgTypes[78]
+	mi := &file_state_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7260,7 @@ func (x *ExplainRefusal) String() string {
 func (*ExplainRefusal) ProtoMessage() {}
 
 func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[78]
+	mi := &file_state_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7273,7 @@ func (x *ExplainRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRefusal.ProtoReflect.Descriptor instead.
 func (*ExplainRefusal) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{78}
+	return file_state_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ExplainRefusal) GetGroup() string {
@@ -7061,7 +7308,7 @@ type WriteSharePartition struct {
 
 func (x *WriteSharePartition) Reset() {
 	*x = WriteSharePartition{}
-	mi := &file_state_proto_msgTypes[79]
+	mi := &file_state_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7320,7 @@ func (x *WriteSharePartition) String() string {
 func (*WriteSharePartition) ProtoMessage() {}
 
 func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[79]
+	mi := &file_state_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7333,7 @@ func (x *WriteSharePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteSharePartition.ProtoReflect.Descriptor instead.
 func (*WriteSharePartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{79}
+	return file_state_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *WriteSharePartition) GetGroup() string {
@@ -7157,7 +7404,7 @@ type SetShareOffsets struct {
 
 func (x *SetShareOffsets) Reset() {
 	*x = SetShareOffsets{}
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7169,7 +7416,7 @@ func (x *SetShareOffsets) String() string {
 func (*SetShareOffsets) ProtoMessage() {}
 
 func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[80]
+	mi := &file_state_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7182,7 +7429,7 @@ func (x *SetShareOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetShareOffsets.ProtoReflect.Descriptor instead.
 func (*SetShareOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{80}
+	return file_state_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetShareOffsets) GetGroup() string {
@@ -7217,7 +7464,7 @@ type ShareOffset struct {
 
 func (x *ShareOffset) Reset() {
 	*x = ShareOffset{}
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7229,7 +7476,7 @@ func (x *ShareOffset) String() string {
 func (*ShareOffset) ProtoMessage() {}
 
 func (x *ShareOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[81]
+	mi := &file_state_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7242,7 +7489,7 @@ func (x *ShareOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareOffset.ProtoReflect.Descriptor instead.
 func (*ShareOffset) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{81}
+	return file_state_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ShareOffset) GetTopic() string {
@@ -7280,7 +7527,7 @@ type InitTransactionalId struct {
 
 func (x *InitTransactionalId) Reset() {
 	*x = InitTransactionalId{}
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7292,7 +7539,7 @@ func (x *InitTransactionalId) String() string {
 func (*InitTransactionalId) ProtoMessage() {}
 
 func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[82]
+	mi := &file_state_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7305,7 +7552,7 @@ func (x *InitTransactionalId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitTransactionalId.ProtoReflect.Descriptor instead.
 func (*InitTransactionalId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{82}
+	return file_state_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *InitTransactionalId) GetId() string {
@@ -7349,7 +7596,7 @@ type AddToTransaction struct {
 
 func (x *AddToTransaction) Reset() {
 	*x = AddToTransaction{}
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7361,7 +7608,7 @@ func (x *AddToTransaction) String() string {
 func (*AddToTransaction) ProtoMessage() {}
 
 func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[83]
+	mi := &file_state_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7374,7 +7621,7 @@ func (x *AddToTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToTransaction.ProtoReflect.Descriptor instead.
 func (*AddToTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{83}
+	return file_state_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *AddToTransaction) GetId() string {
@@ -7419,7 +7666,7 @@ type StageOffsets struct {
 
 func (x *StageOffsets) Reset() {
 	*x = StageOffsets{}
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7431,7 +7678,7 @@ func (x *StageOffsets) String() string {
 func (*StageOffsets) ProtoMessage() {}
 
 func (x *StageOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[84]
+	mi := &file_state_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7444,7 +7691,7 @@ func (x *StageOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageOffsets.ProtoReflect.Descriptor instead.
 func (*StageOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{84}
+	return file_state_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *StageOffsets) GetId() string {
@@ -7498,7 +7745,7 @@ type EndTransaction struct {
 
 func (x *EndTransaction) Reset() {
 	*x = EndTransaction{}
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7757,7 @@ func (x *EndTransaction) String() string {
 func (*EndTransaction) ProtoMessage() {}
 
 func (x *EndTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[85]
+	mi := &file_state_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7770,7 @@ func (x *EndTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTransaction.ProtoReflect.Descriptor instead.
 func (*EndTransaction) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{85}
+	return file_state_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *EndTransaction) GetId() string {
@@ -7578,7 +7825,7 @@ type MarkersWritten struct {
 
 func (x *MarkersWritten) Reset() {
 	*x = MarkersWritten{}
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7590,7 +7837,7 @@ func (x *MarkersWritten) String() string {
 func (*MarkersWritten) ProtoMessage() {}
 
 func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[86]
+	mi := &file_state_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7603,7 +7850,7 @@ func (x *MarkersWritten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkersWritten.ProtoReflect.Descriptor instead.
 func (*MarkersWritten) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{86}
+	return file_state_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *MarkersWritten) GetTransactions() []*WrittenMarkers {
@@ -7626,7 +7873,7 @@ type WrittenMarkers struct {
 
 func (x *WrittenMarkers) Reset() {
 	*x = WrittenMarkers{}
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7638,7 +7885,7 @@ func (x *WrittenMarkers) String() string {
 func (*WrittenMarkers) ProtoMessage() {}
 
 func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[87]
+	mi := &file_state_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7651,7 +7898,7 @@ func (x *WrittenMarkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenMarkers.ProtoReflect.Descriptor instead.
 func (*WrittenMarkers) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{87}
+	return file_state_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WrittenMarkers) GetId() string {
@@ -7699,7 +7946,7 @@ type ForgetTransactionalIds struct {
 
 func (x *ForgetTransactionalIds) Reset() {
 	*x = ForgetTransactionalIds{}
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7711,7 +7958,7 @@ func (x *ForgetTransactionalIds) String() string {
 func (*ForgetTransactionalIds) ProtoMessage() {}
 
 func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[88]
+	mi := &file_state_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7724,7 +7971,7 @@ func (x *ForgetTransactionalIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetTransactionalIds.ProtoReflect.Descriptor instead.
 func (*ForgetTransactionalIds) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{88}
+	return file_state_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ForgetTransactionalIds) GetIds() []*ForgottenId {
@@ -7744,7 +7991,7 @@ type ForgottenId struct {
 
 func (x *ForgottenId) Reset() {
 	*x = ForgottenId{}
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7756,7 +8003,7 @@ func (x *ForgottenId) String() string {
 func (*ForgottenId) ProtoMessage() {}
 
 func (x *ForgottenId) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[89]
+	mi := &file_state_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7769,7 +8016,7 @@ func (x *ForgottenId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgottenId.ProtoReflect.Descriptor instead.
 func (*ForgottenId) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{89}
+	return file_state_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ForgottenId) GetId() string {
@@ -7810,7 +8057,7 @@ type PutMirror struct {
 
 func (x *PutMirror) Reset() {
 	*x = PutMirror{}
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7822,7 +8069,7 @@ func (x *PutMirror) String() string {
 func (*PutMirror) ProtoMessage() {}
 
 func (x *PutMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[90]
+	mi := &file_state_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7835,7 +8082,7 @@ func (x *PutMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMirror.ProtoReflect.Descriptor instead.
 func (*PutMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{90}
+	return file_state_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PutMirror) GetName() string {
@@ -7953,7 +8200,7 @@ type DeleteMirror struct {
 
 func (x *DeleteMirror) Reset() {
 	*x = DeleteMirror{}
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8212,7 @@ func (x *DeleteMirror) String() string {
 func (*DeleteMirror) ProtoMessage() {}
 
 func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[91]
+	mi := &file_state_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8225,7 @@ func (x *DeleteMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMirror.ProtoReflect.Descriptor instead.
 func (*DeleteMirror) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{91}
+	return file_state_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeleteMirror) GetName() string {
@@ -8000,7 +8247,7 @@ type MirrorTopic struct {
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8012,7 +8259,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[92]
+	mi := &file_state_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8025,7 +8272,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{92}
+	return file_state_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MirrorTopic) GetMirror() string {
@@ -8062,7 +8309,7 @@ type PromoteTopics struct {
 
 func (x *PromoteTopics) Reset() {
 	*x = PromoteTopics{}
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8074,7 +8321,7 @@ func (x *PromoteTopics) String() string {
 func (*PromoteTopics) ProtoMessage() {}
 
 func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[93]
+	mi := &file_state_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8087,7 +8334,7 @@ func (x *PromoteTopics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteTopics.ProtoReflect.Descriptor instead.
 func (*PromoteTopics) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{93}
+	return file_state_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PromoteTopics) GetMirror() string {
@@ -8128,7 +8375,7 @@ type PromotedTopic struct {
 
 func (x *PromotedTopic) Reset() {
 	*x = PromotedTopic{}
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8140,7 +8387,7 @@ func (x *PromotedTopic) String() string {
 func (*PromotedTopic) ProtoMessage() {}
 
 func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[94]
+	mi := &file_state_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8153,7 +8400,7 @@ func (x *PromotedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromotedTopic.ProtoReflect.Descriptor instead.
 func (*PromotedTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{94}
+	return file_state_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PromotedTopic) GetTopicId() []byte {
@@ -8182,7 +8429,7 @@ type RaiseMirrorEpochs struct {
 
 func (x *RaiseMirrorEpochs) Reset() {
 	*x = RaiseMirrorEpochs{}
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8194,7 +8441,7 @@ func (x *RaiseMirrorEpochs) String() string {
 func (*RaiseMirrorEpochs) ProtoMessage() {}
 
 func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[95]
+	mi := &file_state_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8207,7 +8454,7 @@ func (x *RaiseMirrorEpochs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMirrorEpochs.ProtoReflect.Descriptor instead.
 func (*RaiseMirrorEpochs) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{95}
+	return file_state_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RaiseMirrorEpochs) GetPartitions() []*MirrorEpoch {
@@ -8242,7 +8489,7 @@ type MirrorEpoch struct {
 
 func (x *MirrorEpoch) Reset() {
 	*x = MirrorEpoch{}
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8254,7 +8501,7 @@ func (x *MirrorEpoch) String() string {
 func (*MirrorEpoch) ProtoMessage() {}
 
 func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[96]
+	mi := &file_state_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8267,7 +8514,7 @@ func (x *MirrorEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorEpoch.ProtoReflect.Descriptor instead.
 func (*MirrorEpoch) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{96}
+	return file_state_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MirrorEpoch) GetTopicId() []byte {
@@ -8302,7 +8549,7 @@ type RequestRewind struct {
 
 func (x *RequestRewind) Reset() {
 	*x = RequestRewind{}
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8314,7 +8561,7 @@ func (x *RequestRewind) String() string {
 func (*RequestRewind) ProtoMessage() {}
 
 func (x *RequestRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[97]
+	mi := &file_state_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8327,7 +8574,7 @@ func (x *RequestRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRewind.ProtoReflect.Descriptor instead.
 func (*RequestRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{97}
+	return file_state_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RequestRewind) GetMirror() string {
@@ -8361,7 +8608,7 @@ type CompleteRewind struct {
 
 func (x *CompleteRewind) Reset() {
 	*x = CompleteRewind{}
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8373,7 +8620,7 @@ func (x *CompleteRewind) String() string {
 func (*CompleteRewind) ProtoMessage() {}
 
 func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[98]
+	mi := &file_state_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8386,7 +8633,7 @@ func (x *CompleteRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRewind.ProtoReflect.Descriptor instead.
 func (*CompleteRewind) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{98}
+	return file_state_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CompleteRewind) GetTopicId() []byte {
@@ -8460,7 +8707,7 @@ type MirrorOffsets struct {
 
 func (x *MirrorOffsets) Reset() {
 	*x = MirrorOffsets{}
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8472,7 +8719,7 @@ func (x *MirrorOffsets) String() string {
 func (*MirrorOffsets) ProtoMessage() {}
 
 func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[99]
+	mi := &file_state_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8485,7 +8732,7 @@ func (x *MirrorOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOffsets.ProtoReflect.Descriptor instead.
 func (*MirrorOffsets) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{99}
+	return file_state_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *MirrorOffsets) GetMirror() string {
@@ -8542,7 +8789,7 @@ type SetMirrorCheckpoint struct {
 
 func (x *SetMirrorCheckpoint) Reset() {
 	*x = SetMirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8554,7 +8801,7 @@ func (x *SetMirrorCheckpoint) String() string {
 func (*SetMirrorCheckpoint) ProtoMessage() {}
 
 func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[100]
+	mi := &file_state_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8567,7 +8814,7 @@ func (x *SetMirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*SetMirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{100}
+	return file_state_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SetMirrorCheckpoint) GetMirror() string {
@@ -8606,7 +8853,7 @@ type MirrorCheckpoint struct {
 
 func (x *MirrorCheckpoint) Reset() {
 	*x = MirrorCheckpoint{}
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8618,7 +8865,7 @@ func (x *MirrorCheckpoint) String() string {
 func (*MirrorCheckpoint) ProtoMessage() {}
 
 func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[101]
+	mi := &file_state_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8631,7 +8878,7 @@ func (x *MirrorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCheckpoint.ProtoReflect.Descriptor instead.
 func (*MirrorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{101}
+	return file_state_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MirrorCheckpoint) GetTimeMs() int64 {
@@ -8687,7 +8934,7 @@ type CheckpointTopic struct {
 
 func (x *CheckpointTopic) Reset() {
 	*x = CheckpointTopic{}
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8699,7 +8946,7 @@ func (x *CheckpointTopic) String() string {
 func (*CheckpointTopic) ProtoMessage() {}
 
 func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[102]
+	mi := &file_state_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8712,7 +8959,7 @@ func (x *CheckpointTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTopic.ProtoReflect.Descriptor instead.
 func (*CheckpointTopic) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{102}
+	return file_state_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CheckpointTopic) GetName() string {
@@ -8747,7 +8994,7 @@ type CheckpointPartition struct {
 
 func (x *CheckpointPartition) Reset() {
 	*x = CheckpointPartition{}
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8759,7 +9006,7 @@ func (x *CheckpointPartition) String() string {
 func (*CheckpointPartition) ProtoMessage() {}
 
 func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[103]
+	mi := &file_state_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8772,7 +9019,7 @@ func (x *CheckpointPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPartition.ProtoReflect.Descriptor instead.
 func (*CheckpointPartition) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{103}
+	return file_state_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CheckpointPartition) GetStart() int64 {
@@ -8808,7 +9055,7 @@ type TrackMirrorAcls struct {
 
 func (x *TrackMirrorAcls) Reset() {
 	*x = TrackMirrorAcls{}
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8820,7 +9067,7 @@ func (x *TrackMirrorAcls) String() string {
 func (*TrackMirrorAcls) ProtoMessage() {}
 
 func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[104]
+	mi := &file_state_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8833,7 +9080,7 @@ func (x *TrackMirrorAcls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrackMirrorAcls.ProtoReflect.Descriptor instead.
 func (*TrackMirrorAcls) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{104}
+	return file_state_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *TrackMirrorAcls) GetMirror() string {
@@ -8867,7 +9114,7 @@ type Annotate struct {
 
 func (x *Annotate) Reset() {
 	*x = Annotate{}
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8879,7 +9126,7 @@ func (x *Annotate) String() string {
 func (*Annotate) ProtoMessage() {}
 
 func (x *Annotate) ProtoReflect() protoreflect.Message {
-	mi := &file_state_proto_msgTypes[105]
+	mi := &file_state_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8892,7 +9139,7 @@ func (x *Annotate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotate.ProtoReflect.Descriptor instead.
 func (*Annotate) Descriptor() ([]byte, []int) {
-	return file_state_proto_rawDescGZIP(), []int{105}
+	return file_state_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Annotate) GetNote() string {
@@ -8910,7 +9157,7 @@ const file_state_proto_rawDesc = "" +
 	"\x05Entry\x12\"\n" +
 	"\rclock_step_ms\x18\x01 \x01(\x04R\vclockStepMs\x12\x17\n" +
 	"\awall_ms\x18\x02 \x01(\x03R\x06wallMs\x126\n" +
-	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xf2&\n" +
+	"\bcommands\x18\x03 \x03(\v2\x1a.barnabas.state.v1.CommandR\bcommands\"\xec(\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\x12!\n" +
@@ -8977,7 +9224,10 @@ const file_state_proto_rawDesc = "" +
 	"\x18forget_transactional_ids\x18i \x01(\v2).barnabas.state.v1.ForgetTransactionalIdsH\x00R\x16forgetTransactionalIds\x12\\\n" +
 	"\x15write_share_partition\x18n \x01(\v2&.barnabas.state.v1.WriteSharePartitionH\x00R\x13writeSharePartition\x12P\n" +
 	"\x11set_share_offsets\x18o \x01(\v2\".barnabas.state.v1.SetShareOffsetsH\x00R\x0fsetShareOffsets\x12-\n" +
-	"\x04part\x18x \x01(\v2\x17.barnabas.state.v1.PartH\x00R\x04part\x12>\n" +
+	"\x04part\x18x \x01(\v2\x17.barnabas.state.v1.PartH\x00R\x04part\x12I\n" +
+	"\x0eundelete_topic\x18} \x01(\v2 .barnabas.state.v1.UndeleteTopicH\x00R\rundeleteTopic\x12e\n" +
+	"\x18release_deleted_replicas\x18~ \x01(\v2).barnabas.state.v1.ReleaseDeletedReplicasH\x00R\x16releaseDeletedReplicas\x12F\n" +
+	"\rlower_offsets\x18\x7f \x01(\v2\x1f.barnabas.state.v1.LowerOffsetsH\x00R\flowerOffsets\x12>\n" +
 	"\n" +
 	"put_mirror\x18\x82\x01 \x01(\v2\x1c.barnabas.state.v1.PutMirrorH\x00R\tputMirror\x12G\n" +
 	"\rdelete_mirror\x18\x83\x01 \x01(\v2\x1f.barnabas.state.v1.DeleteMirrorH\x00R\fdeleteMirror\x12D\n" +
@@ -9082,10 +9332,26 @@ const file_state_proto_rawDesc = "" +
 	"\aconfigs\x18\x04 \x03(\v2\x1e.barnabas.state.v1.ConfigEntryR\aconfigs\x12\x1f\n" +
 	"\vkeep_config\x18\x05 \x01(\bR\n" +
 	"keepConfig\x12\x12\n" +
-	"\x04most\x18\x06 \x01(\x05R\x04most\"<\n" +
+	"\x04most\x18\x06 \x01(\x05R\x04most\"f\n" +
 	"\vDeleteTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\fR\atopicId\"\xca\x01\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12(\n" +
+	"\x10default_delay_ms\x18\x03 \x01(\x03R\x0edefaultDelayMs\"X\n" +
+	"\rUndeleteTopic\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x18\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\x12\x12\n" +
+	"\x04most\x18\x03 \x01(\x05R\x04most\"k\n" +
+	"\x16ReleaseDeletedReplicas\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x16\n" +
+	"\x06broker\x18\x02 \x01(\x05R\x06broker\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\x05R\n" +
+	"partitions\"\x83\x01\n" +
+	"\fLowerOffsets\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12\x17\n" +
+	"\alog_end\x18\x04 \x01(\x03R\x06logEnd\"\xca\x01\n" +
 	"\x10CreatePartitions\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x05R\x04from\x12?\n" +
@@ -9693,7 +9959,7 @@ func file_state_proto_rawDescGZIP() []byte {
 }
 
 var file_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_state_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
 var file_state_proto_goTypes = []any{
 	(Code)(0),                      // 0: barnabas.state.v1.Code
 	(OffsetOrigin)(0),              // 1: barnabas.state.v1.OffsetOrigin
@@ -9718,98 +9984,101 @@ var file_state_proto_goTypes = []any{
 	(*ConfigEntry)(nil),            // 20: barnabas.state.v1.ConfigEntry
 	(*CreateTopic)(nil),            // 21: barnabas.state.v1.CreateTopic
 	(*DeleteTopic)(nil),            // 22: barnabas.state.v1.DeleteTopic
-	(*CreatePartitions)(nil),       // 23: barnabas.state.v1.CreatePartitions
-	(*AlterPartition)(nil),         // 24: barnabas.state.v1.AlterPartition
-	(*ElectLeaders)(nil),           // 25: barnabas.state.v1.ElectLeaders
-	(*Election)(nil),               // 26: barnabas.state.v1.Election
-	(*ReassignPartitions)(nil),     // 27: barnabas.state.v1.ReassignPartitions
-	(*Reassignment)(nil),           // 28: barnabas.state.v1.Reassignment
-	(*CompleteReassignments)(nil),  // 29: barnabas.state.v1.CompleteReassignments
-	(*Reassigned)(nil),             // 30: barnabas.state.v1.Reassigned
-	(*AssignReplicasToDirs)(nil),   // 31: barnabas.state.v1.AssignReplicasToDirs
-	(*LogDir)(nil),                 // 32: barnabas.state.v1.LogDir
-	(*ReplicasInDir)(nil),          // 33: barnabas.state.v1.ReplicasInDir
-	(*SetConfig)(nil),              // 34: barnabas.state.v1.SetConfig
-	(*AllocateProducerIds)(nil),    // 35: barnabas.state.v1.AllocateProducerIds
-	(*CreateSession)(nil),          // 36: barnabas.state.v1.CreateSession
-	(*AttachSession)(nil),          // 37: barnabas.state.v1.AttachSession
-	(*CloseSession)(nil),           // 38: barnabas.state.v1.CloseSession
-	(*ExpireSessions)(nil),         // 39: barnabas.state.v1.ExpireSessions
-	(*Origin)(nil),                 // 40: barnabas.state.v1.Origin
-	(*Judged)(nil),                 // 41: barnabas.state.v1.Judged
-	(*Acl)(nil),                    // 42: barnabas.state.v1.Acl
-	(*CreateZnode)(nil),            // 43: barnabas.state.v1.CreateZnode
-	(*DeleteZnode)(nil),            // 44: barnabas.state.v1.DeleteZnode
-	(*RemoveUnused)(nil),           // 45: barnabas.state.v1.RemoveUnused
-	(*SetZnode)(nil),               // 46: barnabas.state.v1.SetZnode
-	(*SetAcl)(nil),                 // 47: barnabas.state.v1.SetAcl
-	(*Multi)(nil),                  // 48: barnabas.state.v1.Multi
-	(*PipelineStep)(nil),           // 49: barnabas.state.v1.PipelineStep
-	(*CheckZnode)(nil),             // 50: barnabas.state.v1.CheckZnode
-	(*RaiseCounter)(nil),           // 51: barnabas.state.v1.RaiseCounter
-	(*ClaimOwner)(nil),             // 52: barnabas.state.v1.ClaimOwner
-	(*OffsetItem)(nil),             // 53: barnabas.state.v1.OffsetItem
-	(*CommitOffsets)(nil),          // 54: barnabas.state.v1.CommitOffsets
-	(*DeleteOffsets)(nil),          // 55: barnabas.state.v1.DeleteOffsets
-	(*ExpireOffsets)(nil),          // 56: barnabas.state.v1.ExpireOffsets
-	(*ExpiredOffset)(nil),          // 57: barnabas.state.v1.ExpiredOffset
-	(*GroupProtocol)(nil),          // 58: barnabas.state.v1.GroupProtocol
-	(*GroupMember)(nil),            // 59: barnabas.state.v1.GroupMember
-	(*ConsumerMember)(nil),         // 60: barnabas.state.v1.ConsumerMember
-	(*TopicPartitions)(nil),        // 61: barnabas.state.v1.TopicPartitions
-	(*StreamsMember)(nil),          // 62: barnabas.state.v1.StreamsMember
-	(*StreamsTasks)(nil),           // 63: barnabas.state.v1.StreamsTasks
-	(*StreamsTask)(nil),            // 64: barnabas.state.v1.StreamsTask
-	(*ShareMember)(nil),            // 65: barnabas.state.v1.ShareMember
-	(*StreamsGroup)(nil),           // 66: barnabas.state.v1.StreamsGroup
-	(*StreamsTopology)(nil),        // 67: barnabas.state.v1.StreamsTopology
-	(*StreamsSubtopology)(nil),     // 68: barnabas.state.v1.StreamsSubtopology
-	(*StreamsTopic)(nil),           // 69: barnabas.state.v1.StreamsTopic
-	(*StreamsCopartition)(nil),     // 70: barnabas.state.v1.StreamsCopartition
-	(*Rebalance)(nil),              // 71: barnabas.state.v1.Rebalance
-	(*PutGroup)(nil),               // 72: barnabas.state.v1.PutGroup
-	(*DeleteGroup)(nil),            // 73: barnabas.state.v1.DeleteGroup
-	(*Placeholder)(nil),            // 74: barnabas.state.v1.Placeholder
-	(*PublishGeneration)(nil),      // 75: barnabas.state.v1.PublishGeneration
-	(*CompleteGeneration)(nil),     // 76: barnabas.state.v1.CompleteGeneration
-	(*OwnedPartition)(nil),         // 77: barnabas.state.v1.OwnedPartition
-	(*ReleaseOwners)(nil),          // 78: barnabas.state.v1.ReleaseOwners
-	(*AwaitOffsets)(nil),           // 79: barnabas.state.v1.AwaitOffsets
-	(*FencedFetch)(nil),            // 80: barnabas.state.v1.FencedFetch
-	(*FenceFetches)(nil),           // 81: barnabas.state.v1.FenceFetches
-	(*ExplainRefusal)(nil),         // 82: barnabas.state.v1.ExplainRefusal
-	(*WriteSharePartition)(nil),    // 83: barnabas.state.v1.WriteSharePartition
-	(*SetShareOffsets)(nil),        // 84: barnabas.state.v1.SetShareOffsets
-	(*ShareOffset)(nil),            // 85: barnabas.state.v1.ShareOffset
-	(*InitTransactionalId)(nil),    // 86: barnabas.state.v1.InitTransactionalId
-	(*AddToTransaction)(nil),       // 87: barnabas.state.v1.AddToTransaction
-	(*StageOffsets)(nil),           // 88: barnabas.state.v1.StageOffsets
-	(*EndTransaction)(nil),         // 89: barnabas.state.v1.EndTransaction
-	(*MarkersWritten)(nil),         // 90: barnabas.state.v1.MarkersWritten
-	(*WrittenMarkers)(nil),         // 91: barnabas.state.v1.WrittenMarkers
-	(*ForgetTransactionalIds)(nil), // 92: barnabas.state.v1.ForgetTransactionalIds
-	(*ForgottenId)(nil),            // 93: barnabas.state.v1.ForgottenId
-	(*PutMirror)(nil),              // 94: barnabas.state.v1.PutMirror
-	(*DeleteMirror)(nil),           // 95: barnabas.state.v1.DeleteMirror
-	(*MirrorTopic)(nil),            // 96: barnabas.state.v1.MirrorTopic
-	(*PromoteTopics)(nil),          // 97: barnabas.state.v1.PromoteTopics
-	(*PromotedTopic)(nil),          // 98: barnabas.state.v1.PromotedTopic
-	(*RaiseMirrorEpochs)(nil),      // 99: barnabas.state.v1.RaiseMirrorEpochs
-	(*MirrorEpoch)(nil),            // 100: barnabas.state.v1.MirrorEpoch
-	(*RequestRewind)(nil),          // 101: barnabas.state.v1.RequestRewind
-	(*CompleteRewind)(nil),         // 102: barnabas.state.v1.CompleteRewind
-	(*MirrorOffsets)(nil),          // 103: barnabas.state.v1.MirrorOffsets
-	(*SetMirrorCheckpoint)(nil),    // 104: barnabas.state.v1.SetMirrorCheckpoint
-	(*MirrorCheckpoint)(nil),       // 105: barnabas.state.v1.MirrorCheckpoint
-	(*CheckpointTopic)(nil),        // 106: barnabas.state.v1.CheckpointTopic
-	(*CheckpointPartition)(nil),    // 107: barnabas.state.v1.CheckpointPartition
-	(*TrackMirrorAcls)(nil),        // 108: barnabas.state.v1.TrackMirrorAcls
-	(*Annotate)(nil),               // 109: barnabas.state.v1.Annotate
+	(*UndeleteTopic)(nil),          // 23: barnabas.state.v1.UndeleteTopic
+	(*ReleaseDeletedReplicas)(nil), // 24: barnabas.state.v1.ReleaseDeletedReplicas
+	(*LowerOffsets)(nil),           // 25: barnabas.state.v1.LowerOffsets
+	(*CreatePartitions)(nil),       // 26: barnabas.state.v1.CreatePartitions
+	(*AlterPartition)(nil),         // 27: barnabas.state.v1.AlterPartition
+	(*ElectLeaders)(nil),           // 28: barnabas.state.v1.ElectLeaders
+	(*Election)(nil),               // 29: barnabas.state.v1.Election
+	(*ReassignPartitions)(nil),     // 30: barnabas.state.v1.ReassignPartitions
+	(*Reassignment)(nil),           // 31: barnabas.state.v1.Reassignment
+	(*CompleteReassignments)(nil),  // 32: barnabas.state.v1.CompleteReassignments
+	(*Reassigned)(nil),             // 33: barnabas.state.v1.Reassigned
+	(*AssignReplicasToDirs)(nil),   // 34: barnabas.state.v1.AssignReplicasToDirs
+	(*LogDir)(nil),                 // 35: barnabas.state.v1.LogDir
+	(*ReplicasInDir)(nil),          // 36: barnabas.state.v1.ReplicasInDir
+	(*SetConfig)(nil),              // 37: barnabas.state.v1.SetConfig
+	(*AllocateProducerIds)(nil),    // 38: barnabas.state.v1.AllocateProducerIds
+	(*CreateSession)(nil),          // 39: barnabas.state.v1.CreateSession
+	(*AttachSession)(nil),          // 40: barnabas.state.v1.AttachSession
+	(*CloseSession)(nil),           // 41: barnabas.state.v1.CloseSession
+	(*ExpireSessions)(nil),         // 42: barnabas.state.v1.ExpireSessions
+	(*Origin)(nil),                 // 43: barnabas.state.v1.Origin
+	(*Judged)(nil),                 // 44: barnabas.state.v1.Judged
+	(*Acl)(nil),                    // 45: barnabas.state.v1.Acl
+	(*CreateZnode)(nil),            // 46: barnabas.state.v1.CreateZnode
+	(*DeleteZnode)(nil),            // 47: barnabas.state.v1.DeleteZnode
+	(*RemoveUnused)(nil),           // 48: barnabas.state.v1.RemoveUnused
+	(*SetZnode)(nil),               // 49: barnabas.state.v1.SetZnode
+	(*SetAcl)(nil),                 // 50: barnabas.state.v1.SetAcl
+	(*Multi)(nil),                  // 51: barnabas.state.v1.Multi
+	(*PipelineStep)(nil),           // 52: barnabas.state.v1.PipelineStep
+	(*CheckZnode)(nil),             // 53: barnabas.state.v1.CheckZnode
+	(*RaiseCounter)(nil),           // 54: barnabas.state.v1.RaiseCounter
+	(*ClaimOwner)(nil),             // 55: barnabas.state.v1.ClaimOwner
+	(*OffsetItem)(nil),             // 56: barnabas.state.v1.OffsetItem
+	(*CommitOffsets)(nil),          // 57: barnabas.state.v1.CommitOffsets
+	(*DeleteOffsets)(nil),          // 58: barnabas.state.v1.DeleteOffsets
+	(*ExpireOffsets)(nil),          // 59: barnabas.state.v1.ExpireOffsets
+	(*ExpiredOffset)(nil),          // 60: barnabas.state.v1.ExpiredOffset
+	(*GroupProtocol)(nil),          // 61: barnabas.state.v1.GroupProtocol
+	(*GroupMember)(nil),            // 62: barnabas.state.v1.GroupMember
+	(*ConsumerMember)(nil),         // 63: barnabas.state.v1.ConsumerMember
+	(*TopicPartitions)(nil),        // 64: barnabas.state.v1.TopicPartitions
+	(*StreamsMember)(nil),          // 65: barnabas.state.v1.StreamsMember
+	(*StreamsTasks)(nil),           // 66: barnabas.state.v1.StreamsTasks
+	(*StreamsTask)(nil),            // 67: barnabas.state.v1.StreamsTask
+	(*ShareMember)(nil),            // 68: barnabas.state.v1.ShareMember
+	(*StreamsGroup)(nil),           // 69: barnabas.state.v1.StreamsGroup
+	(*StreamsTopology)(nil),        // 70: barnabas.state.v1.StreamsTopology
+	(*StreamsSubtopology)(nil),     // 71: barnabas.state.v1.StreamsSubtopology
+	(*StreamsTopic)(nil),           // 72: barnabas.state.v1.StreamsTopic
+	(*StreamsCopartition)(nil),     // 73: barnabas.state.v1.StreamsCopartition
+	(*Rebalance)(nil),              // 74: barnabas.state.v1.Rebalance
+	(*PutGroup)(nil),               // 75: barnabas.state.v1.PutGroup
+	(*DeleteGroup)(nil),            // 76: barnabas.state.v1.DeleteGroup
+	(*Placeholder)(nil),            // 77: barnabas.state.v1.Placeholder
+	(*PublishGeneration)(nil),      // 78: barnabas.state.v1.PublishGeneration
+	(*CompleteGeneration)(nil),     // 79: barnabas.state.v1.CompleteGeneration
+	(*OwnedPartition)(nil),         // 80: barnabas.state.v1.OwnedPartition
+	(*ReleaseOwners)(nil),          // 81: barnabas.state.v1.ReleaseOwners
+	(*AwaitOffsets)(nil),           // 82: barnabas.state.v1.AwaitOffsets
+	(*FencedFetch)(nil),            // 83: barnabas.state.v1.FencedFetch
+	(*FenceFetches)(nil),           // 84: barnabas.state.v1.FenceFetches
+	(*ExplainRefusal)(nil),         // 85: barnabas.state.v1.ExplainRefusal
+	(*WriteSharePartition)(nil),    // 86: barnabas.state.v1.WriteSharePartition
+	(*SetShareOffsets)(nil),        // 87: barnabas.state.v1.SetShareOffsets
+	(*ShareOffset)(nil),            // 88: barnabas.state.v1.ShareOffset
+	(*InitTransactionalId)(nil),    // 89: barnabas.state.v1.InitTransactionalId
+	(*AddToTransaction)(nil),       // 90: barnabas.state.v1.AddToTransaction
+	(*StageOffsets)(nil),           // 91: barnabas.state.v1.StageOffsets
+	(*EndTransaction)(nil),         // 92: barnabas.state.v1.EndTransaction
+	(*MarkersWritten)(nil),         // 93: barnabas.state.v1.MarkersWritten
+	(*WrittenMarkers)(nil),         // 94: barnabas.state.v1.WrittenMarkers
+	(*ForgetTransactionalIds)(nil), // 95: barnabas.state.v1.ForgetTransactionalIds
+	(*ForgottenId)(nil),            // 96: barnabas.state.v1.ForgottenId
+	(*PutMirror)(nil),              // 97: barnabas.state.v1.PutMirror
+	(*DeleteMirror)(nil),           // 98: barnabas.state.v1.DeleteMirror
+	(*MirrorTopic)(nil),            // 99: barnabas.state.v1.MirrorTopic
+	(*PromoteTopics)(nil),          // 100: barnabas.state.v1.PromoteTopics
+	(*PromotedTopic)(nil),          // 101: barnabas.state.v1.PromotedTopic
+	(*RaiseMirrorEpochs)(nil),      // 102: barnabas.state.v1.RaiseMirrorEpochs
+	(*MirrorEpoch)(nil),            // 103: barnabas.state.v1.MirrorEpoch
+	(*RequestRewind)(nil),          // 104: barnabas.state.v1.RequestRewind
+	(*CompleteRewind)(nil),         // 105: barnabas.state.v1.CompleteRewind
+	(*MirrorOffsets)(nil),          // 106: barnabas.state.v1.MirrorOffsets
+	(*SetMirrorCheckpoint)(nil),    // 107: barnabas.state.v1.SetMirrorCheckpoint
+	(*MirrorCheckpoint)(nil),       // 108: barnabas.state.v1.MirrorCheckpoint
+	(*CheckpointTopic)(nil),        // 109: barnabas.state.v1.CheckpointTopic
+	(*CheckpointPartition)(nil),    // 110: barnabas.state.v1.CheckpointPartition
+	(*TrackMirrorAcls)(nil),        // 111: barnabas.state.v1.TrackMirrorAcls
+	(*Annotate)(nil),               // 112: barnabas.state.v1.Annotate
 }
 var file_state_proto_depIdxs = []int32{
 	5,   // 0: barnabas.state.v1.Entry.commands:type_name -> barnabas.state.v1.Command
-	40,  // 1: barnabas.state.v1.Command.origin:type_name -> barnabas.state.v1.Origin
-	41,  // 2: barnabas.state.v1.Command.judged:type_name -> barnabas.state.v1.Judged
+	43,  // 1: barnabas.state.v1.Command.origin:type_name -> barnabas.state.v1.Origin
+	44,  // 2: barnabas.state.v1.Command.judged:type_name -> barnabas.state.v1.Judged
 	9,   // 3: barnabas.state.v1.Command.bootstrap:type_name -> barnabas.state.v1.Bootstrap
 	10,  // 4: barnabas.state.v1.Command.tick:type_name -> barnabas.state.v1.Tick
 	11,  // 5: barnabas.state.v1.Command.raise_level:type_name -> barnabas.state.v1.RaiseLevel
@@ -9821,142 +10090,145 @@ var file_state_proto_depIdxs = []int32{
 	17,  // 11: barnabas.state.v1.Command.unregister_broker:type_name -> barnabas.state.v1.UnregisterBroker
 	21,  // 12: barnabas.state.v1.Command.create_topic:type_name -> barnabas.state.v1.CreateTopic
 	22,  // 13: barnabas.state.v1.Command.delete_topic:type_name -> barnabas.state.v1.DeleteTopic
-	23,  // 14: barnabas.state.v1.Command.create_partitions:type_name -> barnabas.state.v1.CreatePartitions
-	24,  // 15: barnabas.state.v1.Command.alter_partition:type_name -> barnabas.state.v1.AlterPartition
-	25,  // 16: barnabas.state.v1.Command.elect_leaders:type_name -> barnabas.state.v1.ElectLeaders
-	34,  // 17: barnabas.state.v1.Command.set_config:type_name -> barnabas.state.v1.SetConfig
-	35,  // 18: barnabas.state.v1.Command.allocate_producer_ids:type_name -> barnabas.state.v1.AllocateProducerIds
-	27,  // 19: barnabas.state.v1.Command.reassign_partitions:type_name -> barnabas.state.v1.ReassignPartitions
-	29,  // 20: barnabas.state.v1.Command.complete_reassignments:type_name -> barnabas.state.v1.CompleteReassignments
-	31,  // 21: barnabas.state.v1.Command.assign_replicas_to_dirs:type_name -> barnabas.state.v1.AssignReplicasToDirs
-	36,  // 22: barnabas.state.v1.Command.create_session:type_name -> barnabas.state.v1.CreateSession
-	37,  // 23: barnabas.state.v1.Command.attach_session:type_name -> barnabas.state.v1.AttachSession
-	38,  // 24: barnabas.state.v1.Command.close_session:type_name -> barnabas.state.v1.CloseSession
-	39,  // 25: barnabas.state.v1.Command.expire_sessions:type_name -> barnabas.state.v1.ExpireSessions
-	43,  // 26: barnabas.state.v1.Command.create_znode:type_name -> barnabas.state.v1.CreateZnode
-	44,  // 27: barnabas.state.v1.Command.delete_znode:type_name -> barnabas.state.v1.DeleteZnode
-	46,  // 28: barnabas.state.v1.Command.set_znode:type_name -> barnabas.state.v1.SetZnode
-	47,  // 29: barnabas.state.v1.Command.set_acl:type_name -> barnabas.state.v1.SetAcl
-	48,  // 30: barnabas.state.v1.Command.multi:type_name -> barnabas.state.v1.Multi
-	50,  // 31: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
-	45,  // 32: barnabas.state.v1.Command.remove_unused:type_name -> barnabas.state.v1.RemoveUnused
-	51,  // 33: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
-	52,  // 34: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
-	54,  // 35: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
-	55,  // 36: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
-	72,  // 37: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
-	73,  // 38: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
-	75,  // 39: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
-	76,  // 40: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
-	78,  // 41: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
-	79,  // 42: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
-	81,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
-	56,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
-	82,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
-	109, // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
-	86,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
-	87,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
-	88,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
-	89,  // 50: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
-	90,  // 51: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
-	92,  // 52: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
-	83,  // 53: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
-	84,  // 54: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
+	26,  // 14: barnabas.state.v1.Command.create_partitions:type_name -> barnabas.state.v1.CreatePartitions
+	27,  // 15: barnabas.state.v1.Command.alter_partition:type_name -> barnabas.state.v1.AlterPartition
+	28,  // 16: barnabas.state.v1.Command.elect_leaders:type_name -> barnabas.state.v1.ElectLeaders
+	37,  // 17: barnabas.state.v1.Command.set_config:type_name -> barnabas.state.v1.SetConfig
+	38,  // 18: barnabas.state.v1.Command.allocate_producer_ids:type_name -> barnabas.state.v1.AllocateProducerIds
+	30,  // 19: barnabas.state.v1.Command.reassign_partitions:type_name -> barnabas.state.v1.ReassignPartitions
+	32,  // 20: barnabas.state.v1.Command.complete_reassignments:type_name -> barnabas.state.v1.CompleteReassignments
+	34,  // 21: barnabas.state.v1.Command.assign_replicas_to_dirs:type_name -> barnabas.state.v1.AssignReplicasToDirs
+	39,  // 22: barnabas.state.v1.Command.create_session:type_name -> barnabas.state.v1.CreateSession
+	40,  // 23: barnabas.state.v1.Command.attach_session:type_name -> barnabas.state.v1.AttachSession
+	41,  // 24: barnabas.state.v1.Command.close_session:type_name -> barnabas.state.v1.CloseSession
+	42,  // 25: barnabas.state.v1.Command.expire_sessions:type_name -> barnabas.state.v1.ExpireSessions
+	46,  // 26: barnabas.state.v1.Command.create_znode:type_name -> barnabas.state.v1.CreateZnode
+	47,  // 27: barnabas.state.v1.Command.delete_znode:type_name -> barnabas.state.v1.DeleteZnode
+	49,  // 28: barnabas.state.v1.Command.set_znode:type_name -> barnabas.state.v1.SetZnode
+	50,  // 29: barnabas.state.v1.Command.set_acl:type_name -> barnabas.state.v1.SetAcl
+	51,  // 30: barnabas.state.v1.Command.multi:type_name -> barnabas.state.v1.Multi
+	53,  // 31: barnabas.state.v1.Command.check_znode:type_name -> barnabas.state.v1.CheckZnode
+	48,  // 32: barnabas.state.v1.Command.remove_unused:type_name -> barnabas.state.v1.RemoveUnused
+	54,  // 33: barnabas.state.v1.Command.raise_counter:type_name -> barnabas.state.v1.RaiseCounter
+	55,  // 34: barnabas.state.v1.Command.claim_owner:type_name -> barnabas.state.v1.ClaimOwner
+	57,  // 35: barnabas.state.v1.Command.commit_offsets:type_name -> barnabas.state.v1.CommitOffsets
+	58,  // 36: barnabas.state.v1.Command.delete_offsets:type_name -> barnabas.state.v1.DeleteOffsets
+	75,  // 37: barnabas.state.v1.Command.put_group:type_name -> barnabas.state.v1.PutGroup
+	76,  // 38: barnabas.state.v1.Command.delete_group:type_name -> barnabas.state.v1.DeleteGroup
+	78,  // 39: barnabas.state.v1.Command.publish_generation:type_name -> barnabas.state.v1.PublishGeneration
+	79,  // 40: barnabas.state.v1.Command.complete_generation:type_name -> barnabas.state.v1.CompleteGeneration
+	81,  // 41: barnabas.state.v1.Command.release_owners:type_name -> barnabas.state.v1.ReleaseOwners
+	82,  // 42: barnabas.state.v1.Command.await_offsets:type_name -> barnabas.state.v1.AwaitOffsets
+	84,  // 43: barnabas.state.v1.Command.fence_fetches:type_name -> barnabas.state.v1.FenceFetches
+	59,  // 44: barnabas.state.v1.Command.expire_offsets:type_name -> barnabas.state.v1.ExpireOffsets
+	85,  // 45: barnabas.state.v1.Command.explain_refusal:type_name -> barnabas.state.v1.ExplainRefusal
+	112, // 46: barnabas.state.v1.Command.annotate:type_name -> barnabas.state.v1.Annotate
+	89,  // 47: barnabas.state.v1.Command.init_transactional_id:type_name -> barnabas.state.v1.InitTransactionalId
+	90,  // 48: barnabas.state.v1.Command.add_to_transaction:type_name -> barnabas.state.v1.AddToTransaction
+	91,  // 49: barnabas.state.v1.Command.stage_offsets:type_name -> barnabas.state.v1.StageOffsets
+	92,  // 50: barnabas.state.v1.Command.end_transaction:type_name -> barnabas.state.v1.EndTransaction
+	93,  // 51: barnabas.state.v1.Command.markers_written:type_name -> barnabas.state.v1.MarkersWritten
+	95,  // 52: barnabas.state.v1.Command.forget_transactional_ids:type_name -> barnabas.state.v1.ForgetTransactionalIds
+	86,  // 53: barnabas.state.v1.Command.write_share_partition:type_name -> barnabas.state.v1.WriteSharePartition
+	87,  // 54: barnabas.state.v1.Command.set_share_offsets:type_name -> barnabas.state.v1.SetShareOffsets
 	6,   // 55: barnabas.state.v1.Command.part:type_name -> barnabas.state.v1.Part
-	94,  // 56: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
-	95,  // 57: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
-	96,  // 58: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
-	97,  // 59: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
-	99,  // 60: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
-	101, // 61: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
-	102, // 62: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
-	103, // 63: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
-	108, // 64: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
-	104, // 65: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
-	0,   // 66: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
-	8,   // 67: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
-	7,   // 68: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
-	14,  // 69: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
-	14,  // 70: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
-	14,  // 71: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
-	14,  // 72: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
-	19,  // 73: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
-	20,  // 74: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	19,  // 75: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
-	26,  // 76: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
-	28,  // 77: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
-	30,  // 78: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
-	32,  // 79: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
-	33,  // 80: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
-	61,  // 81: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	20,  // 82: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
-	38,  // 83: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
-	42,  // 84: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
-	42,  // 85: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
-	5,   // 86: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
-	49,  // 87: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
-	5,   // 88: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
-	41,  // 89: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
-	0,   // 90: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
-	42,  // 91: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
-	1,   // 92: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	53,  // 93: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	53,  // 94: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	57,  // 95: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
-	58,  // 96: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
-	60,  // 97: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
-	62,  // 98: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
-	65,  // 99: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
-	3,   // 100: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
-	61,  // 101: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 102: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
-	61,  // 103: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
-	3,   // 104: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
-	20,  // 105: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
-	63,  // 106: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
-	63,  // 107: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
-	63,  // 108: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
-	64,  // 109: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
-	64,  // 110: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
-	61,  // 111: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
-	67,  // 112: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
-	68,  // 113: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
-	69,  // 114: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
-	69,  // 115: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
-	70,  // 116: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
-	20,  // 117: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
-	2,   // 118: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
-	59,  // 119: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
-	71,  // 120: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
-	66,  // 121: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
-	74,  // 122: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
-	71,  // 123: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	71,  // 124: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
-	77,  // 125: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
-	77,  // 126: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
-	80,  // 127: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
-	71,  // 128: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
-	85,  // 129: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
-	61,  // 130: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	54,  // 131: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
-	91,  // 132: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
-	61,  // 133: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	93,  // 134: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
-	21,  // 135: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
-	98,  // 136: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
-	100, // 137: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
-	61,  // 138: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
-	1,   // 139: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
-	53,  // 140: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
-	105, // 141: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
-	106, // 142: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
-	103, // 143: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
-	107, // 144: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
-	145, // [145:145] is the sub-list for method output_type
-	145, // [145:145] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	23,  // 56: barnabas.state.v1.Command.undelete_topic:type_name -> barnabas.state.v1.UndeleteTopic
+	24,  // 57: barnabas.state.v1.Command.release_deleted_replicas:type_name -> barnabas.state.v1.ReleaseDeletedReplicas
+	25,  // 58: barnabas.state.v1.Command.lower_offsets:type_name -> barnabas.state.v1.LowerOffsets
+	97,  // 59: barnabas.state.v1.Command.put_mirror:type_name -> barnabas.state.v1.PutMirror
+	98,  // 60: barnabas.state.v1.Command.delete_mirror:type_name -> barnabas.state.v1.DeleteMirror
+	99,  // 61: barnabas.state.v1.Command.mirror_topic:type_name -> barnabas.state.v1.MirrorTopic
+	100, // 62: barnabas.state.v1.Command.promote_topics:type_name -> barnabas.state.v1.PromoteTopics
+	102, // 63: barnabas.state.v1.Command.raise_mirror_epochs:type_name -> barnabas.state.v1.RaiseMirrorEpochs
+	104, // 64: barnabas.state.v1.Command.request_rewind:type_name -> barnabas.state.v1.RequestRewind
+	105, // 65: barnabas.state.v1.Command.complete_rewind:type_name -> barnabas.state.v1.CompleteRewind
+	106, // 66: barnabas.state.v1.Command.mirror_offsets:type_name -> barnabas.state.v1.MirrorOffsets
+	111, // 67: barnabas.state.v1.Command.track_mirror_acls:type_name -> barnabas.state.v1.TrackMirrorAcls
+	107, // 68: barnabas.state.v1.Command.set_mirror_checkpoint:type_name -> barnabas.state.v1.SetMirrorCheckpoint
+	0,   // 69: barnabas.state.v1.Result.code:type_name -> barnabas.state.v1.Code
+	8,   // 70: barnabas.state.v1.Result.stat:type_name -> barnabas.state.v1.Stat
+	7,   // 71: barnabas.state.v1.Result.parts:type_name -> barnabas.state.v1.Result
+	14,  // 72: barnabas.state.v1.RegisterBroker.endpoints:type_name -> barnabas.state.v1.Endpoint
+	14,  // 73: barnabas.state.v1.RegisterBroker.zookeeper:type_name -> barnabas.state.v1.Endpoint
+	14,  // 74: barnabas.state.v1.RegisterBroker.cluster:type_name -> barnabas.state.v1.Endpoint
+	14,  // 75: barnabas.state.v1.RegisterBroker.admin:type_name -> barnabas.state.v1.Endpoint
+	19,  // 76: barnabas.state.v1.CreateTopic.assignments:type_name -> barnabas.state.v1.Assignment
+	20,  // 77: barnabas.state.v1.CreateTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	19,  // 78: barnabas.state.v1.CreatePartitions.assignments:type_name -> barnabas.state.v1.Assignment
+	29,  // 79: barnabas.state.v1.ElectLeaders.elections:type_name -> barnabas.state.v1.Election
+	31,  // 80: barnabas.state.v1.ReassignPartitions.reassignments:type_name -> barnabas.state.v1.Reassignment
+	33,  // 81: barnabas.state.v1.CompleteReassignments.reassigned:type_name -> barnabas.state.v1.Reassigned
+	35,  // 82: barnabas.state.v1.AssignReplicasToDirs.dirs:type_name -> barnabas.state.v1.LogDir
+	36,  // 83: barnabas.state.v1.AssignReplicasToDirs.replicas:type_name -> barnabas.state.v1.ReplicasInDir
+	64,  // 84: barnabas.state.v1.ReplicasInDir.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	20,  // 85: barnabas.state.v1.SetConfig.entries:type_name -> barnabas.state.v1.ConfigEntry
+	41,  // 86: barnabas.state.v1.ExpireSessions.sessions:type_name -> barnabas.state.v1.CloseSession
+	45,  // 87: barnabas.state.v1.CreateZnode.acl:type_name -> barnabas.state.v1.Acl
+	45,  // 88: barnabas.state.v1.SetAcl.acl:type_name -> barnabas.state.v1.Acl
+	5,   // 89: barnabas.state.v1.Multi.parts:type_name -> barnabas.state.v1.Command
+	52,  // 90: barnabas.state.v1.Multi.pipeline:type_name -> barnabas.state.v1.PipelineStep
+	5,   // 91: barnabas.state.v1.PipelineStep.command:type_name -> barnabas.state.v1.Command
+	44,  // 92: barnabas.state.v1.PipelineStep.judged:type_name -> barnabas.state.v1.Judged
+	0,   // 93: barnabas.state.v1.PipelineStep.expected:type_name -> barnabas.state.v1.Code
+	45,  // 94: barnabas.state.v1.ClaimOwner.acl:type_name -> barnabas.state.v1.Acl
+	1,   // 95: barnabas.state.v1.CommitOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	56,  // 96: barnabas.state.v1.CommitOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	56,  // 97: barnabas.state.v1.DeleteOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	60,  // 98: barnabas.state.v1.ExpireOffsets.items:type_name -> barnabas.state.v1.ExpiredOffset
+	61,  // 99: barnabas.state.v1.GroupMember.protocols:type_name -> barnabas.state.v1.GroupProtocol
+	63,  // 100: barnabas.state.v1.GroupMember.consumer:type_name -> barnabas.state.v1.ConsumerMember
+	65,  // 101: barnabas.state.v1.GroupMember.streams:type_name -> barnabas.state.v1.StreamsMember
+	68,  // 102: barnabas.state.v1.GroupMember.share:type_name -> barnabas.state.v1.ShareMember
+	3,   // 103: barnabas.state.v1.ConsumerMember.state:type_name -> barnabas.state.v1.MemberState
+	64,  // 104: barnabas.state.v1.ConsumerMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	64,  // 105: barnabas.state.v1.ConsumerMember.revoking:type_name -> barnabas.state.v1.TopicPartitions
+	64,  // 106: barnabas.state.v1.ConsumerMember.target:type_name -> barnabas.state.v1.TopicPartitions
+	3,   // 107: barnabas.state.v1.StreamsMember.state:type_name -> barnabas.state.v1.MemberState
+	20,  // 108: barnabas.state.v1.StreamsMember.tags:type_name -> barnabas.state.v1.ConfigEntry
+	66,  // 109: barnabas.state.v1.StreamsMember.assigned:type_name -> barnabas.state.v1.StreamsTasks
+	66,  // 110: barnabas.state.v1.StreamsMember.revoking:type_name -> barnabas.state.v1.StreamsTasks
+	66,  // 111: barnabas.state.v1.StreamsMember.target:type_name -> barnabas.state.v1.StreamsTasks
+	67,  // 112: barnabas.state.v1.StreamsTasks.active:type_name -> barnabas.state.v1.StreamsTask
+	67,  // 113: barnabas.state.v1.StreamsTasks.standby:type_name -> barnabas.state.v1.StreamsTask
+	64,  // 114: barnabas.state.v1.ShareMember.assigned:type_name -> barnabas.state.v1.TopicPartitions
+	70,  // 115: barnabas.state.v1.StreamsGroup.topology:type_name -> barnabas.state.v1.StreamsTopology
+	71,  // 116: barnabas.state.v1.StreamsTopology.subtopologies:type_name -> barnabas.state.v1.StreamsSubtopology
+	72,  // 117: barnabas.state.v1.StreamsSubtopology.repartitions:type_name -> barnabas.state.v1.StreamsTopic
+	72,  // 118: barnabas.state.v1.StreamsSubtopology.changelogs:type_name -> barnabas.state.v1.StreamsTopic
+	73,  // 119: barnabas.state.v1.StreamsSubtopology.copartitions:type_name -> barnabas.state.v1.StreamsCopartition
+	20,  // 120: barnabas.state.v1.StreamsTopic.configs:type_name -> barnabas.state.v1.ConfigEntry
+	2,   // 121: barnabas.state.v1.PutGroup.state:type_name -> barnabas.state.v1.GroupState
+	62,  // 122: barnabas.state.v1.PutGroup.members:type_name -> barnabas.state.v1.GroupMember
+	74,  // 123: barnabas.state.v1.PutGroup.rebalance:type_name -> barnabas.state.v1.Rebalance
+	69,  // 124: barnabas.state.v1.PutGroup.streams:type_name -> barnabas.state.v1.StreamsGroup
+	77,  // 125: barnabas.state.v1.PublishGeneration.placeholders:type_name -> barnabas.state.v1.Placeholder
+	74,  // 126: barnabas.state.v1.PublishGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	74,  // 127: barnabas.state.v1.CompleteGeneration.rebalance:type_name -> barnabas.state.v1.Rebalance
+	80,  // 128: barnabas.state.v1.ReleaseOwners.owned:type_name -> barnabas.state.v1.OwnedPartition
+	80,  // 129: barnabas.state.v1.AwaitOffsets.partitions:type_name -> barnabas.state.v1.OwnedPartition
+	83,  // 130: barnabas.state.v1.FenceFetches.fetches:type_name -> barnabas.state.v1.FencedFetch
+	74,  // 131: barnabas.state.v1.ExplainRefusal.rebalance:type_name -> barnabas.state.v1.Rebalance
+	88,  // 132: barnabas.state.v1.SetShareOffsets.offsets:type_name -> barnabas.state.v1.ShareOffset
+	64,  // 133: barnabas.state.v1.AddToTransaction.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	57,  // 134: barnabas.state.v1.StageOffsets.offsets:type_name -> barnabas.state.v1.CommitOffsets
+	94,  // 135: barnabas.state.v1.MarkersWritten.transactions:type_name -> barnabas.state.v1.WrittenMarkers
+	64,  // 136: barnabas.state.v1.WrittenMarkers.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	96,  // 137: barnabas.state.v1.ForgetTransactionalIds.ids:type_name -> barnabas.state.v1.ForgottenId
+	21,  // 138: barnabas.state.v1.MirrorTopic.topic:type_name -> barnabas.state.v1.CreateTopic
+	101, // 139: barnabas.state.v1.PromoteTopics.topics:type_name -> barnabas.state.v1.PromotedTopic
+	103, // 140: barnabas.state.v1.RaiseMirrorEpochs.partitions:type_name -> barnabas.state.v1.MirrorEpoch
+	64,  // 141: barnabas.state.v1.RequestRewind.partitions:type_name -> barnabas.state.v1.TopicPartitions
+	1,   // 142: barnabas.state.v1.MirrorOffsets.from:type_name -> barnabas.state.v1.OffsetOrigin
+	56,  // 143: barnabas.state.v1.MirrorOffsets.items:type_name -> barnabas.state.v1.OffsetItem
+	108, // 144: barnabas.state.v1.SetMirrorCheckpoint.checkpoint:type_name -> barnabas.state.v1.MirrorCheckpoint
+	109, // 145: barnabas.state.v1.MirrorCheckpoint.topics:type_name -> barnabas.state.v1.CheckpointTopic
+	106, // 146: barnabas.state.v1.MirrorCheckpoint.groups:type_name -> barnabas.state.v1.MirrorOffsets
+	110, // 147: barnabas.state.v1.CheckpointTopic.partitions:type_name -> barnabas.state.v1.CheckpointPartition
+	148, // [148:148] is the sub-list for method output_type
+	148, // [148:148] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_state_proto_init() }
@@ -10018,6 +10290,9 @@ func file_state_proto_init() {
 		(*Command_WriteSharePartition)(nil),
 		(*Command_SetShareOffsets)(nil),
 		(*Command_Part)(nil),
+		(*Command_UndeleteTopic)(nil),
+		(*Command_ReleaseDeletedReplicas)(nil),
+		(*Command_LowerOffsets)(nil),
 		(*Command_PutMirror)(nil),
 		(*Command_DeleteMirror)(nil),
 		(*Command_MirrorTopic)(nil),
@@ -10035,7 +10310,7 @@ func file_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_state_proto_rawDesc), len(file_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   106,
+			NumMessages:   109,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
