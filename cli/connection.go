@@ -81,7 +81,7 @@ func (a *app) resolveConnection(cmd *cobra.Command) error {
 
 // onlyWorkloadAddress reports whether the one address given is the --zookeeper of `verify`, which needs brokers too.
 func onlyWorkloadAddress(cmd *cobra.Command) bool {
-	return cmd.Name() == "verify" && !cmd.Flags().Changed("bootstrap-server")
+	return cmd.CommandPath() == "barnabas verify" && !cmd.Flags().Changed("bootstrap-server")
 }
 
 // addressesOf returns the address flags of a command that may get a default. A --zookeeper without one selects a mode, as in `consume`.

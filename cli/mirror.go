@@ -20,7 +20,7 @@ import (
 
 func (a *app) mirrorCommand() *cobra.Command {
 	return group("mirror", "Copy topics and consumer offsets from another cluster",
-		a.mirrorCreate(), a.mirrorList(), a.mirrorDescribe(), a.mirrorAlter(), a.mirrorPause(), a.mirrorResume(), a.mirrorPromote(), a.mirrorFailover(), a.mirrorDelete())
+		a.mirrorCreate(), a.mirrorList(), a.mirrorDescribe(), a.mirrorVerify(), a.mirrorAlter(), a.mirrorPause(), a.mirrorResume(), a.mirrorPromote(), a.mirrorFailover(), a.mirrorDelete())
 }
 
 // mirrorCall is a subcommand with the request that its flags fill in.

@@ -25,6 +25,12 @@ type account struct {
 // BARNABAS_CLIENT_ variables override them.
 func readAccount(name string) (account, error) { return readAccountWith(name, os.Environ()) }
 
+// ClientSettings returns the validated properties of a --command-config file, which may be "".
+func ClientSettings(file string) (map[string]string, error) {
+	who, err := readAccount(file)
+	return who.settings, err
+}
+
 func readAccountWith(name string, environ []string) (who account, err error) {
 	set, err := readClientSettings(name, environ)
 	if err != nil {

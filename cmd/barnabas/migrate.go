@@ -50,7 +50,7 @@ func migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "migrate", Short: "Adopt a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
 		Example: "  barnabas migrate check --config /etc/kafka/server.properties",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(migrateCheck(), migratePrepare(), migrateAdopt(), migrateRollback(), migrateFinish())
+	cmd.AddCommand(migrateCheck(), migratePrepare(), migrateAdopt(), migrateVerify(), migrateRollback(), migrateFinish())
 	return cmd
 }
 

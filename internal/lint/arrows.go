@@ -21,8 +21,8 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 
 // Rooms is the design's table of arrows. A package outside every room is a fault: give its room a row.
 var Rooms = []Room{
-	{Dir: "cmd", Imports: []string{"internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cmd", Imports: []string{"internal/compare", "internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
+	{Dir: "cli", Imports: []string{"internal/compare", "internal/mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -74,13 +74,17 @@ var Rooms = []Room{
 	{Dir: "console", Imports: []string{"internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
-	{Dir: "internal/migrate", Imports: []string{"cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "internal/migrate/kafkalog", "internal/migrate/kafkameta", "internal/tell", "internal/vfs", "internal/zkclient"}},
+	{Dir: "internal/migrate", Imports: []string{"internal/compare", "internal/migrate/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "internal/migrate/kafkalog", "internal/migrate/kafkameta", "internal/tell", "internal/vfs", "internal/zkclient"}},
 	{Dir: "internal/migrate/kafkalog", Imports: []string{"partition/log", "partition/record", "internal/vfs"}},
 	{Dir: "internal/migrate/kafkameta", Imports: []string{"authorizer/acl", "groupcoord/export", "internal/migrate/kafkalog", "internal/zkclient", "partition/record", "raftmeta/state", "zkcompat/jute", "zkcompat/ztree"}},
+	// Verification must not share a parser with the importer.
+	{Dir: "internal/migrate/original", Imports: []string{"authorizer/acl", "internal/compare", "internal/zkclient"}},
+	{Dir: "internal/compare", Imports: []string{"authorizer/acl", "internal/clientauth", "internal/mirror/source", "internal/tell", "raftmeta/state"}},
 	{Dir: "internal/zkclient", Imports: []string{"zkcompat/jute"}},
 	{Dir: "internal/clientauth", Imports: []string{"internal/javaconf", "internal/tlsfiles"}},
-	{Dir: "internal/mirror", Imports: []string{"authorizer/acl", "internal/mirror/api", "internal/mirror/source", "internal/zkclient", "raftmeta/state"}},
+	{Dir: "internal/mirror", Imports: []string{"internal/clientauth", "internal/compare", "internal/javaconf", "internal/mirror/keyring", "authorizer/acl", "internal/mirror/api", "internal/mirror/source", "internal/zkclient", "raftmeta/state"}},
 	{Dir: "internal/mirror/api"},
+	{Dir: "internal/mirror/keyring", Imports: []string{"internal/vfs", "raftmeta/state"}},
 	{Dir: "internal/mirror/source", Imports: []string{"authorizer/acl", "internal/clientauth", "internal/migrate/kafkameta", "internal/zkclient", "raftmeta/state"}},
 	{Dir: "internal/id"},
 	{Dir: "internal/platform"},
@@ -124,7 +128,7 @@ var Only = map[string][]string{
 	"github.com/twmb/avro":                              {"console/schemas"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
-	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "internal/mirror/source", "integration", "bench", "tools"},
+	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "internal/compare", "internal/mirror/source", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kadm":                 {"cli", "integration", "bench", "tools"},
 	"github.com/barnabas-mq/barnabas/internal/testtool": {"internal/testtool", "integration", "bench", "tools"},
 }

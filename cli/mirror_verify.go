@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/compare"
+	"github.com/barnabas-mq/barnabas/internal/mirror"
+	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+)
+
+const mirrorVerifyHelp = `It compares topics, offset ranges, the checksum of every record, group offsets, topic settings and
+ACLs. It changes nothing, and clients may be running. The exit status is 1 if anything differs or
+cannot be read.
+
+The command reads all records from both clusters as a Kafka client. The mirror's stored credentials
+never leave the nodes, so a secured source needs --from-config.`
+
+// mirrorVerification holds the flags of `mirror verify`.
+type mirrorVerification struct {
+	topics, fromConfig string
+	options            compare.Options
+	ignore             compare.Ignore
+}
+
+func (a *app) mirrorVerify() *cobra.Command {
+	var v mirrorVerification
+	c := newMirrorCall(api.Describe, "Compare a mirror's copy with its source", mirrorVerifyHelp,
+		"  barnabas mirror verify east\n  barnabas mirror verify east --topics orders --from-config east.properties", func(c *mirrorCall) error {
+			v.options.Progress = a.Err
+			report, err := v.run(c)
+			if err != nil {
+				return err
+			}
+			report.Finish(v.ignore)
+			return errors.Join(a.printResult(report, "%s", report), report.Err())
+		})
+	c.Use = "verify NAME"
+	f := c.Flags()
+	f.Var(patternList{&v.topics}, "topics", "regular expressions for whole topic names, separated by commas (default all)")
+	f.StringVar(&v.fromConfig, "from-config", "", "Kafka client properties file with the TLS and SASL settings for the source")
+	f.DurationVar(&v.options.Wait, "wait", 20*time.Second, "how long the copy may take to catch up, once for metadata and once for records")
+	f.Var(&v.ignore, "ignore", "accept the differences whose line matches; may be repeated")
+	return c.Command
+}
+
+func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
+	if v.options.Wait < 0 {
+		return nil, usagef("--wait must not be negative")
+	}
+	settings, err := readClientSettings(v.fromConfig, nil)
+	if err != nil {
+		return nil, usagef("--from-config: %v", err)
+	}
+	resp, err := c.send()
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Mirrors) != 1 || resp.Mirrors[0].Settings.From == nil {
+		return nil, notAdmin("mirror verify", c.admin.list)
+	}
+	ctx, m := c.Context(), resp.Mirrors[0]
+	if m.State == api.Promoted {
+		return nil, fmt.Errorf("mirror %s has ended, so its topics no longer follow the source: verify a mirror before promoting it", m.Name)
+	}
+	local, err := c.admin.kafkaAddress(ctx)
+	if err != nil {
+		return nil, err
+	}
+	copied, err := compare.Dial(ctx, "the copy", local)
+	if err != nil {
+		return nil, fmt.Errorf("cannot connect to the copy (%w): name the listener for --command-config with --bootstrap-server", err)
+	}
+	defer copied.Close()
+	source, err := compare.Dial(ctx, "the source", compare.Address{Brokers: splitList(*m.Settings.From),
+		ZooKeeper: *cmp.Or(m.Settings.ZooKeeper, new("")), ClusterID: m.SourceCluster, Settings: settings})
+	if err != nil {
+		return nil, fmt.Errorf("cannot connect to the source (%w): run the command on a host that reaches it, with its TLS and SASL settings in --from-config", err)
+	}
+	defer source.Close()
+	return mirror.Verify(ctx, m, v.topics, source, copied, v.options)
+}
+
+// kafkaAddress returns the brokers of --bootstrap-server, or asks the admin ports for them.
+func (p *adminPort) kafkaAddress(ctx context.Context) (a compare.Address, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	who, err := p.prepare(ctx)
+	if a.Brokers, a.Settings = splitList(p.brokers), who.settings; err != nil || len(a.Brokers) > 0 {
+		return a, err
+	}
+	var status struct {
+		ClusterID string
+		Brokers   []struct {
+			Kafka                string
+			Live, ControllerOnly bool
+		}
+	}
+	for _, admin := range splitList(p.list) {
+		// The status lists every log, so it can exceed the size that get accepts.
+		err = who.callAdmin(ctx, http.MethodGet, "mirror verify", admin, "/v1/status", nil, func(ok bool, from io.Reader) error {
+			if !ok || json.NewDecoder(from).Decode(&status) != nil {
+				return notAdmin("mirror verify", admin)
+			}
+			return nil
+		})
+		if err == nil {
+			break
+		}
+	}
+	for _, b := range status.Brokers {
+		if b.Live && !b.ControllerOnly {
+			a.Brokers = append(a.Brokers, b.Kafka)
+		}
+	}
+	a.ClusterID = status.ClusterID
+	return a, err
+}
