@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"syscall"
 	"time"
@@ -91,6 +92,7 @@ type conn struct {
 	ctx          context.Context // ended by fail
 	cancel       context.CancelCauseFunc
 	wake         chan struct{}
+	sending      transfer // owned by runWriter
 
 	mu      sync.Mutex
 	queued  *batch
@@ -289,30 +291,19 @@ func (c *conn) runWriter() {
 	}
 }
 
-func (c *conn) write(b *batch) error {
+func (c *conn) write(b *batch) (err error) {
 	b.seal()
-	if err := c.nc.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
-		return err
+	c.sending.since = time.Now()
+	switch {
+	case b.now != nil: // begun by tryWrite, which takes only what is in scratch
+		err = c.writeAll(b.now[b.written:])
+	case c.tls != nil:
+		err = c.writeSealed(b.segs)
+	default:
+		err = c.writeAll(b.segs...)
 	}
-	if b.now != nil { // by tryWrite, which takes only what is in scratch
-		if err := c.writeSlowly(b.now[b.written:]); err != nil {
-			return err
-		}
-	} else if c.tls != nil {
-		if err := c.writeSealed(b.segs); err != nil {
-			return err
-		}
-	} else if b.bytes <= stretch {
-		segs := b.segs // WriteTo moves the slice it is given
-		if _, err := segs.WriteTo(c.nc); err != nil {
-			return err
-		}
-	} else {
-		for _, seg := range b.segs {
-			if err := c.writeSlowly(seg); err != nil {
-				return err
-			}
-		}
+	if err != nil {
+		return err
 	}
 	return c.nc.SetWriteDeadline(time.Time{}) // for tryWrite, which an old one would refuse
 }
@@ -327,7 +318,7 @@ func (c *conn) writeSealed(segs [][]byte) error {
 		if err != nil {
 			return err
 		}
-		return c.writeSlowly(out)
+		return c.writeAll(out)
 	}
 	for _, seg := range segs {
 		for len(seg) > 0 {
@@ -347,21 +338,23 @@ func (c *conn) writeSealed(segs [][]byte) error {
 // sealedStretch is how much is encrypted before it is written.
 const sealedStretch = 256 << 10
 
-// stretch is what a peer has to take within the write timeout: the largest payload over a slow line takes minutes.
-const stretch = 1 << 20
-
-func (c *conn) writeSlowly(seg []byte) error {
-	for len(seg) > 0 {
-		if err := c.nc.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
+// writeAll consumes segs. It times out only if the peer accepts nothing for the write timeout; the
+// shorter deadlines serve to observe progress.
+func (c *conn) writeAll(segs ...[]byte) error {
+	rest := net.Buffers(segs)
+	for last := time.Now(); ; {
+		if err := c.nc.SetWriteDeadline(time.Now().Add(slowFrame)); err != nil {
 			return err
 		}
-		n, err := c.nc.Write(seg[:min(len(seg), stretch)])
-		if err != nil {
+		n, err := rest.WriteTo(c.nc)
+		if n > 0 {
+			last = time.Now()
+			c.sending.moved()
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(last) >= c.writeTimeout {
 			return err
 		}
-		seg = seg[n:]
 	}
-	return nil
 }
 
 // frame is one received frame; body is the receiver's own.

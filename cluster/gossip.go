@@ -133,6 +133,7 @@ func gossipAddr(addr string, bound net.Addr) (net.IP, int, error) {
 // Stop says goodbye to the peers and ends discovery. Whom the goodbye does not reach in time finds out by itself. Call it before Cluster.Stop.
 func (g *Gossip) Stop() error {
 	g.cancel()
+	_ = g.t.streams.Close() // interrupts Join, which has no context; Leave uses only packets
 	g.wg.Wait()
 	_ = g.m.Leave(500 * time.Millisecond)
 	err := g.m.Shutdown()
@@ -158,11 +159,15 @@ func (g *Gossip) run() {
 	pause := 200 * time.Millisecond
 	for {
 		seeds := g.missing()
-		if len(seeds) > 0 {
-			if _, err := g.m.Join(seeds); err != nil && g.ctx.Err() == nil {
-				g.log.Debug("cluster: some seed nodes did not respond", "error", err)
-			}
+		var joins sync.WaitGroup
+		for _, seed := range seeds {
+			joins.Go(func() {
+				if err := g.join(seed); err != nil && g.ctx.Err() == nil {
+					g.log.Debug("cluster: a seed node did not respond", "seed", seed, "error", err)
+				}
+			})
 		}
+		joins.Wait()
 		if peers, _ := g.Peers(); len(peers) > 0 || len(seeds) == 0 {
 			pause = 30 * time.Second
 		} else {
@@ -181,6 +186,24 @@ func (g *Gossip) run() {
 		case <-timer.C:
 		}
 	}
+}
+
+// join contacts one seed. It resolves the name itself, because memberlist's lookup cannot be canceled.
+func (g *Gossip) join(seed string) error {
+	host, port, err := net.SplitHostPort(seed)
+	if err != nil {
+		return err
+	}
+	ips, err := net.DefaultResolver.LookupHost(g.ctx, host)
+	if err != nil {
+		return err
+	}
+	var addrs []string
+	for _, ip := range ips {
+		addrs = append(addrs, net.JoinHostPort(ip, port))
+	}
+	_, err = g.m.Join(addrs)
+	return err
 }
 
 // missing returns the addresses to try that are neither this node's nor a known peer's.

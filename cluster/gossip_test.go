@@ -2,9 +2,13 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
+	"net"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -186,4 +190,27 @@ func TestGossipDoesNotLookForWhoIsGone(t *testing.T) {
 	if got := g.missing(); len(got) != 1 || got[0] != "127.0.0.1:1" {
 		t.Errorf("it dials %v", got)
 	}
+}
+
+func TestSilentSeedsDoNotDelayStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		c := start(t, "a", func(c *Config) {
+			c.Advertise = "127.0.0.1:1"
+			c.NewListener = func(string) (net.Listener, error) { return make(slowLink), nil }
+			c.Dial = func(context.Context, string) (net.Conn, error) {
+				dials.Add(1)
+				silent, _ := net.Pipe()
+				return silent, nil
+			}
+		})
+		g := startGossip(t, c, "127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4")
+		if synctest.Wait(); dials.Load() != 3 {
+			t.Errorf("%d of 3 seeds are being dialed", dials.Load())
+		}
+		began := time.Now()
+		if err := g.Stop(); err != nil || time.Since(began) > 0 {
+			t.Errorf("Stop waited %v: %v", time.Since(began), err)
+		}
+	})
 }

@@ -50,12 +50,13 @@ type ReporterConfig struct {
 }
 
 const (
-	reportTimeout   = lease.Duration // a later answer is worth nothing
-	maxReportsOut   = 8
-	ownEvery        = 3               // beats; the lease has 0.9 s left when the next report to itself is made, which no network can lose
-	registryRefresh = 5 * time.Second // how old the leader's Age of an active fetch may be
-	registryBytes   = 4 << 20         // of lines in one report, far below MaxPayload
-	registryIdle    = 2 * time.Second // of a fetch that is older than this the leader's Age is exact
+	reportTimeout    = lease.Duration // a later answer is worth nothing
+	maxReportsOut    = 8
+	ownEvery         = 3               // beats; the lease has 0.9 s left when the next report to itself is made, which no network can lose
+	registryRefresh  = 5 * time.Second // how old the leader's Age of an active fetch may be
+	registryBytes    = 4 << 20         // of lines in one report, far below MaxPayload
+	registryMinBytes = 32 << 10        // the least that registryState.budget shrinks to
+	registryIdle     = 2 * time.Second // of a fetch that is older than this the leader's Age is exact
 )
 
 // Reporter sends this broker's reports and holds its lease. Run does the work; the other methods may be called from any
@@ -190,7 +191,8 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 		rep.Sessions, rep.Earlier, answered = r.cfg.Sessions()
 	}
 	delta := r.registryDelta(leader, rep, sent)
-	raw, err := r.cfg.Caller.Call(ctx, ToDirectory(leader), MethodReport, rep.encode())
+	payload := rep.encode()
+	raw, err := r.cfg.Caller.Call(ctx, ToDirectory(leader), MethodReport, payload)
 	var reply ReportReply
 	if err == nil {
 		reply, err = decodeReportReply(raw)
@@ -210,6 +212,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 	}
 	r.registryMu.Lock()
 	if delta {
+		r.registry.adapt(leader, len(payload), r.cfg.Clock.Boot()-sent, err)
 		r.registry.settle(leader, rep.RegistrySeq, err == nil && reply.RegistrySeq == rep.RegistrySeq)
 	} else if err == nil && reply.RegistrySeq != r.registry.acked && !r.registry.flying && r.registry.leader == leader {
 		r.registry.reset(leader)
@@ -261,6 +264,7 @@ type registryState struct {
 	leader  id.DirectoryID
 	seq     uint64 // of the last change made
 	acked   uint64
+	budget  int  // bytes of fetches in one report
 	flying  bool // a change is on its way; the next waits for its fate
 	known   map[FetchKey]toldFetch
 	pending map[FetchKey]toldFetch // known once the change is taken
@@ -273,7 +277,22 @@ type toldFetch struct {
 }
 
 func (s *registryState) reset(leader id.DirectoryID) {
-	*s = registryState{leader: leader, known: map[FetchKey]toldFetch{}}
+	if s.leader != leader || s.budget == 0 {
+		s.budget = registryBytes
+	}
+	*s = registryState{leader: leader, budget: s.budget, known: map[FetchKey]toldFetch{}}
+}
+
+// adapt sizes reports to the link. The lease fixes their timeout, so a report that was too large
+// for it would fail again on every attempt.
+func (s *registryState) adapt(leader id.DirectoryID, size int, took time.Duration, err error) {
+	switch {
+	case s.leader != leader:
+	case errors.Is(err, ErrTimeout) && size > registryMinBytes:
+		s.budget = max(size/4, registryMinBytes)
+	case err == nil && took < reportTimeout/4:
+		s.budget = min(max(s.budget, 2*size), registryBytes)
+	}
 }
 
 func (s *registryState) settle(leader id.DirectoryID, seq uint64, taken bool) {
@@ -309,7 +328,7 @@ func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Du
 		told, known := s.known[k]
 		moved := f.Age <= now-told.at && (now-told.at > registryRefresh || f.Age > registryIdle)
 		if !known || moved || f.Closed != told.closed || f.End != told.end {
-			if size += f.size(); size > registryBytes { // it goes with a later report
+			if size += f.size(); size > s.budget && len(rep.Fetches) > 0 { // it goes with a later report
 				if known {
 					next[k] = told
 				}

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -71,6 +70,7 @@ func (c *Cluster) handle(method string, h handler) {
 // changed any more, even after Call has returned. A call to this node itself runs the handler here. Errors: *Error from the
 // handler or the port, ErrUnreachable (with ErrRefused, ErrWrongPeer, ErrHandshake), ErrLost, ErrTimeout,
 // context.Canceled, ErrStopped, ErrTooLarge; NotSent tells which of them are safe to repeat.
+// If the request or reply can be large, bound the call with idle.WithTimeout instead of a deadline.
 func (c *Cluster) Call(ctx context.Context, t Target, method string, payload []byte) ([]byte, error) {
 	return c.call(ctx, t, classControl, method, payload)
 }
@@ -196,7 +196,7 @@ func (c *Cluster) peer(addr string, dir id.DirectoryID, cl class) (*peerConn, er
 	if p := c.peers[k]; p != nil {
 		return p, nil
 	}
-	p := &peerConn{ready: make(chan struct{}), pending: map[uint64]chan frame{}}
+	p := &peerConn{ready: make(chan struct{}), pending: map[uint64]pendingCall{}}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	c.peers[k] = p
 	c.wg.Go(func() { c.runPeer(k, p, addr) })
@@ -233,8 +233,14 @@ type peerConn struct {
 	mu      sync.Mutex
 	peer    Peer
 	next    uint64
-	pending map[uint64]chan frame
+	pending map[uint64]pendingCall
 	retired bool // ends with its last call
+}
+
+// pendingCall waits for its reply.
+type pendingCall struct {
+	ctx   context.Context
+	reply chan frame // buffered
 }
 
 // established returns the connection once the dial has succeeded, else nil.
@@ -268,6 +274,7 @@ func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
 	}
 	p.peer = peer
 	p.conn = newConn(c.ctx, nc, &c.cfg)
+	p.conn.sending.report = p.progress
 	c.mu.Lock()
 	p.conn.push(frameIdentity, 0, c.self.append(nil)) // what the handshake said may have changed since
 	close(p.ready)
@@ -294,16 +301,16 @@ func (c *Cluster) remove(k peerKey, p *peerConn) {
 }
 
 func (p *peerConn) readReplies(nc net.Conn, cl class) error {
-	br := bufio.NewReaderSize(nc, 64<<10)
+	replies := newReplyReader(nc, p.progress)
 	for {
-		f, err := readFrame(br, maxFrame, cl == classBulk)
+		f, err := replies.next(cl == classBulk)
 		if err != nil {
 			return err
 		}
 		switch f.typ {
 		case frameReply, frameError:
 			p.mu.Lock()
-			if ch := p.pending[f.call]; ch != nil { // else the caller has gone
+			if ch := p.pending[f.call].reply; ch != nil { // else the caller has gone
 				ch <- f // has room
 			}
 			p.doneLocked(f.call)
@@ -330,7 +337,7 @@ func (p *peerConn) call(ctx context.Context, method string, payload []byte) ([]b
 	}
 	p.next++
 	call := p.next
-	p.pending[call] = ch
+	p.pending[call] = pendingCall{ctx, ch}
 	p.mu.Unlock()
 	var fixed [5 + 255]byte
 	if d, ok := ctx.Deadline(); ok {

@@ -21,7 +21,9 @@ type streams struct {
 	c    *Cluster
 	kind byte
 	ch   chan net.Conn
-	done chan struct{}
+
+	ctx    context.Context // ended by Close and Cluster.Stop
+	cancel context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
@@ -54,7 +56,8 @@ func (s *streams) all() []*streamConn {
 }
 
 func newStreams(c *Cluster, kind byte) *streams {
-	s := &streams{c: c, kind: kind, ch: make(chan net.Conn), done: make(chan struct{}), open: map[*streamConn]struct{}{}}
+	s := &streams{c: c, kind: kind, ch: make(chan net.Conn), open: map[*streamConn]struct{}{}}
+	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.acceptor[kind] != nil {
@@ -84,9 +87,7 @@ func (s *streams) offer(nc net.Conn, peer Peer) {
 	}
 	select {
 	case s.ch <- sc:
-	case <-s.done:
-		sc.Close()
-	case <-s.c.ctx.Done():
+	case <-s.ctx.Done():
 		sc.Close()
 	}
 }
@@ -96,13 +97,12 @@ func (s *streams) Accept() (net.Conn, error) {
 	select {
 	case nc := <-s.ch:
 		return nc, nil
-	case <-s.done:
-	case <-s.c.ctx.Done():
+	case <-s.ctx.Done():
 	}
 	return nil, fmt.Errorf("%w: %w", ErrStopped, net.ErrClosed)
 }
 
-// Close ends Accept and closes the connections that it and dial returned.
+// Close interrupts Accept and dial, and closes the connections that they returned.
 func (s *streams) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -110,7 +110,7 @@ func (s *streams) Close() error {
 		return nil
 	}
 	s.closed = true
-	close(s.done)
+	s.cancel()
 	open := s.open
 	s.open = map[*streamConn]struct{}{}
 	s.mu.Unlock()
@@ -135,7 +135,7 @@ func (s *streams) dial(t Target, timeout time.Duration) (net.Conn, error) {
 	if dir == s.c.cfg.Directory {
 		addr = s.c.Self().Addr
 	}
-	ctx, cancel := s.c.ctx, context.CancelFunc(func() {})
+	ctx, cancel := s.ctx, context.CancelFunc(func() {})
 	if timeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 	}

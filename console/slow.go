@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -76,9 +77,18 @@ type promptConn struct{ net.Conn }
 
 func (c promptConn) Asked() { keepPlace(c.Conn) }
 
-func (c promptConn) Write(b []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(writeWait)); err != nil {
-		return 0, err
+// writeChunk is the number of bytes that a client must accept within writeWait.
+const writeChunk = 64 << 10
+
+func (c promptConn) Write(b []byte) (written int, err error) {
+	for chunk := range slices.Chunk(b, writeChunk) {
+		if err := c.SetWriteDeadline(time.Now().Add(writeWait)); err != nil {
+			return written, err
+		}
+		n, err := c.Conn.Write(chunk)
+		if written += n; err != nil {
+			return written, err
+		}
 	}
-	return c.Conn.Write(b)
+	return written, nil
 }

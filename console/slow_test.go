@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -131,4 +132,19 @@ func TestOnlyWholeRequestsKeepTheirPlaces(t *testing.T) {
 	if close(leave); !answered(long) {
 		t.Error("a whole request has lost its place")
 	}
+}
+
+func TestLargeResponseReachesASlowReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, client := net.Pipe()
+		go func() {
+			defer server.Close()
+			if n, err := (promptConn{server}).Write(make([]byte, 1<<20)); n != 1<<20 || err != nil {
+				t.Errorf("wrote %d bytes: %v", n, err)
+			}
+		}()
+		for err := error(nil); err == nil; time.Sleep(time.Second) {
+			_, err = client.Read(make([]byte, 20_000))
+		}
+	})
 }

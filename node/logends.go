@@ -9,6 +9,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -30,11 +31,11 @@ func (n *node) logEnds(ctx context.Context, of []id.TopicPartition) []id.Offset 
 			led[p.Leader] = append(led[p.Leader], i)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, endsLimit)
-	defer cancel()
 	var wg sync.WaitGroup
 	for leader, places := range led {
 		wg.Go(func() {
+			ctx, cancel := idle.WithTimeout(ctx, endsLimit)
+			defer cancel()
 			asked := make([]id.TopicPartition, len(places))
 			for i, at := range places {
 				asked[i] = of[at]

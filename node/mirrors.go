@@ -12,6 +12,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/internal/mirror"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -115,13 +116,13 @@ func (n *node) handleMirror(ctx context.Context, _ cluster.Peer, payload []byte)
 
 // mirrorProgress collects the reports of the current partition leaders. Those of a broker that does not respond are missing.
 func (n *node) mirrorProgress(ctx context.Context, name string) []api.Partition {
-	ctx, cancel := context.WithTimeout(ctx, endsLimit)
-	defer cancel()
 	brokers := state.WithBrokerRole(n.raft.View().LiveBrokers())
 	reports := make([][]api.Partition, len(brokers))
 	var wg sync.WaitGroup
 	for i, b := range brokers {
 		wg.Go(func() {
+			ctx, cancel := idle.WithTimeout(ctx, endsLimit)
+			defer cancel()
 			var led []api.Partition
 			if reply, err := n.cluster.CallBulk(ctx, cluster.ToBroker(b.ID), methodMirrorProgress, []byte(name)); err != nil || json.Unmarshal(reply, &led) != nil {
 				return

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/console/pages"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/internal/reread"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -184,10 +185,8 @@ type told[T any] struct {
 
 // each asks all other live brokers for what a method answers in JSON.
 func each[T any](ctx context.Context, s seat, method string, payload []byte) map[id.BrokerID]told[T] {
-	ctx, cancel := context.WithTimeout(ctx, toldLimit)
-	defer cancel()
 	call := s.n.cluster.Call
-	if method == methodGuests { // it may be megabytes
+	if method == methodGuests || method == methodClients { // megabytes would delay heartbeats
 		call = s.n.cluster.CallBulk
 	}
 	out := map[id.BrokerID]told[T]{}
@@ -199,6 +198,8 @@ func each[T any](ctx context.Context, s seat, method string, payload []byte) map
 			continue
 		}
 		wg.Go(func() {
+			ctx, cancel := idle.WithTimeout(ctx, toldLimit)
+			defer cancel()
 			var t told[T]
 			text, err := call(ctx, cluster.ToBroker(b.ID), method, payload)
 			if t.err = err; err == nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
 	"github.com/barnabas-mq/barnabas/partition/replication"
@@ -70,9 +71,9 @@ func (s *PeerSource) Fetch(ctx context.Context, req *Request) (Response, error) 
 	return Response{Partitions: res.Partitions, Session: s.session != 0 && s.epoch > 0}, nil
 }
 
-// call allows a second per MiB of the largest batch, which arrives in one piece however slow the link is.
+// call times out on lack of progress. The leader gets a second per MiB to read the largest batch.
 func (s *PeerSource) call(ctx context.Context, req *Request) (*peerwire.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.env.ReplicaFetchWait+10*time.Second+time.Duration(req.LargestBatch>>20)*time.Second)
+	ctx, cancel := idle.WithTimeout(ctx, s.env.ReplicaFetchWait+10*time.Second+time.Duration(req.LargestBatch>>20)*time.Second)
 	defer cancel()
 	self, _ := s.env.Self()
 	wire := peerwire.Request{Replica: self, SessionID: s.session, SessionEpoch: s.epoch, MaxWait: req.MaxWait, MaxBytes: s.env.ReplicaReplyBytes,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/internal/peerwire"
@@ -145,7 +146,7 @@ func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
 }
 
 func (r *Replica) askLeader(ctx context.Context, due repair, at id.Offset, patch []byte) (next id.Offset, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := idle.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	req, _ := binary.Append(nil, binary.BigEndian, peerwire.CheckRequest{Topic: r.TopicID, Partition: r.ID.Partition, Epoch: due.epoch, Offset: at}) // all fields have a fixed size
 	reply, err := r.env.Call(ctx, due.leader, peerwire.MethodCheck, append(req, patch...))
