@@ -31,9 +31,10 @@ type Cluster struct {
 	// lines limits those about refused connections.
 	lines loglimit.Limit[refusedPeer]
 	// sought is the last member of a cluster that looked here for another data directory.
-	sought atomic.Pointer[Peer]
-	keys   atomic.Pointer[trust.Keys] // nil: plain text alone
-	blank  *trust.Keys                // shown while there are none
+	sought  atomic.Pointer[Peer]
+	misdial atomic.Pointer[Misdial]
+	keys    atomic.Pointer[trust.Keys] // nil: plain text alone
+	blank   *trust.Keys                // shown while there are none
 
 	ctx    context.Context // ended by Stop, its cause is ErrStopped
 	cancel context.CancelCauseFunc
@@ -338,6 +339,9 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 	peer := Peer{Identity: identity, Member: isMember(self, identity), Certified: card != nil, Expired: card != nil && card.Expired}
 	if status == statusWrongPeer && identity.ClusterID != "" && identity.Directory != self.Directory {
 		c.sought.Store(&peer)
+		c.recordMisdial(nc, identity.Directory)
+	} else if status == statusWrongCluster {
+		c.recordMisdial(nc, identity.Directory)
 	}
 	if err != nil {
 		if status != statusOK { // a reason that the dialer can use

@@ -11,11 +11,13 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster/trust"
+	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
 // Standing is what a node knows of a directory that a certificate names.
@@ -242,6 +244,9 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 	var shown []*x509.Certificate
 	if shown = s.ConnectionState().PeerCertificates; keys != nil && len(shown) > 0 {
 		card, err := keys.Read(shown, time.Now())
+		if errors.Is(err, trust.ErrUntrusted) && strings.HasPrefix(shown[0].Issuer.CommonName, trust.AuthorityPrefix) {
+			c.recordMisdial(nc, id.DirectoryID(shown[0].Subject.CommonName))
+		}
 		if err != nil {
 			return s, 0, nil, err
 		}

@@ -25,6 +25,9 @@ const (
 	FirstLifetime = TokenLifetime
 )
 
+// AuthorityPrefix precedes the cluster ID in the common name of an Authority.
+const AuthorityPrefix = "barnabas cluster "
+
 // Authority signs the certificates of one cluster. Every voter has its key.
 type Authority struct {
 	Certificate *x509.Certificate
@@ -53,7 +56,7 @@ var (
 )
 
 func authority(clusterID string, key ed25519.PrivateKey) (*Authority, error) {
-	t := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "barnabas cluster " + clusterID}, NotBefore: began, NotAfter: never,
+	t := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: AuthorityPrefix + clusterID}, NotBefore: began, NotAfter: never,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign}
 	raw, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
