@@ -15,6 +15,8 @@ x-environment: &environment
   BARNABAS_VOTERS: node-1@barnabas-1:7946,node-2@barnabas-2:7946,node-3@barnabas-3:7946
   # Set it before the first start (openssl rand -hex 16) to make the brokers authenticate each other.
   BARNABAS_CLUSTER_SECRET: ${BARNABAS_CLUSTER_SECRET:-}
+  # After losing a volume: BARNABAS_REPLACE=true docker compose up --detach --wait barnabas-3
+  BARNABAS_REPLACE: ${BARNABAS_REPLACE:-false}
 
 services:
   barnabas-1:

@@ -248,7 +248,7 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("no leader for %s", tell.Count(v.Offline, "partition"))
 			}
 			if len(v.Unserved) > 0 {
-				return fmt.Errorf("%s unavailable: see /readyz and the logs of the leaders", tell.Count(len(v.Unserved), "partition"))
+				return fmt.Errorf("%s unavailable: run `barnabas cluster doctor` for the cause", tell.Count(len(v.Unserved), "partition"))
 			}
 			return nil
 		}}

@@ -24,7 +24,7 @@ var (
 	descImbalance  = desc("barnabas_partitions_not_preferred_leader", "Partitions led by a replica other than the preferred one. Exported by the controller.")
 	descController = desc("barnabas_active_controller", "1 if this node is the controller, otherwise 0.")
 	descPartitions = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
-	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader is still waiting after `cluster recover`. Exported by the controller.")
+	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. Exported by the controller.")
 	descLacking    = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
 	descMembers    = desc("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
 	descLagSum     = desc("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
@@ -66,6 +66,7 @@ type StateMetrics struct {
 	Controls func() bool                                            // this node is the controller, and so the coordinator
 	Ends     func(context.Context, []id.TopicPartition) []id.Offset // high watermarks, -1 where no leader tells; nil: no lag is shown
 	Counts   func() groupcoord.Counts                               // of this node's coordinator
+	Unserved func(context.Context) []id.TopicPartition              // partitions whose leaders do not serve them; may be nil
 }
 
 var _ prometheus.Collector = StateMetrics{}
@@ -87,7 +88,7 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 	controls := m.Controls == nil || m.Controls()
 	gauge(descController, oneIf(controls))
 	if controls {
-		wholeCluster(v, gauge)
+		m.wholeCluster(v, gauge)
 		m.groups(v, gauge)
 		transactions(v, time.Now(), gauge)
 	}
@@ -104,7 +105,7 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 // wholeCluster shows what all nodes know alike.
-func wholeCluster(v *state.View, gauge gaugeFunc) {
+func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 	gauge(descBrokers, float64(len(state.WithBrokerRole(v.LiveBrokers()))))
 	for _, b := range state.WithBrokerRole(v.LiveBrokers()) {
 		address := ""
@@ -118,13 +119,19 @@ func wholeCluster(v *state.View, gauge gaugeFunc) {
 	gauge(descEphemerals, float64(v.EphemeralCount()))
 	gauge(descZnodeBytes, float64(v.ZnodeBytes()))
 	gauge(descMetadata, float64(v.ClientBytes()))
+	unserved := map[id.TopicPartition]bool{}
+	if m.Unserved != nil {
+		for _, tp := range m.Unserved(context.Background()) {
+			unserved[tp] = true
+		}
+	}
 	var all tell.Partitions
 	imbalance := 0.0
 	v.Topics(func(t *state.Topic) bool {
 		gauge(descPartitions, float64(t.Partitions), t.Name)
-		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
+		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
 			leader := p.Leader
-			if p.MetadataLost { // its leader waits for brokers, or for an operator
+			if p.MetadataLost || unserved[id.TopicPartition{Topic: t.Name, Partition: n}] { // its leader waits for brokers, or for an operator
 				leader = id.NoBroker
 			}
 			imbalance += oneIf(p.Leader != id.NoBroker && p.Leader != p.Replicas[0])

@@ -219,7 +219,7 @@ func TestMovedCluster(t *testing.T) {
 	other.Configure(map[string]string{"barnabas.join": at(1)})
 	other.Start()
 	testtool.Eventually(t, harness.StartLimit, func() error {
-		if other.Logged("cannot join "+at(1), "start with an empty log.dirs") == 0 {
+		if other.Logged("expects a member at "+at(1), "belongs to another cluster", "Keep every data directory") == 0 {
 			return fmt.Errorf("a node of another cluster says nothing:\n%s", other.Log(10))
 		}
 		return nil

@@ -9,10 +9,10 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/broker"
-	"github.com/barnabas-mq/barnabas/cluster"
 	"github.com/barnabas-mq/barnabas/cluster/trust"
 	"github.com/barnabas-mq/barnabas/console"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -23,9 +23,10 @@ var _ console.Node = (*node)(nil)
 
 // Unhealthy lists what an operator should look at.
 func (n *node) Unhealthy() (why []console.Reason) {
-	if astray := n.astray.text(); astray != "" {
-		why = append(why, console.Reason{Name: "membership", Detail: astray})
+	if conflict := n.conflict.text(); conflict != "" {
+		why = append(why, console.Reason{Name: tell.ReasonConflict, Detail: conflict})
 	}
+	why = append(why, n.availabilityReasons()...)
 	if lost := n.authorityLost(); lost != "" {
 		why = append(why, console.Reason{Name: "certificates", Detail: lost})
 	}
@@ -125,17 +126,6 @@ func (n *node) Status() any {
 	return s
 }
 
-// lostData says that a cluster looks here for a member, whose place this empty node must not leave for a cluster of its own: clients would find both
-// under one name. "" says that none does.
-func (n *node) lostData() string {
-	p, ok := n.cluster.SoughtBy()
-	if !ok {
-		return ""
-	}
-	return fmt.Sprintf("cluster %s has a member at this address, but its data is not in %s: restore its data directory, or start this node with "+
-		"--join %s for instructions on replacing it; to create a new cluster here, stop the old cluster's nodes and restart this one", p.ClusterID, n.dir.path, p.Addr)
-}
-
 // access is who may do what over the admin port; nil: nobody can show who he is, on any port.
 func (n *node) access() *console.Access {
 	var logins []*broker.SASL
@@ -195,13 +185,8 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	case has || n.dir.clusterID() != "":
 		return "", errors.New("this data directory belongs to a cluster already")
 	}
-	if lost := n.lostData(); lost != "" {
-		return "", errors.New(lost)
-	}
-	for _, seed := range n.cfg.Join { // one configuration for all nodes may name the first one too
-		if peer, err := n.cluster.Probe(ctx, cluster.ToAddr(seed)); err == nil && peer.ClusterID != "" {
-			return "", fmt.Errorf("this node is configured to join %s (barnabas.join), which belongs to cluster %s already: init is for the first node of a cluster", seed, peer.ClusterID)
-		}
+	if err := n.mayFound(ctx); err != nil {
+		return "", err
 	}
 	if n.cluster.Keys() == nil {
 		a, err := trust.NewAuthority(n.clusterID())

@@ -13,7 +13,7 @@ func (n *node) assembleMetrics() (registry, ofPartitions metricsRegistry) {
 	registry, ofPartitions = newMetricsRegistry(), newMetricsRegistry()
 	ofPartitions.MustRegister(console.PartitionMetrics{View: n.raft.View, Controls: n.controls, Logs: n.marks})
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		console.StateMetrics{View: n.raft.View, Controls: n.controls, Ends: n.logEnds, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
+		console.StateMetrics{View: n.raft.View, Controls: n.controls, Ends: n.logEnds, Unserved: n.unserved, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
 	n.metrics = newMetrics(registry.Registry)
 	n.metrics.general, n.metrics.perPartition = registry, ofPartitions
 	n.registerGauges(registry)

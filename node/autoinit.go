@@ -11,6 +11,9 @@ const initAfterHeartbeats = 3
 
 // autoInit implements Config.Init. When it declines, Unready reports why.
 func (n *node) autoInit(ctx context.Context) error {
+	if n.cfg.Init && len(n.raft.Members()) > 1 {
+		n.log.Warn("--init would create a second cluster if this node lost its data while the others are down: set barnabas.join to their addresses")
+	}
 	if !n.cfg.Init || n.member || len(n.raft.Members()) > 0 {
 		return nil
 	}

@@ -23,7 +23,7 @@ func (n *node) onlyOne(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, whoLimit)
 		defer cancel()
 		if who, err := n.cluster.Call(ctx, cluster.ToAddr(before), methodWho, nil); err == nil && string(who) == string(n.dir.Directory) {
-			return fmt.Errorf("the data directory %s is a copy of that of the node at %s, which is running: give this node an empty log.dirs, or stop that one first", n.dir.path, before)
+			return fmt.Errorf("the data directory %s is a copy of that of the node at %s, which is running: set log.dirs to a new directory, or stop that one first", n.dir.path, before)
 		}
 	}
 	return n.dir.livesAt(now)

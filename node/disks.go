@@ -57,7 +57,7 @@ func (d *dataDir) openDisk(path string, adopt bool, mountPoint func(string) stri
 	case more.Home == d.Directory:
 		return more, nil
 	case more.Home == "" && !unused && more.ClusterID == "":
-		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, probably from a start with only this directory: delete its contents, or %w", path, errNotOurs)
+		err = fmt.Errorf("data directory %s has the metadata log of a node that belongs to no cluster, probably from a start with only this directory: move its contents aside, or %w", path, errNotOurs)
 	case more.Home == "" && !unused:
 		err = fmt.Errorf("data directory %s has the metadata log of a node, and is not the first in log.dirs: %w", path, errNotOurs)
 	case more.Home != "" && !adopt:

@@ -81,7 +81,7 @@ func TestLogDirsAtEachStart(t *testing.T) {
 	}
 	for why, f := range map[string]first{
 		"not the first":                {path: "/z", dirs: "/m"},
-		"delete its contents, or":      {path: "/z", dirs: "/a"},
+		"move its contents aside, or":  {path: "/z", dirs: "/a"},
 		"holds only replicas":          {path: "/b/kafka", dirs: "/a"},
 		"first in log.dirs":            {path: "/b/kafka", dirs: "/a", id: "of-a"},
 		"belongs to the node":          {path: "/z", dirs: "/b/kafka"},

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/cluster"
-	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 // A voter of barnabas.voters with an empty directory is new, or it has lost what it voted for and what it acknowledged. The
@@ -19,6 +19,10 @@ import (
 
 // methodKnows asks a voter whether the caller's directory was registered before; the answer is one of the bytes below.
 const methodKnows = "node.knows"
+
+// asInitialVoter is the payload of methodKnows from a node of barnabas.voters. If the Raft configuration
+// lacks such a node, it was replaced or removed. Version 0.2.0 ignores the payload.
+const asInitialVoter = "v"
 
 const (
 	knowsNot = 'n' // it was not, or there is no cluster yet
@@ -42,8 +46,8 @@ func (d *dataDir) isBlank() (bool, error) {
 }
 
 // handleKnows answers methodKnows.
-func (n *node) handleKnows(_ context.Context, p cluster.Peer, _ []byte) ([]byte, error) {
-	if _, known := n.raft.View().BrokerByDirectory(p.Directory); known {
+func (n *node) handleKnows(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
+	if _, known := n.raft.View().BrokerByDirectory(p.Directory); known || string(payload) == asInitialVoter && n.outsideRaft(p.Directory) {
 		return []byte{knows}, nil
 	}
 	select {
@@ -59,28 +63,35 @@ func (n *node) handleKnows(_ context.Context, p cluster.Peer, _ []byte) ([]byte,
 
 // mayVote returns when this node may take part in Raft; its error says why it never may.
 func (n *node) mayVote(ctx context.Context) error {
-	if !n.blank {
+	if !n.blank || n.cfg.DirectoryID == "" {
 		return nil
 	}
-	var ask []id.DirectoryID
+	if len(n.cfg.Voters) > 0 && n.cfg.Replace && (len(n.cfg.Join) > 0 || n.cfg.Token != "") {
+		return n.retireIdentity() // the cluster exists, and may not respond to a node without a certificate
+	}
+	for _, seed := range n.cfg.Join {
+		if answer, _ := n.askKnows(ctx, cluster.ToAddr(seed), nil); answer == knows {
+			return n.retireIdentity()
+		}
+	}
+	var ask []config.Voter
 	for _, v := range n.cfg.Voters {
 		if v.Directory != n.dir.Directory {
-			ask = append(ask, v.Directory)
+			ask = append(ask, v)
 		}
 	}
 	say := time.Now().Add(sayAfter)
 	for {
-		var left []id.DirectoryID
+		var left []config.Voter
 		var waits []string
-		for _, d := range ask {
-			answer, why := n.askKnows(ctx, d)
+		for _, v := range ask {
+			answer, why := n.askVoter(ctx, v)
 			switch answer {
 			case knowsNot:
 			case knows:
-				return fmt.Errorf("the data directory %s is empty, but this node (%s) was a cluster member: it cannot rejoin under the same identity without "+
-					"its log and votes: restore its data directory", n.dir.path, n.dir.Directory)
+				return n.retireIdentity()
 			default:
-				left, waits = append(left, d), append(waits, fmt.Sprintf("%s: %v", d, why))
+				left, waits = append(left, v), append(waits, fmt.Sprintf("%s: %v", v.Directory, why))
 			}
 		}
 		if ask = left; len(ask) == 0 {
@@ -98,10 +109,21 @@ func (n *node) mayVote(ctx context.Context) error {
 	}
 }
 
-func (n *node) askKnows(ctx context.Context, d id.DirectoryID) (answer byte, why error) {
+// askVoter asks an initial voter or its replacement. Only the former can confirm that this node is new.
+func (n *node) askVoter(ctx context.Context, v config.Voter) (answer byte, why error) {
+	answer, why = n.askKnows(ctx, cluster.ToDirectory(v.Directory), []byte(asInitialVoter))
+	if errors.Is(why, cluster.ErrWrongPeer) {
+		if other, _ := n.askKnows(ctx, cluster.ToAddr(v.Address), []byte(asInitialVoter)); other == knows {
+			return knows, nil
+		}
+	}
+	return answer, why
+}
+
+func (n *node) askKnows(ctx context.Context, to cluster.Target, payload []byte) (answer byte, why error) {
 	ctx, cancel := context.WithTimeout(ctx, knowsLimit)
 	defer cancel()
-	b, err := n.cluster.Call(ctx, cluster.ToDirectory(d), methodKnows, nil)
+	b, err := n.cluster.Call(ctx, to, methodKnows, payload)
 	switch {
 	case err != nil:
 		return 0, err

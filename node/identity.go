@@ -100,7 +100,7 @@ func (d *dataDir) load(want identity) error {
 	if d.Home != "" && want.Home == "" {
 		return fmt.Errorf("data directory %s holds only replicas: list the primary directory, whose ID is %s, first in log.dirs", d.path, d.Home)
 	}
-	if want.Directory != "" && want.Directory != d.Directory {
+	if want.Directory != "" && want.Directory != d.Directory && !replaces(d.Directory, want.Directory) {
 		return fmt.Errorf("data directory %s is %s, the configuration expects %s: it belongs to another node", d.path, d.Directory, want.Directory)
 	}
 	if want.ClusterID != "" && d.ClusterID != "" && want.ClusterID != d.ClusterID {
@@ -126,7 +126,7 @@ func (d *dataDir) readMeta() ([]byte, error) {
 		return other, nil
 	}
 	if err == nil && bytes.Contains(b, []byte(metaSum)) {
-		return nil, fmt.Errorf("%s and its copy are corrupt: restore one of them, or give this node an empty log.dirs and start it with --replace", d.metaFile())
+		return nil, fmt.Errorf("%s and its copy are corrupt: restore one of them, or move the directory aside, keep it, and start this node with --replace", d.metaFile())
 	}
 	return b, err
 }
@@ -151,7 +151,7 @@ func (d *dataDir) create(want identity) error {
 	}
 	for _, n := range names {
 		if n != ".lock" && n != "lost+found" && !strings.HasSuffix(n, ".tmp") {
-			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): use an empty directory", d.path, n)
+			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): restore that file, or set log.dirs to another directory", d.path, n)
 		}
 	}
 	d.Directory, d.Home, d.Strict = want.Directory, want.Home, true
@@ -264,14 +264,14 @@ func parseMeta(b []byte) (identity, error) {
 		case "version":
 			version = value
 		case "broker.id", "node.id":
-			return i, errors.New("written by Apache Kafka: adopt it with `barnabas migrate`, or give this node an empty log.dirs")
+			return i, errors.New("written by Apache Kafka: adopt it with `barnabas migrate`, or set log.dirs to another directory")
 		}
 	}
 	if version != "1" && version != "2" {
-		return i, fmt.Errorf("version %q, and this build reads 1 and 2: start a newer build, or give this node an empty log.dirs", version)
+		return i, fmt.Errorf("version %q, and this build reads 1 and 2: start a newer build, or set log.dirs to another directory", version)
 	}
 	if i.Directory == "" {
-		return i, errors.New("has no directory.id: the file is corrupt; restore it or start with an empty directory")
+		return i, errors.New("has no directory.id: the file is corrupt; restore it, or move the directory aside, keep it, and start this node with --replace")
 	}
 	return i, lines.Err()
 }

@@ -118,7 +118,7 @@ func TestIdentityRefusals(t *testing.T) {
 		"another node":    {map[string]string{"meta.properties": "version=1\ndirectory.id=a\n"}, identity{Directory: "b"}, "another node"},
 		"another cluster": {map[string]string{"meta.properties": "version=1\ndirectory.id=a\ncluster.id=x\n"}, identity{ClusterID: "y"}, "belongs to cluster x"},
 		"kafka's":         {map[string]string{"meta.properties": "version=1\nnode.id=1\ndirectory.id=a\n"}, identity{}, "Apache Kafka"},
-		"kafka 1.1's":     {map[string]string{"meta.properties": "#Thu Dec 17 09:00:00 UTC 2026\nversion=0\nbroker.id=0\n"}, identity{}, "Apache Kafka: adopt it with `barnabas migrate`, or give this node an empty log.dirs"},
+		"kafka 1.1's":     {map[string]string{"meta.properties": "#Thu Dec 17 09:00:00 UTC 2026\nversion=0\nbroker.id=0\n"}, identity{}, "Apache Kafka: adopt it with `barnabas migrate`, or set log.dirs to another directory"},
 		"damaged":         {map[string]string{"meta.properties": "version=1\n"}, identity{}, "corrupt"},
 		"both damaged":    {map[string]string{"meta.properties": "version=1\ndirectory.id=a\nchecksum=00000000\n", "meta.properties.copy": "x"}, identity{}, "corrupt"},
 		"newer":           {map[string]string{"meta.properties": "version=3\ndirectory.id=a\n"}, identity{}, "version"},

@@ -27,11 +27,7 @@ func (n *node) join(ctx context.Context) error {
 	if err := n.certify(ctx); err != nil {
 		return err
 	}
-	if len(n.cfg.Join) == 0 || len(n.cfg.Voters) > 0 {
-		return nil
-	}
-	if n.dir.clusterID() != "" {
-		n.findAstray(ctx)
+	if len(n.cfg.Join) == 0 || len(n.cfg.Voters) > 0 || n.dir.clusterID() != "" {
 		return nil
 	}
 	reg, err := n.registration()
@@ -78,19 +74,6 @@ func (n *node) join(ctx context.Context) error {
 // votes says whether this node is a voter.
 func (n *node) votes() bool {
 	return slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == n.dir.Directory })
-}
-
-// findAstray finds out that this node was told to join a cluster and has its data from another one.
-func (n *node) findAstray(ctx context.Context) {
-	for _, seed := range n.cfg.Join {
-		if _, err := n.cluster.Probe(ctx, cluster.ToAddr(seed)); errors.Is(err, cluster.ErrOtherCluster) {
-			why := fmt.Sprintf("cannot join %s: data directory %s belongs to cluster %s, and that node to another one; to join it, start with an empty log.dirs",
-				seed, n.dir.path, n.dir.clusterID())
-			n.astray.note(why)
-			n.log.Warn(why)
-			return
-		}
-	}
 }
 
 func (n *node) joinThrough(ctx context.Context, seed string, me []byte) error {

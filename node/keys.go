@@ -73,7 +73,7 @@ func (n *node) openKeys() (*trust.Keys, error) {
 	if err == nil {
 		k, err := trust.Parse(text)
 		if err != nil {
-			return nil, fmt.Errorf("%s is corrupt: %w: remove it and start this node with a join token (`barnabas cluster token --for %s` on another node)", n.dir.keysFile(), err, n.dir.Directory)
+			return nil, fmt.Errorf("%s is corrupt: %w: move it aside and start this node with a join token (`barnabas cluster token --for %s` on another node)", n.dir.keysFile(), err, n.dir.Directory)
 		}
 		return n.again(k)
 	}

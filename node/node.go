@@ -98,7 +98,7 @@ type node struct {
 	served     chan struct{}                // closed when the client ports are open
 	over       chan struct{}                // closed when this node stops
 	outside    reason                       // why the others do not take this node in
-	astray     reason                       // which other cluster it was told to join
+	conflict   reason                       // another cluster is at the address of a member; written by watchConflicts
 	silent     reason                       // which voters do not answer, while this node serves nobody
 	gone       reason                       // that another directory has the place of this one
 	open       chan struct{}                // closed when the replicas may be opened
@@ -109,6 +109,8 @@ type node struct {
 	replaceable   atomic.Bool // a disk is stalled or the metadata disk is full, and the other voters are healthy; written by watchDisks
 	disksQuery    diskQuery[[]partition.DiskInfo]
 	fullQuery     diskQuery[string]
+	outagesQuery  diskQuery[[]partition.Outage]
+	scanOutages   func() []partition.Outage // called only through outagesQuery
 	replicasQuery diskQuery[[]console.Reason]
 
 	plainOnce sync.Once
@@ -135,7 +137,7 @@ func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 		if err != nil {
 			return err
 		}
-		if err = n.run(ctx); !errors.Is(err, raftmeta.ErrStartAgain) || ctx.Err() != nil {
+		if err = n.run(ctx); !errors.Is(err, raftmeta.ErrStartAgain) && !errors.Is(err, errNewIdentity) || ctx.Err() != nil {
 			return err
 		}
 		log.Warn("restarting the node in-process", "why", err)
@@ -155,6 +157,10 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 			n.dir.close()
 		}
 	}()
+	if replaces(n.dir.Directory, cfg.DirectoryID) {
+		cfg = asReplacement(cfg)
+		n.cfg = cfg
+	}
 	if n.disks, err = n.dir.openDisks(cfg.DataDirs[1:], cfg.Replace, platform.MountPoint); err != nil {
 		return nil, err
 	}
@@ -202,6 +208,7 @@ func (n *node) assembleRooms() (err error) {
 	if err := n.assemblePartitions(); err != nil {
 		return err
 	}
+	n.scanOutages = n.parts.OutageScanner()
 	registry.MustRegister(logMetrics{n.parts}, mirrorMetrics{n})
 	n.export, err = export.New(export.Config{
 		Self: n.selfID, Log: offsetsLog{n.parts, n.clock}, Format: export.Format(cfg.Groups.OffsetsTopicFormat), Logger: log.With("component", "export"),
@@ -248,6 +255,7 @@ func (n *node) wire() {
 	n.cluster.Handle(methodReach, n.handleReach)
 	n.cluster.Handle(methodDisks, n.handleDisks)
 	n.cluster.Handle(methodKnows, n.handleKnows)
+	n.cluster.Handle(methodOffline, n.handleOffline)
 	n.cluster.Handle(methodEnds, n.handleEnds)
 	n.cluster.Handle(methodMirror, n.handleMirror)
 	n.cluster.Handle(methodMirrorProgress, n.handleMirrorProgress)
@@ -397,6 +405,9 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("disk watchdog", n.watchDisks)
 	do("joining", n.join)
 	do("initialization", n.autoInit)
+	do("contact record", n.saveContact)
+	do("conflict detection", n.watchConflicts)
+	do("outage detection", n.watchOutages)
 	do("certificates", n.keepKeys)
 	do("readiness", n.sayUnready)
 	do("registration", n.register)

@@ -17,6 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/node/control"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -113,8 +114,8 @@ func (n *node) removed() string {
 	return n.gone.text()
 }
 
-// Behind implements console.Node: somebody who takes the next node away waits for it.
-func (n *node) Behind() []console.Reason {
+// Behind implements console.Node. It lists why it is not yet safe to stop the next node.
+func (n *node) Behind() (why []console.Reason) {
 	self, v, behind := n.selfID(), n.raft.View(), 0
 	v.Topics(func(t *state.Topic) bool {
 		v.Partitions(t.Name, func(_ int32, p *state.Partition) bool {
@@ -125,10 +126,13 @@ func (n *node) Behind() []console.Reason {
 		})
 		return true
 	})
-	if behind == 0 {
-		return nil
+	if behind > 0 {
+		why = append(why, console.Reason{Name: "replicas", Detail: tell.Count(behind, "partition") + " of this node not in sync yet"})
 	}
-	return []console.Reason{{Name: "replicas", Detail: tell.Count(behind, "partition") + " of this node not in sync yet"}}
+	if control.AwaitsPromotion(v, n.raft.Members(), n.dir.Directory) {
+		why = append(why, console.Reason{Name: "quorum", Detail: "the quorum lacks a voter, and this node has not been promoted yet; if this persists, see the controller's log"})
+	}
+	return why
 }
 
 // sayUnready puts into the log why this node serves nobody: at once when it waits for a person, else when it has lasted a while;
@@ -214,13 +218,13 @@ func (n *node) displaced(ctx context.Context) string {
 		if !m.Voter || m.ID == n.dir.Directory {
 			continue
 		}
-		answer, err := n.askKnows(ctx, m.ID)
+		answer, err := n.askKnows(ctx, cluster.ToDirectory(m.ID), nil)
 		if errors.Is(err, cluster.ErrUnregistered) {
 			return "this node was unregistered: to rejoin, start it with a join token (`barnabas cluster token` on a cluster member)"
 		}
 		if answer == knowsNot || errors.Is(err, cluster.ErrRemoved) {
 			return fmt.Sprintf("another data directory has replaced %s (--replace), or `cluster recover` restored metadata from before this node joined: "+
-				"start this node with the other directory, or with an empty log.dirs. After a recovery keep %s: partitions that had moved here may have no other replica",
+				"start this node with the other directory, or move this one aside and join as a new node. Keep %s: it may hold the only copy of some partitions",
 				n.dir.path, n.dir.partitions())
 		}
 	}

@@ -274,9 +274,12 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 			where = "This node"
 		}
 		for _, why := range r.Reasons {
-			mood := bad
-			if r.Serves && why.Name != "recovery" { // partitions that wait for it have a leader, and serve nobody
-				mood = care
+			mood := care
+			switch {
+			case why.Name == tell.ReasonNoLeader, why.Name == tell.ReasonMinISR:
+				continue // reported above for the whole cluster
+			case !r.Serves, why.Name == "recovery", why.Name == tell.ReasonUnavailable, why.Name == tell.ReasonConflict:
+				mood = bad
 			}
 			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
 		}

@@ -190,8 +190,8 @@ func (p *parser) quorum(c *Config) {
 	if len(c.Voters)%2 == 0 {
 		p.fault("barnabas.voters", "%d voters: list an odd number", len(c.Voters))
 	}
-	if len(c.Join) > 0 {
-		p.fault("barnabas.join", "cannot be used with barnabas.voters: a node either bootstraps or joins")
+	if len(c.Join) > 0 && !c.Replace {
+		p.fault("barnabas.join", "cannot be used with barnabas.voters, except with barnabas.replace: a node either bootstraps or joins")
 	}
 	if c.ClusterID == "" {
 		p.fault("barnabas.voters", "needs barnabas.cluster.id")

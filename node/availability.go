@@ -1,0 +1,106 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/cluster"
+	"github.com/barnabas-mq/barnabas/console"
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/tell"
+	"github.com/barnabas-mq/barnabas/partition"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+const (
+	// methodOffline has no payload. The response lists the partitions that the node leads but does
+	// not serve, as JSON.
+	methodOffline      = "partition.offline"
+	outageScanInterval = time.Second
+)
+
+// outages lists the partitions that this node leads and clients cannot use. The result is shared.
+func (n *node) outages() []partition.Outage { return n.outagesQuery.get(n.scanOutages) }
+
+// watchOutages keeps the scanner's timers running between health checks.
+func (n *node) watchOutages(ctx context.Context) error {
+	beat := clock.NewBeat(n.clock, outageScanInterval)
+	defer beat.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-beat.C:
+			beat.Next()
+			n.outages()
+		}
+	}
+}
+
+// availabilityReasons reports the partitions that clients cannot use.
+func (n *node) availabilityReasons() []console.Reason {
+	if _, epoch := n.selfEpoch(); epoch == 0 { // the metadata may be stale
+		return nil
+	}
+	why := replicationReasons(n.raft.View(), n.selfID(), n.controls())
+	if all := n.outages(); len(all) > 0 {
+		example := all[max(slices.IndexFunc(all, func(o partition.Outage) bool { return o.Offline }), 0)]
+		why = append(why, console.Reason{Name: tell.ReasonUnavailable, Detail: fmt.Sprintf("clients cannot use %s led by this node, such as %s-%d: %s",
+			tell.Count(len(all), "partition"), example.Topic, example.Partition, example.Cause)})
+	}
+	return why
+}
+
+// replicationReasons reports the outages that the metadata shows. A partition without a leader is
+// reported by its replicas and, since they may all be down, by the controller.
+func replicationReasons(v *state.View, self id.BrokerID, controller bool) (why []console.Reason) {
+	var leaderless, underMinISR []id.TopicPartition
+	v.Topics(func(t *state.Topic) bool {
+		v.Partitions(t.Name, func(n int32, p *state.Partition) bool {
+			switch tp := (id.TopicPartition{Topic: t.Name, Partition: n}); {
+			case p.Leader == id.NoBroker && (controller || slices.Contains(p.Replicas, self)):
+				leaderless = append(leaderless, tp)
+			case p.Leader == self && len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p):
+				underMinISR = append(underMinISR, tp)
+			}
+			return true
+		})
+		return true
+	})
+	add := func(name, problem string, all []id.TopicPartition) {
+		if len(all) > 0 {
+			why = append(why, console.Reason{Name: name, Detail: fmt.Sprintf("%s %s, such as %s-%d: start the missing brokers, or see `barnabas cluster doctor`",
+				tell.Count(len(all), "partition"), problem, all[0].Topic, all[0].Partition)})
+		}
+	}
+	add(tell.ReasonNoLeader, "without a leader", leaderless)
+	add(tell.ReasonMinISR, "below min.insync.replicas, where acks=all writes fail", underMinISR)
+	return why
+}
+
+func (n *node) offlineHere() (offline []id.TopicPartition) {
+	for _, o := range n.outages() {
+		if o.Offline {
+			offline = append(offline, o.TopicPartition)
+		}
+	}
+	return offline
+}
+
+func (n *node) handleOffline(context.Context, cluster.Peer, []byte) ([]byte, error) {
+	return json.Marshal(n.offlineHere())
+}
+
+// unserved is console.StateMetrics.Unserved. A broker that does not respond is about to be fenced,
+// or runs an older version.
+func (n *node) unserved(ctx context.Context) []id.TopicPartition {
+	all := n.offlineHere()
+	for _, response := range each[[]id.TopicPartition](ctx, seat{n}, methodOffline, nil) {
+		all = append(all, response.is...)
+	}
+	return all
+}
