@@ -91,6 +91,7 @@ func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 // The result is never modified.
 func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 	d := c.delay
+	//plant:withheld-forever condition d == nil
 	if d == nil || now >= d.until || !v.GateOn(d.Group, d.Gate) {
 		return nil
 	}

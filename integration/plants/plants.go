@@ -39,6 +39,7 @@ var simulated = []plant{
 	{"fenced-end", "a fenced producer's EndTxn is taken"},
 	{"marker-forgotten", "the marker of one partition is forgotten"},
 	{"late-marker", "a transaction does not wait for the markers of the last"},
+	{"withheld-forever", "a fetch gate delays a response without a time limit"},
 }
 
 // unsimulated are in retention and compaction, which the simulator does not have.
