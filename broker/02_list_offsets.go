@@ -8,6 +8,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/mirror/extension"
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
@@ -65,7 +66,8 @@ func knowsTimestamp(version int16, ts int64) bool {
 	case partition.TimestampEarliestPending:
 		return version >= 11
 	}
-	return false
+	_, ofMirror := extension.ParseEndAt(ts)
+	return ofMirror
 }
 
 func (h *partitionHandlers) listOffset(req *kmsg.ListOffsetsRequest, topic string, p *kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {

@@ -39,6 +39,7 @@ func (h *groupHandlers) offsetFetch(ctx context.Context, c *call, req *kmsg.Offs
 	}
 	v := h.deps.Views.View() // after the proof
 	if req.Version >= 8 {
+		tagForMirror(c, v, &resp.UnknownTags)
 		for i := range req.Groups {
 			resp.Groups = append(resp.Groups, h.fetchGroup(v, req.Version, proof, req.RequireStable, &req.Groups[i]))
 		}

@@ -29,6 +29,9 @@ func (h *groupHandlers) listGroups(ctx context.Context, c *call, req *kmsg.ListG
 		return resp
 	}
 	if resp, ok := h.ask(ctx, c, req, groupWait); ok {
+		if listed, ok := resp.(*kmsg.ListGroupsResponse); ok {
+			tagForMirror(c, h.deps.Views.View(), &listed.UnknownTags)
+		}
 		return resp
 	}
 	resp.ErrorCode = kerr.CoordinatorNotAvailable.Code

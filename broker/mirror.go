@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
+	"github.com/barnabas-mq/barnabas/internal/mirror/extension"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -22,6 +24,13 @@ func readOnly(v *state.View, topic string) *fault {
 		return faultOf(kerr.InvalidTopicException, t.ReadOnlyReason())
 	}
 	return nil
+}
+
+// tagForMirror adds a view's index to a response for another cluster's mirror.
+func tagForMirror(c *call, v *state.View, tags *kmsg.Tags) {
+	if strings.HasPrefix(c.clientID, extension.ClientPrefix) && v.Level() >= state.Release03Level {
+		extension.SetIndex(tags, v.Index())
+	}
 }
 
 // PlaceReplicas assigns the partitions that a new or existing topic lacks. A new one gets replicationFactor replicas, or the default for 0.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/mirror/extension"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -69,7 +70,11 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 		out.LeaderEpoch = s.epochOf(out.Offset)
 	case TimestampLatestTiered, TimestampEarliestPending: // nothing is
 	default:
-		out, err = s.byTime(ts, end)
+		if index, ok := extension.ParseEndAt(ts); ok {
+			out.Offset, err = s.Replica.EndAt(s.Epoch, index)
+		} else {
+			out, err = s.byTime(ts, end)
+		}
 	}
 	if no := s.mayAnswer(); no != nil {
 		return TimedOffset{}, no

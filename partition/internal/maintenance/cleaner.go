@@ -92,7 +92,7 @@ func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Repli
 			hw = modifiedBefore(l, hw, compactsBefore(conf, now))
 		}
 		clean, dirty, since := l.Dirty(hw, compactsBefore(conf, now))
-		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64) && clean < l.Size() { // time alone can make it due
+		if (conf.MinLagMs > 0 || conf.MaxLagMs != math.MaxInt64 || r.Mirror() != "") && clean < l.Size() { // it can become due without a write
 			j.toClean.Add(r)
 		}
 		due := since >= 0 && now-since > conf.MaxLagMs

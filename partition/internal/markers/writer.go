@@ -2,6 +2,7 @@
 package markers
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -78,14 +79,24 @@ func (w *Writer) takeWritten() []*statepb.WrittenMarkers {
 
 // AddMissing queues all markers that a partition lacks, for a new leader of it.
 func (w *Writer) AddMissing(r *replica.Replica) {
-	var lacks []string
-	w.env.View().MarkersDue(r.Key(), func(t *state.Transaction) bool {
-		lacks = append(lacks, t.ID)
-		return true
-	})
-	if len(lacks) > 0 {
+	if lacks := inDecisionOrder(w.env.View(), r); len(lacks) > 0 {
 		w.Add(r.ID, lacks...)
 	}
+}
+
+// inDecisionOrder lists the transactional IDs whose markers a partition has not reported. Every log
+// gets its markers in this order, so that a mirror can cut all logs between the same transactions.
+func inDecisionOrder(v *state.View, r *replica.Replica) (ids []string) {
+	var due []*state.Transaction
+	v.MarkersDue(r.Key(), func(t *state.Transaction) bool {
+		due = append(due, t)
+		return true
+	})
+	slices.SortStableFunc(due, func(a, b *state.Transaction) int { return cmp.Compare(a.Decided, b.Decided) })
+	for _, t := range due {
+		ids = append(ids, t.ID)
+	}
+	return ids
 }
 
 // writeMarkers ends transactions in the logs that this broker leads. A partition that waits for its followers holds no other up.
@@ -111,7 +122,8 @@ func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, trans
 		}
 		var written []*statepb.WrittenMarkers
 		a, err := r.AppendMarkers(func(v *state.View, l *log.Log) (lacks []log.Marker) {
-			lacks, written = replication.MarkersDue(v, r.Key(), transactionalIDs, l.OpenTransaction)
+			_, written = replication.MarkersDue(v, r.Key(), transactionalIDs, l.OpenTransaction)
+			lacks, _ = replication.MarkersDue(v, r.Key(), inDecisionOrder(v, r), l.OpenTransaction)
 			return lacks
 		})
 		if err == nil {

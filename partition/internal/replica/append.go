@@ -182,7 +182,9 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	}
 	v := r.env.View()
 	_, coordinator := v.Controller()
-	for _, marker := range due(v, l) {
+	markers := due(v, l)
+	r.noteCommits(v, markers, l.LogEnd())
+	for _, marker := range markers {
 		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Clock.Now().UnixMilli()
 		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {
 			return nil, r.checkDiskOfAppend(l, err)

@@ -6,6 +6,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // The leader of a mirrored partition writes only what it fetched from the source cluster (docs/design/mirroring.md). Mirroring starts and ends
@@ -17,6 +18,17 @@ func (r *Replica) Mirror() string {
 		return t.Mirror
 	}
 	return ""
+}
+
+// MirrorCheckpoint returns the offsets to which a failover must be able to return, or nil.
+func (r *Replica) MirrorCheckpoint() *statepb.CheckpointPartition {
+	v := r.env.View()
+	if t, ok := v.TopicByID(r.TopicID); ok {
+		if m, ok := v.Mirror(t.Mirror); ok {
+			return t.InCheckpoint(m.Checkpoint, r.ID.Partition)
+		}
+	}
+	return nil
 }
 
 // writableLocked checks that the replica leads a partition that is not mirrored.

@@ -122,6 +122,7 @@ type leadState struct {
 	superseded bool
 	// mirrored: in this epoch only a mirror writes (mirror.go).
 	mirrored bool
+	commits  commitHistory
 	// resigning: leadership is being handed over, nothing is served any more.
 	resigning bool
 	// compare, unless nil: nobody knows yet whether this log is whole, and nothing is appended, shown or replicated.

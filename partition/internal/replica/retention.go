@@ -150,6 +150,9 @@ func (r *Replica) Compactable() (*log.Log, id.Offset) {
 	if r.s.damagedAt >= 0 || r.s.role != Following && r.leadsLocked(-1) != nil {
 		return nil, 0
 	}
+	if p := r.MirrorCheckpoint(); p != nil { // a failover may remove the later records
+		return r.s.log, min(r.s.hw, id.Offset(p.Stable))
+	}
 	return r.s.log, r.s.hw
 }
 

@@ -133,7 +133,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.counts.isrChanged(r.s.isr, row.ISR)
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = self, row.ISR, row.Eligible, row.Replicas
 	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), tookStart: r.s.log.LogStart(), right: lease.NewLeading(&r.s.followed, from, now), newest: newest}
-	r.s.lead.acked = r.s.lead.epochStart
+	r.s.lead.acked, r.s.lead.commits.since = r.s.lead.epochStart, r.env.View().Index()
 	if t, ok := v.Topic(r.ID.Topic); ok {
 		r.s.lead.mirrored = t.Mirror != ""
 	}

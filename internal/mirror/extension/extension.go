@@ -1,0 +1,41 @@
+// Package extension defines the two additions to the Kafka protocol with which a mirror reads the
+// offsets and log ends of a barnabas source as of one metadata index (docs/design/mirroring.md).
+package extension
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// ClientPrefix begins the client ID of every mirror. Other clients never receive the index.
+const ClientPrefix = "barnabas-mirror-"
+
+const indexTag = 10100
+
+// SetIndex tags a ListGroups or OffsetFetch response with the index at which it was read.
+func SetIndex(tags *kmsg.Tags, index id.Index) {
+	tags.Set(indexTag, binary.BigEndian.AppendUint64(nil, uint64(index)))
+}
+
+// Index returns what SetIndex stored, or 0.
+func Index(tags *kmsg.Tags) (index id.Index) {
+	tags.Each(func(tag uint32, value []byte) {
+		if tag == indexTag && len(value) == 8 {
+			index = id.Index(binary.BigEndian.Uint64(value))
+		}
+	})
+	return index
+}
+
+// EndAt returns the ListOffsets timestamp that asks for the offset between the commit markers that
+// were decided up to an index and all later ones.
+func EndAt(index id.Index) int64 { return math.MinInt64 + int64(index) }
+
+// ParseEndAt is the inverse of EndAt.
+func ParseEndAt(timestamp int64) (index id.Index, ok bool) {
+	return id.Index(timestamp - math.MinInt64), timestamp > math.MinInt64 && timestamp < math.MinInt64/2
+}

@@ -1,0 +1,81 @@
+package replica
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// commitsKept is how long after reading a metadata index a mirror can ask for EndAt.
+const commitsKept = 30 * time.Second
+
+// commitHistory locates the commit markers that a leader wrote recently.
+type commitHistory struct {
+	since   id.Index // markers includes every commit that was decided after this entry
+	markers []commitMarker
+}
+
+type commitMarker struct {
+	decided id.Index
+	offset  id.Offset
+	written time.Duration // Boot time
+}
+
+// noteCommits records markers before they are appended at an offset. appendMu is held.
+func (r *Replica) noteCommits(v *state.View, markers []log.Marker, at id.Offset) {
+	if len(markers) == 0 {
+		return
+	}
+	decided := map[int64]id.Index{}
+	v.MarkersDue(r.Key(), func(t *state.Transaction) bool {
+		decided[t.Marker.ID] = t.Decided
+		return true
+	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	h, now := &r.s.lead.commits, r.env.Clock.Boot()
+	for len(h.markers) > 0 && now-h.markers[0].written > commitsKept {
+		h.since, h.markers = max(h.since, h.markers[0].decided), h.markers[1:]
+	}
+	for i, m := range markers {
+		if m.Commit {
+			h.markers = append(h.markers, commitMarker{decided[m.ProducerID], at + id.Offset(i), now})
+		}
+	}
+}
+
+// EndAt returns the highest committed offset below which lie exactly the commit markers that were
+// decided up to a metadata index. Until they are replicated it returns ErrOffsetNotAvailable.
+func (r *Replica) EndAt(epoch id.LeaderEpoch, index id.Index) (id.Offset, error) {
+	v := r.env.View()
+	ready := v.Index() >= index
+	v.MarkersDue(r.Key(), func(t *state.Transaction) bool {
+		ready = ready && t.Decided > index
+		return ready
+	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch err := r.leadsLocked(epoch); {
+	case err != nil:
+		return 0, err
+	case r.s.lead.mirrored:
+		return 0, fmt.Errorf("%w: another cluster decides the transactions of %s", errcode.ErrPolicyViolation, r)
+	case index < r.s.lead.commits.since:
+		return 0, fmt.Errorf("%w: the leader of %s knows no commits before index %d", errcode.ErrOffsetOutOfRange, r, r.s.lead.commits.since)
+	case !ready:
+		return 0, fmt.Errorf("%w: %s lacks markers up to index %d", errcode.ErrOffsetNotAvailable, r, index)
+	}
+	end := r.s.hw
+	for _, m := range r.s.lead.commits.markers {
+		if m.decided > index {
+			end = min(end, m.offset)
+		} else if m.offset >= end { // an append failed and was repeated
+			return 0, fmt.Errorf("%w: the markers of %s around index %d cannot be located", errcode.ErrOffsetOutOfRange, r, index)
+		}
+	}
+	return end, nil
+}
