@@ -24,6 +24,9 @@ type oldConsumer struct {
 	again    bool    // an event came meanwhile
 	attempts int     // that failed
 	watches  id.ZXID // the list of members that it knows; 0: it has heard that there is another one
+
+	readers []*reader
+	conns   []*fetchConn
 }
 
 const (
@@ -37,6 +40,7 @@ func (o *oldConsumer) boot() {
 	o.visit()
 	o.life++
 	o.owned = nil
+	o.startReaders()
 }
 
 // ---- how it speaks with its broker ----

@@ -61,6 +61,10 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 			all = append(all, f)
 		}
 	}
+	if random.IntN(2) == 0 { // the faults above rarely outlast the session of an old consumer
+		all = append(all, fault{number: len(all), at: between(10*time.Second, length), kind: "freeze",
+			who: nodes + clients + members + writers + random.IntN(oldies), lasts: longest})
+	}
 	return all
 }
 

@@ -281,4 +281,5 @@ func (w *world) serves() {
 			w.breaks("partition %d is not served, or not by all replicas, %v after the last fault: %+v", p, healed, row)
 		}
 	}
+	w.checkReaders()
 }

@@ -126,9 +126,9 @@ func (c *client) create() {
 
 // attach makes a session, or moves one to this broker.
 func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*statepb.Result)) {
-	c := &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: int32(timeout.Milliseconds()), Password: password, Broker: int32(n.number)}}}
+	c := &statepb.Command{Body: &statepb.Command_CreateSession{CreateSession: &statepb.CreateSession{TimeoutMs: int32(timeout.Milliseconds()), Password: password, Broker: int32(n.number), Host: clientHost}}}
 	if session != 0 {
-		c = &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{Session: int64(session), Password: password, Broker: int32(n.number)}}}
+		c = &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{Session: int64(session), Password: password, Broker: int32(n.number), Host: clientHost}}}
 	}
 	asked := n.clock()
 	n.propose(c, func(res *statepb.Result) {
