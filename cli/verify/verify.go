@@ -29,6 +29,7 @@ type Options struct {
 	Replicas   int16         // 0: three, or as many as there are brokers
 	Patience   time.Duration // how long the clients may wait for what is missing while nothing arrives
 	NoMoves    bool          // partitions stay with their replicas
+	Handovers  bool          // adds a ZooKeeper-based group whose members keep expiring, and checks that no reader is starved
 	Keep       bool          // what the load has made is not removed at the end
 	Log        *slog.Logger  // what clients complain of
 }
@@ -91,7 +92,8 @@ func Start(ctx, life context.Context, o Options) (*Run, error) {
 func newRun(l *load) *Run {
 	r := &Run{load: l, records: &records{load: l}, transactions: &transactions{load: l}, acksOne: &acksOne{load: l}}
 	r.groups = &groups{load: l, records: r.records, transactions: r.transactions}
-	r.kinds = []kind{r.records, r.groups, r.transactions, r.acksOne, &znodes{load: l}, &commits{load: l}, &table{load: l}, &topics{load: l}, marks{l}, moves{l}}
+	r.kinds = []kind{r.records, r.groups, r.transactions, r.acksOne, &znodes{load: l}, &commits{load: l}, &table{load: l}, &topics{load: l}, marks{l}, moves{l},
+		handovers{l, r.groups}}
 	return r
 }
 

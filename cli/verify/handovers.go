@@ -1,0 +1,106 @@
+package verify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+)
+
+// handovers (C16) is a ZooKeeper-based group that misleads a broker about whose fetch is whose. Its
+// only member dies again and again, and each successor fetches over the same connections. A bystander
+// uses the same address and client ID. The brokers must serve both.
+type handovers struct {
+	*load
+	groups *groups
+}
+
+func (h handovers) enabled() bool { return h.o.Handovers && h.o.ZooKeeper != "" }
+func (h handovers) group() string { return h.name + "-handovers" }
+func (h handovers) dir() string   { return h.inChroot("consumers/" + h.group()) }
+
+func (h handovers) start(context.Context) error {
+	if !h.enabled() {
+		return nil
+	}
+	offset := func(p int32) int64 { return max(h.groups.all[0].reached(p)-1, 0) }
+	owner, err := h.newFetchProbe("the owner in group "+h.group(), h.group(), offset)
+	if err != nil {
+		return err
+	}
+	h.writers.wg.Go(func() {
+		defer owner.close()
+		for life := 0; pause(h.writers.ctx, probeEvery); life++ {
+			if err := h.runMember(fmt.Sprint(h.group(), "_", life), owner); err != nil && h.writers.ctx.Err() == nil {
+				h.o.Log.Info("a member failed to take over; replacing it", "group", h.group(), "error", err)
+			}
+		}
+	})
+	bystander, err := h.newFetchProbe("the bystander of group "+h.group(), h.group(), offset)
+	if err != nil {
+		return err
+	}
+	succeeded := h.progress.expect(bystander.who)
+	h.writers.wg.Go(func() {
+		defer bystander.close()
+		bystander.run(h.writers.ctx, succeeded)
+	})
+	return nil
+}
+
+// runMember claims all partitions once its predecessor has expired, reads for a while and dies.
+func (h handovers) runMember(id string, probe *fetchProbe) error {
+	s, err := h.dialZooKeeper()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	defer context.AfterFunc(h.writers.ctx, s.Close)()
+	for {
+		members, _, err := s.Children(h.dir() + "/ids")
+		if err != nil && !errors.Is(err, zk.ErrNoNode) {
+			return err
+		}
+		if len(members) == 0 {
+			break
+		}
+		if !pause(h.writers.ctx, probeEvery) {
+			return nil
+		}
+	}
+	registration := fmt.Sprintf(`{"version":1,"subscription":{%q:1},"pattern":"static","timestamp":"1"}`, h.recordsTopic)
+	err = s.createWithParents(h.dir()+"/ids/"+id, registration, zk.FlagEphemeral)
+	for p := int32(0); err == nil && p < h.o.Partitions; p++ {
+		err = s.createWithParents(fmt.Sprintf("%s/owners/%s/%d", h.dir(), h.recordsTopic, p), id+"-0", zk.FlagEphemeral)
+	}
+	if err != nil {
+		return err
+	}
+	reading, cancel := context.WithTimeout(h.writers.ctx, time.Second)
+	defer cancel()
+	probe.run(reading, func() {})
+	s.dead.Store(true)
+	return nil
+}
+
+func (s *session) createWithParents(name, data string, flags int32) error {
+	_, err := s.Create(name, []byte(data), flags, zk.WorldACL(zk.PermAll))
+	if errors.Is(err, zk.ErrNoNode) {
+		if err = s.createWithParents(path.Dir(name), "", 0); err == nil || errors.Is(err, zk.ErrNodeExists) {
+			_, err = s.Create(name, []byte(data), flags, zk.WorldACL(zk.PermAll))
+		}
+	}
+	return err
+}
+
+func (handovers) judge(context.Context, *Verdict) error { return nil }
+
+func (h handovers) left() (left leftovers) {
+	if h.enabled() {
+		left.znodes = []string{h.dir()}
+	}
+	return left
+}
