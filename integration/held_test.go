@@ -18,6 +18,9 @@ import (
 // heldSession is the session timeout of the real members here: only the holds are to be seen, not what a slow machine does.
 const heldSession = 20 * time.Second
 
+// holdLimit is how long the coordinator holds a request for another ZooKeeper-based member.
+const holdLimit = 1500 * time.Millisecond
+
 // lazy is a member of a group, of the same dialect as the real one beside it, that registers and then does what the test says
 // and no more: it neither claims nor releases by itself.
 type lazy struct {
@@ -89,7 +92,7 @@ type heldCase struct {
 	lazy *lazy
 	real *groupMember
 	stat *zk.Stat      // of the real member's registration
-	left time.Duration // after it, by the server's clock: the lazy member's leave; 0: not yet
+	left time.Duration // from the registration or first attempt to the lazy member's leave; 0: not yet
 }
 
 // turn has the lazy member leave when it has been slow for long enough; an error says what is waited for.
@@ -103,19 +106,20 @@ func (h *heldCase) turn(t *testing.T, conn *zk.Conn) (err error) {
 		}
 	}
 	since := time.Since(time.UnixMilli(h.stat.Ctime))
-	if h.kind == "released" && strings.HasPrefix(h.name, "JVM") { // what is held is part of an attempt
+	if strings.HasPrefix(h.name, "JVM") { // what is held is part of an attempt
 		since = min(since, h.attempting(t))
 	}
 	switch {
-	case h.kind == "released" && since < 4*time.Second, h.kind == "bound" && since < 11*time.Second:
+	case h.kind == "released" && since < holdLimit/2, h.kind == "bound" && since < 4*time.Second:
 		return fmt.Errorf("%s %s: its time comes", h.name, h.kind)
 	case h.kind == "join":
 		if err := h.checkJoin(t, conn); err != nil {
 			return err
 		}
 	}
+	begun := time.Now()
 	h.lazy.leave()
-	h.left = time.Since(time.UnixMilli(h.stat.Ctime))
+	h.left = since + time.Since(begun)
 	return nil
 }
 
@@ -154,7 +158,7 @@ func (h *heldCase) registered(conn *zk.Conn) (*zk.Stat, error) {
 //
 //	released  the other has every partition, and releases them while the claims are held: nothing fails
 //	bound     it releases them after the bound of the holds only: refusals, and yet all is well in the end
-//	join      it claims nothing, so that the real member's join is held until its generation is given up
+//	join      it claims nothing, so that the real member's join is held up to the limit
 //
 // The clients keep their sessions through all of it. It runs alone: sixteen members start at once, and what they are held for is judged by time.
 func TestHeldPath(t *testing.T) {
@@ -169,7 +173,7 @@ func TestHeldPath(t *testing.T) {
 	var cases []*heldCase
 	for kind, dialects := range map[string][]dialect{
 		"released": {kafka("0.8.2.2", testtool.Kafka082), kafka("0.9.0.1", testtool.Kafka090), kafka("1.1.1", testtool.Kafka111), node, py, wv},
-		"bound":    {oldJVM("0.8.2.2", testtool.Kafka082), oldJVM("1.1.1", testtool.Kafka111), node, py, wv},
+		"bound":    {oldJVM("0.8.2.2", testtool.Kafka082), kafka("1.1.1", testtool.Kafka111), node, py, wv},
 		"join":     {oldJVM("0.8.2.2", testtool.Kafka082), oldJVM("0.10.2.2", testtool.Kafka0102), node, py, wv},
 	} {
 		for _, d := range dialects {
@@ -224,7 +228,9 @@ func (h *heldCase) verifyHolds(t *testing.T, admin string) {
 			return // the machine is slow: the generation was given up before the real member came
 		}
 		gates = map[string]bool{"barrier": true}
-	case h.kind == "released" && strings.HasPrefix(h.name, "JVM"):
+	case h.kind == "released", h.name == "wvanbergen": // the release may precede the request; its claims are not held
+		return
+	case strings.HasPrefix(h.name, "JVM"):
 		gates = map[string]bool{"offset": true}
 	}
 	var held int
@@ -268,9 +274,9 @@ func (h *heldCase) checkJoin(t *testing.T, conn *zk.Conn) error {
 	}
 	held := time.Duration(stat.Ctime-h.stat.Ctime) * time.Millisecond
 	expected := h.lazy.published.Add(10 * time.Second).Sub(time.UnixMilli(h.stat.Ctime)) // when the generation without claims is given up
-	t.Logf("%s %s: first claim %v after it registered, its generation was due %v after", h.name, h.kind, held, expected.Round(10*time.Millisecond))
-	if expected > 3*time.Second && held < expected-2*time.Second {
-		t.Errorf("%s %s: the join was held for %v at most, want %v", h.name, h.kind, held, expected)
+	t.Logf("%s %s: first claim %v after it registered, the previous generation timed out %v after", h.name, h.kind, held, expected.Round(10*time.Millisecond))
+	if expected > 3*time.Second && held < holdLimit*9/10 {
+		t.Errorf("%s %s: the join was held for %v at most, want %v", h.name, h.kind, held, holdLimit)
 	}
 	return nil
 }
@@ -286,11 +292,11 @@ func (h *heldCase) verify(t *testing.T, conn *zk.Conn) {
 	}
 	_, others := h.real.received(t)
 	for _, line := range others {
-		refused := h.kind == "bound" || h.left > 6*time.Second // a slow machine: holds may have ended before the leave
+		refused := h.kind == "bound" || h.kind == "released" && h.left > holdLimit // a slow machine: holds may have ended before the leave
 		if strings.Contains(line, `"gaveup"`) || !refused && (strings.Contains(line, `"failed"`) || strings.Contains(line, `"error"`) || strings.Contains(line, `claimed by other`)) {
 			t.Errorf("%s %s: %s", h.name, h.kind, line)
 		}
 	}
 	records, _ := h.real.received(t)
-	t.Logf("%s %s: the other left %v after it registered; %d records, %v", h.name, h.kind, h.left.Round(10*time.Millisecond), len(records), tail(others, 8))
+	t.Logf("%s %s: the other left after %v; %d records, %v", h.name, h.kind, h.left.Round(10*time.Millisecond), len(records), tail(others, 8))
 }

@@ -26,9 +26,24 @@ type oldConsumer struct {
 	listed  []string // the ids of the generation that it acts by
 	have    map[int32]bool
 	offsets map[int32]int64 // as it read them before it claimed
-	reading time.Duration   // how long these reads took, in all
+	late    bool            // it read them past the hold limit
 	refused []string        // claims and reads that failed
 	writes  int64           // offset that it commits when it releases; 0: none
+	blocked time.Time       // since when the scene has kept another member from doing its part
+}
+
+// block notes that the member's requests will be held from now on.
+func (m *oldConsumer) block() {
+	m.state.Lock()
+	defer m.state.Unlock()
+	m.blocked = time.Now()
+}
+
+// pastHoldLimit reports whether the member has been blocked for so long that it gets ZooKeeper's responses.
+func (m *oldConsumer) pastHoldLimit() bool {
+	m.state.Lock()
+	defer m.state.Unlock()
+	return !m.blocked.IsZero() && time.Since(m.blocked) >= holdLimit
 }
 
 func (s *scene) oldConsumer(name string, atCoordinator bool) *oldConsumer {
@@ -185,7 +200,6 @@ func (m *oldConsumer) rebalance(names []string) bool {
 		return true
 	}
 	mine := ranged(names, m.id)
-	begun := time.Now()
 	for _, p := range mine {
 		if !m.pass(m.s, "read") {
 			return true
@@ -198,8 +212,9 @@ func (m *oldConsumer) rebalance(names []string) bool {
 		if err != nil {
 			return m.fails("offset of %d: %v", p, err)
 		}
+		late := m.pastHoldLimit()
 		m.state.Lock()
-		m.offsets[p], m.reading = at, time.Since(begun)
+		m.offsets[p], m.late = at, late
 		m.state.Unlock()
 	}
 	for _, p := range mine {
@@ -268,9 +283,12 @@ func (m *oldConsumer) fails(format string, args ...any) bool {
 		return true
 	default:
 	}
+	expected := m.pastHoldLimit()
 	m.state.Lock()
 	defer m.state.Unlock()
-	m.refused = append(m.refused, m.name+": "+fmt.Sprintf(format, args...))
+	if !expected {
+		m.refused = append(m.refused, m.name+": "+fmt.Sprintf(format, args...))
+	}
 	for p := range m.have {
 		m.s.give(m.name, p)
 		_ = m.conn.delete(m.owner(p))

@@ -87,7 +87,7 @@ var lostSteps = []struct {
 	{"znodes: ids are listed", false, lostList},
 	{"znodes: a read of an offset is held", false, lostRead},
 	{"znodes: a claim is held", false, lostClaim},
-	{"znodes: a release is under way", false, lostRelease},
+	{"znodes: a release is under way, and a read is held", false, lostRelease},
 	{"znodes: an offset is being written", false, lostWrite},
 	{"mixed: from an old member to a consumer", false, lostToConsumer},
 	{"mixed: from a consumer to an old member", false, lostToElder},
@@ -585,6 +585,9 @@ func lostRegister(s *scene, nullFirst bool) {
 	s.awaitDoing(&a.gates, "at claim")
 	s.awaitDoing(&b.gates, "at claim")
 	c.nullFirst = nullFirst
+	a.block()
+	b.block()
+	c.block()
 	c.live()
 	what := "register"
 	if nullFirst {
@@ -593,7 +596,7 @@ func lostRegister(s *scene, nullFirst bool) {
 	s.awaitDoing(&c.gates, what)
 	s.struckHere()
 	<-s.elected
-	if err := c.is(what); err != nil {
+	if err := c.is(what); err != nil && !c.pastHoldLimit() {
 		s.fatal("its registration was not held: %v", err)
 	}
 	a.open("claim")
@@ -638,7 +641,7 @@ func lostList(s *scene) {
 	s.until("a third", settled(0, a, b, reader))
 }
 
-// twoOldConsumers has a own everything, with offset 40 committed, and b join; a does not release.
+// twoOldConsumers has a own everything, with offset 40 committed, and b join; a does not release, and b stops before it reads offsets.
 func (s *scene) twoOldConsumers(prepare func(a, b *oldConsumer)) (a, b *oldConsumer) {
 	a, b = s.oldConsumer("a", true), s.oldConsumer("b", false)
 	a.live()
@@ -648,7 +651,11 @@ func (s *scene) twoOldConsumers(prepare func(a, b *oldConsumer)) (a, b *oldConsu
 	}
 	a.close("release")
 	prepare(a, b)
+	b.close("read")
 	b.live()
+	s.awaitDoing(&a.gates, "at release")
+	s.awaitDoing(&b.gates, "at read")
+	b.block()
 	return a, b
 }
 
@@ -658,11 +665,11 @@ func lostRead(s *scene) {
 		a.writes = 45
 		a.state.Unlock()
 	})
-	s.awaitDoing(&a.gates, "at release")
+	b.open("read")
 	s.awaitDoing(&b.gates, "read")
 	s.struckHere()
 	<-s.elected
-	if err := b.is("read"); err != nil {
+	if err := b.is("read"); err != nil && !b.pastHoldLimit() {
 		s.fatal("its read of an offset was not held: %v", err)
 	}
 	a.open("release")
@@ -671,7 +678,7 @@ func lostRead(s *scene) {
 	b.state.Lock()
 	defer b.state.Unlock()
 	for p, at := range b.offsets {
-		if at != 45 && b.reading < 1400*time.Millisecond { // the handover window ends after 1.5 s
+		if at != 45 && !b.late {
 			s.fatal("b reads on at offset %d of partition %d, 45 was committed before it got it", at, p)
 		}
 	}
@@ -680,14 +687,15 @@ func lostRead(s *scene) {
 func lostClaim(s *scene) {
 	a, b := s.twoOldConsumers(func(a, b *oldConsumer) {
 		b.close("claim")
-		b.close("read")
 	})
-	s.awaitDoing(&a.gates, "at release")
-	s.awaitDoing(&b.gates, "at read")
 	s.members.Go(func() { // past the read, which is held too: wvanbergen/kafka reads later
-		if err := b.create("claim", b.owner(3), []byte(b.id+"-0")); err != nil {
-			s.fatal("a claim that was held: %v", err)
-		}
+		s.until("the claim succeeds", func() error {
+			err := b.create("claim", b.owner(3), []byte(b.id+"-0"))
+			if err != nil && !b.pastHoldLimit() {
+				s.fatal("a claim that was held: %v", err)
+			}
+			return err
+		})
 		b.does("claimed")
 	})
 	s.awaitDoing(&b.gates, "claim")
@@ -712,7 +720,7 @@ func lostClaim(s *scene) {
 
 func lostRelease(s *scene) {
 	a, b := s.twoOldConsumers(func(a, b *oldConsumer) {})
-	s.awaitDoing(&a.gates, "at release")
+	b.open("read")
 	s.awaitDoing(&b.gates, "read")
 	s.struckHere()
 	a.open("release")
