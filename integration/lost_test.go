@@ -569,6 +569,8 @@ func lostSettle(s *scene) {
 			return nil
 		})
 	}
+	a.block() // by the failover
+	b.block()
 	s.struckHere()
 	<-s.elected
 	s.stable(2, settled(0, a, b))

@@ -406,7 +406,7 @@ func TestReadWaitsForTransaction(t *testing.T) {
 
 // A claim of what somebody still has is refused in the end, and the owner's transaction goes on.
 func TestClaimAbortsNoOwnersTransaction(t *testing.T) {
-	p := claiming(t, readsT)
+	p := twoMembers(t)
 	p.takes("b", "t/0")
 	p.copier()
 	begun := p.now

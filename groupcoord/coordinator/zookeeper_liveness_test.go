@@ -114,3 +114,10 @@ func TestStoredFencesAreRemoved(t *testing.T) {
 		t.Error("a fence of version 0.2.0 outlasts its coordinator")
 	}
 }
+
+func TestConflictOfAssignorsIsRefusedImmediately(t *testing.T) {
+	p := claiming(t, readsT)
+	p.tellAll("claim a of=t/0")
+	p.tell(parse("claim b of=t/0"))
+	p.answers("both follow the same generation", "b: NODE_EXISTS")
+}

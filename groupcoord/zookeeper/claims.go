@@ -76,7 +76,9 @@ func (c *Groups) blocked(g *group, h *parked) (by id.SessionID, waits bool) {
 	}
 	if owner, ok := c.View.Owner(g.name, h.topic, h.req.Command.GetClaimOwner().Name); ok {
 		by = owner.Stat.Session()
-		return by, by != 0 && by != h.session
+		// If both claims follow the same member list, the assignors disagree and no release will come.
+		disputed := !g.overlaps && g.row != nil && !g.row.Complete && owner.Stat.Czxid > g.row.Zxid
+		return by, by != 0 && by != h.session && !disputed
 	}
 	_, staged := c.View.OffsetStaged(g.name, topic, h.partition) // the member would read an undecided offset
 	return 0, staged

@@ -14,6 +14,7 @@ import (
 
 // beginGeneration starts to count what a generation's members claim.
 func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
+	g.overlaps = g.row == nil || !g.row.Complete
 	g.row, g.number = row, row.Generation()
 	g.missing, g.gone, g.began, g.claimedAt, g.claimedBy, g.granted = nil, false, c.Now, c.Now, "", 0
 	maps.DeleteFunc(g.failed, func(_ id.SessionID, f *failedMember) bool { return !f.unregistered })

@@ -114,6 +114,7 @@ type generation struct {
 	missing   predict.Set       // not claimed in it
 	claimedBy string            // who claimed last
 	claimedAt time.Duration     // when; began before the first
+	overlaps  bool              // the previous generation was incomplete, so some claims may still follow that one
 	granted   int               // claims, seen in this term
 	gone      bool              // a member died in it, left or registered anew, or has a pattern that is not understood: some of it nobody may claim
 }
