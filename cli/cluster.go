@@ -133,7 +133,9 @@ Level 3 enables rejection of stale transactional offset commits and broker regis
 Level 4 enables hashed ZooKeeper session passwords, joining without sending the token, detection of conflicting recoveries,
   atomic version checks on topic znodes, and accurate session expiry after a network partition.
 Level 5 enables strictly increasing broker epochs. It is the highest level of version 0.1.0.
-Level 6 enables the metadata and storage formats of version 0.2.`
+Level 6 enables mirrors, controller-only nodes, pipelined ZooKeeper writes and named listeners in the ZooKeeper tree. It is the
+  highest level of version 0.2.0.
+Level 7 enables topic undelete, consistent mirror failover, encrypted mirror credentials, and ZooKeeper's rules for owner znodes.`
 
 func (a *app) clusterLevel() *cobra.Command {
 	var admin adminPort

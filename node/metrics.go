@@ -125,6 +125,7 @@ func (m *metrics) synced(took time.Duration) { m.flushes.Observe(took.Seconds())
 func (n *node) registerGauges(reg metricsRegistry) {
 	reg.MustRegister(
 		newComputedGauge("barnabas_unhealthy_reasons", "Number of problems reported by /healthz.", func() int { return len(n.Unready()) + len(n.Unhealthy()) }),
+		newComputedGauge("barnabas_partitions_withheld", "Partitions that a rebalance gate on this node is withholding from ZooKeeper-based consumers.", func() int { return n.withheld().count() }),
 		newComputedGauge("barnabas_failed_reloads", "Key stores, certificates and keytabs whose last reload failed. The previous contents stay in use.", func() int { return len(reread.Failures()) }),
 		newComputedGauge("barnabas_request_queue_size", "Kafka requests waiting for memory or behind an earlier request on their connection.", func() int {
 			if kafka := n.kafka.Load(); kafka != nil {

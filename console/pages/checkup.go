@@ -123,6 +123,9 @@ func (a *advice) brokers(reports []Report) {
 		if r.OldFiles != "" {
 			a.say(note, where, "%s", r.OldFiles)
 		}
+		for _, finding := range r.Withheld {
+			a.say(care, where, "%s", finding)
+		}
 		for _, warning := range r.Warnings {
 			a.say(care, where, "configuration: %s.", strings.TrimSuffix(warning, "."))
 		}

@@ -71,6 +71,7 @@ type Report struct {
 	Removed string // why it is no member any more; "": it is one
 
 	Warnings []string // settings that are not in force, each with its remedy
+	Withheld []string // partitions that a rebalance gate is withholding, with the remedy
 	OldFiles string   // the disk space that an unfinished migration holds, with the remedy
 
 	MaxMetadata, MaxZnodes int // bytes that it lets clients make; 0: no limit, or unknown
