@@ -67,9 +67,12 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	var stop func()
 	c.watcher, stop = watch(&c.cluster, c.load, c.screen)
 	defer stop()
+	stopHealth := c.checkHealth(o.Replicas)
+	defer stopHealth()
 	c.play(ctx, plan)
 	c.screen.Say("fault injection finished; reading all records")
 	v, err = c.load.Finish(life)
+	stopHealth()
 	v.Left = "" // the cluster is gone when the verdict is read
 	if err != nil {
 		c.stage.Fatal(err)

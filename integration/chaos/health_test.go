@@ -1,0 +1,78 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/barnabas-mq/barnabas/integration/harness"
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+func TestHealthLedger(t *testing.T) {
+	// Each character lasts 5 s. The partition works in "."; otherwise health is green, red or absent.
+	for history, violation := range map[string]bool{
+		"..........": false, ".ggggg.ggggg": false, ".rrrrrrrrrr": false, ".rrrrrrrggg.": false, ".-------ggg.": false, ".grgrgrgrgrg": false,
+		".gggggg": true, "ggggggg": true, ".rrrrggggg": true,
+	} {
+		ledger, now, found := newHealthLedger(outageLimit), time.Now(), false
+		for _, step := range history {
+			now = now.Add(5 * time.Second)
+			ledger.attempted("read t-0", step == '.', now)
+			if step != '-' && ledger.reported(step != 'r', now) != nil {
+				found = true
+			}
+		}
+		if found != violation {
+			t.Errorf("%s: violation %v", history, found)
+		}
+	}
+}
+
+// A broker loses partition 0 of two topics, and a mock of its admin port claims that it is healthy.
+func TestHiddenOutageIsFound(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Struck: true})
+	n, topics := c.Node(1), []string{"t", canaryTopic}
+	client := harness.Client(t, c.Brokers(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for _, topic := range topics {
+		harness.CreateTopic(t, c.Brokers(), topic, 2, 1, nil)
+		if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.Stop()
+	for _, topic := range topics {
+		if err := os.RemoveAll(filepath.Join(n.Property("log.dirs"), "partitions", topic+"-0")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.Start()
+	c.AwaitServing()
+	mock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"reasons":[]}`) }))
+	defer mock.Close()
+	testtool.Eventually(t, harness.StartLimit, func() error { // on a busy machine, partition 1 can miss the short limit too
+		found := make(chan error, 1)
+		defer watchHealth(client, []string{mock.Listener.Addr().String()}, topics[:1], 2*time.Second, func(err error) { found <- err })()
+		select {
+		case err := <-found:
+			if strings.HasSuffix(err.Error(), "could not read t-0, write health-canary-0") {
+				return nil
+			}
+			return err
+		case <-time.After(harness.StartLimit):
+			return fmt.Errorf("no violation within %v", harness.StartLimit)
+		}
+	})
+	if green, err := isGreen(t.Context(), n.Admin); green || err != nil {
+		t.Errorf("the real /healthz: green %v, %v", green, err)
+	}
+}
