@@ -1,0 +1,183 @@
+package transport
+
+import (
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// rpcTimeout limits a dial, and a small request to a peer that shows no sign of life.
+	rpcTimeout = time.Second
+	// slowPeerLimit is the extra time for a peer that responds to heartbeats: its disk may be slow.
+	slowPeerLimit = 10 * time.Second
+
+	writeChunk  = 64 << 10 // bytes whose write counts as progress
+	maxBuffered = 8 << 20  // bytes that sockets and proxies are assumed to hold at most
+	minRate     = 32 << 10 // bytes per second at which they are assumed to drain at least
+)
+
+// DrainTime is how long n written bytes may take to reach the peer. The sender cannot observe their
+// progress.
+func DrainTime(n int) time.Duration {
+	return time.Duration(min(n, maxBuffered)) * time.Second / minRate
+}
+
+// streamLayer tracks connections, to extend their deadlines and to close them with the listener.
+type streamLayer struct {
+	raft.StreamLayer
+	withdrawn func() bool
+	aliveFor  time.Duration // after a heartbeat response
+
+	mu    sync.Mutex
+	conns map[*conn]struct{} // nil once closed
+	alive sync.Map           // raft.ServerAddress to the time.Time until which the peer counts as alive
+}
+
+func newStreamLayer(o Options) *streamLayer {
+	return &streamLayer{StreamLayer: o.Stream, withdrawn: o.Withdrawn, aliveFor: max(rpcTimeout, 2*o.HeartbeatInterval), conns: map[*conn]struct{}{}}
+}
+
+// Accept implements net.Listener.
+func (l *streamLayer) Accept() (net.Conn, error) {
+	c, err := l.StreamLayer.Accept()
+	return l.track(c, "", err)
+}
+
+// Dial implements raft.StreamLayer.
+func (l *streamLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
+	if l.withdrawn() {
+		return nil, errWithdrawn
+	}
+	c, err := l.StreamLayer.Dial(a, d)
+	return l.track(c, a, err)
+}
+
+func (l *streamLayer) track(raw net.Conn, peer raft.ServerAddress, err error) (net.Conn, error) {
+	if err != nil {
+		return nil, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.conns == nil {
+		return nil, errors.Join(net.ErrClosed, raw.Close())
+	}
+	c := &conn{Conn: raw, layer: l, peer: peer}
+	l.conns[c] = struct{}{}
+	return c, nil
+}
+
+// markAlive extends deadlines before they expire, because a TLS write cannot resume after a timeout.
+func (l *streamLayer) markAlive(peer raft.ServerAddress) {
+	l.alive.Store(peer, time.Now().Add(l.aliveFor))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.conns {
+		if c.peer == peer {
+			c.mu.Lock()
+			c.updateDeadline()
+			c.mu.Unlock()
+		}
+	}
+}
+
+func (l *streamLayer) isClosed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.conns == nil
+}
+
+// Close implements net.Listener.
+func (l *streamLayer) Close() error {
+	l.mu.Lock()
+	conns := l.conns
+	l.conns = nil
+	l.mu.Unlock()
+	if conns == nil {
+		return nil
+	}
+	for c := range conns {
+		_ = c.Conn.Close() // the peer may have closed it first
+	}
+	return l.StreamLayer.Close()
+}
+
+// conn replaces the library's fixed deadline per request by one that moves with progress. The library
+// sets deadlines only on dialed connections, and its calls mark where a request starts.
+type conn struct {
+	net.Conn
+	layer *streamLayer
+	peer  raft.ServerAddress // empty if accepted
+
+	mu                sync.Mutex
+	progress          time.Time
+	current, previous int // bytes of the requests in flight; a pipeline has at most two
+}
+
+// SetDeadline starts a request on an idle connection.
+func (c *conn) SetDeadline(time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current, c.previous = 0, 0
+	return nil
+}
+
+// SetWriteDeadline starts a pipelined request.
+func (c *conn) SetWriteDeadline(time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current, c.previous = 0, c.current
+	return nil
+}
+
+// SetReadDeadline starts the wait for a pipelined response.
+func (c *conn) SetReadDeadline(time.Time) error {
+	c.advance(0)
+	return nil
+}
+
+func (c *conn) Write(b []byte) (written int, err error) {
+	if c.peer == "" {
+		return c.Conn.Write(b)
+	}
+	for chunk := range slices.Chunk(b, writeChunk) {
+		if c.layer.withdrawn() {
+			return written, errWithdrawn
+		}
+		c.advance(len(chunk))
+		n, err := c.Conn.Write(chunk)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+func (c *conn) advance(bytes int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.progress, c.current = time.Now(), min(c.current+bytes, maxBuffered)
+	c.updateDeadline()
+}
+
+// updateDeadline gives a live peer time to receive and store the requests in flight. A silent peer
+// gets rpcTimeout, and up to slowPeerLimit more if a large request may be delaying its heartbeats.
+func (c *conn) updateDeadline() {
+	drain, wait := DrainTime(c.current+c.previous), rpcTimeout
+	if until, ok := c.layer.alive.Load(c.peer); ok {
+		wait = max(wait, until.(time.Time).Sub(c.progress))
+	}
+	wait = min(wait, rpcTimeout+max(drain, slowPeerLimit)) + min(drain, slowPeerLimit)
+	_ = c.Conn.SetDeadline(c.progress.Add(wait)) // fails only if the next read or write does too
+}
+
+func (c *conn) Close() error {
+	c.layer.mu.Lock()
+	delete(c.layer.conns, c)
+	c.layer.mu.Unlock()
+	return c.Conn.Close()
+}

@@ -1,0 +1,181 @@
+package transport
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+)
+
+func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// eventually polls a condition. The deadline is far above what a loaded machine needs.
+func eventually(t testing.TB, what string, f func() bool) {
+	t.Helper()
+	for end := time.Now().Add(2 * time.Minute); !f(); time.Sleep(2 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("never: %s", what)
+		}
+	}
+}
+
+// tcpLayer is a raft.StreamLayer on loopback.
+type tcpLayer struct{ net.Listener }
+
+func (tcpLayer) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, error) {
+	return net.DialTimeout("tcp", string(a), d)
+}
+
+func newLayer(t testing.TB) tcpLayer {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	return tcpLayer{ln}
+}
+
+// patientLayer disables deadlines, so that a busy machine does not fail a test.
+type patientLayer struct{ tcpLayer }
+
+func (l patientLayer) Dial(a raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	c, err := l.tcpLayer.Dial(a, time.Minute)
+	if err != nil {
+		return nil, err
+	}
+	return patientConn{c}, nil
+}
+
+type patientConn struct{ net.Conn }
+
+func (patientConn) SetDeadline(time.Time) error      { return nil }
+func (patientConn) SetReadDeadline(time.Time) error  { return nil }
+func (patientConn) SetWriteDeadline(time.Time) error { return nil }
+
+// fakeRaft is the state of a Raft instance and its node. By default it is active and leads term 1.
+type fakeRaft struct {
+	raft.ConfigurationFuture
+	term, applied        atomic.Uint64
+	following, withdrawn atomic.Bool
+	may                  atomic.Pointer[recovery.Permissions]
+	config               atomic.Pointer[raft.ReloadableConfig]
+	slowDisk             bool
+	contact              time.Time
+}
+
+func newFakeRaft() *fakeRaft {
+	r := new(fakeRaft)
+	r.term.Store(1)
+	r.may.Store(&recovery.Permissions{Phase: recovery.Active})
+	r.config.Store(&raft.ReloadableConfig{HeartbeatTimeout: Never, ElectionTimeout: Never})
+	return r
+}
+
+func (r *fakeRaft) State() raft.RaftState {
+	if r.following.Load() {
+		return raft.Follower
+	}
+	return raft.Leader
+}
+func (r *fakeRaft) CurrentTerm() uint64                        { return r.term.Load() }
+func (r *fakeRaft) LastIndex() uint64                          { return 0 }
+func (r *fakeRaft) CommitIndex() uint64                        { return r.applied.Load() }
+func (r *fakeRaft) LastContact() time.Time                     { return r.contact }
+func (r *fakeRaft) GetConfiguration() raft.ConfigurationFuture { return r }
+func (r *fakeRaft) ReloadableConfig() raft.ReloadableConfig    { return *r.config.Load() }
+func (r *fakeRaft) ReloadConfig(k raft.ReloadableConfig) error { r.config.Store(&k); return nil }
+func (r *fakeRaft) Configuration() raft.Configuration {
+	return raft.Configuration{Servers: []raft.Server{{ID: "a"}, {ID: "b"}}}
+}
+
+// transport returns a transport that does not serve yet.
+func (r *fakeRaft) transport(t *testing.T, name raft.ServerID, stream raft.StreamLayer) *Transport {
+	n := New(Options{
+		ID: name, Stream: stream, Logger: quiet(), HeartbeatTimeout: time.Second, ElectionTimeout: time.Hour,
+		Permissions: func() recovery.Permissions { return *r.may.Load() }, Admit: func(any) error { return nil },
+		Withdrawn: r.withdrawn.Load, SlowDisk: func() bool { return r.slowDisk }, Applied: r.applied.Load,
+		Snapshot: func() recovery.EntryID { return recovery.EntryID{} },
+	})
+	tr := n.Open()
+	tr.Attach(r)
+	t.Cleanup(func() { must(t, errors.Join(tr.Close(), n.Close())) })
+	return tr
+}
+
+// tcpPair returns two transports on loopback. Neither serves.
+func tcpPair(t *testing.T) (a, b *Transport) {
+	return newFakeRaft().transport(t, "a", patientLayer{newLayer(t)}), newFakeRaft().transport(t, "b", patientLayer{newLayer(t)})
+}
+
+// pipeLayer is one end of an in-memory network of two nodes.
+type pipeLayer struct {
+	in, out chan net.Conn
+	closed  chan struct{}
+}
+
+func (l pipeLayer) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
+func (l pipeLayer) Close() error   { close(l.closed); return nil }
+
+func (l pipeLayer) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.in:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l pipeLayer) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
+	client, server := net.Pipe()
+	l.out <- server
+	return client, nil
+}
+
+// pair is a leader a and a follower b. The test plays the part of both main loops.
+type pair struct {
+	a, b             *Transport
+	leader, follower *fakeRaft
+}
+
+func withPair(t *testing.T, test func(*testing.T, pair)) {
+	synctest.Test(t, func(t *testing.T) {
+		ab, ba := make(chan net.Conn), make(chan net.Conn)
+		p := pair{leader: newFakeRaft(), follower: newFakeRaft()}
+		p.follower.following.Store(true)
+		p.a = p.leader.transport(t, "a", pipeLayer{ba, ab, make(chan struct{})})
+		p.b = p.follower.transport(t, "b", pipeLayer{ab, ba, make(chan struct{})})
+		p.b.Serve()
+		test(t, p)
+	})
+}
+
+// append starts a request from a to b, and returns a channel for its error.
+func (p pair) append(q *raft.AppendEntriesRequest) <-chan error {
+	done := make(chan error, 1)
+	q.RPCHeader = p.a.network.header()
+	go func() { done <- p.a.AppendEntries("b", "b", q, new(raft.AppendEntriesResponse)) }()
+	return done
+}
+
+// next returns the request that reaches Raft within a minute. Otherwise its Command is nil.
+func next(tr *Transport) (r raft.RPC) {
+	select {
+	case r = <-tr.Consumer():
+	case <-time.After(time.Minute):
+	}
+	return r
+}
+
+func anyTerm(uint64) error { return nil }

@@ -1,0 +1,162 @@
+package transport
+
+import (
+	"io"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+)
+
+// snapshotStallTimeout ends a received snapshot that makes no progress.
+const snapshotStallTimeout = 5 * time.Second
+
+// Consumer implements raft.Transport.
+func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
+
+// SetHeartbeatHandler implements raft.Transport. Raft's handler is not used, because it can raise the
+// term while the main loop appends as leader (hashicorp/raft issue 695).
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
+
+func (t *Transport) receiveLoop() {
+	for {
+		select {
+		case r := <-t.network.net.Consumer():
+			if q, ok := r.Command.(*raft.InstallSnapshotRequest); ok {
+				t.receiveSnapshot(r, q)
+			} else {
+				t.receive(r)
+			}
+		case r := <-t.heartbeats:
+			t.receive(r)
+		case <-t.closed:
+			return
+		}
+	}
+}
+
+// receive passes a request to Raft, or responds in its place.
+func (t *Transport) receive(r raft.RPC) {
+	if response, err := t.filter(r.Command); response != nil || err != nil {
+		r.Respond(response, err)
+		return
+	}
+	if q, ok := r.Command.(*raft.AppendEntriesRequest); ok && len(q.Entries) > 0 && t.opts.SlowDisk() {
+		t.deliver(localRPC(commitBeforeAppend(q)), nil)
+	}
+	if !t.deliver(r, nil) {
+		r.Respond(nil, errSuspended)
+	}
+}
+
+// filter returns the response or error for a request that Raft must not see. Otherwise it may
+// rewrite the request.
+func (t *Transport) filter(request any) (response any, err error) {
+	if err := t.opts.Admit(request); err != nil {
+		return nil, err
+	}
+	may := t.opts.Permissions()
+	switch {
+	case !may.MayFollow():
+		return nil, recovery.ErrNotActive
+	case t.isSuspended():
+		return nil, errSuspended
+	}
+	switch q := request.(type) {
+	case *raft.AppendEntriesRequest:
+		limitCommit(q)
+		skipSnapshotPrefix(q, t.opts.Snapshot())
+	case *raft.InstallSnapshotRequest:
+		if q.LastLogIndex <= t.opts.Applied() {
+			return t.appliedSnapshotResponse(q), nil
+		}
+	case *raft.RequestPreVoteRequest:
+		if !may.MayCampaign() {
+			return t.catchUpPreVoteResponse(q, may), nil
+		}
+	case *raft.RequestVoteRequest:
+		if !may.MayVote(id.DirectoryID(q.ID), recovery.EntryID{Index: q.LastLogIndex, Term: q.LastLogTerm}) {
+			return t.voteRefusal(), nil
+		}
+		if !may.MayCampaign() {
+			skipDisruptionChecks(q)
+		}
+	case *raft.TimeoutNowRequest:
+		return nil, t.mayCampaign()
+	}
+	return nil, nil
+}
+
+// deliver reports whether Raft's main loop took the request. timeout may be nil.
+func (t *Transport) deliver(r raft.RPC, timeout <-chan time.Time) bool {
+	t.delivering.RLock()
+	defer t.delivering.RUnlock()
+	if t.isSuspended() {
+		return false
+	}
+	select {
+	case t.requests <- r:
+		return true
+	case <-t.suspended:
+	case <-timeout:
+	}
+	return false
+}
+
+// localRPC wraps a request whose response is discarded.
+func localRPC(request any) raft.RPC {
+	return raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}
+}
+
+// receiveHeartbeat responds without waiting for Raft's main loop, which may be syncing. The main loop
+// gets the heartbeat later, and remains the only goroutine that changes Raft's state.
+func (t *Transport) receiveHeartbeat(r raft.RPC) {
+	if _, err := t.filter(r.Command); err != nil {
+		r.Respond(nil, err)
+		return
+	}
+	response := t.heartbeatResponse(r.Command.(*raft.AppendEntriesRequest))
+	if response.Success {
+		select {
+		case t.heartbeats <- localRPC(r.Command):
+		default: // one is already waiting
+		}
+	}
+	r.Respond(response, nil)
+}
+
+// receiveSnapshot is receive for a request with a body. It returns when Raft has finished with it.
+func (t *Transport) receiveSnapshot(r raft.RPC, q *raft.InstallSnapshotRequest) {
+	in, out := net.Pipe() // unlike r.Reader it has deadlines
+	handled, result := make(chan raft.RPCResponse, 1), make(chan raft.RPCResponse, 1)
+	t.network.wg.Go(func() {
+		_, _ = io.Copy(in, r.Reader) // Raft detects a short body
+		_ = in.Close()
+		_, _ = io.Copy(io.Discard, r.Reader) // the next request follows the body
+		r.RespChan <- <-result
+	})
+	t.network.installing.Store(q.LastLogIndex)
+	t.receive(raft.RPC{Command: q, Reader: &stallReader{c: out, limit: snapshotStallTimeout}, RespChan: handled})
+	result <- <-handled
+	t.network.installing.Store(0)
+	_ = out.Close()
+}
+
+// stallReader fails permanently once its source makes no progress. A leader that freezes during a
+// snapshot would otherwise block Raft's main loop, and with it every election.
+type stallReader struct {
+	c     net.Conn
+	limit time.Duration
+	err   error
+}
+
+func (s *stallReader) Read(b []byte) (n int, err error) {
+	if s.err == nil {
+		_ = s.c.SetReadDeadline(time.Now().Add(s.limit)) // fails only if Read does too
+		n, s.err = s.c.Read(b)
+	}
+	return n, s.err
+}

@@ -1,0 +1,81 @@
+package transport
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	retryInterval      = 50 * time.Millisecond  // after a request that got no response
+	storeRetryInterval = 500 * time.Millisecond // after the follower failed to store the entries
+)
+
+// AppendEntries implements raft.Transport. It repeats a failed request for as long as this node
+// replicates to the peer. Raft would back off for up to 10 s. It would also treat a follower's full
+// disk as a log mismatch, and search backwards past the start of the follower's log.
+func (t *Transport) AppendEntries(to raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	if isHeartbeat(q) {
+		return t.sendHeartbeat(to, a, q, r)
+	}
+	for {
+		if err := t.mayReplicate(q.Term); err != nil {
+			return err
+		}
+		err, pause := t.NetworkTransport.AppendEntries(to, a, q, r), retryInterval
+		switch {
+		case err != nil:
+		case r.Success:
+			t.mu.Lock()
+			t.matched[to] = endOf(q)
+			t.mu.Unlock()
+			return nil
+		case r.Term > q.Term && r.LastLog == 0: // a member with a log may belong to another recovery
+			t.deliver(localRPC(termAdoption(r)), nil)
+			return nil
+		case r.Term > q.Term || r.NoRetryBackoff || q.PrevLogEntry == 0:
+			return nil
+		default:
+			pause = storeRetryInterval
+		}
+		isPeer := func(s raft.Server) bool { return s.ID == to }
+		if !t.leads(q.Term) || !slices.ContainsFunc(servers(t.raft), isPeer) || !t.sleep(pause) {
+			return err
+		}
+	}
+}
+
+// mayReplicate must be checked after a request has been read from the log. Raft's replication
+// goroutines outlive their term, and could combine entries from before and after a truncation by the
+// next leader. Such a truncation raises the term first.
+func (t *Transport) mayReplicate(term uint64) error {
+	switch {
+	case t.isSuspended():
+		return errSuspended
+	case t.raft.CurrentTerm() != term:
+		return errTermEnded
+	}
+	return nil
+}
+
+func (t *Transport) leads(term uint64) bool {
+	return t.raft.State() == raft.Leader && t.raft.CurrentTerm() == term
+}
+
+func servers(r Raft) []raft.Server { return r.GetConfiguration().Configuration().Servers }
+
+func isHeartbeat(q *raft.AppendEntriesRequest) bool { return endOf(q) == 0 }
+
+// endOf returns the last index that q matches or appends.
+func endOf(q *raft.AppendEntriesRequest) uint64 { return q.PrevLogEntry + uint64(len(q.Entries)) }
+
+// sendHeartbeat sends one heartbeat. A response extends the deadlines of other requests to the peer.
+func (t *Transport) sendHeartbeat(to raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	t.pacer.wait(to, q.Term, t.suspended)
+	if err := t.NetworkTransport.AppendEntries(to, a, q, r); err != nil {
+		return err
+	}
+	t.network.layer.markAlive(t.DecodePeer(t.EncodePeer(to, a))) // applies the address provider
+	return nil
+}

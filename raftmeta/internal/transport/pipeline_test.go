@@ -1,0 +1,349 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"pgregory.net/rapid"
+)
+
+// wire is a pipeline whose responses the test controls.
+type wire struct {
+	mu      sync.Mutex
+	sent    []*raft.AppendEntriesRequest
+	refuse  error
+	hold    chan struct{} // nil: sends at once
+	answers chan raft.AppendFuture
+}
+
+type answered struct {
+	raft.AppendFuture
+	q *raft.AppendEntriesRequest
+}
+
+func (a answered) Request() *raft.AppendEntriesRequest { return a.q }
+
+func (w *wire) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	w.mu.Lock()
+	hold := w.hold
+	w.mu.Unlock()
+	if hold != nil {
+		<-hold
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.refuse != nil {
+		return nil, w.refuse
+	}
+	w.sent = append(w.sent, q)
+	return answered{q: q}, nil
+}
+
+func (w *wire) Consumer() <-chan raft.AppendFuture { return w.answers }
+func (w *wire) Close() error                       { return nil }
+
+// spans says what was sent, as "after+entries".
+func (w *wire) spans() (s []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, q := range w.sent {
+		s = append(s, fmt.Sprintf("%d+%d", q.PrevLogEntry, len(q.Entries)))
+	}
+	return s
+}
+
+func message(term, prev uint64, entries int) *raft.AppendEntriesRequest {
+	q := &raft.AppendEntriesRequest{Term: term, PrevLogEntry: prev, LeaderCommitIndex: prev}
+	for i := range entries {
+		q.Entries = append(q.Entries, &raft.Log{Index: prev + 1 + uint64(i), Term: term})
+	}
+	return q
+}
+
+// An entry that is sent ahead is sent once, and Raft gets the response only after its own request.
+func TestAhead(t *testing.T) { synctest.Test(t, aheadTest) }
+
+func aheadTest(t *testing.T) {
+	w := &wire{answers: make(chan raft.AppendFuture)}
+	b := newPipeline(w, anyTerm)
+	defer func() { must(t, b.Close()) }()
+	next := 0 // of what was sent, to be answered
+	answer := func() {
+		w.answers <- answered{q: w.sent[next]}
+		next++
+		synctest.Wait()
+	}
+	asks := func(q *raft.AppendEntriesRequest) {
+		t.Helper()
+		_, err := b.AppendEntries(q, new(raft.AppendEntriesResponse))
+		must(t, err)
+		synctest.Wait()
+	}
+	sent := func(what string, want ...string) {
+		t.Helper()
+		if got := w.spans(); !slices.Equal(got[len(got)-len(want):], want) || len(got)-next > len(want) {
+			t.Fatalf("%s: sent %v with %d answers, want %v unanswered", what, got, next, want)
+		}
+	}
+	delivered := func(what string, want ...string) {
+		t.Helper()
+		var got []string
+		for {
+			select {
+			case f := <-b.Consumer():
+				got = append(got, fmt.Sprintf("%d+%d", f.Request().PrevLogEntry, len(f.Request().Entries)))
+				continue
+			default:
+			}
+			break
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("%s: raft was told %v, want %v", what, got, want)
+		}
+	}
+	b.ahead(message(1, 7, 1))
+	sent("before raft has sent anything")
+	asks(message(1, 7, 1))
+	b.ahead(message(1, 8, 1))
+	sent("while something is under way", "7+1")
+	answer()
+	delivered("its own", "7+1")
+	for _, q := range []*raft.AppendEntriesRequest{message(2, 8, 1), message(1, 7, 1), message(1, 9, 1)} {
+		b.ahead(q)
+	}
+	sent("another term, the entry before, the one after")
+	b.ahead(message(1, 8, 1))
+	sent("the next", "8+1")
+	b.ahead(message(1, 9, 1))
+	sent("and no second one", "8+1")
+	answer()
+	delivered("of what raft has not asked for")
+	b.ahead(message(1, 9, 1))
+	sent("nor when the first one is answered")
+	asks(message(1, 8, 0))
+	answer()
+	delivered("its own in between", "8+0")
+	asks(message(1, 8, 1))
+	sent("raft's own is not sent again")
+	delivered("the answer from before", "8+1")
+	b.ahead(message(1, 9, 1))
+	asks(message(1, 9, 1))
+	sent("once", "9+1")
+	delivered("before there is an answer")
+	answer()
+	delivered("the answer from after", "9+1")
+	b.ahead(message(1, 10, 1))
+	asks(message(1, 10, 2)) // two were written by then
+	sent("with more than was sent ahead", "10+1", "10+2")
+	answer()
+	answer()
+	delivered("both", "10+1", "10+2")
+	b.ahead(message(1, 12, 1))
+	asks(message(1, 9, 1)) // raft goes back: no reason is known, and it must not matter
+	asks(message(1, 10, 3))
+	answer()
+	answer()
+	answer()
+	delivered("all", "12+1", "9+1", "10+3")
+	w.refuse = errSuspended
+	b.ahead(message(1, 13, 1))
+	w.refuse = nil
+	if _, err := b.AppendEntries(message(1, 13, 1), nil); !errors.Is(err, errSuspended) {
+		t.Errorf("after a message that could not be sent: %v", err)
+	}
+}
+
+// Sending ahead does not wait for a blocked send.
+func TestAheadNeverWaits(t *testing.T) { synctest.Test(t, aheadNeverWaits) }
+
+func aheadNeverWaits(t *testing.T) {
+	w := &wire{answers: make(chan raft.AppendFuture), hold: make(chan struct{})}
+	b := newPipeline(w, anyTerm)
+	go func() { _, _ = b.AppendEntries(message(1, 7, 1), nil) }()
+	synctest.Wait()
+	b.ahead(message(1, 8, 1))
+	close(w.hold)
+	synctest.Wait()
+	if got := w.spans(); len(got) != 1 {
+		t.Errorf("sent %v", got)
+	}
+	must(t, b.Close())
+}
+
+// In any order of writes, sends and reads, the follower gets every entry, and Raft gets each
+// response once and not before its own request.
+func TestAheadKeepsThePipeline(t *testing.T) {
+	leader, follower := tcpPair(t)
+	term := uint64(0) // per run, so that requests left over from the previous one are ignored
+	rapid.Check(t, func(r *rapid.T) {
+		term++
+		leader.raft.(*fakeRaft).term.Store(term)
+		p := leader
+		raw, err := p.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
+		must(t, err)
+		defer func() { must(t, raw.Close()) }()
+		have := uint64(1) // the follower's last entry
+		done := make(chan struct{})
+		var wg sync.WaitGroup
+		end := sync.OnceFunc(func() {
+			close(done)
+			wg.Wait()
+		})
+		defer end()
+		wg.Go(func() {
+			for {
+				select {
+				case m := <-follower.network.net.Consumer():
+					q := m.Command.(*raft.AppendEntriesRequest)
+					a := &raft.AppendEntriesResponse{Term: q.Term, Success: q.PrevLogEntry <= have && q.Term == term}
+					if a.Success {
+						have = max(have, endOf(q))
+					}
+					m.Respond(a, nil)
+				case <-done:
+					return
+				}
+			}
+		})
+		sent, written, writing := uint64(1), uint64(1), false
+		delivered, seen := uint64(1), map[string]bool{}
+		ask := func(upTo uint64) {
+			_, err := raw.AppendEntries(message(term, sent, int(upTo-sent)), new(raft.AppendEntriesResponse))
+			must(t, err)
+			sent = upTo
+		}
+		take := func(f raft.AppendFuture) {
+			q := f.Request()
+			name := fmt.Sprintf("%d+%d", q.PrevLogEntry, len(q.Entries))
+			switch {
+			case f.Error() != nil || !f.Response().Success:
+				r.Fatalf("%s: %v, %+v", name, f.Error(), f.Response())
+			case endOf(q) > sent:
+				r.Fatalf("%s is answered, and raft has sent up to %d", name, sent)
+			case len(q.Entries) > 0 && seen[name]:
+				r.Fatalf("%s is answered twice", name)
+			}
+			seen[name], delivered = true, max(delivered, endOf(q))
+		}
+		ask(1)
+		for range rapid.IntRange(1, 60).Draw(r, "steps") {
+			switch rapid.SampledFrom([]string{"write", "written", "ask", "tick", "take"}).Draw(r, "step") {
+			case "write":
+				if !writing {
+					p.sendAhead(message(term, written, 1))
+					writing = true
+				}
+			case "written":
+				if writing {
+					written, writing = written+1, false
+				}
+			case "ask":
+				ask(written)
+			case "tick":
+				ask(sent)
+			case "take":
+				select {
+				case f := <-raw.Consumer():
+					take(f)
+				default:
+				}
+			}
+		}
+		ask(written)
+		for delivered < written {
+			take(<-raw.Consumer())
+		}
+		end()
+		if have < written {
+			r.Fatalf("the follower has %d entries, raft has written %d", have, written)
+		}
+	})
+}
+
+// Entries are sent ahead on the newest pipeline to a follower, also when an older one ends after it
+// was opened.
+func TestNewestPipelineIsSentAhead(t *testing.T) {
+	leader, follower := tcpPair(t)
+	p := leader
+	open := func() *pipeline {
+		b, err := p.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
+		must(t, err)
+		return b.(*pipeline)
+	}
+	newest := func(what string, want *pipeline) {
+		t.Helper()
+		if p.pipelines["b"] != want {
+			t.Errorf("%s: another one", what)
+		}
+	}
+	newest("no pipeline", nil)
+	first := open()
+	newest("the first", first)
+	second := open()
+	newest("the second", second)
+	must(t, first.Close())
+	newest("the second, when the first has ended", second)
+	must(t, second.Close())
+	newest("none, when both have", nil)
+}
+
+// Raft stops reading responses after a rejection, which blocks the library's own pipeline.
+func TestRefusedPipelineDoesNotBlock(t *testing.T) {
+	t.Parallel()
+	leader, follower := tcpPair(t)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			select {
+			case r := <-follower.network.net.Consumer():
+				r.Respond(&raft.AppendEntriesResponse{Term: 2}, nil)
+			case <-t.Context().Done():
+				return
+			}
+		}
+	}()
+	t.Cleanup(func() { <-done })
+	q := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("a")}, Term: 1, PrevLogEntry: 1, PrevLogTerm: 1}
+	sends := func(p raft.AppendPipeline, within time.Duration) bool {
+		defer func() { _ = p.Close() }()
+		if _, err := p.AppendEntries(q, new(raft.AppendEntriesResponse)); err != nil {
+			t.Fatal(err)
+		}
+		<-p.Consumer() // refused: raft's reader returns here
+		ok := make(chan bool, 1)
+		go func() {
+			for range 20 {
+				if _, err := p.AppendEntries(q, new(raft.AppendEntriesResponse)); err != nil {
+					ok <- false
+					return
+				}
+			}
+			ok <- true
+		}()
+		select {
+		case v := <-ok:
+			return v
+		case <-time.After(within):
+			_ = p.Close()
+			return <-ok && false
+		}
+	}
+	raw, err := leader.network.net.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
+	must(t, err)
+	if sends(raw, time.Second) {
+		t.Error("the fault is gone from raft: the buffer may go too")
+	}
+	o := leader
+	ours, err := o.AppendEntriesPipeline("b", follower.network.net.LocalAddr())
+	must(t, err)
+	if !sends(ours, time.Minute) {
+		t.Error("the buffered pipeline blocks")
+	}
+}

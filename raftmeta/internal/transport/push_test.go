@@ -1,0 +1,121 @@
+package transport
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+)
+
+// scripted is a follower that answers pushes as told.
+type scripted struct {
+	mu      sync.Mutex
+	dead    bool // no answers
+	got     []recovery.EntryID
+	answers []raft.AppendEntriesResponse // the last one repeats
+	gate    chan struct{}                // nil: answers at once
+	sending int
+	most    int
+}
+
+func (s *scripted) send(_ raft.Server, t recovery.EntryID) (raft.AppendEntriesResponse, error) {
+	s.mu.Lock()
+	s.got = append(s.got, t)
+	s.sending++
+	s.most = max(s.most, s.sending)
+	a := raft.AppendEntriesResponse{Term: t.Term, Success: true}
+	if len(s.answers) > 0 {
+		a = s.answers[0]
+		if len(s.answers) > 1 {
+			s.answers = s.answers[1:]
+		}
+	}
+	gate, dead := s.gate, s.dead
+	s.mu.Unlock()
+	if gate != nil {
+		<-gate
+	}
+	s.mu.Lock()
+	s.sending--
+	s.mu.Unlock()
+	if dead {
+		return a, errSuspended
+	}
+	return a, nil
+}
+
+func (s *scripted) sent() []recovery.EntryID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return append([]recovery.EntryID(nil), s.got...)
+}
+
+var oneFollower = []raft.Server{{ID: "F"}}
+
+// One message is outstanding, always the newest, and it is sent again when a newer one waits.
+func TestPushNewestOnly(t *testing.T) {
+	s := &scripted{gate: make(chan struct{})}
+	p := newPusher(s.send)
+	defer p.close()
+	p.push(recovery.EntryID{Index: 1, Term: 1}, oneFollower)
+	eventually(t, "the first push", func() bool { return len(s.sent()) == 1 })
+	for i := uint64(2); i <= 9; i++ {
+		p.push(recovery.EntryID{Index: i, Term: 1}, oneFollower)
+	}
+	p.push(recovery.EntryID{Index: 3, Term: 1}, oneFollower) // an older one changes nothing
+	close(s.gate)
+	eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 9, Term: 1} })
+	if g := s.sent(); len(g) != 2 || s.most != 1 {
+		t.Fatalf("sent %v, %d at once", g, s.most)
+	}
+}
+
+// A push that overtook its entry is repeated until the follower has it; one refused in a later term
+// never, and one without any answer a few times.
+func TestPushRefused(t *testing.T) {
+	s := &scripted{answers: []raft.AppendEntriesResponse{{Term: 7}}}
+	p := newPusher(s.send)
+	defer p.close()
+	p.push(recovery.EntryID{Index: 5, Term: 7}, oneFollower)
+	eventually(t, "many tries", func() bool { return len(s.sent()) > 2*pushTries })
+	s.mu.Lock()
+	s.answers = []raft.AppendEntriesResponse{{Term: 7, Success: true}}
+	s.mu.Unlock()
+	p.push(recovery.EntryID{Index: 6, Term: 7}, oneFollower)
+	eventually(t, "the newest", func() bool { g := s.sent(); return g[len(g)-1] == recovery.EntryID{Index: 6, Term: 7} })
+	s.mu.Lock()
+	s.got, s.answers = nil, []raft.AppendEntriesResponse{{Term: 8}}
+	s.mu.Unlock()
+	p.push(recovery.EntryID{Index: 7, Term: 7}, oneFollower)
+	eventually(t, "the one refused in a later term", func() bool { return len(s.sent()) == 1 })
+	s.mu.Lock()
+	s.dead = true
+	s.mu.Unlock()
+	p.push(recovery.EntryID{Index: 8, Term: 7}, oneFollower)
+	eventually(t, "all tries at a dead peer", func() bool { return len(s.sent()) == 2+pushTries })
+	s.mu.Lock()
+	s.dead, s.answers = false, nil
+	s.mu.Unlock()
+	p.push(recovery.EntryID{Index: 9, Term: 7}, oneFollower)
+	eventually(t, "the next", func() bool { return len(s.sent()) == 3+pushTries })
+	if g := s.sent(); g[1] != (recovery.EntryID{Index: 8, Term: 7}) || g[len(g)-2] != (recovery.EntryID{Index: 8, Term: 7}) {
+		t.Fatalf("a push was repeated that should not be: %v", g)
+	}
+}
+
+func TestPushEndsWithServer(t *testing.T) {
+	s := &scripted{}
+	p := newPusher(s.send)
+	p.push(recovery.EntryID{Index: 1, Term: 1}, []raft.Server{{ID: "F"}, {ID: "G"}})
+	p.push(recovery.EntryID{Index: 2, Term: 1}, oneFollower)
+	if len(p.loops) != 1 {
+		t.Fatalf("%d loops", len(p.loops))
+	}
+	p.close()
+	p.push(recovery.EntryID{Index: 3, Term: 1}, oneFollower) // after the end: nothing
+	if len(p.loops) != 1 {
+		t.Fatal("a loop was started after close")
+	}
+}

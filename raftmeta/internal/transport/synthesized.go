@@ -1,0 +1,142 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+)
+
+// This file holds every Raft message that is built or changed outside the library. Each needs a safety
+// argument here, and a test listed in docs/design/raft.md.
+
+// header must equal the library's. Raft identifies a leader by its address, so a different one would
+// look like a leader change.
+func (n *Network) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.opts.ID), Addr: n.net.EncodePeer(n.opts.ID, n.net.LocalAddr())}
+}
+
+// limitCommit keeps a follower from committing beyond the prefix that a request matches. The library
+// commits up to its own last index, which may belong to a deposed leader.
+//
+// Safety: this is step 5 of AppendEntries in figure 2 of the Raft paper.
+func limitCommit(q *raft.AppendEntriesRequest) {
+	q.LeaderCommitIndex = min(q.LeaderCommitIndex, endOf(q))
+}
+
+// skipSnapshotPrefix does the consistency check for a request that includes or directly follows the
+// last entry of the local snapshot. The library would look for that entry in the log, and reject the
+// request forever. limitCommit must run first.
+//
+// Safety: index and term match, so by Log Matching the leader's log equals the snapshot up to there.
+// The removed entries are durable in the snapshot. Raft still checks the request's term, and compares
+// each remaining entry with its log.
+func skipSnapshotPrefix(q *raft.AppendEntriesRequest, snapshot recovery.EntryID) {
+	if snapshot.Index < q.PrevLogEntry || snapshot.Index > endOf(q) {
+		return
+	}
+	covered, term := snapshot.Index-q.PrevLogEntry, q.PrevLogTerm
+	if covered > 0 {
+		term = q.Entries[covered-1].Term
+	}
+	if term == snapshot.Term {
+		q.PrevLogEntry, q.PrevLogTerm, q.Entries = 0, 0, q.Entries[covered:]
+	}
+}
+
+// commitBeforeAppend lets a follower with a slow disk apply committed entries before it syncs q's.
+//
+// Safety: it is q without entries, which the leader could have sent. It passes the same consistency
+// check, and commits nothing beyond the entry checked.
+func commitBeforeAppend(q *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	commit := *q
+	commit.Entries = nil
+	limitCommit(&commit)
+	return &commit
+}
+
+// commitNotification announces that an entry is committed.
+//
+// Safety: this node committed the entry as leader of the entry's term, so the library could have sent
+// the same request. Raft tolerates delay, duplication and reordering. It never sees the response.
+func (t *Transport) commitNotification(e recovery.EntryID) *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{
+		RPCHeader: t.network.header(), Term: e.Term,
+		PrevLogEntry: e.Index, PrevLogTerm: e.Term, LeaderCommitIndex: e.Index,
+	}
+}
+
+// appendAhead replicates entries while the leader is still storing them (Ongaro's thesis, 10.2.1).
+//
+// Safety: it is the request that the library sends after the write, and pipeline withholds the
+// response until then, so the commit rule is unchanged. If the write fails, the leader steps down and
+// never leads that term again, so index and term still identify one entry.
+func (t *Transport) appendAhead(prev recovery.EntryID, entries []*raft.Log) *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{
+		RPCHeader: t.network.header(), Term: entries[0].Term, Entries: entries,
+		PrevLogEntry: prev.Index, PrevLogTerm: prev.Term, LeaderCommitIndex: min(t.raft.CommitIndex(), prev.Index),
+	}
+}
+
+// heartbeatResponse keeps a leader from stepping down while this node's disk is slow.
+//
+// Safety: it acknowledges no entry. Leases and reads rest on Node.Prove, not on heartbeats.
+func (t *Transport) heartbeatResponse(q *raft.AppendEntriesRequest) *raft.AppendEntriesResponse {
+	term := t.raft.CurrentTerm()
+	return &raft.AppendEntriesResponse{RPCHeader: t.network.header(), Term: term, Success: q.Term >= term}
+}
+
+// appliedSnapshotResponse acknowledges a snapshot that ends at or before the applied index. The
+// library would install it, and move the state backwards.
+//
+// Safety: applied entries are committed and durable here, so the acknowledgement is true. It can
+// commit nothing, since a snapshot holds only committed entries.
+func (t *Transport) appliedSnapshotResponse(q *raft.InstallSnapshotRequest) *raft.InstallSnapshotResponse {
+	term := t.raft.CurrentTerm()
+	return &raft.InstallSnapshotResponse{RPCHeader: t.network.header(), Term: term, Success: q.Term >= term}
+}
+
+// voteRefusal rejects a candidate that may lack entries which this node has lost.
+//
+// Safety: a refusal has the effect of a lost request.
+func (t *Transport) voteRefusal() *raft.RequestVoteResponse {
+	return &raft.RequestVoteResponse{RPCHeader: t.network.header(), Term: t.raft.CurrentTerm()}
+}
+
+// catchUpPreVoteResponse decides a pre-vote for a node that is catching up. The library could refuse
+// forever: its configuration may be outdated, and without timers it never forgets a dead leader.
+//
+// Safety: a pre-vote changes no state and binds no one.
+func (t *Transport) catchUpPreVoteResponse(q *raft.RequestPreVoteRequest, may recovery.Permissions) *raft.RequestPreVoteResponse {
+	term := t.raft.CurrentTerm()
+	granted := q.Term >= term && time.Since(t.raft.LastContact()) >= t.opts.HeartbeatTimeout &&
+		may.MayVote(id.DirectoryID(q.ID), recovery.EntryID{Index: q.LastLogIndex, Term: q.LastLogTerm})
+	return &raft.RequestPreVoteResponse{RPCHeader: t.network.header(), Term: max(term, q.Term), Granted: granted}
+}
+
+// skipDisruptionChecks is the counterpart of catchUpPreVoteResponse for a vote. It makes the library
+// ignore its configuration and its last leader.
+//
+// Safety: those checks only prevent needless elections (Ongaro's thesis, 4.1 and 4.2.3). Raft still
+// compares terms and logs, and stores one vote per term, under the candidate's address.
+func skipDisruptionChecks(q *raft.RequestVoteRequest) { q.ID, q.LeadershipTransfer = nil, true }
+
+// termAdoption raises a leader's term to that of a member with an empty log, which a discarded
+// `cluster recover` can leave far ahead. The library steps down on such a response but keeps its
+// term, so it would need an election for each term in between.
+//
+// Safety: adopting a higher term is always allowed. The vote is never granted, because the request
+// claims an empty log and a leader's is not empty.
+func termAdoption(r *raft.AppendEntriesResponse) *raft.RequestVoteRequest {
+	return &raft.RequestVoteRequest{RPCHeader: r.RPCHeader, Term: r.Term, LeadershipTransfer: true}
+}
+
+// electionOrder starts an election on this node.
+//
+// Safety: it is an early election timeout, and Raft's safety does not depend on timing. Like the
+// timers, it requires MayCampaign.
+func (t *Transport) electionOrder() *raft.TimeoutNowRequest {
+	return &raft.TimeoutNowRequest{RPCHeader: t.network.header()}
+}

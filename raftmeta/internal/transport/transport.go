@@ -1,0 +1,190 @@
+// Package transport carries the messages of hashicorp/raft.
+//
+// Every request reaches Raft through the filter in inbound.go. Every message that the library did not
+// produce is built in synthesized.go, next to its safety argument. Connections time out on lack of
+// progress (conn.go), and election timers run only while the node may campaign (election.go).
+package transport
+
+import (
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/raftlog"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+)
+
+const (
+	// MaxAppendEntries is the number of entries per request. Each may be as large as 1 MiB.
+	MaxAppendEntries = 16
+
+	connPool = 5
+)
+
+var (
+	errSuspended = errors.New("raftmeta: Raft is reopening or stopping")
+	errWithdrawn = errors.New("raftmeta: this node has withdrawn from leadership")
+	errTermEnded = errors.New("raftmeta: the term of this request has ended")
+)
+
+// Options configures a Network. Only Addrs, Clock and HeartbeatInterval are optional.
+type Options struct {
+	ID     raft.ServerID
+	Stream raft.StreamLayer
+	Addrs  raft.ServerAddressProvider
+	Logger *slog.Logger
+	Clock  clock.Clock
+
+	HeartbeatInterval time.Duration // aligns heartbeats to the ticks of Clock
+	HeartbeatTimeout  time.Duration
+	ElectionTimeout   time.Duration // for a candidate that can expect to win
+
+	Permissions func() recovery.Permissions
+	Admit       func(request any) error // sees each request first, and may reject it
+	Withdrawn   func() bool             // while true, the node sends responses but no requests
+	SlowDisk    func() bool
+	Applied     func() uint64           // the last index passed to the state machine
+	Snapshot    func() recovery.EntryID // the end of the latest durable snapshot
+}
+
+// Raft is the part of *raft.Raft that a Transport uses. No method waits for Raft's main loop.
+type Raft interface {
+	State() raft.RaftState
+	CurrentTerm() uint64
+	LastIndex() uint64
+	CommitIndex() uint64
+	LastContact() time.Time
+	GetConfiguration() raft.ConfigurationFuture
+	ReloadableConfig() raft.ReloadableConfig
+	ReloadConfig(raft.ReloadableConfig) error
+}
+
+// Network owns the connections of a node. It outlives the node's Raft instances.
+type Network struct {
+	opts       Options
+	net        *raft.NetworkTransport
+	layer      *streamLayer
+	installing atomic.Uint64
+	wg         sync.WaitGroup // readers of received snapshots
+}
+
+// New starts accepting connections. Requests wait until a Transport serves them.
+func New(o Options) *Network {
+	n := &Network{opts: o, layer: newStreamLayer(o)}
+	n.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: n.layer, ServerAddressProvider: o.Addrs, MaxPool: connPool, Timeout: rpcTimeout,
+		Logger: raftlog.New(o.Logger, "raft-net"),
+	})
+	return n
+}
+
+// Installing returns the last index of the snapshot that Raft is receiving, or 0.
+func (n *Network) Installing() uint64 { return n.installing.Load() }
+
+// Disconnect closes the listener and all connections, so that pending requests fail at once.
+func (n *Network) Disconnect() error { return n.layer.Close() }
+
+// Close ends the network. All its transports must be closed.
+func (n *Network) Close() error {
+	err := n.net.Close()
+	n.wg.Wait()
+	return err
+}
+
+// Transport is the raft.Transport of one Raft instance. Create the instance with its timeouts set to
+// Never, then call Attach and Serve.
+type Transport struct {
+	*raft.NetworkTransport
+	network  *Network
+	opts     *Options
+	raft     Raft
+	election *electionTimer
+	pusher   *pusher
+	pacer    pacer
+
+	requests   chan raft.RPC // unbuffered, to Raft's main loop
+	heartbeats chan raft.RPC // already responded to, but not yet seen by Raft
+	delivering sync.RWMutex  // read-locked while a request is offered to Raft
+
+	mu        sync.Mutex
+	matched   map[raft.ServerID]uint64    // last index acknowledged outside a pipeline
+	pipelines map[raft.ServerID]*pipeline // the latest to each follower
+
+	suspended, closed      chan struct{}
+	suspendOnce, closeOnce sync.Once
+	wg                     sync.WaitGroup
+}
+
+var (
+	_ raft.Transport   = (*Transport)(nil)
+	_ raft.WithPreVote = (*Transport)(nil) // without it Raft disables pre-vote
+	_ raft.WithClose   = (*Transport)(nil)
+)
+
+// Open returns the transport for a new Raft instance.
+func (n *Network) Open() *Transport {
+	t := &Transport{
+		NetworkTransport: n.net, network: n, opts: &n.opts,
+		pacer:    pacer{clock: n.opts.Clock, every: n.opts.HeartbeatInterval},
+		requests: make(chan raft.RPC), heartbeats: make(chan raft.RPC, 1),
+		matched: map[raft.ServerID]uint64{}, pipelines: map[raft.ServerID]*pipeline{},
+		suspended: make(chan struct{}), closed: make(chan struct{}),
+	}
+	t.pusher = newPusher(t.sendCommit)
+	return t
+}
+
+// Attach sets the Raft instance.
+func (t *Transport) Attach(r Raft) {
+	t.raft, t.election = r, &electionTimer{r: r, short: t.opts.HeartbeatTimeout, long: t.opts.ElectionTimeout}
+}
+
+// Serve starts passing requests to Raft.
+func (t *Transport) Serve() {
+	t.network.net.SetHeartbeatHandler(t.receiveHeartbeat)
+	t.wg.Go(t.receiveLoop)
+	t.wg.Go(t.startTimersWhenPermitted)
+}
+
+// Suspend permanently stops requests to and from Raft. It may be called from Raft's main loop, and
+// must precede Raft's Shutdown, which waits for requests that are being retried.
+func (t *Transport) Suspend() {
+	t.suspendOnce.Do(func() {
+		close(t.suspended)
+		t.delivering.Lock() // waits until pending deliveries have been withdrawn
+		defer t.delivering.Unlock()
+	})
+}
+
+func (t *Transport) isSuspended() bool {
+	select {
+	case <-t.suspended:
+		return true
+	default:
+		return false
+	}
+}
+
+// sleep returns false if the transport is suspended or disconnected.
+func (t *Transport) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return !t.network.layer.isClosed()
+	case <-t.suspended:
+		return false
+	}
+}
+
+// Close implements raft.WithClose. The connections stay open.
+func (t *Transport) Close() error {
+	t.Suspend()
+	t.closeOnce.Do(func() { close(t.closed) })
+	t.pusher.close()
+	t.wg.Wait()
+	return nil
+}
