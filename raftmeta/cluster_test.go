@@ -206,7 +206,7 @@ func (c *testCluster) elect(gone string) {
 		f := next.face()
 		return f.state == raft.Follower && (f.leader == "" || f.leader == id.DirectoryID(gone))
 	}
-	for !next.inst.Load().p.timeoutNow(misses) && misses() { // a machine that stands still for 20 ms does not ask at all
+	for !next.inst.Load().transport.TimeoutNowIf(misses) && misses() { // a machine that stands still for 20 ms does not ask at all
 	}
 }
 

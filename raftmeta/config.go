@@ -13,6 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -53,7 +54,7 @@ type Config struct {
 	Addrs  raft.ServerAddressProvider // current addresses by id; nil: those of the configuration
 	Peers  Peers
 
-	FS     vfs.FS      // of snapshots; default the machine's
+	FS     vfs.FS      // default the machine's
 	Clock  clock.Clock // default the machine's
 	Logger *slog.Logger
 
@@ -104,9 +105,9 @@ func (c Config) withDefaults() Config {
 		c.Disk = platform.DiskUsage
 	}
 	if c.SegmentBytes == 0 {
-		c.SegmentBytes = walSegmentBytes
+		c.SegmentBytes = storage.DefaultSegmentBytes
 		if total, _ := c.Disk(platform.MountPoint(c.Dir)); total > 0 { // two files fit into the twentieth that records leave free
-			c.SegmentBytes = int(min(walSegmentBytes, max(total/40, 1<<20)))
+			c.SegmentBytes = int(min(storage.DefaultSegmentBytes, max(total/40, 1<<20)))
 		}
 	}
 	if c.FS == nil {

@@ -3,6 +3,7 @@ package raftmeta
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,241 +16,26 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
-
-// A changed byte of a twin costs nothing, wherever it is; both copies damaged are found to be so.
-func TestTwinSurvivesAnyByte(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "twin")
-	tw, _, err := openTwin(vfs.OS(), name, []byte("first"))
-	must(t, err)
-	for _, v := range []string{"second", "third"} {
-		must(t, tw.write([]byte(v), true))
-	}
-	must(t, tw.close())
-	sound, err := os.ReadFile(name)
-	must(t, err)
-	read := func(b []byte) (string, error) {
-		must(t, os.WriteFile(name, b, 0o600))
-		tw, v, err := openTwin(vfs.OS(), name, nil)
-		if tw != nil {
-			must(t, tw.close())
-		}
-		return string(v), err
-	}
-	size := twinHead + len("third")
-	for _, at := range []int{0, twinRoom} {
-		for i := range size {
-			b := bytes.Clone(sound)
-			b[at+i] ^= 1 << (i % 8)
-			if v, err := read(b); v != "third" || err != nil {
-				t.Fatalf("byte %d changed: %q, %v", at+i, v, err)
-			}
-		}
-	}
-	if v, err := read(sound[:twinRoom+3]); v != "third" || err != nil {
-		t.Errorf("cut: %q, %v", v, err)
-	}
-	b := bytes.Clone(sound)
-	b[5], b[twinRoom+5] = b[5]^1, b[twinRoom+5]^1
-	if _, err := read(b); !errors.Is(err, errTwinDamaged) {
-		t.Errorf("both copies changed: %v", err)
-	}
-}
-
-// What is written to a new twin before its first sync may be lost by a power cut, but leaves a value.
-func TestPowerCutSparesNewTwin(t *testing.T) {
-	for seed := range uint64(500) {
-		m := vfs.NewMem(nil)
-		tw, _, err := openTwin(m, "/twin", nil)
-		must(t, err)
-		for n := range byte(3) {
-			must(t, tw.write(bytes.Repeat([]byte{n}, 16), false))
-		}
-		if _, _, err := openTwin(m.CrashClone(rand.New(rand.NewPCG(seed, 1)), vfs.Crash{Keep: 0.5, Torn: true}), "/twin", nil); err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
-		}
-	}
-}
-
-// After a power cut at any moment a twin holds the value before or the one that was being written, never an older one.
-func TestTwinPowerCut(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testtool.Seed(t), 1))
-	for range 300 {
-		m := vfs.NewMem(time.Now)
-		tw, _, err := openTwin(m, "/twin", []byte("0"))
-		must(t, err)
-		synced, last := 0, rng.IntN(6)
-		for i := 1; i <= last; i++ {
-			must(t, tw.write([]byte(strconv.Itoa(i)), true))
-			synced = i
-		}
-		// The next write is under way: its first copy is not synced.
-		b := twinRecord(tw.seq+1, []byte(strconv.Itoa(last+1)))
-		_, err = tw.f.WriteAt(b, int64(tw.seq+1)%2*twinRoom)
-		must(t, err)
-		_, v, err := openTwin(m.CrashClone(rng, vfs.Crash{Keep: rng.Float64()}), "/twin", nil)
-		must(t, err)
-		if got, _ := strconv.Atoi(string(v)); got < synced {
-			t.Fatalf("%q after %d was synced", v, synced)
-		}
-	}
-}
 
 // A vote does not stay in one copy. After a power cut and one changed byte, the older copy would count.
 func TestVoteIsSoonDurableTwice(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.FS = vfs.WithHeldWrites(vfs.OS(), nil) })
 	n := c.leader()
-	f, err := vfs.OS().Open(filepath.Join(c.dirs[n.id], ballotFile)) // it has only what was synced
-	must(t, err)
-	defer func() { must(t, f.Close()) }()
 	eventually(t, "both copies have the vote", func() bool {
-		_, one, _ := (&twin{f: f}).read(0)
-		_, other, _ := (&twin{f: f}).read(twinRoom)
-		return bytes.Equal(one, mustJSON(n.stores.ballot.paper())) && bytes.Equal(one, other)
+		synced, err := os.ReadFile(filepath.Join(c.dirs[n.id], "vote"))
+		must(t, err)
+		record, err := json.Marshal(n.stores.State.Load())
+		must(t, err)
+		return bytes.Count(synced, record) == 2
 	})
-}
-
-// The list of the log's segments is durable twice as soon as it counts.
-func TestSegmentsOutliveAPowerCutAndAByte(t *testing.T) {
-	for _, at := range []int64{0, twinRoom} {
-		disk := vfs.NewMem(nil)
-		m := &walMeta{fs: vfs.WithHeldWrites(disk, nil)}
-		st, err := m.Load(".")
-		must(t, err)
-		st.NextSegmentID = 7
-		must(t, m.CommitState(st))
-		f, err := disk.OpenRW(walSegmentsFile)
-		must(t, err)
-		_, err = f.WriteAt([]byte{0xff}, at+twinHead)
-		must(t, err)
-		if st, err = (&walMeta{fs: disk}).Load("."); err != nil || st.NextSegmentID != 7 {
-			t.Errorf("the copy at %d is damaged: %+v, %v", at, st, err)
-		}
-	}
-}
-
-// stored is what a node has on its disk, as raft reads it.
-type stored struct {
-	log  map[uint64]string
-	snap entryRef
-	vote ballotPaper
-}
-
-func readStored(t testing.TB, dir string) stored {
-	t.Helper()
-	s, err := openStores(dir, vfs.OS(), smallSegment, quiet(), nil)
-	must(t, err)
-	defer func() { must(t, s.close()) }()
-	got := stored{map[uint64]string{}, s.log.snapshot(), s.ballot.paper()}
-	first, last, err := s.log.bounds()
-	must(t, err)
-	for i := first; i > 0 && i <= last; i++ {
-		var e raft.Log
-		must(t, s.log.GetLog(i, &e))
-		got.log[i] = fmt.Sprintf("%d/%d/%d/%s/%s", e.Index, e.Term, e.Type, e.Data, e.Extensions)
-	}
-	return got
-}
-
-// Whatever byte changes in whatever file of a node's Raft directory, whatever is cut off, or removed: what is read afterwards is what
-// was stored, or the node knows that its memory has a hole, and shows only what is sound.
-func TestAnyWoundIsFound(t *testing.T) {
-	t.Parallel()
-	rng := rand.New(rand.NewPCG(testtool.Seed(t), 1))
-	sound := filepath.Join(t.TempDir(), "sound")
-	s, err := openStores(sound, vfs.OS(), smallSegment, quiet(), nil)
-	must(t, err)
-	es := cmds(1, 60)
-	for i, e := range es {
-		e.Data, e.Term = bytes.Repeat([]byte(fmt.Sprintf("topic-%d.", i)), 40), 1+e.Index/20
-	}
-	es[31].Type, es[31].Data = raft.LogConfiguration, raft.EncodeConfiguration(servers("A", "B", "C"))
-	for at := 0; at < len(es); at += 3 {
-		must(t, s.log.StoreLogs(es[at:at+3]))
-	}
-	must(t, s.ballot.SetUint64([]byte(keyTerm), 7))
-	must(t, s.ballot.SetUint64([]byte(keyVotedIn), 7))
-	must(t, s.ballot.Set([]byte(keyVotedFor), []byte("B")))
-	must(t, writeSnap(s.snaps, 30, es[29].Term, []byte("state")))
-	must(t, s.log.DeleteRange(1, 20))
-	must(t, s.close())
-	want := readStored(t, sound)
-	if len(want.log) != 40 || want.vote.Lost != "" {
-		t.Fatalf("%d entries, %+v", len(want.log), want.vote)
-	}
-	var files []string
-	must(t, filepath.WalkDir(sound, func(p string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() && d.Name() != ".lock" {
-			files = append(files, p[len(sound)+1:])
-		}
-		return err
-	}))
-	holes := 0
-	for round := range 400 {
-		dir := filepath.Join(t.TempDir(), strconv.Itoa(round))
-		must(t, os.CopyFS(dir, os.DirFS(sound)))
-		file := files[round%len(files)]
-		what := spoil(t, rng, filepath.Join(dir, file))
-		got := readStored(t, dir)
-		lost := got.vote.Lost != ""
-		for i, e := range got.log {
-			if e != want.log[i] {
-				t.Fatalf("%s of %s: entry %d is %.40q, was %.40q", what, file, i, e, want.log[i])
-			}
-		}
-		if !lost && (len(got.log) == 0 || got.log[60] != want.log[60]) {
-			t.Fatalf("%s of %s: %d entries are left, and nothing is noticed", what, file, len(got.log))
-		}
-		if v := got.vote; !lost && (v.Term != 7 || v.VotedIn != 7 || string(v.VotedFor) != "B") {
-			t.Fatalf("%s of %s: the vote is %+v, and nothing is noticed", what, file, v)
-		}
-		if !lost && got.snap.index != 30 && got.log[21] == "" {
-			t.Fatalf("%s of %s: no snapshot, and nothing is noticed", what, file)
-		}
-		if lost {
-			holes++
-			learnAgain(t, dir, what+" of "+file)
-		}
-		must(t, os.RemoveAll(dir))
-	}
-	t.Logf("%d of 400 damaged files made a hole", holes)
-	if holes == 0 {
-		t.Error("no damage did any harm: the test is blind")
-	}
-}
-
-// learnAgain has a node with a hole begin to learn, and follow a leader.
-func learnAgain(t testing.TB, dir, what string) {
-	t.Helper()
-	s, err := openStores(dir, vfs.OS(), smallSegment, quiet(), nil)
-	must(t, err)
-	must(t, s.forget("A"))
-	first, last, err := s.log.bounds()
-	must(t, err)
-	end, err := s.log.reaches()
-	must(t, err)
-	if last > 0 {
-		must(t, readable(s.log, first, last))
-	}
-	next := cmds(max(last, s.log.snapshot().index)+1, end.index+60)
-	for _, e := range next {
-		e.Term = 9
-	}
-	must(t, s.log.StoreLogs(next))
-	must(t, s.close())
-	s, err = openStores(dir, vfs.OS(), smallSegment, quiet(), nil)
-	must(t, err)
-	defer func() { must(t, s.close()) }()
-	if now, err := s.log.reaches(); err != nil || now != (entryRef{end.index + 60, 9}) || s.wal.hidden.Load() != 0 {
-		t.Fatalf("%s: the log ended at %v, 60 entries later at %v (hidden from %d), %v", what, end, now, s.wal.hidden.Load(), err)
-	}
 }
 
 // spoil does something to a file that a disk or a person may do.
@@ -346,7 +132,7 @@ func (c *damagedCluster) until(what string, f func() bool) {
 		}
 		if time.Now().After(end) {
 			for _, n := range c.up() {
-				c.note("%s: %v, standing %d, hole %q, leader %v", n.id, n.face(), n.recall.standing.Load(), n.Hole(), n.Leader())
+				c.note("%s: %v, phase %d, hole %q, leader %v", n.id, n.face(), n.recovery.permissions().Phase, n.Hole(), n.Leader())
 			}
 			c.t.Fatalf("never: %s; %s", what, strings.Join(c.told, "\n"))
 		}
@@ -359,7 +145,7 @@ func (c *damagedCluster) check() {
 	c.write(1)
 	c.until("three whole nodes with equal states", func() bool {
 		ns := c.up()
-		return len(ns) == 3 && !slices.ContainsFunc(ns, func(n *testNode) bool { return !n.recall.is(whole) || n.View().Index() != ns[0].View().Index() })
+		return len(ns) == 3 && !slices.ContainsFunc(ns, func(n *testNode) bool { return !n.recovery.active() || n.View().Index() != ns[0].View().Index() })
 	})
 	c.converge()
 	for _, n := range c.up() {
@@ -372,8 +158,8 @@ func (c *damagedCluster) check() {
 }
 
 // remembers says whether a node remembers more of another than a copy of its directory holds.
-func (n *testNode) remembers(of string, copied reach) bool {
-	r := n.stores.others.remembered(id.DirectoryID(of))
+func (n *testNode) remembers(of string, copied recovery.Progress) bool {
+	r := n.stores.Peers.Progress(id.DirectoryID(of))
 	return r.Starts > copied.Starts || r.Index > copied.Index
 }
 
@@ -389,7 +175,7 @@ func TestWoundsOfOneNode(t *testing.T) {
 	}
 	c := &damagedCluster{rng: rand.New(rand.NewPCG(testtool.Seed(t), 1))}
 	c.testCluster = newCluster(t, 3, func(k *Config) {
-		k.HeartbeatTimeout, k.SnapshotBytes, k.TrailingBytes, k.SegmentBytes = 200*time.Millisecond, 4<<10, 2<<10, smallSegment
+		k.HeartbeatTimeout, k.SnapshotBytes, k.TrailingBytes, k.SegmentBytes = 200*time.Millisecond, 4<<10, 2<<10, 8<<10
 		k.TickEvery = 50 * time.Millisecond
 	})
 	c.bootstrapState()
@@ -464,7 +250,7 @@ func TestDamageIsNotSent(t *testing.T) {
 			c.write(1)
 			away := c.follower().id
 			c.stop(away)
-			c.write(logCacheEntries + 10) // of which raft keeps the last in memory
+			c.write(storage.CachedEntries + 10) // of which raft keeps the last in memory
 			leader := c.leader()
 			term := leader.leaderTerm()
 			snapshot := what != "a log entry"
@@ -482,7 +268,7 @@ func TestDamageIsNotSent(t *testing.T) {
 			must(t, errors.Join(err, f.Close()))
 			c.start(away, nil)
 			c.check()
-			kept, err := filepath.Glob(f.Name() + damagedSuffix)
+			kept, err := filepath.Glob(f.Name() + ".damaged")
 			must(t, err)
 			unnoticed := snapshot && len(kept) == 0 || !snapshot && len(c.told) == 0
 			if unnoticed && term != 0 && leader.leaderTerm() == term { // otherwise another may have led, and sent what is sound
@@ -493,13 +279,12 @@ func TestDamageIsNotSent(t *testing.T) {
 }
 
 // copyOf copies a running node's directory, and returns how far the copy reaches at most.
-func (c *damagedCluster) copyOf(x, to string) reach {
+func (c *damagedCluster) copyOf(x, to string) recovery.Progress {
 	c.t.Helper()
 	eventually(c.t, "a copy of "+x, func() bool { // files may go meanwhile
 		return errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(c.dirs[x]))) == nil
 	})
-	copied, err := c.node(x).reach()
-	must(c.t, err)
+	copied := c.node(x).recovery.report().Sender
 	copied.Index = c.node(x).inst.Load().r.LastIndex()
 	return copied
 }
@@ -543,12 +328,12 @@ func TestVotersAreLearntFromOthers(t *testing.T) {
 	c.tune = func(k *Config) { k.Bootstrap = nil }
 	c.m.isolate(x, c.ids) // until it has been looked at
 	n := c.start(x, nil)
-	if own := n.config(); len(own.voters) != 0 {
+	if own := n.recovery.local().Config; len(own.Voters) != 0 {
 		t.Fatalf("it still knows %v", own)
 	}
 	c.m.heal()
 	c.check()
-	if own := n.config(); own.index != 1 || len(own.voters) != 3 {
+	if own := n.recovery.local().Config; own.Index != 1 || len(own.Voters) != 3 {
 		t.Errorf("afterwards it knows %+v", own)
 	}
 }
@@ -610,9 +395,8 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 	c.write(1) // only on the one that is damaged and the one that is gone
 	lost := c.acked[3]
 	c.acked = c.acked[:3]
-	far, err := c.node(hurt).reach()
-	must(t, err)
-	c.until("the one that will be gone knows of it", func() bool { return c.node(gone).stores.others.remembered(id.DirectoryID(hurt)).Index >= far.Index })
+	far := c.node(hurt).recovery.report().Sender
+	c.until("the one that will be gone knows of it", func() bool { return c.node(gone).stores.Peers.Progress(id.DirectoryID(hurt)).Index >= far.Index })
 	c.stop(gone)
 	c.stop(hurt)
 	c.hurtEntry(hurt, lost)
@@ -624,7 +408,7 @@ func TestLossIsAcceptedByAnOperator(t *testing.T) {
 		t.Fatal("they go on without what was acknowledged")
 	}
 	c.stop(hurt)
-	must(t, os.WriteFile(filepath.Join(c.dirs[hurt], acceptLossFile), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(c.dirs[hurt], storage.AcceptLossFile), nil, 0o600))
 	c.start(hurt, nil)
 	c.write(3)
 	c.start(gone, nil)
@@ -648,12 +432,12 @@ func TestSoleVoterDoesNotLoseSilently(t *testing.T) {
 	for range 2 {
 		n, err := New(Config{Dir: c.dirs[x], ID: id.DirectoryID(x), Stream: newLayer(t), Peers: meshPeers{c.m, x}})
 		must(t, err)
-		if err := n.Start(); err == nil || !strings.Contains(err.Error(), acceptLossFile) {
+		if err := n.Start(); err == nil || !strings.Contains(err.Error(), storage.AcceptLossFile) {
 			t.Fatalf("start: %v", err)
 		}
 		must(t, n.Stop())
 	}
-	must(t, os.WriteFile(filepath.Join(c.dirs[x], acceptLossFile), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(c.dirs[x], storage.AcceptLossFile), nil, 0o600))
 	c.start(x, nil)
 	c.acked = c.acked[:3]
 	c.write(1)

@@ -7,14 +7,11 @@
 //   - State changes only in fsm.Apply and fsm.Restore, both called by raft's one FSM goroutine.
 //   - A command of a sequence is applied once, in order; its result is known only from the local state.
 //   - What decides on the leader (WhileLeading) runs only in a term whose barrier has been applied here, and its commands only enter that term.
-//   - What a node once acknowledged it keeps: the log is deleted only where a final snapshot of a committed prefix
-//     shows that it conflicts, or where it is damaged and all other voters have been heard.
-//   - A node whose memory has a hole takes part in nothing until it is filled (recall.go).
+//   - The state never moves backwards while the process runs, even if Raft is reopened.
 //
-// Stores: raft-wal keeps the log; raft-boltdb keeps term and vote from feature level 6 (ballot); snapshots (snapStore) are files of our own on internal/vfs.
-// raft-wal was chosen over bolt as the log: an append costs one sync in place of bolt's two, and every fault of it that was met
-// is healed around it and tested. Two layers do that: walLog (walfix.go) for what raft-wal 0.4.0 does wrong by itself, healStore
-// (healstore.go) for what it and raft do wrong together around an InstallSnapshot, with a kill at every step of one.
+// The boundary to the library is in three internal packages: storage (durability and checksums),
+// transport (messages, deadlines and election timers) and recovery (when a node may follow, vote and
+// campaign). instance.go wires them together. docs/design/raft.md lists their guards and tests.
 //
 // Fail-over: by raft's timers in about 2 s; with a proof of the leader's death (LeaderIsDead) by promises in tens of
 // milliseconds (promise.go).

@@ -37,6 +37,10 @@ type fsm struct {
 	view   atomic.Pointer[state.View]
 	hash   atomic.Pointer[hashAt] // with track
 
+	// position is the last command that the current Raft instance has passed on. A reopened instance
+	// replays from its snapshot. The state ignores that replay, so it never moves backwards.
+	position id.Index
+
 	bytes, entries atomic.Int64 // of the log since the last snapshot
 	restores       atomic.Int64
 
@@ -73,7 +77,7 @@ type outcome struct {
 // Apply implements raft.FSM. The order is what zkcompat stands on: subscribers have their events before the new view can
 // be read, and waiters go on after both.
 func (f *fsm) Apply(l *raft.Log) any {
-	if f.newer {
+	if f.position = id.Index(l.Index); f.newer || f.position <= f.view.Load().Index() {
 		return outcome{index: l.Index, term: l.Term}
 	}
 	defer func() {
@@ -114,6 +118,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.newer {
 		return nil, errors.New("raftmeta: cannot take a snapshot: the state stopped at an entry written by a newer version")
 	}
+	if f.position < f.view.Load().Index() { // Raft would label the state with an earlier index
+		return nil, errors.New("raftmeta: cannot take a snapshot while Raft replays applied entries")
+	}
 	return &fsmSnapshot{f: f, snap: f.st.Snapshot(), bytes: f.bytes.Load(), entries: f.entries.Load()}, nil
 }
 
@@ -150,6 +157,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		f.onBroken()
 		return f.broken
 	}
+	if f.position = st.View().Index(); f.position < f.view.Load().Index() {
+		return nil
+	}
 	f.st = st
 	f.restores.Add(1)
 	f.bytes.Store(0)
@@ -157,17 +167,6 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.publish(Update{View: st.View(), Reset: true})
 	f.onRestore(st)
 	return nil
-}
-
-// reset begins with an empty state again; raft does not run.
-func (f *fsm) reset() {
-	f.st = state.New()
-	if f.track {
-		f.st.TrackHash()
-	}
-	f.bytes.Store(0)
-	f.entries.Store(0)
-	f.publish(Update{View: f.st.View(), Reset: true})
 }
 
 func (f *fsm) subscribe(fn func(Update)) (*state.View, func()) {

@@ -115,6 +115,7 @@ func (n *Node) runTerm(ctx context.Context, term uint64) {
 		if ctx.Err() != nil || n.leaderTerm() != term {
 			return
 		}
+		time.Sleep(forwardPause) // during a leadership transfer the barrier fails at once
 	}
 	if ctx.Err() != nil || n.leaderTerm() != term {
 		return // the barrier may have been of a later term
@@ -134,12 +135,18 @@ func (n *Node) await(i *instance, f raft.Future) error {
 	go func() { done <- f.Error() }()
 	select {
 	case err := <-done:
+		n.checkTransfer(i, err)
 		return err
 	case <-i.quit:
 	case <-n.stopped:
 	}
 	return raft.ErrRaftShutdown
 }
+
+// Withdraw sets whether this node is barred from leading. A withdrawn node sends no Raft requests and
+// grants no leases, so the other voters elect a leader. It still votes and follows. Unlike
+// TransferLeadership, this works while Raft's main loop is blocked on the disk.
+func (n *Node) Withdraw(withdrawn bool) { n.withdrawn.Store(withdrawn) }
 
 // TransferLeadership hands the leadership to another voter, if this node leads; nil means that it no longer does.
 func (n *Node) TransferLeadership(ctx context.Context) error {
@@ -227,6 +234,6 @@ func (n *Node) Handlers() map[string]Handler {
 		MethodRaw:     n.handleRaw,
 		MethodProve:   n.handleProve,
 		MethodPromise: n.handlePromise,
-		MethodRecall:  n.handleRecall,
+		MethodRecall:  n.recovery.handleReport,
 	}
 }

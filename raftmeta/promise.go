@@ -19,7 +19,6 @@ const (
 	promiseHolds   = time.Second            // and bind a voter for so long
 	promiseStagger = 20 * time.Millisecond  // between the first rounds of two voters
 	promiseAgain   = 10 * time.Millisecond  // a refused round is repeated after one to two of these
-	timeoutNowFor  = 20 * time.Millisecond  // how long the order to stand for election may wait for raft
 	deathHolds     = 5 * time.Second        // a proof of death that has led to nothing is forgotten after
 )
 
@@ -99,7 +98,7 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 	if err != nil {
 		return nil, err
 	}
-	if i := n.inst.Load(); i == nil || !n.recall.is(whole) || !n.promises.promise(from, c, n.face(), time.Now()) {
+	if i := n.inst.Load(); i == nil || !n.recovery.active() || !n.promises.promise(from, c, n.face(), time.Now()) {
 		return []byte{0}, nil
 	}
 	return []byte{1}, nil
@@ -144,7 +143,7 @@ func (n *Node) succeed(dead id.DirectoryID) {
 		}
 		c.lastTerm, c.lastIndex = f.lastTerm, f.lastIndex
 		if time.Since(fired) >= promiseHolds && n.promised(ctx, c) {
-			if n.inst.Load().p.timeoutNow(func() bool { return n.face().misses(c) }) {
+			if n.inst.Load().transport.TimeoutNowIf(func() bool { return n.face().misses(c) }) {
 				n.cfg.Logger.Info("starting an early election: the Raft leader refuses connections", "dead", dead, "term", c.term)
 				fired = time.Now()
 			}
@@ -176,7 +175,7 @@ func (n *Node) promised(ctx context.Context, c candidacy) bool {
 		voters++
 		mine = mine || m.ID == n.cfg.ID
 	}
-	if !mine || !n.recall.is(whole) || !n.promises.promise(n.cfg.ID, c, n.face(), time.Now()) {
+	if !mine || !n.recovery.active() || !n.promises.promise(n.cfg.ID, c, n.face(), time.Now()) {
 		return false
 	}
 	asked := 0
@@ -202,28 +201,5 @@ func (n *Node) promised(ctx context.Context, c candidacy) bool {
 		return true
 	}
 	n.promises.release(n.cfg.ID)
-	return false
-}
-
-// timeoutNow orders raft to stand for election. The order never goes over the network, where it could wait behind a disk
-// and depose a healthy leader later: it is taken at once or withdrawn, and while it waits cond is asked again and again.
-func (p *port) timeoutNow(cond func() bool) bool {
-	r := raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: p.t.header()}, RespChan: make(chan raft.RPCResponse, 1)}
-	for end := time.Now().Add(timeoutNowFor); time.Now().Before(end); {
-		if !cond() || p.t.mayCampaign() != nil {
-			return false
-		}
-		select {
-		case p.rpc <- r:
-			return true
-		case <-p.held:
-			return false
-		case <-p.quit:
-			return false
-		case <-p.done:
-			return false
-		case <-time.After(time.Millisecond):
-		}
-	}
 	return false
 }

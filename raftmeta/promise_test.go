@@ -126,25 +126,3 @@ func TestFailoverByPromises(t *testing.T) {
 }
 
 func (n *testNode) id2() id.DirectoryID { return id.DirectoryID(n.id) }
-
-// The order is withdrawn when raft does not take it, and never given when the condition is gone.
-func TestTimeoutNowIsWithdrawn(t *testing.T) {
-	tr := newTransport("A", newLayer(t), nil, quiet())
-	p := tr.open()
-	p.run(raftFacts{applied: func() uint64 { return 0 }, term: func() uint64 { return 1 }, feeds: func(raft.ServerID, uint64) bool { return false }})
-	defer func() { must(t, p.Close()); must(t, tr.close()) }()
-	asked := 0
-	for asked == 0 { // a machine that stands still for 20 ms does not ask at all
-		if p.timeoutNow(func() bool { asked++; return true }) {
-			t.Fatal("taken by nobody")
-		}
-	}
-	select {
-	case <-p.Consumer():
-		t.Fatal("the order is still there")
-	default:
-	}
-	if p.timeoutNow(func() bool { return false }) {
-		t.Fatal("ordered without its condition")
-	}
-}

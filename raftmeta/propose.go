@@ -10,10 +10,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -263,20 +265,27 @@ func (n *Node) ProposeRaw(ctx context.Context, c *statepb.Command) (*statepb.Res
 	}
 }
 
+// callLeader fails once the call has made no progress for timeout, plus the time that the payload
+// may spend in socket buffers. A leader change ends it early.
+func (n *Node) callLeader(ctx context.Context, lead Leader, changed <-chan struct{}, timeout time.Duration, method string, payload []byte) ([]byte, error) {
+	ctx, cancel := idle.WithTimeout(ctx, timeout+transport.DrainTime(len(payload)))
+	defer cancel()
+	watch := time.AfterFunc(forwardPause, func() { // most calls end sooner, and need no goroutine
+		select {
+		case <-changed:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	defer watch.Stop()
+	return n.cfg.Peers.Call(ctx, lead.ID, method, payload)
+}
+
 func (n *Node) rawTo(ctx context.Context, lead Leader, leaderChanged <-chan struct{}, raw []byte) (*statepb.Result, error) {
 	if lead.ID == n.cfg.ID {
 		return n.proposeHere(ctx, raw)
 	}
-	cctx, cancel := context.WithTimeout(ctx, rawTimeout)
-	defer cancel()
-	go func() {
-		select {
-		case <-leaderChanged:
-			cancel()
-		case <-cctx.Done():
-		}
-	}()
-	b, err := n.cfg.Peers.Call(cctx, lead.ID, MethodRaw, raw)
+	b, err := n.callLeader(ctx, lead, leaderChanged, rawTimeout, MethodRaw, raw)
 	switch {
 	case err != nil:
 		return nil, err
@@ -332,7 +341,7 @@ func (n *Node) runSequence(l *sequence) {
 		if lead.ID == "" {
 			wake = nil
 		} else if b := l.batch(); len(b.chunk) > 0 {
-			err := n.forward(lead, b)
+			err := n.forward(lead, change, b)
 			if err == nil {
 				l.accepted(b)
 				continue
@@ -342,7 +351,8 @@ func (n *Node) runSequence(l *sequence) {
 			wake, pause = nil, time.After(forwardPause)
 		}
 		if !running && !l.idle() {
-			heard.Reset(n.cfg.ResendAfter)
+			// Resending a large command that is still being replicated would congest a slow link.
+			heard.Reset(n.cfg.ResendAfter + transport.DrainTime(l.oldestSize()))
 			running = true
 		}
 		select {
@@ -364,16 +374,16 @@ func (n *Node) runSequence(l *sequence) {
 	}
 }
 
-func (n *Node) forward(lead Leader, b batch) error {
-	ctx, cancel := context.WithTimeout(n.ctx, forwardTimeout)
-	defer cancel()
+func (n *Node) forward(lead Leader, leaderChanged <-chan struct{}, b batch) error {
 	if lead.ID == n.cfg.ID {
 		if n.leaderTerm() == 0 {
 			return ErrNotLeader
 		}
+		ctx, cancel := context.WithTimeout(n.ctx, forwardTimeout)
+		defer cancel()
 		return n.comb.submit(ctx, n.stopped, chunk{data: b.chunk, count: int(b.last - b.first + 1)})
 	}
-	r, err := n.cfg.Peers.Call(ctx, lead.ID, MethodForward, encodeBatch(b))
+	r, err := n.callLeader(n.ctx, lead, leaderChanged, forwardTimeout, MethodForward, encodeBatch(b))
 	if err != nil {
 		return err
 	}
@@ -412,21 +422,5 @@ func (n *Node) applyEntry(data []byte) (outcome, error) {
 }
 
 func (n *Node) pushCommit(o outcome) {
-	if f := n.followers(); f != nil {
-		n.pusher.push(target{o.index, o.term}, f)
-	}
-}
-
-// followers are the other servers of the newest configuration; nil when raft has ended.
-func (n *Node) followers() (others []raft.Server) {
-	conf := n.inst.Load().r.GetConfiguration()
-	if conf.Error() != nil {
-		return nil
-	}
-	for _, s := range conf.Configuration().Servers {
-		if s.ID != raft.ServerID(n.cfg.ID) {
-			others = append(others, s)
-		}
-	}
-	return others
+	n.inst.Load().transport.NotifyCommit(recovery.EntryID{Index: o.index, Term: o.term})
 }

@@ -218,7 +218,7 @@ func votersOf(r *raft.Raft) (ds []id.DirectoryID) {
 // confirm records that the instance is in a term, and returns the time since an earlier one was confirmed; false when it is
 // in another. It is written down before the term is read again: whoever confirms a later term after that finds it.
 func (n *Node) confirm(i *instance, term uint64) (sinceOlder time.Duration, ok bool) {
-	if term == 0 || i.r.CurrentTerm() != term || !n.recall.is(whole) {
+	if term == 0 || i.r.CurrentTerm() != term || !n.recovery.active() {
 		return 0, false
 	}
 	since := n.voter.confirm(term, n.cfg.Clock.Boot())

@@ -6,20 +6,20 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 // Remains is the metadata log of a node that does not run, for a cluster whose other voters are lost for good.
 type Remains struct {
-	stores  *stores
+	stores  *storage.Stores
 	state   *state.State
 	members []raft.Server
 	hashed  func(id.Index, id.Term, uint64) // gets the state hash after each entry; may be nil
@@ -31,23 +31,14 @@ func OpenRemains(dir string, log *slog.Logger) (*Remains, error) {
 }
 
 func (r *Remains) open(dir string, log *slog.Logger) (_ *Remains, err error) {
-	if r.stores, err = openStores(dir, vfs.OS(), walSegmentBytes, log, nil); err != nil {
+	if r.stores, err = storage.Open(storage.Options{Dir: dir, Logger: log}); err != nil {
 		return nil, err
 	}
-	if err := r.load(); err != nil {
+	r.members = r.stores.Log.Configuration().Servers
+	if r.state, err = fold(vfs.OS(), r.stores, r.hashed); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
-}
-
-func (r *Remains) load() error {
-	conf, _, err := r.stores.configuration()
-	if err != nil {
-		return err
-	}
-	r.members = conf.Servers
-	r.state, err = r.stores.fold(r.hashed)
-	return err
 }
 
 // Stored is the state by all that this node has on its disk. After a start, View has only the snapshot until a leader says what is committed.
@@ -55,10 +46,10 @@ func (n *Node) Stored() (*state.View, error) {
 	if !n.opened.Load() {
 		return nil, ErrNotStarted
 	}
-	if lost := n.stores.ballot.paper().Lost; lost != "" {
+	if lost := n.stores.State.Load().Lost; lost != "" {
 		return nil, fmt.Errorf("raftmeta: a part of the log is lost: %s", lost)
 	}
-	st, err := n.stores.fold(nil)
+	st, err := fold(n.cfg.FS, n.stores, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +57,7 @@ func (n *Node) Stored() (*state.View, error) {
 }
 
 // fold applies the log to the snapshot. The last entries may not have been committed; a leader with this log would have committed them too.
-func (s *stores) fold(hashed func(id.Index, id.Term, uint64)) (st *state.State, err error) {
+func fold(fs vfs.FS, s *storage.Stores, hashed func(id.Index, id.Term, uint64)) (st *state.State, err error) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -80,16 +71,16 @@ func (s *stores) fold(hashed func(id.Index, id.Term, uint64)) (st *state.State, 
 	if hashed != nil {
 		st.TrackHash()
 	}
-	snap := s.log.snapshot()
-	if snap.index > 0 {
-		if st, _, err = s.snaps.restore(snapName(snap.index, snap.term), hashed != nil); err != nil {
+	snap := s.Log.Snapshot()
+	if snap.Index > 0 {
+		if st, _, err = restore(fs, s.Snapshots.Path(snap), hashed != nil); err != nil {
 			return nil, err
 		}
 	}
-	first, last, err := s.log.bounds()
-	for i := max(first, snap.index+1, 1); err == nil && i <= last; i++ {
+	last, err := s.Log.LastIndex()
+	for i := snap.Index + 1; err == nil && i <= last; i++ {
 		var e raft.Log
-		if err = s.log.GetLog(i, &e); err == nil && e.Type == raft.LogCommand {
+		if err = s.Log.GetLog(i, &e); err == nil && e.Type == raft.LogCommand {
 			st.Apply(id.Index(e.Index), id.Term(e.Term), e.Data)
 			if hashed != nil {
 				hashed(id.Index(e.Index), id.Term(e.Term), st.Hash())
@@ -100,19 +91,18 @@ func (s *stores) fold(hashed func(id.Index, id.Term, uint64)) (st *state.State, 
 }
 
 // restore reads the state of a snapshot file, and the members that it names.
-func (s *snapStore) restore(name string, hashed bool) (*state.State, []raft.Server, error) {
-	meta, body, err := s.Open(name)
+func restore(fs vfs.FS, name string, hashed bool) (*state.State, []raft.Server, error) {
+	body, err := storage.OpenSnapshotFile(fs, name)
 	if err != nil {
 		return nil, nil, err
 	}
 	st, err := state.Restore(body, hashed)
-	return st, meta.Configuration.Servers, errors.Join(err, body.Close())
+	return st, body.Servers(), errors.Join(err, body.Close())
 }
 
 // TakeBackup has Recover go on with a backup in place of what the log says.
 func (r *Remains) TakeBackup(file string) error {
-	s := &snapStore{fs: vfs.OS(), dir: filepath.Dir(file)}
-	st, members, err := s.restore(filepath.Base(file), false)
+	st, members, err := restore(vfs.OS(), file, false)
 	if err != nil {
 		return fmt.Errorf("%s is not a complete metadata backup: %w", file, err)
 	}
@@ -150,26 +140,23 @@ func (r *Remains) recoverAt(self Server, now time.Time) error {
 			alone.Servers = append(alone.Servers, m)
 		}
 	}
-	end, err := r.stores.log.reaches()
-	if err != nil {
-		return err
-	}
+	end := r.stores.Log.End()
 	had := uint64(r.state.View().Index())
-	next := r.state.Resume(id.Index(end.index), id.Term(max(end.term, r.stores.ballot.paper().Term)), now)
+	next := r.state.Resume(id.Index(end.Index), id.Term(max(end.Term, r.stores.State.Load().Term)), now)
 	term := uint64(next.Term())
 	// What the others remember of this node counts no more. Without the snapshot that follows this changes nothing.
-	err = errors.Join(r.stores.others.forget(), r.stores.ballot.update(func(p *ballotPaper) {
-		p.Lost, p.Gone, p.Lives, p.Term = "", false, p.Lives+1, term
-		p.Recovered, p.GivenUp, p.Overtaken = had+1, false, ""
+	err := errors.Join(r.stores.Peers.Reset(), r.stores.State.Update(func(p *storage.Record) {
+		p.Lost, p.EntriesLost, p.Generation, p.Term = "", false, p.Generation+1, term
+		p.Recovered, p.Discard, p.Overtaken = had+1, false, ""
 	}))
 	if err != nil {
 		return err
 	}
-	return r.stores.restartAt(next, alone)
+	return replaceLog(r.stores, next, alone)
 }
 
 // Close lets another process have the log.
-func (r *Remains) Close() error { return r.stores.close() }
+func (r *Remains) Close() error { return r.stores.Close() }
 
 // backupWait is how long a backup waits for a leader, who says what the newest state is.
 const backupWait = 10 * time.Second
@@ -188,23 +175,21 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if err := n.inst.Load().r.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return fmt.Errorf("raftmeta: snapshot: %w", err)
 	}
-	names, err := n.stores.snaps.names()
-	if err != nil {
-		return err
-	}
-	if len(names) == 0 {
+	latest := n.stores.Log.Snapshot()
+	if latest.Index == 0 {
 		return errors.New("raftmeta: there is nothing to back up yet")
 	}
-	f, h, body, err := n.stores.snaps.openVerified(names[0])
+	f, err := storage.OpenSnapshotFile(n.cfg.FS, n.stores.Snapshots.Path(latest))
 	if err != nil {
 		return err
 	}
-	if hadMirrors || len(n.View().Mirrors()) > 0 {
-		return errors.Join(writeRedacted(w, h, io.NewSectionReader(f, body, h.BodySize)), f.Close())
+	if !hadMirrors && len(n.View().Mirrors()) == 0 {
+		return errors.Join(f.Export(w), f.Close())
 	}
-	size, err := f.Size()
+	st, err := state.Restore(f, false)
 	if err == nil {
-		_, err = io.Copy(w, io.NewSectionReader(f, 0, size))
+		st.RemoveMirrorCredentials() // they would grant access to other clusters
+		err = f.ExportWithBody(w, st.Snapshot())
 	}
 	return errors.Join(err, f.Close())
 }

@@ -1,9 +1,11 @@
 package raftmeta
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -14,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
@@ -69,7 +73,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 	})
 	compacted := func() bool { // so an append can not reach back to what all have
 		for _, n := range c.up() {
-			lo, err := n.stores.log.FirstIndex()
+			lo, err := n.stores.Log.FirstIndex()
 			must(t, err)
 			if n.id != old.id && lo <= common+1 {
 				return false
@@ -128,7 +132,7 @@ func TestReopenAfterConflictingSnapshot(t *testing.T) {
 func TestFailedDiskEndsTheNode(t *testing.T) {
 	for disk, ends := range map[syscall.Errno]bool{syscall.EIO: true, syscall.EROFS: true, syscall.ENOSPC: false, syscall.EDQUOT: false} {
 		n := &Node{cfg: Config{Dir: t.TempDir()}.withDefaults(), failed: make(chan struct{})}
-		n.logRefused(&fs.PathError{Op: "write", Path: "wal", Err: disk})
+		n.onWriteError(&fs.PathError{Op: "write", Path: "wal", Err: disk})
 		if !ends {
 			if n.Err() != nil {
 				t.Errorf("%v: %v", disk, n.Err())
@@ -180,13 +184,58 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("it ends before there is room: %v", err)
 	}
 	full.Store(false)
-	eventually(t, "it ends", func() bool { return n.Err() != nil })
-	if err := n.Err(); !errors.Is(err, ErrStartAgain) {
-		t.Errorf("there is room to open the log again: %v", err)
+	c.register(n)
+	if err := n.Err(); err != nil || n.Full() != "" {
+		t.Errorf("after space was freed: %v, %q", err, n.Full())
+	}
+}
+
+// After a failed segment rotation, raft-wal accepts no entries until it is reopened.
+func TestFailedRotationRestartsTheNode(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	c := newCluster(t, 1, func(cfg *Config) {
+		cfg.SegmentBytes = 8 << 10
+		cfg.FS = vfs.WithFaults(vfs.OS(), func(op vfs.Op) error {
+			if op.Kind == vfs.OpWriteAt && filepath.Base(op.Name) == "segments" && full.Swap(false) {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+	})
+	c.bootstrapState()
+	n := c.leader()
+	full.Store(true)
+	eventually(t, "the node fails", func() bool {
+		_, _ = n.ProposeInTerm(t.Context(), n.Leader().Term, createZnode("/x", true))
+		return n.Err() != nil
+	})
+	if !errors.Is(n.Err(), ErrStartAgain) {
+		t.Error(n.Err())
 	}
 	c.stop(n.id)
-	c.start(n.id, nil)
-	c.register(c.leader())
+	c.register(c.start(n.id, nil))
+}
+
+func TestReplayLeavesTheStateUnchanged(t *testing.T) {
+	n, err := New(Config{Dir: "unused", ID: "n0", Stream: tcpLayer{}, Peers: mutePeers{}})
+	must(t, err)
+	apply := func(index uint64) { n.fsm.Apply(&raft.Log{Index: index, Term: 1, Data: tickChunk}) }
+	apply(1)
+	var snapshot bytes.Buffer
+	_, err = n.fsm.st.Snapshot().WriteTo(&snapshot)
+	must(t, err)
+	apply(2)
+	apply(3)
+	n.Subscribe(func(u Update) { t.Errorf("the replay published index %d", u.View.Index()) })
+	must(t, n.fsm.Restore(io.NopCloser(&snapshot)))
+	apply(2)
+	if _, err := n.fsm.Snapshot(); err == nil || n.applied() != 3 {
+		t.Errorf("during the replay: snapshot error %v, applied index %d", err, n.applied())
+	}
+	apply(3)
+	_, err = n.fsm.Snapshot()
+	must(t, err)
 }
 
 // A node that cannot save Raft's term, since its disk has failed, ends in good order; raft by itself would panic.
@@ -194,7 +243,7 @@ func TestTermThatCannotBeSaved(t *testing.T) {
 	var broken atomic.Bool
 	c := newCluster(t, 3, func(cfg *Config) {
 		cfg.FS = vfs.WithFaults(vfs.OS(), func(op vfs.Op) error {
-			if broken.Load() && op.Kind == vfs.OpWriteAt && strings.HasPrefix(filepath.Base(op.Name), ballotFile) {
+			if broken.Load() && op.Kind == vfs.OpWriteAt && strings.HasPrefix(filepath.Base(op.Name), "vote") {
 				return syscall.EIO
 			}
 			return nil

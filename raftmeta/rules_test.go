@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/lease"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -259,7 +259,7 @@ func TestTinySnapshotsAndLostLeadership(t *testing.T) {
 				}
 			})
 		}
-		eventuallyOr(func() bool { m, _ := l.stores.snaps.List(); return len(m) == snapKeep })
+		eventuallyOr(func() bool { m, _ := l.stores.Snapshots.List(); return len(m) == 2 })
 		c.m.isolate(l.id, c.ids)
 		eventually(t, "the old leader knows", func() bool { return l.leaderTerm() == 0 && l.Leader().ID == "" })
 		eventually(t, "another leads", func() bool {
@@ -280,25 +280,6 @@ func TestTinySnapshotsAndLostLeadership(t *testing.T) {
 	}
 	c.converge()
 	c.stopAll()
-}
-
-// A leader frozen in the middle of a snapshot does not hold the main loop: the read ends, and so do all after it.
-func TestStalledSnapshotReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		in, out := net.Pipe()
-		defer func() { must(t, errors.Join(in.Close(), out.Close())) }()
-		r := &stallReader{c: out, limit: time.Minute}
-		go func() { _, _ = in.Write([]byte("half")) }()
-		b := make([]byte, 16)
-		if n, err := r.Read(b); n != 4 || err != nil {
-			t.Fatalf("%d %v", n, err)
-		}
-		for range 2 {
-			if n, err := r.Read(b); n != 0 || err == nil {
-				t.Fatalf("%d %v", n, err)
-			}
-		}
-	})
 }
 
 // What a peer sends reaches the log only if every node can apply it.
@@ -355,10 +336,13 @@ func TestUnreadableSnapshotStopsStart(t *testing.T) {
 	n := c.leader()
 	must(t, n.snapshot())
 	index, _ := n.Hash()
-	s := n.stores.snaps
-	s.describe = nil
-	must(t, writeSnap(s, uint64(index)+1, 9, []byte("of a newer build")))
 	c.stop(n.id)
+	s, err := storage.Open(storage.Options{Dir: c.dirs[n.id]})
+	must(t, err)
+	sink, err := s.Snapshots.Create(1, uint64(index)+1, 9, configuration(c.servers()), 1, nil)
+	must(t, err)
+	_, err = sink.Write([]byte("of a newer build"))
+	must(t, errors.Join(err, sink.Close(), s.Close()))
 	cfg := Config{Dir: c.dirs[n.id], ID: id.DirectoryID(n.id), Stream: newLayer(t), Peers: meshPeers{c.m, n.id}}
 	again, err := New(cfg)
 	must(t, err)
@@ -382,9 +366,10 @@ func TestTrailingLogByBytes(t *testing.T) {
 		must(t, err)
 	}
 	must(t, n.snapshot())
-	m, err := n.stores.snaps.List()
+	m, err := n.stores.Snapshots.List()
 	must(t, err)
-	first, last, err := n.stores.log.bounds()
+	last := n.stores.Log.End().Index
+	first, err := n.stores.Log.FirstIndex()
 	must(t, err)
 	if len(m) != 1 || last-first < 14 || last-first > 22 { // an entry is a little over 1 KiB
 		t.Errorf("snapshots %v, log %d..%d", m, first, last)

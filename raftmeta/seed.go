@@ -9,13 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
 // Seed creates a Raft log in dir that begins with a state.Snapshot. All members must be seeded with the same snapshot and members.
 // After an error, dir must be deleted.
 func Seed(dir string, snapshot io.Reader, members []Member, log *slog.Logger) (err error) {
-	if holdsLog(vfs.OS(), dir) {
+	if storage.Exists(vfs.OS(), dir) {
 		return fmt.Errorf("raftmeta: %s already has a log", dir)
 	}
 	st, err := state.Restore(snapshot, false)
@@ -30,32 +31,17 @@ func Seed(dir string, snapshot io.Reader, members []Member, log *slog.Logger) (e
 		}
 		conf.Servers = append(conf.Servers, server)
 	}
-	s, err := openStores(dir, vfs.OS(), walSegmentBytes, log, nil)
+	s, err := storage.Open(storage.Options{Dir: dir, Logger: log})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.close()) }()
-	if err := s.ballot.update(func(p *ballotPaper) { p.Term = uint64(st.View().Term()) }); err != nil {
+	defer func() { err = errors.Join(err, s.Close()) }()
+	if err := s.State.Update(func(p *storage.Record) { p.Term = uint64(st.View().Term()) }); err != nil {
 		return err
 	}
-	return s.restartAt(st.Snapshot(), conf)
+	return replaceLog(s, st.Snapshot(), conf)
 }
 
-// restartAt replaces the log of a stopped node with a later snapshot.
-func (s *stores) restartAt(snapshot *state.Snapshot, conf raft.Configuration) error {
-	stopped := make(chan struct{})
-	close(stopped)
-	s.snaps.stopped = stopped // disables throttling
-	index := uint64(snapshot.Index())
-	sink, err := s.snaps.Create(raft.SnapshotVersionMax, index, uint64(snapshot.Term()), conf, index, nil)
-	if err != nil {
-		return err
-	}
-	if _, err := snapshot.WriteTo(sink); err != nil {
-		return errors.Join(err, sink.Cancel())
-	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	return s.cut()
+func replaceLog(s *storage.Stores, snapshot *state.Snapshot, conf raft.Configuration) error {
+	return s.Replace(storage.EntryID{Index: uint64(snapshot.Index()), Term: uint64(snapshot.Term())}, conf, snapshot)
 }

@@ -304,6 +304,16 @@ func (l *sequence) idle() bool {
 	return len(l.pending) == 0
 }
 
+// oldestSize returns the size in bytes of the first command without a result.
+func (l *sequence) oldestSize() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.pending) == 0 {
+		return 0
+	}
+	return len(l.pending[0].raw)
+}
+
 func (l *sequence) progress() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,29 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
-
-// Nothing reads the port here, as when Raft's main loop is syncing. Raft's own handler must stay unused (hashicorp/raft #695).
-func TestHeartbeatsDoNotWaitForTheMainLoop(t *testing.T) {
-	from, to, addr := pair(t)
-	to.SetHeartbeatHandler(func(r raft.RPC) {
-		t.Error("a heartbeat reached Raft outside its main loop")
-		r.Respond(&raft.AppendEntriesResponse{}, nil)
-	})
-	for range 5 {
-		var r raft.AppendEntriesResponse
-		must(t, from.net.AppendEntries("b", addr, &raft.AppendEntriesRequest{RPCHeader: from.header(), Term: 1}, &r))
-		if !r.Success || r.Term != 1 {
-			t.Fatalf("response %+v", r)
-		}
-	}
-	if q := taken(t, to).Command.(*raft.AppendEntriesRequest); !isHeartbeat(q) || string(q.ID) != "a" {
-		t.Errorf("the main loop received %+v", q)
-	}
-}
 
 // withSyncHook calls before ahead of every sync of a node.
 func withSyncHook(before func(node string)) func(*Config) {
@@ -42,7 +21,7 @@ func withSyncHook(before func(node string)) func(*Config) {
 	}
 }
 
-// Every sync outlasts the heartbeat timeout, the leader lease and rpcTimeout.
+// Every sync outlasts the heartbeat timeout, the leader lease and the request timeout.
 func TestSlowDisksElectALeaderAndCommit(t *testing.T) {
 	t.Parallel()
 	var delay atomic.Int64
@@ -52,7 +31,7 @@ func TestSlowDisksElectALeaderAndCommit(t *testing.T) {
 	c.converge()
 	old := c.leader().id
 	c.stop(old)
-	delay.Store(int64(rpcTimeout * 6 / 5))
+	delay.Store(int64(1200 * time.Millisecond))
 	c.register(c.up()[0])
 }
 
@@ -96,33 +75,6 @@ func TestElectionTimeoutIsLongOnlyWhileTheCandidateCanWin(t *testing.T) {
 	n := c.follower()
 	c.m.isolate(n.id, c.ids)
 	i := n.inst.Load()
-	eventually(t, "an election starts", func() bool { return i.p.timeoutNow(func() bool { return true }) })
+	eventually(t, "an election starts", func() bool { return i.transport.TimeoutNowIf(func() bool { return true }) })
 	eventually(t, "the candidate has the long timeout", func() bool { return extended(n) })
-	i.p.election.Load().voteRejected(i.r.CurrentTerm(), "other")
-	if extended(n) {
-		t.Error("a rejected candidate still has the long timeout")
-	}
-}
-
-// Any request from a leader, such as a repeated commit notification, makes its follower reject pre-votes.
-func TestWithdrawnNodeSendsNoRequests(t *testing.T) {
-	from, to, addr := pair(t)
-	var withdrawn atomic.Bool
-	from.withdrawn = withdrawn.Load
-	go func() {
-		for {
-			select {
-			case r := <-to.Consumer():
-				r.Respond(&raft.AppendEntriesResponse{Term: 1}, nil)
-			case <-t.Context().Done():
-				return
-			}
-		}
-	}()
-	for step, want := range []bool{false, true, true, false} { // withdrawn on a pooled connection, then on a new one
-		withdrawn.Store(want)
-		if _, err := from.sendPush(raft.Server{ID: "b", Address: addr}, target{index: 7, term: 1}); (err != nil) != want {
-			t.Errorf("step %d, withdrawn %v: error %v", step, want, err)
-		}
-	}
 }

@@ -19,7 +19,7 @@ func TestFailedSnapshotIsRetriedAfterAPause(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) {
 		cfg.SnapshotBytes = 8 << 10
 		cfg.FS = vfs.WithFaults(vfs.OS(), func(op vfs.Op) error {
-			if op.Kind == vfs.OpCreate && strings.HasSuffix(op.Name, snapSuffix+snapTmp) && !repaired.Load() {
+			if op.Kind == vfs.OpCreate && strings.HasSuffix(op.Name, ".snap.tmp") && !repaired.Load() {
 				failures.Add(1)
 				return syscall.ENOSPC
 			}
@@ -44,7 +44,7 @@ func TestFailedSnapshotIsRetriedAfterAPause(t *testing.T) {
 
 	repaired.Store(true)
 	eventually(t, "a snapshot is taken without further entries", func() bool {
-		snapshots, err := n.stores.snaps.List()
+		snapshots, err := n.stores.Snapshots.List()
 		return err == nil && len(snapshots) > 0
 	})
 }

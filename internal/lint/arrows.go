@@ -14,7 +14,7 @@ type Room struct {
 }
 
 // Common rooms may be imported by all.
-var Common = []string{"internal/id", "internal/clock", "internal/lease", "internal/memory", "internal/platform"}
+var Common = []string{"internal/id", "internal/idle", "internal/clock", "internal/lease", "internal/memory", "internal/platform"}
 
 // Closed rooms are imported by nobody, but for what a room names in its Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
@@ -65,7 +65,11 @@ var Rooms = []Room{
 	{Dir: "partition/replication", Imports: []string{"partition/record", "raftmeta/state"}},
 	{Dir: "sharepartition", Imports: []string{"sharepartition/inflight", "partition", "partition/record", "raftmeta/state"}},
 	{Dir: "sharepartition/inflight"},
-	{Dir: "raftmeta", Imports: []string{"raftmeta/state", "raftmeta/controller", "cluster", "internal/vfs"}},
+	{Dir: "raftmeta", Imports: []string{"raftmeta/internal/raftlog", "raftmeta/internal/recovery", "raftmeta/internal/storage", "raftmeta/internal/transport", "raftmeta/state", "raftmeta/controller", "cluster", "internal/vfs"}},
+	{Dir: "raftmeta/internal/raftlog", Imports: []string{"raftmeta/internal/recovery"}},
+	{Dir: "raftmeta/internal/recovery", Imports: []string{"raftmeta/state"}},
+	{Dir: "raftmeta/internal/storage", Imports: []string{"raftmeta/internal/raftlog", "raftmeta/internal/recovery", "internal/vfs"}},
+	{Dir: "raftmeta/internal/transport", Imports: []string{"raftmeta/internal/raftlog", "raftmeta/internal/recovery"}},
 	{Dir: "raftmeta/state"},
 	{Dir: "raftmeta/controller", Imports: []string{"raftmeta/state", "internal/lease"}},
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
@@ -88,6 +92,7 @@ var Rooms = []Room{
 	{Dir: "internal/mirror/extension"},
 	{Dir: "internal/mirror/source", Imports: []string{"internal/mirror/extension", "authorizer/acl", "internal/clientauth", "internal/migrate/kafkameta", "internal/zkclient", "raftmeta/state"}},
 	{Dir: "internal/id"},
+	{Dir: "internal/idle"},
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/strike"}},
 	{Dir: "internal/lease"},
@@ -117,8 +122,9 @@ var Only = map[string][]string{
 	"github.com/go-viper/encoding":                      {"cmd"},
 	"github.com/hashicorp/go-hclog":                     {"raftmeta"},
 	"github.com/hashicorp/raft":                         {"raftmeta", "cluster"}, // cluster fills in its stream layer
-	"github.com/hashicorp/raft-wal":                     {"raftmeta"},
-	"github.com/hashicorp/raft-boltdb":                  {"raftmeta"},
+	"github.com/hashicorp/raft-wal":                     {"raftmeta/internal/storage"},
+	"github.com/hashicorp/raft-boltdb":                  {"raftmeta/internal/storage"},
+	"go.etcd.io/bbolt":                                  {"raftmeta/internal/storage"},
 	"github.com/hashicorp/memberlist":                   {"cluster"},
 	"github.com/tidwall/btree":                          {"raftmeta/state"},
 	"github.com/go-jose/go-jose":                        {"broker/oauthbearer"},

@@ -82,7 +82,7 @@ func TestArrowsAllowTheDesign(t *testing.T) {
 		{"broker/b.go", Module + "/broker/frame"},
 		{"broker/a_test.go", Module + "/raftmeta"},
 		{"broker/a_test.go", "github.com/twmb/franz-go/pkg/kgo"},
-		{"raftmeta/a.go", "github.com/hashicorp/raft-wal/types"},
+		{"raftmeta/internal/storage/a.go", "github.com/hashicorp/raft-wal/types"},
 		{"raftmeta/state/a.go", Module + "/raftmeta/state/statepb"},
 		{"node/a.go", Module + "/zkcompat/jute"},
 	} {

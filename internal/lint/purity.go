@@ -7,7 +7,7 @@ import (
 )
 
 // Pure rooms decide and do nothing: equal arguments give equal results, on every node and in every test.
-var Pure = []string{"cli/balance", "raftmeta/state", "raftmeta/controller", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "zkcompat/ztree", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/lease", "internal/tell"}
+var Pure = []string{"cli/balance", "raftmeta/state", "raftmeta/controller", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "zkcompat/ztree", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/lease", "internal/tell"}
 
 // PureExempt lies inside pure rooms: generated code and its generator.
 var PureExempt = []string{"raftmeta/state/statepb"}

@@ -1,0 +1,273 @@
+package raftmeta
+
+import (
+	"context"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// recoveredOn has three nodes that do not run, and recovers some in turn. The first one lacks the last three of six writes.
+func recoveredOn(t *testing.T, level uint32, recovered ...int) *damagedCluster {
+	c := smallWounded(t, 3)
+	_, err := c.leader().ProposeRaw(c.ctx(), &statepb.Command{Body: &statepb.Command_RaiseLevel{RaiseLevel: &statepb.RaiseLevel{Level: level}}})
+	must(t, err)
+	c.write(3)
+	c.converge()
+	c.stop(c.ids[0])
+	c.write(3)
+	c.converge()
+	c.stopAll()
+	for _, k := range recovered {
+		c.recover(c.ids[k], 0)
+	}
+	return c
+}
+
+// recover runs `cluster recover` on a node, as if the clock were ahead by so much.
+func (c *damagedCluster) recover(x string, ahead time.Duration) {
+	r, err := OpenRemains(c.dirs[x], quiet())
+	must(c.t, err)
+	must(c.t, r.recoverAt(Server{ID: id.DirectoryID(x), Addr: c.addr[x]}, time.Now().Add(ahead)))
+	must(c.t, r.Close())
+}
+
+// raiseTerm has a node that does not run win against the others when Raft compares terms.
+func (c *damagedCluster) raiseTerm(x string) {
+	s, err := storage.Open(storage.Options{Dir: c.dirs[x]})
+	must(c.t, err)
+	must(c.t, s.State.Update(func(p *storage.Record) { p.Term += 1 << 20 }))
+	must(c.t, s.Close())
+}
+
+// The one that starts second follows the first, whichever was recovered later. What the first has ordered meanwhile stays.
+func TestRecoveredNodeFollowsAClusterThatGoesOn(t *testing.T) {
+	for name, recovered := range map[string][]int{"it was recovered earlier": {0, 1}, "it was recovered later": {1, 0}, "the others were not lost": {0}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := recoveredOn(t, state.MaxLevel, recovered...)
+			c.tune = func(k *Config) { k.HeartbeatTimeout = 3 * time.Second } // a busy machine must not depose the leader
+			c.start(c.ids[1], nil)
+			c.start(c.ids[2], nil)
+			c.write(2)
+			late := c.start(c.ids[0], nil)
+			eventually(t, "it ends, and says why", func() bool { return late.Err() != nil })
+			c.revive()
+			if former := c.node(c.ids[0]).FormerMembers(); len(former) != len(c.ids) || former[1].Addr == "" {
+				t.Errorf("it has dropped its log, and knows of the others only %v", former)
+			}
+			c.check()
+		})
+	}
+}
+
+// A recovery takes its term from the clock, so a discarded one can leave a non-voter many terms ahead of the cluster.
+func TestDiscardedRecoveryWithAFastClockRejoins(t *testing.T) {
+	t.Parallel()
+	c := recoveredOn(t, state.MaxLevel, 1)
+	c.recover(c.ids[0], 24*time.Hour)
+	c.start(c.ids[1], nil)
+	c.start(c.ids[2], nil)
+	c.write(2)
+	late := c.start(c.ids[0], nil)
+	eventually(t, "it exits to discard its log", func() bool { return late.Err() != nil })
+	c.check()
+}
+
+// Neither leads before they have met. The newer metadata goes on.
+func TestNewerOfTwoRecoveredNodesGoesOn(t *testing.T) {
+	t.Parallel()
+	c := recoveredOn(t, state.MaxLevel, 1, 0)
+	met := make(chan struct{})
+	tune := c.tune
+	c.tune = func(k *Config) { tune(k); k.Peers = heldPeers{k.Peers, met} }
+	c.start(c.ids[0], nil)
+	c.start(c.ids[1], nil)
+	close(met)
+	c.start(c.ids[2], nil)
+	c.check()
+}
+
+// Both have led before they meet, at a level that knows no recoveries. One's metadata goes, and all nodes end with the other's.
+func TestRecoveredNodesThatMeetLateAgree(t *testing.T) {
+	for _, higher := range []int{0, 1} { // whose term is
+		t.Run([]string{"the earlier one leads", "the later one leads"}[higher], func(t *testing.T) {
+			t.Parallel()
+			c := recoveredOn(t, state.RecoveriesLevel-1, 0)
+			earlier, later := c.ids[0], c.ids[1]
+			c.recover(later, time.Minute)
+			c.raiseTerm(c.ids[higher])
+			c.m.isolate(earlier, c.ids)
+			a, b := c.start(earlier, nil), c.start(later, nil)
+			c.until("both lead", func() bool { return a.leaderTerm() > 0 && b.leaderTerm() > 0 })
+			c.m.heal()
+			c.start(c.ids[2], nil)
+			c.until("one leads", func() bool {
+				return c.node(earlier).Leader().ID != "" && c.node(earlier).Leader() == c.node(later).Leader()
+			})
+			c.acked = c.acked[:3]
+			c.check()
+		})
+	}
+}
+
+// Both have led before they meet. The nodes of the earlier recovery end, and lose nothing until an operator has chosen.
+func TestOperatorChoosesBetweenTwoRecoveries(t *testing.T) {
+	for name, with := range map[string]struct {
+		higher     int  // whose term is
+		snapshot   bool // it comes before any other word
+		keepsFirst bool
+	}{
+		"the earlier one has the higher term":    {higher: 0},
+		"the later one has the higher term":      {higher: 1, keepsFirst: true},
+		"the later one's snapshot comes unasked": {higher: 1, snapshot: true, keepsFirst: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := recoveredOn(t, state.MaxLevel, 0)
+			earlier, later, follower := c.ids[0], c.ids[1], c.ids[2]
+			c.recover(later, time.Minute)
+			c.raiseTerm(c.ids[with.higher])
+			c.acked = c.acked[:3]
+			c.start(earlier, nil)
+			c.start(follower, nil)
+			c.write(2)
+			c.converge()
+
+			c.m.isolate(later, c.ids)
+			tune := c.tune
+			if with.snapshot {
+				c.tune = func(k *Config) { tune(k); k.Peers = mutePeers{k.Peers} }
+			}
+			b := c.start(later, nil)
+			c.tune = tune
+			eventually(t, "both lead", func() bool { return b.leaderTerm() > 0 })
+			c.m.heal()
+			for _, x := range []string{earlier, follower} {
+				n := c.node(x)
+				eventually(t, x+" ends", func() bool { return n.Err() != nil })
+				if _, kept := n.View().Znode(c.acked[4]); !kept || !strings.Contains(n.Err().Error(), "was run twice") {
+					t.Fatalf("%s has its metadata: %t; it says %v", x, kept, n.Err())
+				}
+				if !with.snapshot {
+					wantNoHarmFrom(t, n.Node, b.Node)
+				}
+				c.stop(x)
+				again, err := New(n.cfg)
+				must(t, err)
+				if err := again.Start(); err == nil || !strings.Contains(err.Error(), storage.AcceptLossFile) {
+					t.Fatalf("%s at its next start: %v", x, err)
+				}
+			}
+			if b.Err() != nil {
+				t.Fatalf("the later one has ended too: %v", b.Err())
+			}
+			c.stop(later)
+
+			giveUp := func(x string) { must(t, os.WriteFile(filepath.Join(c.dirs[x], storage.AcceptLossFile), nil, 0o600)) }
+			if with.keepsFirst {
+				c.recover(earlier, 0)
+				a := c.start(earlier, nil)
+				eventually(t, "the earlier one leads again", func() bool { return a.leaderTerm() > 0 })
+				b := c.start(later, nil)
+				eventually(t, "the later one ends", func() bool { return b.Err() != nil })
+				c.stop(later)
+				giveUp(later)
+			} else {
+				c.acked = c.acked[:3]
+				giveUp(earlier)
+				c.start(earlier, nil)
+			}
+			giveUp(follower)
+			c.start(later, nil)
+			c.start(follower, nil)
+			c.check()
+		})
+	}
+}
+
+// wantNoHarmFrom checks a node that has yielded. It may lead for a moment yet, and in the higher term.
+func wantNoHarmFrom(t *testing.T, yielded, other *Node) {
+	t.Helper()
+	m := yielded.recovery.report()
+	m.LeaderTerm = math.MaxUint64
+	if other.recovery.local().DivergesFromLeader(other.stores.Log.Snapshot(), m) {
+		t.Errorf("%s gives its log up for that of %s, which has yielded", other.cfg.ID, yielded.cfg.ID)
+	}
+	if other.recovery.mayInstall(yielded.cfg.ID) == nil {
+		t.Errorf("%s takes a snapshot of %s, which has yielded", other.cfg.ID, yielded.cfg.ID)
+	}
+}
+
+// An operator has chosen a side by recovering it again. The other side is started first all the same.
+func TestChosenRecoveryStaysWhoeverStartsFirst(t *testing.T) {
+	t.Parallel()
+	c := recoveredOn(t, state.MaxLevel, 0)
+	chosen, other := c.ids[0], c.ids[1]
+	c.recover(other, time.Minute)
+	c.recover(chosen, 0)
+	b := c.start(other, nil)
+	eventually(t, "the other one leads", func() bool { return b.leaderTerm() > 0 })
+	a := c.start(chosen, nil)
+	eventually(t, "one ends", func() bool { return a.Err() != nil || b.Err() != nil })
+	if a.Err() != nil {
+		t.Fatalf("the chosen one has ended: %v", a.Err())
+	}
+	c.stop(other)
+}
+
+// The lost voters are back, learn the new term, and elect a leader in a later one. What was ordered since the recovery stays.
+func TestLostVotersDoNotUndoARecovery(t *testing.T) {
+	t.Parallel()
+	c := recoveredOn(t, state.MaxLevel, 2)
+	recovered, lost := c.ids[2], c.ids[:2]
+	n := c.start(recovered, nil)
+	c.write(2)
+	c.m.isolate(recovered, c.ids)
+	for _, x := range lost {
+		c.start(x, nil)
+	}
+	leads := func() uint64 { return max(c.node(lost[0]).leaderTerm(), c.node(lost[1]).leaderTerm()) }
+	c.until("the lost voters have a leader", func() bool { return leads() > 0 })
+	term := n.stores.State.Load().Term
+	c.m.mu.Lock()
+	for _, x := range lost { // they reach it before it reaches them
+		delete(c.m.cuts, [2]string{x, recovered})
+	}
+	c.m.mu.Unlock()
+	c.until("their leader of a later term has spoken to it", func() bool {
+		return leads() > term && (n.Leader().ID != n.cfg.ID && n.Leader().ID != "" || n.recovery.rejected.Load() != nil)
+	})
+	c.m.heal()
+	c.until("all follow one", func() bool {
+		return !slices.ContainsFunc(c.up(), func(o *testNode) bool { return o.Leader().ID == "" || o.Leader() != c.node(recovered).Leader() })
+	})
+	c.check()
+}
+
+// heldPeers makes no call before a channel is closed.
+type heldPeers struct {
+	Peers
+	until <-chan struct{}
+}
+
+func (p heldPeers) Call(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error) {
+	<-p.until
+	return p.Peers.Call(context.WithoutCancel(ctx), to, method, payload)
+}
+
+// mutePeers makes no call.
+type mutePeers struct{ Peers }
+
+func (mutePeers) Call(context.Context, id.DirectoryID, string, []byte) ([]byte, error) {
+	return nil, os.ErrDeadlineExceeded
+}

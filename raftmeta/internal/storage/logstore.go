@@ -1,0 +1,294 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+)
+
+const (
+	// CachedEntries is the number of recent entries that are served from memory.
+	CachedEntries = 256
+	// slowAppend is the append duration above which an extra message is cheaper than waiting for a sync.
+	slowAppend = 50 * time.Millisecond
+)
+
+var (
+	errGap   = errors.New("raftmeta: append does not continue the log")
+	errStale = errors.New("raftmeta: the log accepts no entries until Raft is reopened")
+)
+
+// Configuration is a Raft configuration and the index of its entry.
+type Configuration struct {
+	raft.Configuration
+	Index uint64
+}
+
+// IDs returns the configuration without addresses.
+func (c Configuration) IDs() recovery.Config {
+	ids := recovery.Config{Index: c.Index}
+	for _, s := range c.Servers {
+		ids.Members = append(ids.Members, id.DirectoryID(s.ID))
+		if s.Suffrage == raft.Voter {
+			ids.Voters = append(ids.Voters, id.DirectoryID(s.ID))
+		}
+	}
+	return ids
+}
+
+func configurations(entries ...*raft.Log) (configs []Configuration) {
+	for _, e := range entries {
+		if e.Type == raft.LogConfiguration {
+			configs = append(configs, Configuration{raft.DecodeConfiguration(e.Data), e.Index})
+		}
+	}
+	return configs
+}
+
+// LogStore is the log as Raft sees it. It keeps the log consistent with the latest snapshot, and
+// detects when Raft's cached log end or configuration has become wrong.
+//
+// It must not implement raft.MonotonicLogStore. Raft would then delete the whole log after every
+// InstallSnapshot, including later entries that this node has acknowledged.
+type LogStore struct {
+	opts  Options
+	wal   *walLog
+	cache *raft.LogCache // over wal; deletions must go through it
+	state *StateStore
+	slow  atomic.Bool
+
+	writeMu   sync.Mutex // serializes Raft's main loop and compaction
+	truncated bool       // a suffix was deleted, and Raft updates its log end only after an append
+	stale     bool       // OnStale was called
+
+	mu       sync.Mutex // never held during I/O
+	snapshot snapshotInfo
+	last     EntryID         // stored, or being stored
+	configs  []Configuration // of the entries after the snapshot
+}
+
+var _ raft.LogStore = (*LogStore)(nil)
+
+func newLogStore(o Options, w *walLog, s *StateStore) (*LogStore, error) {
+	cache, err := raft.NewLogCache(CachedEntries, w)
+	return &LogStore{opts: o, wal: w, cache: cache, state: s}, err
+}
+
+// Snapshot returns the last entry of the latest durable snapshot.
+func (l *LogStore) Snapshot() EntryID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.snapshot.end
+}
+
+// End returns the last entry of log and snapshot. It includes an append in progress, whose entries a
+// leader may already have sent.
+func (l *LogStore) End() EntryID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.last.Index > l.snapshot.end.Index {
+		return l.last
+	}
+	return l.snapshot.end
+}
+
+// Configuration returns the latest configuration, which may be uncommitted.
+func (l *LogStore) Configuration() Configuration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n := len(l.configs); n > 0 {
+		return l.configs[n-1]
+	}
+	return l.snapshot.config
+}
+
+// Term returns the term of an entry, or 0 if it is unreadable or precedes the end of the snapshot.
+func (l *LogStore) Term(index uint64) uint64 {
+	var e raft.Log
+	if s := l.Snapshot(); index == s.Index {
+		return s.Term
+	} else if index < s.Index || l.GetLog(index, &e) != nil {
+		return 0
+	}
+	return e.Term
+}
+
+// Slow reports whether the last append took longer than slowAppend.
+func (l *LogStore) Slow() bool { return l.slow.Load() }
+
+// FirstIndex implements raft.LogStore.
+func (l *LogStore) FirstIndex() (uint64, error) { return l.wal.FirstIndex() }
+
+// LastIndex implements raft.LogStore.
+func (l *LogStore) LastIndex() (uint64, error) { return l.wal.LastIndex() }
+
+// GetLog implements raft.LogStore. A corrupt entry stops the node.
+func (l *LogStore) GetLog(index uint64, e *raft.Log) error {
+	err := l.cache.GetLog(index, e)
+	if errors.Is(err, errEntryCorrupt) {
+		l.opts.OnFatal(errors.Join(fmt.Errorf("%w: restart this node to recover the lost entries from the other nodes", err),
+			l.state.recordLoss(err.Error(), true)))
+	}
+	return err
+}
+
+// StoreLog implements raft.LogStore.
+func (l *LogStore) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
+
+// StoreLogs implements raft.LogStore.
+func (l *LogStore) StoreLogs(entries []*raft.Log) error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	if l.stale {
+		return errStale
+	}
+	if len(entries) == 0 {
+		return nil
+	}
+	configs := configurations(entries...)
+	err := l.append(entries, configs)
+	// After a failed append, a follower still counts the entries that it has just truncated, and a
+	// leader adopts the configuration that it could not store.
+	if err != nil && (l.truncated || len(configs) > 0 && l.opts.LeaderTerm() != 0) {
+		l.invalidate()
+	}
+	l.truncated = false
+	return err
+}
+
+func (l *LogStore) append(entries []*raft.Log, configs []Configuration) error {
+	prev, last := l.End(), entries[len(entries)-1]
+	if entries[0].Index != prev.Index+1 {
+		return fmt.Errorf("%w: entry %d after %d", errGap, entries[0].Index, prev.Index)
+	}
+	if n := len(configs); n > 0 {
+		if err := l.state.recordVoters(configs[n-1].IDs()); err != nil {
+			return l.wal.report(err)
+		}
+	}
+	l.mu.Lock()
+	l.last, l.configs = EntryID{Index: last.Index, Term: last.Term}, append(l.configs, configs...)
+	l.mu.Unlock()
+	if l.opts.BeforeAppend != nil {
+		l.opts.BeforeAppend(prev, entries)
+	}
+	start := time.Now()
+	err := l.cache.StoreLogs(entries)
+	l.slow.Store(time.Since(start) > slowAppend)
+	if err != nil {
+		return errors.Join(err, l.refresh())
+	}
+	return nil
+}
+
+// DeleteRange implements raft.LogStore. Raft either compacts a prefix or truncates a suffix.
+func (l *LogStore) DeleteRange(lo, hi uint64) error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	first, last, err := bounds(l.wal)
+	switch {
+	case err != nil || last == 0 || hi < first || lo > last:
+		return err
+	case l.stale:
+		return errStale
+	case lo <= first && hi <= l.Snapshot().Index:
+		return l.cache.DeleteRange(first, min(hi, last-1)) // the end checkpoint names the last entry
+	case lo <= l.opts.Applied():
+		err := fmt.Errorf("raftmeta: the leader does not have entry %d, which was committed: the disks of other nodes were rolled back and later "+
+			"metadata changes are lost: restart this node to adopt the cluster's metadata", lo)
+		l.opts.OnFatal(errors.Join(err, l.state.Update(func(r *Record) { r.Diverged = true })))
+		return err
+	}
+	if err := l.cache.DeleteRange(lo, hi); err != nil {
+		return err
+	}
+	l.truncated = true
+	return l.refresh()
+}
+
+func (l *LogStore) invalidate() {
+	l.stale = true
+	l.opts.OnStale()
+}
+
+// snapshotStored is called when a snapshot has become durable.
+func (l *LogStore) snapshotStored(s snapshotInfo, received bool) error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	if latest := l.Snapshot(); s.end.Index < latest.Index {
+		// On success Raft would cache this one as the latest, and vote as if it lacked the other.
+		return fmt.Errorf("%w: it ends at %d, another at %d", errSnapshotStale, s.end.Index, latest.Index)
+	}
+	overlaps := l.End().Index >= s.end.Index
+	l.mu.Lock()
+	l.snapshot = s
+	l.mu.Unlock()
+	if !received {
+		return l.refresh()
+	}
+	// Raft keeps its cached log end and adopts the snapshot's configuration. If the log reached the
+	// snapshot, the former is wrong when the log is deleted, and the latter may be when it is kept.
+	err := l.reconcileLocked()
+	if err != nil || overlaps {
+		l.invalidate()
+	}
+	return err
+}
+
+// reconcile prepares the log for a new Raft instance.
+func (l *LogStore) reconcile() error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	err := l.reconcileLocked()
+	l.stale, l.truncated = err != nil, false
+	return err
+}
+
+// reconcileLocked deletes the log unless it contains or directly follows the snapshot's last entry
+// (Raft paper, figure 13, steps 6 and 7). It then updates the records that expose a later loss.
+func (l *LogStore) reconcileLocked() error {
+	first, last, err := bounds(l.wal)
+	if err != nil {
+		return err
+	}
+	if s := l.Snapshot(); last > 0 && first <= s.Index {
+		var e raft.Log
+		if err := l.GetLog(s.Index, &e); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+			return err
+		}
+		if e.Term != s.Term {
+			if err := l.cache.DeleteRange(first, last); err != nil {
+				return fmt.Errorf("raftmeta: delete log %d..%d that conflicts with snapshot %d: %w", first, last, s.Index, err)
+			}
+		}
+	}
+	if err := l.refresh(); err != nil {
+		return err
+	}
+	return l.wal.report(errors.Join(l.wal.checkpointEnd(l.End(), false), l.state.recordVoters(l.Configuration().IDs())))
+}
+
+// refresh rereads the last entry, and forgets configurations that are no longer in the log.
+func (l *LogStore) refresh() error {
+	var e raft.Log
+	last, err := l.LastIndex()
+	if err == nil && last > 0 {
+		err = l.GetLog(last, &e)
+	}
+	if err != nil {
+		return fmt.Errorf("raftmeta: last log entry: %w", err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.last = EntryID{Index: e.Index, Term: e.Term}
+	l.configs = slices.DeleteFunc(l.configs, func(c Configuration) bool { return c.Index <= l.snapshot.end.Index || c.Index > last })
+	return nil
+}

@@ -1,0 +1,75 @@
+package storage
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+)
+
+const peersFile = "others"
+
+// PeerStore records the progress of other nodes, so that they can detect a rollback of their disks.
+type PeerStore struct {
+	mu       sync.Mutex
+	file     *DualCopyFile
+	progress map[id.DirectoryID]recovery.Progress
+}
+
+// openPeerStore treats a corrupt file as empty, since it holds none of this node's own state.
+func openPeerStore(fs vfs.FS, dir string) (*PeerStore, error) {
+	s := &PeerStore{progress: map[id.DirectoryID]recovery.Progress{}}
+	var value []byte
+	var err error
+	if s.file, value, err = openDualCopy(fs, filepath.Join(dir, peersFile), mustJSON(s.progress)); errors.Is(err, errBothCopiesCorrupt) {
+		return s, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(value, &s.progress); err != nil {
+		return nil, errors.Join(fmt.Errorf("raftmeta: %s: %w", peersFile, err), s.file.close())
+	}
+	return s, nil
+}
+
+// Record merges a peer's progress. A new start or term is durable on return.
+func (s *PeerStore) Record(peer id.DirectoryID, now recovery.Progress) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.progress[peer]
+	next := before.Merge(now)
+	if next == before && !s.file.failed {
+		return nil
+	}
+	s.progress[peer] = next
+	return s.file.write(mustJSON(s.progress), s.file.failed || next.Starts != before.Starts || next.Run != before.Run || next.Term != before.Term)
+}
+
+// Reset deletes all records.
+func (s *PeerStore) Reset() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.progress)
+	return s.file.write(mustJSON(s.progress), true)
+}
+
+// Progress returns the record of a peer.
+func (s *PeerStore) Progress(peer id.DirectoryID) recovery.Progress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.progress[peer]
+}
+
+// IDs returns the peers that have a record.
+func (s *PeerStore) IDs() []id.DirectoryID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.progress))
+}

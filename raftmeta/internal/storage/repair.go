@@ -1,0 +1,131 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// The operations in this file remove entries that may be committed. No Raft instance may be running.
+
+// AcceptLossFile is created by an operator in the Raft directory. It lets one start continue without
+// the state that the node has lost.
+const AcceptLossFile = "accept-loss"
+
+// TruncateCorrupt deletes the log from its first corrupt entry on, if it has one.
+func (s *Stores) TruncateCorrupt() error {
+	if err := s.wal.truncateHidden(); err != nil {
+		return fmt.Errorf("raftmeta: truncate the corrupt log: %w", err)
+	}
+	return s.Log.reconcile()
+}
+
+// AcceptLoss consumes AcceptLossFile, and reports whether it existed. A node that has lost a conflict
+// between recoveries is marked for Discard. Any other continues with what remains of its log.
+func (s *Stores) AcceptLoss() (accepted bool, err error) {
+	fs, name := s.opts.FS, s.path(AcceptLossFile)
+	if err := fs.Remove(name); errors.Is(err, vfs.ErrNotExist) {
+		return false, nil
+	} else if err = errors.Join(err, fs.SyncDir(s.opts.Dir)); err != nil {
+		return false, fmt.Errorf("raftmeta: %w", err)
+	}
+	if r := s.State.Load(); r.Overtaken != "" || r.Discard {
+		return true, s.State.Update(func(r *Record) { r.Overtaken, r.Discard = "", true })
+	}
+	if err := s.preserveLog(); err != nil {
+		return false, err
+	}
+	if err := s.TruncateCorrupt(); err != nil {
+		return false, err
+	}
+	end := s.Log.End()
+	s.opts.Logger.Warn("an operator has accepted that a part of the metadata log is lost", "what", s.State.Load().Lost, "last_index", end.Index)
+	return true, errors.Join(s.Peers.Reset(), s.State.Update(func(r *Record) {
+		r.Lost, r.EntriesLost, r.Generation, r.Term = "", false, r.Generation+1, max(r.Term, end.Term)
+	}))
+}
+
+// Discard sets the log and all snapshots aside, so that the node can follow another recovery.
+func (s *Stores) Discard() error {
+	if err := s.State.recordLoss("the log was discarded after `cluster recover`", true); err != nil {
+		return err
+	}
+	if err := s.preserveLog(); err != nil {
+		return err
+	}
+	names, err := s.Snapshots.names()
+	if err != nil {
+		return err
+	}
+	if err := s.Snapshots.setAside(names...); err != nil {
+		return err
+	}
+	s.Log.snapshot = snapshotInfo{}
+	s.wal.hidden.Store(1)
+	if err := s.TruncateCorrupt(); err != nil {
+		return err
+	}
+	return s.State.Update(func(r *Record) {
+		r.Generation, r.Recovered, r.Discard, r.Voters, r.VotersIndex = r.Generation+1, 0, false, nil, 0
+	})
+}
+
+// Replace sets the log aside, and continues from a snapshot that ends beyond it.
+func (s *Stores) Replace(end EntryID, c raft.Configuration, body io.WriterTo) error {
+	if err := s.preserveLog(); err != nil {
+		return err
+	}
+	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, end.Index, end.Term, c, end.Index, nil)
+	if err != nil {
+		return err
+	}
+	if _, err := body.WriteTo(sink); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	if err := sink.Close(); err != nil {
+		return err
+	}
+	return s.TruncateCorrupt()
+}
+
+// setAsideDir returns an unused name for a copy of the log.
+func (s *Stores) setAsideDir() string {
+	for n := s.State.Load().Starts; ; n++ {
+		name := s.path(fmt.Sprintf("wal%s-%d", setAsideSuffix, n))
+		if _, err := s.opts.FS.Stat(name); err != nil {
+			return name
+		}
+	}
+}
+
+// preserveLog copies the log and the snapshot that it continues, since no other node may have them.
+func (s *Stores) preserveLog() error {
+	if s.Log.End().Index == 0 && s.wal.hidden.Load() == 0 {
+		return nil
+	}
+	fs, aside := s.opts.FS, s.setAsideDir()
+	files, err := fs.ReadDir(s.path("wal"))
+	for i, name := range files {
+		files[i] = filepath.Join(s.path("wal"), name)
+	}
+	if s.Log.Snapshot().Index > 0 {
+		files = append(files, s.Snapshots.Path(s.Log.Snapshot()))
+	}
+	err = errors.Join(err, vfs.EnsureDir(fs, aside))
+	for i := 0; err == nil && i < len(files); i++ {
+		var data []byte
+		if data, err = vfs.ReadFile(fs, files[i]); err == nil || isCorruption(err) { // keep what is readable
+			err = vfs.WriteFileAtomic(fs, filepath.Join(aside, filepath.Base(files[i])), data)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("raftmeta: keep a copy of the metadata log in %s: %w", aside, errors.Join(err, vfs.RemoveAll(fs, aside)))
+	}
+	s.opts.Logger.Info("kept a copy of the metadata log", "directory", aside)
+	return nil
+}

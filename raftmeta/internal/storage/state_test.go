@@ -1,0 +1,137 @@
+package storage
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+func castVote(t *testing.T, b *StateStore, term uint64, candidate string) {
+	t.Helper()
+	must(t, b.SetUint64([]byte(keyTerm), term))
+	must(t, b.SetUint64([]byte(keyVotedIn), term))
+	must(t, b.Set([]byte(keyVotedFor), []byte(candidate)))
+}
+
+func storedVote(t *testing.T, dir string) Record {
+	t.Helper()
+	b, err := openStateStore(vfs.OS(), dir)
+	must(t, err)
+	must(t, b.close())
+	return b.Load()
+}
+
+func isVote(p Record, term uint64, candidate string) bool {
+	return p.Lost == "" && p.Term == term && p.VotedIn == term && string(p.VotedFor) == candidate
+}
+
+// afterKill is a copy of dir as the end of the process would leave it now.
+func afterKill(t *testing.T, dir string) string {
+	t.Helper()
+	to := t.TempDir()
+	must(t, os.CopyFS(to, os.DirFS(dir)))
+	return to
+}
+
+func TestVoteMigratesToBolt(t *testing.T) {
+	dir := t.TempDir()
+	b, err := openStateStore(vfs.OS(), dir)
+	must(t, err)
+	defer func() { must(t, b.close()) }()
+	castVote(t, b, 6, "A")
+	if _, value, _ := b.file.read(0); string(value) != `{"term":6,"votedIn":6,"votedFor":"QQ==","starts":0}` {
+		t.Errorf("before the migration the file is not that of version 0.1.0: %s", value)
+	}
+	must(t, b.openStable())
+	castVote(t, b, 7, "B")
+	var filed Record
+	_, value, _ := b.file.read(0)
+	if must(t, json.Unmarshal(value, &filed)); filed.Term != 6 {
+		t.Errorf("the election waited for the vote file: %+v", filed)
+	}
+	if p := storedVote(t, afterKill(t, dir)); !isVote(p, 7, "B") {
+		t.Errorf("after a kill: %+v", p)
+	}
+}
+
+func TestVoteSurvivesFailedMigration(t *testing.T) {
+	for step := 1; ; step++ {
+		dir, left := t.TempDir(), 0
+		b, err := openStateStore(vfs.WithFaults(vfs.OS(), func(vfs.Op) error {
+			if left--; left == 0 {
+				return syscall.ENOSPC
+			}
+			return nil
+		}), dir)
+		must(t, err)
+		castVote(t, b, 6, "A")
+		left = step
+		failed := b.openStable()
+		left = 0
+		if p := storedVote(t, afterKill(t, dir)); !isVote(p, 6, "A") {
+			t.Errorf("killed at step %d: %+v", step, p)
+		}
+		castVote(t, b, 7, "B")
+		if p := storedVote(t, afterKill(t, dir)); !isVote(p, 7, "B") {
+			t.Errorf("a vote after a failure at step %d: %+v", step, p)
+		}
+		must(t, b.openStable())
+		must(t, b.close())
+		if p := storedVote(t, dir); !isVote(p, 7, "B") || !p.InStable {
+			t.Errorf("the retry after step %d: %+v", step, p)
+		}
+		if failed == nil {
+			return
+		}
+	}
+}
+
+func TestCorruptOrRolledBackStableStoreIsDetected(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	name := filepath.Join(dir, stableFile)
+	b, err := openStateStore(vfs.OS(), dir)
+	must(t, err)
+	must(t, b.openStable())
+	castVote(t, b, 6, "A")
+	older, err := os.ReadFile(name)
+	must(t, err)
+	castVote(t, b, 7, "B")
+	must(t, b.close())
+	intact, err := os.ReadFile(name)
+	must(t, err)
+
+	detected := ""
+	try := func(content []byte) {
+		t.Helper()
+		must(t, os.WriteFile(name, content, 0o600))
+		p := storedVote(t, dir)
+		if detected += p.Lost; p.Lost == "" && !isVote(p, 7, "B") {
+			t.Fatalf("undetected: %+v", p)
+		}
+	}
+	for at, c := range intact {
+		if c != 0 {
+			changed := bytes.Clone(intact)
+			changed[at] ^= 1 << (at % 8)
+			try(changed)
+		}
+	}
+	if !strings.Contains(detected, "checksum mismatch") || !strings.Contains(detected, "rolled back") {
+		t.Error("the flipped bits should have hit both the value and the newest meta page")
+	}
+	for size := 0; size < len(intact); size += 2048 {
+		try(intact[:size])
+	}
+	try(older)
+	must(t, os.Remove(name))
+	if p := storedVote(t, dir); p.Lost == "" {
+		t.Errorf("a deleted store is not detected: %+v", p)
+	}
+}

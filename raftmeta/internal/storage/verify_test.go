@@ -1,0 +1,166 @@
+package storage
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/testtool"
+)
+
+// stored is what a node has on its disk, as raft reads it.
+type stored struct {
+	log  map[uint64]string
+	snap EntryID
+	vote Record
+}
+
+func readStored(t testing.TB, dir string) stored {
+	t.Helper()
+	s, err := Open(Options{Dir: dir, SegmentBytes: smallSegment})
+	must(t, err)
+	defer func() { must(t, s.Close()) }()
+	got := stored{map[uint64]string{}, s.Log.Snapshot(), s.State.Load()}
+	first, last, err := bounds(s.Log)
+	must(t, err)
+	for i := first; i > 0 && i <= last; i++ {
+		var e raft.Log
+		must(t, s.Log.GetLog(i, &e))
+		got.log[i] = fmt.Sprintf("%d/%d/%d/%s/%s", e.Index, e.Term, e.Type, e.Data, e.Extensions)
+	}
+	return got
+}
+
+// After any corruption, truncation or removal of a file, reads return only what was stored, and any
+// loss is detected.
+func TestAnyCorruptionIsDetected(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(testtool.Seed(t), 1))
+	intact := filepath.Join(t.TempDir(), "sound")
+	s, err := Open(Options{Dir: intact, SegmentBytes: smallSegment})
+	must(t, err)
+	es := cmds(1, 60)
+	for i, e := range es {
+		e.Data, e.Term = bytes.Repeat([]byte(fmt.Sprintf("topic-%d.", i)), 40), 1+e.Index/20
+	}
+	es[31].Type, es[31].Data = raft.LogConfiguration, raft.EncodeConfiguration(servers("A", "B", "C"))
+	for at := 0; at < len(es); at += 3 {
+		must(t, s.Log.StoreLogs(es[at:at+3]))
+	}
+	must(t, s.State.SetUint64([]byte(keyTerm), 7))
+	must(t, s.State.SetUint64([]byte(keyVotedIn), 7))
+	must(t, s.State.Set([]byte(keyVotedFor), []byte("B")))
+	must(t, writeSnap(s.Snapshots, 30, es[29].Term, []byte("state")))
+	must(t, s.Log.DeleteRange(1, 20))
+	must(t, s.Close())
+	want := readStored(t, intact)
+	if len(want.log) != 40 || want.vote.Lost != "" {
+		t.Fatalf("%d entries, %+v", len(want.log), want.vote)
+	}
+	var files []string
+	must(t, filepath.WalkDir(intact, func(p string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() && d.Name() != ".lock" {
+			files = append(files, p[len(intact)+1:])
+		}
+		return err
+	}))
+	losses := 0
+	for round := range 400 {
+		dir := filepath.Join(t.TempDir(), strconv.Itoa(round))
+		must(t, os.CopyFS(dir, os.DirFS(intact)))
+		file := files[round%len(files)]
+		what := corruptFile(t, rng, filepath.Join(dir, file))
+		got := readStored(t, dir)
+		lost := got.vote.Lost != ""
+		for i, e := range got.log {
+			if e != want.log[i] {
+				t.Fatalf("%s of %s: entry %d is %.40q, was %.40q", what, file, i, e, want.log[i])
+			}
+		}
+		if !lost && (len(got.log) == 0 || got.log[60] != want.log[60]) {
+			t.Fatalf("%s of %s: %d entries are left, and nothing is noticed", what, file, len(got.log))
+		}
+		if v := got.vote; !lost && (v.Term != 7 || v.VotedIn != 7 || string(v.VotedFor) != "B") {
+			t.Fatalf("%s of %s: the vote is %+v, and nothing is noticed", what, file, v)
+		}
+		if !lost && got.snap.Index != 30 && got.log[21] == "" {
+			t.Fatalf("%s of %s: no snapshot, and nothing is noticed", what, file)
+		}
+		if lost {
+			losses++
+			refetch(t, dir, what+" of "+file)
+		}
+		must(t, os.RemoveAll(dir))
+	}
+	t.Logf("%d of 400 damaged files caused a loss", losses)
+	if losses == 0 {
+		t.Error("no damage did any harm: the test is blind")
+	}
+}
+
+// refetch truncates a corrupt log and appends to it, as a recovering node does.
+func refetch(t testing.TB, dir, what string) {
+	t.Helper()
+	s, err := Open(Options{Dir: dir, SegmentBytes: smallSegment})
+	must(t, err)
+	must(t, s.TruncateCorrupt())
+	first, last, err := bounds(s.Log)
+	must(t, err)
+	end := s.Log.End()
+	if last > 0 {
+		must(t, readable(s.Log, first, last))
+	}
+	next := cmds(max(last, s.Log.Snapshot().Index)+1, end.Index+60)
+	for _, e := range next {
+		e.Term = 9
+	}
+	must(t, s.Log.StoreLogs(next))
+	must(t, s.Close())
+	s, err = Open(Options{Dir: dir, SegmentBytes: smallSegment})
+	must(t, err)
+	defer func() { must(t, s.Close()) }()
+	if now := s.Log.End(); now != (EntryID{Index: end.Index + 60, Term: 9}) || s.wal.hidden.Load() != 0 {
+		t.Fatalf("%s: the log ended at %v, 60 entries later at %v (hidden from %d)", what, end, now, s.wal.hidden.Load())
+	}
+}
+
+// corruptFile changes, truncates or removes a file.
+func corruptFile(t testing.TB, rng *rand.Rand, name string) string {
+	t.Helper()
+	b, err := os.ReadFile(name)
+	must(t, err)
+	used := len(bytes.TrimRight(b, "\x00"))
+	at := rng.IntN(max(used, 1))
+	if rng.IntN(10) > 0 { // seldom where nothing was written
+		for range rng.IntN(max(used-bytes.Count(b[:used], []byte{0}), 1)) + 1 {
+			at++
+			for at %= max(used, 1); used > 0 && b[at] == 0; at = (at + 1) % used {
+			}
+		}
+	}
+	var what string
+	switch k := rng.IntN(10); {
+	case k < 7 && used > 0:
+		bit := byte(1) << rng.IntN(8)
+		b[at] ^= bit
+		what = fmt.Sprintf("byte %d changed by %#x", at, bit)
+	case k == 7:
+		clear(b[at:min(at+512, len(b))])
+		what = fmt.Sprintf("512 bytes zeroed at %d", at)
+	case k == 8:
+		b = b[:at]
+		what = fmt.Sprintf("cut to %d bytes", at)
+	default:
+		must(t, os.Remove(name))
+		return "removal"
+	}
+	must(t, os.WriteFile(name, b, 0o600))
+	return what
+}

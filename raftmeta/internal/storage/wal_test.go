@@ -1,0 +1,353 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+const smallSegment = 8 << 10
+
+func cmds(from, to uint64) (ls []*raft.Log) {
+	for i := from; i <= to; i++ {
+		ls = append(ls, &raft.Log{Index: i, Term: 1, Data: make([]byte, 400)})
+	}
+	return ls
+}
+
+// summed gives entries the checksums that walLog gives them.
+func summed(ls []*raft.Log) []*raft.Log {
+	for _, l := range ls {
+		l.Extensions = entryChecksum(l)
+	}
+	return ls
+}
+
+func openBareWAL(t *testing.T, dir string, meta types.MetaStore) *wal.WAL {
+	t.Helper()
+	w, err := wal.Open(dir, wal.WithMetaStore(meta), wal.WithSegmentSize(smallSegment), wal.WithLogger(hclog.NewNullLogger()))
+	must(t, err)
+	return w
+}
+
+func readable(l raft.LogStore, from, to uint64) error {
+	for i := from; i <= to; i++ {
+		var e raft.Log
+		if err := l.GetLog(i, &e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A truncated tail, then a restart.
+func TestWALTruncatedSegmentAfterReopen(t *testing.T) {
+	seed := func(dir string) {
+		l, err := openWAL(vfs.OS(), dir, smallSegment, quiet())
+		must(t, err)
+		must(t, l.StoreLogs(cmds(1, 10)))
+		must(t, l.DeleteRange(8, 10))
+		must(t, l.StoreLogs(cmds(8, 9)))
+		must(t, l.Close())
+	}
+	bare := t.TempDir()
+	seed(bare)
+	meta := &walMeta{fs: vfs.OS()}
+	w := openBareWAL(t, bare, meta)
+	if readable(w, 1, 9) == nil {
+		t.Error("raft-wal reads a segment without an index: walFiler.Open is obsolete")
+	}
+	must(t, w.Close())
+	must(t, meta.Close())
+	l, err := openWAL(vfs.OS(), bare, smallSegment, quiet())
+	must(t, err)
+	must(t, readable(l, 1, 9))
+	if readable(l, 10, 10) == nil {
+		t.Error("entry 10 came back")
+	}
+	must(t, l.StoreLogs(cmds(10, 60))) // over more rotations
+	must(t, l.Close())
+	l, err = openWAL(vfs.OS(), bare, smallSegment, quiet())
+	must(t, err)
+	must(t, readable(l, 1, 60))
+	must(t, l.Close())
+}
+
+// blockedMeta stops at the commit of a rotation, as a kill there would.
+type blockedMeta struct {
+	*walMeta
+	on      bool
+	reached chan struct{}
+	goOn    chan struct{}
+}
+
+func (m *blockedMeta) CommitState(s types.PersistentState) error {
+	if m.on {
+		m.reached <- struct{}{}
+		<-m.goOn
+	}
+	return m.walMeta.CommitState(s)
+}
+
+// A kill between a segment's last append and its rotation.
+func TestWALKillBeforeRotation(t *testing.T) {
+	dir := t.TempDir()
+	m := &blockedMeta{walMeta: &walMeta{fs: vfs.OS()}, reached: make(chan struct{}, 1), goOn: make(chan struct{})}
+	w := openBareWAL(t, dir, m)
+	m.on = true
+	next := uint64(1)
+	for sealed := false; !sealed; next++ {
+		must(t, w.StoreLogs(summed(cmds(next, next))))
+		files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+		must(t, err)
+		if len(files) != 1 {
+			t.Fatalf("segments: %v", files)
+		}
+		sealed = next*400 > smallSegment*3/4 && len(m.reached) == 1
+		if next > 40 {
+			t.Fatal("no rotation")
+		}
+		if next*400 > smallSegment-3*400 && !sealed { // give the rotation goroutine its turn
+			eventuallyOr(func() bool { return len(m.reached) == 1 })
+			sealed = len(m.reached) == 1
+		}
+	}
+	last := next - 1
+	copies := []string{filepath.Join(t.TempDir(), "bare"), filepath.Join(t.TempDir(), "ours")}
+	for _, c := range copies {
+		must(t, os.CopyFS(c, os.DirFS(dir)))
+	}
+	close(m.goOn)
+	must(t, w.StoreLogs(summed(cmds(next, next)))) // waits for the rotation
+	must(t, w.Close())
+	must(t, m.Close())
+
+	meta := &walMeta{fs: vfs.OS()}
+	b := openBareWAL(t, copies[0], meta)
+	if err := b.StoreLogs(cmds(last+1, last+1)); err == nil {
+		t.Error("the fault is gone from raft-wal: finishRotation may go too")
+	}
+	must(t, b.Close())
+	must(t, meta.Close())
+	l, err := openWAL(vfs.OS(), copies[1], smallSegment, quiet())
+	must(t, err)
+	must(t, readable(l, 1, last))
+	must(t, l.StoreLogs(cmds(last+1, last+50)))
+	must(t, l.Close())
+	l, err = openWAL(vfs.OS(), copies[1], smallSegment, quiet())
+	must(t, err)
+	must(t, readable(l, 1, last+50))
+	must(t, l.Close())
+}
+
+// Truncations right after appends that seal a segment.
+func TestWALDeleteDuringRotation(t *testing.T) {
+	dir := t.TempDir()
+	l, err := openWAL(vfs.OS(), dir, smallSegment, quiet())
+	must(t, err)
+	last := uint64(0)
+	for round := range 60 {
+		must(t, l.StoreLogs(cmds(last+1, last+9)))
+		last += 9
+		if round%2 == 0 {
+			must(t, l.DeleteRange(last-1, last))
+			last -= 2
+		}
+		if got, _ := l.LastIndex(); got != last {
+			t.Fatalf("round %d: last %d, want %d", round, got, last)
+		}
+	}
+	must(t, readable(l, 1, last))
+	must(t, l.Close())
+	l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
+	must(t, err)
+	must(t, readable(l, 1, last))
+	must(t, l.StoreLogs(cmds(last+1, last+9)))
+	must(t, l.Close())
+}
+
+// Entries deleted from the front of the tail segment.
+func TestWALDeletedPrefix(t *testing.T) {
+	l, err := openWAL(vfs.OS(), t.TempDir(), smallSegment, quiet())
+	must(t, err)
+	defer func() { must(t, l.Close()) }()
+	must(t, l.StoreLogs(cmds(1, 10)))
+	must(t, l.DeleteRange(1, 6))
+	if readable(l.WAL, 6, 6) != nil {
+		t.Error("the fault is gone from raft-wal: walLog.GetLog may go too")
+	}
+	if readable(l, 6, 6) == nil {
+		t.Error("entry 6 is still there")
+	}
+	must(t, readable(l, 7, 10))
+}
+
+// A tail that has lost all that was not deleted from the front.
+func TestWALEndsBeforeItBegins(t *testing.T) {
+	dir := t.TempDir()
+	l, err := openWAL(vfs.OS(), dir, smallSegment, quiet())
+	must(t, err)
+	must(t, l.StoreLogs(cmds(1, 5)))
+	older, err := os.ReadFile(onlySegment(t, dir))
+	must(t, err)
+	must(t, l.StoreLogs(cmds(6, 10)))
+	must(t, l.DeleteRange(1, 7))
+	must(t, l.Close())
+	must(t, os.WriteFile(onlySegment(t, dir), older, 0o600))
+	l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
+	must(t, err)
+	first, _ := l.FirstIndex()
+	if last, _ := l.LastIndex(); first != 0 || last != 0 || l.stored.Index != 10 {
+		t.Errorf("log %d..%d, %v was stored", first, last, l.stored)
+	}
+	must(t, l.StoreLogs(cmds(20, 25)))
+	must(t, readable(l, 20, 25))
+	must(t, l.Close())
+}
+
+func onlySegment(t *testing.T, dir string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+	must(t, err)
+	if len(files) != 1 {
+		t.Fatalf("segments: %v", files)
+	}
+	return files[0]
+}
+
+// If a segment cannot be created, appends fail until it can.
+func TestWALSegmentThatCannotBegin(t *testing.T) {
+	next := func(dir string) string { // the second segment's file, once the first is full
+		files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+		must(t, err)
+		if len(files) < 2 {
+			return ""
+		}
+		return filepath.Base(files[1])
+	}
+	probe, dir := t.TempDir(), t.TempDir()
+	l, err := openWAL(vfs.OS(), probe, smallSegment, quiet())
+	must(t, err)
+	for i := uint64(1); i < 100 && next(probe) == ""; i++ {
+		must(t, l.StoreLogs(cmds(i, i)))
+		must(t, l.WAL.DeleteRange(i+1, i+1)) // deletes nothing, but waits for a rotation
+	}
+	must(t, l.Close())
+	inTheWay := filepath.Join(dir, next(probe))
+	for _, restart := range []bool{false, true} {
+		must(t, os.RemoveAll(dir))
+		must(t, os.Mkdir(dir, 0o755))
+		l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
+		must(t, err)
+		must(t, os.Mkdir(inTheWay, 0o755))
+		last := uint64(0)
+		for ; err == nil && last < 100; last++ {
+			err = l.StoreLogs(cmds(last+1, last+1))
+		}
+		last--
+		if err == nil {
+			t.Fatal("no segment ended")
+		}
+		if l.StoreLogs(cmds(last+1, last+1)) == nil {
+			t.Error("stored without a file")
+		}
+		if got, err := l.LastIndex(); err != nil || got != last {
+			t.Errorf("last entry %d, %v, want %d", got, err, last)
+		}
+		must(t, readable(l, 1, last))
+		must(t, os.Remove(inTheWay))
+		if restart {
+			must(t, l.Close())
+			l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
+			must(t, err)
+		}
+		must(t, l.StoreLogs(cmds(last+1, last+50)))
+		must(t, readable(l, 1, last+50))
+		must(t, l.DeleteRange(last, last+50))
+		must(t, l.Close())
+		l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
+		must(t, err)
+		must(t, readable(l, 1, last-1))
+		must(t, l.Close())
+	}
+}
+
+// fullMeta has no room.
+type fullMeta struct {
+	*walMeta
+	on atomic.Bool
+}
+
+func (m *fullMeta) CommitState(s types.PersistentState) error {
+	if m.on.Load() {
+		return syscall.ENOSPC
+	}
+	return m.walMeta.CommitState(s)
+}
+
+// After a failed rotation raft-wal must be reopened.
+func TestWALSegmentThatCannotEnd(t *testing.T) {
+	dir := t.TempDir()
+	m := &fullMeta{walMeta: &walMeta{fs: vfs.OS()}}
+	l, err := openWALWith(vfs.OS(), dir, m, smallSegment, quiet())
+	must(t, err)
+	m.on.Store(true)
+	last := uint64(0)
+	for ; err == nil && last < 100; last++ {
+		err = l.StoreLogs(cmds(last+1, last+1))
+	}
+	last--
+	if !errors.Is(err, types.ErrSealed) || !l.full.Load() {
+		t.Errorf("%v, and the disk counts as full: %v", err, l.full.Load())
+	}
+	m.on.Store(false)
+	if l.StoreLogs(cmds(last+1, last+1)) == nil {
+		t.Error("the fault is gone from raft-wal: the log need not be opened again")
+	}
+	must(t, l.Close())
+	l, err = openWAL(vfs.OS(), dir, smallSegment, quiet())
+	must(t, err)
+	must(t, l.StoreLogs(cmds(last+1, last+1)))
+	must(t, readable(l, 1, last+1))
+	must(t, l.Close())
+}
+
+// A failed checkpoint is reported to the node, but does not fail an append whose entries are
+// stored.
+func TestWALEndThatCannotBeNoted(t *testing.T) {
+	for _, disk := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
+		var broken atomic.Bool
+		fs := vfs.WithFaults(vfs.OS(), func(op vfs.Op) error {
+			if broken.Load() && op.Kind == vfs.OpWriteAt && filepath.Base(op.Name) == walEndFile {
+				return disk
+			}
+			return nil
+		})
+		l, err := openWAL(fs, t.TempDir(), smallSegment, quiet())
+		must(t, err)
+		var reported error
+		l.onWriteError = func(err error) { reported = err }
+		broken.Store(true)
+		if err := l.StoreLogs(cmds(1, 3)); err != nil || !errors.Is(reported, disk) {
+			t.Errorf("%v at an append: raft hears %v, the node %v", disk, err, reported)
+		}
+		reported = nil
+		if err := l.DeleteRange(3, 3); err == nil || !errors.Is(reported, disk) {
+			t.Errorf("%v at a cut: raft hears %v, the node %v", disk, err, reported)
+		}
+		broken.Store(false)
+		must(t, l.StoreLogs(cmds(4, 5)))
+		must(t, readable(l, 1, 5))
+		must(t, l.Close())
+	}
+}

@@ -1,0 +1,88 @@
+package storage
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	boltdb "github.com/hashicorp/raft-boltdb/v2"
+	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/metadb"
+
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+)
+
+// olderDir is what an older build has left: the log without checksums, its segments, term and vote
+// in bolt.
+func olderDir(t *testing.T) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "raft")
+	must(t, vfs.EnsureDir(vfs.OS(), filepath.Join(dir, "wal")))
+	seedSnapshot(t, dir, servers("A", "B"), 120, 1, []byte("state"))
+	must(t, os.Remove(filepath.Join(dir, stateFile)))
+	b, err := boltdb.NewBoltStore(filepath.Join(dir, legacyBoltFile))
+	must(t, err)
+	must(t, b.SetUint64([]byte(keyTerm), 7))
+	must(t, b.SetUint64([]byte(keyVotedIn), 6))
+	must(t, b.Set([]byte(keyVotedFor), []byte("B")))
+	must(t, b.Close())
+	meta := &metadb.BoltMetaDB{}
+	w, err := wal.Open(filepath.Join(dir, "wal"), wal.WithMetaStore(meta), wal.WithSegmentSize(smallSegment), wal.WithLogger(hclog.NewNullLogger()))
+	must(t, err)
+	must(t, w.StoreLogs(cmds(1, 400)[:10]))
+	for i := uint64(11); i <= 400; i += 10 {
+		must(t, w.StoreLogs(cmds(i, i+9)))
+	}
+	must(t, w.DeleteRange(1, 100))
+	must(t, w.Close())
+	must(t, meta.Close())
+	return dir
+}
+
+// The directory of an older build opens with all that it held, wherever a kill interrupts that, and
+// is checked from then on.
+func TestOlderBuildsDirectory(t *testing.T) {
+	dir := olderDir(t)
+	base := filepath.Dir(dir)
+	must(t, os.CopyFS(filepath.Join(base, "before"), os.DirFS(dir)))
+	check := func(what, dir string) {
+		t.Helper()
+		s, err := Open(Options{Dir: dir, SegmentBytes: smallSegment})
+		must(t, err)
+		defer func() { must(t, s.Close()) }()
+		if first, last, err := bounds(s.Log); err != nil || first != 101 || last != 400 {
+			t.Fatalf("%s: log %d..%d, %v", what, first, last, err)
+		}
+		must(t, readable(s.Log, 101, 400))
+		if p := s.State.Load(); p.Lost != "" || p.Term != 7 || p.VotedIn != 6 || string(p.VotedFor) != "B" {
+			t.Errorf("%s: vote %+v", what, p)
+		}
+		names, err := os.ReadDir(dir)
+		must(t, err)
+		for _, n := range names {
+			if strings.HasPrefix(n.Name(), "wal.") || n.Name() == legacyBoltFile {
+				t.Errorf("%s: %s is left", what, n.Name())
+			}
+		}
+	}
+	check("opened", dir)
+	check("opened again", dir)
+	for what, kill := range map[string]func(dir, wal string){
+		"while it was copied": func(_, wal string) { must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal")))) },
+		"between the renames": func(_, wal string) {
+			must(t, os.Rename(wal, wal+walOldSuffix))
+			must(t, os.CopyFS(wal+walNewSuffix, os.DirFS(filepath.Join(dir, "wal"))))
+		},
+		"before the old one was removed": func(_, wal string) {
+			must(t, os.Rename(wal, wal+walOldSuffix))
+			must(t, os.CopyFS(wal, os.DirFS(filepath.Join(dir, "wal"))))
+		},
+	} {
+		d := filepath.Join(base, strings.ReplaceAll(what, " ", "-"))
+		must(t, os.CopyFS(d, os.DirFS(filepath.Join(base, "before"))))
+		kill(d, filepath.Join(d, "wal"))
+		check("killed "+what, d)
+	}
+}

@@ -1,0 +1,76 @@
+package raftmeta
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
+)
+
+// What bounds raft's memory is counted in entries, and an entry holds up to a MiB; snapshots are ours to order.
+func TestRaftLimits(t *testing.T) {
+	k := (&Node{cfg: Config{Logger: quiet()}.withDefaults()}).raftConfig(nil)
+	if k.MaxAppendEntries != 16 || storage.CachedEntries != 256 || entryTarget != 64<<10 || entryMax != 1<<20 {
+		t.Errorf("%d entries a message, %d cached, entries of %d to %d bytes", k.MaxAppendEntries, storage.CachedEntries, entryTarget, entryMax)
+	}
+	if k.SnapshotThreshold < 1<<60 || k.SnapshotInterval < 24*time.Hour {
+		t.Errorf("raft takes snapshots by itself: after %d entries, every %v", k.SnapshotThreshold, k.SnapshotInterval)
+	}
+	if d := (Config{}).withDefaults(); d.SnapshotBytes != 4<<20 || d.TrailingBytes != 32<<20 || d.HeartbeatTimeout != 800*time.Millisecond || d.Lease != 500*time.Millisecond {
+		t.Errorf("defaults %+v", d)
+	}
+}
+
+// The next snapshot waits for as much log as twice the last one: a large state is not written over and over.
+func TestSnapshotsWaitForTwiceTheirSize(t *testing.T) {
+	c := newCluster(t, 1, func(k *Config) { k.SnapshotBytes = 1 << 10 })
+	c.bootstrapState()
+	n := c.leader()
+	c.register(n)
+	big := createZnode("/big", false)
+	big.GetCreateZnode().Data = make([]byte, 200<<10)
+	_, err := n.Propose(c.ctx(), big)
+	must(t, err)
+	must(t, n.snapshot())
+	m, err := n.stores.Snapshots.List()
+	must(t, err)
+	if got, want := n.limit.Load(), 2*m[0].Size; got != want || m[0].Size < 200<<10 {
+		t.Errorf("the next snapshot is due after %d bytes of log; the last one has %d", got, m[0].Size)
+	}
+}
+
+// Pre-vote stays on through our transport (raft drops it silently for one that lacks it): a voter that is cut off stands
+// again and again, and raises no term, so it deposes nobody when it is back.
+func TestCutOffVoterRaisesNoTerm(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, func(k *Config) { k.HeartbeatTimeout = 200 * time.Millisecond })
+	f := c.follower()
+	c.m.isolate(f.id, c.ids)
+	r := f.inst.Load().r
+	candidate := func() bool { return r.State() == raft.Candidate }
+	eventually(t, "it stands for election", candidate)
+	term := r.CurrentTerm()
+	time.Sleep(10 * f.cfg.HeartbeatTimeout)   // time for more tries; too little of it only hides a fault
+	if now := r.CurrentTerm(); now > term+1 { // one election may have begun before it was cut off
+		t.Errorf("a voter without any other went from term %d to %d", term, now)
+	}
+}
+
+// A node without a vote never stands, whoever is dead.
+func TestNoVoteNoPromises(t *testing.T) {
+	c := newCluster(t, 1, nil)
+	n := c.leader()
+	f := n.face()
+	ask := candidacy{term: f.term, lastTerm: f.lastTerm, lastIndex: f.lastIndex, dead: "d"}
+	if n.promised(t.Context(), ask) {
+		t.Error("a leader got promises to take its own place")
+	}
+	stranger := &Node{cfg: Config{ID: id.DirectoryID("o")}}
+	stranger.inst.Store(n.inst.Load())
+	if stranger.promised(t.Context(), ask) {
+		t.Error("a node without a vote got promises")
+	}
+}

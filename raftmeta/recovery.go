@@ -1,0 +1,203 @@
+package raftmeta
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
+)
+
+const (
+	firstLossWarning    = 3 * time.Second
+	lossWarningInterval = 30 * time.Second
+)
+
+// recoveryDriver feeds recovery.Machine with local state and peer reports, and executes its actions.
+type recoveryDriver struct {
+	n            *Node
+	run          uint64 // see recovery.Progress
+	lossAccepted bool
+	woken        chan struct{}
+	published    atomic.Pointer[recovery.Permissions]
+	rejected     atomic.Pointer[Leader] // the last leader whose log predates a recovery
+	warnAt       time.Time              // used only by step
+
+	mu      sync.Mutex // held from reading the local state until a decision on it is durable
+	machine *recovery.Machine
+	polls   map[id.DirectoryID]poll
+}
+
+func newRecoveryDriver(n *Node) *recoveryDriver {
+	d := &recoveryDriver{
+		n: n, run: rand.Uint64() | 1, woken: make(chan struct{}, 1), warnAt: time.Now().Add(firstLossWarning),
+		machine: recovery.NewMachine(), polls: map[id.DirectoryID]poll{},
+	}
+	d.published.Store(new(d.machine.Permissions()))
+	return d
+}
+
+func (d *recoveryDriver) permissions() recovery.Permissions { return *d.published.Load() }
+
+func (d *recoveryDriver) active() bool { return d.permissions().Phase == recovery.Active }
+
+func (d *recoveryDriver) wake() {
+	select {
+	case d.woken <- struct{}{}:
+	default:
+	}
+}
+
+func (d *recoveryDriver) local() recovery.Local {
+	n, stores := d.n, d.n.stores
+	record := stores.State.Load()
+	l := recovery.Local{
+		State: record.RecoveryState, ID: n.cfg.ID, Run: d.run, Term: record.Term,
+		LogEnd: stores.Log.End(), Snapshot: stores.Log.Snapshot(), Config: stores.Log.Configuration().IDs(),
+		Recoveries: n.View().Recoveries(), HasLeader: n.Leader().ID != "", LossAccepted: d.lossAccepted,
+	}
+	if !d.active() {
+		l.Known = stores.Peers.IDs()
+		for _, s := range n.cfg.Bootstrap {
+			l.Known = append(l.Known, s.ID)
+		}
+	}
+	return l
+}
+
+// prepare counts this start, and carries out what an operator or the previous run has decided. It
+// runs before Raft is opened.
+func (d *recoveryDriver) prepare() error {
+	n, stores := d.n, d.n.stores
+	err := stores.State.Update(func(r *storage.Record) {
+		if r.Starts++; r.Diverged {
+			r.Generation, r.Diverged = r.Generation+1, false
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if d.lossAccepted, err = stores.AcceptLoss(); err != nil {
+		return err
+	}
+	switch r := stores.State.Load(); {
+	case r.Overtaken != "":
+		return d.errOvertaken(r.Overtaken)
+	case r.Discard:
+		for _, s := range stores.Log.Configuration().Servers {
+			n.former = append(n.former, Member{Server: Server{ID: id.DirectoryID(s.ID), Addr: string(s.Address)}})
+		}
+		if err := stores.Discard(); err != nil {
+			return err
+		}
+	}
+	if l := d.local(); l.Lost != "" {
+		n.cfg.Logger.Error("part of the local metadata log is lost; recovering it from the other nodes", "why", l.Lost)
+		if d.machine.Next(l) == recovery.Refuse {
+			return d.errOnlyCopyLost(l)
+		}
+	}
+	if len(n.cfg.Bootstrap) > 0 {
+		if err := stores.Bootstrap(configuration(n.cfg.Bootstrap)); err != nil {
+			return fmt.Errorf("raftmeta: bootstrap: %w", err)
+		}
+	}
+	return nil
+}
+
+// step executes the machine's next action. New permissions take effect only after Raft has loaded
+// the state that they rest on.
+func (d *recoveryDriver) step() error {
+	if d.active() {
+		return nil
+	}
+	action, permissions, err := d.decide()
+	if err == nil && (action == recovery.BeginCatchUp || action == recovery.RestoreTerm) {
+		err = d.n.reopen(d.n.stores.TruncateCorrupt)
+	}
+	if err != nil {
+		return err
+	}
+	d.published.Store(&permissions)
+	if !permissions.MayFollow() && time.Now().After(d.warnAt) {
+		if text := d.n.Hole(); text != "" {
+			d.warnAt = time.Now().Add(lossWarningInterval)
+			d.n.cfg.Logger.Error(text)
+		}
+	}
+	return nil
+}
+
+// decide advances the machine, and stores the resulting term, vote and recovery state.
+func (d *recoveryDriver) decide() (action recovery.Action, _ recovery.Permissions, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	l, store, logger := d.local(), d.n.stores.State, d.n.cfg.Logger
+	switch action = d.machine.Next(l); action {
+	case recovery.Refuse:
+		err = d.errOnlyCopyLost(l)
+	case recovery.BeginCatchUp:
+		err = store.Update(func(r *storage.Record) { r.Abstain(d.machine.HighestTerm()) })
+	case recovery.RestoreTerm:
+		logger.Warn("a Raft state file was corrupt; the metadata log is intact", "why", l.Lost)
+		err = store.Update(func(r *storage.Record) { r.Lost, r.Term = "", max(r.Term, l.LogEnd.Term) })
+	case recovery.Activate:
+		if l.Lost != "" || l.Recovered > 0 {
+			err = store.Update(func(r *storage.Record) { r.Lost, r.EntriesLost, r.Recovered = "", false, 0 })
+		}
+		if err == nil && l.Lost != "" {
+			logger.Info("recovered the lost Raft state; voting again", "entry", l.LogEnd.Index, "term", l.LogEnd.Term)
+		}
+	}
+	if err == nil {
+		d.machine.Done(action)
+	}
+	return action, d.machine.Permissions(), err
+}
+
+func (d *recoveryDriver) errOnlyCopyLost(l recovery.Local) error {
+	return fmt.Errorf("raftmeta: %s has lost part of the metadata log, and no other voter has it (%s): restore the data directory from a copy, or "+
+		"create the empty file %s there to accept the loss", d.n.cfg.Dir, l.Lost, storage.AcceptLossFile)
+}
+
+// Hole describes the Raft state that this node has lost, and what its recovery waits for. It is empty
+// if nothing is lost.
+func (n *Node) Hole() string {
+	d := n.recovery
+	if !n.opened.Load() || d.active() || n.stores.State.Load().Lost == "" {
+		return ""
+	}
+	l := d.local()
+	d.mu.Lock()
+	awaited := d.machine.Awaited(l)
+	d.mu.Unlock()
+	text := fmt.Sprintf("this node has lost part of the metadata log (%s): it can vote and lead again after it has contacted all other voters and caught up", l.Lost)
+	if len(awaited) == 0 {
+		return text
+	}
+	return text + "; waiting for " + strings.Join(awaited, ", ") + ". Start them, moving a data directory to another machine if necessary. " +
+		"If they are permanently lost, entries stored only on them and this node may be lost too. To accept that, create the empty file " +
+		filepath.Join(n.cfg.Dir, storage.AcceptLossFile) + " and restart this node"
+}
+
+// RolledBack reports that this node's data directory was emptied or replaced by an older copy. It is
+// determined before the node takes part in Raft, and persists until RollbackSettled.
+func (n *Node) RolledBack() bool { return n.stores.State.Load().RolledBack }
+
+// RollbackSettled records that the cluster knows of the rollback.
+func (n *Node) RollbackSettled() error {
+	if !n.RolledBack() {
+		return nil
+	}
+	return n.stores.State.Update(func(r *storage.Record) { r.RolledBack = false })
+}
+
+// FormerMembers returns the members named by a log that Start has discarded. The node has no other
+// record of their addresses.
+func (n *Node) FormerMembers() []Member { return n.former }

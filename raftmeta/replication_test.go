@@ -1,0 +1,132 @@
+package raftmeta
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/transport"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+// A follower that was away while much was written has all of it soon after it is back, though nothing is written any more: raft's
+// pipeline would bring it a message each second or two.
+func TestReturnedFollowerCatchesUp(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.bootstrapState()
+	l, away := c.leader(), c.follower()
+	c.register(l)
+	c.stop(away.id)
+	const entries = 30 * transport.MaxAppendEntries
+	for i := range entries {
+		r, err := l.Propose(c.ctx(), createZnode(fmt.Sprintf("/n%d", i), false))
+		must(t, err)
+		if r.Code != statepb.Code_OK {
+			t.Fatal(r)
+		}
+	}
+	last := l.View().Index()
+	begun := time.Now()
+	back := c.start(away.id, nil)
+	must(t, back.WaitIndex(c.ctx(), last))
+	// The pipeline alone would need at least a commitTimeout for each of the 30 messages; as it is, all is there within two.
+	if took := time.Since(begun); took > 25*commitTimeout {
+		t.Errorf("%d entries took a follower %v", entries, took)
+	}
+}
+
+// A commit reaches an idle follower by push, long before CommitTimeout would tell it, in most of many tries.
+func TestPushReachesFollowers(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.bootstrapState()
+	f := c.follower()
+	c.register(f)
+	fast, others := 0, 0
+	for range 40 {
+		start := time.Now()
+		if _, err := f.Propose(c.ctx(), createZnode("/p", true)); err != nil {
+			t.Fatal(err)
+		}
+		if time.Since(start) < commitTimeout/2 {
+			fast++
+		}
+		index, _ := f.Hash()
+		for _, n := range c.up() {
+			must(t, n.WaitIndex(c.ctx(), index))
+		}
+		if time.Since(start) < commitTimeout/2 {
+			others++
+		}
+	}
+	if fast < 20 || others < 20 {
+		t.Errorf("only %d of 40 replies on a follower came before half of CommitTimeout, and %d were seen everywhere", fast, others)
+	}
+}
+
+// A leader that dies before it has written what it sent ahead: the others have it, and it is decided as any entry of a dead leader
+// that a quorum holds.
+func TestAheadOutlivesItsLeader(t *testing.T) {
+	t.Parallel()
+	for range 10 {
+		if aheadThenStop(t) {
+			return
+		}
+	}
+	t.Fatal("the leader always wrote something by itself in between")
+}
+
+func aheadThenStop(t *testing.T) bool {
+	c := newCluster(t, 3, func(k *Config) { k.TickEvery = 10 * time.Second })
+	c.bootstrapState()
+	c.converge()
+	l := c.leader()
+	term, last := l.leaderTerm(), l.inst.Load().r.LastIndex()
+	var prev raft.Log
+	must(t, l.stores.Log.GetLog(last, &prev))
+	raw, err := encodeCommand(createZnode("/ahead", false), entryMax)
+	must(t, err)
+	entry := []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogCommand, Data: appendCommand(nil, raw, 0)}}
+	mine := func() bool { return l.leaderTerm() == term && l.inst.Load().r.LastIndex() == last }
+	eventually(t, "both followers have it", func() bool {
+		if !mine() {
+			return true
+		}
+		l.inst.Load().transport.BeforeAppend(recovery.EntryID{Index: last, Term: prev.Term}, entry)
+		n := 0
+		for _, f := range c.up() {
+			if f.id != l.id && f.inst.Load().r.LastIndex() == last+1 {
+				n++
+			}
+		}
+		return n == 2
+	})
+	// It carries no commit index above the entry before: a follower applies up to its last entry, and nobody has decided this one.
+	for _, f := range c.up() {
+		if got := f.inst.Load().r.CommitIndex(); got > last && mine() {
+			t.Fatalf("%s counts entry %d as committed", f.id, got)
+		}
+	}
+	if !mine() {
+		c.stopAll()
+		return false
+	}
+	if got := l.inst.Load().r.CommitIndex(); got > last && mine() {
+		t.Fatalf("the leader counts entry %d as committed, and has not written it", got)
+	}
+	c.stop(l.id)
+	c.elect(l.id)
+	eventually(t, "the others apply it", func() bool {
+		for _, f := range c.up() {
+			if _, ok := f.View().Znode("/ahead"); !ok {
+				return false
+			}
+		}
+		return true
+	})
+	c.stopAll()
+	return true
+}

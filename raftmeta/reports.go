@@ -1,0 +1,167 @@
+package raftmeta
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/clock"
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/idle"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
+)
+
+const (
+	recoveryPollInterval = 20 * time.Millisecond // per peer, until this node is active
+	reportInterval       = time.Second           // afterwards, if it has made progress
+	reportTimeout        = 2 * time.Second
+)
+
+// poll is the state of the report exchange with one peer.
+type poll struct {
+	running  bool
+	started  time.Time
+	recorded recovery.Progress // of this node, by the peer
+}
+
+// pause returns the time until pollPeers is due again.
+func (d *recoveryDriver) pause() time.Duration {
+	if d.active() {
+		return clock.UntilBeat(d.n.cfg.Clock, reportInterval)
+	}
+	return recoveryPollInterval
+}
+
+// report describes this node, without its record of the receiver.
+func (d *recoveryDriver) report() recovery.PeerReport {
+	applied := recovery.EntryID{Index: d.n.applied()}
+	if applied.Term = d.n.stores.Log.Term(applied.Index); applied.Term == 0 {
+		applied.Index = 0
+	}
+	term := d.n.leaderTerm()
+	r := d.local().Report(applied)
+	if term == d.n.leaderTerm() { // the log end was read during that term
+		r.LeaderTerm = term
+	}
+	return r
+}
+
+// pollPeers starts the exchanges that are due.
+func (d *recoveryDriver) pollPeers() {
+	l, progress := d.local(), d.report().Sender
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, peer := range d.machine.Peers(l) {
+		p := d.polls[peer]
+		if p.running || time.Since(p.started) < recoveryPollInterval || d.active() && p.recorded == progress {
+			continue
+		}
+		p.running, p.started = true, time.Now()
+		d.polls[peer] = p
+		first := !d.machine.HasReport(peer)
+		d.n.wg.Go(func() {
+			sent, r, err := d.pollPeer(peer, first)
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.polls[peer] = poll{started: p.started, recorded: sent}
+			if err != nil {
+				d.machine.Unreachable(peer, err.Error())
+				return
+			}
+			d.machine.Reported(peer, r)
+			d.wake()
+		})
+	}
+}
+
+// pollPeer exchanges and checks reports. The first request to a peer only reads its record of this
+// node: overwriting it would destroy the evidence of a rollback if the response were lost.
+func (d *recoveryDriver) pollPeer(peer id.DirectoryID, first bool) (sent recovery.Progress, r recovery.PeerReport, err error) {
+	snapshot := d.n.stores.Log.Snapshot()
+	if sent, r, err = d.exchange(peer, !first); err != nil {
+		return recovery.Progress{}, r, err
+	}
+	d.resolveConflict(peer, r)
+	if d.local().DivergesFromLeader(snapshot, r) {
+		d.discardAtRestart(peer, r, fmt.Sprintf("the metadata of leader %s diverged from this node's at a `cluster recover`", peer))
+	}
+	if err := d.checkRollback(peer, r.Receiver); err != nil {
+		return recovery.Progress{}, r, err
+	}
+	if first {
+		return d.pollPeer(peer, false)
+	}
+	if err := d.n.stores.Peers.Record(peer, r.Sender); err != nil {
+		d.n.cfg.Logger.Warn("failed to record another node's Raft progress", "node", peer, "error", err)
+	}
+	return sent, r, nil
+}
+
+func (d *recoveryDriver) exchange(peer id.DirectoryID, record bool) (sent recovery.Progress, response recovery.PeerReport, err error) {
+	request := d.report()
+	request.Receiver, request.Record = d.n.stores.Peers.Progress(peer), record
+	ctx, cancel := idle.WithTimeout(d.n.ctx, reportTimeout)
+	defer cancel()
+	b, err := json.Marshal(request)
+	if err == nil {
+		b, err = d.n.cfg.Peers.Call(ctx, peer, MethodRecall, b)
+	}
+	if err == nil {
+		err = json.Unmarshal(b, &response)
+	}
+	return request.Sender, response, err
+}
+
+// handleReport serves MethodRecall.
+func (d *recoveryDriver) handleReport(_ context.Context, peer id.DirectoryID, payload []byte) ([]byte, error) {
+	if !d.n.opened.Load() {
+		return nil, fmt.Errorf("%w: it is starting", recovery.ErrNotActive)
+	}
+	var request recovery.PeerReport
+	if err := json.Unmarshal(payload, &request); err != nil {
+		return nil, fmt.Errorf("%w: %w", errBadRequest, err)
+	}
+	d.resolveConflict(peer, request)
+	if l := d.local(); l.DivergesFromLeader(l.Snapshot, request) { // the request may be old, so poll the peer
+		d.mu.Lock()
+		d.polls[peer] = poll{running: d.polls[peer].running}
+		d.mu.Unlock()
+	}
+	if err := d.checkRollback(peer, request.Receiver); err != nil {
+		return nil, err
+	}
+	response := d.report()
+	response.Receiver = d.n.stores.Peers.Progress(peer)
+	if request.Record {
+		if err := d.n.stores.Peers.Record(peer, request.Sender); err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(response)
+}
+
+// checkRollback records a loss if a peer's record of this node is ahead of the local state.
+func (d *recoveryDriver) checkRollback(peer id.DirectoryID, recorded recovery.Progress) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n, l := d.n, d.local()
+	forgotten := l.Forgotten(recorded, n.stores.Log.Term(recorded.Index))
+	if forgotten == "" {
+		return nil
+	}
+	why := fmt.Sprintf("the data directory was rolled back: node %s has a record of %s", peer, forgotten)
+	n.cfg.Logger.Error("this node's data directory was rolled back", "why", why)
+	err := n.stores.State.Update(func(r *storage.Record) {
+		r.Lost, r.RolledBack, r.Term = cmp.Or(r.Lost, why), true, max(r.Term, recorded.Term)
+		r.Generation, r.Starts = recorded.Generation, max(r.Starts, recorded.Starts+1)
+	})
+	if err != nil {
+		n.fail(err)
+	} else if l.Lost == "" && d.machine.Permissions().MayFollow() { // permissions cannot be revoked
+		n.fail(fmt.Errorf("raftmeta: %s: restart this node to recover the lost state from the other nodes", why))
+	}
+	return err
+}

@@ -1,0 +1,79 @@
+package raftmeta
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
+)
+
+const snapshotRetry = 500 * time.Millisecond
+
+// ErrSnapshotCorrupt reports a snapshot file that fails verification.
+var ErrSnapshotCorrupt = storage.ErrSnapshotCorrupt
+
+// replaceSnapshot requests a snapshot regardless of the log's size, after one was found corrupt.
+func (n *Node) replaceSnapshot() {
+	n.limit.Store(0)
+	select {
+	case n.full <- struct{}{}:
+	default:
+	}
+}
+
+// runSnapshots takes a snapshot when the log since the last one has outgrown it, and leaves
+// TrailingBytes of log behind.
+func (n *Node) runSnapshots() {
+	var again <-chan time.Time
+	full := n.full
+	for {
+		select {
+		case <-n.stopped:
+			return
+		case <-full:
+		case <-again:
+		}
+		full, again = n.full, nil
+		// Stagger the voters by a fifth of the limit each, so that they do not snapshot together.
+		if n.fsm.bytes.Load() < n.limit.Load()+n.limit.Load()/5*int64(n.rank("")) {
+			continue
+		}
+		if err := n.snapshot(); err != nil {
+			n.cfg.Logger.Warn("failed to take a snapshot; retrying", "error", err)
+			full, again = nil, time.After(snapshotRetry) // every further entry signals n.full
+		}
+	}
+}
+
+// maxTrailingEntries bounds the startup time: every retained entry is verified, and raft-wal reads
+// 64 KiB for even the smallest.
+const maxTrailingEntries = 50_000
+
+// trailingEntries converts a byte budget to a number of entries, given the size of the recent ones.
+func trailingEntries(budget, recentBytes, recentEntries int64) uint64 {
+	average := max(recentBytes/max(recentEntries, 1), 1)
+	return uint64(min(max(budget/average, 1), maxTrailingEntries))
+}
+
+func (n *Node) snapshot() error {
+	i := n.inst.Load()
+	bytes, entries := n.fsm.bytes.Load(), n.fsm.entries.Load()
+	if err := i.transport.SetTrailingLogs(trailingEntries(n.cfg.TrailingBytes, bytes, entries)); err != nil {
+		return fmt.Errorf("raftmeta: trailing logs: %w", err)
+	}
+	missing := n.limit.Load() == 0 // see replaceSnapshot
+	if err := i.r.Snapshot().Error(); err != nil && (missing || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
+		return fmt.Errorf("raftmeta: snapshot: %w", err)
+	}
+	metas, err := n.stores.Snapshots.List()
+	if err != nil {
+		return err
+	}
+	if len(metas) > 0 {
+		n.limit.Store(max(n.cfg.SnapshotBytes, 2*metas[0].Size))
+	}
+	return nil
+}
