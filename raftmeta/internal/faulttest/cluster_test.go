@@ -1,0 +1,301 @@
+package faulttest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/raftmeta"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
+)
+
+const raftDir = "/raft"
+
+// Ways in which a disk can be full.
+const (
+	hasSpace      = iota
+	noNewFiles    // preallocated space remains writable, as on ext4
+	noLogWrites   // overwrites in the log directory fail too
+	noWrites      // all overwrites fail, as on ZFS and Btrfs
+	noSegmentSync // the error is reported late, as on NFS
+	diskStates
+)
+
+// host is a machine with a disk. Only the test's main goroutine starts and stops its process.
+type host struct {
+	raftmeta.Server
+	disk    *vfs.Mem
+	full    atomic.Int32
+	process atomic.Pointer[process]
+}
+
+type process struct {
+	*raftmeta.Node
+	endpoint *endpoint
+	crashIn  atomic.Int32 // if positive, the number of disk writes and syncs until the process dies
+}
+
+func (p *process) dead() bool { return p.endpoint.alive.Err() != nil }
+
+func (h *host) beforeDiskOp(p *process, op vfs.Op) error {
+	switch op.Kind {
+	case vfs.OpOpen, vfs.OpReadAt, vfs.OpReadDir, vfs.OpStat, vfs.OpSize, vfs.OpClose:
+		return nil
+	}
+	if p.crashIn.Add(-1) == 0 {
+		_ = p.endpoint.Close()
+	}
+	switch full := h.full.Load(); {
+	case p.dead():
+		return syscall.EROFS
+	case full == hasSpace:
+	case op.Kind == vfs.OpCreate, op.Kind == vfs.OpSync && full == noSegmentSync && filepath.Ext(op.Name) == ".wal":
+		return syscall.ENOSPC
+	case op.Kind == vfs.OpWriteAt && (full == noWrites || full == noLogWrites && strings.Contains(op.Name, "wal")):
+		return &vfs.ShortWrite{N: op.Len / 2 &^ 511, Err: syscall.ENOSPC}
+	}
+	return nil
+}
+
+type cluster struct {
+	*checker
+	net   *network
+	hosts []*host
+	tune  func(*raftmeta.Config)
+	names atomic.Int64
+}
+
+// simulate runs a test on a cluster whose only member is its first host. tune may be nil.
+func simulate(t *testing.T, hosts int, tune func(*raftmeta.Config), test func(*cluster)) {
+	defer func() {
+		// Raft does not resolve all futures when it shuts down, which leaves their waiters blocked.
+		if r := recover(); r != nil && !strings.Contains(fmt.Sprint(r), "main bubble goroutine has exited") {
+			panic(r)
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{checker: newChecker(t), tune: tune,
+			net: &network{links: map[route]link{}, endpoints: map[id.DirectoryID]*endpoint{}, conns: map[*conn]bool{}}}
+		for i := range hosts {
+			name := fmt.Sprint("n", i)
+			c.hosts = append(c.hosts, &host{Server: raftmeta.Server{ID: id.DirectoryID(name), Addr: name}, disk: vfs.NewMem(nil)})
+		}
+		defer func() {
+			c.printTraceIfFailed()
+			c.kill(c.hosts...)
+			time.Sleep(time.Minute) // lets the library's timers expire
+		}()
+		c.start(c.hosts...)
+		founder := c.hosts[0].process.Load()
+		c.must(founder.Bootstrap([]raftmeta.Server{c.hosts[0].Server}))
+		_, err := founder.ProposeRaw(c.within(time.Minute), &statepb.Command{Body: &statepb.Command_Bootstrap{
+			Bootstrap: &statepb.Bootstrap{ClusterId: "AAAAAAAAAAAAAAAAAAAAAA", Level: 1}}})
+		c.must(err)
+		test(c)
+	})
+}
+
+func (c *cluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) within(d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	c.t.Cleanup(cancel)
+	return ctx
+}
+
+func (c *cluster) await(what string, limit time.Duration, holds func() bool) {
+	c.t.Helper()
+	for end := time.Now().Add(limit); !holds(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			for _, h := range c.hosts {
+				if p := h.process.Load(); p != nil {
+					c.t.Logf("%s: index %d, leader %v, members %v, error %v, %s", h.ID, p.View().Index(), p.Leader(), p.Members(), p.Err(), p.Hole())
+				}
+			}
+			c.t.Fatalf("not within %v: %s", limit, what)
+		}
+	}
+}
+
+type bubbleClock struct{}
+
+func (bubbleClock) Now() time.Time      { return time.Now() }
+func (bubbleClock) Boot() time.Duration { return time.Duration(time.Now().UnixNano()) }
+
+// start starts the hosts that are down.
+func (c *cluster) start(hosts ...*host) {
+	for _, h := range hosts {
+		c.startUntilCrash(h, 0)
+	}
+}
+
+func (c *cluster) startUntilCrash(h *host, crashIn int32) {
+	if h.process.Load() != nil {
+		return
+	}
+	c.tracef("start %s", h.ID)
+	e := &endpoint{net: c.net, id: h.ID, backlog: make(chan net.Conn, 128)}
+	e.alive, e.end = context.WithCancel(context.Background())
+	p := &process{endpoint: e}
+	p.crashIn.Store(crashIn)
+	cfg := raftmeta.Config{
+		Dir: raftDir, ID: h.ID, Stream: e, Peers: e, Clock: bubbleClock{}, TrackHash: true, SegmentBytes: 16 << 10,
+		Logger: slog.New(logWatcher{c.checker, p}),
+		FS:     vfs.WithFaults(h.disk, func(op vfs.Op) error { return h.beforeDiskOp(p, op) }),
+		Disk: func(string) (total, free int64) {
+			if h.full.Load() != hasSpace {
+				return 1 << 30, 0
+			}
+			return 1 << 30, 1 << 29
+		},
+	}
+	if c.tune != nil {
+		c.tune(&cfg)
+	}
+	var err error
+	p.Node, err = raftmeta.New(cfg)
+	c.must(err)
+	c.watch(p)
+	if err := p.Start(); err != nil {
+		if !p.dead() && !errors.Is(err, syscall.ENOSPC) {
+			c.t.Fatalf("%s does not start: %v", h.ID, err)
+		}
+		c.tracef("%s did not start: %v", h.ID, err)
+		return
+	}
+	e.handlers = p.Handlers()
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	c.net.endpoints[h.ID] = e
+	h.process.Store(p)
+}
+
+// kill ends processes at once. Their unsynced writes stay visible, and stay unsynced.
+func (c *cluster) kill(hosts ...*host) {
+	for _, h := range hosts {
+		if p := h.process.Swap(nil); p != nil {
+			c.tracef("kill %s", h.ID)
+			if err := p.Err(); err != nil && !p.dead() && !errors.Is(err, raftmeta.ErrStartAgain) && !errors.Is(err, syscall.ENOSPC) {
+				c.t.Errorf("%s has failed: %v", h.ID, err)
+			}
+			_ = p.endpoint.Close()
+			defer func() { _ = p.Stop() }() // fails, since the disk rejects writes of a dead process
+		}
+	}
+}
+
+// restartExited acts as a service manager.
+func (c *cluster) restartExited() {
+	for _, h := range c.hosts {
+		if p := h.process.Load(); p != nil && (p.dead() || p.Err() != nil) {
+			c.kill(h)
+			c.start(h)
+		}
+	}
+}
+
+// connect sets all links to and from a host.
+func (c *cluster) connect(h *host, l link) {
+	c.tracef("links of %s: %+v", h.ID, l)
+	for _, other := range c.hosts {
+		c.net.set(h.ID, other.ID, l)
+		c.net.set(other.ID, h.ID, l)
+	}
+}
+
+// leader returns the host that leads the highest term, or nil.
+func (c *cluster) leader() (leader *host) {
+	var term id.Term
+	for _, h := range c.hosts {
+		if p := h.process.Load(); p != nil && p.Leader().ID == h.ID && p.Leader().Term > term {
+			leader, term = h, p.Leader().Term
+		}
+	}
+	return leader
+}
+
+func createZnode(path string, size int) *statepb.Command {
+	return &statepb.Command{Level: 1, Body: &statepb.Command_CreateZnode{CreateZnode: &statepb.CreateZnode{Path: path, Data: bytes.Repeat([]byte{'x'}, size)}}}
+}
+
+// write creates a znode through a host that believes it leads.
+func (c *cluster) write(h *host, size int) (path string, acknowledged bool) {
+	p := h.process.Load()
+	if p == nil || p.Leader().ID != h.ID {
+		return "", false
+	}
+	path = fmt.Sprintf("/znode%05d", c.names.Add(1))
+	r, err := p.ProposeInTerm(c.within(2*time.Second), p.Leader().Term, createZnode(path, size))
+	if acknowledged = err == nil && r.Code == statepb.Code_OK; acknowledged {
+		c.acknowledge(path)
+	}
+	return path, acknowledged
+}
+
+// commit retries until a write is acknowledged.
+func (c *cluster) commit(size int) (path string) {
+	c.t.Helper()
+	c.await("a write is acknowledged", 2*time.Minute, func() (ok bool) {
+		c.restartExited()
+		if h := c.leader(); h != nil {
+			path, ok = c.write(h, size)
+		}
+		return ok
+	})
+	return path
+}
+
+// converge waits until every host is an intact member with all acknowledged writes.
+func (c *cluster) converge(limit time.Duration) {
+	c.t.Helper()
+	path := c.commit(1)
+	c.await("all nodes catch up", limit, func() bool {
+		c.commit(1)
+		return !slices.ContainsFunc(c.hosts, func(h *host) bool {
+			p := h.process.Load()
+			_, ok := p.View().Znode(path)
+			return !ok || p.Hole() != ""
+		})
+	})
+	for _, h := range c.hosts {
+		c.checkAcknowledged(h.process.Load(), path)
+	}
+}
+
+// files returns the names of a host's files that are in use.
+func (c *cluster) files(h *host) (files []string) {
+	for _, dir := range []string{"", "wal", "snapshots"} {
+		names, _ := h.disk.ReadDir(filepath.Join(raftDir, dir)) // a crash may have preceded its creation
+		for _, name := range names {
+			name = filepath.Join(raftDir, dir, name)
+			if info, err := h.disk.Stat(name); err == nil && info.Size > 0 && !strings.Contains(name, ".damaged") {
+				files = append(files, name)
+			}
+		}
+	}
+	return files
+}
+
+func (c *cluster) rewrite(h *host, name string, change func([]byte) []byte) {
+	data, err := vfs.ReadFile(h.disk, name)
+	c.must(err)
+	c.must(vfs.WriteFileAtomic(h.disk, name, change(data)))
+}
