@@ -28,7 +28,7 @@ func (m *Manager) housekeep(ctx context.Context) {
 		if now >= deletes {
 			deletes = now + m.cfg.RetryFailed
 			for _, d := range m.deleter.TakeFailed() {
-				m.work.delete(d.Name, d.ID)
+				m.work.delete(d)
 				m.work.wake()
 			}
 		}
@@ -42,6 +42,14 @@ func (m *Manager) housekeep(ctx context.Context) {
 			m.jobs.ExpireProducers(logNow - expiry)
 		}
 	}
+}
+
+// purge removes the logs of deleted topics after their delay.
+func (m *Manager) purge(ctx context.Context) {
+	m.deleter.Purge(ctx, func(t maintenance.DeletedTopic) {
+		m.work.delete(t)
+		m.work.wake()
+	})
 }
 
 // expireEvery is how often idle producers are looked for.

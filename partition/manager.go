@@ -103,7 +103,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		FoundCorruption: m.jobs.FoundCorruption, SetAside: m.deleter.SetAside})
 	m.markers.Start()
 	m.SelfChanged()
-	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.keepEnds, m.watchDisks, m.relieveDisks, m.moves.Run} {
+	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.purge, m.keepEnds, m.watchDisks, m.relieveDisks, m.moves.Run} {
 		m.env.Go(loop)
 	}
 	m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, m.cfg.RetentionCheck) })
@@ -136,13 +136,14 @@ func (m *Manager) Synced() bool {
 // entry, in order, before it calls itself applied: from its return on, nothing is answered by an older leader epoch. It touches
 // no disk and waits for none.
 func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
+	before := m.env.View()
 	m.env.SetView(v)
 	m.jobs.ObserveClock(v.WallMs())
 	for i := range changes {
 		c := &changes[i]
 		switch c.Kind {
 		case state.TopicDeleted:
-			m.work.delete(c.Topic, c.TopicID)
+			m.work.delete(maintenance.DeletedTopic{Name: c.Topic, ID: c.TopicID, Delay: m.localDeleteDelay(before, c.Topic)})
 			m.replicas.FenceTopic(c)
 		case state.TopicCreated, state.TopicGrown:
 			m.work.topic(c.Topic)

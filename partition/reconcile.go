@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/maintenance"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
@@ -18,6 +19,11 @@ func (m *Manager) reconcile(ctx context.Context) {
 	for m.work.kick.Wait(ctx) {
 		b := m.work.take()
 		v := m.env.View()
+		if b.all { // deletions that this broker missed, before other topics claim the directory names
+			for _, t := range v.DeletedTopics() {
+				b.deleted = append(b.deleted, maintenance.DeletedTopic{Name: t.Topic.Name, ID: t.Topic.ID})
+			}
+		}
 		if len(b.deleted) > 0 {
 			m.deleter.DeleteTopics(b.deleted)
 		}
@@ -41,7 +47,7 @@ func (m *Manager) reconcile(ctx context.Context) {
 		close(given)
 		m.deleter.DeleteReassigned()
 		if self, _ := m.env.Self(); b.all && self != id.NoBroker && v.Index() > 0 && ctx.Err() == nil {
-			m.deleter.ScanUnknown(v)
+			m.deleter.ScanUnknown(v, m.localDeleteDelay(v, ""))
 			if first {
 				for _, d := range m.dirs.All {
 					d.Started()
@@ -102,13 +108,18 @@ func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.T
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)
 	wanted := ok && ok2 && slices.Contains(row.Replicas, self)
 	r := m.replicas.Find(tp)
-	if r != nil && (!wanted || r.TopicID != topic.ID) {
+	if r != nil && (!wanted || r.TopicID != topic.ID || r.Deleted()) {
 		recovered := ok2 && state.Leapt(r.Status().Epoch, row.LeaderEpoch) // the metadata may have forgotten that the replica came here
-		if ok && ok2 && r.TopicID == topic.ID && !recovered {
+		reassigned := ok && ok2 && r.TopicID == topic.ID && !wanted
+		if reassigned && !recovered && !r.MayHoldLostRecords() {
 			m.replicas.Close(r, (*log.Log).Abandon)
 			m.deleter.Reassigned(r)
 		} else {
 			m.replicas.Close(r, (*log.Log).Close)
+			if reassigned { // report the directory
+				m.work.everything()
+				m.work.wake()
+			}
 		}
 		r = nil
 	}

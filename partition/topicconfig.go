@@ -26,6 +26,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 		DirtyRatio: m.cfg.Cleaner.DirtyRatio, DeletesKeptMs: m.cfg.Cleaner.DeletesKeptMs, MinLagMs: m.cfg.Cleaner.MinLagMs, MaxLagMs: m.cfg.Cleaner.MaxLagMs,
 		RetentionMs: cmp.Or(m.cfg.RetentionMs, -1), RetentionBytes: cmp.Or(m.cfg.RetentionBytes, -1),
 		DeleteDelay: m.cfg.DeleteDelay,
+		Paused:      v.RetentionPaused() && !state.InternalTopic(topic),
 		Unclean:     v.UncleanElection(topic, m.cfg.UncleanElection),
 		Log: log.Config{
 			SegmentBytes: m.cfg.SegmentBytes, SegmentMs: m.cfg.SegmentMs, JitterMs: m.cfg.SegmentJitterMs, IndexIntervalBytes: m.cfg.IndexIntervalBytes,
@@ -108,4 +109,12 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 		}
 	}
 	return c
+}
+
+// localDeleteDelay is the delete delay of a topic if the metadata does not track it, and otherwise 0.
+func (m *Manager) localDeleteDelay(v *state.View, topic string) time.Duration {
+	if v.Level() >= state.Release03Level {
+		return 0
+	}
+	return m.configOf(v, topic, id.TopicID{}).DeleteDelay
 }

@@ -52,8 +52,8 @@ func (q *workQueue) broker(n id.BrokerID) { q.do(func(b *batch) { b.brokers[n] =
 func (q *workQueue) partition(tp id.TopicPartition) {
 	q.do(func(b *batch) { b.partitions[tp] = struct{}{} })
 }
-func (q *workQueue) delete(t string, tid id.TopicID) {
-	q.do(func(b *batch) { b.deleted = append(b.deleted, maintenance.DeletedTopic{Name: t, ID: tid}) })
+func (q *workQueue) delete(t maintenance.DeletedTopic) {
+	q.do(func(b *batch) { b.deleted = append(b.deleted, t) })
 }
 
 func (q *workQueue) wake() {

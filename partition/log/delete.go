@@ -15,7 +15,15 @@ import (
 const (
 	deleteSuffix = "-delete"
 	straySuffix  = "-stray"
+	keptSuffix   = ".kept" + deleteSuffix // so that earlier releases finish the deletion
 )
+
+// KeptPath is where the log of a deleted topic stays during its delete delay. FinishDeletes leaves
+// such a directory alone until it is passed to Discard.
+func KeptPath(dir, unique string) string { return marked(dir, unique, keptSuffix) }
+
+// IsKept reports whether a directory is named by KeptPath.
+func IsKept(name string) bool { return strings.HasSuffix(name, keptSuffix) }
 
 // maxName is how many bytes the name of a file may have. A log's own directory needs up to that many.
 const maxName = 255
@@ -51,7 +59,7 @@ func IsSetAside(name string) bool { return strings.HasSuffix(name, straySuffix) 
 
 // IsUnfinished says that a directory is half a log: one that is being deleted, or copied from another disk. The next start removes it.
 func IsUnfinished(name string) bool {
-	return strings.HasSuffix(name, deleteSuffix) || strings.HasSuffix(name, movingSuffix)
+	return strings.HasSuffix(name, deleteSuffix) && !IsKept(name) || strings.HasSuffix(name, movingSuffix)
 }
 
 // IsBlank says that a directory holds nothing, not even its topic's id. A crash leaves such a one when a log is being made.
@@ -63,6 +71,9 @@ func IsBlank(fsys vfs.FS, dir string) bool {
 // Discard gives the directory of a log that is not open, or was set aside, the name by which FinishDeletes knows it.
 func Discard(fsys vfs.FS, dir, unique string) error {
 	gone := marked(dir, unique, deleteSuffix)
+	if name, kept := strings.CutSuffix(dir, keptSuffix); kept {
+		gone = name + deleteSuffix
+	}
 	err := vfs.RemoveAll(fsys, gone) // the rest of another attempt
 	if err == nil {
 		err = fsys.Rename(dir, gone)
@@ -86,7 +97,7 @@ func FinishDeletes(fsys vfs.FS, root string) (removed []Removed, err error) {
 	if err != nil {
 		return nil, err
 	}
-	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasSuffix(n, deleteSuffix) })
+	names = slices.DeleteFunc(names, func(n string) bool { return !strings.HasSuffix(n, deleteSuffix) || IsKept(n) })
 	if len(names) == 0 {
 		return nil, nil
 	}

@@ -542,7 +542,7 @@ func (o *opener) misplaced(a *active, end scanEnd) (scanEnd, error) {
 func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
 	o.report.CutBytes, o.report.CutAt, o.report.CutCause = size-end.position, end.next, end.cause
 	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position })
-	if end.next < durable || goodBehind(a.log, size, end) {
+	if end.next < max(durable, o.cp.recovery) || goodBehind(a.log, size, end) {
 		o.report.Rot = true
 		name := segmentPath(o.l.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
 		if err := copyTail(o.l.fs, name, a.log, end.position, size); err != nil {

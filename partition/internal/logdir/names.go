@@ -40,24 +40,36 @@ func DecodeID(text string) (t id.TopicID) {
 	return t
 }
 
-// DeleteTopics discards the directories of deleted topics.
-func (d *Dir) DeleteTopics(ids map[id.TopicID]bool, names map[string]bool) error {
+// DeleteTopics takes the directories of deleted topics away. keep has an entry for each topic:
+// true renames its logs for the delete delay, and false discards everything that is left of it.
+func (d *Dir) DeleteTopics(keep map[id.TopicID]bool, names map[string]bool) error {
 	dirs, err := d.env.FS.ReadDir(d.Path)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, name := range dirs {
+		dir := filepath.Join(d.Path, name)
+		if k, ok := ParseKept(name); ok {
+			if kept, deleted := keep[k.Topic]; deleted && !kept {
+				errs = append(errs, d.discardKept(dir))
+			}
+			continue
+		}
 		topic, _, ok := ParseName(name)
 		if !(ok && names[topic]) && !log.IsSetAside(name) {
 			continue
 		}
-		dir := filepath.Join(d.Path, name)
 		got, err := log.ReadMetadata(d.env.FS, dir)
-		if _, deleted := ids[got]; err != nil || !deleted {
+		switch kept, deleted := keep[got]; {
+		case err != nil || !deleted || kept && !ok:
 			continue
+		case kept:
+			err = d.env.FS.Rename(dir, log.KeptPath(dir, EncodeID(got))) // repeated after a crash
+		default:
+			err = log.Discard(d.env.FS, dir, EncodeID(got))
 		}
-		if err := log.Discard(d.env.FS, dir, EncodeID(got)); err != nil {
+		if err != nil {
 			errs = append(errs, err)
 		} else if ok {
 			d.replicas.Add(-1)

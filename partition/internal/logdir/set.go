@@ -86,7 +86,7 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 	s.placing.Lock()
 	defer s.placing.Unlock()
 	var have []*Dir
-	var named, lost, fewest *Dir
+	var kept, named, lost, fewest *Dir
 	told := s.assignedDir(state.TopicIDPartition{Topic: topic, Partition: tp.Partition})
 	for _, d := range s.All {
 		dir := filepath.Join(d.Path, Name(tp))
@@ -102,6 +102,9 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 				have = append(have, d)
 			}
 		}
+		if d.hasKept(tp, topic) {
+			kept = d
+		}
 		if fewest == nil || d.worth().less(fewest.worth()) {
 			fewest = d
 		}
@@ -109,6 +112,8 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 	switch {
 	case len(have) > 0:
 		return s.longest(have, tp, topic, conf)
+	case kept != nil:
+		return kept
 	case named != nil:
 		return named
 	case lost != nil && (lost == told || s.Ends.Get(state.TopicIDPartition{Topic: topic, Partition: tp.Partition}).End > 0):

@@ -46,6 +46,20 @@ func (d *Dir) Space() (total, usable int64) {
 
 func kept(total int64) int64 { return min(ReservedBytes, total/20) }
 
+// Short reports whether the disk is full or nearly so. Files within a delete delay are freed then.
+func (d *Dir) Short() bool {
+	total, usable := d.env.Disk(d.Path)
+	return total > 0 && usable >= 0 && usable < 4*kept(total) || d.Full() != nil && IsFull(d.try())
+}
+
+// Fits checks that a copy of that size leaves the reserve for metadata free.
+func (d *Dir) Fits(bytes int64) error {
+	if _, usable := d.Space(); usable >= 0 && bytes > usable {
+		return fmt.Errorf("%w: %d bytes are needed in %s, and %d are available", errcode.ErrStorage, bytes, d.Path, usable)
+	}
+	return nil
+}
+
 // Admit says whether n bytes of records may be written now.
 func (d *Dir) Admit(n int) error {
 	if d.Full() == nil && d.left.Add(-int64(n)) < 0 {

@@ -74,7 +74,7 @@ func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Repli
 	now, most := j.wall.at(j.env.Clock.Boot()), 0.0
 	for _, r := range candidates {
 		conf := r.Config()
-		if !conf.Compacts || except[r] {
+		if !conf.Compacts || conf.Paused || except[r] {
 			continue
 		}
 		l, hw := r.Compactable()

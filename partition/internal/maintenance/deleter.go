@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
@@ -29,6 +30,7 @@ type Deleter struct {
 
 	mu      sync.Mutex
 	unknown []UnknownDirectory
+	delayed map[id.TopicID]delayed
 }
 
 // UnknownDirectory is never deleted.
@@ -38,18 +40,22 @@ type UnknownDirectory struct{ Path, Why string }
 type DeletedTopic struct {
 	Name string
 	ID   id.TopicID
+	// Delay is how long its logs stay in any case. From Release03Level on, the metadata decides.
+	Delay time.Duration
 }
 
 // NewDeleter returns a Deleter with nothing to do.
 func NewDeleter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *Deleter {
-	return &Deleter{env: e, replicas: replicas, dirs: dirs}
+	return &Deleter{env: e, replicas: replicas, dirs: dirs, delayed: map[id.TopicID]delayed{}}
 }
 
 // SetAside records a directory that was renamed.
 func (x *Deleter) SetAside(path string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.unknown = append(x.unknown, UnknownDirectory{path, whyAside})
+	if u := (UnknownDirectory{path, whyAside}); !slices.Contains(x.unknown, u) {
+		x.unknown = append(x.unknown, u)
+	}
 }
 
 // Reassigned queues the log of a closed replica for DeleteReassigned.
@@ -87,9 +93,9 @@ type leftLog struct {
 // partition may have come back since: then the log stays.
 func (x *Deleter) DeleteReassigned() {
 	left := x.left.Take()
-	self, epoch := x.env.Self()
+	self, _ := x.env.Self()
 	v := x.env.View()
-	if b, ok := v.Broker(self); !ok || epoch == 0 || b.Epoch < epoch {
+	if !x.isCurrent(v) {
 		return
 	}
 	used := map[*logdir.Dir]bool{}
@@ -119,23 +125,30 @@ func (x *Deleter) DeleteReassigned() {
 
 // DeleteTopics removes what committed deletes name: the directories of those topic ids. What cannot be removed is tried again.
 func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
-	ids := make(map[id.TopicID]bool, len(deleted))
+	keep, deleted := x.delay(deleted)
+	if len(deleted) == 0 {
+		return
+	}
 	names := make(map[string]bool, len(deleted))
 	for _, d := range deleted {
-		ids[d.ID], names[d.Name] = true, true
+		names[d.Name] = true
 	}
+	var open []*replica.Replica
 	for _, r := range x.replicas.All() {
-		if _, ok := ids[r.TopicID]; ok {
+		if kept, ok := keep[r.TopicID]; kept {
+			open = append(open, r)
+		} else if ok {
 			x.replicas.Close(r, (*log.Log).Abandon)
 		}
 	}
-	if err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { _, gone := ids[k.Topic]; return gone }); err != nil {
+	task.InParallel(open, x.env.Workers, func(r *replica.Replica) { x.replicas.Close(r, (*log.Log).Close) })
+	if err := x.dirs.Ends.Remove(func(k state.TopicIDPartition) bool { kept, ok := keep[k.Topic]; return ok && !kept }); err != nil {
 		x.env.Log.Warn("failed to remove deleted topics from the log end checkpoint", slog.Any("error", err))
 	}
 	for _, d := range x.dirs.All {
 		if d.Offline() != nil {
 			x.undeleted.Add(deleted...)
-		} else if err := d.DeleteTopics(ids, names); err != nil {
+		} else if err := d.DeleteTopics(keep, names); err != nil {
 			x.env.Log.Error("failed to remove the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
 			x.undeleted.Add(deleted...)
 		}
@@ -143,8 +156,11 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 }
 
 // ScanUnknown names what is in the data directory and belongs to nothing. What was deleted or moved to others while this broker was away goes,
-// and so does a directory with nothing in it.
-func (x *Deleter) ScanUnknown(v *state.View) {
+// and so does a directory with nothing in it. delay is the DeletedTopic.Delay of the topics that it finds.
+func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
+	x.mu.Lock()
+	known := slices.Clone(x.unknown)
+	x.mu.Unlock()
 	var found []UnknownDirectory
 	var missed []DeletedTopic
 	deleted := sync.OnceValue(v.Deleted)
@@ -158,6 +174,9 @@ func (x *Deleter) ScanUnknown(v *state.View) {
 			continue
 		}
 		for _, name := range names {
+			if k, ok := logdir.ParseKept(name); ok {
+				name = x.foundKept(v, d, name, k, delay)
+			}
 			u := UnknownDirectory{filepath.Join(d.Path, name), x.whyUnknown(v, name)}
 			if u.Why == "" {
 				continue
@@ -165,7 +184,7 @@ func (x *Deleter) ScanUnknown(v *state.View) {
 			t, err := log.ReadMetadata(x.env.FS, u.Path)
 			topic, partition, named := logdir.ParseName(name)
 			if err == nil && deleted()[t] {
-				missed = append(missed, DeletedTopic{topic, t})
+				missed = append(missed, DeletedTopic{topic, t, delay})
 				continue
 			}
 			if named && log.IsBlank(x.env.FS, u.Path) && vfs.RemoveAll(x.env.FS, u.Path) == nil {
@@ -175,12 +194,17 @@ func (x *Deleter) ScanUnknown(v *state.View) {
 			found = append(found, u)
 			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && remembers(v, tp, t) {
 				x.left.Add(leftLog{tp, t, d})
-			} else if !slices.Contains(x.unknown, u) { // only this goroutine writes it
+			} else if !slices.Contains(known, u) {
 				x.env.Log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
 			}
 		}
 	}
 	x.mu.Lock()
+	for _, u := range x.unknown[len(known):] { // set aside during the scan
+		if !slices.Contains(found, u) {
+			found = append(found, u)
+		}
+	}
 	x.unknown = found
 	x.mu.Unlock()
 	if len(missed) > 0 {
@@ -190,18 +214,20 @@ func (x *Deleter) ScanUnknown(v *state.View) {
 }
 
 // remembers says that the metadata knows a partition of that topic, and all its moves. After a recovery it may have forgotten that a replica came here.
+// After an unclean election the log may be the only one with some committed records.
 func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
 	t, ok := v.Topic(tp.Topic)
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)
-	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)
+	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch) && !replica.MayHaveLost(v, tp.Topic, row, 0)
 }
 
-const whyAside = "left by an earlier topic of the same name, or a shorter or divergent duplicate of a replica"
+const whyAside = "set aside from a divergent or duplicate replica, or an earlier topic of the same name; it may be the only copy of its records: " +
+	"read it with `barnabas log dump`, then move it out of the log directory"
 
 func (x *Deleter) whyUnknown(v *state.View, name string) string {
 	topic, partition, ok := logdir.ParseName(name)
 	if !ok {
-		if log.IsSetAside(name) {
+		if log.IsSetAside(name) && !replica.IsUnverified(name) {
 			return whyAside
 		}
 		return "" // not a partition's: other components have files here

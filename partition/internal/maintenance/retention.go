@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/partition/internal/env"
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
@@ -111,14 +112,39 @@ func expiry(c *replica.TopicConfig, s log.SegmentInfo, now int64) int64 {
 // Times are in milliseconds.
 func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
 	snapshot, err := r.BeginRead(-1, false)
-	l, hw, conf := snapshot.Log, snapshot.HighWatermark, r.Config()
-	if err != nil || !conf.Deletes || conf.RetentionMs < 0 && conf.RetentionBytes < 0 || r.Mirror() != "" {
+	if err != nil || r.Config().Paused {
 		return never, nil
+	}
+	e, next, err := expired(snapshot, r.Config(), now)
+	if err != nil || e.To == e.From {
+		return next, err
+	}
+	return now, r.RaiseLogStart(e.To, e.Reason)
+}
+
+// Expired is the range of offsets [From, To) that retention does not keep.
+type Expired struct {
+	From, To id.Offset
+	Bytes    int64
+	Reason   string
+}
+
+// Preview returns what retention would delete from a log now, even if it is paused.
+func (j *Jobs) Preview(snapshot replica.Snapshot, conf *replica.TopicConfig) (Expired, error) {
+	e, _, err := expired(snapshot, conf, j.wall.at(j.env.Clock.Boot()))
+	return e, err
+}
+
+// expired also returns the time at which the result may change.
+func expired(snapshot replica.Snapshot, conf *replica.TopicConfig, now int64) (_ Expired, next int64, err error) {
+	r, l, hw := snapshot.Replica, snapshot.Log, snapshot.HighWatermark
+	if !conf.Deletes || conf.RetentionMs < 0 && conf.RetentionBytes < 0 || r.Mirror() != "" {
+		return Expired{}, never, nil
 	}
 	//plant:deleted-above hw++
 	segments, err := l.Segments()
 	if err != nil {
-		return now, r.CheckError("list segments", l, err)
+		return Expired{}, now, r.CheckError("list segments", l, err)
 	}
 	size, start := int64(0), l.LogStart()
 	for _, s := range segments {
@@ -147,10 +173,7 @@ func deleteOld(r *replica.Replica, now int64) (next int64, err error) {
 		}
 		to, gone, why = end, gone+s.Size, reason
 	}
-	if to == start {
-		return next, nil
-	}
-	return now, r.RaiseLogStart(to, why)
+	return Expired{start, to, gone, why}, next, nil
 }
 
 // tooOld returns why a segment is past retention.ms, or "". As in Kafka, its largest timestamp

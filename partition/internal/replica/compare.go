@@ -26,6 +26,8 @@ type comparison struct {
 	awaits  bool // the log says whom it waits for
 	astray  bool // metadata was lost, and no replica that it knows has records
 	since   time.Duration
+	// lowering and lowered track the groups that are beyond the end of this log (offsets.go).
+	lowering, lowered bool
 }
 
 // unsure reports whether nobody knows who has the longest log. An operator's unclean election ends that.
@@ -156,6 +158,10 @@ func (r *Replica) yieldLocked(to id.BrokerID, own, longest replication.EpochEnd)
 
 // beginLocked: this replica leads from here on.
 func (r *Replica) beginLocked() {
+	if !r.offsetsLoweredLocked() {
+		return
+	}
+	r.s.matchedIn = r.s.epoch
 	if r.s.lostBelow > 0 {
 		r.Logger().Warn("becoming leader with an incomplete log", slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)))
 	}

@@ -27,6 +27,7 @@ type TopicConfig struct {
 	AgesByFile                        bool  // a segment is no older than its file, whatever its timestamps
 	RetentionBytes                    int64
 	DeleteDelay                       time.Duration       // file.delete.delay.ms
+	Paused                            bool                // retention and compaction wait for the operator
 	ThrottledIn, ThrottledOut         ThrottledPartitions // follower. and leader.replication.throttled.replicas
 	Log                               log.Config
 }

@@ -141,7 +141,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 func (r *Replica) damageLocked() string {
 	text := fmt.Sprintf("corrupt from offset %d", r.s.damagedAt)
 	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.damagedAt, r.s.log.LogStart()) {
-		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records, or delete them and ALL OLDER records: "+
+		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records. If there are none, back up this directory, then delete them and ALL OLDER records: "+
 			"barnabas topic trim %s:%d --to %d", r.ID.Topic, r.ID.Partition, r.s.soundFrom)
 	}
 	return text

@@ -76,10 +76,15 @@ func (r *Replica) ApplyFetch(pos replication.Position, part *replication.Respons
 	case replication.Retry:
 		return false, errors.New(d.Reason)
 	case replication.SetAside, replication.Discard:
-		return false, r.requestRebuild(&rebuild{keep: d.Action == replication.SetAside, why: d.Reason, from: d.Offset, to: own.End})
+		return false, r.requestRebuild(&rebuild{keep: d.Action == replication.SetAside || r.Mirror() == "", why: d.Reason, from: d.Offset, to: own.End})
 	case replication.Reset:
 		if d.Reason != "" {
 			r.Logger().Warn(d.Reason, slog.Int64("end", int64(own.End)), slog.Int64("leaderStart", int64(d.Offset)))
+		}
+		if r.MayHoldLostRecords() {
+			if err := r.cut(own.Start, func() error { return r.truncateAside(l, own.Start, committed) }); err != nil {
+				return false, r.CheckError("set records aside", l, err)
+			}
 		}
 		if err := r.reset(l, d.Offset); err != nil {
 			return false, err
@@ -145,7 +150,7 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 	start := part.LogStart
 	r.mu.Lock()
 	r.touchLocked()
-	r.s.compared = true
+	r.s.compared, r.s.matchedIn = true, r.s.epoch
 	r.s.startRefused = r.s.startRefused && start > l.LogStart()
 	if !part.StartPending {
 		r.s.startAgreed = start
@@ -182,7 +187,11 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 // truncate removes the records that the leader does not have. appendMu is held.
 func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	to, oldEnd := d.Offset, l.LogEnd()
-	if err := r.cut(to, func() error { _, err := l.TruncateTo(to); return err }); err != nil {
+	tail := expendable // with a reason, the logs match and the replica is only rebuilt
+	if d.Reason == "" {
+		tail = r.classifyTail(l, to)
+	}
+	if err := r.cut(to, func() error { return r.truncateAside(l, to, tail) }); err != nil {
 		return r.CheckError("truncate", l, err)
 	}
 	if d.Reason != "" {
@@ -208,7 +217,7 @@ func (r *Replica) reportTruncation(from, to id.Offset) {
 	r.mu.Unlock()
 	level, message := slog.LevelWarn, "log truncated to match the leader; records acknowledged with acks=1 in this range are lost"
 	if from < hw { // only after an unclean election or a recovery
-		level, message = slog.LevelError, "log truncated below the high watermark to match the leader; committed records in this range are lost"
+		level, message = slog.LevelError, "log truncated below the high watermark to match the leader; committed records in this range were set aside"
 	}
 	r.counts.truncated.Add(int64(to - from))
 	r.Logger().Log(context.Background(), level, message, slog.Int64("firstOffset", int64(from)), slog.Int64("lastOffset", int64(to-1)),

@@ -48,6 +48,9 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	var unsure, missing bool
 	l, err := r.Dir.OpenClean(r.Path, c)
 	if err == nil && l == nil {
+		err = r.Dir.Undelete(r.ID, r.TopicID, r.host.SetAside)
+	}
+	if err == nil && l == nil {
 		if unsure, err = r.claimDir(); err == nil {
 			missing = r.missing()
 			l, found, err = r.Dir.Recover(r.Path, c)
@@ -125,6 +128,9 @@ func (r *Replica) claimDir() (unsure bool, err error) {
 		if unused, err = log.IsNew(r.env.FS, r.Path); err != nil || unused && gone {
 			return false, err
 		}
+	}
+	if slices.ContainsFunc(r.env.View().DeletedTopics(), func(t *state.DeletedTopic) bool { return t.Topic.ID == got }) {
+		return false, r.env.FS.Rename(r.Path, log.KeptPath(r.Path, logdir.EncodeID(got))) // the reconciler has yet to see the deletion
 	}
 	if unused || r.dirs.Ends.Get(r.Key()).End > 0 && (unsure || !r.dirs.Ends.HasTopic(got)) {
 		r.Logger().Warn("rewriting corrupt partition.metadata")

@@ -158,15 +158,19 @@ func (r *Replica) askLeader(ctx context.Context, due repair, at id.Offset, patch
 
 // truncateCorruption cuts the log before its damage. appendMu is held.
 func (r *Replica) truncateCorruption(due repair) {
-	lost, end := due.log.LogEnd(), id.Offset(0)
+	lost, tail := due.log.LogEnd(), expendable
+	if r.MayHoldLostRecords() { // the leader may have verified other records at these offsets
+		tail = committed
+	}
 	err := r.noteLoss(due.log.LogStart(), lost)
 	if err == nil {
-		end, err = due.log.TruncateTo(due.from)
+		err = r.truncateAside(due.log, due.from, tail)
 	}
 	if err != nil {
 		r.fail("truncate corrupt batches", err)
 		return
 	}
+	end := due.log.LogEnd()
 	r.mu.Lock()
 	r.s.damagedAt, r.s.soundFrom = -1, 0
 	r.s.whole, r.s.lostBelow = false, max(r.s.lostBelow, lost)

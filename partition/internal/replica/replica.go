@@ -95,6 +95,7 @@ type replicaState struct {
 	retryAt    time.Duration  // Boot time at which a failed replica is opened again, or a refusing disk is told of again
 	whole      bool           // the log has every committed record, as far as this run can know (compare.go)
 	compared   bool           // the leader of this epoch has found the last batch here to be its own (log.Tail)
+	matchedIn  id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
 	marked     bool           // this follower has heard what its leader takes for committed, and has it
 	lostBelow  id.Offset      // records up to here were durable and are gone; 0: none known
 	cutting    bool           // the log is being shortened: how far it reaches is noted by whoever does it

@@ -88,7 +88,7 @@ func (r *Replica) removeDeleted(l *log.Log, below id.Offset) {
 	r.env.Go(func(ctx context.Context) {
 		due := time.NewTimer(delay)
 		defer due.Stop()
-		for waits := true; waits && r.Dir.Full() == nil; {
+		for waits := true; waits && r.Dir.Full() == nil && !r.Dir.Short(); {
 			select {
 			case <-ctx.Done():
 				waits = false

@@ -155,6 +155,10 @@ func (r *Replica) fence(row *state.Partition) {
 // deletedRow is the row of a partition that has none.
 var deletedRow = &state.Partition{Leader: id.NoBroker, LeaderEpoch: 1<<31 - 1, Epoch: 1<<31 - 1}
 
+// Deleted reports whether the replica was fenced by the deletion of its topic. That is final: if
+// the topic is undeleted, the log is opened as a new Replica.
+func (r *Replica) Deleted() bool { return r.row.Load() == deletedRow }
+
 // FenceTopic stops the replicas of a deleted topic from serving.
 func (s *Set) FenceTopic(c *state.Change) {
 	for p := range c.Partition { // of a deleted topic: how many it had

@@ -1,0 +1,98 @@
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/raftmeta/state"
+)
+
+// A cleanly elected leader has every committed record, so its followers may erase what it lacks.
+// After an unclean election or a metadata recovery, they set such records aside instead.
+
+// tailKind is what is known about records that a follower has to give up.
+type tailKind uint8
+
+const (
+	expendable tailKind = iota // never committed, or available elsewhere
+	unverified                 // below Release03Level, an unclean election leaves no trace
+	committed                  // possibly the only copy of committed records
+)
+
+const unverifiedLabel = "unverified-epoch-"
+
+// IsUnverified reports whether a directory was set aside only as a precaution. Any failover can
+// leave one below Release03Level, so it is not a health problem.
+func IsUnverified(name string) bool { return strings.Contains(name, "."+unverifiedLabel) }
+
+// MayHaveLost reports whether the leader of a partition may lack records that were committed in a
+// leader epoch.
+func MayHaveLost(v *state.View, topic string, row *state.Partition, epoch id.LeaderEpoch) bool {
+	if epoch < row.UncleanEpoch || epoch > row.LeaderEpoch || (row.Unclean || row.Unsure) && epoch < row.LeaderEpoch {
+		return true
+	}
+	if len(v.Recoveries()) == 0 && v.Level() >= state.RecoveriesLevel {
+		return false
+	}
+	return state.Leapt(epoch, row.LeaderEpoch) || addedAfterRecovery(v, topic, row)
+}
+
+// addedAfterRecovery reports whether a partition was added to a recovered topic below
+// Release03Level. It then reuses the epochs of any partition that the metadata has forgotten.
+func addedAfterRecovery(v *state.View, topic string, row *state.Partition) bool {
+	first, ok := v.Partition(topic, 0)
+	return ok && state.Leapt(0, first.LeaderEpoch) && !state.Leapt(0, row.LeaderEpoch)
+}
+
+// MayHoldLostRecords reports whether the log may have committed records that the leader lacks.
+func (r *Replica) MayHoldLostRecords() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	row, epoch := r.row.Load(), r.s.matchedIn
+	if l := r.s.log; l != nil {
+		if l.LogStart() == l.LogEnd() {
+			return false
+		}
+		epoch = max(epoch, l.EpochAt(l.LogEnd()-1))
+	}
+	return r.Mirror() == "" && MayHaveLost(r.env.View(), r.ID.Topic, row, epoch)
+}
+
+// classifyTail judges the records from an offset on, which the leader does not have.
+func (r *Replica) classifyTail(l *log.Log, from id.Offset) tailKind {
+	self, _ := r.env.Self()
+	v, row := r.env.View(), r.row.Load()
+	from = max(from, l.LogStart())
+	wasMirrored := v.Level() >= state.Release03Level && max(l.EpochAt(l.LogEnd()-1), row.UncleanEpoch) < row.WritableEpoch
+	switch {
+	case r.Mirror() != "" || wasMirrored:
+		return expendable // mirrored: the source has them, or the leader has set them aside
+	case from < r.Status().HighWatermark || MayHaveLost(v, r.ID.Topic, row, max(l.EpochAt(from), 0)):
+		return committed
+	case v.Level() < state.Release03Level && !row.HasCommitted(self):
+		return unverified
+	}
+	return expendable
+}
+
+// truncateAside truncates the log, and keeps the tail unless it is expendable. appendMu is held.
+func (r *Replica) truncateAside(l *log.Log, to id.Offset, tail tailKind) error {
+	if tail == expendable {
+		_, err := l.TruncateTo(to)
+		return err
+	}
+	label := "epoch-"
+	if tail == unverified {
+		label = unverifiedLabel
+	}
+	aside, err := l.TruncateAside(to, fmt.Sprint(label, r.Status().Epoch), r.Dir.Fits)
+	if aside.Dir != "" {
+		r.Logger().Warn("set aside records that may have been committed; inspect them with barnabas log dump",
+			slog.Int64("firstOffset", int64(aside.From)), slog.Int64("lastOffset", int64(aside.To-1)), slog.String("directory", aside.Dir))
+		r.host.SetAside(aside.Dir)
+	}
+	return err
+}

@@ -1,0 +1,37 @@
+package partition
+
+import (
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+// RetentionPreview is what a partition's settings would remove now, even if retention is paused.
+type RetentionPreview struct {
+	Topic            string
+	Partition        int32
+	From, To         id.Offset // retention would delete [From, To)
+	Bytes            int64
+	Reason           string
+	CompactableBytes int64 // not compacted yet
+}
+
+// PreviewRetention lists every partition that this broker leads and can read, in no order.
+func (m *Manager) PreviewRetention() (all []RetentionPreview) {
+	for _, r := range m.replicas.All() {
+		snapshot, err := r.BeginRead(-1, false)
+		if err != nil {
+			continue
+		}
+		conf := m.configOf(m.env.View(), r.ID.Topic, r.TopicID) // the replica's may lag a change
+		e, err := m.jobs.Preview(snapshot, conf)
+		if err != nil {
+			continue
+		}
+		p := RetentionPreview{Topic: r.ID.Topic, Partition: r.ID.Partition, From: e.From, To: e.To, Bytes: e.Bytes, Reason: e.Reason}
+		if conf.Compacts {
+			clean, _, _ := snapshot.Log.Dirty(snapshot.HighWatermark, 0)
+			p.CompactableBytes = max(snapshot.Log.Size()-clean, 0)
+		}
+		all = append(all, p)
+	}
+	return all
+}
