@@ -14,19 +14,28 @@ const migrateHelp = `Adopt a cluster of Kafka and ZooKeeper in place, or return 
 
 Run each step on every host, with the broker's unchanged server.properties. On a host that runs only ZooKeeper, use its zoo.cfg.
 
-  1. migrate check and migrate prepare, while Kafka serves
+  1. migrate drop-in, check, prepare and rehearse, while Kafka serves
   2. stop Kafka, then migrate adopt
-  3. stop ZooKeeper, then barnabas server
+  3. stop ZooKeeper, then barnabas server and migrate verify
   4. migrate finish to delete Kafka's files, or migrate rollback to return to Kafka
 
 Every command can be interrupted and run again. Run as root, it writes files as the owner of Kafka's.`
 
 const prepareHelp = `Verify and import the logs while Kafka serves, to keep the downtime short.
 
-Sealed segments are hard-linked and old message formats are converted, into a directory __barnabas-N inside each log directory.
-Retention frees no imported segment until the command is repeated, so repeat it regularly and just before the stop.
+Sealed segments are indexed, and active segments and old message formats are copied, into a directory __barnabas-N inside each log
+directory. A reserve of disk space is left to Kafka. Repeat the command just before the stop.
 
-The brokers' addresses, the secret, --source-version, --nodes and --override are remembered for the later steps.`
+The brokers' addresses, the secret, --source-version, --nodes, --override and the exclusions are remembered for the later steps.`
+
+const rehearseHelp = `Try the adoption on disposable copies while Kafka serves. The exit status is 1 if there are blockers.
+
+As the service's user, it reads the configuration, opens the new ports, opens and reads back every prepared replica, and builds the
+cluster's metadata. It also checks the installed systemd unit. With --peers, run it on all brokers at the same time.`
+
+const dropInHelp = `Print a systemd drop-in that runs the packaged service as Kafka's user, with its configuration and KAFKA_OPTS.
+
+The unit's sandbox hides /tmp and /home and makes /usr read-only. The drop-in lifts that where this host's files need it.`
 
 const adoptHelp = `Complete the import after Kafka has stopped on all hosts.
 
@@ -40,9 +49,12 @@ const rollbackHelp = `Return to Kafka with the records, topics and offsets writt
 Stop barnabas on all hosts and start ZooKeeper. Run this on all brokers at the same time: they wait for each other. Start Kafka when
 it has succeeded everywhere. On a host where barnabas has never started, it only deletes the import.
 
+Nothing is changed until every broker has exported its logs. It refuses if Kafka has run since the adoption.
+
 --dry-run also works while barnabas serves. It lists what the old release cannot hold and which clients need a restart.`
 
 const finishHelp = `Delete Kafka's files on this host, after which no rollback is possible. The node can keep running, and starts with the same command.
+Files that were not adopted are kept and listed.
 
 With a zoo.cfg it deletes ZooKeeper's snapshots and transaction logs. After a rollback it deletes barnabas's files instead.`
 
@@ -50,7 +62,7 @@ func migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "migrate", Short: "Adopt a Kafka and ZooKeeper cluster in place, or roll it back", Long: migrateHelp, Args: cobra.NoArgs,
 		Example: "  barnabas migrate check --config /etc/kafka/server.properties",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	cmd.AddCommand(migrateCheck(), migratePrepare(), migrateAdopt(), migrateVerify(), migrateRollback(), migrateFinish())
+	cmd.AddCommand(migrateDropIn(), migrateCheck(), migratePrepare(), migrateRehearse(), migrateAdopt(), migrateVerify(), migrateRollback(), migrateFinish())
 	return cmd
 }
 
@@ -58,6 +70,7 @@ func migrateCheck() *cobra.Command {
 	s := newMigrateStep("check", "Report what a migration needs and what blocks it", "")
 	s.Long = "Read the running cluster and report what a migration needs. Nothing is changed. The exit status is 1 if there are blockers."
 	s.importFlags()
+	s.unitFlag()
 	return s.runs(func(h *migrate.Host) error {
 		report, err := h.Check(s.Context())
 		if err = s.print(report, err); err == nil && report.Blockers() > 0 {
@@ -81,6 +94,33 @@ func migratePrepare() *cobra.Command {
 	})
 }
 
+func migrateDropIn() *cobra.Command {
+	s := newMigrateStep("drop-in", "Print the systemd drop-in for this host", " > /etc/systemd/system/barnabas.service.d/kafka.conf")
+	s.Long = dropInHelp
+	return s.runs(func(h *migrate.Host) error { return s.print(h.DropIn()) })
+}
+
+func migrateRehearse() *cobra.Command {
+	s := newMigrateStep("rehearse", "Read back a disposable copy of the import while Kafka serves", " --peers")
+	s.Long = rehearseHelp
+	s.sourceFlags()
+	s.zooKeeperFilesFlag()
+	s.unitFlag()
+	rate := s.Flags().String("rate", "100MiB", "maximum bytes to read per second; 0 is unlimited")
+	peers := s.Flags().Bool("peers", false, "also connect to the other brokers, which must start this within two minutes")
+	return s.runs(func(h *migrate.Host) error {
+		bytesPerSecond, err := parseByteRate(*rate)
+		if err != nil {
+			return cli.Usage(err)
+		}
+		report, err := h.Rehearse(s.Context(), migrate.Rehearsal{BytesPerSecond: bytesPerSecond, Peers: *peers, NodeConfig: s.nodeConfig})
+		if err = s.print(report, err); err == nil && report.Findings.Blockers() > 0 {
+			err = fmt.Errorf("found %s", tell.Count(report.Findings.Blockers(), "blocker"))
+		}
+		return err
+	})
+}
+
 func migrateAdopt() *cobra.Command {
 	s := newMigrateStep("adopt", "Complete the import after Kafka has stopped", "", " --zookeeper-files /var/lib/zookeeper")
 	s.Long = adoptHelp
@@ -94,7 +134,9 @@ func migrateRollback() *cobra.Command {
 	s.sourceFlags()
 	dryRun := s.Flags().Bool("dry-run", false, "report what would be lost, and change nothing")
 	discard := s.Flags().Bool("discard", false, "keep Kafka's own files, without what was written to barnabas")
-	s.Flags().BoolVar(&s.yes, "yes", false, "do not ask before --discard")
+	s.Flags().BoolVar(&s.yes, "yes", false, "do not ask before --discard or --overwrite-kafka")
+	s.Flags().BoolVar(&s.options.OverwriteKafka, "overwrite-kafka", false, "keep barnabas's state although Kafka has run since the adoption")
+	s.MarkFlagsMutuallyExclusive("overwrite-kafka", "discard")
 	s.MarkFlagsMutuallyExclusive("dry-run", "discard")
 	return s.runs(func(h *migrate.Host) error {
 		switch {
@@ -106,6 +148,10 @@ func migrateRollback() *cobra.Command {
 				return err
 			}
 			return report.Findings.Err()
+		case h.OverwriteKafka:
+			if err := s.confirm("The records, offsets and topics that were written to Kafka since the adoption will be replaced by barnabas's."); err != nil {
+				return err
+			}
 		}
 		return s.print(h.Rollback(s.Context()))
 	})

@@ -24,6 +24,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/zkclient"
+	"github.com/barnabas-mq/barnabas/node/config"
 )
 
 const (
@@ -71,9 +72,19 @@ func (s *migrateStep) importFlags() {
 	f := s.Flags()
 	f.StringVar(&s.secretFile, "secret-file", "", "file with a secret that all hosts share, such as the output of \"openssl rand -hex 16\"")
 	f.StringSliceVarP(&s.nodes, "nodes", "n", nil, "cluster ports of the brokers, ID@host:port,... (default: from ZooKeeper, while they run)")
-	f.StringSliceVar(&s.options.ZooKeeperFiles, "zookeeper-files", nil, "read a stopped ZooKeeper server's dataDir[,dataLogDir]")
+	s.zooKeeperFilesFlag()
+	f.StringSliceVar(&s.options.ExcludedTopics, "exclude-topic", nil, "topics to leave out, the same on all hosts; an empty value clears the list")
+	f.StringSliceVar(&s.options.CorruptSegments, "exclude-corrupt", nil, "segments without another replica whose invalid batches are left out, as TOPIC-PARTITION/FILE.log")
 	f.StringVar(&s.options.Chroot, "chroot", "", "with a zoo.cfg, the chroot of the Kafka cluster if there are several")
 	f.BoolVar(&s.options.AcceptDataLoss, "accept-data-loss", false, "with --without, let an out-of-sync replica lead if no other is left")
+}
+
+func (s *migrateStep) zooKeeperFilesFlag() {
+	s.Flags().StringSliceVar(&s.options.ZooKeeperFiles, "zookeeper-files", nil, "read a stopped ZooKeeper server's dataDir[,dataLogDir]")
+}
+
+func (s *migrateStep) unitFlag() {
+	s.Flags().StringVar(&s.options.Unit, "unit", migrate.DefaultUnit, "systemd unit that will run the node; empty if there is none")
 }
 
 func (s *migrateStep) runs(run func(*migrate.Host) error) *cobra.Command {
@@ -164,11 +175,29 @@ func parseByteRate(text string) (int64, error) {
 	return rate, nil
 }
 
-// host reads the configuration from the same sources as the server.
-func (s *migrateStep) host() (*migrate.Host, error) {
+// merge reads the configuration from the same sources as the server.
+func (s *migrateStep) merge() (*gathered, error) {
 	keys := pflag.NewFlagSet("", pflag.ContinueOnError)
 	addKeyFlags(keys)
-	g, err := sources{file: s.file, environ: os.Environ(), flags: keys, overrides: s.overrides}.merge()
+	return sources{file: s.file, environ: os.Environ(), flags: keys, overrides: s.overrides}.merge()
+}
+
+// nodeConfig returns the configuration that the node will have once it is adopted.
+func (s *migrateStep) nodeConfig() (config.Config, error) {
+	g, err := s.merge()
+	if err == nil {
+		err = g.readZooCfg()
+	}
+	if err != nil {
+		return config.Config{}, err
+	}
+	g.site.Derive(g.values)
+	g.adopted = true
+	return g.parse(false)
+}
+
+func (s *migrateStep) host() (*migrate.Host, error) {
+	g, err := s.merge()
 	if err != nil {
 		return nil, err
 	}

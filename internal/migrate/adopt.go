@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkalog"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
-	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
@@ -21,7 +21,7 @@ type ImportReport struct {
 	ClusterID string                 `json:"clusterId"`
 	Release   kafkameta.Release      `json:"sourceVersion"`
 	Brokers   map[id.BrokerID]string `json:"brokers"`
-	// Agreement is a digest of the cluster ID, the secret and the brokers, which all hosts must share.
+	// Agreement is a digest of the cluster ID, the secret, the brokers and the excluded topics, which all hosts must share.
 	Agreement string `json:"agreement"`
 	kafkalog.Stats
 	Settings map[string]string `json:"settings"` // that the node adds to its configuration file
@@ -30,7 +30,7 @@ type ImportReport struct {
 }
 
 func (r *ImportReport) String() string {
-	text := fmt.Sprintf("%s node %d of cluster %s (Kafka %s, %s)\n%s: %s verified, %s hard-linked, %s written\nsettings added to those of the file:\n",
+	text := fmt.Sprintf("%s node %d of cluster %s (Kafka %s, %s)\n%s: %s verified, %s shared with Kafka, %s written\nsettings added to those of the file:\n",
 		r.Phase, r.Node, r.ClusterID, r.Release, tell.Count(len(r.Brokers), "broker"),
 		tell.Count(r.Replicas, "replica"), FormatBytes(r.ReadBytes), FormatBytes(r.LinkedBytes), FormatBytes(r.WrittenBytes))
 	for _, key := range slices.Sorted(maps.Keys(r.Settings)) {
@@ -49,14 +49,15 @@ func (h *Host) Prepare(ctx context.Context, bytesPerSecond int64) (*ImportReport
 	}
 	options := h.importOptions(in)
 	options.BytesPerSecond = bytesPerSecond
-	if err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond); err != nil {
-		return nil, err
+	if err := kafkameta.ShareCache(h.file(sharesDir)).Prepare(ctx, h.logDirs(), bytesPerSecond, in.plan.CorruptSegments...); err != nil {
+		return nil, h.releaseIfFull(err)
 	}
 	stats, err := kafkalog.Prepare(ctx, h.dirs(), options)
 	if err != nil {
-		return nil, err
+		return nil, h.releaseIfFull(err)
 	}
-	return h.importReport(in, stats, "when all hosts are prepared, stop Kafka on all of them and run "+h.command("migrate adopt")), nil
+	h.record.Imported = true
+	return h.importReport(in, stats, "when "+h.command("migrate rehearse")+" has passed on all hosts, stop Kafka on all of them and run "+h.command("migrate adopt")), h.enter(prepared)
 }
 
 // Adopt completes the import after Kafka has stopped, and stores what the other brokers need at the first start.
@@ -73,14 +74,14 @@ func (h *Host) Adopt(ctx context.Context) (*ImportReport, error) {
 		if offer.Logs, stats, err = kafkalog.Finish(ctx, h.dirs(), in.cluster.TopicIDs(), h.importOptions(in)); err != nil {
 			return nil, err
 		}
-		if offer.Share, err = kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, in.plan.Node, h.logDirs()); err != nil {
+		if offer.Share, err = kafkameta.ShareCache(h.file(sharesDir)).Read(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...); err != nil {
 			return nil, err
 		}
 		if err := errors.Join(writePacked(h.file(offerFile), offer), writePacked(h.file(znodesFile), in.tree)); err != nil {
 			return nil, err
 		}
 	}
-	stamp, err := h.stamp()
+	stamp, err := h.stampOf(in.cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +127,7 @@ func (h *Host) beginImport(ctx context.Context, held *locks, stopped bool) (*ins
 	if err := h.requireSecret(in.plan); err != nil {
 		return nil, err
 	}
-	if err := h.requireImportSpace(ctx); err != nil {
+	if err := h.requireImportSpace(ctx, in, stopped); err != nil {
 		return nil, err
 	}
 	if err := h.lockMigration(held); err != nil {
@@ -152,13 +153,11 @@ func (h *Host) storePlan(p plan) error {
 			stale = append(stale, d.data(metaFile), d.data(metaFile+".copy"))
 		}
 	}
-	for _, d := range h.disks {
-		stale = append(stale, d.work(kafkalog.ProgressDir))
-	}
+	stale = append(stale, h.onAllDisks(kafkalog.ProgressDir, rehearsalDir, proposalFile)...)
 	if err := removeAll(stale); err != nil {
 		return err
 	}
-	h.record.plan, h.record.Disks, h.record.Rollback = p, len(h.disks), nil
+	h.record.plan, h.record.Disks, h.record.Rollback, h.record.Imported = p, len(h.disks), nil, false
 	return h.enter(prepared)
 }
 
@@ -174,35 +173,9 @@ func requireStopped(ctx context.Context, c *kafkameta.Cluster, findings *Finding
 	}
 }
 
-func (h *Host) requireImportSpace(ctx context.Context) error {
-	needed := map[string]int64{}
-	for _, d := range h.dirs() {
-		// Surveying reads every segment's first block, which would make the downtime depend on the amount of data.
-		// A repeated import reports a full disk when it meets one.
-		if exists(d.Target) {
-			continue
-		}
-		survey, err := kafkalog.Survey(ctx, d)
-		if err != nil {
-			return err
-		}
-		mount := platform.MountPoint(d.Source)
-		if needed[mount] += survey.NeededBytes; survey.FreeBytes >= 0 && needed[mount] > survey.FreeBytes {
-			return spaceError(d.Source, needed[mount], survey.FreeBytes)
-		}
-	}
-	return nil
-}
-
-func spaceError(dir string, needed, free int64) error {
-	return fmt.Errorf("not enough disk space in %s: about %s are needed and %s are available: free some space, reduce retention or enlarge the disk",
-		dir, FormatBytes(needed), FormatBytes(free))
-}
-
 func (h *Host) importOptions(in *inspection) kafkalog.Options {
-	assigned := in.assigned()
 	return kafkalog.Options{
-		Include:  func(tp id.TopicPartition) bool { _, ok := assigned[tp]; return ok },
+		Include:  in.includes(),
 		Progress: func(done, total int64) { h.Progress("importing logs", done, total) },
 	}
 }
@@ -214,7 +187,14 @@ func (h *Host) importReport(in *inspection, stats kafkalog.Stats, next string) *
 		setDefault(settings, d.Key, d.Value)
 	}
 	maps.DeleteFunc(settings, func(key, value string) bool { return key == secretKey || value == "" || h.Properties[key] != "" })
-	agreement, _ := digest(p.ClusterID, p.Secret, p.Peers) // strings always encode
-	return &ImportReport{Agreement: agreement[:8], Phase: string(h.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
+	if stats.ExcludedOffsets > 0 {
+		in.findings.warn("", "the records at %d offsets of %s are missing from the import", stats.ExcludedOffsets, abbreviate(p.CorruptSegments))
+	}
+	return &ImportReport{Agreement: p.agreement(), Phase: string(h.record.Phase), Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Brokers: p.Peers,
 		Stats: stats, Settings: settings, Findings: append(Findings{}, in.findings...), Next: next}
+}
+
+func (p plan) agreement() string {
+	sum, _ := digest(p.ClusterID, p.Secret, p.Peers, strings.Join(p.ExcludedTopics, ",")) // strings always encode
+	return sum[:8]
 }

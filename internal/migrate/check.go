@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkalog"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
-	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
 // Assumptions behind the downtime estimate. They are several times slower than bench/migrate measures on an SSD.
@@ -32,21 +32,25 @@ func (h *Host) Check(ctx context.Context) (*CheckReport, error) {
 	p := in.plan
 	r := &CheckReport{Node: p.Node, ClusterID: p.ClusterID, Release: p.Release, Evidence: p.Evidence, Brokers: p.Peers,
 		Counts: in.cluster.Counts(), Findings: append(Findings{}, in.findings...), zooKeeperOnly: h.ZooKeeperOnly}
-	r.requireBrokers(in)
+	r.Findings.requireBrokers(in)
 	if !h.ZooKeeperOnly {
 		r.readSettings(h)
 		r.readCoordinators(ctx, h, in)
 	}
 	var surveys []kafkalog.DirSurvey
-	for _, d := range h.dirs() {
-		survey, err := kafkalog.Survey(ctx, d)
+	for _, d := range h.dirsOf(p) {
+		survey, err := kafkalog.Survey(ctx, d, in.includes())
 		if err != nil {
 			r.Findings.block("", "%v", err)
 			continue
 		}
 		surveys = append(surveys, survey)
 	}
-	pending := r.addSurveys(surveys)
+	pending := r.addSurveys(surveys, newSpaceBudget(kafkalog.WhileServing))
+	if len(surveys) == len(h.disks) { // otherwise the cause has been reported
+		r.Expired = h.previewRetention(ctx, in, &r.Findings)
+	}
+	h.checkUnit(unitDirs, &r.Findings, r.Findings.warn)
 	r.DowntimeSeconds = int(downtime.Seconds())
 	r.DowntimeNowSeconds = r.DowntimeSeconds + int(pending/importBytesPerSecond)
 	r.Steps = h.remainingSteps(ctx, p)
@@ -70,11 +74,11 @@ func (h *Host) reportWhile(activity string) (stop func()) {
 }
 
 // requireBrokers reports brokers that have gone down since an earlier prepare. inspect reports those that were never seen.
-func (r *CheckReport) requireBrokers(in *inspection) {
+func (f *Findings) requireBrokers(in *inspection) {
 	for _, broker := range slices.Sorted(maps.Keys(in.plan.Peers)) {
 		registered := slices.ContainsFunc(in.cluster.Brokers, func(b kafkameta.Broker) bool { return b.ID == broker })
 		if !registered && len(in.cluster.Brokers) > 0 {
-			r.Findings.block(fmt.Sprintf("start it, because barnabas waits for every broker; if it is permanently lost, pass --without %d", broker),
+			f.block(fmt.Sprintf("start it, because barnabas waits for every broker; if it is permanently lost, pass --without %d", broker),
 				"broker %d is not running", broker)
 		}
 	}
@@ -97,7 +101,7 @@ func (r *CheckReport) readSettings(h *Host) {
 
 // readCoordinators decodes the internal topics now, so that a failure does not wait for the downtime.
 func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspection) {
-	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, h.logDirs())
+	share, err := kafkameta.ReadShare(ctx, in.cluster, in.plan.Node, h.logDirs(), in.plan.CorruptSegments...)
 	if err != nil {
 		r.Findings.block("", "%v", err)
 		return
@@ -106,22 +110,29 @@ func (r *CheckReport) readCoordinators(ctx context.Context, h *Host, in *inspect
 }
 
 // addSurveys sums up sizes by topic and directory, and returns the number of bytes that remain to be imported.
-func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey) (pending int64) {
-	needed := map[string]int64{}
+func (r *CheckReport) addSurveys(surveys []kafkalog.DirSurvey, budget *spaceBudget) (pending int64) {
+	var elsewhere []string
 	r.Logs = map[string]TopicLogs{}
 	for _, s := range surveys {
 		pending += s.PendingBytes
-		r.Dirs = append(r.Dirs, DirSpace{s.Source, s.Bytes, s.NeededBytes, s.FreeBytes})
-		mount := platform.MountPoint(s.Source)
-		if needed[mount] += s.NeededBytes; s.FreeBytes >= 0 && needed[mount] > s.FreeBytes {
-			r.Findings.block("", "%v", spaceError(s.Source, needed[mount], s.FreeBytes))
+		free, _ := budget.available(s.Source)
+		r.Dirs = append(r.Dirs, DirSpace{s.Source, s.Bytes, s.NeededBytes, free})
+		if err := budget.take(s.Source, s.NeededBytes, s.NeededFiles); err != nil {
+			r.Findings.block("", "%v", err)
 		}
 		for _, replica := range s.Replicas {
+			if replica.Elsewhere {
+				elsewhere = append(elsewhere, replica.Path)
+			}
 			t := r.Logs[replica.Topic]
 			formats := append(t.Formats, replica.Formats...)
 			slices.Sort(formats)
 			r.Logs[replica.Topic] = TopicLogs{t.Replicas + 1, t.Bytes + replica.Bytes, slices.Compact(formats)}
 		}
+	}
+	if len(elsewhere) > 0 {
+		r.Findings.warn("to keep them on their disks, add those to Kafka's log.dirs and move the replicas there first",
+			"these replicas are on other file systems, so they are copied into their log directory and will grow there: %s", abbreviate(elsewhere))
 	}
 	return pending
 }
@@ -158,12 +169,16 @@ func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
 			secret = " --secret-file secret"
 			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
 		}
-		run("migrate prepare", secret+withoutFlags(p.Without))
+		run("migrate prepare", secret+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
+		run("migrate rehearse", "")
 		add(brokers, "stop Kafka")
 		run("migrate adopt", withoutFlags(p.Without))
 	}
-	add(ensemble, "stop ZooKeeper")
+	if !p.SharedEnsemble {
+		add(ensemble, "stop ZooKeeper")
+	}
 	run("server", "")
+	add(brokers, "barnabas migrate verify --config "+brokerFile)
 	run("migrate finish", ", once you no longer need a rollback")
 	return steps
 }

@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/migrate/kafkalog"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
@@ -31,6 +32,8 @@ type CheckReport struct {
 	KeptDefaults     []kafkameta.Default  `json:"keptDefaults,omitempty"`
 	Logs             map[string]TopicLogs `json:"logs"`
 	Dirs             []DirSpace           `json:"logDirs,omitempty"`
+	// Expired is what the first retention pass deletes, by topic.
+	Expired map[string]kafkalog.Expired `json:"expired"`
 	// DowntimeSeconds applies right after a prepare, and DowntimeNowSeconds without a further one.
 	DowntimeSeconds    int      `json:"downtimeSeconds"`
 	DowntimeNowSeconds int      `json:"downtimeNowSeconds"`
@@ -62,14 +65,7 @@ type Step struct {
 }
 
 // Blockers counts the findings that prevent a migration.
-func (r *CheckReport) Blockers() (n int) {
-	for _, f := range r.Findings {
-		if f.Blocker {
-			n++
-		}
-	}
-	return n
-}
+func (r *CheckReport) Blockers() int { return r.Findings.Blockers() }
 
 func (r *CheckReport) String() string {
 	var b strings.Builder
@@ -106,6 +102,9 @@ func (r *CheckReport) printBroker(w io.Writer) {
 			free = ", " + FormatBytes(d.FreeBytes) + " free"
 		}
 		fmt.Fprintf(w, "disk\t%s: %s of logs, %s more needed%s\n", d.Path, FormatBytes(d.Bytes), FormatBytes(d.NeededBytes), free)
+	}
+	if r.Expired != nil {
+		fmt.Fprintf(w, "retention\tthe first pass deletes %s\n", describeExpired(r.Expired))
 	}
 	fmt.Fprintf(w, "downtime\tabout %d s from Kafka's exit after a fresh prepare, %d s without\n", r.DowntimeSeconds, r.DowntimeNowSeconds)
 

@@ -144,6 +144,9 @@ func (x *exchange[O, V]) agree(ctx context.Context, offer *O, token string) (*V,
 	var rejected map[id.BrokerID]string
 	for {
 		statuses, absent := x.poll(ctx)
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
 		tokens := map[id.BrokerID]string{x.self: token}
 		for b, status := range statuses {
 			tokens[b] = status.Token
@@ -232,7 +235,7 @@ func (x *exchange[O, V]) status(ctx context.Context, b id.BrokerID) (status peer
 	case !slices.Equal(status.Participants, x.participants()):
 		err = fmt.Errorf("it expects brokers %v instead of %v; use the same --without and --nodes on all hosts", status.Participants, x.participants())
 	case status.Token == "":
-		err = errors.New("starting")
+		err = errors.New("not ready yet")
 	}
 	return status, err
 }

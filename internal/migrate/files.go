@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 
@@ -16,6 +17,54 @@ const (
 
 // removeAll durably deletes the paths that exist.
 func removeAll(paths []string) error { return changeAll(paths, os.RemoveAll) }
+
+// removeInOrder deletes a path. In a replica the last segment goes last, so that it still identifies the rest after a crash.
+func removeInOrder(path string) error {
+	if info, err := os.Lstat(path); err == nil && info.IsDir() {
+		entries, _ := os.ReadDir(path) // RemoveAll reports the error
+		for _, e := range entries {
+			if err := os.RemoveAll(filepath.Join(path, e.Name())); err != nil {
+				return err
+			}
+		}
+	}
+	return os.RemoveAll(path)
+}
+
+// moveBelow durably moves paths below from to the same relative paths below to.
+func moveBelow(paths []string, from, to string) error {
+	byDir := map[string][]string{}
+	for _, path := range paths {
+		dir, err := filepath.Rel(from, filepath.Dir(path))
+		if err != nil {
+			return err
+		}
+		byDir[dir] = append(byDir[dir], path)
+	}
+	for dir, paths := range byDir {
+		if err := moveAll(paths, filepath.Join(to, dir)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mergeInto durably moves the entries of from into to, and merges directories that both have.
+func mergeInto(from, to string) error {
+	entries, err := os.ReadDir(from)
+	var whole []string
+	for _, e := range entries {
+		if source, target := filepath.Join(from, e.Name()), filepath.Join(to, e.Name()); e.IsDir() && exists(target) {
+			err = cmp.Or(err, mergeInto(source, target))
+		} else {
+			whole = append(whole, source)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return moveAll(whole, to)
+}
 
 // moveAll durably moves the paths that exist into dir.
 func moveAll(paths []string, dir string) error {

@@ -20,6 +20,16 @@ func (f *Findings) warn(remedy, format string, args ...any) {
 	*f = append(*f, kafkameta.Finding{Message: fmt.Sprintf(format, args...), Remedy: remedy})
 }
 
+// Blockers counts the findings that are not warnings.
+func (f Findings) Blockers() (n int) {
+	for _, finding := range f {
+		if finding.Blocker {
+			n++
+		}
+	}
+	return n
+}
+
 // Err joins the blockers.
 func (f Findings) Err() (err error) {
 	for _, finding := range f {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +20,8 @@ type FinishReport struct {
 	Directories []string `json:"directories"`
 	Usage
 	Deleted bool `json:"deleted"`
+	// Kept has the paths that were not adopted, or not identified as the old system's.
+	Kept []string `json:"kept,omitempty"`
 }
 
 func (r *FinishReport) String() string {
@@ -26,8 +29,12 @@ func (r *FinishReport) String() string {
 	if r.Deleted {
 		verb = "deleted"
 	}
-	return fmt.Sprintf("%s: %s in %s (%s, of which %s are not shared with logs in use)\n",
+	text := fmt.Sprintf("%s: %s in %s (%s, of which %s are not shared with logs in use)\n",
 		verb, r.What, strings.Join(r.Directories, ", "), FormatBytes(r.Bytes), FormatBytes(r.ExclusiveBytes))
+	if len(r.Kept) > 0 {
+		text += "kept, because they are outside the log directories or barnabas has no copy: " + abbreviate(r.Kept) + "\n"
+	}
+	return text
 }
 
 // Finish deletes the files of whichever system is no longer in use, unless confirm returns an error.
@@ -49,7 +56,7 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 		if err != nil {
 			return nil, err
 		}
-		if paths, err = h.oldFiles(); err != nil {
+		if paths, r.Kept, err = h.oldFiles(); err != nil {
 			return nil, err
 		}
 		r.What = h.oldSystem() + "'s files"
@@ -69,7 +76,7 @@ func (h *Host) Finish(ctx context.Context, confirm func(question string) error) 
 	err := changeAll(paths, func(path string) error {
 		done += measure([]string{path}).Bytes
 		h.Progress("deleting", done, r.Bytes)
-		return errors.Join(os.RemoveAll(path), ctx.Err())
+		return errors.Join(removeInOrder(path), ctx.Err())
 	})
 	if err == nil && h.record.Phase == rolledBack {
 		err = h.removeHomes(&held)
@@ -129,29 +136,40 @@ func (s *Site) oldSystem() string {
 	return "Kafka"
 }
 
-// oldFiles lists what an adopted node keeps only for a rollback.
-func (s *Site) oldFiles() ([]string, error) {
-	paths := append([]string{s.file(stampFile), s.file(offerFile), s.file(znodesFile), s.file(adoptionFile), s.file(sharesDir)}, s.record.ZooKeeperDirs...)
+// oldFiles lists what an adopted node keeps only for a rollback, in the order of deletion, and what must stay.
+func (s *Site) oldFiles() (superseded, kept []string, err error) {
+	st, err := s.storedStamp()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an earlier Finish has deleted it
+		return nil, nil, err
+	}
+	v := inventory{superseded: s.onAllDisks(offerFile, znodesFile, adoptionFile, proposalFile, stagedFile, exportDir, sharesDir, retiredDir, kafkalog.ProgressDir)}
+	for _, dir := range s.record.ZooKeeperDirs {
+		entries, err := os.ReadDir(dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, nil, err
+		}
+		v.addFiles(dir, entries, func(name string) bool { return !s.record.SharedEnsemble && zooKeeperFileName.MatchString(name) })
+	}
 	for _, d := range s.disks {
-		if paths = append(paths, d.work(retiredDir), d.work(kafkalog.ProgressDir)); s.ZooKeeperOnly || !d.exists {
+		if s.ZooKeeperOnly || !d.exists {
 			continue
 		}
-		entries, err := kafkaEntries(d.source)
-		if err != nil {
-			return paths, err
+		if err := v.addLogDir(d.source, st); err != nil {
+			return nil, nil, err
 		}
-		paths = append(append(paths, entries...), filepath.Join(d.source, metaFile))
+		v.superseded = append(v.superseded, filepath.Join(d.source, metaFile))
 	}
-	return paths, nil
+	return append(v.superseded, s.file(stampFile)), v.kept, nil
 }
 
 // WatchOldFiles reports the disk space that Finish would free, and "" once it has run.
 func (n *Node) WatchOldFiles(ctx context.Context, report func(notice string)) {
 	const measureInterval = 5 * time.Minute
 	defer report("")
+	_ = n.site.removeExport() // of an abandoned rollback; Finish tries again
 	for measured := (time.Time{}); exists(n.site.file(stampFile)); {
 		if time.Since(measured) > measureInterval {
-			paths, _ := n.site.oldFiles() // a failed disk is reported elsewhere
+			paths, _, _ := n.site.oldFiles() // a failed disk is reported elsewhere
 			usage := measure(paths)
 			report(fmt.Sprintf("%s's old files hold %s, and %s more that retention cannot free. Once no rollback is needed, run `barnabas migrate finish` on this host.",
 				n.site.oldSystem(), FormatBytes(usage.ExclusiveBytes), FormatBytes(usage.Bytes-usage.ExclusiveBytes)))

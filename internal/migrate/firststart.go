@@ -116,7 +116,7 @@ func (n *Node) FirstStart(ctx context.Context, self state.Broker, waiting func(r
 	n.exchange.waiting = waiting
 	a, err := n.agree(ctx, self)
 	if errors.Is(err, errNotIncluded) {
-		return fmt.Errorf("%w: to add it, start it with an empty log.dirs, --replace and the flags that `barnabas cluster token` prints", err)
+		return fmt.Errorf("%w: to add it, move the contents of log.dirs aside and keep them, then start it with --replace and the flags that `barnabas cluster token` prints", err)
 	} else if err != nil {
 		return err
 	}
@@ -168,6 +168,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 		if i == 0 {
 			in.Properties = offer.Properties
 		}
+		in.Properties = kafkameta.LargerSizeLimit(in.Properties, offer.Properties)
 		fingerprints[b], in.Logs[b] = offer.Cluster.Fingerprint(), offer.Logs
 		in.Shares, in.Nodes = append(in.Shares, offer.Share), append(in.Nodes, offer.Node)
 		addr := joinAddress(offer.Node.Cluster.Host, int(offer.Node.Cluster.Port))
@@ -175,7 +176,7 @@ func (n *Node) decide(_ context.Context, offerOf func(id.BrokerID) (*adoptionOff
 	}
 	newest := in.Cluster.Fingerprint()
 	if outdated := slices.DeleteFunc(brokers, func(b id.BrokerID) bool { return fingerprints[b] == newest }); len(outdated) > 0 {
-		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted: stop barnabas there, "+
+		return nil, fmt.Errorf("topics or leaders changed in ZooKeeper after brokers %v were adopted, or their --exclude-topic differs: stop barnabas there, "+
 			"run `barnabas migrate adopt` again with ZooKeeper's final state, and start it", outdated)
 	}
 	result, err := kafkameta.Build(in)

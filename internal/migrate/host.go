@@ -37,26 +37,32 @@ type Host struct {
 	Waiting  func(reason string)
 }
 
-// Options are the operator's choices. Prepare and Adopt remember the first five.
+// Options are the operator's choices. Prepare and Adopt remember those of the first group.
 type Options struct {
 	Secret    string
 	Release   kafkameta.Release
 	Chroot    string
 	Nodes     map[id.BrokerID]string // the brokers' cluster ports
 	Overrides map[string]string
+	// ExcludedTopics and CorruptSegments replace the remembered lists unless they are nil.
+	ExcludedTopics, CorruptSegments []string
 
 	ZooKeeperFiles []string
 	Without        []id.BrokerID // permanently lost brokers, sorted
 	AcceptDataLoss bool
+	OverwriteKafka bool   // roll back although Kafka has run since the adoption
+	Unit           string // name of the node's systemd unit; empty if it has none
 }
 
 // dirs pairs Kafka's log directories with the directories of their imports.
-func (s *Site) dirs() (dirs []kafkalog.Dir) {
+func (s *Site) dirs() []kafkalog.Dir { return s.dirsOf(s.record.plan) }
+
+func (s *Site) dirsOf(p plan) (dirs []kafkalog.Dir) {
 	if s.ZooKeeperOnly {
 		return nil
 	}
 	for _, d := range s.disks {
-		dirs = append(dirs, kafkalog.Dir{Source: d.source, Target: d.work(importDir)})
+		dirs = append(dirs, kafkalog.Dir{Source: d.source, Target: d.work(importDir), Corrupt: p.CorruptSegments})
 	}
 	return dirs
 }

@@ -1,10 +1,7 @@
 package migrate
 
 import (
-	"errors"
-	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,78 +12,80 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
-const recoveryPointFile = "recovery-point-offset-checkpoint"
-
-var (
-	kafkaDirName  = regexp.MustCompile(`^.+-\d+(\.\w+-(delete|future|stray))?$`)
-	kafkaFileName = regexp.MustCompile(`^(\.kafka_cleanshutdown|.+-offset-checkpoint(\.tmp)?)$`)
+const (
+	recoveryPointFile = "recovery-point-offset-checkpoint"
+	highWatermarkFile = "replication-offset-checkpoint"
 )
 
-// kafkaEntries returns the paths of the replicas and checkpoints in a log directory.
-func kafkaEntries(dir string) (paths []string, err error) {
+// The names that Kafka and ZooKeeper give their files.
+var (
+	replicaDirName    = regexp.MustCompile(`^[\w.-]+-\d+(\.\w+-stray)?$`)
+	obsoleteDirName   = regexp.MustCompile(`^[\w.-]+-\d+\.[0-9a-f]+-(delete|future)$`)
+	checkpointName    = regexp.MustCompile(`^(\.kafka_cleanshutdown|(recovery-point|replication|log-start|cleaner)-offset-checkpoint(\.tmp)?)$`)
+	replicaFileName   = regexp.MustCompile(`^(\d{20}\.(log|index|timeindex|txnindex|snapshot)(\.(deleted|cleaned|swap))*|(leader-epoch-checkpoint|partition\.metadata)(\.tmp)?)$`)
+	zooKeeperFileName = regexp.MustCompile(`^((log|snapshot)\.[0-9a-f]+(\.gz|\.snappy)?|(accepted|current)Epoch(\.tmp)?)$`)
+)
+
+func isSegment(name string) bool {
+	return strings.HasSuffix(name, ".log") && replicaFileName.MatchString(name)
+}
+
+// inventory sorts the entries of the old system's directories.
+type inventory struct {
+	// superseded are files whose content barnabas has taken over, and directories that hold nothing else.
+	// No command moves or deletes any other path.
+	superseded []string
+	kept       []string
+}
+
+// addFiles adds the files of a directory, of which those that match are superseded.
+func (v *inventory) addFiles(dir string, entries []fs.DirEntry, matches func(name string) bool) {
+	var own, other []string
+	for _, e := range entries {
+		if path := filepath.Join(dir, e.Name()); !e.IsDir() && matches(e.Name()) {
+			own = append(own, path)
+		} else {
+			other = append(other, path)
+		}
+	}
+	if len(other) == 0 && kafkalog.Device(dir) == kafkalog.Device(filepath.Dir(dir)) { // not a mount point
+		own = []string{dir}
+	}
+	v.superseded, v.kept = append(v.superseded, own...), append(v.kept, other...)
+}
+
+// addLogDir identifies a replica by its last segment, which must be the one that was adopted.
+func (v *inventory) addLogDir(dir string, st stamp) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		pattern := kafkaDirName
-		if e.Type().IsRegular() {
-			pattern = kafkaFileName
+		name, path := e.Name(), filepath.Join(dir, e.Name())
+		obsolete := obsoleteDirName.MatchString(name)
+		if e.Type().IsRegular() && checkpointName.MatchString(name) {
+			v.superseded = append(v.superseded, path)
 		}
-		if pattern.MatchString(e.Name()) && !homeName.MatchString(e.Name()) {
-			paths = append(paths, filepath.Join(dir, e.Name()))
+		if e.Type().IsRegular() || homeName.MatchString(name) || !obsolete && !replicaDirName.MatchString(name) {
+			continue
+		}
+		files, err := os.ReadDir(path)
+		tail := tailOf(files)
+		adoptedTail, stamped := st.Tails[name]
+		switch {
+		case err != nil, slices.Contains(st.Kept, name), !obsolete && (tail != "" && tail != adoptedTail || !stamped && !hasReplicaFiles(files)):
+			v.kept = append(v.kept, path)
+		case e.Type() == fs.ModeSymlink: // nothing outside log.dirs is changed
+			target, _ := filepath.EvalSymlinks(path) // it has just been read
+			v.superseded, v.kept = append(v.superseded, path), append(v.kept, target)
+		default:
+			v.addFiles(path, files, func(file string) bool {
+				return replicaFileName.MatchString(file) && !slices.Contains(st.Kept, name+"/"+file)
+			})
 		}
 	}
-	return paths, err
+	return err
 }
 
-// stamp describes a stopped Kafka's files well enough to notice that it has run.
-type stamp struct {
-	Tails       map[string]string // name and size of each replica's last non-empty segment
-	Checkpoints []int64           // modification times in seconds
-}
-
-func (s *Site) stamp() (stamp, error) {
-	st := stamp{Tails: map[string]string{}}
-	for _, d := range s.dirs() {
-		replicas, err := kafkalog.ListReplicas(d.Source)
-		if err != nil {
-			return st, err
-		}
-		for tp, path := range replicas {
-			entries, err := os.ReadDir(path)
-			if err != nil {
-				return st, err
-			}
-			for _, e := range slices.Backward(entries) {
-				if !strings.HasSuffix(e.Name(), ".log") || tp.Topic == homeTopic {
-					continue
-				}
-				if info, err := e.Info(); err == nil && info.Size() > 0 {
-					st.Tails[partitionName(tp)] = fmt.Sprint(e.Name(), " ", info.Size())
-					break
-				}
-			}
-		}
-		for _, name := range []string{recoveryPointFile, "replication-offset-checkpoint", ".kafka_cleanshutdown"} {
-			if info, err := os.Stat(filepath.Join(d.Source, name)); err == nil {
-				st.Checkpoints = append(st.Checkpoints, info.ModTime().Unix())
-			}
-		}
-	}
-	return st, nil
-}
-
-// kafkaActivity reports whether Kafka has run since the adoption, and to which replicas it has written.
-func (s *Site) kafkaActivity() (ran bool, written []string, err error) {
-	var before stamp
-	now, err := s.stamp()
-	if err = errors.Join(err, readJSON(s.file(stampFile), &before)); err != nil {
-		return false, nil, err
-	}
-	for _, name := range slices.Sorted(maps.Keys(now.Tails)) {
-		if now.Tails[name] != before.Tails[name] {
-			written = append(written, name)
-		}
-	}
-	return len(written) > 0 || !slices.Equal(now.Checkpoints, before.Checkpoints), written, nil
+func hasReplicaFiles(entries []fs.DirEntry) bool {
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return replicaFileName.MatchString(e.Name()) })
 }
 
 // Usage is the disk space of old files.

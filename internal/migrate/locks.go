@@ -92,8 +92,9 @@ func (l *locks) takeKafka(dir string) error {
 }
 
 // ownerOf identifies the user that runs Kafka or ZooKeeper. The directory itself may be a mount point that belongs to root.
+// Checkpoints come first because Kafka keeps replacing them, whereas another user may have written meta.properties.
 func ownerOf(dir string) (platform.Inode, bool) {
-	for _, name := range []string{metaFile, recoveryPointFile, "version-2", lockFile, "."} {
+	for _, name := range []string{highWatermarkFile, recoveryPointFile, "version-2", metaFile, lockFile, "."} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return platform.InodeOf(info), true
 		}

@@ -196,6 +196,9 @@ func (h *Host) planZooKeeperPort(ctx context.Context, in *inspection) {
 	}
 	if rank := p.rank(p.Node); rank < len(local) {
 		p.Derived["zookeeper.listener"] = local[rank]
+		if p.SharedEnsemble && h.Properties["zookeeper.port"]+h.Properties["zookeeper.listener"] == "" {
+			in.findings.warn("if ZooKeeper keeps running for the other clusters, pass --override zookeeper.port=PORT", "barnabas needs ZooKeeper's address %s", local[rank])
+		}
 	} else {
 		p.Derived["zookeeper.port"] = "-1"
 	}

@@ -97,7 +97,7 @@ func TestLostLeader(t *testing.T) {
 		{replicas: ids{0}, isr: ids{0}, acceptLoss: true, blocker: "all replicas of a-0"},
 	} {
 		in := inspectionOf(kafkameta.Partition{Replicas: c.replicas, ISR: c.isr, Leader: id.NoBroker})
-		(&Host{Options: Options{Without: ids{0}, AcceptDataLoss: c.acceptLoss}}).excludeLost(in)
+		(&Host{Site: &Site{}, Options: Options{Without: ids{0}, AcceptDataLoss: c.acceptLoss}}).excludeLost(in)
 		if c.blocker != "" {
 			expectError(t, in.findings.Err(), c.blocker)
 			continue
@@ -135,4 +135,31 @@ func TestClusterIDMustMatchTheEnsemble(t *testing.T) {
 	h.record.Phase = rolledBack
 	noError(t, h.compareClusterID(in, ""))
 	expectEqual(t, len(in.findings), 1)
+}
+
+func TestRetiredBrokerLeavesTheChoiceToTheLogs(t *testing.T) {
+	type ids = []id.BrokerID
+	h := &Host{Site: &Site{}, Options: Options{Without: ids{9}}}
+	serving := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, ISR: ids{1, 2}, Leader: 1})
+	h.excludeLost(serving)
+	h.record.plan = serving.plan
+	stopped := inspectionOf(kafkameta.Partition{Replicas: ids{1, 2, 9}, Leader: id.NoBroker})
+	h.excludeLost(stopped)
+	noError(t, stopped.findings.Err())
+	expectEqual(t, stopped.cluster.Topics[0].Partitions[0].LastLeader(), id.NoBroker)
+}
+
+func TestExclusionsAreValidated(t *testing.T) {
+	for want, o := range map[string]Options{
+		"names no topic":     {ExcludedTopics: []string{"typo"}},
+		"cannot be excluded": {ExcludedTopics: []string{kafkameta.OffsetsTopic}},
+		"names no segment":   {CorruptSegments: []string{"a-0"}},
+		"has other replicas": {CorruptSegments: []string{"a-0/" + segment}},
+	} {
+		h, in := hostIn(t, prepared), inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{1, 2}})
+		h.Options = o
+		h.excludeTopics(in)
+		h.excludeCorrupt(in)
+		expectError(t, in.findings.Err(), want)
+	}
 }

@@ -40,7 +40,9 @@ type record struct {
 	Phase   phase `json:"phase"`
 	Disks   int   `json:"disks"`
 	plan
-	Rollbacks int `json:"rollbacks,omitempty"` // completed ones
+	// Imported means that the last Prepare has read all logs.
+	Imported  bool `json:"imported,omitempty"`
+	Rollbacks int  `json:"rollbacks,omitempty"` // completed ones
 	// Rollback lets a repeated rollback reach the other brokers without the node's data.
 	Rollback *rollbackPort `json:"rollback,omitempty"`
 }
@@ -59,6 +61,7 @@ type plan struct {
 	Nodes    map[id.BrokerID]string `json:"nodes,omitempty"` // Options.Nodes
 	Peers    map[id.BrokerID]string `json:"peers"`           // cluster ports of all participating brokers
 	Without  []id.BrokerID          `json:"without,omitempty"`
+	Retired  []id.BrokerID          `json:"retired,omitempty"`  // those of Without that were down while others led all their partitions
 	Hostname string                 `json:"hostname,omitempty"` // that Kafka advertised by default
 
 	ExcludedTopics []string `json:"excludedTopics,omitempty"`
@@ -70,6 +73,8 @@ type plan struct {
 	Derived   map[string]string `json:"derived"`
 	// ZooKeeperDirs are the version-2 directories of a ZooKeeper host.
 	ZooKeeperDirs []string `json:"zooKeeperDirs,omitempty"`
+	// SharedEnsemble means that ZooKeeper holds other Kafka clusters too.
+	SharedEnsemble bool `json:"sharedEnsemble,omitempty"`
 }
 
 func (s *Site) load() error {

@@ -13,7 +13,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
 	"github.com/barnabas-mq/barnabas/internal/tell"
-	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
 // swapGuard is not named like a partition, so Kafka refuses to start while its logs do not match ZooKeeper.
@@ -84,7 +83,7 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 			return nil, fmt.Errorf("the first start of this node was interrupted: run %s, stop it and repeat the rollback", h.command("server"))
 		}
 		if p == adopted && !h.ZooKeeperOnly && len(h.record.Peers) > 1 {
-			report.Findings.warn("if other brokers have served clients, empty this broker's log.dirs before starting Kafka", "barnabas never served here, so Kafka's files stay as they are")
+			report.Findings.warn("if other brokers have served clients, move the contents of this broker's log.dirs aside before starting Kafka, and keep them", "barnabas never served here, so Kafka's files stay as they are")
 		}
 	}
 	if !repeated && (h.record.Phase != started || h.ZooKeeperOnly) {
@@ -95,23 +94,19 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 			return nil, err
 		}
 	}
-	x, agreed, err := h.agreeOnRollback(ctx, report)
-	if x != nil {
-		defer x.port.Stop()
+	if h.record.Phase == started {
+		if err := h.requireKafkaIdle(); err != nil {
+			return nil, err
+		}
+	}
+	run := &rollbackRun{Host: h, report: report}
+	defer run.close()
+	agreed, err := run.agree(ctx)
+	if err == nil && h.record.Phase == started {
+		err = run.beginSwap(ctx, agreed)
 	}
 	if err != nil {
 		return nil, err
-	}
-	if h.record.Phase == started {
-		if err := vfs.EnsureDir(vfs.OS(), filepath.Join(h.disks[0].source, swapGuard)); err != nil {
-			return nil, err
-		}
-		if err := h.export(ctx, agreed, report); err != nil {
-			return nil, err
-		}
-		if err := h.enter(exported); err != nil {
-			return nil, err
-		}
 	}
 	if err := h.swap(); err != nil {
 		return nil, err
@@ -119,7 +114,7 @@ func (h *Host) Rollback(ctx context.Context) (*RollbackReport, error) {
 	if err := h.retire(); err != nil {
 		return nil, err
 	}
-	if repeated {
+	if x := run.commit; repeated {
 		x.linger(ctx, repeatLinger)
 	} else if x.self == x.participants()[0] {
 		x.linger(ctx, coordinatorLinger)
@@ -155,36 +150,6 @@ func (h *Host) Discard(confirm func(question string) error) (*RollbackReport, er
 
 func (h *Host) retired(d disk) string { return d.work(retiredDir, strconv.Itoa(h.record.Rollbacks)) }
 
-// swap replaces Kafka's old logs with the exported ones.
-func (h *Host) swap() error {
-	if h.record.Phase == exported {
-		for _, d := range h.disks {
-			if err := moveKafkaEntries(d.source, filepath.Join(h.retired(d), "kafka")); err != nil {
-				return err
-			}
-		}
-		if err := h.enter(vacated); err != nil {
-			return err
-		}
-	}
-	if h.record.Phase == vacated {
-		for _, d := range h.disks {
-			if err := moveKafkaEntries(d.work(exportDir), d.source); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func moveKafkaEntries(from, to string) error {
-	paths, err := kafkaEntries(from)
-	if err != nil {
-		return err
-	}
-	return moveAll(paths, to)
-}
-
 // retire sets the node's data aside until Finish, and deletes an import that no node has used.
 func (h *Host) retire() error {
 	if h.record.Phase == rolledBack {
@@ -194,7 +159,7 @@ func (h *Host) retire() error {
 		return err
 	}
 	for _, d := range h.disks {
-		if err := removeAll([]string{filepath.Join(d.source, swapGuard), d.work(importDir), d.work(sharesDir), d.work(exportDir)}); err != nil {
+		if err := removeAll([]string{filepath.Join(d.source, swapGuard), d.work(importDir), d.work(sharesDir), d.work(rehearsalDir), d.work(stagedFile), d.work(exportDir)}); err != nil {
 			return err
 		}
 		if _, err := os.Stat(d.data()); err == nil {

@@ -9,12 +9,12 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
+	"syscall"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkalog"
 	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
-	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/raftmeta"
@@ -51,8 +51,16 @@ func (h *Host) PreviewRollback(ctx context.Context) (*RollbackReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	h.rollbackPeers(view, &report.Findings)
-	return report, h.rehearse(ctx, offer.Snapshot, report)
+	if err := h.requireKafkaIdle(); err != nil {
+		report.Findings.block("", "%v", err)
+		return report, nil
+	}
+	var adoptedFrom adoptionOffer // ZooKeeper is not running
+	if err := readPacked(h.file(offerFile), &adoptedFrom); err != nil {
+		return nil, err
+	}
+	d := h.newRollbackDecision(offer.Snapshot, adoptedFrom.Cluster, h.rollbackPeers(view, &report.Findings))
+	return report, (&rollbackRun{Host: h}).export(ctx, d, report)
 }
 
 // readMetadata reads a Raft log that no node is using.
@@ -68,13 +76,36 @@ func readMetadata(dir string) (*rollbackOffer, *state.View, error) {
 	return offer, view, errors.Join(err, remains.Close())
 }
 
-// rehearse fills a dry-run report from this node's metadata and the znodes that it adopted.
-func (h *Host) rehearse(ctx context.Context, snapshot []byte, report *RollbackReport) error {
-	var offer adoptionOffer
-	if err := readPacked(h.file(offerFile), &offer); err != nil {
+// stagedExport marks the export directories as complete.
+type stagedExport struct {
+	Decision uint64 `json:",string"`
+	Report   RollbackReport
+}
+
+func (s *Site) removeExport() error {
+	if err := removeAll([]string{s.file(stagedFile)}); err != nil {
 		return err
 	}
-	return h.export(ctx, h.newRollbackDecision(snapshot, offer.Cluster), report)
+	return removeAll(s.onAllDisks(exportDir))
+}
+
+// stage exports the logs for a decision, unless an earlier run has. It leaves nothing behind if it fails.
+func (r *rollbackRun) stage(ctx context.Context, d *rollbackDecision) (*RollbackReport, error) {
+	if done := new(stagedExport); readJSON(r.file(stagedFile), done) == nil && done.Decision == d.ID {
+		return &done.Report, nil
+	}
+	staged := stagedExport{Decision: d.ID}
+	err := r.removeExport()
+	if err == nil {
+		err = r.export(ctx, d, &staged.Report)
+	}
+	if err == nil {
+		err = writeJSON(r.file(stagedFile), staged)
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.removeExport())
+	}
+	return &staged.Report, nil
 }
 
 // localReplicas returns, for each disk, the logs that view assigns to this broker.
@@ -104,14 +135,71 @@ func (h *Host) localReplicas(view *state.View) ([][]kafkalog.ExportReplica, erro
 	return replicas, nil
 }
 
+// planExport returns, for each disk, the replicas to export. A follower gets exactly its leader's
+// records, so that Kafka loses none whichever broker starts first.
+func (r *rollbackRun) planExport(d *rollbackDecision, view *state.View, plan *kafkameta.Rollback) ([][]kafkalog.ExportReplica, error) {
+	replicas, err := r.localReplicas(view)
+	if err != nil {
+		return nil, err
+	}
+	catchUp, found := r.commit != nil && d.Input.Present != nil, map[string]bool{}
+	for _, replica := range slices.Concat(replicas...) {
+		found[replicaName(replica.Topic, replica.Partition)] = true
+	}
+	for _, t := range plan.Topics {
+		for n, p := range t.Partitions {
+			if catchUp && !kafkameta.Internal(t.Name) && slices.Contains(p.Replicas, r.record.Node) && !found[replicaName(t.Name, int32(n))] {
+				i := n % len(replicas) // it was assigned after this broker had stopped
+				replicas[i] = append(replicas[i], kafkalog.ExportReplica{Topic: t.Name, Partition: int32(n), TopicID: t.ID})
+			}
+		}
+	}
+	for _, onDisk := range replicas {
+		for i := range onDisk {
+			e := &onDisk[i]
+			if e.Format, err = plan.Format(e.Topic); err != nil {
+				return nil, err
+			}
+			name, leader := replicaName(e.Topic, e.Partition), plan.Leader(e.Topic, e.Partition)
+			if position, ok := d.Leaders[name]; ok && leader != r.record.Node {
+				e.Leader = &position
+			}
+			if e.Leader != nil && catchUp {
+				e.Fetch = func(ctx context.Context, from kafkalog.Place) (kafkalog.Chunk, error) {
+					return r.fetchChunk(ctx, leader, chunkRequest{name, from})
+				}
+			}
+		}
+	}
+	return replicas, nil
+}
+
+func replicaName(topic string, partition int32) string {
+	return partitionName(id.TopicPartition{Topic: topic, Partition: partition})
+}
+
 // export writes Kafka's logs to the export directories, unless the report is a dry run.
-func (h *Host) export(ctx context.Context, d *rollbackDecision, report *RollbackReport) error {
+func (r *rollbackRun) export(ctx context.Context, d *rollbackDecision, report *RollbackReport) error {
 	view, plan, err := d.plan()
 	if err != nil {
 		return err
 	}
 	report.Findings, report.Restart = append(report.Findings, plan.Findings...), append(report.Restart, plan.Restart...)
-	replicas, err := h.localReplicas(view)
+	replicas, planErr := r.planExport(d, view, plan)
+	st, err := r.rollbackStamp(d.Input.Source)
+	if err = errors.Join(planErr, err); err != nil {
+		return err
+	}
+	generated, incoming := plan.Logs(r.record.Node), map[string]disk{}
+	for _, g := range generated {
+		incoming[replicaName(g.Topic, g.Partition)] = r.disks[0]
+	}
+	for i, disk := range r.disks {
+		for _, e := range replicas[i] {
+			incoming[replicaName(e.Topic, e.Partition)] = disk
+		}
+	}
+	staying, err := r.staying(st, incoming)
 	if err != nil {
 		return err
 	}
@@ -119,34 +207,27 @@ func (h *Host) export(ctx context.Context, d *rollbackDecision, report *Rollback
 	if report.DryRun {
 		step = "checking logs"
 	}
-	options := kafkalog.ExportOptions{DryRun: report.DryRun, Progress: func(done, total int64) { h.Progress(step, done, total) }}
-	generated, needed, losses := plan.Logs(h.record.Node), map[string]int64{}, map[string]kafkalog.Losses{}
-	for i, disk := range h.disks {
-		for j := range replicas[i] {
-			r := &replicas[i][j]
-			if r.Format, err = plan.Format(r.Topic); err != nil {
-				return err
-			}
-			if leader, ok := d.Leaders[filepath.Base(r.Path)]; ok && plan.Leader(r.Topic, r.Partition) != h.record.Node {
-				r.Leader = &leader
-			}
-		}
+	budget, losses := newSpaceBudget(kafkalog.WhileStopped), map[string]kafkalog.Losses{}
+	for i, disk := range r.disks {
+		options := kafkalog.ExportOptions{DryRun: report.DryRun, Staying: staying[i], Progress: func(done, total int64) { r.Progress(step, done, total) }}
 		results, err := kafkalog.Export(ctx, disk.work(exportDir), replicas[i], generated, options)
-		if err != nil {
+		if errors.Is(err, syscall.ENOSPC) {
+			return fmt.Errorf("%w (free some space; --dry-run reports how much is needed)", err)
+		} else if err != nil {
 			return err
 		}
 		generated = nil
-		mount := platform.MountPoint(disk.source)
-		for _, r := range results {
+		var needed int64
+		for _, result := range results {
 			report.Replicas++
-			report.WrittenBytes += r.WrittenBytes
-			needed[mount] += r.WrittenBytes
-			sum := losses[r.Topic]
-			sum.Add(r.Losses)
-			losses[r.Topic] = sum
+			report.WrittenBytes += result.WrittenBytes
+			needed += result.NeededBytes
+			sum := losses[result.Topic]
+			sum.Add(result.Losses)
+			losses[result.Topic] = sum
 		}
-		if _, free := platform.DiskUsage(disk.source); report.DryRun && free >= 0 && needed[mount] > free {
-			report.Findings.block("", "%v", spaceError(disk.source, needed[mount], free))
+		if err := budget.take(disk.source, needed, 0); err != nil && report.DryRun {
+			report.Findings.block("", "%v", err)
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {

@@ -27,6 +27,12 @@ func (s *Site) Configure(values map[string]string) (isAdopted bool, err error) {
 	if err := s.mayStart(); err != nil {
 		return false, err
 	}
+	s.Derive(values)
+	return true, nil
+}
+
+// Derive is Configure in any phase of a migration.
+func (s *Site) Derive(values map[string]string) {
 	_, hasPort := values["zookeeper.port"]
 	for key, value := range s.record.Derived {
 		if key != "zookeeper.listener" || !hasPort {
@@ -48,7 +54,6 @@ func (s *Site) Configure(values map[string]string) (isAdopted bool, err error) {
 		}
 	}
 	values["log.dirs"] = strings.Join(dirs, ",")
-	return true, nil
 }
 
 // DataDir returns the node's data directory inside an adopted log directory, and any other directory unchanged.

@@ -25,16 +25,19 @@ var homeName = regexp.MustCompile(`^` + homeTopic + `-\d+$`)
 
 // Entries of a disk's work directory. The files exist only on the first disk.
 const (
-	importDir  = partitionsDir  // converted logs, until the first start
-	exportDir  = "export"       // logs for Kafka, during a rollback
-	sharesDir  = "coordinators" // what Prepare has read of the internal topics
-	retiredDir = "retired"      // what rollbacks have replaced
+	importDir    = partitionsDir  // converted logs, until the first start
+	exportDir    = "export"       // logs for Kafka, during a rollback
+	sharesDir    = "coordinators" // what Prepare has read of the internal topics
+	rehearsalDir = "rehearsal"    // disposable copies
+	retiredDir   = "retired"      // what rollbacks have replaced
 
 	recordFile   = "state.json"
 	offerFile    = "offer.json.gz"
 	znodesFile   = "znodes.json.gz"
 	stampFile    = "kafka.json"
 	adoptionFile = "adoption.json.gz"
+	proposalFile = "proposal.json.gz"
+	stagedFile   = "export.json"
 	rollbackFile = "rollback.json.gz"
 )
 
@@ -127,6 +130,16 @@ func (s *Site) logDirs() (dirs []string) {
 
 // file returns a path in the first disk's work directory.
 func (s *Site) file(name string) string { return s.disks[0].work(name) }
+
+// onAllDisks returns the paths of entries in every work directory.
+func (s *Site) onAllDisks(names ...string) (paths []string) {
+	for _, name := range names {
+		for _, d := range s.disks {
+			paths = append(paths, d.work(name))
+		}
+	}
+	return paths
+}
 
 // requireDirs verifies that every directory can be read.
 func (s *Site) requireDirs() error {

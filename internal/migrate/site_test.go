@@ -9,7 +9,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/migrate/kafkameta"
 )
+
+const segment = "00000000000000000000.log"
 
 func noError(t *testing.T, err error) {
 	t.Helper()
@@ -59,10 +64,10 @@ func reopenHost(t *testing.T, dirs ...string) *Host {
 func hostIn(t *testing.T, p phase) *Host {
 	h := reopenHost(t, t.TempDir(), t.TempDir())
 	for i, d := range h.disks {
-		putFile(t, "kafka", d.source, "ab"[i:i+1]+"-0", "0.log")
+		putFile(t, "kafka", d.source, "ab"[i:i+1]+"-0", segment)
 		putFile(t, "0\n0\n", d.source, recoveryPointFile)
 		putFile(t, "broker.id=1001\n", d.source, metaFile)
-		putFile(t, "barnabas", d.data(partitionsDir, "a-0", "0.log"))
+		putFile(t, "barnabas", d.data(partitionsDir, "a-0", segment))
 		noError(t, os.MkdirAll(d.work(), 0o700))
 	}
 	st, err := h.stamp()
@@ -88,7 +93,7 @@ func TestNodeNoticesThatKafkaHasRun(t *testing.T) {
 	noError(t, h.enter(started))
 	noError(t, os.RemoveAll(filepath.Join(h.disks[0].source, "a-0")))
 	noError(t, guardError(h)) // nothing was written
-	putFile(t, "kafka and more", h.disks[1].source, "b-0", "0.log")
+	putFile(t, "kafka and more", h.disks[1].source, "b-0", segment)
 	expectError(t, guardError(h), "written to b-0")
 }
 
@@ -150,7 +155,7 @@ func TestInterruptedSwapContinues(t *testing.T) {
 	expectEqual(t, listDir(t, first.source), []string{"__barnabas-0", "a-0", metaFile})
 	expectEqual(t, listDir(t, first.source, "a-0"), []string{"exported.log"})
 	expectEqual(t, listDir(t, second.source), []string{"__barnabas-1", metaFile, "new-0"})
-	expectEqual(t, listDir(t, first.work(retiredDir, "0", "kafka", "a-0")), []string{"0.log"})
+	expectEqual(t, listDir(t, first.work(retiredDir, "0", "kafka", "a-0")), []string{segment})
 	expectEqual(t, listDir(t, second.work(retiredDir, "0")), []string{"data", "kafka"})
 
 	_, err := h.Finish(t.Context(), confirmed)
@@ -163,13 +168,13 @@ func TestFinishDeletesOnlyKafkasFiles(t *testing.T) {
 	d := h.disks[0]
 	putFile(t, "", d.source, "notes-1")
 	putFile(t, "", d.source, "lost+found", "x")
-	putFile(t, "", d.source, "gone-0.5f3a-delete", "0.log")
+	putFile(t, "", d.source, "gone-0.5f3a-delete", segment)
 	_, err := h.Finish(t.Context(), confirmed)
 	expectError(t, err, "has not served")
 	putFile(t, "cluster.id=c\n", d.data(metaFile))
 	_, err = h.Finish(t.Context(), func(string) error { return errors.New("declined") })
 	expectError(t, err, "declined")
-	expectEqual(t, listDir(t, d.source, "a-0"), []string{"0.log"})
+	expectEqual(t, listDir(t, d.source, "a-0"), []string{segment})
 	for range 2 {
 		_, err = h.Finish(t.Context(), confirmed)
 		noError(t, err)
@@ -179,4 +184,47 @@ func TestFinishDeletesOnlyKafkasFiles(t *testing.T) {
 	noError(t, guardError(h))
 	_, err = h.Discard(confirmed)
 	expectError(t, err, "is finished")
+}
+
+func TestUnidentifiedFilesStayInPlace(t *testing.T) {
+	for _, p := range []phase{started, exported} {
+		h := hostIn(t, p)
+		d := h.disks[0]
+		putFile(t, "only copy", d.source, "unassigned-0", segment)
+		st, err := h.stampOf(inspectionOf(kafkameta.Partition{Replicas: []id.BrokerID{0}}).cluster)
+		noError(t, errors.Join(err, writeJSON(h.file(stampFile), st)))
+		foreign := []string{"unassigned-0/" + segment, "copy-1/" + segment, "backup-2024/dump.sql", "a-0/notes.log", "my-offset-checkpoint"}
+		for _, name := range foreign {
+			putFile(t, "only copy", d.source, name)
+		}
+		noError(t, h.requireKafkaIdle())
+		if p == started {
+			putFile(t, "cluster.id=c\n", d.data(metaFile))
+		} else {
+			_, err = h.staying(st, map[string]disk{"unassigned-0": h.disks[1]})
+			expectError(t, err, "unassigned-0 out of log.dirs")
+			putFile(t, "", d.work(exportDir, "a-0", "exported.log"))
+			noError(t, errors.Join(os.Mkdir(h.disks[1].work(exportDir), 0o700), h.swap(), h.retire()))
+			foreign = append(foreign, "a-0/exported.log")
+		}
+		_, err = h.Finish(t.Context(), confirmed)
+		noError(t, err)
+		for _, name := range foreign {
+			if !exists(filepath.Join(d.source, name)) {
+				t.Errorf("%s: %s is gone", p, name)
+			}
+		}
+		expectEqual(t, exists(filepath.Join(d.source, "a-0", segment)), false)
+	}
+}
+
+func TestRollbackRefusesAfterKafkaHasRun(t *testing.T) {
+	h := hostIn(t, started)
+	putFile(t, "0\n0\n", h.disks[0].source, highWatermarkFile)
+	_, err := h.Rollback(t.Context())
+	expectError(t, err, "may have changed topics")
+	putFile(t, "records", h.disks[0].source, "new-0", segment)
+	_, err = h.Rollback(t.Context())
+	expectError(t, err, "has written to new-0")
+	expectError(t, h.mayImport(), "--discard")
 }

@@ -46,10 +46,11 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 	if in.plan.Chroot, err = h.chroot(tree); err != nil {
 		return nil, err
 	}
-	if in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot); err != nil {
+	if in.cluster, err = kafkameta.Parse(tree, in.plan.Chroot, h.remembered(h.ExcludedTopics, h.record.ExcludedTopics)...); err != nil {
 		return nil, err
 	}
 	in.plan.ClusterID, in.findings = in.cluster.ID(), slices.Clone(in.cluster.Findings)
+	in.plan.SharedEnsemble = len(in.cluster.Others) > 0
 	if a := h.Config.Authorizer; a != nil {
 		in.findings = append(in.findings, in.cluster.AccessFindings(a.SuperUsers, a.Open)...)
 	}
@@ -57,6 +58,8 @@ func (h *Host) inspect(ctx context.Context) (*inspection, error) {
 		return nil, err
 	}
 	h.excludeLost(in)
+	h.excludeTopics(in)
+	h.excludeCorrupt(in)
 	if !h.ZooKeeperOnly {
 		if err := h.compareReplicas(in); err != nil {
 			return nil, err
@@ -98,6 +101,9 @@ func (h *Host) mayImport() error {
 	case h.record.Phase == finished:
 		return fmt.Errorf("the migration of this host is finished: start the node with %s", h.command("server"))
 	case h.formed() && (!h.ZooKeeperOnly || h.registered()):
+		if err := h.requireKafkaIdle(); errors.Is(err, errKafkaHasRun) {
+			return fmt.Errorf("this host is already adopted, and %w", err)
+		}
 		return fmt.Errorf("this host is already adopted and barnabas has run on it: start the node with %s, or return to Kafka with %s",
 			h.command("server"), h.command("migrate rollback"))
 	case h.record.Phase == "" && exists(h.disks[0].data(raftDir)):
@@ -174,6 +180,12 @@ func (in *inspection) assigned() map[id.TopicPartition]kafkameta.Partition {
 	return partitions
 }
 
+// includes selects the replicas that this broker adopts.
+func (in *inspection) includes() func(id.TopicPartition) bool {
+	assigned := in.assigned()
+	return func(tp id.TopicPartition) bool { _, ok := assigned[tp]; return ok }
+}
+
 // compareReplicas checks ZooKeeper's assignment against the log directories.
 func (h *Host) compareReplicas(in *inspection) error {
 	absent, matches := in.assigned(), 0
@@ -188,7 +200,7 @@ func (h *Host) compareReplicas(in *inspection) error {
 			delete(absent, tp)
 			switch {
 			case strings.HasPrefix(tp.Topic, "__"): // every cluster has the internal topics
-			case assigned:
+			case assigned, slices.Contains(in.cluster.Excluded, tp.Topic):
 				matches++
 			default:
 				stray = append(stray, partitionName(tp))
@@ -206,47 +218,12 @@ func (h *Host) compareReplicas(in *inspection) error {
 		in.findings.block(wrongEnsemble+"; if they are leftovers, move them out of log.dirs",
 			"the ZooKeeper ensemble assigns none of this broker's partitions to it (%s), so it probably belongs to another cluster", abbreviate(stray))
 	} else if len(stray) > 0 {
-		in.findings.warn("copy them before `migrate finish` if you need them", "these directories are not assigned to this broker and will not be adopted: %s", abbreviate(stray))
+		in.findings.warn("they stay where they are", "these directories are not assigned to this broker and will not be adopted: %s", abbreviate(stray))
 	}
 	if len(missing) > 0 {
-		in.findings.block("mount all of log.dirs, or "+wrongEnsemble, "broker %d is the last leader of %s in the ZooKeeper ensemble, but has no such logs", in.plan.Node, abbreviate(missing))
+		in.findings.block("mount all of log.dirs, leave the topic out with --exclude-topic, or "+wrongEnsemble, "broker %d is the last leader of %s in the ZooKeeper ensemble, but has no such logs", in.plan.Node, abbreviate(missing))
 	}
 	return nil
-}
-
-// excludeLost moves leadership away from the brokers of --without.
-func (h *Host) excludeLost(in *inspection) {
-	if in.plan.Without = h.Without; len(h.Without) == 0 {
-		return
-	}
-	lost := func(b id.BrokerID) bool { return slices.Contains(h.Without, b) }
-	var unclean, gone []string
-	for _, t := range in.cluster.Topics {
-		for i := range t.Partitions {
-			p, name := &t.Partitions[i], partitionName(id.TopicPartition{Topic: t.Name, Partition: int32(i)})
-			inSync, alive := slices.DeleteFunc(slices.Clone(p.ISR), lost), slices.DeleteFunc(slices.Clone(p.Replicas), lost)
-			switch {
-			case len(alive) == len(p.Replicas):
-			case slices.Contains(alive, p.LastLeader()):
-				p.Leader, p.ISR = p.LastLeader(), inSync
-			case len(inSync) > 0:
-				p.Leader, p.ISR = inSync[0], inSync
-			case len(alive) > 0:
-				p.Leader, p.ISR, unclean = alive[0], alive[:1], append(unclean, name)
-			default:
-				gone = append(gone, name)
-			}
-		}
-	}
-	const outOfSync = "no remaining replica of %s is in sync, so the newest records may be lost"
-	if len(unclean) > 0 && h.AcceptDataLoss {
-		in.findings.warn("", outOfSync, abbreviate(unclean))
-	} else if len(unclean) > 0 {
-		in.findings.block("restore the broker, or add --accept-data-loss on every host", outOfSync, abbreviate(unclean))
-	}
-	if len(gone) > 0 {
-		in.findings.block("start an empty Kafka broker with the lost ID, and migrate it with the others", "all replicas of %s are on the brokers of --without", abbreviate(gone))
-	}
 }
 
 func partitionName(tp id.TopicPartition) string { return fmt.Sprintf("%s-%d", tp.Topic, tp.Partition) }

@@ -26,8 +26,8 @@ func (m Bookmark) Valid(dir string) bool {
 }
 
 // ReadRecords calls fn for each record and transaction marker after the bookmark, in offset order, and advances the bookmark. Kafka may be
-// running. The arguments are valid until fn returns. A rate of 0 means no limit.
-func (m *Bookmark) ReadRecords(ctx context.Context, dir string, bytesPerSecond int64, fn func(record.Batch, *record.Record) error) error {
+// running. The arguments are valid until fn returns. A rate of 0 means no limit. corrupt is as in Dir.
+func (m *Bookmark) ReadRecords(ctx context.Context, dir string, bytesPerSecond int64, fn func(record.Batch, *record.Record) error, corrupt ...string) error {
 	dir = filepath.Clean(dir)
 	checkpoints, err := readCheckpoints(filepath.Dir(dir))
 	if err != nil {
@@ -47,7 +47,7 @@ func (m *Bookmark) ReadRecords(ctx context.Context, dir string, bytesPerSecond i
 		})
 	}
 	for attempt := 1; ; attempt++ {
-		segments, err := listSegments(dir, from)
+		segments, err := listSegments(dir, from, corrupt)
 		for i := 0; err == nil && i < len(segments); i++ {
 			err = r.eachAfter(*m, segments[i], checkpoints.intactTo(tp), deliver)
 		}

@@ -21,12 +21,6 @@ type Position struct {
 	Epochs []log.EpochStart `json:"epochs"`
 }
 
-// ReadPosition describes a replica of a stopped node. It reads only the newest segment.
-func ReadPosition(dir string) (Position, error) {
-	e, err := log.ReadExtent(vfs.OS(), dir)
-	return Position{e.Start, e.End, e.Epochs}, err
-}
-
 // commonEnd returns the end of the latest leader epoch that both logs have, in the log where it is shorter (KIP-101), or 0.
 func (p Position) commonEnd(other Position) id.Offset {
 	for i, e := range slices.Backward(p.Epochs) {
@@ -49,10 +43,12 @@ type ExportReplica struct {
 	Topic     string
 	Partition int32
 	TopicID   id.TopicID
-	Path      string
+	Path      string // empty if the broker has no log of it yet
 	Format    Format
 	// Leader, unless nil, limits the export to the records that the leader has too.
 	Leader *Position
+	// Fetch, unless nil, reads the Leader's log. The export then has all of the leader's records.
+	Fetch func(context.Context, Place) (Chunk, error)
 }
 
 // GeneratedLog is a partition of one of Kafka's internal topics.
@@ -76,6 +72,8 @@ type GeneratedBatch struct {
 type ExportOptions struct {
 	// DryRun computes the result and writes nothing.
 	DryRun bool
+	// Staying has the paths of Kafka's replicas that remain beside the export. They keep their checkpoints.
+	Staying []string
 	// Progress, unless nil, receives byte counts. Calls are frequent and never concurrent.
 	Progress func(done, total int64)
 }
@@ -87,8 +85,10 @@ type Exported struct {
 	Start     id.Offset `json:"start"`
 	End       id.Offset `json:"end"`
 	// WrittenBytes excludes hard-linked segments.
-	WrittenBytes int64  `json:"writtenBytes"`
-	Losses       Losses `json:"losses"`
+	WrittenBytes int64 `json:"writtenBytes"`
+	// NeededBytes adds an estimate for indexes and small files.
+	NeededBytes int64  `json:"neededBytes"`
+	Losses      Losses `json:"losses"`
 }
 
 // Export durably writes a Kafka log directory, except for meta.properties. logDir is a staging directory: partition directories that
@@ -136,7 +136,7 @@ func Export(ctx context.Context, logDir string, replicas []ExportReplica, genera
 	if opts.DryRun {
 		return results, nil
 	}
-	return results, errors.Join(writeCheckpoints(fsys, logDir, results), fsys.Flush())
+	return results, errors.Join(writeCheckpoints(fsys, logDir, results, opts.Staying), fsys.Flush())
 }
 
 func openStaging(logDir string) (*vfs.Deferred, error) {
@@ -157,13 +157,24 @@ func openStaging(logDir string) (*vfs.Deferred, error) {
 }
 
 // writeCheckpoints marks all records as flushed and committed.
-func writeCheckpoints(fsys vfs.FS, logDir string, logs []Exported) error {
+func writeCheckpoints(fsys vfs.FS, logDir string, logs []Exported, staying []string) error {
 	starts, ends := offsets{}, offsets{}
 	for _, l := range logs {
 		tp := id.TopicPartition{Topic: l.Topic, Partition: l.Partition}
 		starts[tp], ends[tp] = l.Start, l.End
 	}
 	for name, content := range map[string]offsets{recoveryPointFile: ends, highWatermarkFile: ends, logStartFile: starts} {
+		if len(staying) > 0 {
+			old, err := readOffsets(filepath.Join(filepath.Dir(staying[0]), name))
+			if err != nil {
+				return err
+			}
+			for _, path := range staying {
+				if tp, ok := parseReplicaName(filepath.Base(path)); ok {
+					content[tp] = old[tp]
+				}
+			}
+		}
 		if err := vfs.WriteFileAtomic(fsys, filepath.Join(logDir, name), content.encode()); err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"path/filepath"
 	"slices"
@@ -24,6 +23,7 @@ type logExport struct {
 	codecs  *record.Codecs
 	buffer  []byte
 	result  Exported
+	ownEnd  id.Offset // where the replica's own batches end, and those of the leader begin
 
 	// For formats without transactions: the transactions whose records are left out, by producer ID.
 	aborted   map[int64][]abortedTransaction
@@ -39,55 +39,73 @@ func newLogExport(fsys *vfs.Deferred, logDir string, tp id.TopicPartition, topic
 		aborted: map[int64][]abortedTransaction{}, undecided: openTransactions{}}
 }
 
-func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *meter) error {
-	extent, err := log.ReadExtent(vfs.OS(), r.Path)
-	if err != nil {
-		return err
+func (e *logExport) replica(ctx context.Context, r ExportReplica, progress *meter) (err error) {
+	own := &StoppedLog{}
+	if r.Path != "" {
+		if own, err = ReadStoppedLog(r.Path); err != nil {
+			return err
+		}
 	}
-	e.result.Start, e.result.End = extent.Start, extent.End
+	e.result.Start, e.result.End, e.ownEnd = own.Start, own.End, own.End
 	if r.Leader != nil {
-		e.limitTo(Position{extent.Start, extent.End, extent.Epochs}.commonEnd(*r.Leader), r.Leader)
+		e.limitTo(own.commonEnd(*r.Leader), r.Leader)
+	}
+	epochs := own.Epochs
+	if r.Fetch != nil {
+		e.result.End, epochs = r.Leader.End, r.Leader.Epochs
 	}
 	if e.format.Magic < 2 {
 		if err := e.findUncommitted(ctx, r); err != nil {
 			return err
 		}
 	}
-	current, active := id.Offset(-1), slices.Max(slices.Collect(maps.Keys(extent.Files)))
+	current, active := id.Offset(-1), id.Offset(0)
+	for base := range own.files {
+		active = max(active, base)
+	}
 	err = e.eachBatch(ctx, r.Path, func(segment id.Offset, b record.Batch) error {
 		progress.advance(int64(len(b)))
 		if segment != current {
-			base := segment
-			if e.format.Magic < 2 { // releases before 0.11 take the log start offset from the first file name
-				base = max(base, e.result.Start)
-			}
 			current = segment
-			if err := e.writer.roll(base, filepath.Join(r.Path, extent.Files[segment]), e.format.Magic == 2 && segment != active); err != nil {
+			if err := e.writer.roll(e.segmentBase(segment), filepath.Join(r.Path, own.files[segment]), e.format.Magic == 2 && segment != active); err != nil {
 				return err
 			}
 		}
 		return e.add(b)
 	})
+	if err == nil {
+		err = e.catchUp(ctx, r)
+	}
 	if err != nil {
 		return err
 	}
-	return e.close(extent.Epochs)
+	return e.close(epochs)
+}
+
+// segmentBase accounts for releases before 0.11, which take the log start offset from the first file name.
+func (e *logExport) segmentBase(base id.Offset) id.Offset {
+	if e.format.Magic < 2 {
+		return max(base, e.result.Start)
+	}
+	return base
 }
 
 // limitTo lowers the end offset. A replica of which nothing remains begins at the leader's log start offset.
 func (e *logExport) limitTo(end id.Offset, leader *Position) {
+	e.result.Start = max(e.result.Start, leader.Start)
 	if e.result.End = min(e.result.End, end); e.result.End <= e.result.Start {
 		e.result.Start, e.result.End = leader.Start, leader.Start
 	}
+	e.ownEnd = e.result.End
 }
 
-// eachBatch verifies the log in dir and calls fn for its batches below the end offset.
+// eachBatch verifies the log in dir and calls fn for its batches below ownEnd.
 func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment id.Offset, b record.Batch) error) error {
-	if e.result.Start == e.result.End {
+	if e.result.Start == e.ownEnd {
 		return nil
 	}
 	found, err := log.Inspect(vfs.OS(), dir, func(segment id.Offset, _ int64, b record.Batch) error {
-		if err := ctx.Err(); err != nil || b.LastOffset() >= e.result.End || e.format.Magic < 2 && b.LastOffset() < e.result.Start {
+		if err := ctx.Err(); err != nil || b.LastOffset() >= e.ownEnd || e.format.Magic < 2 && b.LastOffset() < e.result.Start {
 			return err
 		}
 		return fn(segment, b)
@@ -100,12 +118,16 @@ func (e *logExport) eachBatch(ctx context.Context, dir string, fn func(segment i
 
 // findUncommitted finds the aborted and open transactions. In a format without markers their records would appear committed.
 func (e *logExport) findUncommitted(ctx context.Context, r ExportReplica) error {
-	err := e.eachBatch(ctx, r.Path, func(_ id.Offset, b record.Batch) error {
+	note := func(_ id.Offset, b record.Batch) error {
 		if t, aborted := e.undecided.update(b); aborted {
 			e.aborted[b.ProducerID()] = append(e.aborted[b.ProducerID()], t)
 		}
 		return nil
-	})
+	}
+	err := e.eachBatch(ctx, r.Path, note)
+	if err == nil {
+		err = e.eachFetched(ctx, r, func(c Chunk, b record.Batch) error { return note(c.Next.Segment, b) })
+	}
 	if r.Leader != nil && e.result.End < r.Leader.End { // only the leader knows how the open ones ended
 		e.limitTo(e.undecided.stableOffset(e.result.End), r.Leader)
 	}
@@ -155,7 +177,7 @@ func (e *logExport) close(epochs []log.EpochStart) error {
 		epochs = nil
 	}
 	err := e.writer.close(e.result.End, epochs, e.topicID)
-	e.result.WrittenBytes = e.writer.written
+	e.result.WrittenBytes, e.result.NeededBytes = e.writer.written, e.writer.written+e.writer.overhead
 	return err
 }
 

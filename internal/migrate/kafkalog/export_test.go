@@ -1,9 +1,11 @@
 package kafkalog
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
@@ -77,10 +79,10 @@ func TestExportStopsAtDivergence(t *testing.T) {
 	k.header.LeaderEpoch = 6
 	k.produce(5)
 	k.finish()
-	own, err := ReadPosition(k.imported())
+	own, err := ReadStoppedLog(k.imported())
 	check(t, err)
 	for want, leader := range map[int]Position{
-		20: own,
+		20: own.Position,
 		6:  {End: 30, Epochs: []log.EpochStart{{Epoch: 5}, {Epoch: 7, Start: 6}}},
 		0:  {End: 30, Epochs: []log.EpochStart{{Epoch: 7}}},
 	} {
@@ -116,5 +118,55 @@ func TestDryRunDuringRetention(t *testing.T) {
 	results, err := Export(t.Context(), t.TempDir(), []ExportReplica{{Path: k.imported(), Format: Format{Magic: 2}}}, nil, options)
 	if err != nil || results[0].Start != 4 {
 		t.Errorf("got %+v, %v", results, err)
+	}
+}
+
+func TestExportCompletesAFollower(t *testing.T) {
+	steps := []func(*fakeBroker){
+		func(k *fakeBroker) { k.produce(2) },
+		func(k *fakeBroker) { k.roll(); k.produceInTransaction(1, 0); k.produceInTransaction(2, 0) },
+		func(k *fakeBroker) { k.endTransaction(1, false); k.roll(); k.endTransaction(2, true) },
+		func(k *fakeBroker) { k.header.LeaderEpoch = 9; k.produceInTransaction(3, 0); k.produce(1) },
+	}
+	for _, start := range []id.Offset{0, 5} {
+		build := func(n int, last func(*fakeBroker)) *fakeBroker {
+			k := newBroker(t, 2)
+			for _, step := range steps[:n] {
+				step(k)
+			}
+			last(k)
+			k.finish()
+			return k
+		}
+		leader := build(len(steps), func(k *fakeBroker) { k.checkpoint(logStartFile, start) })
+		paths := []string{""}
+		for n := range len(steps) + 1 {
+			diverge := func(k *fakeBroker) { k.header.LeaderEpoch++; k.value = "diverged"; k.produce(9) }
+			paths = append(paths, build(n, func(*fakeBroker) {}).imported(), build(n, diverge).imported())
+		}
+		leader.expectEqualExports(paths, Format{Magic: 0})
+		leader.expectEqualExports(paths, Format{Magic: 2})
+	}
+	large := newBroker(t, 2)
+	large.value = strings.Repeat("x", chunkBytes/4)
+	large.produce(3)
+	large.finish()
+	large.expectEqualExports([]string{""}, Format{Magic: 2})
+}
+
+// expectEqualExports exports the logs at paths as followers of k.
+func (k *fakeBroker) expectEqualExports(paths []string, format Format) {
+	t := k.t
+	wantDir, want := k.export(format, nil)
+	leader, err := ReadStoppedLog(k.imported())
+	check(t, err)
+	for i, path := range paths {
+		dir := t.TempDir()
+		got, err := Export(t.Context(), dir, []ExportReplica{{Topic: "events", Path: path, Format: format, Leader: &leader.Position,
+			Fetch: func(_ context.Context, from Place) (Chunk, error) { return leader.Chunk(from) }}}, nil, ExportOptions{})
+		if err != nil || got[0].Start != want.Start || got[0].End != want.End {
+			t.Fatalf("follower %d: got %+v, want %+v: %v", i, got, want, err)
+		}
+		sameRecords(t, readKafka(t, filepath.Join(dir, "events-0")), readKafka(t, wantDir))
 	}
 }

@@ -29,6 +29,7 @@ type kafkaWriter struct {
 	producers producerState
 	segment   *kafkaSegment
 	written   int64
+	overhead  int64 // bytes of indexes and partly used blocks
 }
 
 // kafkaSegment is the segment being written.
@@ -37,6 +38,7 @@ type kafkaSegment struct {
 	size       int64
 	source     string // the file that the records come from, if any
 	sourceInfo fs.FileInfo
+	modTime    time.Time // zero for the time of the export
 	// linking means that the content so far equals the beginning of source, and has not been written.
 	linking bool
 	file    vfs.File
@@ -65,7 +67,9 @@ func (w *kafkaWriter) roll(base id.Offset, source string, link bool) (err error)
 	}
 	w.segment = &kafkaSegment{base: base, source: source, linking: true, maxTimestamp: record.NoTimestamp, indexedTimestamp: record.NoTimestamp}
 	if source != "" {
-		w.segment.sourceInfo, err = os.Stat(source)
+		if w.segment.sourceInfo, err = os.Stat(source); err == nil {
+			w.segment.modTime = w.segment.sourceInfo.ModTime()
+		}
 	}
 	if err != nil || link {
 		return err
@@ -85,7 +89,7 @@ func (w *kafkaWriter) stopLinking() (err error) {
 	if s.file, err = w.fs.Create(w.path(".log")); err != nil {
 		return err
 	}
-	s.output = bufio.NewWriterSize(spaceGuard{vfs.NewWriter(s.file, 0), w.dir}, bufferSize/4)
+	s.output = bufio.NewWriterSize(spaceGuard{vfs.NewWriter(s.file, 0), w.dir, WhileStopped}, bufferSize/4)
 	if s.size == 0 {
 		return nil
 	}
@@ -153,8 +157,12 @@ func (w *kafkaWriter) seal() error {
 			return err
 		}
 	}
-	if w.fs == nil {
+	overhead := int64(len(s.index)+len(s.timeIndex)+len(s.txnIndex)) + segmentOverhead/2
+	if w.overhead += overhead; w.fs == nil {
 		return nil
+	}
+	if err := Reserve(WhileStopped).Require(w.dir, overhead); err != nil {
+		return err
 	}
 	s.indexTimestamp()
 	err := vfs.WriteTail(w.fs, w.path(".index"), 0, s.index)
@@ -174,10 +182,10 @@ func (w *kafkaWriter) finishCopy() error {
 		return err
 	}
 	err := errors.Join(s.output.Flush(), s.file.Sync(), s.file.Close())
-	if s.file = nil; err != nil || s.sourceInfo == nil {
+	if s.file = nil; err != nil || s.modTime.IsZero() {
 		return err
 	}
-	return os.Chtimes(w.path(".log"), time.Time{}, s.sourceInfo.ModTime())
+	return os.Chtimes(w.path(".log"), time.Time{}, s.modTime)
 }
 
 // close ends the log with an empty active segment. That fixes the log end offset even if the last records were left out, and it is the

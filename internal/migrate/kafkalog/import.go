@@ -15,7 +15,11 @@ import (
 )
 
 // Dir pairs one of Kafka's log directories with the directory that receives its replicas. Hard links need both on the same mount.
-type Dir struct{ Source, Target string }
+type Dir struct {
+	Source, Target string
+	// Corrupt names the segments whose invalid batches are left out, as SegmentKey does.
+	Corrupt []string
+}
 
 // listSource is listLogDir without the directory that contains the target, which may be named like a replica.
 func (d Dir) listSource() (replicas map[id.TopicPartition]string, ignored []string, err error) {
@@ -43,9 +47,12 @@ type Stats struct {
 	ReadBytes    int64 `json:"readBytes"`
 	LinkedBytes  int64 `json:"linkedBytes"`
 	WrittenBytes int64 `json:"writtenBytes"`
+	// ExcludedOffsets are missing from the segments of Dir.Corrupt.
+	ExcludedOffsets int64 `json:"excludedOffsets,omitempty"`
 }
 
 // Prepare imports the current content of Kafka's logs while Kafka runs. A later call imports only what has changed.
+// It leaves no hard links, which would keep Kafka's retention from freeing space: Finish makes them.
 // It must not be called once a node has used a target directory, because it discards whatever the source does not have.
 func Prepare(ctx context.Context, dirs []Dir, opts Options) (Stats, error) {
 	_, stats, err := (&importRun{opts: opts}).run(ctx, dirs)
@@ -100,6 +107,7 @@ func (run *importRun) run(ctx context.Context, dirs []Dir) (summaries []Summary,
 	stats.Replicas = len(order)
 	for _, w := range pool {
 		stats.ReadBytes += w.stats.ReadBytes
+		stats.ExcludedOffsets += w.stats.ExcludedOffsets
 		stats.LinkedBytes += w.stats.LinkedBytes
 		stats.WrittenBytes += w.stats.WrittenBytes
 	}
@@ -113,6 +121,13 @@ func (run *importRun) run(ctx context.Context, dirs []Dir) (summaries []Summary,
 		}
 	}
 	return summaries, stats, nil
+}
+
+func (run *importRun) reserve() Reserve {
+	if run.final {
+		return WhileStopped
+	}
+	return WhileServing
 }
 
 func (run *importRun) includes(tp id.TopicPartition) bool {

@@ -61,7 +61,7 @@ func (r *replicaImport) do(ctx context.Context, w *importWorker) error {
 }
 
 func (r *replicaImport) update() error {
-	sources, err := listSegments(r.source, r.checkpoints.logStart[r.tp])
+	sources, err := listSegments(r.source, r.checkpoints.logStart[r.tp], r.target.Corrupt)
 	if err != nil {
 		return err
 	}
@@ -94,6 +94,14 @@ func (r *replicaImport) update() error {
 			}
 		}
 	}
+	for i, s := range done {
+		if end := sources[i].next; s.Salvaged {
+			if sources[i].active() {
+				end = max(s.Cursor.Offset, r.checkpoints.intactTo(r.tp))
+			}
+			r.stats.ExcludedOffsets += int64(end - s.Base - s.Covered)
+		}
+	}
 	if !r.run.final {
 		return nil
 	}
@@ -111,7 +119,7 @@ func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentSta
 		if s, ok := imported[source.base]; ok && !s.Synthetic && r.filesIntact(&s, source, names) && s.isPrefixOf(source) {
 			kept = append(kept, s)
 			for _, p := range s.Parts {
-				for _, name := range p.Files() {
+				for _, name := range s.ownFiles(p) {
 					needed[name] = true
 				}
 			}
@@ -128,25 +136,41 @@ func (r *replicaImport) keepReusable(sources []sourceSegment) (kept []segmentSta
 	return kept, r.target.fs.SyncDir(r.dir)
 }
 
+// ownFiles returns the names of a part's files, except for a link to the source.
+func (s *segmentState) ownFiles(p part) []string {
+	if s.Linked {
+		return p.Files()[1:]
+	}
+	return p.Files()
+}
+
 // filesIntact reports whether the target still has what s describes. A copy may be longer, if a run was killed while extending it.
 func (r *replicaImport) filesIntact(s *segmentState, source sourceSegment, names []string) bool {
 	for _, p := range s.Parts {
-		for _, name := range p.Files() {
+		for _, name := range s.ownFiles(p) {
 			if _, found := slices.BinarySearch(names, name); !found {
 				return false
 			}
 		}
-		info, err := os.Stat(r.logPath(p.Base))
-		switch {
-		case err != nil || info.Size() < p.Size:
-			return false
-		case s.Linked:
-			return !source.active() && info.Size() == p.Size && os.SameFile(info, source.info)
-		case platform.HardLinked(info):
+		if s.Linked {
+			return s.sameFile(source)
+		}
+		if info, err := os.Stat(r.logPath(p.Base)); err != nil || info.Size() < p.Size || platform.HardLinked(info) {
 			return false
 		}
 	}
 	return true
+}
+
+// relink reports whether it has linked a segment that an earlier run indexed.
+func (r *replicaImport) relink(source sourceSegment) bool {
+	path := r.logPath(source.base)
+	if !source.linkAs(path) {
+		return false
+	}
+	r.stats.LinkedBytes += source.info.Size()
+	f, err := r.target.fs.Open(path)
+	return err == nil && errors.Join(f.Sync(), f.Close(), r.target.fs.SyncDir(r.dir)) == nil
 }
 
 func (r *replicaImport) logPath(base id.Offset) string {
@@ -157,6 +181,9 @@ func (r *replicaImport) logPath(base id.Offset) string {
 func (r *replicaImport) updateSegment(source sourceSegment, previous, earlier *segmentState) (state segmentState, changed bool, err error) {
 	if earlier != nil && previous != nil && !slices.Equal(earlier.Parts[0].OpenBefore, previous.lastPart().OpenAfter) {
 		earlier = nil // compaction has changed which transactions are open where this segment begins
+	}
+	if earlier != nil && earlier.Linked && r.run.final && !r.relink(source) {
+		earlier = nil
 	}
 	if earlier != nil {
 		r.run.meter.advance(earlier.Cursor.Position)
@@ -210,6 +237,7 @@ func (r *replicaImport) complete(state replicaState) (err error) {
 	}
 	summary := summarize(r.tp, state, &imported)
 	summary.Open, summary.HighWatermark, summary.TornBytes = open, r.checkpoints.highWatermark[r.tp], r.tornBytes
+	summary.CheckpointMs, summary.Crashed = r.checkpoints.writtenMs, !r.checkpoints.cleanShutdown
 	if summary.Marks, err = r.target.digests(r.tp, parts).marks(summary.comparableFrom()); err != nil {
 		return fmt.Errorf("%w: %w", log.ErrImportState, err)
 	}
@@ -228,11 +256,13 @@ func (r *replicaImport) completeEnd(segments []segmentState) ([]segmentState, er
 		err := s.synthesize(0, nil, nil)
 		return []segmentState{s.state}, err
 	}
-	end := segments[n-1].Cursor.Offset
-	if n == 1 || segments[n-1].Base < end || segments[n-2].Cursor.Offset == end {
+	end, before, after := segments[n-1].Cursor.Offset, segments[:n-1], segments[n-1:]
+	if committed := r.checkpoints.intactTo(r.tp); segments[n-1].Salvaged && committed > end { // offsets must not be assigned twice
+		end, before, after = committed, segments, nil
+	} else if n == 1 || segments[n-1].Base < end || segments[n-2].Cursor.Offset == end {
 		return segments, nil
 	}
-	previous, header := &segments[n-2], record.PlainHeader()
+	previous, header := &before[len(before)-1], record.PlainHeader()
 	header.LeaderEpoch = previous.Cursor.Epoch
 	b, err := r.reader.codecs.Build(nil, header, []record.Record{{Offset: end - 1, Timestamp: record.NoTimestamp}})
 	if err != nil {
@@ -241,9 +271,8 @@ func (r *replicaImport) completeEnd(segments []segmentState) ([]segmentState, er
 	if err := s.synthesize(end-1, &previous.lastPart().ImportedSegment, record.Emptied(nil, b)); err != nil {
 		return nil, err
 	}
-	before := segments[:n-1]
 	if previous.Base == end-1 { // an empty segment, which has just been replaced
-		before = segments[:n-2]
+		before = before[:len(before)-1]
 	}
-	return slices.Concat(before, []segmentState{s.state}, segments[n-1:]), nil
+	return slices.Concat(before, []segmentState{s.state}, after), nil
 }

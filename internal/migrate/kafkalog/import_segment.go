@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -33,7 +34,7 @@ type segmentImport struct {
 
 // link imports a sealed segment without copying it. The active segment is never linked: Kafka would append to it if it started again.
 func (s *segmentImport) link(previous *segmentState) error {
-	if s.segment.active() || s.segment.info.Size() == 0 {
+	if s.segment.active() || s.segment.salvage || s.segment.info.Size() == 0 {
 		return errMustCopy
 	}
 	var prefix [entryPrefixSize]byte
@@ -47,7 +48,8 @@ func (s *segmentImport) link(previous *segmentState) error {
 func (s *segmentImport) importAll(previous *segmentState, linked bool) error {
 	s.abandon()
 	base := s.segment.base
-	s.state = segmentState{Base: base, Cursor: cursor{Offset: base}, Linked: linked, MaxProducerID: record.NoProducer, MaxCoordinatorEpoch: -1}
+	s.state = segmentState{Base: base, Cursor: cursor{Offset: base}, Linked: linked, Inode: platform.InodeOf(s.segment.info).Number,
+		Salvaged: s.segment.salvage, MaxProducerID: record.NoProducer, MaxCoordinatorEpoch: -1}
 	var before *log.ImportedSegment
 	if previous != nil {
 		before, s.state.Cursor.Epoch = &previous.lastPart().ImportedSegment, previous.Cursor.Epoch
@@ -91,11 +93,14 @@ func (s *segmentImport) resume(earlier segmentState) (err error) {
 			return err
 		}
 	}
-	s.output.Reset(spaceGuard{vfs.NewWriter(s.file, last.Size), s.dir})
+	s.output.Reset(spaceGuard{vfs.NewWriter(s.file, last.Size), s.dir, s.run.reserve()})
 	return s.importRest()
 }
 
 func (s *segmentImport) beginPart(base id.Offset, previous *log.ImportedSegment) (err error) {
+	if err := s.run.reserve().Require(s.dir, segmentOverhead); err != nil {
+		return err
+	}
 	s.base, s.digest = base, digestWriter{}
 	if s.importer, err = log.BeginImport(s.target.fs, s.dir, base, previous); err != nil {
 		return err
@@ -106,17 +111,30 @@ func (s *segmentImport) beginPart(base id.Offset, previous *log.ImportedSegment)
 	}
 	if !s.state.Linked {
 		s.file, err = s.target.fs.Create(path)
-		s.output.Reset(spaceGuard{vfs.NewWriter(s.file, 0), s.dir})
+		s.output.Reset(spaceGuard{vfs.NewWriter(s.file, 0), s.dir, s.run.reserve()})
 		return err
 	}
-	if os.Link(s.segment.path, path) != nil {
-		return errMustCopy
-	}
-	if info, err := os.Lstat(path); err != nil || !os.SameFile(info, s.segment.info) { // replaced meanwhile, or a symbolic link
+	if !s.segment.linkAs(path) {
 		return errMustCopy
 	}
 	s.file, err = s.target.fs.Open(path) // only to sync it, which Kafka may not have done
+	if err == nil && !s.run.final {
+		err = os.Remove(path) // it has shown that Finish can link the file
+	}
 	return err
+}
+
+// linkAs reports whether it has made path a hard link to the segment.
+func (s sourceSegment) linkAs(path string) bool {
+	if os.Link(s.path, path) != nil {
+		return false
+	}
+	info, err := os.Lstat(path)
+	if err != nil || !os.SameFile(info, s.info) { // replaced meanwhile, or a symbolic link
+		_ = os.Remove(path) // whoever writes path removes it first
+		return false
+	}
+	return true
 }
 
 // importRest imports the source from the cursor on.
@@ -161,6 +179,7 @@ func (s *segmentImport) add(b record.Batch, hasEpoch bool) error {
 	}
 	s.importer.Add(b)
 	s.digest.add(b)
+	s.state.Covered += b.LastOffset() + 1 - b.BaseOffset()
 	s.state.MaxProducerID = max(s.state.MaxProducerID, b.ProducerID())
 	if marker, ok := b.Marker(); ok {
 		s.state.MaxCoordinatorEpoch = max(s.state.MaxCoordinatorEpoch, marker.CoordinatorEpoch)

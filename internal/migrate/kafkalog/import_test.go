@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -42,6 +43,7 @@ func TestImportFollowsAChangingLog(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			rng, k := rand.New(rand.NewPCG(seed, 1)), newBroker(t, int8(seed%3))
+			killed := false
 			for step := range 60 {
 				sealed := len(k.segments) - 1
 				switch op := rng.IntN(16); {
@@ -58,10 +60,17 @@ func TestImportFollowsAChangingLog(t *testing.T) {
 				case op == 6:
 					k.magic, k.header.Codec = int8(min(2, rng.IntN(5))), record.Codec(max(0, rng.IntN(7)-3))
 				case op == 7 || op == 8:
+					killed = false
 					k.prepare()
+				case op == 11: // the import is usually outdated
+					if r := k.rehearse(); len(r.Failures) > 0 && !killed {
+						t.Fatal(r.Failures)
+					}
 				case op == 9:
+					killed = true
 					k.killedPrepare(rng.IntN(6))
 				case op == 10 && step%3 == 0: // an abandoned adoption
+					killed = true
 					k.finish()
 				default:
 					k.produce(1 + rng.IntN(20))
@@ -94,7 +103,7 @@ func TestFinishReadsOnlyNewBytes(t *testing.T) {
 		k.produce(50)
 		old, size := time.Unix(1_400_000_000, 0), int64(len(k.active().bytes()))
 		check(t, os.Chtimes(k.path(k.segments[0]), old, old))
-		before, err := Survey(t.Context(), k.Dir)
+		before, err := Survey(t.Context(), k.Dir, nil)
 		check(t, err)
 		prepared := k.prepare()
 		if prepared.Replicas != 1 || (prepared.LinkedBytes == size) != (magic == 2) {
@@ -104,7 +113,7 @@ func TestFinishReadsOnlyNewBytes(t *testing.T) {
 			t.Errorf("magic %d: estimated %+v for %+v", magic, before, prepared)
 		}
 		k.produce(10)
-		after, err := Survey(t.Context(), k.Dir)
+		after, err := Survey(t.Context(), k.Dir, nil)
 		check(t, err)
 		if _, stats := k.finish(); stats.ReadBytes != size/5 || after.PendingBytes != size/5 {
 			t.Errorf("magic %d: read %d bytes and estimated %d, want %d", magic, stats.ReadBytes, after.PendingBytes, size/5)
@@ -247,4 +256,69 @@ func TestPrepareLimitsItsRate(t *testing.T) {
 			t.Errorf("took %v, want 10s: %v", took, err)
 		}
 	})
+}
+
+func TestPrepareLetsKafkaFreeItsSegments(t *testing.T) {
+	k := newBroker(t, 2)
+	k.produce(5)
+	k.roll()
+	expectLinked := func(step string, want bool) {
+		t.Helper()
+		if info, err := os.Stat(k.path(k.segments[0])); err != nil || platform.HardLinked(info) != want {
+			t.Errorf("after %s, want linked=%v: %v", step, want, err)
+		}
+	}
+	for range 2 {
+		k.prepare()
+		expectLinked("Prepare", false)
+		k.rehearse()
+		expectLinked("Rehearse", false)
+		k.finish()
+		expectLinked("Finish", true)
+	}
+}
+
+func TestSurveyCountsSegmentsThatCannotBeLinked(t *testing.T) {
+	k := newBroker(t, 2)
+	k.produce(200)
+	k.roll()
+	for device, copied := range map[uint64]bool{Device(k.Target): false, Device(k.Target) + 1: true} {
+		s, err := (&surveyor{reader: newReader(), device: device}).replica(events, k.dir())
+		if err != nil || s.Elsewhere != copied || s.NeededBytes > s.Bytes != copied {
+			t.Errorf("copied=%v: %+v, %v", copied, s, err)
+		}
+	}
+}
+
+func TestOnlyInvalidBatchesAreExcluded(t *testing.T) {
+	for _, magic := range []int8{0, 2} {
+		for victim := range 6 {
+			for _, at := range []int{9, 11, 40} { // in the length, and under the checksum
+				k := newBroker(t, magic)
+				k.header.Codec = record.Gzip
+				k.produce(3)
+				k.roll()
+				k.produce(3)
+				k.checkpoint(highWatermarkFile, k.end)
+				s := k.segments[victim/3]
+				e := &s.entries[victim%3]
+				e.data[at] ^= 4
+				e.records = nil
+				check(t, os.WriteFile(k.path(s), s.bytes(), 0o640))
+				k.Corrupt = []string{SegmentKey(k.path(s))}
+				k.prepare()
+				if r := k.rehearse(); r.Records != 10 || r.Failures != nil {
+					t.Fatalf("magic %d, batch %d, byte %d: %+v", magic, victim, at, r)
+				}
+				if summary, stats := k.finish(); summary.End != k.end || stats.ExcludedOffsets != 2 {
+					t.Fatalf("magic %d, batch %d, byte %d: ends at %d, %+v", magic, victim, at, summary.End, stats)
+				}
+				sameRecords(t, readLog(t, openLog(t, k.imported())), k.records())
+				k.Corrupt = nil
+				if _, _, err := k.tryFinish(); !isCorrupt(err) {
+					t.Fatalf("after the exclusion was withdrawn: %v", err)
+				}
+			}
+		}
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
@@ -38,10 +39,13 @@ type replicaState struct {
 // segmentState describes the import of one of Kafka's segments.
 type segmentState struct {
 	Base      id.Offset
-	Cursor    cursor // how far the source has been imported
-	ModTime   int64  // of the source, in nanoseconds
-	Linked    bool
-	Synthetic bool // the segment has no source
+	Cursor    cursor    // how far the source has been imported
+	ModTime   int64     // of the source, in nanoseconds
+	Linked    bool      // the .log file is the source's; Finish links it
+	Inode     uint64    // of the source
+	Salvaged  bool      // invalid batches were skipped
+	Covered   id.Offset // number of offsets that the imported batches span
+	Synthetic bool      // the segment has no source
 	// Parts has several entries if the converted batches exceed the size or offset range of one segment.
 	Parts []part
 
@@ -78,9 +82,14 @@ func (s *segmentState) unchanged(source sourceSegment) bool {
 	return source.info.Size() == s.Cursor.Position && source.info.ModTime().UnixNano() == s.ModTime
 }
 
+// sameFile reports whether source is the sealed file that was indexed.
+func (s *segmentState) sameFile(source sourceSegment) bool {
+	return !source.active() && s.unchanged(source) && s.Inode == platform.InodeOf(source.info).Number
+}
+
 // isPrefixOf reports whether the source still begins with what was imported.
 func (s *segmentState) isPrefixOf(source sourceSegment) bool {
-	if !source.active() && s.Cursor.Offset > source.next {
+	if s.Salvaged != source.salvage || !source.active() && s.Cursor.Offset > source.next {
 		return false
 	}
 	if !source.active() && s.unchanged(source) {

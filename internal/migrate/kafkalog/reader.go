@@ -34,8 +34,9 @@ type CorruptError struct {
 
 func (e *CorruptError) Error() string {
 	return fmt.Sprintf("segment %s is corrupt at byte %d (offset %d): %v. Kafka's files are unchanged. After a crash, start Kafka so that it recovers "+
-		"the log, and stop it cleanly. Otherwise, if another in-sync replica exists, stop this broker, move %s away and let Kafka replicate it again",
-		e.Path, e.Position, e.Offset, e.Cause, filepath.Dir(e.Path))
+		"the log, and stop it cleanly. Otherwise, if another in-sync replica exists, stop this broker, move %s away and let Kafka replicate it again. "+
+		"If none does, give up the invalid batches with --exclude-corrupt %s",
+		e.Path, e.Position, e.Offset, e.Cause, filepath.Dir(e.Path), SegmentKey(e.Path))
 }
 
 func (e *CorruptError) Unwrap() error { return e.Cause }
@@ -139,6 +140,14 @@ func openSegment(s sourceSegment) (*os.File, fs.FileInfo, error) {
 // next returns the next batch, valid until the following call, or nil at the end of the segment. A batch without a leader epoch gets
 // that of the batch before it, or 0: replication relies on epochs to detect divergence.
 func (r *reader) next() (record.Batch, error) {
+	b, err := r.nextEntry()
+	if r.segment.salvage && isCorrupt(err) {
+		return r.skipCorrupt()
+	}
+	return b, err
+}
+
+func (r *reader) nextEntry() (record.Batch, error) {
 	if r.Position >= r.size {
 		return nil, nil
 	}

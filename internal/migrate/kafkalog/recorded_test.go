@@ -31,7 +31,7 @@ func TestLogsWrittenByKafka(t *testing.T) {
 			sources, err := filepath.Glob(filepath.Join(root, release, "*", name))
 			check(t, err)
 			tp, _ := parseReplicaName(name)
-			dir, back := Dir{filepath.Dir(sources[0]), t.TempDir()}, t.TempDir()
+			dir, back := Dir{Source: filepath.Dir(sources[0]), Target: t.TempDir()}, t.TempDir()
 			_, _, err = Finish(t.Context(), []Dir{dir}, map[string]id.TopicID{tp.Topic: eventsID}, Options{})
 			check(t, err)
 			imported := filepath.Join(dir.Target, name)

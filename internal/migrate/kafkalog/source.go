@@ -86,7 +86,11 @@ func listLogDir(logDir string) (replicas map[id.TopicPartition]string, ignored [
 type offsets map[id.TopicPartition]id.Offset
 
 // checkpoints holds the offset checkpoint files of a log directory.
-type checkpoints struct{ recoveryPoint, highWatermark, logStart, cleaner offsets }
+type checkpoints struct {
+	recoveryPoint, highWatermark, logStart, cleaner offsets
+	writtenMs                                       int64 // modification time of the high watermarks
+	cleanShutdown                                   bool
+}
 
 func readCheckpoints(logDir string) (c checkpoints, err error) {
 	files := map[string]*offsets{recoveryPointFile: &c.recoveryPoint, highWatermarkFile: &c.highWatermark, logStartFile: &c.logStart, cleanerFile: &c.cleaner}
@@ -95,6 +99,11 @@ func readCheckpoints(logDir string) (c checkpoints, err error) {
 			return c, err
 		}
 	}
+	if info, err := os.Stat(filepath.Join(logDir, highWatermarkFile)); err == nil {
+		c.writtenMs = info.ModTime().UnixMilli()
+	}
+	_, err = os.Stat(filepath.Join(logDir, cleanShutdownFile))
+	c.cleanShutdown = err == nil
 	return c, nil
 }
 
@@ -139,16 +148,17 @@ func (o offsets) encode() []byte {
 
 // sourceSegment is one of Kafka's segment files.
 type sourceSegment struct {
-	path string
-	info fs.FileInfo
-	base id.Offset
-	next id.Offset // base of the following segment, or -1 for the active segment
+	path    string
+	info    fs.FileInfo
+	base    id.Offset
+	next    id.Offset // base of the following segment, or -1 for the active segment
+	salvage bool      // skip invalid batches
 }
 
 func (s sourceSegment) active() bool { return s.next < 0 }
 
 // listSegments returns the segments that Kafka would load, oldest first, except those entirely below the log start offset.
-func listSegments(dir string, logStart id.Offset) (segments []sourceSegment, err error) {
+func listSegments(dir string, logStart id.Offset, corrupt []string) (segments []sourceSegment, err error) {
 	for range maxAttempts {
 		if segments, err = listSegmentsOnce(dir); !errors.Is(err, errChanged) {
 			break
@@ -156,6 +166,9 @@ func listSegments(dir string, logStart id.Offset) (segments []sourceSegment, err
 	}
 	for len(segments) > 1 && segments[1].base <= logStart {
 		segments = segments[1:]
+	}
+	for i := range segments {
+		segments[i].salvage = slices.Contains(corrupt, SegmentKey(segments[i].path))
 	}
 	return segments, err
 }
@@ -197,7 +210,7 @@ func resolveSegments(dir string, names []string) ([]sourceSegment, error) {
 		if i > 0 {
 			segments[i-1].next = base
 		}
-		segments = append(segments, sourceSegment{files[base], info, base, -1})
+		segments = append(segments, sourceSegment{path: files[base], info: info, base: base, next: -1})
 	}
 	return segments, nil
 }

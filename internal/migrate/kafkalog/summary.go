@@ -16,6 +16,9 @@ type Summary struct {
 	End       id.Offset `json:"end"`
 	// HighWatermark is Kafka's last checkpoint. If it exceeds End, the replica has lost committed records.
 	HighWatermark id.Offset `json:"highWatermark"`
+	// CheckpointMs is when HighWatermark was written. If Kafka Crashed, more may have been committed in the seconds after.
+	CheckpointMs int64 `json:"checkpointMs,omitempty"`
+	Crashed      bool  `json:"crashed,omitempty"`
 	// LastEpoch, MaxProducerID and MaxCoordinatorEpoch are -1 if the log has none.
 	LastEpoch           id.LeaderEpoch        `json:"lastEpoch"`
 	MaxProducerID       int64                 `json:"maxProducerId"`

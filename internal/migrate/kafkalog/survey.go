@@ -5,12 +5,10 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"sort"
 
 	"github.com/barnabas-mq/barnabas/internal/id"
-	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/partition/log"
 	"github.com/barnabas-mq/barnabas/partition/record"
@@ -26,8 +24,7 @@ type DirSurvey struct {
 	Bytes        int64    `json:"bytes"`
 	NeededBytes  int64    `json:"neededBytes"`
 	PendingBytes int64    `json:"pendingBytes"`
-	// FreeBytes is the space that the import may use on the target's disk, or -1 if it is unknown.
-	FreeBytes int64 `json:"freeBytes"`
+	NeededFiles  int64    `json:"neededFiles"`
 }
 
 // ReplicaSurvey describes one of Kafka's replicas.
@@ -43,6 +40,9 @@ type ReplicaSurvey struct {
 	// PendingBytes have not been imported yet. NeededBytes estimates the disk space that importing them takes.
 	PendingBytes int64 `json:"pendingBytes"`
 	NeededBytes  int64 `json:"neededBytes"`
+	NeededFiles  int64 `json:"neededFiles"`
+	// Elsewhere reports that the replica is on another file system than the target.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
 const (
@@ -50,13 +50,15 @@ const (
 	// A segment's indexes and digests take up to 1/indexRatio of its size, and its small files a few blocks.
 	indexRatio      = 170
 	segmentOverhead = 32 << 10
+	segmentFiles    = 6
 )
 
 var errSampled = errors.New("sample complete")
 
 // Survey estimates the work of importing a log directory from the first entries of each segment. It writes nothing.
-func Survey(ctx context.Context, dir Dir) (DirSurvey, error) {
-	survey := DirSurvey{Source: dir.Source, FreeBytes: -1}
+// include is as in Options.
+func Survey(ctx context.Context, dir Dir, include func(id.TopicPartition) bool) (DirSurvey, error) {
+	survey := DirSurvey{Source: dir.Source}
 	replicas, ignored, err := dir.listSource()
 	if err != nil {
 		return survey, err
@@ -69,16 +71,14 @@ func Survey(ctx context.Context, dir Dir) (DirSurvey, error) {
 	if err != nil {
 		return survey, err
 	}
-	_, err = os.Stat(filepath.Join(dir.Source, cleanShutdownFile))
-	survey.CleanShutdown, survey.Ignored = err == nil, ignored
-	mount := platform.MountPoint(dir.Target)
-	if total, free := platform.DiskUsage(mount); total > 0 {
-		survey.FreeBytes = max(0, free-reservedBytes(total))
-	}
-	s := surveyor{reader: newReader(), checkpoints: checkpoints, imported: imported, canLink: mount == platform.MountPoint(dir.Source)}
+	survey.CleanShutdown, survey.Ignored = checkpoints.cleanShutdown, ignored
+	s := surveyor{reader: newReader(), checkpoints: checkpoints, imported: imported, device: Device(dir.Target), corrupt: dir.Corrupt}
 	s.reader.readAhead = surveySampleBytes
 	s.reader.onRead = func(int64) error { return ctx.Err() }
 	for _, tp := range sortedPartitions(replicas) {
+		if include != nil && !include(tp) {
+			continue
+		}
 		replica, err := s.replica(tp, replicas[tp])
 		if errors.Is(err, fs.ErrNotExist) { // deleted meanwhile
 			continue
@@ -89,6 +89,7 @@ func Survey(ctx context.Context, dir Dir) (DirSurvey, error) {
 		survey.Replicas = append(survey.Replicas, replica)
 		survey.Bytes += replica.Bytes
 		survey.NeededBytes += replica.NeededBytes
+		survey.NeededFiles += replica.NeededFiles
 		survey.PendingBytes += replica.PendingBytes
 	}
 	return survey, nil
@@ -98,15 +99,21 @@ type surveyor struct {
 	reader      *reader
 	checkpoints checkpoints
 	imported    manifest
-	canLink     bool
+	device      uint64 // of the target
+	corrupt     []string
+}
+
+func (segment sourceSegment) linkable() bool {
+	info, err := os.Lstat(segment.path)
+	return err == nil && info.Mode().IsRegular() && !segment.active() && !segment.salvage
 }
 
 func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, error) {
-	segments, err := listSegments(path, s.checkpoints.logStart[tp])
+	segments, err := listSegments(path, s.checkpoints.logStart[tp], s.corrupt)
 	if err != nil {
 		return ReplicaSurvey{}, err
 	}
-	result := ReplicaSurvey{Topic: tp.Topic, Partition: tp.Partition, Path: path, Segments: len(segments)}
+	result := ReplicaSurvey{Topic: tp.Topic, Partition: tp.Partition, Path: path, Segments: len(segments), Elsewhere: Device(path) != s.device}
 	result.TopicID, _ = log.ReadMetadata(vfs.OS(), path) // Kafka writes it since 2.8
 	imported := s.imported[tp].byBase()
 	for _, segment := range segments {
@@ -119,11 +126,12 @@ func (s *surveyor) replica(tp id.TopicPartition, path string) (ReplicaSurvey, er
 		if isInternal(tp.Topic) {
 			continue
 		}
-		copied := !s.canLink || segment.active() || !slices.Equal(formats, []int{2})
+		copied := result.Elsewhere || !segment.linkable() || !slices.Equal(formats, []int{2})
 		if earlier, ok := imported[segment.base]; ok && earlier.isPrefixOf(segment) {
 			size, copied = max(0, size-earlier.Cursor.Position), true
 		} else {
 			result.NeededBytes += segmentOverhead
+			result.NeededFiles += segmentFiles
 		}
 		converted := int64(float64(size) * growth)
 		result.PendingBytes += size

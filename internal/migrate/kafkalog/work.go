@@ -2,14 +2,9 @@ package kafkalog
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
-
-	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
 // workers is the number of replicas processed at once. Each needs its buffers and the indexes of one segment, about 20 MB at most.
@@ -72,20 +67,4 @@ func (m *meter) read(ctx context.Context, bytes int64) error {
 	case <-time.After(wait):
 	}
 	return ctx.Err()
-}
-
-// reservedBytes is the space left free on a disk. Kafka shuts down when its disk is full.
-func reservedBytes(diskSize int64) int64 { return min(diskSize/50, 1<<30) }
-
-// spaceGuard is a writer that fails before the disk of dir is full.
-type spaceGuard struct {
-	io.Writer
-	dir string
-}
-
-func (g spaceGuard) Write(p []byte) (int, error) {
-	if total, free := platform.DiskUsage(g.dir); total > 0 && free-int64(len(p)) < reservedBytes(total) {
-		return 0, fmt.Errorf("%w: only %d MiB are free for %s; free some space or shorten retention, and run the command again", syscall.ENOSPC, free>>20, g.dir)
-	}
-	return g.Writer.Write(p)
 }

@@ -18,6 +18,8 @@ type Input struct {
 	Logs       map[id.BrokerID][]kafkalog.Summary
 	Properties map[string]string // of one broker
 	Now        time.Time
+	// Rehearsal means that Logs and Shares are those of one running broker.
+	Rehearsal bool
 }
 
 // Result is the first state of the adopted cluster.
@@ -97,12 +99,18 @@ func (b *builder) addBrokers() {
 	for _, broker := range b.Cluster.BrokerIDs() {
 		if !slices.ContainsFunc(b.Nodes, func(n state.Broker) bool { return n.ID == broker }) {
 			b.im.AddBroker(state.Broker{ID: broker})
-			b.warn("brokers have replicas but are not adopted", "join each with an empty directory and --replace, or reassign its partitions", brokerName(broker))
+			b.warn("brokers have replicas but are not adopted", "join each with a new data directory and --replace, or reassign its partitions", brokerName(broker))
 		}
 	}
 }
 
 func (b *builder) addConfigs() error {
+	// A broker that joins later lacks the kept defaults, and would delete records early without this one.
+	if format := impliedFormat(b.Release, b.Properties); format != "" && b.Cluster.Config("brokers", state.AllBrokers) == nil {
+		if err := b.im.AddConfig("brokers", state.AllBrokers, map[string]string{formatKey: format}); err != nil {
+			return err
+		}
+	}
 	for _, typ := range sortedKeys(b.Cluster.Configs) {
 		for _, name := range sortedKeys(b.Cluster.Configs[typ]) {
 			if _, exists := b.Cluster.Topic(name); typ == "topics" && exists {

@@ -56,7 +56,7 @@ func (b *builder) coordinators(topic string) map[int32]*Share {
 	for n, p := range t.Partitions {
 		var best *Share
 		name := partitionName(topic, int32(n))
-		for _, broker := range p.candidates() {
+		for _, broker := range b.Cluster.candidates(p) {
 			i := slices.IndexFunc(b.Shares, func(s *Share) bool { _, ok := s.Ends[name]; return ok && s.Broker == broker })
 			if i < 0 && p.LeaderEpoch >= 0 {
 				b.missing(broker, name)
@@ -133,7 +133,9 @@ func (b *builder) addTransactions() {
 		}
 		b.im.AddTransaction(row, pending)
 	}
-	b.reportHanging(unfinished)
+	if !b.Rehearsal {
+		b.reportHanging(unfinished)
+	}
 }
 
 func (b *builder) reportHanging(unfinished map[int64]Transaction) {

@@ -165,3 +165,54 @@ func TestGroupsThatTheAuthorizerWouldStop(t *testing.T) {
 		"acls":[{"principal":"User:*","permissionType":"Allow","operation":"Read","host":"*"}]}`})).Cluster
 	equal(t, "with an ACL", mentions(c.AccessFindings(nil, false), stopped), false)
 }
+
+func TestLastLeaderIsInferredWithoutALostBroker(t *testing.T) {
+	for name, change := range map[string]func(stale, last *kafkalog.Summary){
+		"stopped later": func(_, last *kafkalog.Summary) { last.HighWatermark = 200 },
+		"crashed later": func(_, last *kafkalog.Summary) { last.Crashed = true },
+		"higher epoch":  func(_, last *kafkalog.Summary) { last.LastEpoch = 1 },
+		"other crashed earlier": func(stale, last *kafkalog.Summary) {
+			stale.End, stale.Crashed, last.HighWatermark, last.CheckpointMs = 300, true, 200, 60_000
+		},
+	} {
+		in := sourceInput(t, sourceTree(znodes{eventsPath + "/partitions/0/state": leaderState(-1, 3, "")}))
+		in.Cluster.Lost, in.Logs = []id.BrokerID{2}, map[id.BrokerID][]kafkalog.Summary{0: eventsLog(100, 100), 1: eventsLog(200, 50)}
+		change(&in.Logs[0][0], &in.Logs[1][0])
+		p, _ := adopt(t, in).View().Partition("events", 0)
+		equal(t, name, p.ISR, []id.BrokerID{1})
+	}
+}
+
+// otherClusters are at the root, under /cluster/b and under /third.
+var otherClusters = znodes{"/controller_epoch": "1", "/brokers/topics/t": "{}", "/manager/other": "x", "/cluster/b/controller_epoch": "1", "/cluster/b/brokers/topics/t": "{}",
+	"/third/controller_epoch": "1", "/third/brokers/topics/t": "{}"}
+
+func TestOtherClustersAreNotAdopted(t *testing.T) {
+	tree := sourceTree(otherClusters)
+	tree.Unreadable = []string{"/config/users/u", "/third/config/users/u"}
+	v := adopt(t, sourceInput(t, tree)).View()
+	for path, want := range map[string]bool{"/third": false, "/manager/other": false, "/manager/settings": true, "/app/settings": true} {
+		_, got := v.Znode(path)
+		equal(t, path, got, want)
+	}
+	equal(t, "a topic's name", Chroots(sourceTree(znodes{"/kafka/brokers/topics/controller_epoch": ""})), []string{"/kafka"})
+}
+
+func TestExcludedTopicBlocksNothing(t *testing.T) {
+	c, err := Parse(sourceTree(znodes{"/kafka/brokers/topics/junk": "{", "/kafka/config/topics/junk": "{", "/kafka/admin/delete_topics/junk": ""}), "/kafka", "junk", "typo")
+	check(t, err)
+	check(t, blockers(c.Findings))
+	equal(t, "excluded", c.Excluded, []string{"junk"})
+}
+
+func TestOldReleasesAgeByFileTimeOnEveryBroker(t *testing.T) {
+	for release, want := range map[Release]string{"0.9.0.1": "0.8.2", "0.10.0.1": "0.10.0", "0.10.1": ""} {
+		in := sourceInput(t, sourceTree(nil))
+		in.Release = release
+		s := adopt(t, in)
+		got, _ := s.View().BrokerSettings(7).Get(formatKey)
+		equal(t, "format", got, want)
+		equal(t, "preview", in.Cluster.Retention("events", 0, release, nil, kafkalog.Retention{Ms: 5, Bytes: 6}), kafkalog.Retention{Ms: -1, Bytes: 6, ByFile: want != ""})
+		equal(t, "reported by a rollback", mentions(s.plan(in.Cluster, release).Findings, formatKey), false)
+	}
+}

@@ -73,7 +73,8 @@ func (b *builder) partition(tp id.TopicPartition, p Partition) state.Partition {
 // authoritative chooses the last leader. Another replica is chosen only for its committed records, never for the length of its log.
 func (b *builder) authoritative(tp id.TopicPartition, p Partition) id.BrokerID {
 	logs, name := b.logs[tp], partitionName(tp.Topic, tp.Partition)
-	for _, broker := range p.candidates() {
+	candidates := b.Cluster.candidates(p)
+	for _, broker := range candidates {
 		if _, ok := logs[broker]; !ok {
 			b.missing(broker, name)
 			return broker
@@ -85,9 +86,9 @@ func (b *builder) authoritative(tp id.TopicPartition, p Partition) id.BrokerID {
 			return cmp.Or(cmp.Compare(committed(x), committed(y)), cmp.Compare(logs[x].End, logs[y].End))
 		})
 	}
-	leader := mostCommitted(p.candidates())
-	if slices.ContainsFunc(p.candidates(), func(other id.BrokerID) bool { return other != leader && !logs[other].Identical(logs[leader]) }) {
-		b.warn("ZooKeeper names neither a leader nor an ISR, so the replica with the highest high watermark leads", "", name)
+	leader := lastToLead(candidates, logs)
+	if slices.ContainsFunc(candidates, func(other id.BrokerID) bool { return other != leader && !logs[other].Identical(logs[leader]) }) {
+		b.warn("ZooKeeper names neither a leader nor an ISR, so the replica with the most committed records leads", "", name)
 	}
 	if len(p.ISR) > 0 && committed(mostCommitted(p.ISR)) > logs[leader].End {
 		b.warn("the last leader lost committed records in an unclean stop, so another in-sync replica leads", "", name)
@@ -99,7 +100,37 @@ func (b *builder) authoritative(tp id.TopicPartition, p Partition) id.BrokerID {
 	return leader
 }
 
+// checkpointIntervalMs is Kafka's default for replica.high.watermark.checkpoint.interval.ms.
+const checkpointIntervalMs = 5000
+
+// lastToLead infers the last leader from the logs: by leader epoch, then by committed records. The
+// high watermark of a broker that crashed after the others had stopped is stale, so its log end counts.
+func lastToLead(candidates []id.BrokerID, logs map[id.BrokerID]kafkalog.Summary) id.BrokerID {
+	var latest int64
+	for _, b := range candidates {
+		latest = max(latest, logs[b].CheckpointMs)
+	}
+	committed := func(l kafkalog.Summary) id.Offset {
+		if l.Crashed && l.CheckpointMs+checkpointIntervalMs > latest {
+			return l.End
+		}
+		return min(l.HighWatermark, l.End)
+	}
+	// A log that is empty, or ends in an old format, has no epoch to compare.
+	byEpoch := !slices.ContainsFunc(candidates, func(b id.BrokerID) bool { return logs[b].End <= max(logs[b].Start, logs[b].EpochlessTo) })
+	return slices.MaxFunc(candidates, func(a, b id.BrokerID) int {
+		x, y := logs[a], logs[b]
+		if byEpoch && x.LastEpoch != y.LastEpoch {
+			return cmp.Compare(x.LastEpoch, y.LastEpoch)
+		}
+		return cmp.Or(cmp.Compare(committed(x), committed(y)), cmp.Compare(x.End, y.End))
+	})
+}
+
 func (b *builder) missing(broker id.BrokerID, partition string) {
+	if b.Rehearsal {
+		return
+	}
 	b.block(fmt.Sprintf("broker %d was the last leader of partitions whose logs are missing", broker),
 		"adopt that broker with all its log.dirs and check that this is the right ensemble; if the broker is lost, start Kafka and let it elect other leaders", partition)
 }

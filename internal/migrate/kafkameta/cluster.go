@@ -47,6 +47,10 @@ type Cluster struct {
 	OldestRelease   Release                                 // that can have written these znodes
 	Evidence        string                                  // for OldestRelease
 	Findings        []Finding
+
+	Others   []string      `json:",omitempty"` // chroots of the ensemble's other Kafka clusters; the root is ""
+	Excluded []string      `json:",omitempty"` // topics that exist but are left out
+	Lost     []id.BrokerID `json:",omitempty"` // brokers whose logs are unavailable; the caller sets it
 }
 
 // Broker is a registration in /brokers/ids.
@@ -86,11 +90,11 @@ func (p Partition) LastLeader() id.BrokerID {
 }
 
 // candidates are the replicas that may have been the last leader.
-func (p Partition) candidates() []id.BrokerID {
+func (c *Cluster) candidates(p Partition) []id.BrokerID {
 	if b := p.LastLeader(); b != id.NoBroker {
 		return []id.BrokerID{b}
 	}
-	return p.Replicas
+	return slices.DeleteFunc(slices.Clone(p.Replicas), func(b id.BrokerID) bool { return slices.Contains(c.Lost, b) })
 }
 
 // ID is the cluster id. If Kafka has none, it is derived from the creation of /brokers.

@@ -25,6 +25,8 @@ var sourceDefaults = []struct {
 	{"2.5", "", "", Default{"replica.lag.time.max.ms", "30000", "slow followers stay in the ISR as long as before"}},
 	{"", "1.0", "", Default{"delete.topic.enable", "false", "topics cannot be deleted"}},
 	{"", "0.9.0.1", "", Default{"log.cleaner.enable", "false", "compaction removes no records"}},
+	{oldestRelease, "0.10.0", "", Default{formatKey, "0.8.2", "retention counts from a segment's last write"}},
+	{"0.10.0", "0.10.1", "", Default{formatKey, "0.10.0", "retention counts from a segment's last write"}},
 	{"", "", "", Default{"log.segment.delete.delay.ms", "60000", "deleted segments stay on disk for a minute"}},
 	{"", "2.5", "", Default{"message.max.bytes", "1000012", "messages fit the default fetch size of old consumers"}},
 	{"", "", "log.message.timestamp.difference.max.ms", Default{"log.message.timestamp.after.max.ms", unlimited, "future timestamps are accepted as before"}},

@@ -24,13 +24,16 @@ type parser struct {
 	rollback rollbackDoc
 }
 
-// Parse reads the Kafka cluster under a chroot. It fails only if there is none; other problems are in Findings.
-func Parse(tree *zkclient.Tree, chroot string) (*Cluster, error) {
+// Parse reads the Kafka cluster under a chroot, except for the excluded topics. It fails only if there is none; other problems are in Findings.
+func Parse(tree *zkclient.Tree, chroot string, excluded ...string) (*Cluster, error) {
 	p := &parser{tree: tree, findings: findings{}, Cluster: &Cluster{Chroot: strings.TrimSuffix(chroot, "/"), Zxid: tree.Zxid,
 		Configs: map[string]map[string]map[string]string{}, Znodes: map[string]zkclient.Node{}, InChroot: map[string]bool{},
 		OldestRelease: oldestRelease, Evidence: "ZooKeeper has no znode of a later release"}}
-	p.block("ZooKeeper's ACLs deny access to znodes", "supply credentials with READ and ADMIN permission, or read ZooKeeper's files", tree.Unreadable...)
-	others := slices.DeleteFunc(Chroots(tree), func(root string) bool { return root == p.Chroot })
+	p.Others = slices.DeleteFunc(Chroots(tree), func(root string) bool { return root == p.Chroot })
+	p.Excluded = slices.DeleteFunc(slices.Clone(excluded), func(name string) bool { return !p.exists(topicsPath + "/" + name) })
+	p.block("ZooKeeper's ACLs deny access to znodes", "supply credentials with READ and ADMIN permission, or read ZooKeeper's files",
+		slices.DeleteFunc(slices.Clone(tree.Unreadable), p.ofOtherCluster)...)
+	others := slices.Clone(p.Others)
 	if len(others) > 0 && others[0] == "" {
 		others[0] = "/"
 	}
@@ -44,11 +47,12 @@ func Parse(tree *zkclient.Tree, chroot string) (*Cluster, error) {
 		}
 		return nil, fmt.Errorf("this ZooKeeper has no Kafka cluster under %s: %s", cmp.Or(p.Chroot, "/"), hint)
 	}
-	p.warn("other Kafka clusters use this ensemble", "keep ZooKeeper running for them", others...)
+	p.warn("other Kafka clusters use this ensemble", "keep ZooKeeper running for them, because their znodes are not adopted", others...)
+	p.warn("topics are excluded, so barnabas will not have them", "their files stay where they are", p.Excluded...)
 	p.readCounters()
-	paths := sortedKeys(tree.Nodes)
+	paths := slices.DeleteFunc(sortedKeys(tree.Nodes), p.ofOtherCluster)
 	for _, full := range paths {
-		if below(full, p.Chroot) && full != "/" {
+		if below(full, p.Chroot) && full != "/" && !ofTopics(full[len(p.Chroot):], p.Excluded) {
 			p.readInside(full[len(p.Chroot):], tree.Nodes[full])
 		}
 	}
@@ -72,7 +76,9 @@ func Parse(tree *zkclient.Tree, chroot string) (*Cluster, error) {
 func Chroots(tree *zkclient.Tree) (chroots []string) {
 	for path := range tree.Nodes {
 		if root, ok := strings.CutSuffix(path, epochPath); ok {
-			chroots = append(chroots, root)
+			if _, ok := tree.Nodes[root+topicsPath]; ok || slices.Contains(tree.Unreadable, root+"/brokers") || slices.Contains(tree.Unreadable, root+topicsPath) { // not a topic or group of that name
+				chroots = append(chroots, root)
+			}
 		}
 	}
 	slices.Sort(chroots)
@@ -98,7 +104,7 @@ func (p *parser) decode(path string, doc any) bool {
 }
 
 func (p *parser) malformed(path, why string) {
-	p.block("znodes are malformed", "correct or delete them with zookeeper-shell.sh", fmt.Sprintf("%s%s (%s)", p.Chroot, path, why))
+	p.block("znodes are malformed", "correct them with zookeeper-shell.sh, or leave out their topic with --exclude-topic", fmt.Sprintf("%s%s (%s)", p.Chroot, path, why))
 }
 
 func (p *parser) readCounters() {
@@ -129,7 +135,7 @@ func (p *parser) readInside(path string, n zkclient.Node) {
 	case path == state.ReassignedPath:
 		p.reassigning(p.Chroot + path)
 	case parent == "/admin/delete_topics" && p.exists(topicsPath+"/"+name):
-		p.block("topics are marked for deletion", "let Kafka finish deleting them (it needs delete.topic.enable=true), or keep them by deleting their znodes under "+p.Chroot+parent, name)
+		p.block("topics are marked for deletion", "let Kafka finish deleting them (it needs delete.topic.enable=true), leave them out with --exclude-topic, or keep them by deleting their znodes under "+p.Chroot+parent, name)
 	case path == "/migration":
 		p.block("a migration to KRaft has begun, so ZooKeeper may be out of date", "revert it and delete this znode", p.Chroot+path)
 	case below(path, "/consumers") && state.ParsePath(parent).Kind == state.PathOffset:
@@ -150,8 +156,10 @@ func (p *parser) readOutside(path string, n zkclient.Node) {
 	case n.Ephemeral, path == state.ServersPath:
 	case path == "/" || !p.InChroot[top] && !ztree.Kafkas(path) && isCopied(path):
 		p.Znodes[path] = n
+	case len(p.Others) > 0 && p.shadowed(path) && !ztree.Kafkas(path):
+		p.warn("znodes outside the chroot are not adopted, because "+p.Chroot+" has the same names", "leave their clients on ZooKeeper", "/"+top)
 	case len(n.Data) > 0 || !ztree.Kafkas(path): // a tool that was run without the chroot leaves empty directories
-		p.block("znodes outside the chroot collide with those inside, because barnabas serves "+p.Chroot+" as an alias of /", "rename or delete them", "/"+top)
+		p.block("znodes outside the chroot collide with those inside, because barnabas serves "+p.Chroot+" as an alias of /", "find the application that owns them, and move it to another path or ensemble", "/"+top)
 	}
 }
 

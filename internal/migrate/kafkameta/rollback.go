@@ -20,6 +20,9 @@ type RollbackInput struct {
 	Release    Release
 	Properties map[string]string
 	Now        time.Time // the same on all hosts
+	// Present lists the brokers that take part, each of which completes its replicas from the leaders.
+	// It is nil in a rollback that version 0.2.0 began, where all keep the logs that they have.
+	Present []id.BrokerID `json:",omitempty"`
 }
 
 // Rollback is barnabas's final state in Kafka's form. It contains credentials.
@@ -28,8 +31,9 @@ type Rollback struct {
 	Restart  []string  // the clients that need a restart
 
 	ClusterID, Chroot string
-	FirstZxid         int64   // znodes with lower zxids have not changed since the adoption
-	Topics            []Topic // by name, including the internal ones
+	FirstZxid         int64    // znodes with lower zxids have not changed since the adoption
+	Topics            []Topic  // by name, including the internal ones
+	Excluded          []string // topics that were not adopted, and stay as they are
 	Formats           map[string]kafkalog.Format
 	Batches           map[string]map[int32][]kafkalog.GeneratedBatch // of the internal topics
 	Znodes            map[string]zkclient.Node                       // by absolute path
@@ -43,6 +47,7 @@ type planner struct {
 	protocol        Release // inter.broker.protocol.version, which selects the schemas
 	controllerEpoch int32
 	topicIDs        bool
+	cleanOnly       map[string]bool // topics that have a replica outside the ISR
 }
 
 // PlanRollback converts the newest state of a cluster. A plan whose Findings include blockers cannot be written.
@@ -51,7 +56,7 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 		return nil, wrongEnsemble(in.Source.ID(), view.ClusterID())
 	}
 	_, epoch := view.Controller()
-	p := &planner{RollbackInput: in, findings: findings{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
+	p := &planner{RollbackInput: in, findings: findings{}, cleanOnly: map[string]bool{}, view: view, protocol: in.Release, controllerEpoch: max(epoch+1, in.Source.ControllerEpoch),
 		Rollback: &Rollback{ClusterID: view.ClusterID(), Chroot: in.Source.Chroot, FirstZxid: int64(view.FirstZXID()), Formats: map[string]kafkalog.Format{},
 			Batches: map[string]map[int32][]kafkalog.GeneratedBatch{}, Znodes: map[string]zkclient.Node{}}}
 	if given, err := ParseRelease(in.Properties["inter.broker.protocol.version"]); err == nil && given.Before(in.Release) {
@@ -59,6 +64,7 @@ func PlanRollback(view *state.View, in RollbackInput) (*Rollback, error) {
 	}
 	p.topicIDs = in.Source.HasTopicIDs || len(in.Source.Topics) == 0 && !p.protocol.Before("2.8")
 	p.planTopics()
+	p.Excluded = slices.DeleteFunc(slices.Clone(in.Source.Excluded), func(name string) bool { _, created := view.Topic(name); return created })
 	p.planCoordinators()
 	p.planConfigs()
 	for _, t := range p.Topics {
@@ -113,11 +119,15 @@ func (p *planner) cannotHold(what string, subjects ...string) {
 // brokers are those that return to Kafka with their logs.
 func (p *planner) brokers() (ids []id.BrokerID) {
 	for _, b := range state.WithBrokerRole(p.view.RegisteredBrokers()) {
-		if b.Directory != "" {
+		if b.Directory != "" && !p.absent(b.ID) {
 			ids = append(ids, b.ID)
 		}
 	}
 	return ids
+}
+
+func (p *planner) absent(b id.BrokerID) bool {
+	return p.Present != nil && !slices.Contains(p.Present, b)
 }
 
 func (p *planner) planTopics() {
@@ -142,6 +152,11 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 	name := partitionName(topic, n)
 	out := Partition{Replicas: row.Replicas, ISR: row.ISR, Leader: row.Leader, LeaderEpoch: row.LeaderEpoch + 1}
 	out.Leader = out.LastLeader()
+	if inSync := slices.DeleteFunc(slices.Clone(row.ISR), p.absent); p.Present != nil && len(inSync) > 0 {
+		if out.ISR = slices.DeleteFunc(slices.Clone(row.Replicas), p.absent); p.absent(out.Leader) {
+			out.Leader = inSync[0]
+		}
+	}
 	unclean := p.Release.Before("0.11")
 	if given, ok := p.Properties["unclean.leader.election.enable"]; ok {
 		unclean = strings.EqualFold(strings.TrimSpace(given), "true")
@@ -151,9 +166,14 @@ func (p *planner) planPartition(topic string, n int32, row *state.Partition) Par
 		p.block("a partition reassignment is in progress", "let barnabas finish it, or cancel it", name)
 	case len(row.ISR) == 0 || row.Unsure:
 		p.block("no replica is known to have all records of these partitions", "run barnabas on all brokers until they have leaders", name)
-	case underReplicated(out) && p.view.UncleanElection(topic, unclean):
+	case !underReplicated(out) || !p.view.UncleanElection(topic, unclean):
+	case p.Present == nil: // ZooKeeper is already written
 		p.warn("Kafka may elect an out-of-sync replica of these partitions when it starts, and lose records",
 			"start Kafka with unclean.leader.election.enable=false until the replicas have caught up", name)
+	default:
+		p.cleanOnly[topic] = true
+		p.warn("topics get unclean.leader.election.enable=false, so that Kafka elects no replica that was not rolled back",
+			"you can remove the setting once all replicas are in sync", topic)
 	}
 	return out
 }
@@ -198,6 +218,9 @@ func (p *planner) putTopic(t Topic) error {
 	}
 	p.putJSON(topicsPath+"/"+t.Name, doc)
 	values := p.topicConfig(t.Name)
+	if p.cleanOnly[t.Name] {
+		values["unclean.leader.election.enable"] = "false"
+	}
 	p.putJSON(configPath("topics", t.Name), configDoc{1, values})
 
 	effective := maps.Clone(values)
@@ -205,10 +228,11 @@ func (p *planner) putTopic(t Topic) error {
 		dynamic, _ := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
 		effective[key] = cmp.Or(values[key], dynamic, p.Properties[state.BrokerSetting(key)])
 	}
-	if !p.protocol.Before("3.0") { // KIP-724: the setting is ignored
-		delete(effective, "message.format.version")
+	release := p.Release
+	if !release.Before("3.0") && p.protocol.Before("3.0") { // message.format.version still applies (KIP-724)
+		release = "2.8"
 	}
-	f, err := kafkalog.FormatFor(string(p.Release), effective["message.format.version"], strings.Contains(effective["cleanup.policy"], "compact"))
+	f, err := kafkalog.FormatFor(string(release), effective["message.format.version"], strings.Contains(effective["cleanup.policy"], "compact"))
 	if err != nil {
 		return fmt.Errorf("topic %s: %w", t.Name, err)
 	}
@@ -260,6 +284,10 @@ func (p *planner) listRestarts() {
 		if len(names) > 0 {
 			p.Restart = append(p.Restart, who+": "+abbreviate(names))
 		}
+	}
+	if !p.Release.Before("2.1") {
+		add("the consumers of these topics, which must be stopped before Kafka starts: it has no leader epochs in old message formats, so they would reset their positions",
+			slices.DeleteFunc(sortedKeys(p.Formats), func(topic string) bool { return Internal(topic) || p.Formats[topic].Magic == 2 }))
 	}
 	add("the ZooKeeper-based consumers of these groups", zooKeeper)
 	add(fmt.Sprintf("the members of these groups, with a group protocol that Kafka %s supports", p.Release), coordinated)

@@ -51,11 +51,16 @@ func (p *planner) supported(typ, name string) map[string]string {
 		old, had := p.Source.Config(typ, name)[kv.Name]
 		if had && old == kv.Value || !p.Release.Before(entityTypes[typ]) && !p.Release.Before(firstRelease(typ, name, kv.Name, kv.Value)) {
 			values[kv.Name] = kv.Value
-		} else {
+		} else if !p.implied(kv.Name, kv.Value) {
 			p.cannotHold("settings", settingName(typ, name, kv.Name))
 		}
 	}
 	return values
+}
+
+// implied reports whether the adoption added a broker setting to describe the release.
+func (p *planner) implied(key, value string) bool {
+	return key == formatKey && value == impliedFormat(p.Release, p.Properties)
 }
 
 func (p *planner) planConfigs() {
@@ -78,7 +83,7 @@ func (p *planner) topicConfig(topic string) map[string]string {
 	if p.Release.Before("1.1") { // there are no dynamic broker defaults
 		for key := range topicKeys {
 			value, ok := p.view.BrokerSettings(id.NoBroker).Get(state.BrokerSetting(key))
-			if _, own := values[key]; ok && !own && !p.Release.Before(firstRelease("topics", topic, key, value)) {
+			if _, own := values[key]; ok && !own && !p.implied(state.BrokerSetting(key), value) && !p.Release.Before(firstRelease("topics", topic, key, value)) {
 				values[key] = value
 				p.warn("cluster-wide defaults become settings of each existing topic", "put them in server.properties for new topics", state.BrokerSetting(key))
 			}

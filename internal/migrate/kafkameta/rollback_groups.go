@@ -95,11 +95,12 @@ func (p *planner) membershipRecord(g *state.Group) (record.Record, bool) {
 	return record.Record{Key: key.AppendTo(nil), Value: export.GroupValue(&row, version)}, storable
 }
 
-// offsetRecord dates the commit at the rollback, so that Kafka's retention starts again.
+// offsetRecord dates the commit at the rollback, so that Kafka's retention starts again. It has no leader
+// epoch: a consumer resets its position if Kafka cannot confirm the epoch, as with old message formats.
 func (p *planner) offsetRecord(group, topic string, o *state.Offset) record.Record {
 	now := p.Now.UnixMilli()
 	key := kmsg.OffsetCommitKey{Version: offsetKeyVersion, Group: group, Topic: topic, Partition: o.Partition}
-	value := kmsg.OffsetCommitValue{Version: 3, Offset: int64(o.Offset), LeaderEpoch: int32(o.LeaderEpoch), Metadata: o.Metadata,
+	value := kmsg.OffsetCommitValue{Version: 3, Offset: int64(o.Offset), LeaderEpoch: -1, Metadata: o.Metadata,
 		CommitTimestamp: now, ExpireTimestamp: now + max(min(o.RetentionMs, foreverMs), offsetsRetentionMs(p.Properties))}
 	switch {
 	case p.Release.Before("0.9"):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -167,4 +168,48 @@ func checkSecondAdoption(t *testing.T, first running, in Input) {
 	equal(t, "cluster id", v.ClusterID(), first.View().ClusterID())
 	equal(t, "next producer id", v.NextProducerID(), 3500)
 	equal(t, "the zxid has risen", v.ZXID() > first.View().ZXID(), true)
+}
+
+func TestRollbackToleratesAnyStartOrder(t *testing.T) {
+	for _, present := range [][]id.BrokerID{{0, 1, 2}, {1, 2}} {
+		in := sourceInput(t, sourceTree(nil))
+		r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "0.10.2", Present: present})
+		check(t, err)
+		events, _ := findTopic(r.Topics, "events")
+		offsets, _ := findTopic(r.Topics, OffsetsTopic)
+		equal(t, "ISR", events.Partitions[0].ISR, present)
+		equal(t, "leader", events.Partitions[0].Leader, present[0])
+		equal(t, "ISR of the offsets", offsets.Partitions[0].ISR, present[:2])
+		equal(t, "clean elections only", strings.Contains(string(r.Znodes["/kafka/config/topics/events"].Data), `"unclean.leader.election.enable":"false"`), len(present) < 3)
+	}
+}
+
+func TestRollbackToAnOldFormatHasNoLeaderEpochs(t *testing.T) {
+	in, dir := sourceInput(t, sourceTree(nil)), t.TempDir()
+	in.Shares[0].Groups[0].Offsets[0].LeaderEpoch = 12
+	r, err := PlanRollback(adopt(t, in).View(), RollbackInput{Source: in.Cluster, Release: "3.9", Now: in.Now,
+		Properties: map[string]string{"inter.broker.protocol.version": "2.8", formatKey: "0.10.2"}})
+	check(t, err)
+	equal(t, "format", r.Formats["events"].Magic, 1)
+	_, err = kafkalog.Export(t.Context(), dir, nil, r.Logs(0), kafkalog.ExportOptions{})
+	check(t, err)
+	share, err := ReadShare(t.Context(), in.Cluster, 0, []string{dir})
+	check(t, err)
+	equal(t, "committed epoch", share.Groups[0].Offsets[0].LeaderEpoch, -1)
+}
+
+func TestRollbackKeepsZnodesThatWereNotAdopted(t *testing.T) {
+	kept := znodes{"/kafka/brokers/topics/junk": "{", "/kafka/admin/delete_topics/junk": "x"}
+	maps.Copy(kept, otherClusters)
+	z := startZooKeeper(t, kept)
+	in := sourceInput(t, z.tree())
+	var err error
+	in.Cluster, err = Parse(z.tree(), "/kafka", "junk")
+	check(t, err)
+	_, err = adopt(t, in).plan(in.Cluster, "1.1.1").Write(t.Context(), z.Servers)
+	check(t, err)
+	tree := z.tree()
+	for at, want := range kept {
+		equal(t, at, string(tree.Nodes[at].Data), want)
+	}
 }

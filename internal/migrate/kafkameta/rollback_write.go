@@ -45,6 +45,7 @@ func (r *Rollback) Write(ctx context.Context, servers zkclient.Servers) (changes
 type writer struct {
 	*Rollback
 	zk      *zkclient.Ensemble
+	source  *Cluster
 	found   map[string]zkclient.Node
 	changes atomic.Int64
 }
@@ -78,14 +79,20 @@ func (w *writer) read(ctx context.Context) error {
 	if c.ID() != w.ClusterID {
 		return wrongEnsemble(c.ID(), w.ClusterID)
 	}
-	w.found = tree.Nodes
+	w.source, w.found = c, tree.Nodes
 	for _, hidden := range tree.Unreadable {
-		if _, own := w.kafkaPath(hidden); own {
+		if _, own := w.kafkaPath(hidden); own && !w.foreign(hidden) {
 			return refused("read", hidden, jute.NoAuth)
 		}
 		w.found[hidden] = zkclient.Node{Ephemeral: true} // so it is never deleted, and writing it fails
 	}
 	return nil
+}
+
+// foreign reports whether a znode was not adopted, and must stay as it is.
+func (w *writer) foreign(at string) bool {
+	inside, own := w.kafkaPath(at)
+	return w.source.ofOtherCluster(at) || w.source.shadowed(at) || own && ofTopics(inside, w.Excluded)
 }
 
 // kafkaPath returns the path inside the chroot, if the znode is one of Kafka's.
@@ -121,6 +128,8 @@ func (w *writer) deleteObsolete(ctx context.Context) error {
 	for at, n := range w.found {
 		inside, own := w.kafkaPath(at)
 		switch {
+		case w.foreign(at):
+			addWithParents(kept, at)
 		case own && below(inside, "/admin/delete_topics"): // it would delete a topic that was created since
 		case n.Ephemeral, at == state.ServersPath, own && (isCoordination(inside) || state.IsRoot(inside)), !own && (n.Mzxid >= w.FirstZxid || ztree.Kafkas(at)):
 			addWithParents(kept, at)
@@ -145,6 +154,9 @@ func (w *writer) putAll(ctx context.Context) error {
 	wanted := map[string]bool{}
 	var counters []string
 	for at, n := range w.Znodes {
+		if w.source.ofOtherCluster(at) {
+			continue
+		}
 		_, own := w.kafkaPath(at)
 		old, exists := w.found[at]
 		if exists = exists && !old.Ephemeral; !own && !exists && n.Mzxid < w.FirstZxid {

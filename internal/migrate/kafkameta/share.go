@@ -55,12 +55,13 @@ type Transaction struct {
 }
 
 // ReadShare decodes the internal partitions that a broker last led, or may have. Its memory grows with the number of keys, not of records.
-func ReadShare(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string) (*Share, error) {
-	return ShareCache("").Read(ctx, c, broker, logDirs)
+// corrupt is as in kafkalog.Dir.
+func ReadShare(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string, corrupt ...string) (*Share, error) {
+	return ShareCache("").Read(ctx, c, broker, logDirs, corrupt...)
 }
 
 // Read is ReadShare, but reads only the records that Prepare has not.
-func (cache ShareCache) Read(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string) (*Share, error) {
+func (cache ShareCache) Read(ctx context.Context, c *Cluster, broker id.BrokerID, logDirs []string, corrupt ...string) (*Share, error) {
 	paths, err := internalReplicas(logDirs)
 	if err != nil {
 		return nil, err
@@ -70,10 +71,10 @@ func (cache ShareCache) Read(ctx context.Context, c *Cluster, broker id.BrokerID
 		t, _ := c.Topic(name)
 		for n, p := range t.Partitions {
 			tp := id.TopicPartition{Topic: name, Partition: int32(n)}
-			if paths[tp] == "" || !slices.Contains(p.candidates(), broker) {
+			if paths[tp] == "" || !slices.Contains(c.candidates(p), broker) {
 				continue // Build reports a partition that no share has
 			}
-			l, _, err := cache.replay(ctx, tp, paths[tp], 0)
+			l, _, err := cache.replay(ctx, tp, paths[tp], 0, corrupt)
 			if err == nil {
 				err = l.AddTo(s)
 			}

@@ -27,7 +27,7 @@ type checkpoint struct {
 }
 
 // Prepare reads all local replicas of the internal topics while Kafka runs, since leadership moves when it stops. A rate of 0 means no limit.
-func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerSecond int64) error {
+func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerSecond int64, corrupt ...string) error {
 	paths, err := internalReplicas(logDirs)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerS
 		return err
 	}
 	for tp, path := range paths {
-		l, at, err := cache.replay(ctx, tp, path, bytesPerSecond)
+		l, at, err := cache.replay(ctx, tp, path, bytesPerSecond, corrupt)
 		if err == nil {
 			err = l.AddTo(&Share{Ends: map[string]id.Offset{}}) // finds malformed records before the downtime
 		}
@@ -50,7 +50,7 @@ func (cache ShareCache) Prepare(ctx context.Context, logDirs []string, bytesPerS
 	return nil
 }
 
-func (cache ShareCache) replay(ctx context.Context, tp id.TopicPartition, path string, bytesPerSecond int64) (*CoordinatorLog, kafkalog.Bookmark, error) {
+func (cache ShareCache) replay(ctx context.Context, tp id.TopicPartition, path string, bytesPerSecond int64, corrupt []string) (*CoordinatorLog, kafkalog.Bookmark, error) {
 	l, at := NewCoordinatorLog(tp), kafkalog.Bookmark{}
 	if c, ok := cache.load(tp); ok && c.Bookmark.Valid(path) {
 		at, l.end, l.values, l.pending = c.Bookmark, c.End, c.Values, c.Pending
@@ -58,7 +58,7 @@ func (cache ShareCache) replay(ctx context.Context, tp id.TopicPartition, path s
 	err := at.ReadRecords(ctx, path, bytesPerSecond, func(b record.Batch, r *record.Record) error {
 		l.Apply(b, r)
 		return nil
-	})
+	}, corrupt...)
 	return l, at, err
 }
 
@@ -82,6 +82,9 @@ func (cache ShareCache) load(tp id.TopicPartition) (c checkpoint, ok bool) {
 func (cache ShareCache) save(l *CoordinatorLog, at kafkalog.Bookmark) error {
 	var data bytes.Buffer
 	if err := gob.NewEncoder(&data).Encode(checkpoint{at, l.end, l.values, l.pending}); err != nil {
+		return err
+	}
+	if err := kafkalog.Reserve(kafkalog.WhileServing).Require(string(cache), int64(data.Len())); err != nil {
 		return err
 	}
 	sum := sha256.Sum256(data.Bytes())

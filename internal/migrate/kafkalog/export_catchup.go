@@ -1,0 +1,137 @@
+package kafkalog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/internal/vfs"
+	"github.com/barnabas-mq/barnabas/partition/log"
+	"github.com/barnabas-mq/barnabas/partition/record"
+)
+
+// chunkBytes is the size at which a Chunk ends.
+const chunkBytes = 4 << 20
+
+// Place is where a Chunk begins. Position is a byte in Segment at or before the batch with Offset.
+type Place struct {
+	Offset, Segment id.Offset
+	Position        int64
+}
+
+// Chunk holds consecutive batches of one segment. It is empty at the end of the log.
+type Chunk struct {
+	Batches []byte
+	ModTime time.Time
+	Next    Place
+}
+
+// StoppedLog is a replica of a stopped node.
+type StoppedLog struct {
+	Position
+	dir   string
+	files map[id.Offset]string
+}
+
+// ReadStoppedLog reads only the newest segment.
+func ReadStoppedLog(dir string) (*StoppedLog, error) {
+	e, err := log.ReadExtent(vfs.OS(), dir)
+	return &StoppedLog{Position{e.Start, e.End, e.Epochs}, dir, e.Files}, err
+}
+
+// Chunk returns verified batches for a replica that lacks them. Calls may be concurrent.
+func (l *StoppedLog) Chunk(from Place) (c Chunk, err error) {
+	bases := slices.Sorted(maps.Keys(l.files))
+	for i := 0; i < len(bases) && len(c.Batches) == 0 && err == nil; i++ {
+		s := sourceSegment{path: filepath.Join(l.dir, l.files[bases[i]]), base: bases[i], next: -1}
+		if i+1 < len(bases) {
+			s.next = bases[i+1]
+		}
+		if s.active() || s.next > from.Offset {
+			c, err = l.chunkOf(s, from)
+		}
+	}
+	if corrupt, ok := errors.AsType[*CorruptError](err); ok { // its remedy is for Kafka's files
+		err = fmt.Errorf("%s is corrupt at byte %d: start barnabas so that it restores the segment from another replica", corrupt.Path, corrupt.Position)
+	}
+	return c, err
+}
+
+func (l *StoppedLog) chunkOf(s sourceSegment, from Place) (c Chunk, err error) {
+	f, info, err := openSegment(s)
+	if err != nil {
+		return c, err
+	}
+	defer func() { _ = f.Close() }()
+	r, at := newReader(), cursor{Offset: s.base}
+	if from.Segment == s.base && from.Position > 0 {
+		at = cursor{Offset: from.Offset, Position: from.Position}
+	}
+	r.reset(s, f, info.Size(), at, l.End)
+	for len(c.Batches) < chunkBytes && r.Offset < l.End {
+		b, err := r.next()
+		if b == nil {
+			return c, err
+		}
+		if b.LastOffset() >= from.Offset {
+			c = Chunk{append(c.Batches, b...), info.ModTime(), Place{r.Offset, s.base, r.Position}}
+		}
+	}
+	return c, nil
+}
+
+// eachFetched calls fn for the leader's batches that the replica lacks.
+func (e *logExport) eachFetched(ctx context.Context, r ExportReplica, fn func(Chunk, record.Batch) error) error {
+	for at := (Place{Offset: e.ownEnd}); at.Offset < e.result.End; {
+		c, err := r.Fetch(ctx, at)
+		if err != nil || len(c.Batches) == 0 {
+			return err
+		}
+		err = splitBatches(c.Batches, func(b record.Batch) error {
+			if err := b.Check(); err != nil {
+				return err
+			}
+			return fn(c, b)
+		})
+		if err != nil {
+			return err
+		}
+		at = c.Next
+	}
+	return nil
+}
+
+// catchUp appends the leader's batches, with the leader's segment boundaries and file times.
+func (e *logExport) catchUp(ctx context.Context, r ExportReplica) error {
+	current := id.Offset(-1)
+	return e.eachFetched(ctx, r, func(c Chunk, b record.Batch) error {
+		if c.Next.Segment != current {
+			if err := e.writer.roll(e.segmentBase(min(b.BaseOffset(), max(c.Next.Segment, e.ownEnd))), "", false); err != nil {
+				return err
+			}
+			current, e.writer.segment.modTime = c.Next.Segment, c.ModTime
+		}
+		return e.add(b)
+	})
+}
+
+func splitBatches(data []byte, fn func(record.Batch) error) error {
+	for len(data) > 0 {
+		size, _, err := record.Peek(data)
+		if err != nil || size > int64(len(data)) {
+			return cmp.Or(err, io.ErrUnexpectedEOF)
+		}
+		if err := fn(data[:size]); err != nil {
+			return err
+		}
+		data = data[size:]
+	}
+	return nil
+}

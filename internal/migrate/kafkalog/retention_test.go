@@ -1,0 +1,44 @@
+package kafkalog
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+)
+
+func TestPreviewRetention(t *testing.T) {
+	const hour = 3_600_000
+	now := time.Now()
+	for name, c := range map[string]struct {
+		magic           int8
+		limit           Retention
+		emptyIndex      bool
+		segments, early int
+	}{
+		"old timestamps":   {magic: 2, limit: Retention{Ms: hour, Bytes: -1}, segments: 3},
+		"one young record": {magic: 1, limit: Retention{Ms: now.UnixMilli() - 1007, Bytes: -1}, segments: 1},
+		"by file time":     {magic: 1, limit: Retention{Ms: hour, Bytes: -1, ByFile: true}, segments: 1},
+		"no timestamps":    {magic: 0, limit: Retention{Ms: hour, Bytes: -1}, segments: 1},
+		"unlimited":        {magic: 2, limit: Retention{Ms: -1, Bytes: -1}},
+		"by size":          {magic: 2, limit: Retention{Ms: -1, Bytes: 1000}, segments: 2},
+		"empty time index": {magic: 1, limit: Retention{Ms: hour, Bytes: -1}, emptyIndex: true, segments: 3, early: 1},
+	} {
+		k := newBroker(t, c.magic)
+		for range 3 {
+			k.roll()
+			k.produce(2)
+		}
+		check(t, os.Chtimes(k.path(k.segments[0]), now, now.Add(-2*time.Hour)))
+		if c.emptyIndex {
+			check(t, os.WriteFile(filepath.Join(k.dir(), segmentName(4, ".timeindex")), nil, 0o640))
+		}
+		expired := map[string]Expired{}
+		check(t, PreviewRetention(t.Context(), k.Dir, map[id.TopicPartition]Retention{events: c.limit}, now, expired))
+		if want := (Expired{c.segments, int64(c.segments * len(k.active().bytes())), c.early}); expired["events"] != want {
+			t.Errorf("%s: got %+v, want %+v", name, expired, want)
+		}
+	}
+}
