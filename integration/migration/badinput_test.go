@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,7 +37,12 @@ func TestBadInput(t *testing.T) {
 	s.refused(first, segment+" is corrupt", "prepare")
 	s.must(os.WriteFile(segment, intact, 0o644))
 
+	s.refused(first, "no complete import", "rehearse")
 	s.run(s.Brokers, "prepare")
+	taken, err := net.Listen("tcp", first.Addr(first.Ports.Cluster))
+	s.must(err)
+	s.refused(first, "could not open cluster.port", "rehearse")
+	s.must(taken.Close())
 	s.refused(first, "has not been adopted", "server")
 	s.refused(first, "has not served", "finish", "--yes")
 	s.StopKafka(syscall.SIGTERM, first)

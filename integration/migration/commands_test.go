@@ -36,6 +36,8 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 		fallthrough
 	case "check":
 		args = append(args, "--override", fmt.Sprint("cluster.port=", h.Ports.Cluster), "--override", fmt.Sprint("admin.port=", h.Ports.Admin))
+	case "rehearse":
+		args = append(args, "--unit=") // the machine may have the package installed
 	case "adopt":
 		if h.Config != "" && !s.Ensemble[0].ZooKeeper.Alive() {
 			args = append(args, "--zookeeper-files", s.Ensemble[0].ZooData)

@@ -8,6 +8,7 @@ set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
 work=$(mktemp -d)
 hosts=(kafka1 kafka2 kafka3)
+log_dirs=(/tmp/kafka-logs /home/kafka/logs /usr/local/kafka/logs) # each needs another exception from the unit's sandbox
 java='java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -cp /srv/lib:/srv/lib/*'
 declare -A pids
 echo "logs: $work"
@@ -15,6 +16,7 @@ chmod 755 "$work"
 mkdir "$work/bin"
 cp -r "${BARNABAS_TOOLS:-$root/.tools}/kafka-1.1.1/lib" "$work"
 cp "$root"/internal/testtool/logging/log4j1/* "$work/lib"
+cp "$root/tools/dist/files/barnabas.service" "$work"
 cp "$1" "$work/bin/barnabas"
 cp "$root/integration/migration/testdata/systemctl" "$work/bin"
 printf '#!/bin/sh\ncp -p "$2" "/srv/${3%%:}"\n' >"$work/bin/scp"
@@ -60,7 +62,8 @@ printf '%s\n' group.id=readers auto.offset.reset=smallest >/srv/consumer.propert
 ip link add name lan up type bridge
 for n in 1 2 3; do
 	host=kafka$n
-	mkdir -p "/srv/$host"/{etc,overlay,lib/kafka,lib/zookeeper}
+	logs=${log_dirs[n - 1]}
+	mkdir -p "/srv/$host"/{etc,overlay,tmp,home,local,lib/zookeeper}
 	unshare --net --mount --uts sh -c "touch /srv/$host/up; exec sleep infinity" &
 	pids[$host]=$!
 	until [ -e "/srv/$host/up" ]; do sleep 0.1; done
@@ -70,14 +73,14 @@ for n in 1 2 3; do
 		hostname $host; ip link set lo up; ip address add 192.0.2.$n/24 dev eth0; ip link set eth0 up
 		mount -t overlay -o lowerdir=/etc,upperdir=etc,workdir=overlay overlay /etc
 		mount -t overlay -o lowerdir=/srv/bin:/usr/bin overlay /usr/bin
-		mount --bind lib /var/lib
+		mount --bind lib /var/lib; mount --bind home /home; mount --bind local /usr/local; mount --bind tmp /tmp; chmod 1777 /tmp
 		printf '%s\n' '127.0.0.1 localhost' '192.0.2.1 kafka1' '192.0.2.2 kafka2' '192.0.2.3 kafka3' >/etc/hosts
 		echo kafka:x:9092:9092::/:/bin/false >>/etc/passwd; echo kafka:x:9092: >>/etc/group
-		mkdir -p /etc/kafka /etc/systemd/system/{kafka,zookeeper}.service.d
-		echo $n >/var/lib/zookeeper/myid; chown -R kafka: /var/lib/{kafka,zookeeper}
+		mkdir -p $logs /etc/kafka /etc/systemd/system/{kafka,zookeeper}.service.d; cp /srv/barnabas.service /etc/systemd/system
+		echo $n >/var/lib/zookeeper/myid; chown -R kafka: $logs /var/lib/zookeeper
 		printf '%s\n' dataDir=/var/lib/zookeeper clientPort=2181 initLimit=10 syncLimit=5 \
 			server.1=kafka1:2888:3888 server.2=kafka2:2888:3888 server.3=kafka3:2888:3888 >/etc/kafka/zoo.cfg
-		printf '%s\n' broker.id=$n log.dirs=/var/lib/kafka zookeeper.connect=kafka1:2181,kafka2:2181,kafka3:2181 \
+		printf '%s\n' broker.id=$n log.dirs=$logs zookeeper.connect=kafka1:2181,kafka2:2181,kafka3:2181 \
 			zookeeper.connection.timeout.ms=60000 num.partitions=3 default.replication.factor=3 log.segment.bytes=2000 \
 			log.cleaner.dedupe.buffer.size=4194304 >/etc/kafka/server.properties
 		unit() { printf '%s\n' User=kafka Group=kafka \"ExecStart=$java \$2\" >/etc/systemd/system/\$1.service.d/unit.conf; }
@@ -89,12 +92,12 @@ await_brokers() { on kafka1 "until kcat -L -b kafka1 2>&1 | grep -q '3 brokers';
 each 'systemctl enable --now zookeeper; systemctl enable --now kafka'
 await_brokers
 account
-follow 1 2 3 4 5
+follow 1 2 3 4 5 6
 account
 follow 'Roll back'
 await_brokers
 account
-follow 2 3 4 5 6
+follow 2 3 4 5 6 7
 account
 each 'systemctl disable --now barnabas'
 rm -rf "$work"

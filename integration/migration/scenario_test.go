@@ -48,8 +48,9 @@ func migrate(t *testing.T, layout reference.Layout, secure bool, properties ...s
 	}
 	s.awaitProgress()
 
-	s.say("Checking and preparing while Kafka serves")
+	s.say("Checking, preparing and rehearsing while Kafka serves")
 	s.prepare()
+	s.run(s.Hosts, "rehearse", "--peers")
 	s.refusalsWhileKafkaRuns()
 	s.remember()
 	member := s.javaMember()
@@ -59,6 +60,7 @@ func migrate(t *testing.T, layout reference.Layout, secure bool, properties ...s
 	s.StopKafka(syscall.SIGTERM, s.Brokers...)
 	sums := s.adopt()
 	s.verify("barnabas")
+	s.run(s.Hosts, "verify")
 	s.verifyAdoption(member, open)
 
 	s.say("Creating a topic and committing offsets, then rolling back")
@@ -83,6 +85,7 @@ func migrate(t *testing.T, layout reference.Layout, secure bool, properties ...s
 	s.StopZooKeeper()
 	sums = s.adopt()
 	s.awaitProgress()
+	s.run(s.Hosts, "verify")
 	s.report(differences(sums, s.checksums()))
 
 	s.say("Deleting Kafka's files")
