@@ -82,6 +82,7 @@ func TestUnmountedDiskIsReportedEverywhere(t *testing.T) {
 	broker.Start()
 	awaitAdminText(t, broker, "/healthz?verbose", "not mounted, mount it")
 	awaitStatus(t, broker, "/readyz", http.StatusOK)
+	awaitAdminText(t, broker, "/readyz?insync", "logs are missing")
 	awaitAdminText(t, controller, "/metrics", fmt.Sprintf("\nbarnabas_partitions_offline %d\n", len(lost)))
 	awaitFailure(t, "ERROR Broker 2: unavailable partitions", "cluster", "doctor", "-a", controller.Admin)
 

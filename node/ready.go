@@ -18,6 +18,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 	"github.com/barnabas-mq/barnabas/internal/tell"
 	"github.com/barnabas-mq/barnabas/node/control"
+	"github.com/barnabas-mq/barnabas/partition"
 	"github.com/barnabas-mq/barnabas/raftmeta"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -128,6 +129,9 @@ func (n *node) Behind() (why []console.Reason) {
 	})
 	if behind > 0 {
 		why = append(why, console.Reason{Name: "replicas", Detail: tell.Count(behind, "partition") + " of this node not in sync yet"})
+	}
+	if slices.ContainsFunc(n.outages(), func(o partition.Outage) bool { return o.LogLost }) { // the last replica never leaves the ISR
+		why = append(why, console.Reason{Name: "replicas", Detail: "this node leads partitions whose logs are missing or have failed: see /healthz?verbose"})
 	}
 	if control.AwaitsPromotion(v, n.raft.Members(), n.dir.Directory) {
 		why = append(why, console.Reason{Name: "quorum", Detail: "the quorum lacks a voter, and this node has not been promoted yet; if this persists, see the controller's log"})

@@ -15,6 +15,7 @@ type Outage struct {
 	id.TopicPartition
 	Cause   string
 	Offline bool // neither reads nor writes succeed
+	LogLost bool // the log has failed or lacks acknowledged records
 }
 
 // obstacleStart is when a replica was first seen with an obstacle at its current high watermark.
@@ -40,7 +41,7 @@ func (m *Manager) OutageScanner() func() []Outage {
 				start = obstacleStart{now, o.HighWatermark}
 			}
 			if current[r] = start; now-start.at >= o.Grace {
-				outages = append(outages, Outage{r.ID, o.Cause, o.Offline})
+				outages = append(outages, Outage{r.ID, o.Cause, o.Offline, o.LogLost})
 			}
 		}
 		previous = current

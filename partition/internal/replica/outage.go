@@ -18,6 +18,7 @@ const (
 type Obstacle struct {
 	Cause         string
 	Offline       bool          // neither reads nor writes succeed
+	LogLost       bool          // the log has failed or lacks acknowledged records
 	Grace         time.Duration // how long it can last in a healthy cluster
 	HighWatermark id.Offset
 }
@@ -31,7 +32,7 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 	if row.Leader != self || r.s.role == Closed || row.MetadataLost { // a recovery is reported through Status
 		return Obstacle{}, false
 	}
-	o := Obstacle{HighWatermark: r.s.hw}
+	o := Obstacle{HighWatermark: r.s.hw, LogLost: r.s.role == Failed || r.s.lostBelow > 0}
 	err := r.leadsLocked(-1)
 	if err == nil {
 		_, err = r.visibleLocked(r.s.hw)
