@@ -80,8 +80,10 @@ func (h *configHandlers) alterResource(ctx context.Context, typ kmsg.ConfigResou
 			row = &state.Config{}
 		}
 		cmd, f := decide(row, k)
-		if f == nil && entity != state.AllBrokers && slices.ContainsFunc(cmd.Entries, func(e *statepb.ConfigEntry) bool { return e.Name == state.VoterCount }) {
-			f = faultOf(kerr.InvalidRequest, state.VoterCount+" is a cluster-wide setting; set it as the default for all brokers")
+		for _, name := range []string{state.VoterCount, state.RetentionPaused} {
+			if f == nil && entity != state.AllBrokers && slices.ContainsFunc(cmd.Entries, func(e *statepb.ConfigEntry) bool { return e.Name == name }) {
+				f = faultOf(kerr.InvalidRequest, name+" is a cluster-wide setting; set it as the default for all brokers")
+			}
 		}
 		if f != nil || validateOnly {
 			return f

@@ -21,6 +21,7 @@ const fewestConnections = 5
 // ownSettings is in order of name. Those without effect are kept and shown, as those of topics are.
 var ownSettings = []setting{
 	{"background.threads", kmsg.ConfigTypeInt, "10", within(1, maxInt32), noThreadPools},
+	{state.RetentionPaused, kmsg.ConfigTypeBoolean, "false", oneOf("true", "false"), "Pauses retention, compaction and the expiry of deleted topics. Set by a metadata recovery. Can only be set cluster-wide."},
 	{state.VoterCount, kmsg.ConfigTypeInt, "3", oneOf("3", "5"), "Number of voters in the metadata quorum. Can only be set cluster-wide."},
 	{"follower.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second that this broker fetches for throttled follower replicas."},
 	{"leader.replication.throttled.rate", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), "Maximum bytes per second that this broker sends from throttled leader replicas."},

@@ -68,7 +68,7 @@ func (a *app) poll(ctx context.Context, cl *kgo.Client, topics []string, take fu
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := fatalFetch(fetches); err != nil {
+		if err := a.fatalFetch(fetches, cl.OptValue(kgo.ConsumerGroup) != ""); err != nil {
 			return err
 		}
 		if err := take(fetches); err != nil {
@@ -103,10 +103,15 @@ func (o consumeOptions) take(fetches kgo.Fetches, spans map[topicPartition]span,
 	return nil
 }
 
-// fatalFetch returns an error that does not pass by waiting.
-func fatalFetch(fetches kgo.Fetches) error {
+// fatalFetch returns an error that does not pass by waiting. A group member continues after a
+// truncation, because a restart would only meet the same committed offset again.
+func (a *app) fatalFetch(fetches kgo.Fetches, inGroup bool) error {
 	var fatal error
 	fetches.EachError(func(topic string, p int32, err error) {
+		if loss, ok := errors.AsType[*kgo.ErrDataLoss](err); ok && inGroup {
+			fmt.Fprintf(a.Err, "warning: %s-%d was truncated; continuing at offset %d instead of %d\n", topic, p, loss.ResetTo, loss.ConsumedTo)
+			return
+		}
 		if group := (*kgo.ErrGroupSession)(nil); errors.As(err, &group) {
 			if !rejoins(group.Err) {
 				fatal = fmt.Errorf("join the group: %w", group.Err)

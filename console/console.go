@@ -140,6 +140,7 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /debug/pprof/", c.forThose(toChange, pprof.Index))   // heap, goroutine, block, ...; they cost time
 	mux.HandleFunc("GET /debug/pprof/profile", c.forThose(toChange, pprof.Profile))
 	c.registerMirrors(mux)
+	c.registerRecovery(mux)
 	if c.cfg.ZooKeeper != nil {
 		c.serveCommands(mux)
 	}

@@ -26,6 +26,7 @@ var (
 	descPartitions = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
 	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. Exported by the controller.")
 	descLacking    = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
+	descPaused     = desc("barnabas_retention_paused", "1 while retention and compaction are paused, as after `cluster recover`, otherwise 0. Exported by the controller.")
 	descMembers    = desc("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
 	descLagSum     = desc("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
 	descRebalances = desc("barnabas_group_rebalances_total", "Rebalances completed by this node's group coordinator.", "reason", "kind")
@@ -73,7 +74,7 @@ var _ prometheus.Collector = StateMetrics{}
 
 // Describe lists the metrics.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descBrokers, descBrokerInfo, descOffsetSum, descImbalance, descController, descPartitions, descOffline, descLacking,
+	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descBrokerInfo, descOffsetSum, descImbalance, descController, descPartitions, descOffline, descLacking,
 		descMembers, descLagSum, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
@@ -114,6 +115,7 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 		}
 		gauge(descBrokerInfo, 1, strconv.Itoa(int(b.ID)), address)
 	}
+	gauge(descPaused, oneIf(v.RetentionPaused()))
 	gauge(descSessions, float64(v.SessionCount()))
 	gauge(descZnodes, float64(v.Nodes()))
 	gauge(descEphemerals, float64(v.EphemeralCount()))

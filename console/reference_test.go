@@ -65,6 +65,10 @@ var endpoints = []struct{ pattern, access, description string }{
 	{"POST /v1/cluster/certify", "alter", "Rotates the certificate authority and all node certificates. Returns the offline nodes in ~away~. 409 on failure."},
 	{"POST /v1/cluster/level", "alter", "Irreversibly raises the feature level to ~?level=~, by default the highest that all live brokers support. Returns ~level~. 400 for an invalid number, 409 on failure."},
 	{"GET /v1/cluster/backup", "alter", "Downloads a binary metadata backup, which contains password hashes. 503 on failure."},
+	{"GET /v1/cluster/retention", "describe", "Returns ~paused~, the ~topics~ from which retention or compaction would remove records now, and the ~deleted~ topics. 503 without a quorum."},
+	{"POST /v1/cluster/retention/resume", "alter", "Resumes retention after a recovery and returns the same report. 409 while partitions are unavailable, unless ~?force=true~."},
+	{"GET /v1/topics/deleted", "describe", "Returns the ~topics~ within their delete delay: ~name~, ~id~, ~partitions~, ~deleted~, ~expires~, ~complete~. 409 below feature level 7."},
+	{"POST /v1/topics/undelete", "alter", "Restores the topic in the JSON body (~name~; optionally ~id~ and ~replace~). Returns the numbers of ~partitions~ and ~offsets~. 400 for an invalid body, 409 on failure."},
 	{"GET /v1/mirrors", "describe", "Returns ~mirrors~, as ~barnabas mirror list -o json~ prints them. 503 without a controller."},
 	{"GET /v1/mirrors/{name}", "describe", "Returns ~mirrors~ with one mirror and its ~partitions~. 409 for an unknown name."},
 	{"POST /v1/mirrors/{name}/{action}", "alter", "Runs ~create~, ~alter~, ~pause~, ~resume~, ~promote~, ~failover~ or ~delete~. ~internal/mirror/api/api.go~ defines the bodies. " +

@@ -260,6 +260,7 @@ func (n *node) wire() {
 	n.cluster.Handle(methodMirror, n.handleMirror)
 	n.cluster.Handle(methodMirrorProgress, n.handleMirrorProgress)
 	n.cluster.HandleOpen(methodWho, func(context.Context, cluster.Peer, []byte) ([]byte, error) { return []byte(n.dir.Directory), nil })
+	n.cluster.Handle(methodRetention, n.handleRetention)
 	n.cluster.Handle(methodApplied, n.handleApplied)
 	n.cluster.Handle(methodAsk, n.handleAsk)
 	n.cluster.Handle(methodHealth, n.handleHealth)

@@ -19,6 +19,7 @@ type clientProposer struct{ n *node }
 
 func (p clientProposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	makesTopic := limitPartitions(c, p.n.cfg.Topics.MaxPartitions)
+	p.n.addDeleteDelay(c)
 	res, err := p.n.raft.Propose(ctx, c)
 	if err == nil && res.Code == statepb.Code_OK && makesTopic {
 		p.n.awaitOthers(ctx, id.Index(res.Index))
@@ -30,6 +31,9 @@ func limitPartitions(c *statepb.Command, most int32) (makesTopic bool) {
 	switch b := c.Body.(type) {
 	case *statepb.Command_CreateTopic:
 		b.CreateTopic.Most = most
+		return true
+	case *statepb.Command_UndeleteTopic:
+		b.UndeleteTopic.Most = most
 		return true
 	case *statepb.Command_CreatePartitions:
 		b.CreatePartitions.Most = most

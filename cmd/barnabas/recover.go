@@ -21,8 +21,10 @@ remaining nodes and run this command on the one with the newest metadata. DIRECT
 
 Without --yes it only prints the last metadata entry and what may be lost. With --yes it makes this node the only voter: do that on
 one node only. Start this node, then the others, which follow it and become voters again. Never restart the lost nodes with their
-old data. A node that joined after the printed entry must rejoin with an empty log.dirs. Keep its old directories: they may hold
-the only replica of a reassigned partition.
+old data. A node that joined after the printed entry must move its log.dirs aside and join again. Keep those directories:
+they may hold the only replica of a reassigned partition.
+
+Retention and compaction stay paused until you review them with ` + "`barnabas cluster retention`" + `.
 
 --from restores a backup created by ` + "`barnabas cluster backup`" + `. DIRECTORY may then be empty: if all nodes were lost,
 the cluster is recreated there without its records.`
@@ -64,7 +66,8 @@ func recoverCommand() *cobra.Command {
 			if err == nil {
 				_, err = fmt.Fprintln(out, "then run `barnabas cluster certify` to lock out the lost nodes and let other nodes become voters\n"+
 					"partitions stay unavailable until all their replicas are back; if a node is permanently lost, start all others and accept the loss of its records:\n"+
-					"  kafka-leader-election.sh --bootstrap-server ... --election-type unclean --all-topic-partitions")
+					"  kafka-leader-election.sh --bootstrap-server ... --election-type unclean --all-topic-partitions\n"+
+					"retention and compaction are paused: once the partitions are online, run `barnabas cluster retention` to review and resume them")
 			}
 			return err
 		}}

@@ -71,6 +71,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	found.brokers(reports)
 	found.versions()
 	found.topics()
+	found.recovery()
 	found.racks()
 	found.legacyEndpoints()
 	clients, _ := v.node.Clients(ctx)

@@ -161,6 +161,14 @@ groups:
           summary: "Mirror {{ $labels.mirror }} is not copying everything."
           description: "barnabas mirror describe shows the reason and the remedy."
 
+      - alert: BarnabasRetentionPaused
+        expr: max by (job) (barnabas_retention_paused) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention and compaction are paused, so disks are filling."
+          description: "Review barnabas cluster retention, then run it with --resume."
+
       - alert: BarnabasMemoryHigh
         expr: process_resident_memory_bytes / barnabas_memory_limit_bytes > 0.95
         for: 10m

@@ -22,7 +22,7 @@ var Closed = []string{"cmd", "integration", "bench", "tools"}
 // Rooms is the design's table of arrows. A package outside every room is a fault: give its room a row.
 var Rooms = []Room{
 	{Dir: "cmd", Imports: []string{"internal/compare", "internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
-	{Dir: "cli", Imports: []string{"internal/compare", "internal/mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
+	{Dir: "cli", Imports: []string{"internal/recovery", "internal/compare", "internal/mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
 	{Dir: "cli/demo", Imports: []string{"cli/devcluster"}},
 	{Dir: "cli/zkconsumer"}, // a client like any other: independent of our server's code
 	{Dir: "cli/balance"},
@@ -75,7 +75,7 @@ var Rooms = []Room{
 	{Dir: "raftmeta/term", Imports: []string{"raftmeta/state"}},
 	{Dir: "cluster", Imports: []string{"cluster/trust", "internal/lease", "internal/loglimit", "internal/strike"}},
 	{Dir: "cluster/trust", Imports: []string{"internal/chain"}},
-	{Dir: "console", Imports: []string{"internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
+	{Dir: "console", Imports: []string{"internal/recovery", "internal/mirror/api", "authorizer", "authorizer/acl", "groupcoord", "raftmeta/state", "internal/connlimit", "internal/loglimit", "internal/tell", "internal/tlsfiles"}},
 	{Dir: "console/schemas", Imports: []string{"internal/vfs"}},
 	{Dir: "console/pages", Imports: []string{"internal/mirror/api", "authorizer/acl", "console", "partition/record", "raftmeta/state", "zkcompat/ztree", "internal/request", "internal/tell", "internal/vfs"}},
 	{Dir: "internal/migrate", Imports: []string{"internal/compare", "internal/migrate/original", "cluster", "cluster/trust", "node/config", "partition/log", "raftmeta", "raftmeta/state", "internal/javaconf", "internal/migrate/kafkalog", "internal/migrate/kafkameta", "internal/tell", "internal/vfs", "internal/zkclient"}},
@@ -92,6 +92,7 @@ var Rooms = []Room{
 	{Dir: "internal/mirror/extension"},
 	{Dir: "internal/mirror/source", Imports: []string{"internal/mirror/extension", "authorizer/acl", "internal/clientauth", "internal/migrate/kafkameta", "internal/zkclient", "raftmeta/state"}},
 	{Dir: "internal/id"},
+	{Dir: "internal/recovery"},
 	{Dir: "internal/idle"},
 	{Dir: "internal/platform"},
 	{Dir: "internal/clock", Imports: []string{"internal/strike"}},

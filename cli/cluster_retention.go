@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/tell"
+)
+
+const retentionHelp = `Show what retention would delete now, and resume it after a recovery.
+
+A recovery pauses retention, compaction and the expiry of deleted topics, because the recovered settings may be outdated.
+Correct retention.ms, retention.bytes and cleanup.policy until the report lists only records that may go, then add --resume.` + whoMay
+
+func (a *app) clusterRetention() *cobra.Command {
+	admin := adminPort{work: 20 * time.Second}
+	var resume, force bool
+	cmd := &cobra.Command{Use: "retention", Short: "Show what retention would delete, and resume it after a recovery", Long: retentionHelp, Args: cobra.NoArgs,
+		Example: "  barnabas cluster retention\n  barnabas cluster retention --resume",
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			var report recovery.Retention
+			switch {
+			case resume:
+				err = admin.post(cmd.Context(), "cluster retention", fmt.Sprint("/v1/cluster/retention/resume?force=", force), nil, &report)
+			case force:
+				err = usagef("--force requires --resume")
+			default:
+				err = admin.get(cmd.Context(), "cluster retention", "/v1/cluster/retention", &report)
+			}
+			if err != nil {
+				return err
+			}
+			return a.printRetention(report)
+		}}
+	admin.flag(cmd, "admin address of a node")
+	cmd.Flags().BoolVar(&resume, "resume", false, "resume retention and compaction")
+	cmd.Flags().BoolVar(&force, "force", false, "resume even though unavailable partitions cannot be examined")
+	return cmd
+}
+
+func (a *app) printRetention(report recovery.Retention) error {
+	if a.output == "json" {
+		return a.json(report)
+	}
+	rows := [][]string{{"TOPIC", "EXPIRED OFFSETS", "EXPIRED BYTES", "BYTES TO COMPACT", "UNAVAILABLE PARTITIONS", "REASON"}}
+	for _, t := range report.Topics {
+		rows = append(rows, []string{t.Name, tell.Thousands(t.Offsets), tell.Thousands(t.Bytes), tell.Thousands(t.CompactableBytes), fmt.Sprint(t.Unavailable), cmp.Or(t.Reason, "-")})
+	}
+	if len(report.Topics) == 0 {
+		a.printf("no topic has records to delete or compact now\n")
+	}
+	for _, rows := range [][][]string{rows, deletedRows(report.Deleted)} {
+		if len(rows) > 1 {
+			if err := a.table(rows); err != nil {
+				return err
+			}
+			a.printf("\n")
+		}
+	}
+	if report.Paused {
+		a.printf("retention and compaction are paused: correct any outdated settings, then add --resume\n")
+	} else {
+		a.printf("retention and compaction are running\n")
+	}
+	return nil
+}

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+	"github.com/barnabas-mq/barnabas/internal/tell"
+)
+
+const undeleteHelp = `Restore deleted topics with their records, settings and group offsets. Without a topic, list them.
+
+A topic can be restored within the file.delete.delay.ms that it had when it was deleted. That defaults to the broker's
+log.segment.delete.delay.ms, which is 0 unless set. A disk that runs short of space frees deleted topics early.` + whoMay
+
+func (a *app) topicUndelete() *cobra.Command {
+	var admin adminPort
+	var req recovery.UndeleteRequest
+	cmd := &cobra.Command{Use: "undelete [TOPIC...]", Short: "Restore or list topics within their delete delay", Long: undeleteHelp, Args: cobra.ArbitraryArgs,
+		Example: "  barnabas topic undelete\n  barnabas topic undelete orders\n  barnabas topic undelete orders --replace",
+		RunE: func(cmd *cobra.Command, names []string) error {
+			switch {
+			case req.ID != "" && len(names) != 1:
+				return usagef("--id requires exactly one topic")
+			case req.Replace && len(names) == 0:
+				return usagef("--replace requires a topic")
+			case len(names) == 0:
+				return a.listDeleted(cmd.Context(), &admin)
+			}
+			var out []outcome
+			for _, req.Name = range names {
+				var done recovery.Undeleted
+				o := outcome{Name: req.Name}
+				if err := admin.post(cmd.Context(), "topic undelete", "/v1/topics/undelete", req, &done); err != nil {
+					o.Error = err.Error()
+				}
+				o.note = fmt.Sprintf(" with %s and %s", tell.Count(int(done.Partitions), "partition"), tell.Count(int(done.Offsets), "group offset"))
+				out = append(out, o)
+			}
+			return a.report("undeleted", out)
+		}}
+	admin.flag(cmd, "admin address of a node")
+	cmd.Flags().StringVar(&req.ID, "id", "", "topic ID, if several deleted topics had the name")
+	cmd.Flags().BoolVar(&req.Replace, "replace", false, "delete a new topic of the same name; it can be undeleted for at least an hour")
+	return cmd
+}
+
+func (a *app) listDeleted(ctx context.Context, admin *adminPort) error {
+	var deleted recovery.DeletedTopics
+	if err := admin.get(ctx, "topic undelete", "/v1/topics/deleted", &deleted); err != nil {
+		return err
+	}
+	if a.output == "json" || len(deleted.Topics) == 0 {
+		return a.printResult(deleted, "no topic is within its delete delay\n")
+	}
+	return a.table(deletedRows(deleted.Topics))
+}
+
+func deletedRows(topics []recovery.DeletedTopic) [][]string {
+	rows := [][]string{{"DELETED TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "COMPLETE"}}
+	for _, t := range topics {
+		rows = append(rows, []string{t.Name, t.ID, fmt.Sprint(t.Partitions), t.Deleted.Local().Format(time.DateTime), t.Expires.Local().Format(time.DateTime), fmt.Sprint(t.Complete)})
+	}
+	return rows
+}

@@ -1,0 +1,59 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/barnabas-mq/barnabas/internal/recovery"
+)
+
+// recoveryTimeout is below the command line's 30 s.
+const recoveryTimeout = 25 * time.Second
+
+func (c *Console) registerRecovery(mux router) {
+	mux.HandleFunc("GET /v1/topics/deleted", c.forThose(toSee, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+		return s.DeletedTopics(r.Context())
+	})))
+	mux.HandleFunc("POST /v1/topics/undelete", c.forThose(toChange, c.undelete))
+	mux.HandleFunc("GET /v1/cluster/retention", c.forThose(toSee, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+		return s.Retention(r.Context())
+	})))
+	mux.HandleFunc("POST /v1/cluster/retention/resume", c.forThose(toChange, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+		return s.ResumeRetention(r.Context(), r.URL.Query().Get("force") == "true")
+	})))
+}
+
+func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
+	var req recovery.UndeleteRequest
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&req); err != nil {
+		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid request body: " + err.Error()})
+		return
+	}
+	c.recovery(func(s recovery.Service, r *http.Request) (any, error) { return s.Undelete(r.Context(), req) })(w, r)
+}
+
+// recovery serves a call if the Node is a recovery.Service.
+func (c *Console) recovery(call func(recovery.Service, *http.Request) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s, ok := c.cfg.Node.(recovery.Service)
+		if !ok {
+			http.NotFound(w, r)
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
+		defer cancel()
+		switch response, err := call(s, r.WithContext(ctx)); {
+		case errors.Is(err, context.DeadlineExceeded):
+			reply(w, http.StatusServiceUnavailable, map[string]string{"error": "the metadata quorum did not respond, so the outcome is unknown: run `barnabas cluster doctor`"})
+		case err != nil:
+			reply(w, http.StatusConflict, map[string]string{"error": err.Error()})
+		default:
+			reply(w, http.StatusOK, response)
+		}
+	}
+}
