@@ -114,9 +114,13 @@ var ErrLogin = errors.New("ZooKeeper authentication failed")
 
 func (c *Conn) send(body func([]byte) []byte) error {
 	b, start := jute.BeginFrame(nil)
-	_ = c.nc.SetWriteDeadline(time.Now().Add(wantedTimeout))
-	_, err := c.nc.Write(jute.EndFrame(body(b), start))
-	return err
+	for chunk := range slices.Chunk(jute.EndFrame(body(b), start), 64<<10) { // a slow link only has to make progress
+		_ = c.nc.SetWriteDeadline(time.Now().Add(wantedTimeout))
+		if _, err := c.nc.Write(chunk); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // maxReply bounds an answer: the names below a node may take more than any request.
