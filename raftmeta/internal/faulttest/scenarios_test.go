@@ -132,6 +132,9 @@ func TestCorruptionDoesNotHideAVoter(t *testing.T) {
 		if h := c.leader(); h != nil {
 			c.t.Fatalf("%s leads without the only copy of a committed entry", h.ID)
 		}
+		if founder.process.Load().Vote() != 0 {
+			c.t.Error("a recovering node confirms a term")
+		}
 		c.start(third)
 		c.converge(time.Minute)
 	})

@@ -28,6 +28,8 @@ func TestNext(t *testing.T) {
 		return State{Lost: "test", EntriesLost: true, Voters: ids(voters), VotersIndex: 15}
 	}
 	same := func(voters string) PeerReport { return report(5, voters, 20, 1) }
+	accepted := local("ab", State{})
+	accepted.LossAccepted = true
 	type reports = []PeerReport // of b, c, ...
 	for name, c := range map[string]struct {
 		local   Local
@@ -43,6 +45,7 @@ func TestNext(t *testing.T) {
 		"sole voter, member untried":   {local("a", State{}), reports{same("a")}, Wait},
 		"sole voter, confirmed":        {local("a", State{}), reports{same("a"), same("a")}, Activate},
 		"sole voter, outdated":         {local("a", State{}), reports{report(15, "ab", 20, 1), same("a")}, BeginCatchUp},
+		"accepted loss, outdated":      {accepted, reports{same("ab"), report(15, "abc", 20, 1)}, BeginCatchUp},
 		"lost, only a quorum":          {local("abcde", lost), reports{same("abcde"), same("abcde"), same("abcde")}, Wait},
 		"lost, all voters":             {local("abc", lost), reports{same("abc"), same("abc")}, BeginCatchUp},
 		"lost, peer has lost too":      {local("abc", lost), reports{same("abc"), {}}, Wait},

@@ -100,6 +100,16 @@ func TestReopenedStoresAreDurable(t *testing.T) {
 	}
 }
 
+// The first start was killed after it had created a directory, but before it had synced the name.
+func TestReopenedDirectoriesAreDurable(t *testing.T) {
+	for _, dir := range []string{"/raft", "/raft/snapshots"} {
+		d := newDisk(t)
+		must(t, errors.Join(d.open().Close(), vfs.RemoveAll(d.mem, dir), d.mem.SyncDir(filepath.Dir(dir)), d.mem.MkdirAll(dir)))
+		must(t, d.receive(d.open(), 9, 1))
+		wantEnd(t, d.powerCut(), 9)
+	}
+}
+
 func TestLossOfAReceivedSnapshotIsDetected(t *testing.T) {
 	d := newDisk(t)
 	s := d.open()
