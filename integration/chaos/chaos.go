@@ -47,6 +47,7 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	c.cluster.found(plan, c.apart)
 	if o.Brokers, o.Keep = c.cluster.Brokers(), true; !c.cluster.kafka {
 		o.ZooKeeper = c.cluster.ZooKeeper()
+		o.Handovers = !c.cluster.earlier // up to 0.2.0, a fence could stop a reader for good
 	}
 	for _, s := range plan {
 		needs := kinds[s.kind].load
