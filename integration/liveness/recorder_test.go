@@ -1,0 +1,54 @@
+//go:build compat
+
+package liveness
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// recorder collects a trace from concurrent clients.
+type recorder struct {
+	start time.Time
+	mu    sync.Mutex
+	trace trace
+}
+
+func (r *recorder) now() time.Duration { return time.Since(r.start) }
+
+func (r *recorder) delivered(d delivery) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	d.At = r.now()
+	r.trace.Deliveries = append(r.trace.Deliveries, d)
+}
+
+func (r *recorder) failed(reader string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.trace.Failures = append(r.trace.Failures, failure{reader, r.now()})
+}
+
+// active counts the partitions of the main topic that a reader received in the last second, and
+// the members that received them.
+func (r *recorder) active(reader string) (partitions, members int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	read, reading := map[int32]bool{}, map[int]bool{}
+	for _, d := range slices.Backward(r.trace.Deliveries) {
+		if d.At < r.now()-time.Second {
+			break
+		}
+		if d.Reader == reader && d.Topic == mainTopic {
+			read[d.Number], reading[d.Member] = true, true
+		}
+	}
+	return len(read), len(reading)
+}
+
+func (r *recorder) snapshot(windows []window) *trace {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return &trace{windows, slices.Clone(r.trace.Deliveries), slices.Clone(r.trace.Failures)}
+}
