@@ -170,7 +170,7 @@ func TestBrokerThatJoinedAfterTheBackup(t *testing.T) {
 	one.Start()
 	two.Start()
 	says(one, "no replica has the records")
-	says(two, "may have no other replica")
+	says(two, "may hold the only copy")
 
 	two.Kill()
 	data := two.Property("log.dirs")
