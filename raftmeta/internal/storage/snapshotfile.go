@@ -39,7 +39,7 @@ func readSnapHeader(f vfs.File) (h snapHeader, body int64, err error) {
 		return h, 0, err
 	}
 	n := binary.BigEndian.Uint32(fixed[8:])
-	if string(fixed[:8]) != snapMagic || n > snapMaxHead {
+	if string(fixed[:8]) != snapMagic || n == 0 || n > snapMaxHead { // zeros would pass the checksum
 		return h, 0, fmt.Errorf("%w: %s: no header", ErrSnapshotCorrupt, f.Name())
 	}
 	js := make([]byte, n)

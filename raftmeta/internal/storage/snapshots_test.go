@@ -87,10 +87,15 @@ func TestSnapshotCorruption(t *testing.T) {
 			t.Fatalf("byte %d of %d: %v", at, len(whole), err)
 		}
 	}
+	must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(snapMagic)]))
+	if _, _, err := s.Open(name); !errors.Is(err, ErrSnapshotCorrupt) {
+		t.Fatalf("zero header length and checksum: %v", err)
+	}
 	must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1]))
 	if _, _, err := s.Open(name); !errors.Is(err, ErrSnapshotCorrupt) {
 		t.Fatalf("cut: %v", err)
 	}
+	must(t, vfs.WriteFileAtomic(fs, filepath.Join(s.dir, name), whole[:len(whole)-1])) // Open has set it aside
 	if metas, err := s.List(); err != nil || len(metas) != 0 {
 		t.Fatalf("List shows it: %v %v", metas, err)
 	}

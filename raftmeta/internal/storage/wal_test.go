@@ -282,7 +282,7 @@ func TestWALSegmentThatCannotBegin(t *testing.T) {
 	}
 }
 
-// fullMeta has no room.
+// fullMeta fails commits as a full disk does.
 type fullMeta struct {
 	*walMeta
 	on atomic.Bool

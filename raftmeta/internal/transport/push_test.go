@@ -9,13 +9,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/recovery"
 )
 
-// scripted is a follower that answers pushes as told.
+// scripted is a follower with predefined responses.
 type scripted struct {
 	mu      sync.Mutex
-	dead    bool // no answers
+	dead    bool // never responds
 	got     []recovery.EntryID
 	answers []raft.AppendEntriesResponse // the last one repeats
-	gate    chan struct{}                // nil: answers at once
+	gate    chan struct{}                // if set, delays responses
 	sending int
 	most    int
 }
@@ -72,8 +72,8 @@ func TestPushNewestOnly(t *testing.T) {
 	}
 }
 
-// A push that overtook its entry is repeated until the follower has it; one refused in a later term
-// never, and one without any answer a few times.
+// A notification is repeated until the follower has the entry, a few times if there is no response,
+// and not at all after a response with a later term.
 func TestPushRefused(t *testing.T) {
 	s := &scripted{answers: []raft.AppendEntriesResponse{{Term: 7}}}
 	p := newPusher(s.send)
