@@ -121,3 +121,16 @@ func TestConflictOfAssignorsIsRefusedImmediately(t *testing.T) {
 	p.tell(parse("claim b of=t/0"))
 	p.answers("both follow the same generation", "b: NODE_EXISTS")
 }
+
+func TestChangeDuringAPublicationKeepsItsCause(t *testing.T) {
+	p := twoMembers(t)
+	p.tellAll("session c", "session d", "register c")
+	p.hold = true
+	p.tellAll("pass 1s")
+	p.must(&pb.Command{Origin: p.origin("d"), Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g/ids/d", Data: []byte(readsT), Ephemeral: true}}})
+	p.release()
+	p.advance(2 * time.Second)
+	if r := p.row().Rebalances; len(r) != 3 || r[2].Cause != "join" {
+		t.Errorf("rebalances: %s", p.tellAll("explain"))
+	}
+}

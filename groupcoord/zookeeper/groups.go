@@ -98,6 +98,7 @@ type changes struct {
 	since    time.Duration     // of the first change; never: none
 	last     time.Duration     // of the newest that is no session's end by silence
 	why      []reason
+	reported int           // how many of why the last proposed generation covers
 	deaths   bool          // ends of sessions by silence are among them
 	died     time.Duration // the last one
 	expired  string        // the member whose session expired last

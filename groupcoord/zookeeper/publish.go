@@ -93,6 +93,7 @@ func (c *Groups) publish(g *group, withdraw bool) {
 		number = g.row.Number + 1
 	}
 	r := c.explanation(g, withdraw)
+	g.reported = len(g.why)
 	cmd := &statepb.PublishGeneration{Group: g.name, Generation: number, Withdraw: withdraw, Rebalance: r}
 	if head, ok := c.View.Group(g.name); ok && len(head.Members) > 0 {
 		cmd.GroupVersion = head.Version // nobody was given anything since the others were asked
@@ -137,7 +138,8 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 
 // began tells of a generation that was published in this term.
 func (c *Groups) began(g *group) {
-	g.since, g.why, g.deaths, g.urgent = core.Never, nil, false, false
+	g.why, g.reported = g.why[min(g.reported, len(g.why)):], 0
+	g.since, g.deaths, g.urgent = core.Never, false, false
 	g.stale = true
 	g.publishAt = c.Now
 	if g.number == 0 {
