@@ -106,11 +106,12 @@ func (h *heldCase) turn(t *testing.T, conn *zk.Conn) (err error) {
 		}
 	}
 	since := time.Since(time.UnixMilli(h.stat.Ctime))
+	pastLimit := since > 5*time.Second
 	if strings.HasPrefix(h.name, "JVM") { // what is held is part of an attempt
-		since = min(since, h.attempting(t))
+		since, pastLimit = min(since, h.sinceEvent(t, "attempt")), h.sinceEvent(t, "failed") > 0
 	}
 	switch {
-	case h.kind == "released" && since < holdLimit/2, h.kind == "bound" && since < 4*time.Second:
+	case h.kind == "released" && since < holdLimit/2, h.kind == "bound" && !pastLimit:
 		return fmt.Errorf("%s %s: its time comes", h.name, h.kind)
 	case h.kind == "join":
 		if err := h.checkJoin(t, conn); err != nil {
@@ -123,15 +124,15 @@ func (h *heldCase) turn(t *testing.T, conn *zk.Conn) (err error) {
 	return nil
 }
 
-// attempting is for how long the real member has been rebalancing, 0 when it has not begun.
-func (h *heldCase) attempting(t *testing.T) time.Duration {
+// sinceEvent returns how long ago the real member first reported an event, or 0 if it has not.
+func (h *heldCase) sinceEvent(t *testing.T, event string) time.Duration {
 	_, others := h.real.received(t)
 	for _, line := range others {
 		var e struct {
 			Event string
 			At    int64
 		}
-		if json.Unmarshal([]byte(line), &e) == nil && e.Event == "attempt" {
+		if json.Unmarshal([]byte(line), &e) == nil && e.Event == event {
 			return time.Since(time.UnixMilli(e.At))
 		}
 	}
