@@ -15,9 +15,16 @@ type MirrorStatus struct {
 	OpenTransactions               int
 	// SinceCaughtUp and SinceContact count at most from when this broker became the leader.
 	SinceCaughtUp, SinceContact time.Duration
-	// Fault is empty, or one of unreachable, authentication, authorization, deleted, recreated, diverged, retention, corrupt and local.
+	// Fault is empty, or one of unreachable, authentication, authorization, deleted, recreated, diverged, retention, corrupt, unverified and local.
 	// Reason gives its cause and remedy.
 	Fault, Reason string
+
+	Start         id.Offset // retention and purges have removed nothing from here on
+	CompactedTo   id.Offset // records may have been dropped in favour of others below this
+	Transactional bool      // transactions have written to the partition
+	Unverified    bool      // the copy may have missed tombstones or markers
+	Retaining     bool      // the copy still has records that the source has deleted
+	RolledBack    bool      // the partition is ready for the failover in progress
 }
 
 // MirrorStatus lists the mirrored partitions that this broker leads, in no order.

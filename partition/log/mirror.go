@@ -27,3 +27,10 @@ func (l *Log) ForgetProducersBefore(epoch id.LeaderEpoch) {
 		return known > 0 && len(p.batches) == 0 && p.open == nil
 	})
 }
+
+// Transactional reports whether a transaction has ever written to the log.
+func (l *Log) Transactional() bool {
+	l.writer.Lock()
+	defer l.writer.Unlock()
+	return l.writer.transactional
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
+	"github.com/barnabas-mq/barnabas/internal/mirror/extension"
 	"github.com/barnabas-mq/barnabas/internal/zkclient"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
@@ -72,12 +73,9 @@ func newClient(m *state.Mirror, extra ...kgo.Opt) (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := []kgo.Opt{kgo.ClientID("barnabas-mirror-" + m.Name), kgo.DialTimeout(3 * time.Second), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
+	opts := []kgo.Opt{kgo.ClientID(extension.ClientPrefix + m.Name), kgo.Dialer(dialer(auth.TLS)), kgo.RequestRetries(2), kgo.DisableClientMetrics()}
 	if auth.SASL != nil {
 		opts = append(opts, kgo.SASL(auth.SASL))
-	}
-	if auth.TLS != nil {
-		opts = append(opts, kgo.DialTLSConfig(auth.TLS))
 	}
 	return kgo.NewClient(append(opts, extra...)...)
 }

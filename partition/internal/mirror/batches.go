@@ -3,6 +3,7 @@ package mirror
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"iter"
 	"sync"
 
@@ -67,6 +68,39 @@ func each(batches []byte) iter.Seq[record.Batch] {
 			batches = rest
 		}
 	}
+}
+
+// scan iterates over the batches of a log that hold the offsets [start, end).
+func scan(read reader, start, end id.Offset) iter.Seq2[record.Batch, error] {
+	return func(yield func(record.Batch, error) bool) {
+		for at := start; at < end; {
+			batches, err := read(at)
+			if batches = from(batches, at); err != nil || len(batches) == 0 {
+				yield(nil, cmp.Or(err, fmt.Errorf("no records at offset %d, below the log end %d", at, end)))
+				return
+			}
+			for b := range each(batches) {
+				if b.BaseOffset() >= end || !yield(b, nil) {
+					return
+				}
+				at = b.LastOffset() + 1
+			}
+		}
+	}
+}
+
+// eachRecord visits the records of a batch. Each is valid until the next.
+func eachRecord(b record.Batch, visit func(*record.Record) error) error {
+	c := codecs.Get().(*record.Codecs)
+	defer codecs.Put(c)
+	all, err := c.Records(b)
+	var r record.Record
+	for more := true; more && err == nil; {
+		if more, err = all.Next(&r); more {
+			err = visit(&r)
+		}
+	}
+	return err
 }
 
 // from drops the batches that end before an offset.

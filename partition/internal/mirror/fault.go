@@ -20,6 +20,7 @@ const (
 	faultDiverged       = "diverged"
 	faultRetention      = "retention"
 	faultCorrupt        = "corrupt"
+	faultUnverified     = "unverified"
 	faultLocal          = "local"
 )
 
@@ -58,8 +59,9 @@ func local(err error) *fault {
 }
 
 var (
-	errDeleted   = faultf(faultDeleted, "the source no longer has this partition: the copy is kept; fail over to make it writable, or delete it")
-	errRecreated = faultf(faultRecreated, "the source topic was recreated with another topic ID: fail over to keep the copy, or delete the copy to mirror the new topic")
+	errDeleted   = faultf(faultDeleted, "the source no longer has this partition: the copy is kept and may be the only one; fail over to make it writable")
+	errRecreated = faultf(faultRecreated, "the source topic was recreated with another topic ID: "+
+		"the copy may be the only one of the old records; fail over to keep it, or save its records before deleting it to mirror the new topic")
 )
 
 // asFault explains the failure of a request to the source.

@@ -38,7 +38,7 @@ func (l *link) add(r *replica.Replica) {
 	defer l.mu.Unlock()
 	if s := l.sinks[r.Key()]; s == nil || s.replica != r {
 		now := l.env.Clock.Boot()
-		l.sinks[r.Key()] = &sink{env: l.env, mirror: l.name, replica: r, link: l, contact: now, caughtUp: now, sourceEnd: -1}
+		l.sinks[r.Key()] = &sink{env: l.env, mirror: l.name, replica: r, link: l, contact: now, caughtUp: now, sourceEnd: -1, gaps: inheritedGaps(l.env, r)}
 		l.stale.Store(true)
 	}
 	l.wake.Notify()
@@ -75,6 +75,9 @@ func (l *link) staleRoutes() {
 }
 
 func (l *link) run(ctx context.Context) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	l.env.Go(func(context.Context) { l.serveFailovers(ctx) })
 	var s *session
 	defer func() { s.close() }()
 	for task.Sleep(ctx, minStepInterval) {

@@ -24,7 +24,17 @@ type need struct {
 
 func (s *sink) mayCopy() bool {
 	m, ok := s.env.View().Mirror(s.mirror)
-	return ok && !m.Paused && !s.replica.Row().RewindPending && s.replica.Mirror() == s.mirror
+	return ok && s.active(m) && !s.replica.Row().RewindPending && s.replica.Mirror() == s.mirror
+}
+
+// active reports whether the partition follows the source.
+func (s *sink) active(m *state.Mirror) bool { return !m.Paused && !m.FailingOver(s.replica.ID.Topic) }
+
+// requestRewind starts a resync without an operator.
+func (s *sink) requestRewind(ctx context.Context) error {
+	_, err := propose(ctx, s.env, &statepb.Command{Body: &statepb.Command_RequestRewind{RequestRewind: &statepb.RequestRewind{Mirror: s.mirror,
+		Partitions: []*statepb.TopicPartitions{{TopicId: s.replica.TopicID[:], Partitions: []int32{s.replica.ID.Partition}}}}}})
+	return err
 }
 
 // reserve reports whether the metadata's counters are beyond those of some batches. If not, it has them raised.

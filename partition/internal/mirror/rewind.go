@@ -23,6 +23,7 @@ import (
 
 const (
 	probeBytes       = 64 << 10
+	scanBytes        = 1 << 20
 	savedSegmentSize = 1 << 30
 )
 
@@ -66,37 +67,25 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	if err != nil {
 		return local(err)
 	}
-	if !s.replica.Row().RewindPending {
+	if m, ok := s.env.View().Mirror(s.mirror); !ok || !s.active(m) || !s.replica.Row().RewindPending {
 		return nil
 	}
 	l := snap.Log
-	bounds := []replication.Response{{Key: s.Key(), Code: replication.CodeOffsetOutOfRange}}
-	if err := source.addWatermarks(ctx, bounds); err != nil {
+	start, end, err := source.watermarks(ctx, s.Key())
+	if err != nil {
 		return err
-	} else if bounds[0].Code != replication.CodeOffsetOutOfRange {
-		return kerr.ErrorForCode(bounds[0].Code)
 	}
-	ours := func(at id.Offset) ([]byte, error) {
-		b, err := l.Read(log.Fetch{Offset: at, MaxBytes: probeBytes, UpTo: log.All, MinOneBatch: true})
+	var keep id.Offset
+	if !s.stale() {
+		keep, err = commonEnd(s.reader(l, probeBytes), s.probe(ctx, source, probeBytes), max(l.LogStart(), start), min(l.LogEnd(), end))
 		if err != nil {
-			return nil, local(s.replica.CheckError("compare with the mirror's source", l, err))
+			return err
 		}
-		return b, nil
 	}
-	keep, err := commonEnd(ours, s.probe(ctx, source), max(l.LogStart(), bounds[0].LogStart), min(l.LogEnd(), bounds[0].HighWatermark))
-	if err != nil {
+	if err := s.setAside(snap, keep, "the copy does not match the source"); err != nil {
 		return err
 	}
-	out, err := s.save(snap, ours, max(keep, l.LogStart()))
-	if err != nil {
-		return local(err)
-	}
-	if out.from < out.to {
-		s.unreported = out
-		s.replica.Logger().Warn("set aside records that the mirror's source does not have; inspect them with barnabas log dump", slog.String("mirror", s.mirror),
-			slog.Int64("firstOffset", int64(out.from)), slog.Int64("lastOffset", int64(out.to-1)), slog.Int64("records", out.records), slog.String("directory", out.dir))
-	}
-	if keep < l.ReplacedBy() { // compaction dropped common records in favour of diverged ones
+	if keep < min(l.ReplacedBy(), l.LogEnd()) { // compaction dropped common records in favour of diverged ones
 		keep = 0
 	}
 	if keep < l.LogEnd() {
@@ -104,13 +93,42 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 			return local(err)
 		}
 	}
+	s.mu.Lock()
+	if s.skipTo, s.sourceStart = 0, 0; keep == 0 {
+		s.gaps = gaps{}
+	}
+	s.mu.Unlock()
 	s.succeed(point{}, 0, true)
 	return s.reportRewind(ctx, snap.Epoch)
 }
 
-func (s *sink) probe(ctx context.Context, source fetcher.Source) reader {
+// setAside saves the log from an offset on, for the next reportRewind. s.writing is held.
+func (s *sink) setAside(snap replica.Snapshot, from id.Offset, reason string) error {
+	out, err := s.save(snap, s.reader(snap.Log, scanBytes), max(from, snap.Log.LogStart()))
+	if err != nil {
+		return local(err)
+	}
+	if out.from < out.to {
+		s.unreported = out
+		s.replica.Logger().Warn("set aside mirrored records; inspect them with barnabas log dump", slog.String("mirror", s.mirror), slog.String("reason", reason),
+			slog.Int64("firstOffset", int64(out.from)), slog.Int64("lastOffset", int64(out.to-1)), slog.Int64("records", out.records), slog.String("directory", out.dir))
+	}
+	return nil
+}
+
+func (s *sink) reader(l *log.Log, maxBytes int) reader {
 	return func(at id.Offset) ([]byte, error) {
-		for size := int64(probeBytes); ; {
+		b, err := l.Read(log.Fetch{Offset: at, MaxBytes: maxBytes, UpTo: log.All, MinOneBatch: true})
+		if err != nil {
+			return nil, local(s.replica.CheckError("read the mirrored log", l, err))
+		}
+		return b, nil
+	}
+}
+
+func (s *sink) probe(ctx context.Context, source fetcher.Source, maxBytes int64) reader {
+	return func(at id.Offset) ([]byte, error) {
+		for size := maxBytes; ; {
 			res, err := source.Fetch(ctx, &fetcher.Request{Changed: []replication.Position{{Key: s.Key(), Offset: at, MaxBytes: int32(size)}}})
 			if err != nil {
 				return nil, err

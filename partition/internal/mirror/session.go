@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -23,6 +24,7 @@ const (
 	fetchWait       = 500 * time.Millisecond
 	metadataTimeout = 15 * time.Second
 	parallelRewinds = 8
+	parallelAudits  = 2
 )
 
 // session is a client of the source, with a fetcher for each of its brokers. The link's goroutine assigns partitions to them.
@@ -35,7 +37,9 @@ type session struct {
 
 	routes    atomic.Pointer[map[state.TopicIDPartition]route]
 	rate      atomic.Int64 // bytes per second
+	throttle  *env.Throttle
 	rewinding atomic.Bool
+	auditing  atomic.Bool
 	refreshed time.Time
 	following map[*sink]id.BrokerID
 }
@@ -48,11 +52,12 @@ func openSession(ctx context.Context, l *link, m *state.Mirror) (*session, error
 	s := &session{link: l, client: client, scope: &env.Env{Clock: l.env.Clock, Log: l.env.Log, ReplicaFetchWait: fetchWait, ReplicaFetchBytes: responseBytes / 2}}
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.scope.Start(ctx)
+	s.throttle = s.scope.NewThrottle(func() float64 { return float64(s.rate.Load()) })
 	s.fetchers = fetcher.NewPool(s.scope, fetcher.Config[*sink]{
 		Source:       func(b id.BrokerID) fetcher.Source { return s.source(client, b) },
 		Sync:         func([]*sink) {}, // the source needs no acknowledgement
 		AwaitChanges: func(context.Context) {},
-		Throttle:     s.scope.NewThrottle(func() float64 { return float64(s.rate.Load()) }),
+		Throttle:     s.throttle,
 	})
 	return s, nil
 }
@@ -67,7 +72,7 @@ func (s *session) close() {
 }
 
 func (s *session) source(client *source.Client, b id.BrokerID) *kafkaSource {
-	return &kafkaSource{broker: client.Broker(int32(b)), route: s.route, failed: s.link.fail}
+	return &kafkaSource{broker: client.Broker(int32(b)), route: s.route, failed: s.link.fail, maxBytes: initialResponseBytes}
 }
 
 func (s *session) route(key state.TopicIDPartition) (route, bool) {
@@ -84,11 +89,14 @@ func (s *session) step(ctx context.Context, m *state.Mirror, sinks []*sink) erro
 	}
 	s.rate.Store(share(s.link.env.View(), m, len(sinks)))
 	wanted := map[*sink]id.BrokerID{}
-	var rewinds []*sink
+	var rewinds, audits []*sink
 	for _, sink := range sinks {
 		if r, ok := s.route(sink.Key()); ok && sink.mayCopy() {
 			wanted[sink] = r.leader
-		} else if ok && !m.Paused && sink.replica.Row().RewindPending {
+			if sink.auditDue() {
+				audits = append(audits, sink)
+			}
+		} else if ok && sink.active(m) && sink.replica.Row().RewindPending {
 			rewinds = append(rewinds, sink)
 		}
 	}
@@ -106,7 +114,16 @@ func (s *session) step(ctx context.Context, m *state.Mirror, sinks []*sink) erro
 	}
 	s.following = wanted
 	if len(rewinds) > 0 && !s.rewinding.Swap(true) {
-		s.scope.Go(func(ctx context.Context) { s.rewind(ctx, m, rewinds) })
+		s.scope.Go(func(ctx context.Context) {
+			defer s.rewinding.Store(false)
+			s.forEach(ctx, m, rewinds, parallelRewinds, func(sink *sink, from *kafkaSource) error { return sink.rewind(ctx, from) })
+		})
+	}
+	if len(audits) > 0 && !s.auditing.Swap(true) {
+		s.scope.Go(func(ctx context.Context) {
+			defer s.auditing.Store(false)
+			s.forEach(ctx, m, audits, parallelAudits, func(sink *sink, from *kafkaSource) error { return sink.audit(ctx, from, s.throttle) })
+		})
 	}
 	return nil
 }
@@ -185,19 +202,18 @@ func findRoute(t *kmsg.MetadataResponseTopic, tp id.TopicPartition, sourceID id.
 	return route{tp, t.TopicID, id.BrokerID(p.Leader), id.LeaderEpoch(p.LeaderEpoch)}, nil
 }
 
-// rewind uses a client of its own, whose requests do not queue behind long polls.
-func (s *session) rewind(ctx context.Context, m *state.Mirror, sinks []*sink) {
-	defer s.rewinding.Store(false)
+// forEach runs a job on each partition. It uses a client of its own, whose requests do not queue behind long polls.
+func (s *session) forEach(ctx context.Context, m *state.Mirror, sinks []*sink, parallel int, job func(*sink, *kafkaSource) error) {
 	client, dialErr := source.Dial(ctx, m)
 	if dialErr == nil {
 		defer client.Close()
 	}
-	task.InParallel(sinks, parallelRewinds, func(sink *sink) {
+	task.InParallel(sinks, parallel, func(sink *sink) {
 		err := dialErr
 		if r, ok := s.route(sink.Key()); ok && err == nil {
-			err = sink.rewind(ctx, s.source(client, r.leader))
+			err = job(sink, s.source(client, r.leader))
 		}
-		if err != nil && ctx.Err() == nil {
+		if err != nil && !errors.Is(err, errNotYet) && ctx.Err() == nil {
 			sink.fail(err)
 		}
 	})

@@ -22,6 +22,9 @@ type Status struct {
 	OpenTransactions                          int
 	SinceCaughtUp, SinceContact               time.Duration
 	Fault, Reason                             string
+
+	Start, CompactedTo                               id.Offset
+	Transactional, Unverified, Retaining, RolledBack bool
 }
 
 // Set has one link for each mirror of which this broker leads a partition.

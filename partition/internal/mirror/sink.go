@@ -47,15 +47,17 @@ type sink struct {
 	mu sync.Mutex // never held across I/O
 	// verified is the log end that is known to continue the source's log. At any other, a fetch overlaps the last batch to compare it.
 	verified point
-	skipTo   id.Offset // where an empty copy starts, if the source has deleted earlier records
+	skipTo   id.Offset // where the copy continues, if the source has deleted earlier records
 	pending  id.Offset // the next fetch waits for the high watermark to reach this, so that followers keep up
 	need     int32     // size of an entry that did not fit into a response
 	// mismatch: the logs have differed, so the absence of records to compare is not enough to continue.
-	mismatch            *fault
-	fault               *fault
-	faultSince, retryAt time.Duration // these and the next are Boot times
-	contact, caughtUp   time.Duration
-	sourceEnd           id.Offset
+	mismatch               *fault
+	fault                  *fault
+	faultSince, retryAt    time.Duration // these and the next are Boot times
+	contact, caughtUp      time.Duration
+	sourceStart, sourceEnd id.Offset
+	gaps                   gaps
+	rolledBack             rollback
 }
 
 func (s *sink) String() string              { return s.replica.String() }
@@ -77,7 +79,7 @@ func (s *sink) Position(_ id.BrokerID, maxBytes int32) (replication.Position, bo
 	defer s.mu.Unlock()
 	end := snap.Log.LogEnd()
 	pos := replication.Position{Key: s.Key(), Epoch: snap.Epoch, Offset: end, Tail: replication.Tail{End: end}, MaxBytes: max(maxBytes, s.need, record.HeaderSize)}
-	if end == 0 {
+	if end == 0 || s.skipTo > end {
 		pos.Offset = s.skipTo
 	} else if s.verified != (point{snap.Epoch, end}) {
 		pos.Offset--
@@ -118,13 +120,7 @@ func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replicati
 	switch {
 	case res.HighWatermark < end:
 		return s.diverged(fmt.Sprintf("it ends at offset %d, the copy at %d", res.HighWatermark, end))
-	case end == 0 && res.LogStart > 0 && res.LogStart >= res.HighWatermark:
-		b, err := placeholder(res.LogStart)
-		if err != nil {
-			return err
-		}
-		return s.append(snap, b)
-	case end == 0:
+	case end == 0, res.LogStart > end && s.purged() && s.unproven() == nil:
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.skipTo = res.LogStart
@@ -134,6 +130,9 @@ func (s *sink) outOfRange(snap replica.Snapshot, asked id.Offset, res *replicati
 	case res.LogStart == end && asked < end:
 		return s.unproven()
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.skipTo = 0
 	return kerr.OffsetOutOfRange // in range by now: compare the logs again
 }
 
@@ -144,7 +143,10 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 		need, invalid = 0, fmt.Errorf("its size is %d bytes", need)
 	}
 	s.mu.Lock()
-	s.need = int32(need)
+	if s.need = int32(need); res.LogStart >= 0 {
+		s.sourceStart = res.LogStart
+	}
+	start := min(s.sourceStart, snap.HighWatermark)
 	s.mu.Unlock()
 	if len(batches) == 0 && invalid != nil {
 		return s.corrupt(asked, invalid)
@@ -154,13 +156,25 @@ func (s *sink) copy(snap replica.Snapshot, asked id.Offset, res *replication.Res
 			return err
 		}
 	}
-	if err := s.append(snap, from(batches, l.LogEnd())); err != nil {
+	batches = from(batches, l.LogEnd())
+	if asked > l.LogEnd() {
+		if err := s.skipPurged(snap, asked, batches, res); err != nil {
+			return err
+		}
+	}
+	if err := s.noteGaps(l, batches, max(asked, l.LogEnd()), res.HighWatermark); err != nil {
+		return err
+	}
+	if err := s.append(snap, batches); err != nil {
 		return err
 	}
 	if invalid != nil {
 		return s.corrupt(l.LogEnd(), invalid)
 	}
-	if start := min(res.LogStart, snap.HighWatermark); start > l.LogStart() {
+	if p := s.replica.MirrorCheckpoint(); p != nil { // after a failover, groups may resume there
+		start = min(start, id.Offset(p.Start))
+	}
+	if start > l.LogStart() {
 		if err := s.replica.RaiseLogStart(start, "the mirror's source deleted them"); err != nil {
 			return local(err)
 		}
@@ -236,7 +250,7 @@ func (s *sink) observe(sourceEnd, end id.Offset) {
 	defer s.mu.Unlock()
 	s.sourceEnd, s.contact = sourceEnd, s.env.Clock.Boot()
 	if end >= sourceEnd {
-		s.caughtUp = s.contact
+		s.caughtUp, s.gaps.harmlessUntil = s.contact, 0
 	}
 }
 
@@ -283,7 +297,7 @@ func (s *sink) fail(err error) {
 func (s *sink) interrupt() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.verified = point{}
+	s.verified, s.gaps.harmlessUntil = point{}, 0
 }
 
 func (s *sink) status() (Status, bool) {
@@ -292,13 +306,22 @@ func (s *sink) status() (Status, bool) {
 		return Status{}, false
 	}
 	st := Status{Mirror: s.mirror, Topic: s.replica.ID.Topic, Partition: s.replica.ID.Partition, End: snap.Log.LogEnd(), HighWatermark: snap.HighWatermark,
-		LastStable: snap.Log.FirstUnstable(snap.HighWatermark), OpenTransactions: len(snap.Log.OpenTransactions())}
+		LastStable: snap.Log.FirstUnstable(snap.HighWatermark), OpenTransactions: len(snap.Log.OpenTransactions()),
+		CompactedTo: snap.Log.ReplacedBy(), Transactional: snap.Log.Transactional()}
+	wanted, failingOver := s.wantedRollback(snap)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.env.Clock.Boot()
 	st.SourceEnd, st.SinceContact, st.SinceCaughtUp = s.sourceEnd, now-s.contact, now-s.caughtUp
 	if f := s.fault; f != nil && (!f.transient || now-s.faultSince >= faultGrace) {
 		st.Fault, st.Reason = f.code, f.reason
+	} else if s.gaps.unverified > 0 {
+		st.Fault, st.Reason = faultUnverified, s.gaps.reason()
 	}
+	if s.sourceEnd >= 0 { // it may date from a source that is gone
+		st.CompactedTo = min(st.CompactedTo, s.sourceEnd)
+	}
+	st.Start, st.Retaining = max(snap.Log.LogStart(), s.skipTo), snap.Log.LogStart() < s.sourceStart
+	st.Unverified, st.RolledBack = s.gaps.unverified > 0, failingOver && s.rolledBack == wanted
 	return st, true
 }

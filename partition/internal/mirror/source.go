@@ -16,8 +16,11 @@ import (
 )
 
 const (
-	responseBytes  = 8 << 20
-	requestTimeout = time.Minute
+	responseBytes        = 8 << 20
+	initialResponseBytes = 256 << 10
+	// responseTime is how long a response should take. On a slow link, larger ones would delay other
+	// partitions and be wasted by every interruption.
+	responseTime = 2 * time.Second
 
 	earliest, latest = -2, -1 // timestamps in ListOffsets
 )
@@ -36,15 +39,16 @@ type kafkaSource struct {
 	route    func(state.TopicIDPartition) (route, bool)
 	failed   func(state.TopicIDPartition, error)
 	startsAt time.Time // when log start offsets were last listed
+	maxBytes int       // of the next response
 }
 
 // Fetch implements fetcher.Source. Records are as the source sent them, in any format. A response with OFFSET_OUT_OF_RANGE has both watermarks.
 func (s *kafkaSource) Fetch(ctx context.Context, req *fetcher.Request) (fetcher.Response, error) {
-	limited, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	parts, err := s.fetch(limited, req)
+	began := time.Now()
+	parts, err := s.fetch(ctx, req) // the connection times out when no bytes arrive
 	if err == nil {
-		err = s.addWatermarks(limited, parts)
+		s.adapt(parts, time.Since(began))
+		err = s.addWatermarks(ctx, parts)
 	}
 	if err != nil && ctx.Err() == nil {
 		for _, pos := range req.Changed {
@@ -54,9 +58,28 @@ func (s *kafkaSource) Fetch(ctx context.Context, req *fetcher.Request) (fetcher.
 	return fetcher.Response{Partitions: parts}, err
 }
 
+// adapt sizes the next response by the throughput of the last. A quick one may have been small for
+// lack of records, so it never lowers the size.
+func (s *kafkaSource) adapt(parts []replication.Response, took time.Duration) {
+	received := 0
+	for i := range parts {
+		received += len(parts[i].Records)
+	}
+	fits := float64(received) * float64(responseTime) / float64(max(took, 1))
+	if size := int(min(max(fits, minFetchBytes), responseBytes)); size > s.maxBytes || took > responseTime {
+		s.maxBytes = size
+	}
+}
+
+// fetchByName is a Fetch of at most v12, the last with topic names. A broker whose
+// inter.broker.protocol.version is below 2.8 offers later versions although its topics have no IDs.
+type fetchByName struct{ *kmsg.FetchRequest }
+
+func (fetchByName) MaxVersion() int16 { return 12 }
+
 func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []replication.Response, err error) {
 	wire := kmsg.NewPtrFetchRequest()
-	wire.ReplicaID, wire.MaxWaitMillis, wire.MinBytes, wire.MaxBytes = -1, int32(req.MaxWait.Milliseconds()), 1, responseBytes
+	wire.ReplicaID, wire.MaxWaitMillis, wire.MinBytes, wire.MaxBytes = -1, int32(req.MaxWait.Milliseconds()), 1, int32(s.maxBytes)
 	index, local := map[string]int{}, map[string]id.TopicID{}
 	names := map[id.TopicID]string{}
 	for _, pos := range req.Changed {
@@ -76,10 +99,15 @@ func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []
 	if len(wire.Topics) == 0 {
 		return nil, kerr.LeaderNotAvailable
 	}
-	res, err := wire.RequestWith(ctx, s.broker)
+	request := kmsg.Request(wire)
+	if _, withoutID := names[id.TopicID{}]; withoutID {
+		request = fetchByName{wire}
+	}
+	response, err := s.broker.Request(ctx, request)
 	if err != nil {
 		return nil, err
 	}
+	res := response.(*kmsg.FetchResponse)
 	for _, t := range res.Topics {
 		if t.Topic == "" {
 			t.Topic = names[t.TopicID]
@@ -91,6 +119,15 @@ func (s *kafkaSource) fetch(ctx context.Context, req *fetcher.Request) (parts []
 		}
 	}
 	return parts, kerr.ErrorForCode(res.ErrorCode)
+}
+
+// watermarks returns a partition's log start offset and high watermark.
+func (s *kafkaSource) watermarks(ctx context.Context, key state.TopicIDPartition) (start, end id.Offset, err error) {
+	parts := []replication.Response{{Key: key, Code: replication.CodeOffsetOutOfRange}}
+	if err = s.addWatermarks(ctx, parts); err == nil && parts[0].Code != replication.CodeOffsetOutOfRange {
+		err = kerr.ErrorForCode(parts[0].Code)
+	}
+	return parts[0].LogStart, parts[0].HighWatermark, err
 }
 
 // addWatermarks supplies what a fetch response lacks: the valid range after OFFSET_OUT_OF_RANGE, and now and then the log start offset of

@@ -1,0 +1,92 @@
+package mirror
+
+import (
+	"context"
+
+	"github.com/barnabas-mq/barnabas/internal/id"
+	"github.com/barnabas-mq/barnabas/partition/internal/replica"
+	"github.com/barnabas-mq/barnabas/partition/internal/task"
+)
+
+// rollback is a log end that has no commit marker beyond a checkpoint's end.
+type rollback struct {
+	point
+	checkpointEnd id.Offset
+}
+
+// serveFailovers has its own goroutine, because the link's may be waiting for the lost source.
+func (l *link) serveFailovers(ctx context.Context) {
+	for task.Sleep(ctx, minStepInterval) {
+		if m, ok := l.env.View().Mirror(l.name); ok && m.Failover != nil {
+			task.InParallel(l.current(), parallelRewinds, func(s *sink) {
+				if err := s.rollBack(ctx); err != nil {
+					s.fail(err)
+				}
+			})
+		}
+	}
+}
+
+// wantedRollback returns what the failover in progress, if any, needs to be true of a log.
+func (s *sink) wantedRollback(snap replica.Snapshot) (rollback, bool) {
+	v := s.env.View()
+	m, mirrored := v.Mirror(s.mirror)
+	t, exists := v.TopicByID(s.replica.TopicID)
+	if !mirrored || !exists || !m.FailingOver(t.Name) {
+		return rollback{}, false
+	}
+	p := t.InCheckpoint(m.Failover, s.replica.ID.Partition)
+	return rollback{point{snap.Epoch, snap.Log.LogEnd()}, id.Offset(p.GetEnd())}, p != nil && p.End >= 0
+}
+
+// rollBack sets the log aside from the first commit marker that the failover's checkpoint excludes.
+// It is complete when a call in the next leader epoch finds that the followers have truncated too.
+func (s *sink) rollBack(ctx context.Context) error {
+	if !s.writing.TryLock() { // a rewind may be waiting for the source
+		return nil
+	}
+	defer s.writing.Unlock()
+	snap, err := s.replica.BeginRead(-1, false)
+	if err != nil {
+		return local(err)
+	}
+	wanted, ok := s.wantedRollback(snap)
+	if !ok || s.rolledBack == wanted {
+		return nil
+	}
+	if l := snap.Log; l.Transactional() || s.replica.Row().Rewind != nil {
+		if _, err := s.replica.BeginMirror(); err != nil {
+			return local(err)
+		}
+		if err := s.dropCommits(snap, max(wanted.checkpointEnd, l.LogStart())); err != nil {
+			return err
+		}
+	}
+	if s.unreported != (saved{}) {
+		return s.reportRewind(ctx, snap.Epoch)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rolledBack = wanted
+	return nil
+}
+
+// dropCommits truncates the log at the first commit marker from an offset on.
+func (s *sink) dropCommits(snap replica.Snapshot, from id.Offset) error {
+	for b, err := range scan(s.reader(snap.Log, scanBytes), from, snap.Log.LogEnd()) {
+		if err != nil {
+			return err
+		}
+		if m, ok := b.Marker(); !ok || !m.Commit {
+			continue
+		}
+		if err := s.setAside(snap, b.BaseOffset(), "a failover returns to the last consistent state"); err != nil {
+			return err
+		}
+		if err := s.replica.RewindMirrored(snap.Epoch, b.BaseOffset()); err != nil {
+			return local(err)
+		}
+		break
+	}
+	return nil
+}
