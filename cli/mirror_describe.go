@@ -76,6 +76,7 @@ func (a *app) printMirror(m *api.Mirror) error {
 	line(*set.BytesPerSecond > 0, "Rate limit", size(*set.BytesPerSecond)+"/s")
 	line(*set.ReplicationFactor > 0, "Replication factor", fmt.Sprint(*set.ReplicationFactor))
 	line(m.SyncSeconds >= 0, "Offsets", tell.Count(m.Groups, "group")+", copied "+api.Seconds(m.SyncSeconds)+" ago")
+	line(m.Topics > 0, "Checkpoint", m.Checkpoint.String())
 	line(true, "Promoted topics", strings.Join(m.Promoted, ", "))
 	if len(m.Partitions) > 0 {
 		rows := [][]string{{"TOPIC", "PARTITION", "STATE", "END", "SOURCE-END", "LAG", "TIME-LAG"}}
@@ -90,9 +91,7 @@ func (a *app) printMirror(m *api.Mirror) error {
 	if len(m.SetAside)+len(m.Notes)+len(m.Problems) > 0 {
 		a.printf("\n")
 	}
-	for _, s := range m.SetAside {
-		a.printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, tell.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
-	}
+	a.printSetAside(m.SetAside)
 	for _, note := range m.Notes {
 		a.printf("Note: %s\n", note)
 	}
@@ -100,4 +99,10 @@ func (a *app) printMirror(m *api.Mirror) error {
 		a.printf("Problem: %s\n", problem)
 	}
 	return nil
+}
+
+func (a *app) printSetAside(all []api.SetAside) {
+	for _, s := range all {
+		a.printf("Set aside: %s-%d: %s at offsets %d to %d, on broker %d in %s\n", s.Topic, s.Partition, tell.Count(int(s.Records), "record"), s.From, s.To-1, s.Broker, s.File)
+	}
 }

@@ -17,8 +17,11 @@ If it times out, mirroring continues. The source stays writable.
 
 --dry-run checks once, and exits with status 1 if the topics are not ready.`
 
-const mirrorFailoverHelp = `The topics become writable with the records copied so far, and their open transactions are aborted. MISSING counts the offsets
-that the source was known to have beyond the copy. Whatever it accepted after the last contact is missing too.
+const mirrorFailoverHelp = `The topics return to the latest checkpoint: a state of the source in which transactions are whole and no group is ahead of its
+output. Later transactions are set aside, open ones are aborted, and groups resume at the checkpoint's offsets. Partitions without
+transactions keep all their records. With --topics, select all topics of an application together.
+
+MISSING counts the offsets that the source was known to have beyond END. Whatever it accepted after the last contact is missing too.
 
 If the source is available, use "mirror promote", which loses nothing.`
 
@@ -83,9 +86,12 @@ func (a *app) mirrorFailover() *cobra.Command {
 					return err
 				}
 				a.printf("\nRecords that the source accepted after the last contact are missing too.\n")
+				a.printf("Checkpoint: %s\n", resp.Checkpoint.String())
+				a.printSetAside(resp.SetAside)
 			}
 			return a.printMirrorResult(resp, "made "+topicSummary(resp)+" writable")
 		})
 	c.selectionFlags()
+	c.Flags().BoolVar(&c.req.AsIs, "as-is", false, "keep every copied record and offset, even if transactions are partly visible and groups skip input")
 	return c.Command
 }

@@ -146,7 +146,8 @@ func (n *node) ledMirrors() map[string][]api.Partition {
 	led := map[string][]api.Partition{}
 	for _, s := range n.parts.MirrorStatus() {
 		p := api.Partition{Topic: s.Topic, Partition: s.Partition, State: cmp.Or(s.Fault, api.Mirroring), Reason: s.Reason, End: int64(s.HighWatermark),
-			LagSeconds: s.SinceCaughtUp.Seconds(), ContactSeconds: s.SinceContact.Seconds(), OpenTransactions: s.OpenTransactions}
+			LagSeconds: s.SinceCaughtUp.Seconds(), ContactSeconds: s.SinceContact.Seconds(), OpenTransactions: s.OpenTransactions,
+			Start: int64(s.Start), CompactedTo: int64(s.CompactedTo), Transactional: s.Transactional, Unverified: s.Unverified, Retaining: s.Retaining, RolledBack: s.RolledBack}
 		p.SetSourceEnd(int64(s.SourceEnd))
 		led[s.Mirror] = append(led[s.Mirror], p)
 	}

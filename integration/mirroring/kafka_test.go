@@ -76,6 +76,8 @@ func moveFrom(from *site, release reference.Release, flags string) *site {
 	}
 	from.produce("orders", "b", 10)
 	from.commit("billing", "orders", 55)
+	to.run("mirror verify m")
+	to.await("mirror describe m", `Checkpoint: .*at least once`)
 	to.run("mirror promote m --quiet-period 100ms --timeout 1m")
 	to.awaitOffset("billing", "orders", 55)
 	sameRecords(from, to, "orders", 60)

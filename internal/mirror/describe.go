@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -12,10 +13,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Faults of partition leaders that a resync clears.
+// Faults that partition leaders report.
 const (
-	faultDiverged  = "diverged"
-	faultRetention = "retention"
+	faultDiverged   = "diverged"
+	faultRetention  = "retention"
+	faultUnverified = "unverified"
 )
 
 // partitions returns the state of every partition of the topics, in order.
@@ -89,6 +91,10 @@ func (s *Service) describe(ctx context.Context, m *state.Mirror) api.Mirror {
 		d.SyncSeconds = time.Since(status.Synced).Seconds()
 	}
 	d.Groups, d.Problems, d.Notes = status.Groups, slices.Concat(status.Problems, stopped.lines()), status.Notes
+	reached, _ := s.historyOf(m.Name).latest(&copyState{s.View(), d.Partitions})
+	if d.Checkpoint = describeCheckpoint(cmp.Or(m.Failover, reached, m.Checkpoint)); m.Failover != nil {
+		d.Problems = append(d.Problems, unfinishedFailover(m))
+	}
 	if m.Paused {
 		d.State = api.Paused
 	} else if len(d.Problems) > 0 {

@@ -23,7 +23,11 @@ func (f findings) check(subject string, err error) {
 // lines returns one line per message, up to a limit.
 func (f findings) lines() (lines []string) {
 	for message, subjects := range f {
-		lines = append(lines, strings.Join(abbreviate(slices.Compact(slices.Sorted(slices.Values(subjects))), 5), ", ")+": "+message)
+		limit := 5
+		if strings.HasSuffix(message, source.ErrGroupDenied.Error()) { // no other command lists these
+			limit = 1000
+		}
+		lines = append(lines, strings.Join(abbreviate(slices.Compact(slices.Sorted(slices.Values(subjects))), limit), ", ")+": "+message)
 	}
 	slices.Sort(lines)
 	return abbreviate(lines, 20)

@@ -103,17 +103,16 @@ func (s *Service) inspect(ctx context.Context, m *state.Mirror, resp *api.Respon
 			return err
 		}
 	}
-	if m.ACLs {
-		if _, err := r.remote.ACLs(ctx); err != nil {
-			return fmt.Errorf("--acls: %w", err)
-		}
-	}
 	for _, p := range r.planTopics(ctx, true) {
 		resp.Topics = append(resp.Topics, p.name)
 		if p.takeOver() {
 			r.notes.add(p.name, "becomes read-only here; records that the source lacks are set aside")
 		}
 	}
+	if err := r.previewACLs(ctx, resp.Topics); err != nil {
+		return fmt.Errorf("--acls: %w", err)
+	}
+	r.noteHiddenGroups(ctx, nil, nil)
 	if len(resp.Topics) == 0 && len(r.problems) == 0 {
 		r.notes.add("topics", "none at the source matches yet; patterns are regular expressions, and the mirror sees only topics that it may describe")
 	}
@@ -147,6 +146,12 @@ func (s *Service) resume(ctx context.Context, m *state.Mirror, req api.Request) 
 			return nil, fmt.Errorf("no selected partition is in the state %s or %s, so there is nothing to resync", faultDiverged, faultRetention)
 		}
 		if err := s.apply(ctx, req, &statepb.Command{Body: &statepb.Command_RequestRewind{RequestRewind: rewind}}); err != nil {
+			return nil, err
+		}
+	}
+	if m.Failover != nil {
+		resp.Warnings = append(resp.Warnings, "this cancels the unfinished failover")
+		if err := s.apply(ctx, req, setCheckpoint(m.Name, nil, true)); err != nil {
 			return nil, err
 		}
 	}

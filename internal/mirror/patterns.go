@@ -29,6 +29,18 @@ func splitPatterns(list string) (patterns []string) {
 	return slices.DeleteFunc(append(patterns, strings.TrimSpace(list[start:])), func(p string) bool { return p == "" })
 }
 
+// literalNames returns the names that patterns spell out, such as billing, app.v1 or both of a|b.
+func literalNames(list string) (names []string) {
+	for _, p := range splitPatterns(list) {
+		for name := range strings.SplitSeq(strings.Trim(p, "^$()"), "|") {
+			if name = strings.ReplaceAll(name, `\.`, "."); name != "" && !strings.ContainsAny(name, `\*+?()[]{}`) {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
 // compilePatterns returns an expression that matches the names that one of the patterns matches entirely.
 func compilePatterns(list string) (*regexp.Regexp, error) {
 	patterns := splitPatterns(list)

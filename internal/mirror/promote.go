@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,9 +16,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// failoverProbe is how long a failover waits for a source that is presumed gone.
-const failoverProbe = 2 * time.Second
-
 func alreadyWritable() *api.Response {
 	return &api.Response{Warnings: []string{"the selected topics are already writable"}}
 }
@@ -29,6 +27,8 @@ func (s *Service) promote(ctx context.Context, m *state.Mirror, req api.Request)
 		return nil, err
 	case len(topics) == 0 && req.Topics != "":
 		return alreadyWritable(), nil
+	case m.Failover != nil:
+		return nil, errors.New(unfinishedFailover(m))
 	case m.Paused:
 		return nil, fmt.Errorf("mirror %s is paused and cannot catch up: run `barnabas mirror resume %[1]s` first", m.Name)
 	case req.QuietMs <= 0 || req.QuietMs > api.MaxQuietPeriod.Milliseconds():
@@ -72,13 +72,19 @@ func (s *Service) observe(ctx context.Context, l *link, m *state.Mirror, req api
 	if o.selected, err = selectTopics(s.View(), m, req.Topics); err != nil {
 		return o, err
 	}
-	o.offsets, _ = o.readOffsets(ctx, o.selected)
+	o.offsets = o.readOffsets(ctx, o.selected).groups
+	o.noteHiddenGroups(ctx, o.selected, o.offsets)
 	o.ends = o.readEnds(ctx, o.selected)
 	return o, nil
 }
 
 func (r *round) readEnds(ctx context.Context, topics []*state.Topic) map[id.TopicPartition]int64 {
-	return r.remote.Ends(ctx, topicNames(slices.DeleteFunc(slices.Clone(topics), func(t *state.Topic) bool { return r.original(t) == nil })))
+	return r.remote.Ends(ctx, r.atSource(topics))
+}
+
+// atSource names those of the topics whose originals still exist.
+func (r *round) atSource(topics []*state.Topic) []string {
+	return topicNames(slices.DeleteFunc(slices.Clone(topics), func(t *state.Topic) bool { return r.original(t) == nil }))
 }
 
 func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req api.Request) (*api.Response, error) {
@@ -107,6 +113,13 @@ func (s *Service) promoteOver(ctx context.Context, l *link, m *state.Mirror, req
 	for name, g := range now.offsets {
 		if old := before.offsets[name]; old == nil || !maps.EqualFunc(old.Offsets, g.Offsets, func(a, b source.Offset) bool { return a.Offset == b.Offset }) {
 			now.problems.add("group "+name, "still consuming at the source; stop it")
+		}
+	}
+	retaining := slices.DeleteFunc(slices.Clone(resp.Partitions), func(p api.Partition) bool { return !p.Retaining })
+	if len(retaining) > 0 && len(now.problems) == 0 && !req.DryRun {
+		now.problems.check("checkpoint", now.releaseDeleted(ctx, retaining))
+		for _, p := range retaining {
+			now.problems.add(p.Name(), "still has records that the source has deleted")
 		}
 	}
 	resp.Waiting, resp.Warnings = now.problems.lines(), now.notes.lines()
@@ -146,50 +159,6 @@ func obstacle(p api.Partition, before, after map[id.TopicPartition]int64) string
 		return "a transaction is open at the source; let it end or time out"
 	}
 	return ""
-}
-
-// failover makes topics writable as they are. It does not use the worker's link, which may hang on the lost source.
-func (s *Service) failover(ctx context.Context, m *state.Mirror, req api.Request) (*api.Response, error) {
-	probe, cancel := context.WithTimeout(ctx, failoverProbe)
-	defer cancel()
-	l := &link{}
-	defer l.close()
-	r, unreachable := l.begin(probe, &s.Config, m)
-	topics, err := selectTopics(s.View(), m, req.Topics)
-	if err != nil {
-		return nil, err
-	}
-	if len(topics) == 0 && req.Topics != "" {
-		return alreadyWritable(), nil
-	}
-	remote, ends := &source.Cluster{}, map[id.TopicPartition]int64{}
-	if unreachable == nil {
-		remote, ends = r.remote, r.readEnds(probe, topics)
-	}
-	resp := &api.Response{Topics: topicNames(topics), Partitions: s.partitions(ctx, m, topics)}
-	warnings := findings{}
-	for i := range resp.Partitions {
-		p := &resp.Partitions[i]
-		if p.SourceEnd < 0 { // this leader has never reached the source
-			p.ContactSeconds = -1
-		}
-		if end, ok := ends[id.TopicPartition{Topic: p.Topic, Partition: p.Partition}]; ok {
-			p.SetSourceEnd(end)
-			p.ContactSeconds = 0
-			warnings.add(p.Topic, "still served by the source; stop its producers, or the two clusters diverge")
-		}
-		if row, ok := s.View().Partition(p.Topic, p.Partition); ok && row.RewindPending || p.State == faultDiverged {
-			p.LagRecords = -1
-			warnings.add(p.Name(), "not aligned with the source, so the same offsets may hold different records")
-		}
-	}
-	if synced := s.SyncStatus(m.Name).Synced; !synced.IsZero() {
-		warnings.add("consumer offsets", "last copied "+api.Seconds(time.Since(synced).Seconds())+" ago; groups repeat what they consumed after that")
-	} else {
-		warnings.add("consumer offsets", "their age is unknown; groups repeat what they consumed after the last copy")
-	}
-	resp.Warnings = warnings.lines()
-	return resp, s.makeWritable(ctx, m, req, topics, remote, 0)
 }
 
 // makeWritable raises producer ids and leader epochs and ends the mirroring of the topics, in one command.

@@ -3,6 +3,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,13 +46,14 @@ type Service struct {
 	term    context.Context
 	running sync.WaitGroup
 
-	mu      sync.Mutex
-	workers map[string]*worker
+	mu        sync.Mutex
+	workers   map[string]*worker
+	histories map[string]*history // outlast the workers, so that a pause loses no candidate
 }
 
 // Start runs the mirrors until term ends.
 func Start(term context.Context, cfg Config) *Service {
-	s := &Service{Config: cfg, term: term, workers: map[string]*worker{}}
+	s := &Service{Config: cfg, term: term, workers: map[string]*worker{}, histories: map[string]*history{}}
 	s.running.Go(func() {
 		for ok := true; ok; ok = sleep(term, syncInterval) {
 			s.worker("")
@@ -79,17 +81,28 @@ func (s *Service) worker(name string) *worker {
 		if m, ok := v.Mirror(name); !ok || m.Version != w.version {
 			w.stop()
 			delete(s.workers, name)
+			if !ok {
+				delete(s.histories, name)
+			}
 		}
 	}
 	for _, m := range v.Mirrors() {
 		if s.workers[m.Name] == nil {
 			ctx, stop := context.WithCancel(s.term)
-			w := newWorker(&s.Config, m, stop)
+			s.histories[m.Name] = cmp.Or(s.histories[m.Name], &history{})
+			w := newWorker(&s.Config, m, s.histories[m.Name], stop)
 			s.workers[m.Name] = w
 			s.running.Go(func() { w.run(ctx) })
 		}
 	}
 	return s.workers[name]
+}
+
+func (s *Service) historyOf(name string) *history {
+	if w := s.worker(name); w != nil {
+		return w.history
+	}
+	return &history{}
 }
 
 // Handle is an api.Handler.
@@ -153,7 +166,7 @@ func (s *Service) apply(ctx context.Context, req api.Request, cmd *statepb.Comma
 }
 
 func (c *Config) commit(ctx context.Context, cmd *statepb.Command) error {
-	cmd.Level = state.Release02Level
+	cmd.Level = max(cmd.Level, state.Release02Level)
 	res, err := c.Propose(ctx, cmd)
 	if err == nil && res.Code != statepb.Code_OK {
 		err = errors.New(res.Text)

@@ -62,7 +62,13 @@ func (r *round) selects(v *state.View, p topicPlan) bool {
 		return false
 	case p.local != nil && p.local.Mirror == r.mirror.Name:
 		return r.original(p.local) != nil // otherwise its partitions report the fault
-	case !r.topics.matches(p.name) || r.mirror.HasPromoted(p.name):
+	case !r.topics.matches(p.name):
+		return false
+	case r.mirror.HasPromoted(p.name) && p.local != nil:
+		r.notes.add(p.name, "writable here and no longer copied")
+		return false
+	case r.mirror.HasPromoted(p.name) && v.Level() < state.Release03Level:
+		r.problems.add(p.name, fmt.Sprintf("was promoted and deleted; copying it again needs feature level %d: run `barnabas cluster level`, or add it to --exclude-topics", state.Release03Level))
 		return false
 	case p.local == nil:
 		return true
@@ -81,7 +87,7 @@ func (r *round) conflict(v *state.View, p topicPlan) string {
 	case p.local.Mirror != "":
 		return "it belongs to mirror " + p.local.Mirror + ": remove it there"
 	case !sameLineage(p.local.ID, p.remote.ID):
-		return "a different topic with that name exists here: delete it"
+		return "a different topic with that name exists here: move its records elsewhere before deleting it"
 	case !r.mirror.Failback:
 		return "it is writable here: use --failback"
 	case int32(first.WritableEpoch) > p.remote.LeaderEpoch:

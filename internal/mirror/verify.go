@@ -146,8 +146,8 @@ func (v *verification) compareSettings(ctx context.Context, r *compare.Report, t
 
 // compareOffsets accepts any offset that the source has had since the verification began.
 func (v *verification) compareOffsets(ctx context.Context, r *compare.Report, topics []string) {
-	names := splitPatterns(v.scope.mirror.Groups)
-	if len(names) == 0 {
+	names := literalNames(v.scope.mirror.Groups)
+	if len(splitPatterns(v.scope.mirror.Groups)) == 0 {
 		r.Note("group offsets are not compared, because the mirror copies none")
 		return
 	}

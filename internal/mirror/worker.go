@@ -7,12 +7,17 @@ import (
 	"time"
 
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
+	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
 const (
-	syncInterval     = 2 * time.Second  // for new topics, partitions and offsets
-	settingsInterval = 10 * time.Second // for topic settings and ACLs
-	syncTimeout      = 2 * time.Minute
+	// Rounds are at most syncInterval apart, unless they take longer than that. A source that responds
+	// quickly is read more often, because a failover discards the transactions since the last round.
+	syncInterval          = 2 * time.Second
+	minSyncInterval       = 500 * time.Millisecond
+	transactionalInterval = 200 * time.Millisecond
+	settingsInterval      = 10 * time.Second
+	syncTimeout           = 2 * time.Minute
 )
 
 // SyncStatus is the outcome of a mirror's latest metadata sync.
@@ -39,10 +44,19 @@ type worker struct {
 	stop    context.CancelFunc
 	link    chan *link // taken for each round, so that older offsets never overwrite newer ones; closed at the end
 	status  atomic.Pointer[SyncStatus]
+	history *history
+
+	// Only run uses the rest.
+	copied     *copyState                // in the last round
+	reached    *statepb.MirrorCheckpoint // the last candidate that became the checkpoint
+	advanced   time.Time                 // when it did, or when the source was last unreachable
+	storeAfter time.Time
+	aclsAt     time.Time
 }
 
-func newWorker(cfg *Config, m *state.Mirror, stop context.CancelFunc) *worker {
-	w := &worker{Config: cfg, name: m.Name, version: m.Version, stop: stop, link: make(chan *link, 1)}
+func newWorker(cfg *Config, m *state.Mirror, h *history, stop context.CancelFunc) *worker {
+	w := &worker{Config: cfg, name: m.Name, version: m.Version, stop: stop, link: make(chan *link, 1),
+		history: h, copied: &copyState{}, advanced: time.Now()}
 	w.link <- &link{}
 	w.status.Store(&SyncStatus{Started: time.Now()})
 	return w
@@ -67,8 +81,38 @@ func (w *worker) run(ctx context.Context) {
 		}
 		w.sync(ctx, l, m, full)
 		w.link <- l
-		pause = min(max(syncInterval, time.Since(began)), settingsInterval) // a large source is polled less often
+		pause = w.pauseAfter(time.Since(began))
 	}
+}
+
+// pauseAfter returns the pause after a round. A large or failing source is polled less often.
+func (w *worker) pauseAfter(took time.Duration) time.Duration {
+	longest := min(max(syncInterval, took), settingsInterval)
+	switch {
+	case len(w.status.Load().Problems) > 0:
+		return longest
+	case w.copied.transactional():
+		return min(max(transactionalInterval, 3*took), longest)
+	}
+	return min(max(minSyncInterval, 10*took), longest)
+}
+
+// syncOffsets samples the source, advances the checkpoint and copies the offsets.
+func (w *worker) syncOffsets(ctx context.Context, r *round, full bool) *sample {
+	topics := w.View().MirroredTopics(w.name)
+	s := r.sample(ctx, topics, w.copied.partitions)
+	if s.checkpoint != nil {
+		w.history.add(s, r.mirror.Checkpoint == nil)
+	}
+	w.copied = w.copyState(ctx, r.mirror, topics)
+	r.problems.check("checkpoint", w.advance(ctx, w.copied))
+	w.checkStall(ctx, r, s, w.copied)
+	r.storeOffsets(ctx, s.groups, w.copied.partitions)
+	r.skipConsumed(ctx, s, w.copied)
+	if full {
+		r.noteHiddenGroups(ctx, topics, s.groups)
+	}
+	return s
 }
 
 func (w *worker) sync(ctx context.Context, l *link, m *state.Mirror, full bool) {
@@ -77,17 +121,19 @@ func (w *worker) sync(ctx context.Context, l *link, m *state.Mirror, full bool) 
 	status := *w.status.Load()
 	known := status.Problems
 	if r, err := l.begin(limited, w.Config, m); err != nil {
-		status.Problems = []string{err.Error()}
+		status.Problems, w.advanced = []string{err.Error()}, time.Now()
+		// The last records may have completed a candidate.
+		if err := w.advance(limited, w.copyState(limited, m, w.View().MirroredTopics(m.Name))); err != nil {
+			status.Problems = append(status.Problems, "checkpoint: "+err.Error())
+		}
 	} else {
 		r.syncTopics(limited, full)
-		if full {
+		if full || time.Since(w.aclsAt) >= syncInterval {
+			w.aclsAt = time.Now()
 			r.syncACLs(limited)
 		}
-		began, topics := time.Now(), w.View().MirroredTopics(m.Name)
-		groups, complete := r.readOffsets(limited, topics)
-		r.storeOffsets(limited, groups, w.partitions(limited, m, topics))
-		if complete {
-			status.Synced, status.Groups = began, len(groups)
+		if s := w.syncOffsets(limited, r, full); s.complete {
+			status.Synced, status.Groups = s.began, len(s.groups)
 		}
 		if status.Problems = r.problems.lines(); full {
 			status.Notes = r.notes.lines()

@@ -58,6 +58,7 @@ type Request struct {
 	Topics      string          `json:"topics,omitempty"`      // promote, failover, resync: patterns; "": all
 	Resync      bool            `json:"resync,omitempty"`      // resume
 	QuietMs     int64           `json:"quietMs,omitempty"`     // promote
+	AsIs        bool            `json:"asIs,omitempty"`        // failover: do not roll back to a checkpoint
 	DryRun      bool            `json:"dryRun,omitempty"`
 }
 
@@ -69,6 +70,25 @@ type Response struct {
 	Waiting    []string    `json:"waiting,omitempty"`    // why nothing was promoted
 	Warnings   []string    `json:"warnings,omitempty"`
 	DryRun     bool        `json:"dryRun,omitempty"`
+	Checkpoint *Checkpoint `json:"checkpoint,omitempty"` // to which a failover rolled back
+	SetAside   []SetAside  `json:"setAside,omitempty"`   // by that rollback
+}
+
+// Checkpoint is a state of the source that the copy contains entirely.
+type Checkpoint struct {
+	Time time.Time `json:"time"`
+	// Exact means that offsets and partitions include the same transactions. Otherwise offsets may be earlier.
+	Exact bool `json:"exact"`
+}
+
+func (c *Checkpoint) String() string {
+	switch {
+	case c == nil:
+		return "none"
+	case c.Exact:
+		return c.Time.Format(time.RFC3339) + " (exactly once)"
+	}
+	return c.Time.Format(time.RFC3339) + " (at least once)"
 }
 
 // States of a mirror or partition. A stopped partition's state is the code of its fault.
@@ -92,7 +112,8 @@ type Mirror struct {
 	Promoted      []string    `json:"promoted,omitempty"`
 	LagRecords    int64       `json:"lagRecords"` // -1: unknown for some partition
 	LagSeconds    float64     `json:"lagSeconds"`
-	SyncSeconds   float64     `json:"syncSeconds"` // since offsets were copied; -1: not yet by this controller
+	SyncSeconds   float64     `json:"syncSeconds"`          // since offsets were copied; -1: not yet by this controller
+	Checkpoint    *Checkpoint `json:"checkpoint,omitempty"` // to which a failover would roll back
 	Problems      []string    `json:"problems,omitempty"`
 	Notes         []string    `json:"notes,omitempty"`
 	Partitions    []Partition `json:"partitions,omitempty"`
@@ -111,6 +132,14 @@ type Partition struct {
 	LagSeconds       float64 `json:"lagSeconds"`     // since the copy last had everything
 	ContactSeconds   float64 `json:"contactSeconds"` // since the source last responded
 	OpenTransactions int     `json:"openTransactions"`
+
+	// The controller needs the rest for checkpoints. See partition.MirrorStatus.
+	Start         int64 `json:"start,omitempty"`
+	CompactedTo   int64 `json:"compactedTo,omitempty"`
+	Transactional bool  `json:"transactional,omitempty"`
+	Unverified    bool  `json:"unverified,omitempty"`
+	Retaining     bool  `json:"retaining,omitempty"`
+	RolledBack    bool  `json:"rolledBack,omitempty"`
 }
 
 // Name returns topic-partition.
@@ -124,7 +153,7 @@ func (p *Partition) SetSourceEnd(end int64) {
 	}
 }
 
-// SetAside describes the records at offsets [From, To) that a failback or resync moved to a file.
+// SetAside describes the records at offsets [From, To) that a failover, failback or resync moved to a file.
 type SetAside struct {
 	Topic     string    `json:"topic"`
 	Partition int32     `json:"partition"`

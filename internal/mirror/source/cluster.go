@@ -81,42 +81,8 @@ func (c *Client) Describe(ctx context.Context) (*Cluster, error) {
 	return out, nil
 }
 
-// Ends returns the high watermarks of those partitions of the topics whose leaders respond.
-func (c *Cluster) Ends(ctx context.Context, topics []string) map[id.TopicPartition]int64 {
-	requests := map[int32]*kmsg.ListOffsetsRequest{}
-	for _, name := range topics {
-		for n, leader := range c.Topics[name].Leaders {
-			if requests[leader] == nil {
-				requests[leader] = kmsg.NewPtrListOffsetsRequest()
-			}
-			req := requests[leader]
-			if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != name {
-				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
-			}
-			t := &req.Topics[len(req.Topics)-1]
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: int32(n), CurrentLeaderEpoch: -1, Timestamp: -1, MaxNumOffsets: 1})
-		}
-	}
-	delete(requests, -1)
-	ends := map[id.TopicPartition]int64{}
-	for leader, req := range requests {
-		resp, err := req.RequestWith(ctx, c.client.Broker(leader))
-		if err != nil {
-			continue
-		}
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if len(p.OldStyleOffsets) > 0 {
-					p.Offset = p.OldStyleOffsets[0]
-				}
-				if p.ErrorCode == 0 && p.Offset >= 0 {
-					ends[id.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Offset
-				}
-			}
-		}
-	}
-	return ends
-}
+// Refresh returns a newer snapshot.
+func (c *Cluster) Refresh(ctx context.Context) (*Cluster, error) { return c.client.Describe(ctx) }
 
 // NextProducerID estimates the source's next producer id by allocating one. It returns 0 if the source has none or denies the request.
 func (c *Cluster) NextProducerID(ctx context.Context) int64 {
