@@ -43,7 +43,7 @@ func (c *cluster) commitOffset(group string, offset int64) {
 
 // loseByUncleanElection leaves "precious", at offset 1, only on the stopped broker 1.
 func loseByUncleanElection(t *testing.T, level uint32) *cluster {
-	c := newClusterAt(t, level, 2, Config{MinISR: 1})
+	c := newClusterAt(t, level, 2, Config{MinISR: 1, SegmentBytes: 100})
 	c.createTopic("t", 1, []int32{1, 2})
 	mustProduce(t, c.leader("t", 0), "t", 0, "common")
 	c.away(2)
@@ -75,7 +75,10 @@ func TestUncleanElectionSetsRecordsAside(t *testing.T) {
 
 func TestOnlyCopySurvivesOtherRemovals(t *testing.T) {
 	for name, meanwhile := range map[string]func(*cluster){
-		"reassignment":     func(c *cluster) { c.reassign("t", 2); c.settle("t") },
+		"reassignment": func(c *cluster) { c.reassign("t", 2); c.settle("t") },
+		"corruption": func(c *cluster) {
+			must(c.t, vfs.WriteFileAtomic(c.brokers[1].disk, segmentAt(0), []byte("garbage")))
+		},
 		"higher log start": func(c *cluster) { must(c.t, c.deleteBelow(4)) },
 		"reassignment while disconnected": func(c *cluster) {
 			c.brokers[1].cut.Store(id.BrokerID(2), struct{}{})
@@ -99,6 +102,22 @@ func TestOnlyCopySurvivesOtherRemovals(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReassignmentDeletesALogThatFollowedTheUncleanLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := loseByUncleanElection(t, state.MaxLevel)
+		b := c.brokers[1]
+		b.start()
+		c.waitISR("t", 0, 2)
+		c.away(1)
+		c.reassign("t", 2)
+		c.settle("t")
+		b.start()
+		if time.Sleep(time.Minute); b.stores("other") || !b.stores("precious") {
+			t.Errorf("directories %v", b.dirs())
+		}
+	})
 }
 
 func TestCleanFailoverSetsNothingAside(t *testing.T) {
@@ -176,10 +195,38 @@ func TestRetentionWaitsAfterARecovery(t *testing.T) {
 		if p := b.m.PreviewRetention(); len(p) != 1 || p[0].From != 0 || p[0].To != 1 || p[0].Bytes == 0 {
 			t.Errorf("preview %+v", p)
 		}
-		c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: state.AllBrokers,
-			Entries: []*statepb.ConfigEntry{{Name: state.RetentionPaused, Remove: true}}}}})
+		c.resumeRetention()
 		if time.Sleep(20 * time.Minute); b.stores("precious") {
 			t.Error("retention did not resume")
 		}
 	})
+}
+
+func TestCompactionWaitsAfterARecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, Config{SegmentBytes: 100})
+		c.createTopic("t", 1, []int32{1})
+		c.setConfig("t", "cleanup.policy", "compact")
+		backup := c.backup()
+		c.setConfig("t", "cleanup.policy", "delete")
+		b := c.leader("t", 0)
+		for range 4 {
+			must(t, b.produce("t", 0, -1, time.Minute, keyValue(t, "k", "v")).Err)
+		}
+		c.resume(backup)
+		b.start()
+		time.Sleep(time.Minute)
+		c.wantRecords(4)
+		if p := b.m.PreviewRetention(); len(p) != 1 || p[0].CompactableBytes == 0 {
+			t.Errorf("preview %+v", p)
+		}
+		c.resumeRetention()
+		time.Sleep(time.Minute)
+		c.wantRecords(2) // the active segment is not compacted
+	})
+}
+
+func (c *cluster) resumeRetention() {
+	c.do(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: &statepb.SetConfig{Type: "brokers", Name: state.AllBrokers,
+		Entries: []*statepb.ConfigEntry{{Name: state.RetentionPaused, Remove: true}}}}})
 }

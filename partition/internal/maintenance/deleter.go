@@ -192,7 +192,7 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 				continue
 			}
 			found = append(found, u)
-			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && remembers(v, tp, t) {
+			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && remembers(v, tp, t) && !x.mayBeOnlyCopy(v, tp, u.Path) {
 				x.left.Add(leftLog{tp, t, d})
 			} else if !slices.Contains(known, u) {
 				x.env.Log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
@@ -214,11 +214,25 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 }
 
 // remembers says that the metadata knows a partition of that topic, and all its moves. After a recovery it may have forgotten that a replica came here.
-// After an unclean election the log may be the only one with some committed records.
 func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
 	t, ok := v.Topic(tp.Topic)
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)
-	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch) && !replica.MayHaveLost(v, tp.Topic, row, 0)
+	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)
+}
+
+// mayBeOnlyCopy reports whether the unassigned log of an existing partition may hold committed
+// records that its leader lacks.
+func (x *Deleter) mayBeOnlyCopy(v *state.View, tp id.TopicPartition, dir string) bool {
+	row, _ := v.Partition(tp.Topic, tp.Partition)
+	if !replica.MayHaveLost(v, tp.Topic, row, 0) {
+		return false
+	}
+	l, _, err := log.Open(x.env.FS, dir, log.Config{}, x.env.LogNow())
+	if err != nil {
+		return true
+	}
+	defer func() { _ = l.Close() }() // it was only read
+	return l.LogStart() < l.LogEnd() && replica.MayHaveLost(v, tp.Topic, row, l.EpochAt(l.LogEnd()-1))
 }
 
 const whyAside = "set aside from a divergent or duplicate replica, or an earlier topic of the same name; it may be the only copy of its records: " +
