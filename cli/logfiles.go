@@ -23,9 +23,10 @@ func (a *app) logCommand() *cobra.Command {
 // logDirs finds the logs that a path means: one itself, or all of a data directory, which no broker may be using.
 func logDirs(path string) ([]string, error) {
 	fsys := vfs.OS()
+	unused := log.IsSetAside(filepath.Base(path)) || log.IsKept(filepath.Base(path)) // even if the broker runs
 	for _, root := range []string{path, filepath.Dir(filepath.Dir(filepath.Clean(path)))} {
 		lock := filepath.Join(root, ".lock")
-		if _, err := fsys.Stat(lock); err != nil {
+		if _, err := fsys.Stat(lock); err != nil || root != path && unused {
 			continue
 		}
 		held, err := fsys.Lock(lock)

@@ -130,6 +130,14 @@ func TestLogFiles(t *testing.T) {
 			t.Errorf("verify of %s while it is used: %+v", path, r)
 		}
 	}
+	for _, unused := range []string{dir + ".epoch-1-stray", log.KeptPath(dir, "id")} {
+		if err := os.CopyFS(unused, os.DirFS(dir)); err != nil {
+			t.Fatal(err)
+		}
+		if r := run(t, "", "log", "verify", unused); !strings.Contains(r.out, "offsets 0 to") {
+			t.Errorf("verify of %s beside a running broker: %+v", unused, r)
+		}
+	}
 	if r := run(t, "", "log", "verify", t.TempDir()); r.failure == nil {
 		t.Errorf("verify of an empty directory: %+v", r)
 	}
