@@ -46,7 +46,7 @@ var offsets = porcupine.Model{
 	},
 }
 
-// next returns an offset that nobody has committed yet.
+// next returns a unique number for a commit.
 func (c *commits) next() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,8 +90,9 @@ func (c *commits) start(context.Context) error {
 }
 
 func (c *commits) fetchAndCommit(admin *kadm.Client) (done bool) {
-	offset := c.next()
-	group := fmt.Sprint(c.name, "-offsets-", offset/commitTurns)
+	turn := c.next()
+	// Offsets stay small, because a recovery lowers those beyond the log end.
+	group, offset := fmt.Sprint(c.name, "-offsets-", turn/commitTurns), turn%commitTurns
 	ctx, cancel := context.WithTimeout(c.writers.ctx, 5*time.Second)
 	defer cancel()
 	fetched := c.fetchOffset(ctx, admin, group)

@@ -63,7 +63,8 @@ func (in *inspection) compareNodes() {
 	in.compareLogs()
 }
 
-// nothingLeftOver (C15): what was deleted or moved away has left the disks. But after a recovery a node keeps what it finds, and says so.
+// nothingLeftOver (C15): what was deleted or moved away has left the disks. After a recovery, or once a
+// leader has lost records, a node may keep a possible only copy if it reports that.
 func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 	wanted := map[string]bool{}
 	topics.EachPartition(func(p kadm.PartitionDetail) {
@@ -71,10 +72,13 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 			wanted[in.replicaDir(int(broker), p.Topic, p.Partition)] = true
 		}
 	})
+	unclean := in.recovered || slices.ContainsFunc(in.Nodes, func(n *harness.Node) bool {
+		return n.Alive() && n.Logged("transferring leadership to a replica with a longer log") > 0
+	})
 	for _, n := range in.running() {
 		dirs, _ := filepath.Glob(in.replicaDir(n.ID, "verify", "*")) // the pattern is sound
 		kept := func(dir string) bool {
-			return wanted[dir] || in.recovered && n.Logged(dir+" ", "the partition is not assigned to this broker") > 0
+			return wanted[dir] || unclean && n.Logged(dir+" ", "the partition is not assigned to this broker")+n.Logged(dir, "barnabas log dump") > 0
 		}
 		if dirs = slices.DeleteFunc(dirs, kept); len(dirs) > 0 {
 			return fmt.Errorf("stray replica directories remain on disk: %v", dirs)

@@ -121,4 +121,5 @@ func (x *striker) recover(s step) {
 		}
 	}
 	x.awaitQuorum()
+	x.operate("are running", "retention", "--resume", "--force", "-a", first.Admin)
 }
