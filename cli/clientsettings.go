@@ -55,7 +55,7 @@ func (a *app) warnIgnoredSettings(source string, settings map[string]string, use
 	var unsupported, inactive []string
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		switch {
-		case slices.Contains(used, key):
+		case slices.Contains(used, key), javaconf.IsProviderKey(key):
 		case !slices.Contains(securityKeys, key):
 			unsupported = append(unsupported, key)
 		case strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL_"), strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"):

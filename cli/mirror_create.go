@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -19,7 +20,8 @@ committed offsets follow automatically. The copies are read-only until "mirror p
 
 Patterns are regular expressions that match whole names, separated by commas.
 
-The contents of --from-config and of the files that it names are stored in the cluster's metadata. No command shows them.`
+The contents of --from-config and of the files that it names are stored in the cluster's metadata, encrypted from feature
+level 7. No command shows them. A reference such as ${file:/run/secrets/east:password} is resolved by each node's config.providers.`
 
 func (a *app) mirrorCreate() *cobra.Command {
 	return a.mirrorConfigure(api.Create, "created", "Start to mirror another cluster into this one", mirrorCreateHelp, `  barnabas mirror create east --from east1:9092,east2:9092
@@ -97,6 +99,10 @@ func (a *app) readMirrorSettings(c *mirrorCall) (err error) {
 	return nil
 }
 
+// nodeResolvedKeys may refer to the nodes' config providers. The others decide which files to upload.
+var nodeResolvedKeys = []string{"sasl.jaas.config", "sasl.username", "sasl.password", "ssl.key.password", "ssl.keystore.password",
+	"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.password", "ssl.truststore.certificates"}
+
 // bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are for the local cluster and do not apply.
 func (a *app) bundleCredentials(file string) (json.RawMessage, error) {
 	settings, err := readClientSettings(file, nil)
@@ -105,8 +111,19 @@ func (a *app) bundleCredentials(file string) (json.RawMessage, error) {
 	}
 	a.warnIgnoredSettings("--from-config", settings, nil)
 	maps.DeleteFunc(settings, func(key, _ string) bool { return !slices.Contains(securityKeys, key) })
-	_, bundle, err := clientauth.Load(settings)
-	if err == nil {
+	referring, err := referringKeys(file)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range referring {
+		if !slices.Contains(nodeResolvedKeys, key) {
+			return nil, fmt.Errorf("nodes do not resolve references in %s: write the value, or declare config.providers in this file", key)
+		}
+	}
+	var bundle clientauth.Bundle
+	if len(referring) > 0 {
+		bundle, err = clientauth.WithReferences(settings)
+	} else if _, bundle, err = clientauth.Load(settings); err == nil {
 		_, err = bundle.Open()
 	}
 	if err != nil {

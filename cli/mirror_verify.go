@@ -60,6 +60,9 @@ func (v *mirrorVerification) run(c *mirrorCall) (*compare.Report, error) {
 	if err != nil {
 		return nil, usagef("--from-config: %v", err)
 	}
+	if keys, _ := referringKeys(v.fromConfig); len(keys) > 0 { // the file was just read
+		return nil, usagef("--from-config: %s refers to a config provider, and this command connects by itself: declare config.providers in the file", keys[0])
+	}
 	resp, err := c.send()
 	if err != nil {
 		return nil, err

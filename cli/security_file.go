@@ -15,6 +15,12 @@ func readClientSettings(name string, environ []string) (map[string]string, error
 	if err != nil {
 		return nil, err
 	}
+	providers := javaconf.ProvidersOf(set)
+	for key, value := range set {
+		if set[key], err = providers.ResolveDeclared(value); err != nil {
+			return nil, fmt.Errorf("%s: %w", key, err)
+		}
+	}
 	if ca := set["ssl.ca.location"]; ca != "" && ca != "probe" && set["ssl.truststore.location"] == "" {
 		set["ssl.truststore.location"] = ca
 	}
@@ -40,4 +46,16 @@ func readClientSettings(name string, environ []string) (map[string]string, error
 		set["sasl.jaas.config"] = cmp.Or(jaas.Module("KafkaClient", set["sasl.mechanism"]), strings.Join(jaas["KafkaClient"], " "))
 	}
 	return set, nil
+}
+
+// referringKeys returns the security settings of a client file that refer to a config provider
+// that the file does not declare.
+func referringKeys(file string) (keys []string, err error) {
+	set, err := clientProperties(file, nil)
+	for _, key := range securityKeys {
+		if javaconf.ProvidersOf(set).HasUndeclared(set[key]) {
+			keys = append(keys, key)
+		}
+	}
+	return keys, err
 }

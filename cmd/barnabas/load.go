@@ -166,7 +166,7 @@ func (g *gathered) note(key, why string) { g.notes = append(g.notes, config.Note
 
 // get returns a value that is needed before validation, which reports references that cannot be resolved.
 func (g *gathered) get(key string) string {
-	value, _ := g.resolve(g.values[key])
+	value, _ := javaconf.Providers(g.values).Resolve(g.values[key])
 	return strings.TrimSpace(value)
 }
 
@@ -179,7 +179,7 @@ func (g *gathered) dataDir() string {
 }
 
 func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
-	o := config.Options{Upgraded: upgraded, Resolve: g.resolve, CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) }}
+	o := config.Options{Upgraded: upgraded, Resolve: javaconf.Providers(g.values).Resolve, CleanerMemory: func(limit int64) int64 { return memory.Resolve(limit).Size(memory.Compaction) }}
 	if o.Hostname, err = os.Hostname(); err != nil {
 		o.Hostname = "localhost"
 	}
@@ -202,6 +202,6 @@ func (g *gathered) parse(upgraded bool) (c config.Config, err error) {
 			g.note("ssl.keystore.location", "no listener uses TLS, and the ZooKeeper and admin ports will not accept it: "+err.Error())
 		}
 	}
-	c.Notes = slices.Concat(g.notes, c.Notes)
+	c.Notes, c.Providers = slices.Concat(g.notes, c.Notes), javaconf.ProvidersOf(g.values)
 	return c, c.CheckCertificates()
 }

@@ -159,6 +159,7 @@ func TestImageVariables(t *testing.T) {
 
 func TestConfigProviders(t *testing.T) {
 	file, dir := writeFile(t, "secrets", "Rack=r${1}\n"), filepath.Dir(writeFile(t, "count", "7\n"))
+	const providerPackage = "org.apache.kafka.common.config.provider."
 	providers := "config.providers=env, File,dir\nconfig.providers.env.class=" + providerPackage + "EnvVarConfigProvider\nconfig.providers.File.class=" + providerPackage +
 		"FileConfigProvider\nconfig.providers.dir.class=" + providerPackage + "DirectoryConfigProvider\n"
 	c := configure(t, providers+"log.retention.hours=${env:KEEP}${env::KEEP}\nbroker.rack=${File:"+file+":Rack}\nnum.partitions=${dir:"+dir+":count}", "KEEP=5")

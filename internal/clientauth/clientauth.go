@@ -4,6 +4,7 @@ package clientauth
 import (
 	"cmp"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -26,13 +27,33 @@ type Auth struct {
 type Bundle struct {
 	Settings map[string]string `json:"settings,omitempty"`
 	Files    map[string][]byte `json:"files,omitempty"` // by purpose, such as "keystore"
+	// References means that the other machine must resolve ${...} in Settings with its config providers.
+	References bool `json:"references,omitempty"`
 }
 
 // Load interprets settings under Java's keys, and reads the local files that they name.
 func Load(settings map[string]string) (Auth, Bundle, error) {
-	l := loader{Bundle{settings, map[string][]byte{}}, true}
+	l := loader{Bundle{Settings: settings, Files: map[string][]byte{}}, true}
 	auth, err := l.load()
 	return auth, l.Bundle, err
+}
+
+// WithReferences bundles settings that cannot be validated here, because they contain references.
+// It fails only if a file cannot be read.
+func WithReferences(settings map[string]string) (Bundle, error) {
+	l := loader{Bundle{settings, map[string][]byte{}, true}, true}
+	protocol := strings.ToUpper(settings["security.protocol"])
+	var errSASL, errTLS error
+	if strings.HasPrefix(protocol, "SASL_") {
+		_, errSASL = l.mechanism()
+	}
+	if strings.HasSuffix(protocol, "SSL") {
+		_, errTLS = l.tls()
+	}
+	if err, ok := errors.AsType[*os.PathError](errors.Join(errSASL, errTLS)); ok {
+		return Bundle{}, err
+	}
+	return l.Bundle, nil
 }
 
 // Open interprets a bundle. It reads no file, so a bundle cannot make a server use or disclose its own.

@@ -124,6 +124,9 @@ type Config struct {
 	Transactions Transactions
 	Delegation   Delegation
 
+	// Providers are the config.providers settings, by lower-case key, which resolve references in
+	// the credentials of mirrors.
+	Providers map[string]string
 	// Notes are the warnings about given keys, one for each, sorted by key.
 	Notes []Note
 	// Unhonoured are the security and retention settings that are not in force, each with its remedy. Only a data directory of version 0.1.0 starts with any.
