@@ -49,6 +49,7 @@ func (n *node) runMirrors(ctx context.Context, term id.Term) {
 	s := mirror.Start(ctx, mirror.Config{
 		View: n.raft.View, Progress: n.mirrorProgress, Local: n.kafka.Load(), Authorizer: n.authorizer != nil,
 		MaxPartitions: n.cfg.Topics.MaxPartitions, Log: n.log.With("component", "mirror"),
+		Keys: n.mirrorKeys, Credentials: n.openMirrorCredentials,
 		Propose: func(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 			res, err := n.raft.ProposeInTerm(ctx, term, cmd)
 			if err == nil && cmd.GetPromoteTopics() != nil { // a broker that lags would reject producers permanently

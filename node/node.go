@@ -30,6 +30,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/migrate"
 	"github.com/barnabas-mq/barnabas/internal/mirror"
+	"github.com/barnabas-mq/barnabas/internal/mirror/keyring"
 	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 	"github.com/barnabas-mq/barnabas/node/config"
@@ -119,13 +120,15 @@ type node struct {
 	nextKey   crypto.Signer // of the certificate that the Raft leader is about to sign
 
 	mu      sync.Mutex
-	kafka   atomic.Pointer[broker.Server]   // nil before the first registration
-	mirrors atomic.Pointer[mirror.Service]  // nil unless this node leads
-	places  atomic.Pointer[connlimit.Limit] // of its clients
-	zkLimit atomic.Pointer[connlimit.Limit] // of ZooKeeper clients
-	zkAlone atomic.Pointer[zkcompat.Server] // while serveAlone serves
-	serving bool                            // both ports answer
-	foundID string                          // cluster id, should this node found the cluster
+	kafka   atomic.Pointer[broker.Server]  // nil before the first registration
+	mirrors atomic.Pointer[mirror.Service] // nil unless this node leads
+
+	mirrorKeys *keyring.Ring
+	places     atomic.Pointer[connlimit.Limit] // of its clients
+	zkLimit    atomic.Pointer[connlimit.Limit] // of ZooKeeper clients
+	zkAlone    atomic.Pointer[zkcompat.Server] // while serveAlone serves
+	serving    bool                            // both ports answer
+	foundID    string                          // cluster id, should this node found the cluster
 }
 
 // Run runs one broker until ctx ends and its shutdown is complete, or until it cannot go on: then the error says why. What only a new start
@@ -205,6 +208,7 @@ func (n *node) assembleRooms() (err error) {
 	cfg, log := n.cfg, n.log
 	registry, ofPartitions := n.assembleMetrics()
 	n.guests = pages.OpenGuestBook(n.dir.fs, n.dir.guestsFile(), n.clock, log.With("component", "console"))
+	n.assembleMirrorKeys()
 	if err := n.assemblePartitions(); err != nil {
 		return err
 	}
@@ -410,6 +414,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("conflict detection", n.watchConflicts)
 	do("outage detection", n.watchOutages)
 	do("certificates", n.keepKeys)
+	do("mirror keys", n.keepMirrorKeys)
 	do("readiness", n.sayUnready)
 	do("registration", n.register)
 	do("reports", n.reporter.Run)

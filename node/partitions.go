@@ -32,6 +32,7 @@ func (n *node) assemblePartitions() (err error) {
 	}, partition.Deps{
 		Clock: n.clock, Logger: log.With("component", "partition"), Views: n.raft, Proposer: n.raft, Peers: brokerPeers{n.cluster},
 		Lease: n.lease, Self: n.selfEpoch, Synced: n.metrics.synced, RolledBack: n.raft.RolledBack, Disk: trackedDiskUsage,
+		OpenCredentials: n.openMirrorCredentials,
 	})
 	if err != nil {
 		return err

@@ -175,6 +175,8 @@ type Deps struct {
 	Views    Views
 	Proposer Proposer
 	Peers    Peers
+	// OpenCredentials decrypts the stored credentials of a mirror. Default: they are used as they are.
+	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
 	// Lease returns the broker's lease as it is now.
 	Lease func() lease.Lease
 	// Synced, unless nil, is told how long each sync of a log took (barnabas_log_flush_seconds). Called from many goroutines.

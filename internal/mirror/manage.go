@@ -36,6 +36,9 @@ func (s *Service) configure(ctx context.Context, m state.Mirror, req api.Request
 			return nil, err
 		}
 	}
+	if err := s.protect(ctx, &m, req.DryRun, resp); err != nil {
+		return nil, err
+	}
 	return resp, s.apply(ctx, req, m.Put())
 }
 

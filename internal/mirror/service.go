@@ -13,6 +13,8 @@ import (
 
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 	"github.com/barnabas-mq/barnabas/internal/mirror/api"
+	"github.com/barnabas-mq/barnabas/internal/mirror/keyring"
+	"github.com/barnabas-mq/barnabas/internal/mirror/source"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
@@ -36,6 +38,8 @@ type Config struct {
 	Progress      func(ctx context.Context, mirror string) []api.Partition
 	Local         Local
 	Authorizer    bool // whether ACLs are enforced here
+	Keys          *keyring.Ring
+	Credentials   source.Opener
 	MaxPartitions int32
 	Log           *slog.Logger
 }
@@ -57,6 +61,7 @@ func Start(term context.Context, cfg Config) *Service {
 	s.running.Go(func() {
 		for ok := true; ok; ok = sleep(term, syncInterval) {
 			s.worker("")
+			s.encryptStored(term)
 		}
 	})
 	return s

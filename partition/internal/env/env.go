@@ -35,6 +35,8 @@ type Env struct {
 	Propose     func(context.Context, *statepb.Command) (*statepb.Result, error)
 	Call        func(ctx context.Context, to id.BrokerID, method string, payload []byte) ([]byte, error)
 
+	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
+
 	current atomic.Pointer[state.View]
 }
 
