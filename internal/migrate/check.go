@@ -170,7 +170,7 @@ func (h *Host) remainingSteps(ctx context.Context, p plan) (steps []Step) {
 			add([]string{"one host"}, "openssl rand -hex 16 > secret, and copy the file to the others")
 		}
 		run("migrate prepare", secret+withoutFlags(p.Without)+strings.Join(append([]string{""}, p.ExcludedTopics...), " --exclude-topic "))
-		run("migrate rehearse", "")
+		run("migrate rehearse", " --peers, at the same time")
 		add(brokers, "stop Kafka")
 		run("migrate adopt", withoutFlags(p.Without))
 	}
