@@ -26,12 +26,12 @@ type Importer struct {
 	stats map[string]Stat // of the source; applied last, because adding a child changes its parent
 }
 
-// NewImporter starts a state at index 1 and Release02Level.
+// NewImporter starts a state at index 1 and, like every new cluster, at MaxLevel.
 func NewImporter(h ImportHeader) *Importer {
 	s := New()
 	s.index, s.wallMs = 1, h.WallMs
 	s.meta.ZXID, s.meta.WallMs, s.meta.ControllerEpoch, s.meta.NextProducer = h.SourceZXID, h.WallMs, h.ControllerEpoch, h.NextProducerID
-	s.bootstrap(&statepb.Bootstrap{ClusterId: h.ClusterID, Level: Release02Level})
+	s.bootstrap(&statepb.Bootstrap{ClusterId: h.ClusterID, Level: MaxLevel})
 	s.term = h.Term
 	s.together = s.zxid()
 	return &Importer{s: s, stats: map[string]Stat{}}
@@ -39,7 +39,7 @@ func NewImporter(h ImportHeader) *Importer {
 
 // AddBroker adds a node that has yet to register.
 func (im *Importer) AddBroker(b Broker) {
-	b.Liveness, b.Visible, b.Epoch, b.MinLevel, b.MaxLevel = Fenced, false, id.BrokerEpoch(im.s.index), MinLevel, Release02Level
+	b.Liveness, b.Visible, b.Epoch, b.MinLevel, b.MaxLevel = Fenced, false, id.BrokerEpoch(im.s.index), MinLevel, MaxLevel
 	im.s.brokers.put(keyU32(uint32(b.ID)), &b)
 }
 

@@ -86,8 +86,8 @@ func TestAuthoritativeReplica(t *testing.T) {
 		in := sourceInput(t, sourceTree(znodes{eventsPath + "/partitions/0/state": c.state}))
 		in.Logs[1] = c.log1
 		s := adopt(t, in)
-		s.apply(`register_broker{directory_id:"d2" wanted_id:2 max_level:6 keeps_log:true}`, `register_broker{directory_id:"d0" max_level:6 keeps_log:true}`,
-			`register_broker{directory_id:"d1" wanted_id:1 max_level:6 keeps_log:true}`)
+		s.apply(`register_broker{directory_id:"d2" wanted_id:2 max_level:7 keeps_log:true}`, `register_broker{directory_id:"d0" max_level:7 keeps_log:true}`,
+			`register_broker{directory_id:"d1" wanted_id:1 max_level:7 keeps_log:true}`)
 		p, _ := s.View().Partition("events", 0)
 		equal(t, name+": ISR", p.ISR, c.isr)
 		equal(t, name+": leader", p.Leader, c.isr[0])
@@ -215,4 +215,8 @@ func TestOldReleasesAgeByFileTimeOnEveryBroker(t *testing.T) {
 		equal(t, "preview", in.Cluster.Retention("events", 0, release, nil, kafkalog.Retention{Ms: 5, Bytes: 6}), kafkalog.Retention{Ms: -1, Bytes: 6, ByFile: want != ""})
 		equal(t, "reported by a rollback", mentions(s.plan(in.Cluster, release).Findings, formatKey), false)
 	}
+}
+
+func TestAdoptedClusterStartsAtTheNewestLevel(t *testing.T) {
+	equal(t, "feature level", adopt(t, sourceInput(t, sourceTree(nil))).View().Level(), state.MaxLevel)
 }
