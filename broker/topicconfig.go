@@ -25,7 +25,7 @@ var topicSettings = []setting{
 	{"compression.zstd.level", kmsg.ConfigTypeInt, "3", within(-131072, 22), "Compression level used when compression.type is zstd."},
 	{"delete.retention.ms", kmsg.ConfigTypeLong, "86400000", within(0, maxInt64), "How long a compacted topic retains tombstones."},
 	{"errors.deadletterqueue.group.enable", kmsg.ConfigTypeBoolean, "false", boolean, noEffect + "Share groups have no dead-letter queues."},
-	{"file.delete.delay.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "Delay before the file of an expired segment is removed from disk."},
+	{"file.delete.delay.ms", kmsg.ConfigTypeLong, "0", within(0, maxInt64), "Delay before an expired segment, or the deleted topic, is removed from disk. The topic can be undeleted meanwhile."},
 	{"flush.messages", kmsg.ConfigTypeLong, "9223372036854775807", within(1, maxInt64), noEffect + "Writes with acks=all are flushed before they are acknowledged."},
 	{"flush.ms", kmsg.ConfigTypeLong, "9223372036854775807", within(0, maxInt64), noEffect + "Writes with acks=all are flushed before they are acknowledged."},
 	{"follower.replication.throttled.replicas", kmsg.ConfigTypeList, "", throttled, "Followers that are limited to follower.replication.throttled.rate while out of sync."},

@@ -179,7 +179,7 @@ var specs = []spec{
 	{name: "log.retention.minutes", kind: kMinutes, min: -1, max: maxInt32, clamp: true, help: "Age at which log segments are deleted, if log.retention.ms is unset; -1 means no limit."},
 	{name: "log.retention.hours", kind: kHours, def: "168", min: -1, max: maxInt32, clamp: true, help: "Age at which log segments are deleted, if log.retention.ms and log.retention.minutes are unset; -1 means no limit."},
 	{name: "log.retention.bytes", kind: kInt, def: "-1", min: -1, max: maxInt64, clamp: true, help: "Partition size above which the oldest segments are deleted; -1 means no limit."},
-	{name: "log.segment.delete.delay.ms", kind: kMillis, def: "0", min: 0, max: maxInt64, help: "Time the file of a deleted log segment stays on disk."},
+	{name: "log.segment.delete.delay.ms", kind: kMillis, def: "0", min: 0, max: maxInt64, help: "Time for which deleted segments and topics stay on disk. A topic can be undeleted meanwhile."},
 	{name: "log.retention.check.interval.ms", kind: kMillis, def: "300000", min: 1, max: maxInt64, help: "Interval between checks for log segments to delete."},
 	{name: "log.cleanup.policy", kind: kList, def: "delete", help: "Default cleanup policy of topics: delete, compact, or both.",
 		kafka: "An empty list is refused."},
