@@ -29,22 +29,13 @@ type fetchProbe struct {
 	offset          func(partition int32) int64 // of a record that exists
 }
 
-func (l *load) newFetchProbe(who, clientID string, offset func(int32) int64) (p *fetchProbe, err error) {
-	p = &fetchProbe{load: l, who: who, offset: offset}
-	leadersOnly := kgo.MaxVersions(kversion.V2_1_0())
-	if p.control, err = l.newClient(leadersOnly); err != nil {
-		return nil, err
+// newProbeClient returns a client that only leaders serve. It is closed when the writers end.
+func (l *load) newProbeClient(clientID string) (*kgo.Client, error) {
+	client, err := l.newClient(kgo.MaxVersions(kversion.V2_1_0()), kgo.ClientID(clientID))
+	if err == nil {
+		context.AfterFunc(l.writers.ctx, client.Close)
 	}
-	if p.reader, err = l.newClient(leadersOnly, kgo.ClientID(clientID)); err != nil {
-		p.control.Close()
-		return nil, err
-	}
-	return p, nil
-}
-
-func (p *fetchProbe) close() {
-	p.reader.Close()
-	p.control.Close()
+	return client, err
 }
 
 // run probes every seed broker until ctx ends. It completes the probes in progress, because
@@ -64,7 +55,7 @@ func (p *fetchProbe) run(ctx context.Context, succeeded func()) {
 }
 
 // probe reports whether the reader got records of all partitions that the broker serves. It records
-// a fault if only the control client gets them for probeRounds.
+// a fault if only the control client gets some partition for probeRounds.
 func (p *fetchProbe) probe(broker int) bool {
 	offsets := make([]int64, p.o.Partitions)
 	for i := range offsets {
@@ -75,32 +66,37 @@ func (p *fetchProbe) probe(broker int) bool {
 		defer cancel()
 		return p.fetch(ctx, p.control.SeedBrokers()[broker], offsets)
 	}
-	served := control()
-	if len(served) == 0 {
+	owed := control()
+	if len(owed) == 0 {
 		return false
 	}
-	waiting, stop := context.WithCancel(p.writers.ctx)
+	ctx, cancel := context.WithCancel(p.writers.ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer stop()
-	wg.Go(func() {
-		defer stop()
-		for {
-			if slices.Equal(p.fetch(waiting, p.reader.SeedBrokers()[broker], offsets), served) || !pause(waiting, probeEvery) {
-				return
+	defer cancel()
+	responses, pending := make(chan []int32, 1), false
+	for range probeRounds {
+		if !pending {
+			pending = true
+			wg.Go(func() { responses <- p.fetch(ctx, p.reader.SeedBrokers()[broker], offsets) })
+		}
+		if !pause(ctx, probeEvery) {
+			return false
+		}
+		if len(responses) > 0 {
+			received := <-responses
+			pending = false
+			if owed = slices.DeleteFunc(owed, func(p int32) bool { return slices.Contains(received, p) }); len(owed) == 0 {
+				return true
 			}
 		}
-	})
-	for range probeRounds {
-		if !pause(waiting, probeEvery) {
-			return true
-		}
-		if !slices.Equal(control(), served) {
+		served := control() // leaders may move meanwhile
+		if owed = slices.DeleteFunc(owed, func(p int32) bool { return !slices.Contains(served, p) }); len(owed) == 0 {
 			return false
 		}
 	}
 	p.ledger.fault(check.Fault{Rule: "withheld", What: fmt.Sprintf("for %v, %s served partitions %v of %s to another client, but not to %s",
-		probeRounds*probeEvery, p.o.Brokers[broker], served, p.recordsTopic, p.who)})
+		probeRounds*probeEvery, p.o.Brokers[broker], owed, p.recordsTopic, p.who)})
 	return false
 }
 

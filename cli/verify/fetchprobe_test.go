@@ -14,13 +14,11 @@ func TestWithheldPartitionIsFound(t *testing.T) {
 		for _, partition := range withRecords {
 			produce(partition)
 		}
-		p, err := gs.newFetchProbe("the reader", "g", func(int32) int64 { return 0 })
+		client, err := gs.newProbeClient("g")
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(p.reader.Close)
-		t.Cleanup(p.control.Close)
-		return p
+		return &fetchProbe{gs.load, "the reader", client, client, func(int32) int64 { return 0 }}
 	}
 	// outcome repeats a probe until it is conclusive.
 	outcome := func(reader *kgo.Client) string {

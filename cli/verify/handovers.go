@@ -26,27 +26,25 @@ func (h handovers) start(context.Context) error {
 	if !h.enabled() {
 		return nil
 	}
-	offset := func(p int32) int64 { return max(h.groups.all[0].reached(p)-1, 0) }
-	owner, err := h.newFetchProbe("the owner in group "+h.group(), h.group(), offset)
-	if err != nil {
+	// The bystander keeps the control client busy. If it were silent between two members, a broker
+	// would take it for the dead one too.
+	control, err1 := h.newProbeClient(h.name + "-control")
+	shared, err2 := h.newProbeClient(h.group())
+	separate, err3 := h.newProbeClient(h.group())
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
+	offset := func(p int32) int64 { return max(h.groups.all[0].reached(p)-1, 0) }
+	owner := &fetchProbe{h.load, "the owner in group " + h.group(), shared, control, offset}
+	bystander := &fetchProbe{h.load, "the bystander of group " + h.group(), separate, control, offset}
+	succeeded := h.progress.expect(bystander.who)
+	h.writers.wg.Go(func() { bystander.run(h.writers.ctx, succeeded) })
 	h.writers.wg.Go(func() {
-		defer owner.close()
 		for life := 0; pause(h.writers.ctx, probeEvery); life++ {
 			if err := h.runMember(fmt.Sprint(h.group(), "_", life), owner); err != nil && h.writers.ctx.Err() == nil {
 				h.o.Log.Info("a member failed to take over; replacing it", "group", h.group(), "error", err)
 			}
 		}
-	})
-	bystander, err := h.newFetchProbe("the bystander of group "+h.group(), h.group(), offset)
-	if err != nil {
-		return err
-	}
-	succeeded := h.progress.expect(bystander.who)
-	h.writers.wg.Go(func() {
-		defer bystander.close()
-		bystander.run(h.writers.ctx, succeeded)
 	})
 	return nil
 }
