@@ -73,7 +73,7 @@ type Conn struct {
 func (c *Conn) Observe(v *state.View, f Fetch, now time.Duration) {
 	group, _ := v.Legacy(f.ClientID)
 	if c.delay == nil || now >= c.delay.until+MaxDelay {
-		if c.delay = c.fence(v, f, now); c.delay == nil {
+		if c.delay = c.fence(v, group, f, now); c.delay == nil {
 			c.delay = c.pause(v, group, f, now)
 		}
 	}
@@ -104,21 +104,22 @@ func (c *Conn) Delayed(v *state.View, now time.Duration) *Delay {
 }
 
 // fence applies if the connection was silent while a session at its host ended, and now fetches a
-// partition that has passed from that session to another member.
-func (c *Conn) fence(v *state.View, f Fetch, now time.Duration) *Delay {
+// partition that has passed from that session to another member. If the client ID names a group, only
+// that group's sessions count.
+func (c *Conn) fence(v *state.View, named *state.Legacy, f Fetch, now time.Duration) *Delay {
 	lost := map[id.TopicPartition]string{} // to the group
 	for _, cl := range c.claims {
 		if f.Arrived-c.answered < time.Duration(cl.owner.TimeoutMs)*time.Millisecond/2 {
 			continue
 		}
-		if _, alive := v.Session(cl.owner.ID); !alive {
+		if _, alive := v.Session(cl.owner.ID); !alive && (named == nil || named.Group == cl.group) {
 			lost[cl.TopicPartition] = cl.group
 		}
 	}
 	var d *Delay
 	for _, p := range f.Positions {
 		group, ok := lost[p.TopicPartition]
-		if !ok || !takenOver(v, group, p) {
+		if !ok || !takenOver(v, group, p) || named == nil && resumesAnyGroup(v, f.Host, p) {
 			continue
 		}
 		if d == nil {
@@ -135,6 +136,15 @@ func takenOver(v *state.View, group string, p Position) bool {
 	holding := v.Holding(group, p.Topic, p.Partition)
 	committed, ok := v.Offset(group, p.Topic, p.Partition)
 	return (holding.Owner != nil || holding.ByMember()) && (!ok || committed.Offset != p.Offset)
+}
+
+// resumesAnyGroup reports whether a fetch starts where an owner at its host would, in whichever group.
+func resumesAnyGroup(v *state.View, host string, p Position) (resumes bool) {
+	v.ClaimsFrom(host, p.Topic, p.Partition, func(group string, _ *state.Session) {
+		committed, ok := v.Offset(group, p.Topic, p.Partition)
+		resumes = resumes || ok && committed.Offset == p.Offset
+	})
+	return resumes
 }
 
 // pause applies if the client ID names a group, which is the JVM consumer's default, and that group's

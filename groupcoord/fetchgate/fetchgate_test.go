@@ -21,6 +21,7 @@ const (
 // group is group g, which reads partition t-0, and one connection from its members' host.
 type group struct {
 	t     *testing.T
+	name  string
 	state *state.State
 	now   time.Duration
 	conn  Conn
@@ -28,15 +29,20 @@ type group struct {
 }
 
 func newGroup(t *testing.T, registration string) *group {
-	g := &group{t: t, state: state.New()}
+	g := &group{t: t, name: "g", state: state.New()}
 	g.apply(&pb.Command{Body: &pb.Command_Bootstrap{Bootstrap: &pb.Bootstrap{ClusterId: "c", Level: state.Release03Level}}})
+	g.start(registration, "100")
+	g.fetch("g", 0)
+	return g
+}
+
+// start creates the group with a committed offset and an owner.
+func (g *group) start(registration, offset string) {
 	for _, dir := range []string{"", "/ids", "/owners", "/owners/t", "/offsets", "/offsets/t"} {
 		g.create(nil, dir, "")
 	}
-	g.create(nil, "/offsets/t/0", "100")
+	g.create(nil, "/offsets/t/0", offset)
 	g.claim(g.join(registration))
-	g.fetch("g", 0)
-	return g
 }
 
 func (g *group) apply(c *pb.Command) *pb.Result {
@@ -50,7 +56,7 @@ func (g *group) apply(c *pb.Command) *pb.Result {
 }
 
 func (g *group) create(o *pb.Origin, path, data string) {
-	g.apply(&pb.Command{Origin: o, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/g" + path, Data: []byte(data), Ephemeral: o != nil}}})
+	g.apply(&pb.Command{Origin: o, Body: &pb.Command_CreateZnode{CreateZnode: &pb.CreateZnode{Path: "/consumers/" + g.name + path, Data: []byte(data), Ephemeral: o != nil}}})
 }
 
 // join registers a member and, if its library is known, publishes a generation with it.
@@ -58,15 +64,15 @@ func (g *group) join(registration string) *pb.Origin {
 	r := g.apply(&pb.Command{Body: &pb.Command_CreateSession{CreateSession: &pb.CreateSession{TimeoutMs: 6000, Password: make([]byte, 16), Host: host}}})
 	o, name := &pb.Origin{Session: r.Value, AttachEpoch: r.Epoch}, fmt.Sprint(r.Value)
 	g.create(o, "/ids/"+name, registration)
-	if row, _ := g.state.View().Legacy("g"); registration == jvm {
-		g.apply(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: &pb.PublishGeneration{Group: "g", Generation: row.Generation() + 1, Members: []string{name}}}})
+	if row, _ := g.state.View().Legacy(g.name); registration == jvm {
+		g.apply(&pb.Command{Body: &pb.Command_PublishGeneration{PublishGeneration: &pb.PublishGeneration{Group: g.name, Generation: row.Generation() + 1, Members: []string{name}}}})
 	}
 	return o
 }
 
 func (g *group) claim(o *pb.Origin) {
 	g.owner = o
-	g.apply(&pb.Command{Origin: o, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: "g", Topic: "t", Name: "0", Ephemeral: true}}})
+	g.apply(&pb.Command{Origin: o, Body: &pb.Command_ClaimOwner{ClaimOwner: &pb.ClaimOwner{Group: g.name, Topic: "t", Name: "0", Ephemeral: true}}})
 }
 
 func (g *group) expire() {
@@ -107,6 +113,30 @@ func TestFence(t *testing.T) {
 		}
 		if first, next := g.fetch("app", c.offset), g.fetch("app", c.offset); first != c.want || next != 0 {
 			t.Errorf("%s: delayed by %v and then %v, want %v once", name, first, next, c.want)
+		}
+	}
+}
+
+// A member of another group takes a partition back over a connection that has been idle.
+func TestFenceSparesOtherGroups(t *testing.T) {
+	for name, c := range map[string]struct {
+		clientID string
+		offset   id.Offset
+		want     time.Duration
+	}{
+		"at the other group's offset": {"app", 70, 0},
+		"named after the other group": {"other", 50, 0},
+		"woken member":                {"app", 50, MaxDelay},
+		"woken member, named":         {"g", 70, MaxDelay},
+	} {
+		g := newGroup(t, jvm)
+		(&group{t: t, name: "other", state: g.state}).start(jvm, "70")
+		g.fetch(c.clientID, 0)
+		g.now += 10 * time.Second
+		g.expire()
+		g.claim(g.join(jvm))
+		if got := g.fetch(c.clientID, c.offset); got != c.want {
+			t.Errorf("%s: delayed by %v, want %v", name, got, c.want)
 		}
 	}
 }
