@@ -11,8 +11,13 @@ export BARNABAS_TOOLS := $(TOOLS)
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export CGO_ENABLED := 0
 
-# CI runs the unit tests with the race detector. Among the cluster tests, TestRacing runs brokers with it.
-RACE := $(if $(filter true,$(CI)),-race)
+# test-all runs the unit tests with the race detector. Among the cluster tests, TestRacing runs brokers with it.
+EVERYTHING := $(filter test-all,$(MAKECMDGOALS))
+# The cluster tests of `make test`, and the tools that they need.
+CORE_TESTS := ^(TestRealClients|TestOldGroup|TestMembersOfAllKinds|TestShortChaos)$$
+CORE_TOOLS := kafka-0.8.2.2 classes kafka-4.4 kcat
+# The unit tests that `make test` skipped, as arguments of go test.
+DEFERRED := bin/test/deferred
 # -count=1: Go's test cache does not see changes to a broker that runs as a process. `make lint` runs vet.
 GOTEST = $(GO) run ./tools/gotest -count=1 -vet=off
 # And with the same seeds each time: property tests by this, others by testtool.Seed.
@@ -33,7 +38,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build run demo demo-migrate tools unit test race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-migrate dist generate clean
+.PHONY: help build run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -59,10 +64,19 @@ unit: ## run the unit tests
 	$(GO) test -short $(UNIT)
 
 # Most tests wait for timeouts and other processes, so more of them run at once than a small machine has cores.
-test: tools ## run all tests: unit tests, simulation, and integration tests with real clients
+# Everything is compiled before the first cluster starts.
+test: ## run the unit tests, real old and new clients on three nodes, and a short chaos run
+	@tools/fetch.sh --optional $(CORE_TOOLS)
+	$(GO) build -ldflags '-s -w' -o bin/test/barnabas ./cmd/barnabas
+	$(GO) build -ldflags '-s -w' -tags chaos -o bin/test/barnabas-chaos ./cmd/barnabas
+	$(if $(EVERYTHING),CGO_ENABLED=1) $(GO) run ./tools/gotest -defer=$(DEFERRED) -count=1 -vet=off -short $(if $(EVERYTHING),-race) -timeout 30m -p 4 $(UNIT)
+	$(GO) test -vet=off -run '^$$' ./integration ./integration/chaos >/dev/null
+	$(GOTEST) -timeout 15m -p 2 -parallel 2 -run '$(CORE_TESTS)' ./integration ./integration/chaos
+
+test-all: test tools ## run `make test` with the race detector, then simulation, planted faults, upgrades and all client versions
 	@status=0; \
-	$(if $(RACE),CGO_ENABLED=1) $(GOTEST) $(RACE) -timeout 30m -p 4 $(UNIT) || status=1; \
-	$(GOTEST) -timeout 50m -p 2 -parallel 4 ./integration/... || status=1; \
+	CGO_ENABLED=1 $(GOTEST) -race -timeout 30m -p 4 $$(cat $(DEFERRED)) || status=1; \
+	$(GOTEST) -timeout 50m -p 2 -parallel 4 -skip '$(CORE_TESTS)' ./integration/... || status=1; \
 	exit $$status
 
 race: ## run the unit tests with the race detector

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Fetches what the tests need and no Go module brings, through the ordinary package clients, into .tools
 # (or $BARNABAS_TOOLS). Each step leaves a stamp of its inputs and is done again only when they change.
-# Usage: tools/fetch.sh [step...]   steps: see ALL below; without arguments all that this machine can: tests skip by name what is
-# missing then. With CI=true all must be there.
+# Usage: tools/fetch.sh [--optional] [step...]   The default is --optional with the steps in ALL below.
+# With --optional a failed step is not fatal, unless CI=true: the tests that need it are skipped and named.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -148,11 +148,12 @@ get_sarama() {
 }
 
 self=$root/tools/fetch.sh
-if [ $# = 0 ]; then
-	for step in "${ALL[@]}"; do
+[ $# != 0 ] || set -- --optional "${ALL[@]}"
+if [ "$1" = --optional ]; then
+	for step in "${@:2}"; do
 		"$self" "$step" && continue
 		[ "${CI:-}" != true ] || exit 1
-		say "going on without $step"
+		say "continuing without $step"
 	done
 	exit
 fi

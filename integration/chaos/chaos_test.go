@@ -52,3 +52,18 @@ func TestMachinesComeAndGo(t *testing.T) {
 		t.Error(r.Logs, r.text("-"))
 	}
 }
+
+// TestShortChaos is the chaos run of `make test`. TestChaos covers every kind of fault.
+func TestShortChaos(t *testing.T) {
+	t.Parallel()
+	c := &chaos{screen: verify.NewScreen(io.Discard)}
+	var plan []step
+	for _, name := range []string{"kill", "freeze", "cut"} {
+		plan = append(plan, step{kind: name, node: leader, after: 2 * time.Second, lasts: kinds[name].least})
+	}
+	r := report{Again: "go test -run TestShortChaos ./integration/chaos"}
+	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Replicas: 3, Patience: harness.StartLimit})
+	if r.tell(c); r.Failed() || len(r.Events) != len(plan) || r.Verdict.Acked == 0 {
+		t.Errorf("%d of %d faults were injected; %v %s", len(r.Events), len(plan), r.Logs, r.text("-"))
+	}
+}

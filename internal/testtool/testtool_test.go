@@ -64,7 +64,7 @@ func TestNeedSkipsLocallyAndFailsUnderCI(t *testing.T) {
 		if r := need(t); !r.skipped {
 			t.Error("the short run needs a tool")
 		}
-		return
+		t.Skip("the rest needs a run without -short")
 	}
 	t.Setenv("BARNABAS_TOOLS", t.TempDir())
 	t.Setenv("CI", "")

@@ -1,6 +1,8 @@
 // Command gotest runs `go test` with the given arguments and prints go test's closing line of each package, the whole output of
 // each test that failed, and at the end what took longest, and the name of each test that was skipped or failed with its reason. With CI=true a skipped test fails
 // the run: green means that every test ran.
+//
+// A first argument -defer=FILE leaves skipped tests to a later run, whose arguments it writes to FILE.
 package main
 
 import (
@@ -14,6 +16,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // event is one line of `go test -json` (see `go doc test2json`).
@@ -26,7 +29,9 @@ type key struct{ pkg, test string }
 
 // report collects the events of a run.
 type report struct {
+	mu                      sync.Mutex // between take and printProgress
 	out                     io.Writer
+	skippedTests            []key
 	output                  map[key][]string
 	passed, failed, skipped int
 	skips, faults           []string
@@ -61,6 +66,8 @@ func (r *report) read(in io.Reader) error {
 }
 
 func (r *report) take(e event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	k := key{e.Package, e.Test}
 	if e.Elapsed > 0 && e.Test != "" && !strings.Contains(e.Test, "/") {
 		r.times = append(r.times, e)
@@ -82,6 +89,7 @@ func (r *report) take(e event) {
 	case "skip":
 		if e.Test != "" {
 			r.skipped++
+			r.skippedTests = append(r.skippedTests, k)
 			r.skips = append(r.skips, fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.output[k])))
 		}
 		delete(r.output, k)
@@ -163,6 +171,10 @@ func (r *report) close(strict bool) bool {
 }
 
 func run(args []string) (int, error) {
+	var deferTo string
+	if len(args) > 0 && strings.HasPrefix(args[0], "-defer=") {
+		deferTo, args = strings.TrimPrefix(args[0], "-defer="), args[1:]
+	}
 	fmt.Printf("+ go test %s\n", brief(args))
 	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
 	cmd.Stderr = os.Stderr
@@ -174,8 +186,13 @@ func run(args []string) (int, error) {
 		return 0, err
 	}
 	r := newReport(os.Stdout)
+	stop := r.showProgress()
 	readErr := r.read(pipe)
+	stop()
 	err = cmd.Wait()
+	if deferTo != "" {
+		readErr = cmp.Or(readErr, r.deferSkipped(deferTo))
+	}
 	complete := r.close(os.Getenv("CI") == "true")
 	switch {
 	case readErr != nil:

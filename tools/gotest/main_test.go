@@ -1,8 +1,11 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 const events = `{"Action":"run","Package":"p","Test":"TestGood"}
@@ -80,5 +83,25 @@ func TestErrorIsToldAmongOtherLines(t *testing.T) {
 	r.close(false)
 	if want := "failed: p TestBad: bad_test.go:1: begun\n    bad_test.go:2: broken\n    bad_test.go:3: ended\ntests:"; !strings.Contains(out.String(), want) {
 		t.Errorf("output lacks %q:\n%s", want, &out)
+	}
+}
+
+func TestProgressAndDeferredTests(t *testing.T) {
+	var out strings.Builder
+	r, file := newReport(&out), filepath.Join(t.TempDir(), "deferred")
+	if err := r.read(strings.NewReader(events + `{"Action":"skip","Package":"q","Test":"TestOther/part"}`)); err != nil {
+		t.Fatal(err)
+	}
+	r.printProgress(time.Minute)
+	if err := r.deferSkipped(file); err != nil || !r.close(true) {
+		t.Errorf("deferred tests fail a strict run: %v", err)
+	}
+	if args, _ := os.ReadFile(file); string(args) != "-run ^(TestLacking|TestOther)$ p q\n" {
+		t.Errorf("arguments of the later run: %s", args)
+	}
+	for _, want := range []string{"[1m0s] 2 passed, 1 failed; running TestHung\n", "left to make test-all: p TestLacking\n"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in:\n%s", want, &out)
+		}
 	}
 }
