@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +11,7 @@ import (
 	pb "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The expected results in this file are those of Kafka 1.1.1 with ZooKeeper.
+// These tests keep consumers from faring worse than on Kafka 1.1.1 with ZooKeeper.
 
 func newScript(t *testing.T) *zkScript {
 	return &zkScript{zkGroup: newZKGroupAt(t, state.Release03Level), raw: map[string]int64{}}
@@ -132,5 +133,35 @@ func TestChangeDuringAPublicationKeepsItsCause(t *testing.T) {
 	p.advance(2 * time.Second)
 	if r := p.row().Rebalances; len(r) != 3 || r[2].Cause != "join" {
 		t.Errorf("rebalances: %s", p.tellAll("explain"))
+	}
+}
+
+func TestNewPartitionsAreReadFromTheirStart(t *testing.T) {
+	const commit = "commit k of=t/0 offset=7"
+	for name, c := range map[string]struct {
+		setup []string
+		want  string
+	}{
+		"static":        {[]string{"start a", commit}, "t/0=7 t/2=0"},
+		"wildcard":      {[]string{"start a reads=~t.*", commit}, "t/0=7 t/2=0 t1/0=0"},
+		"never commits": {[]string{"start a reads=~t.*"}, ""},
+		"not running":   {[]string{"start a", "pass 1s", commit, "stop a"}, "t/0=7"},
+		"gate off":      {[]string{"start a", commit, "gates off=offset"}, "t/0=7"},
+	} {
+		p := newScript(t)
+		p.unreadTopic("t", 2)
+		p.tellAll(c.setup...)
+		p.pass(2 * time.Second)
+		p.unreadTopic("t", 3)
+		p.unreadTopic("t1", 1)
+		p.unreadTopic("other", 1)
+		var got []string
+		p.s.View().Offsets("g", func(topic string, o *state.Offset) bool {
+			got = append(got, fmt.Sprintf("%s/%d=%d", topic, o.Partition, o.Offset))
+			return true
+		})
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s: offsets %v, want %s", name, got, c.want)
+		}
 	}
 }

@@ -102,6 +102,7 @@ type changes struct {
 	deaths   bool          // ends of sessions by silence are among them
 	died     time.Duration // the last one
 	expired  string        // the member whose session expired last
+	grown    []string      // topics that changed since the last turn
 	urgent   bool          // publish without batching
 }
 
@@ -283,7 +284,7 @@ func (c *Groups) Changed(changes []state.Change) {
 			}
 		case state.TopicCreated, state.TopicDeleted, state.TopicGrown:
 			for name, g := range c.groups {
-				g.stale, g.all = true, true
+				g.stale, g.all, g.grown = true, true, append(g.grown, ch.Topic)
 				touched[name] = true
 			}
 		case state.ConfigCreated, state.ConfigData, state.ConfigDeleted:
@@ -344,6 +345,7 @@ func (c *Groups) turn(g *group) {
 	c.look(g)
 	g.all = g.all || c.waitsForOthers(g)
 	c.turnLeftovers(g)
+	c.turnNewPartitions(g)
 	c.turnCompletion(g)
 	c.turnPublish(g)
 	c.turnJoins(g)

@@ -9,13 +9,8 @@ import (
 	"time"
 )
 
-const (
-	// extraPause is how much longer than on Kafka a partition may pause.
-	extraPause = 2 * time.Second
-	// startJitter is the resolution of outcome.startDelay: one record, and one leader lookup of the
-	// JVM consumer (refresh.leader.backoff.ms).
-	startJitter = produceEvery + 200*time.Millisecond
-)
+// extraPause is how much longer than on Kafka a partition may pause.
+const extraPause = 2 * time.Second
 
 // Indexes of the two systems.
 const kafka, barnabas = 0, 1
@@ -49,7 +44,7 @@ func (c *comparison) add(traces [2]*trace) (violations []string) {
 	outcomes := [2]map[stream]outcome{traces[kafka].outcomes(), traces[barnabas].outcomes()}
 	for _, s := range streamsOf(outcomes[kafka], outcomes[barnabas]) {
 		theirs, ours, reader := outcomes[kafka][s], outcomes[barnabas][s], c.readers.row(s.Reader)
-		if skipsMore(ours, theirs) {
+		if ours.skipped > theirs.skipped || ours.lateStart > theirs.lateStart {
 			violations = append(violations, fmt.Sprintf("%v: skipped %d records at the start and %d later; on Kafka %d and %d",
 				s, ours.lateStart, ours.skipped, theirs.lateStart, theirs.skipped))
 		}
@@ -82,14 +77,6 @@ func (c *comparison) add(traces [2]*trace) (violations []string) {
 		}
 	}
 	return violations
-}
-
-// skipsMore is exact once a stream has begun. Before that, a consumer with auto.offset.reset=largest
-// skips whatever is written, and Kafka accepts writes to a new partition later than barnabas. Those
-// records therefore count only if the consumer also started later.
-func skipsMore(ours, theirs outcome) bool {
-	startedLater := len(theirs.progress) > 0 && ours.startDelay > theirs.startDelay+startJitter
-	return ours.skipped > theirs.skipped || ours.lateStart > theirs.lateStart && startedLater
 }
 
 // checkTotals returns the totals in which barnabas is not better than Kafka.

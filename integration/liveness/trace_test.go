@@ -55,9 +55,8 @@ type failure struct {
 type outcome struct {
 	progress   []time.Duration // when records arrived for the first time
 	duplicates int
-	skipped    int           // between records that were received
-	lateStart  int           // skipped before the first record of a partition created during the schedule
-	startDelay time.Duration // from the step that created such a partition to that record
+	skipped    int // between records that were received
+	lateStart  int // skipped before the first record of a partition created during the schedule
 }
 
 func (t *trace) outcomes() map[stream]outcome {
@@ -79,8 +78,7 @@ func (t *trace) outcomes() map[stream]outcome {
 		offsets := slices.Sorted(maps.Keys(seen[s]))
 		o.skipped = int(offsets[len(offsets)-1]-offsets[0]) + 1 - len(offsets)
 		if o.progress[0] >= start {
-			created := slices.IndexFunc(t.Windows, func(w window) bool { return slices.Contains(w.Written, s.partition) })
-			o.lateStart, o.startDelay = int(offsets[0]), o.progress[0]-t.Windows[max(created, 0)].From
+			o.lateStart = int(offsets[0])
 		}
 		all[s] = o
 	}
