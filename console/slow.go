@@ -28,13 +28,21 @@ const (
 // whole serves requests whose bodies have come. Go's server has no deadline for a body that does not end with the handler's time too.
 func whole(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if readsOwnBody(r) {
+		if readsOwnBody(r) || isProduceForm(r) {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyWait)) // the server drains the body of a rejected request
 		} else if !readBody(w, r, mostBody) {
 			return
 		}
 		serve.ServeHTTP(w, r)
 	})
+}
+
+// maxProduceForm limits the URL-encoded produce form, in bytes.
+const maxProduceForm = 1 << 20
+
+// isProduceForm reports whether a request carries a record. Its body is read after authentication.
+func isProduceForm(r *http.Request) bool {
+	return r.Method == http.MethodPost && r.URL.Path == "/change/write-record"
 }
 
 // readBody buffers a request's body. If that fails, it responds and returns false.

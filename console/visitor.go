@@ -75,6 +75,15 @@ func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
 			c.refuse(w, r, http.StatusUnauthorized, "changes require authentication: use a password, or a client certificate over HTTPS (--command-config on the command line)")
 			return
 		}
+		if isProduceForm(r) {
+			if r.ContentLength > maxProduceForm {
+				c.refuse(w, r, http.StatusRequestEntityTooLarge, "the form exceeds 1 MiB: use barnabas produce for larger records")
+				return
+			}
+			if !readBody(w, r, maxProduceForm) {
+				return
+			}
+		}
 		page(w, r)
 	})
 	return func(w http.ResponseWriter, r *http.Request) {

@@ -146,14 +146,18 @@ func (b *browser) has(selector string, texts ...string) error {
 
 // barriers lists what a screen reader could not name, and what a phone could not show.
 const barriers = `[
-	...[...document.querySelectorAll("a, button, summary, thead th, input:not([type=hidden]), select")]
-		.filter(e => !(e.ariaLabel || (e.matches("input, select") ? e.labels[0] : e)?.textContent.trim())).map(e => "no name: " + e.outerHTML),
+	...[...document.querySelectorAll("a, button, summary, thead th, input:not([type=hidden]), select, textarea")]
+		.filter(e => !(e.ariaLabel || (e.matches("input, select, textarea") ? e.labels[0] : e)?.textContent.trim())).map(e => "no name: " + e.outerHTML),
 	...document.querySelectorAll("h1").length == 1 ? [] : ["not one h1"],
 	...document.documentElement.scrollWidth <= innerWidth ? [] : ["wider than the screen"]]`
 
 // picture looks for barriers, and keeps what the page looks like in $BARNABAS_PICTURES: wide and narrow, light and dark.
 func (b *browser) picture(name string) {
 	b.t.Helper()
+	const navigationRows = `new Set([...document.querySelectorAll("header nav a")].map(a => a.offsetTop)).size`
+	if rows := inBrowser(b, "measure the navigation", chromedp.Evaluate[int](navigationRows)); rows != 1 {
+		b.t.Errorf("%s: the navigation has %d rows at 1280 pixels", name, rows)
+	}
 	b.seen(390, 900, false)
 	defer b.seen(1280, 900, false)
 	for _, found := range inBrowser(b, "look for barriers", chromedp.Evaluate[[]string](barriers)) {

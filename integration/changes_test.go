@@ -49,6 +49,7 @@ func TestConsoleChanges(t *testing.T) {
 	for _, kind := range []string{"topic", "group", "transactional-id"} { // so that the broker judges what bob does, and not the page whether he may see it
 		run("acl", "allow", "User:bob", "describe", kind, "*")
 	}
+	run("acl", "allow", "User:bob", "describe-configs", "cluster")
 	run("topic", "create", "orders", "--partitions", "1")
 	run("produce", "--topic", "orders")
 	reset := func() { run("group", "reset-offsets", "readers", "--topic", "orders", "--to", "earliest") }
@@ -60,10 +61,17 @@ func TestConsoleChanges(t *testing.T) {
 		{name: "reset-offsets", form: "group=readers&topic=orders&partitions=0&to=latest", look: []string{"group", "describe", "readers", "-o", "json"}, want: `"committed": 1`, undo: reset},
 		{name: "write-record", form: "topic=orders&key=Ann's&value=a \"book\" %26 more", look: []string{"consume", "--topic", "orders", "--offset", "earliest", "--exit-at-end"}, want: `a "book" & more`,
 			undo: func() { run("topic", "trim", "orders", "--to", "latest") }},
+		{name: "write-record", form: "topic=orders&key=k&tombstone=on&headers=a=1%0D%0Ab=2", look: []string{"consume", "-t", "orders", "--from-beginning", "-e", "-f", "json"},
+			want: `"key":"k","value":null,"headers":[{"key":"a","value":"1"},{"key":"b","value":"2"}]`, undo: func() { run("topic", "trim", "orders", "--to", "latest") }},
+		{name: "delete-group", form: "group=readers", look: []string{"group", "list"}, want: "!readers", undo: reset},
+		{name: "set-broker", form: "broker=1&scope=one&setting=log.retention.ms&value=7654321", look: []string{"config", "get", "broker", "1"}, want: "7654321",
+			undo: func() { run("config", "unset", "broker", "1", "log.retention.ms") }},
+		{name: "set-broker", form: "broker=1&scope=all&setting=log.retention.ms&value=", look: []string{"config", "get", "broker", "all"}, want: "!7654321",
+			undo: func() { run("config", "set", "broker", "all", "log.retention.ms=7654321") }},
 		{name: "set-user", form: "user=carol", secret: "open sesame", look: []string{"user", "list"}, want: "carol", undo: func() { run("user", "delete", "carol") }},
 		{name: "delete-user", form: "user=dave", look: []string{"user", "list"}, want: "!dave", undo: func() { run("user", "set", "dave") }},
 		{name: "add-right", form: "rule=deny&who=User:carol&operations=read, write&type=topic&name=ord&prefixed=yes&host=10.1.2.3", look: []string{"acl", "list"},
-			want: "ord (prefix)  User:carol", undo: func() {
+			want: "ord (prefix)   User:carol", undo: func() {
 				run("acl", "delete", "User:carol", "read,write", "topic", "ord", "--prefixed", "--host", "10.1.2.3")
 			}},
 		{name: "delete-right", form: "who=User:dora&operations=read&type=topic&name=*", look: []string{"acl", "list"}, want: "!User:dora",

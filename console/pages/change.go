@@ -31,7 +31,7 @@ type change struct {
 	plan func(*visit, said) (*plan, error)
 }
 
-var changes = []change{createTopic, setTopic, deleteTopic, writeRecord, resetOffsets, setUser, deleteUser, addRight, deleteRight, setQuota, abortTransaction}
+var changes = []change{createTopic, setTopic, deleteTopic, writeRecord, resetOffsets, deleteGroup, setBroker, setUser, deleteUser, addRight, deleteRight, setQuota, abortTransaction}
 
 func toTopic(s said) place { return place{s.get("topic"), link("topics", s.get("topic"))} }
 func toGroup(s said) place { return place{s.get("group"), link("groups", s.get("group"))} }
@@ -60,6 +60,8 @@ type input struct {
 	Password          bool // asked for last, so that no page has it
 	Wide              bool
 	Exact             bool // spaces around it count
+	Rows              int  // height of a multi-line input; 0 for a single line
+	Checkbox          bool
 }
 
 // plan is what a change will do.

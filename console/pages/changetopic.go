@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/internal/request"
 	"github.com/barnabas-mq/barnabas/internal/tell"
-	"github.com/barnabas-mq/barnabas/partition/record"
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
@@ -112,26 +110,11 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		topic, key, value := s.get("topic"), s.get("setting"), s.get("value")
 		p := &plan{Does: fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value), Command: command{args: []string{"config", "set", "topic", topic, key + "=" + value}},
 			Button: "Apply", Done: fmt.Sprintf("%s of the topic %s is %s.", key, topic, value), Next: place{"Back to the topic", link("topics", topic)}}
-		set := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: &value}
 		if value == "" {
-			set.Op, set.Value = kmsg.IncrementalAlterConfigOpDelete, nil
 			p.Command.args = []string{"config", "unset", "topic", topic, key}
 			p.Does, p.Done = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic), fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
 		}
-		r := kmsg.NewIncrementalAlterConfigsRequestResource()
-		r.ResourceType, r.ResourceName, r.Configs = kmsg.ConfigResourceTypeTopic, topic, append(r.Configs, set)
-		return p.tried(func(trial bool) error {
-			req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-			req.SetVersion(1)
-			req.Resources, req.ValidateOnly = append(req.Resources, r), trial
-			resp, err := ask[*kmsg.IncrementalAlterConfigsResponse](v, v.node.Self(), req)
-			if err != nil {
-				return err
-			}
-			return first(resp.Resources, func(r *kmsg.IncrementalAlterConfigsResponseResource) error {
-				return answered(r.ErrorCode, r.ErrorMessage)
-			})
-		}), nil
+		return p.tried(alterConfig(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, topic, key, value)), nil
 	}}
 
 var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTopic,
@@ -179,83 +162,4 @@ func recordsIn(v *visit, topic string) string {
 		return "its records"
 	}
 	return all.write(tell.Thousands(all.sum)) + " records"
-}
-
-var writeRecord = change{name: "write-record", title: "Produce a record", up: toTopic,
-	form: func(v *visit, s said) ([]input, error) {
-		_, err := topicNamed(v, s.get("topic"))
-		return []input{
-			topicInput(s),
-			{Name: "key", Label: "Key", Value: s.get("key"), Optional: true, Exact: true, Help: "Leave empty for a null key."},
-			{Name: "value", Label: "Value", Value: s.get("value"), Wide: true, Exact: true},
-			{Name: "partition", Label: "Partition", Value: s.get("partition"), Optional: true, Help: "Leave empty to partition by key. Records without a key go to partition 0."},
-		}, err
-	},
-	plan: planRecord}
-
-func planRecord(v *visit, s said) (*plan, error) {
-	t, err := topicNamed(v, s.get("topic"))
-	if err != nil {
-		return nil, err
-	}
-	key, value := s.get("key"), s.get("value")
-	if strings.ContainsAny(key, "\t\n") || strings.Contains(value, "\n") {
-		return nil, errors.New("the record must be a single line, and its key must not contain a tab")
-	}
-	to, leader, err := partitionFor(v, t, key, s.get("partition"))
-	if err != nil {
-		return nil, err
-	}
-	r := record.Record{Timestamp: v.now.UnixMilli(), Value: []byte(value)}
-	c := command{before: `printf '%s\n' ` + quoted(value) + " | ", args: []string{"produce", "--topic", t.Name, "--partition", strconv.Itoa(int(to))}}
-	if key != "" {
-		r.Key = []byte(key)
-		c.before, c.args = `printf '%s\t%s\n' `+quoted(key)+" "+quoted(value)+" | ", append(c.args, "--key", "split")
-	}
-	p := &plan{Does: fmt.Sprintf("The record will be written to partition %d of %s.", to, t.Name), Command: c, Button: "Produce", Next: place{"Browse records", link("topics", t.Name, "records")}}
-	p.do = func() error {
-		batch, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{r})
-		if err != nil {
-			return err
-		}
-		req, in, at := kmsg.NewPtrProduceRequest(), kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
-		req.SetVersion(9)
-		req.Acks, req.TimeoutMillis = -1, changeMillis
-		at.Partition, at.Records, in.Topic = to, batch, t.Name
-		in.Partitions = append(in.Partitions, at)
-		req.Topics = append(req.Topics, in)
-		resp, err := ask[*kmsg.ProduceResponse](v, leader, req)
-		if err != nil {
-			return err
-		}
-		return first(resp.Topics, func(t *kmsg.ProduceResponseTopic) error {
-			return first(t.Partitions, func(in *kmsg.ProduceResponseTopicPartition) error {
-				p.Done = fmt.Sprintf("The record is at offset %s of partition %d.", number(in.BaseOffset), to)
-				return answered(in.ErrorCode, in.ErrorMessage)
-			})
-		})
-	}
-	return p, nil
-}
-
-// partitionFor finds where a record belongs: in the partition that is asked for, or where producers put its key.
-func partitionFor(v *visit, t *state.Topic, key, asked string) (n int32, leader id.BrokerID, err error) {
-	if key != "" {
-		n = request.PartitionOf([]byte(key), t.Partitions)
-	}
-	if asked != "" {
-		of, err := partitionsOf(v, t.Name, asked)
-		if err != nil {
-			return 0, 0, err
-		}
-		if len(of) > 1 {
-			return 0, 0, errors.New("specify a single partition")
-		}
-		n = of[0].Partition
-	}
-	p, ok := v.view.Partition(t.Name, n)
-	if !ok || p.Leader == id.NoBroker {
-		return 0, 0, fmt.Errorf("partition %d has no leader now", n)
-	}
-	return n, p.Leader, nil
 }

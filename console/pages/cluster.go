@@ -202,7 +202,11 @@ func (r *brokerRow) who() cell {
 	if r.Rack != "" {
 		where += " in " + r.Rack
 	}
-	return text(strconv.Itoa(int(r.ID))).and(where)
+	name := strconv.Itoa(int(r.ID))
+	if r.ControllerOnly {
+		return text(name).and(where)
+	}
+	return linked(name, link("brokers", name)).and(where)
 }
 
 func (r *brokerRow) role() string {

@@ -90,7 +90,7 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{clusterPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, rightsPage, quotasPage, zookeeperPage}
+var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, rightsPage, quotasPage, zookeeperPage}
 
 // entry is one of the navigation.
 type entry struct{ Path, Title string }
@@ -111,13 +111,15 @@ type Pages struct {
 	places  places // of visitors for whom records are unpacked, or all there are of something gone through
 	values  places // one: a value is read whole before it is known whether it has a place among the downloads
 	exports downloaders
+
+	searchStep time.Duration
 }
 
 var _ console.Pages = (*Pages)(nil)
 
 // New reads the templates.
 func New(node Node, readOnly bool, log *slog.Logger) *Pages {
-	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces), values: make(places, 1)}
+	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces), values: make(places, 1), searchStep: searchStep}
 	frame := template.Must(template.New("").Funcs(words).ParseFS(files, "frame.html"))
 	for _, name := range append(names(), "change", "refused") {
 		p.drawn[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))
@@ -153,6 +155,9 @@ type visit struct {
 	places     places
 	values     places
 	partitions int // about which brokers were asked
+
+	searchStep time.Duration
+	untimed    context.Context // the request's context without the page deadline, for downloads
 }
 
 // pauseHeader tells the script after how many seconds it asks again.
@@ -242,7 +247,8 @@ func (d *download) send(w http.ResponseWriter) {
 }
 
 func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
-	return &visit{Request: r.WithContext(ctx), Visitor: console.VisitorOf(r), node: p.node, view: p.node.View(), now: time.Now(), changes: !p.readOnly, places: p.places, values: p.values}
+	return &visit{Request: r.WithContext(ctx), Visitor: console.VisitorOf(r), node: p.node, view: p.node.View(), now: time.Now(), changes: !p.readOnly, places: p.places, values: p.values,
+		searchStep: p.searchStep, untimed: r.Context()}
 }
 
 // explain says why there is no such page now.
@@ -309,8 +315,11 @@ func forbidden(v *visit, need acl.Need) error {
 // Refuse implements console.Pages.
 func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why string) {
 	title := "Access denied"
-	if code == http.StatusUnauthorized {
+	switch code {
+	case http.StatusUnauthorized:
 		title = "Authentication required"
+	case http.StatusRequestEntityTooLarge:
+		title = "The record is too large"
 	}
 	p.draw(w, r, code, "refused", title, why)
 }
@@ -338,6 +347,9 @@ const partHeader = "Barnabas-Part"
 
 func (p *Pages) draw(w http.ResponseWriter, r *http.Request, code int, name, title string, body any) {
 	top, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	if top == "brokers" {
+		top = ""
+	}
 	f, part := frame{Title: title, Body: body, Navigation: navigation, Here: "/" + top, Self: p.node.Self(), Changes: !p.readOnly, Final: code == http.StatusUnauthorized || code == http.StatusForbidden}, "main"
 	if r.Header.Get(partHeader) == "" {
 		part = "frame"

@@ -42,25 +42,25 @@ const (
 )
 
 type recordsBody struct {
+	recordFilter
 	Topic      string
 	Partitions []choice // nil: there are too many to choose from
 	Partition  string   // "": all
 	From       string   // newest, oldest, offset or time; before an offset: only in an address
 	At         string   // the offset, or the time
 	As         string   // auto, text or hex
-	With       string   // only records that have this text
-	Searched   int      // records, for it
+	Entered    string   // the partition in the form, before any default
+	Search     *search  // nil when browsing
 	Starts     []choice
 	Forms      []choice
 	Records    []recordRow
 	Wrong      string // what is wrong with the question
-	Unread     bool   // the leader of a partition does not answer
 	Still      bool   // it does not change by itself
 	Older      string // address; "": there are none, or several partitions are shown
 	Newer      string
 	Download   string // address
 
-	reached id.Offset // by the search, where one partition is shown
+	Unread map[id.TopicPartition]bool // partitions whose leader did not respond
 }
 
 // choice is one that a form offers.
@@ -130,19 +130,28 @@ func showRecords(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	q := v.URL.Query()
-	b := &recordsBody{Topic: t.Name, Partition: q.Get("partition"), From: cmp.Or(q.Get("from"), "newest"), At: strings.TrimSpace(q.Get("at")), As: cmp.Or(q.Get("as"), "auto"), With: q.Get("with")}
+	b := &recordsBody{Topic: t.Name, Partition: q.Get("partition"), From: cmp.Or(q.Get("from"), "newest"), At: strings.TrimSpace(q.Get("at")), As: cmp.Or(q.Get("as"), "auto"),
+		recordFilter: parseFilter(q), Entered: q.Get("partition"), Unread: map[id.TopicPartition]bool{}}
+	searching := b.Filtered() && !q.Has("download")
+	if searching && b.From == "newest" { // the form's default must not hide older matches
+		b.From = "oldest"
+		q.Set("from", b.From)
+	}
 	var of []id.TopicPartition
 	numbers := []string{"", "all"}
 	for n := range t.Partitions {
 		number := strconv.Itoa(int(n))
 		numbers = append(numbers, number, number)
-		if b.Partition == number || b.Partition == "" && (t.Partitions <= allPartitions || q.Has("download")) {
+		if b.Partition == number || b.Partition == "" && (t.Partitions <= allPartitions || searching || q.Has("download")) {
 			of = append(of, id.TopicPartition{Topic: t.Name, Partition: n})
 		}
 	}
 	if len(of) == 0 {
 		if q.Has("download") {
 			return "", nil, &fault{http.StatusNotFound, "There is nothing to download", "The topic has no partition " + b.Partition + "."}
+		}
+		if searching {
+			return "", nil, &fault{http.StatusNotFound, "There is nothing to search", "The topic has no partition " + b.Partition + "."}
 		}
 		b.Partition, of = "0", []id.TopicPartition{{Topic: t.Name}}
 		q.Set("partition", b.Partition)
@@ -159,8 +168,15 @@ func showRecords(v *visit) (string, any, error) {
 	}
 	b.Starts = choices(b.From, "newest", "the newest", "oldest", "the oldest", "offset", "an offset", "time", "a time")
 	from, wrong := b.begin(v, of, starts, ends)
+	if err := b.validate(); err != nil {
+		wrong = inFull(err.Error())
+	}
 	b.Wrong, b.Still = wrong, b.From != "newest"
-	if wrong == "" {
+	if wrong == "" && searching {
+		if err := b.search(v, of, from, ends); err != nil {
+			return "", nil, err
+		}
+	} else if wrong == "" {
 		if err := b.read(v, t, from, ends); err != nil {
 			return "", nil, err
 		}
@@ -172,14 +188,15 @@ func showRecords(v *visit) (string, any, error) {
 		switch {
 		case wrong != "":
 			return "", nil, &fault{http.StatusBadRequest, "There is nothing to download", wrong}
-		case b.Unread:
+		case len(b.Unread) > 0:
 			return "", nil, errors.New("a partition has no reachable leader, so the download would be incomplete")
 		}
-		return "", &export{t, of, from, ends, b.matches}, nil
+		return "", &export{t, of, from, ends, newMatcher(v.untimed, v.node, t.Name, b.recordFilter).matches}, nil
 	}
 	if b.From == "newest" {
 		q.Set("from", "oldest")
 	}
+	q.Del("cursor")
 	q.Set("download", "")
 	b.Download = "?" + q.Encode()
 	return t.Name + ": records", b, nil
@@ -207,7 +224,7 @@ func (b *recordsBody) begin(v *visit, of []id.TopicPartition, starts, ends map[i
 		start, known := starts[tp]
 		end, ended := ends[tp]
 		if !known || !ended {
-			b.Unread = true
+			b.Unread[tp] = true
 			continue
 		}
 		at := start
@@ -218,7 +235,9 @@ func (b *recordsBody) begin(v *visit, of []id.TopicPartition, starts, ends map[i
 			at = id.Offset(offset)
 		case "time":
 			if at, known = times[tp]; !known || at < 0 {
-				b.Unread = b.Unread || !known
+				if !known {
+					b.Unread[tp] = true
+				}
 				continue // nothing is that new
 			}
 		}
@@ -241,11 +260,11 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// read reads until it has what was asked for. Only for the newest records, and while a search has found too few, it goes on to the end.
+// read fetches one page of records. Only for the newest does it continue to the end offsets.
 func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPartition]id.Offset) error {
 	size := 0
 	for range mostFetches {
-		some, next, n, err := fetch(v, t, from, b.matches)
+		some, next, n, err := fetch(v, t, from, func(*record.Record) bool { return true })
 		if err != nil {
 			return err
 		}
@@ -255,9 +274,8 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 			b.Still = true // to read as much every 2 s would be a burden
 			break
 		}
-		goesOn := b.From == "newest" || b.With != "" && len(b.Records) < mostRecords
 		maps.DeleteFunc(next, func(tp id.TopicPartition, at id.Offset) bool {
-			return at >= ends[tp] || !goesOn && at > from[tp] // else it had no room in the answer
+			return at >= ends[tp] || b.From != "newest" && at > from[tp] // else it had no room in the answer
 		})
 		if from = next; n == 0 || len(from) == 0 {
 			break
@@ -267,13 +285,6 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 		b.Records[i].write(v, t.Name, b.As)
 	}
 	return nil
-}
-
-// matches looks for the text in the key, the value and the headers.
-func (b *recordsBody) matches(r *record.Record) bool {
-	b.Searched, b.reached = b.Searched+1, r.Offset+1
-	in := func(p []byte) bool { return bytes.Contains(p, []byte(b.With)) }
-	return in(r.Key) || in(r.Value) || slices.ContainsFunc(r.FirstHeaders(mostHeaders), func(h record.Header) bool { return in(h.Value) })
 }
 
 // fetch reads what comes first in each partition, and asks for one record at a time whether it is wanted; next is where each goes on, and size how many bytes came.
@@ -400,9 +411,6 @@ func (b *recordsBody) turn(v *visit, of id.TopicPartition, from, starts, ends ma
 	if len(b.Records) > 0 {
 		byOffset := func(x, y recordRow) int { return cmp.Compare(x.Offset, y.Offset) }
 		first, next = slices.MinFunc(b.Records, byOffset).Offset, slices.MaxFunc(b.Records, byOffset).Offset+1
-	}
-	if b.With != "" && b.Searched > 0 && len(b.Records) < mostRecords {
-		next = b.reached
 	}
 	to := func(from string, at id.Offset) string {
 		q := v.URL.Query()

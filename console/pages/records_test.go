@@ -178,7 +178,7 @@ func TestParseTime(t *testing.T) {
 	}
 }
 
-// A search says how far it came, and goes on from there.
+// A search covers keys, whole values and headers, beyond the fetches of one browsed page.
 func TestSearchingRecords(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	var batches [][]record.Record
@@ -189,8 +189,8 @@ func TestSearchingRecords(t *testing.T) {
 	batches[4][0].Value = []byte(strings.Repeat(".", mostShown) + "needle")
 	batches[mostFetches+1][0].SetHeaders([]record.Header{{Key: "h", Value: []byte("needle")}})
 	n.log(t, batches...)
-	open := serve(t, n, nil)
-	has(t, "the first", open("/topics/t/records?from=oldest&with=needle", ""), 200, "0 / 2", "0 / 4", "Found 2 in 8 records", `at=8&amp;from=offset&amp;partition=0&amp;with=needle">Newer`)
+	open := serveSearch(t, n, time.Hour)
+	has(t, "all", open("/topics/t/records?from=oldest&with=needle", ""), 200, "0 / 2", "0 / 4", "0 / 9", "Found 3 in 10 records. Search complete.")
 	has(t, "the rest", open("/topics/t/records?from=offset&at=8&with=needle", ""), 200, "0 / 9", "Found 1 in 2 records", "!Newer")
 }
 

@@ -128,6 +128,7 @@ var Only = map[string][]string{
 	"go.etcd.io/bbolt":                                  {"raftmeta/internal/storage"},
 	"github.com/hashicorp/memberlist":                   {"cluster"},
 	"github.com/tidwall/btree":                          {"raftmeta/state"},
+	"github.com/tidwall/gjson":                          {"console/pages"},
 	"github.com/go-jose/go-jose":                        {"broker/oauthbearer"},
 	"github.com/jcmturner":                              {"internal/kerberos", "internal/clientauth"},
 	"github.com/pavlo-v-chernykh/keystore-go":           {"internal/tlsfiles"},

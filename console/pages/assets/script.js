@@ -47,6 +47,40 @@ function become(old, now) {
   children(old, now);
 }
 
+// A search is a chain of requests. Each adds its matches to the list and links to the next.
+const nextStep = "#search [rel=next][data-resume]";
+let searching = null;
+
+async function resumeSearch(link) {
+  if (!link || searching) return;
+  const status = document.getElementById("search"), stop = status.querySelector("button");
+  const { signal } = searching = new AbortController();
+  stop.hidden = false;
+  try {
+    for (; link; link = main.querySelector(nextStep)) {
+      const response = await fetch(link.href, { headers: { "Barnabas-Part": "main" }, cache: "no-store", signal });
+      const page = new DOMParser().parseFromString(await response.text(), "text/html"), step = page.getElementById("search");
+      if (!step) throw new Error(page.querySelector(".lead")?.textContent ?? response.statusText);
+      main.querySelector(".records").append(...page.querySelectorAll(".records > li"));
+      step.querySelector("button").hidden = false;
+      children(status, step);
+    }
+  } catch (error) {
+    if (!signal.aborted) Object.assign(status.querySelector(".wrong"), { hidden: false, textContent: "The search was interrupted: " + error.message });
+  }
+  stop.hidden = true;
+  searching = null;
+}
+
+main.addEventListener("click", event => {
+  if (!event.target.matches("#search button, #search [data-resume]")) return;
+  event.preventDefault();
+  document.getElementById("search").focus(); // the control is about to be hidden
+  if (event.target.matches("button")) searching?.abort();
+  else resumeSearch(event.target);
+});
+resumeSearch(main.querySelector(nextStep));
+
 // A filter counts while it is typed.
 main.addEventListener("input", event => {
   const form = event.target.closest("form[data-live]");

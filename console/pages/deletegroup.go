@@ -1,0 +1,38 @@
+package pages
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/tell"
+)
+
+var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGroup,
+	form: func(_ *visit, s said) ([]input, error) {
+		return []input{{Name: "group", Label: "Group", Value: s.get("group"), Given: true}}, nil
+	},
+	plan: func(v *visit, s said) (*plan, error) {
+		g, err := groupNamed(v, s.get("group"))
+		if err != nil {
+			return nil, err
+		}
+		if members := len(memberKinds(v.view, g)); members > 0 {
+			return nil, fmt.Errorf("the group has %s: stop its consumers first", tell.Count(members, "member"))
+		}
+		p := &plan{Does: fmt.Sprintf("The group %s will be permanently deleted, with all its committed offsets.", g.Name), Destroys: true,
+			Command: command{args: []string{"group", "delete", g.Name}}, Button: "Delete the group",
+			Done: "The group " + g.Name + " was deleted.", Next: place{"Back to groups", link("groups")}}
+		p.do = func() error {
+			coordinator, _ := v.view.Controller()
+			req := kmsg.NewPtrDeleteGroupsRequest()
+			req.SetVersion(2)
+			req.Groups = []string{g.Name}
+			resp, err := ask[*kmsg.DeleteGroupsResponse](v, coordinator, req)
+			if err != nil {
+				return err
+			}
+			return first(resp.Groups, func(g *kmsg.DeleteGroupsResponseGroup) error { return answered(g.ErrorCode, nil) })
+		}
+		return p, nil
+	}}
