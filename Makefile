@@ -38,7 +38,7 @@ export GOFLAGS += -count=1 -overlay=$(OVERLAY)
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help build run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-migrate dist generate clean
+.PHONY: help build run demo demo-migrate tools unit test test-all race lint chaos simulate scenarios compat fuzz bench bench-go bench-znodes bench-idle bench-failover bench-size bench-groups bench-mirror bench-search bench-migrate dist generate clean
 
 help: ## print this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -122,7 +122,7 @@ bench: build ## compare with Kafka and ZooKeeper and update bench/RESULTS.md (15
 	$(GO) run ./bench/log -bin $(BIN) -tools $(TOOLS) $(or $(BENCH),-results bench/RESULTS.md)
 
 bench-go: ## run the Go benchmarks
-	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/mirror,$(UNIT))
+	$(GO) test -run '^$$' -bench . -benchmem $(filter-out %/bench/groups %/bench/failover %/bench/size %/bench/mirror %/bench/search,$(UNIT))
 
 bench-znodes: build ## compare znode write throughput with ZooKeeper
 	@tools/fetch.sh zookeeper-3.9.5
@@ -145,6 +145,9 @@ bench-groups: build ## compare consumer group rebalances with Kafka 1.1.1 and 4.
 bench-mirror: ## compare built-in mirroring with MirrorMaker 2: throughput, CPU, memory and lag (Linux; 18 GB of disk; BENCH="-size 100 -rtt 200ms")
 	@tools/fetch.sh kafka-connect-4.3.1
 	$(GO) test ./bench/mirror $(ONCE) $(BENCH)
+
+bench-search: ## compare the web console's search with consume on 1 GB (BENCH="-nodes 3 -size 200")
+	$(GO) test ./bench/search $(ONCE) $(BENCH)
 
 bench-migrate: ## compare the downtime of an adoption with a restart of Kafka (Linux, 35 GB of disk; BENCH="-partitions 100")
 	@tools/fetch.sh kafka-1.1.1 kafka-2.8.2 kafka-3.9.1
