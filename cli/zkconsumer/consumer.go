@@ -55,6 +55,9 @@ type Config struct {
 	// Handle gets each record, in the order of its partition; records of different streams at the same time. The record
 	// counts as consumed when it returns nil; an error ends Run. Required.
 	Handle func(ctx context.Context, stream int, r *kgo.Record) error
+	// Flush is called before an offset is committed, for a Handle that buffers its output. An error
+	// prevents the commit. Optional.
+	Flush func() error
 	// Assigned is told what the member owns, after each rebalance and with nil before each. Optional.
 	Assigned func(claims []Claim)
 	Log      *slog.Logger
@@ -96,8 +99,9 @@ type Consumer struct {
 
 // holder is the state of one claimed partition.
 type holder struct {
-	written  int64 // the offset in the znode, -1 for none
-	position position
+	written    int64 // the offset in the znode, -1 for none
+	topicCzxid int64 // identifies the topic that the position belongs to
+	position   position
 }
 
 // New checks the configuration. Nothing is dialled before Run.

@@ -302,9 +302,13 @@ func (c *Consumer) readOffsets(ctx context.Context, gen int, claims []Claim) (ma
 
 // claimAll creates the owner nodes. When one belongs to another, those created here are deleted again.
 func (c *Consumer) claimAll(ctx context.Context, gen int, claims []Claim, offsets map[Claim]int64) error {
+	czxids, err := c.topicCzxids(ctx, gen)
+	if err != nil {
+		return err
+	}
 	for _, cl := range claims {
 		// Remembered before the create: its reply may be lost with the connection, and releaseAll looks at what is there.
-		c.claims[cl] = &holder{written: offsets[cl]}
+		c.claims[cl] = &holder{written: offsets[cl], topicCzxid: czxids[cl.Topic]}
 		c.claims[cl].position.consumed.Store(offsets[cl])
 		err := c.claim(ctx, gen, cl)
 		if err == nil {
@@ -341,6 +345,20 @@ func (c *Consumer) claim(ctx context.Context, gen int, cl Claim) error {
 	return fmt.Errorf("%w: ownership is changing", errConflict)
 }
 
+// topicCzxids returns the creation zxid of each subscribed topic that exists.
+func (c *Consumer) topicCzxids(ctx context.Context, gen int) (map[string]int64, error) {
+	czxids := map[string]int64{}
+	for t := range c.cfg.Topics {
+		n, err := c.get(ctx, gen, "/brokers/topics/"+t)
+		if err == nil {
+			czxids[t] = n.stat.Czxid
+		} else if !errors.Is(err, zk.ErrNoNode) {
+			return nil, fmt.Errorf("read topic %s: %w", t, err)
+		}
+	}
+	return czxids, nil
+}
+
 // dirty says whether a commit would write something.
 func (c *Consumer) dirty() bool {
 	for _, h := range c.claims {
@@ -364,11 +382,24 @@ func (c *Consumer) commit(ctx context.Context) error {
 	if gen != c.registered {
 		return errSessionLost
 	}
+	czxids, err := c.topicCzxids(ctx, gen)
+	if err != nil {
+		return err
+	}
 	var faults []error
 	for cl, h := range c.claims {
 		n := h.position.consumed.Load()
 		if n < 0 || n == h.written {
 			continue
+		}
+		if h.topicCzxid != czxids[cl.Topic] {
+			c.poke()
+			continue // the topic was deleted, and its offset would skip records of a new one
+		}
+		if c.cfg.Flush != nil {
+			if err := c.cfg.Flush(); err != nil {
+				return err
+			}
 		}
 		if err := c.commitOne(ctx, gen, c.offsetPath(cl), []byte(strconv.FormatInt(n, 10))); err != nil {
 			faults = append(faults, fmt.Errorf("%s: %w", cl, err))
