@@ -23,7 +23,7 @@ var (
 
 // BuildVersion returns the release version set by the linker. Without one it returns Version, followed by +commit if the commit is known.
 func BuildVersion(linked string) string {
-	version, _ := buildOf(linked, recordedCommit())
+	version, _ := currentBuild(linked)
 	return version
 }
 
@@ -36,6 +36,23 @@ func buildOf(linked, recorded string) (version, commit string) {
 		return Version, ""
 	}
 	return Version + "+" + commit, commit
+}
+
+// releaseVersion returns a module version if it is a tag, as after `go install MODULE@TAG`.
+func releaseVersion(module string) string {
+	if !strings.HasPrefix(module, "v") || embeddedCommit.MatchString(module) {
+		return ""
+	}
+	return strings.Replace(module, "+dirty", "-dirty", 1)
+}
+
+// currentBuild returns the version and commit of the running program.
+func currentBuild(linked string) (version, commit string) {
+	// In a program that imports this package, the main module's version is not that of barnabas.
+	if info, ok := debug.ReadBuildInfo(); ok && strings.HasSuffix(info.Path, "/cmd/barnabas") {
+		linked = cmp.Or(linked, releaseVersion(info.Main.Version))
+	}
+	return buildOf(linked, recordedCommit())
 }
 
 func recordedCommit() string {
@@ -69,7 +86,7 @@ func (a *app) versionCommand() *cobra.Command {
 				_, err := fmt.Fprintln(a.Out, a.versionLine())
 				return err
 			}
-			version, commit := buildOf(a.version, recordedCommit())
+			version, commit := currentBuild(a.version)
 			return a.json(struct {
 				Version string `json:"version"`
 				Commit  string `json:"commit,omitempty"`
@@ -81,7 +98,7 @@ func (a *app) versionCommand() *cobra.Command {
 }
 
 func (a *app) versionLine() string {
-	version, commit := buildOf(a.version, recordedCommit())
+	version, commit := currentBuild(a.version)
 	details := fmt.Sprintf("%s, %s/%s", runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	if !strings.Contains(version, commit) {
 		details += ", commit " + commit

@@ -17,3 +17,11 @@ func TestVersionOfEachKindOfBuild(t *testing.T) {
 		}
 	}
 }
+
+func TestReleaseVersion(t *testing.T) {
+	for module, want := range map[string]string{"v0.3.0": "v0.3.0", "v0.3.0+dirty": "v0.3.0-dirty", "(devel)": "", "v0.2.1-0.20260131120000-0123456789ab": ""} {
+		if got := releaseVersion(module); got != want {
+			t.Errorf("%s: %q", module, got)
+		}
+	}
+}

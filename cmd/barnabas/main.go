@@ -1,3 +1,6 @@
+// `go install MODULE@VERSION` ignores the godebug settings of go.mod, so they are repeated here.
+//go:debug x509negativeserial=1
+
 // Command barnabas is the one binary: a broker, the supervisor of a local cluster, and their tools.
 package main
 
@@ -56,6 +59,9 @@ func run(args []string) int {
 	root := commands()
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
+	if failed, ok := errors.AsType[*os.PathError](err); ok && failed.Path == os.Stdout.Name() && errors.Is(failed, syscall.EPIPE) {
+		return 141 // as a shell reports SIGPIPE
+	}
 	stopped := errors.Is(err, context.Canceled) && ctx.Err() != nil
 	if err != nil && !stopped {
 		fmt.Fprintf(os.Stderr, "barnabas: %v\n", err)
