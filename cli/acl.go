@@ -88,6 +88,12 @@ func (a *app) aclDelete() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			if err := a.confirm(cmd, "delete the ACLs "+strings.Join(args, " ")); err != nil {
+				return err
+			}
+			if isDryRun(cmd) {
+				return a.previewACLDeletion(cmd.Context(), cl, r.Principal, r.Delete(permission).Filters)
+			}
 			resp, err := r.Delete(permission).RequestWith(cmd.Context(), cl)
 			if err != nil {
 				return fmt.Errorf("delete ACLs of %s: %w", r.Principal, err)
@@ -107,6 +113,7 @@ func (a *app) aclDelete() *cobra.Command {
 		}}
 	cmd.Flags().StringVar(&rule, "rule", "", "delete only ACLs of this permission type: allow or deny")
 	ruleFlags(cmd, &r)
+	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd
 }

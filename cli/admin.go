@@ -49,6 +49,7 @@ func (p *adminPort) prepare(ctx context.Context) (who caller, err error) {
 	if who.account, err = readAccount(p.config); err != nil {
 		return who, err
 	}
+	who.cluster, _ = ctx.Value(expectedCluster{}).(string)
 	for _, seed := range splitList(p.brokers) {
 		if p.list, who.cluster, err = adminOf(ctx, brokers{seed, p.config}); err == nil {
 			break

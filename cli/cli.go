@@ -83,6 +83,7 @@ func New(s Streams, version string) *cobra.Command {
 	MarkArgErrors(root)
 	markUnreached(root)
 	wrapFlags(root)
+	a.addNameCompletion(root)
 	addCobraVerbs(root)
 	return root
 }
@@ -150,11 +151,13 @@ func (a *app) printResult(v any, format string, args ...any) error {
 	return err
 }
 
+const defaultBroker = "localhost:9092"
+
 // brokers is the flag that every verb with a Kafka client has.
 type brokers struct{ list, config string }
 
 func (b *brokers) flag(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&b.list, "bootstrap-server", "b", "localhost:9092", "bootstrap brokers, host:port,...")
+	cmd.Flags().StringVarP(&b.list, "bootstrap-server", "b", defaultBroker, "bootstrap brokers, host:port,...")
 	cmd.Flags().StringVar(&b.config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and sasl.*")
 }
 

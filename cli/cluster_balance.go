@@ -70,6 +70,9 @@ func (a *app) clusterRemove() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			if yes {
+				a.announce(cmd, "remove broker "+args[0])
+			}
 			return a.remove(cmd.Context(), cl, int32(n), yes)
 		}}
 	b.flag(cmd)

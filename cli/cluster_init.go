@@ -34,7 +34,7 @@ func (a *app) clusterInit() *cobra.Command {
 		Example: "  barnabas cluster init\n  barnabas cluster init --if-not-exists --wait 2m\n  barnabas cluster init --user admin < password.txt",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if first.User != "" {
-				if first.Password, err = a.readPassword(); err != nil {
+				if first.Password, err = a.readPassword(cmd.Context()); err != nil {
 					return err
 				}
 			}

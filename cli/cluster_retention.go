@@ -25,6 +25,7 @@ func (a *app) clusterRetention() *cobra.Command {
 			var report recovery.Retention
 			switch {
 			case resume:
+				a.announce(cmd, "resume retention")
 				err = admin.post(cmd.Context(), "cluster retention", fmt.Sprint("/v1/cluster/retention/resume?force=", force), nil, &report)
 			case force:
 				err = usagef("--force requires --resume")

@@ -47,6 +47,7 @@ func (a *app) resolveConnection(cmd *cobra.Command) error {
 	}
 	source := "--command-config"
 	var used []string
+	var target, origin string // the brokers of the addressed cluster, and their source
 	if cmd.Flag("isolation-level") != nil {
 		used = append(used, "isolation.level")
 	}
@@ -60,6 +61,9 @@ func (a *app) resolveConnection(cmd *cobra.Command) error {
 			last := wanted[len(wanted)-1]
 			return usagef("profile %s has no %s: add it with `barnabas profile set`, or use --%s", name, last.key, last.name)
 		}
+		if !addressed {
+			target, origin = p.settings["bootstrap.servers"], "bootstrap.servers in profile "+name
+		}
 		if config.Value.String() == "" {
 			_ = config.Value.Set(p.file)
 			source, used = "profile "+name, profileKeys()
@@ -68,6 +72,18 @@ func (a *app) resolveConnection(cmd *cobra.Command) error {
 	settings, err := clientProperties(config.Value.String(), os.Environ())
 	if err != nil {
 		return usagef("%s: %v", source, err)
+	}
+	if flags.Changed("bootstrap-server") {
+		target, origin = flagValue(cmd, "bootstrap-server"), originOf(cmd, "bootstrap-server")
+	}
+	switch file := (brokers{settings["bootstrap.servers"], config.Value.String()}); {
+	case file.list == "" || file.config == "":
+	case !addressed && name == "" && flagValue(cmd, "bootstrap-server") == defaultBroker:
+		setAddress(cmd, func(f addressFlag) (string, string) { return settings[f.key], f.key + " in " + file.config })
+	case source == "--command-config" || a.profile != "" && addressed:
+		if err := checkSameCluster(cmd, file, target, origin); err != nil {
+			return err
+		}
 	}
 	if f := flags.Lookup("bootstrap-server"); f != nil && f.Value.String() == settings["bootstrap.servers"] {
 		used = append(used, "bootstrap.servers")

@@ -153,13 +153,18 @@ func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 	if err != nil {
 		return err
 	}
+	ctx, stop := untilPipeCloses(cmd.Context(), a.Out)
+	defer stop()
 	switch {
 	case o.zookeeper != "":
-		err = a.consumeByZooKeeper(cmd.Context(), o, print)
+		err = a.consumeByZooKeeper(ctx, o, print)
 	case o.group != "":
-		err = a.consumeByKafka(cmd.Context(), o, print)
+		err = a.consumeByKafka(ctx, o, print)
 	default:
-		err = a.consumeSimple(cmd.Context(), o, print)
+		err = a.consumeSimple(ctx, o, print)
+	}
+	if ctx.Err() != nil && cmd.Context().Err() == nil && !print.enough() && (err == nil || errors.Is(err, context.Canceled)) {
+		err = context.Cause(ctx) // the pipe was closed
 	}
 	if ferr := print.close(); err == nil || errors.Is(err, errEnough) {
 		err = ferr
@@ -203,7 +208,7 @@ func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *p
 		}),
 		ZooKeeper: o.zookeeper, Group: o.group, Topics: streams, ID: o.id,
 		SessionTimeout: cmp.Or(o.sessionTimeout, 6*time.Second), AutoCommitInterval: cmp.Or(o.commitEvery, time.Minute), DisableAutoCommit: o.noCommit,
-		FromStart: o.fromBeginning, FetchMaxBytes: o.fetchMax,
+		FromStart: o.fromBeginning, FetchMaxBytes: o.fetchMax, Flush: print.flush,
 		Handle: func(_ context.Context, _ int, r *kgo.Record) error {
 			err := print.record(r)
 			if print.enough() {

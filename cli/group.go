@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/url"
 	"slices"
 	"sort"
@@ -95,7 +96,8 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 		if l.Commit.At >= 0 {
 			o.Committed = &l.Commit.At
 		}
-		if l.Err == nil && l.Lag >= 0 {
+		// A partition without a committed offset has no lag, as in Kafka's tools and the metrics.
+		if o.Committed != nil && l.Err == nil && l.Lag >= 0 {
 			o.Lag = &l.Lag
 			v.Lag += l.Lag
 		}
@@ -344,6 +346,12 @@ func (a *app) groupDelete() *cobra.Command {
 				return err
 			}
 			defer adm.Close()
+			if err := a.confirm(cmd, "delete group "+strings.Join(names, ", ")); err != nil {
+				return err
+			}
+			if isDryRun(cmd) {
+				return a.previewGroupDeletion(cmd.Context(), adm, names)
+			}
 			got, err := adm.DeleteGroups(cmd.Context(), names...)
 			if err != nil && len(got) == 0 {
 				return fmt.Errorf("delete groups: %w", err)
@@ -358,6 +366,7 @@ func (a *app) groupDelete() *cobra.Command {
 			}
 			return a.report("deleted", out)
 		}}
+	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd
 }
@@ -403,7 +412,7 @@ func parseTo(to string) (request.Place, error) {
 }
 
 // place finds the offset of each partition that --to means, within what the partitions hold.
-func place(ctx context.Context, adm *kadm.Client, wanted partitionSet, to request.Place) ([]kadm.ListedOffset, error) {
+func place(ctx context.Context, adm *kadm.Client, wanted partitionSet, to request.Place) ([]position, error) {
 	topics := wanted.names()
 	starts, err := offsetsOf(adm.ListStartOffsets(ctx, topics...))
 	if err != nil {
@@ -428,15 +437,19 @@ func place(ctx context.Context, adm *kadm.Client, wanted partitionSet, to reques
 			}
 		}
 	}
-	var out []kadm.ListedOffset
+	var out []position
 	at.Each(func(o kadm.ListedOffset) {
 		if set := wanted[o.Topic]; len(set) > 0 && !set[o.Partition] {
 			return
 		}
 		start, _ := starts.Lookup(o.Topic, o.Partition)
 		end, _ := ends.Lookup(o.Topic, o.Partition)
-		o.Offset = to.In(start.Offset, end.Offset, o.Offset)
-		out = append(out, o)
+		p := position{ListedOffset: o, start: start.Offset, end: max(end.Offset, o.Offset)}
+		p.moveTo(to.In(0, math.MaxInt64, o.Offset))
+		if to.Time >= 0 {
+			p.checkTime(time.UnixMilli(to.Time))
+		}
+		out = append(out, p)
 	})
 	for _, o := range out {
 		if err := to.Check(ends[o.Topic][o.Partition].Offset); err != nil {
@@ -450,7 +463,12 @@ func place(ctx context.Context, adm *kadm.Client, wanted partitionSet, to reques
 }
 
 func offsetsOf(o kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
-	if err = errors.Join(err, o.Error()); err != nil {
+	o.Each(func(p kadm.ListedOffset) {
+		if err == nil && p.Err != nil {
+			err = fmt.Errorf("topic %q: %w", p.Topic, p.Err)
+		}
+	})
+	if err != nil {
 		return nil, fmt.Errorf("list offsets: %w", err)
 	}
 	return o, nil

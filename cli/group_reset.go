@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/csv"
 	"fmt"
-	"io"
-	"os"
 	"strconv"
 	"strings"
 
@@ -20,9 +18,10 @@ const resetHelp = `Reset the committed offsets of a group that has no active mem
 
 WHERE is earliest, latest, an offset, +N or -N to shift the committed offsets, a time such as 2026-01-31T12:00:00Z or
 @1769860800000 (milliseconds), or a duration such as 2h for that long ago. An offset outside a partition's range becomes
-its start or end offset.
+its start or end offset, with a warning.
 
---export and --from-file use the CSV format of kafka-consumer-groups.sh: topic,partition,offset.`
+--export and --from-file use the CSV format of kafka-consumer-groups.sh: topic,partition,offset.
+--from-file also reads the output of -o json.`
 
 // resetOptions are the flags of `group reset-offsets`.
 type resetOptions struct {
@@ -53,15 +52,16 @@ func (a *app) groupReset() *cobra.Command {
 			if o.export && a.output == "json" {
 				return usagef("--export conflicts with -o json")
 			}
-			return a.resetOffsets(cmd.Context(), args[0], o)
+			return a.resetOffsets(cmd, args[0], o)
 		},
 	}
 	o.flag(cmd)
+	yesFlag(cmd)
 	f := cmd.Flags()
 	f.StringArrayVarP(&o.topics, "topic", "t", nil, "topic, or topic:partition,...; may be repeated")
 	f.BoolVar(&o.all, "all-topics", false, "reset all partitions for which the group has a committed offset")
 	f.StringVar(&o.to, "to", "", "earliest, latest, an offset, +N, -N, a time, or a duration ago")
-	f.StringVar(&o.file, "from-file", "", "read the new offsets from this CSV file")
+	f.StringVar(&o.file, "from-file", "", "read the new offsets from this CSV or JSON file")
 	f.BoolVar(&o.export, "export", false, "print the new offsets as CSV")
 	f.BoolVar(&o.dry, "dry-run", false, "print the new offsets without committing them")
 	cmd.MarkFlagsMutuallyExclusive("topic", "all-topics", "from-file")
@@ -69,7 +69,8 @@ func (a *app) groupReset() *cobra.Command {
 	return cmd
 }
 
-func (a *app) resetOffsets(ctx context.Context, group string, o resetOptions) error {
+func (a *app) resetOffsets(cmd *cobra.Command, group string, o resetOptions) error {
+	ctx := cmd.Context()
 	adm, err := o.admin()
 	if err != nil {
 		return err
@@ -94,6 +95,10 @@ func (a *app) resetOffsets(ctx context.Context, group string, o resetOptions) er
 		moved = append(moved, offsetMoved{p.Topic, p.Partition, p.Offset})
 		rows = append(rows, []string{p.Topic, strconv.Itoa(int(p.Partition)), strconv.FormatInt(p.Offset, 10)})
 	}
+	a.warnClamped(where, o.to)
+	if err := a.confirm(cmd, fmt.Sprintf("reset the offsets of group %s in %s", group, tell.Count(len(where), "partition"))); err != nil {
+		return err
+	}
 	if !o.dry {
 		got, err := adm.CommitOffsets(ctx, group, offsets)
 		if err == nil {
@@ -113,7 +118,7 @@ func (a *app) resetOffsets(ctx context.Context, group string, o resetOptions) er
 }
 
 // plan computes the new offsets.
-func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string) ([]kadm.ListedOffset, error) {
+func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string) ([]position, error) {
 	if o.file != "" {
 		offsets, err := readOffsets(o.file)
 		if err != nil {
@@ -164,7 +169,7 @@ func committedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm
 }
 
 // shifted adds by to the base offsets of the wanted partitions, within their ranges.
-func shifted(ctx context.Context, adm *kadm.Client, wanted partitionSet, base kadm.Offsets, by int64) ([]kadm.ListedOffset, error) {
+func shifted(ctx context.Context, adm *kadm.Client, wanted partitionSet, base kadm.Offsets, by int64) ([]position, error) {
 	earliest, err := parseTo("earliest")
 	if err != nil {
 		return nil, err
@@ -173,16 +178,12 @@ func shifted(ctx context.Context, adm *kadm.Client, wanted partitionSet, base ka
 	if err != nil {
 		return nil, err
 	}
-	ends, err := offsetsOf(adm.ListEndOffsets(ctx, wanted.names()...))
-	if err != nil {
-		return nil, err
-	}
 	for i, start := range out {
 		from, ok := base.Lookup(start.Topic, start.Partition)
 		if !ok {
 			return nil, fmt.Errorf("%s-%d has no committed offset to shift: select partitions with --topic TOPIC:PARTITION,... or use --all-topics", start.Topic, start.Partition)
 		}
-		out[i].Offset = min(max(from.At+by, start.Offset), ends[start.Topic][start.Partition].Offset)
+		out[i].moveTo(from.At + by)
 	}
 	return out, nil
 }
@@ -196,32 +197,4 @@ func partitionsIn(offsets kadm.Offsets) partitionSet {
 		}
 	}
 	return set
-}
-
-func readOffsets(file string) (kadm.Offsets, error) {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	r := csv.NewReader(strings.NewReader(strings.TrimPrefix(string(data), "\ufeff")))
-	r.FieldsPerRecord, r.TrimLeadingSpace = 3, true
-	var offsets kadm.Offsets
-	for {
-		row, err := r.Read()
-		if err == io.EOF && len(offsets) > 0 {
-			return offsets, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("expected lines of topic,partition,offset: %w", err)
-		}
-		line, _ := r.FieldPos(0)
-		partition, badPartition := strconv.ParseUint(row[1], 10, 31)
-		offset, badOffset := strconv.ParseUint(row[2], 10, 63)
-		if row[0] == "" || badPartition != nil || badOffset != nil {
-			return nil, fmt.Errorf("line %d is not topic,partition,offset", line)
-		}
-		if _, twice := offsets.Lookup(row[0], int32(partition)); twice {
-			return nil, fmt.Errorf("line %d repeats %s-%d", line, row[0], partition)
-		}
-		offsets.AddOffset(row[0], int32(partition), int64(offset), -1)
-	}
 }

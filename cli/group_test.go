@@ -189,3 +189,42 @@ func TestDoctor(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestUncommittedPartitionsHaveNoLag(t *testing.T) {
+	do := against(t, fake(t))
+	do("", "topic create t -p 2")
+	do("a\nb\nc\n", "produce -t t -p 0")
+	do("a\nb\nc\n", "produce -t t -p 1")
+	do("", "group reset-offsets g -t t:0 --to 1")
+	if got := do("", "group describe g"); !strings.Contains(got, "lag 2\n") {
+		t.Error(got)
+	}
+}
+
+func TestConsumersNoticeARecreatedTopic(t *testing.T) {
+	b := fake(t)
+	do := against(t, b)
+	do("old\n", "produce -t t")
+	do("", "group reset-offsets g -t t --to earliest")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	start := func(flag string) (*waiter, chan error) {
+		out, done := newWaiter(), make(chan error, 1)
+		root := New(Streams{Out: out, Err: io.Discard}, "")
+		root.SetArgs([]string{"consume", "-t", "t", "-n", "3", "-b", b, flag})
+		go func() { done <- root.ExecuteContext(ctx) }()
+		out.waitFor(t, len("old\n"))
+		return out, done
+	}
+	_, simple := start("--from-beginning")
+	out, member := start("--group=g")
+	do("", "topic delete t")
+	do("", "topic create t -p 2")
+	do("a\nb\n", "produce -t t -p 1")
+	if err := <-member; err != nil || out.String() != "old\na\nb\n" {
+		t.Errorf("group member: %q, %v", out, err)
+	}
+	if err := <-simple; !errors.Is(err, errRecreated) {
+		t.Errorf("simple consumer: %v", err)
+	}
+}

@@ -221,10 +221,10 @@ func marker(b record.Batch) string {
 type dumpedRecord struct {
 	Offset    id.Offset `json:"offset"`
 	Timestamp int64     `json:"timestamp"` // milliseconds
-	Key       *string   `json:"key"`
-	Value     *string   `json:"value"`
-	Marker    string    `json:"marker,omitempty"` // commit or abort: it ends a transaction
-	Producer  int64     `json:"producerId"`
+	jsonPair
+	Headers  []jsonPair `json:"headers,omitempty"`
+	Marker   string     `json:"marker,omitempty"` // commit or abort: it ends a transaction
+	Producer int64      `json:"producerId"`
 }
 
 // transactional says what a batch has to do with transactions.
@@ -246,7 +246,7 @@ func (a *app) dumpRecords(codecs *record.Codecs, b record.Batch, from id.Offset,
 		}
 		*left--
 		if a.output == "json" {
-			return json.NewEncoder(a.Out).Encode(dumpedRecord{b.BaseOffset(), m.Timestamp, nil, nil, marker(b), m.ProducerID})
+			return json.NewEncoder(a.Out).Encode(dumpedRecord{b.BaseOffset(), m.Timestamp, jsonPair{}, nil, marker(b), m.ProducerID})
 		}
 		_, err := fmt.Fprintf(a.Out, "%d  %s  producer %d: %s\n", b.BaseOffset(), stamp(m.Timestamp), m.ProducerID, strings.TrimSpace(transactional(b)))
 		return err
@@ -266,7 +266,11 @@ func (a *app) dumpRecords(codecs *record.Codecs, b record.Batch, from id.Offset,
 		}
 		*left--
 		if a.output == "json" {
-			err = json.NewEncoder(a.Out).Encode(dumpedRecord{rec.Offset, rec.Timestamp, text(rec.Key), text(rec.Value), "", b.ProducerID()})
+			var headers []jsonPair
+			for _, h := range rec.FirstHeaders(rec.HeaderCount()) {
+				headers = append(headers, pairOf([]byte(h.Key), h.Value))
+			}
+			err = json.NewEncoder(a.Out).Encode(dumpedRecord{rec.Offset, rec.Timestamp, pairOf(rec.Key, rec.Value), headers, "", b.ProducerID()})
 		} else {
 			_, err = fmt.Fprintf(a.Out, "%d  %s  %s  %s\n", rec.Offset, stamp(rec.Timestamp), quoted(rec.Key), quoted(rec.Value))
 		}

@@ -15,14 +15,30 @@ import (
 const fetchWait = 500 * time.Millisecond
 
 // consumeByKafka reads a topic as a member of a group by Kafka's protocol. A record is committed after it was printed.
-func (a *app) consumeByKafka(ctx context.Context, o consumeOptions, print *printer) (err error) {
+func (a *app) consumeByKafka(ctx context.Context, o consumeOptions, print *printer) error {
+	watch, err := o.watchTopics(ctx)
+	if err != nil {
+		return err
+	}
+	defer watch.client.Close()
+	for {
+		err := watch.run(ctx, func(ctx context.Context) error { return a.runMember(ctx, o, print, watch) })
+		if !errors.Is(err, errRecreated) {
+			return err
+		}
+		fmt.Fprintf(a.Err, "warning: %v; rejoining the group to read it from the beginning\n", err)
+	}
+}
+
+// runMember joins the group with a new client, consumes, and leaves the group.
+func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, watch *topicWatch) (err error) {
 	unread := kgo.NewOffset().AtEnd()
 	if o.fromBeginning {
 		unread = kgo.NewOffset().AtStart()
 	}
 	opts := []kgo.Opt{kgo.ConsumerGroup(o.group), kgo.ConsumeTopics(o.topics...), o.isolationLevel(), kgo.ConsumeResetOffset(unread), kgo.FetchMaxPartitionBytes(o.fetchMax),
 		kgo.FetchMaxWait(fetchWait), kgo.BlockRebalanceOnPoll(), kgo.Balancers(o.balancers(ctx)...),
-		kgo.SessionTimeout(cmp.Or(o.sessionTimeout, 45*time.Second))}
+		kgo.SessionTimeout(cmp.Or(o.sessionTimeout, 45*time.Second)), kgo.AdjustFetchOffsetsFn(watch.rewind)}
 	if o.noCommit {
 		opts = append(opts, kgo.DisableAutoCommit())
 	} else {

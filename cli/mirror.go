@@ -165,6 +165,14 @@ func (a *app) mirrorResume() *cobra.Command {
 }
 
 func (a *app) mirrorDelete() *cobra.Command {
-	return newMirrorCall(api.Delete, "Delete a mirror and its credentials", "No topic is deleted. Promote or fail over the mirror's topics first, or pause the mirror and delete them.",
-		"  barnabas mirror delete east", a.runMirrorAction("deleted")).Command
+	c := newMirrorCall(api.Delete, "Delete a mirror and its credentials", "No topic is deleted. Promote or fail over the mirror's topics first, or pause the mirror and delete them.",
+		"  barnabas mirror delete east", func(c *mirrorCall) error {
+			if err := a.confirm(c.Command, "delete mirror "+c.name); err != nil {
+				return err
+			}
+			return a.runMirrorAction("deleted")(c)
+		})
+	c.dryRunFlag()
+	yesFlag(c.Command)
+	return c.Command
 }

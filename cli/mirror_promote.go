@@ -73,6 +73,9 @@ func (a *app) awaitPromotion(c *mirrorCall, deadline time.Time) error {
 func (a *app) mirrorFailover() *cobra.Command {
 	c := newMirrorCall(api.Failover, "Make mirrored topics writable when the source is lost", mirrorFailoverHelp,
 		"  barnabas mirror failover east --dry-run\n  barnabas mirror failover east", func(c *mirrorCall) error {
+			if err := a.confirm(c.Command, "fail over mirror "+c.name); err != nil {
+				return err
+			}
 			resp, err := c.send()
 			if err != nil {
 				return err
@@ -92,6 +95,7 @@ func (a *app) mirrorFailover() *cobra.Command {
 			return a.printMirrorResult(resp, "made "+topicSummary(resp)+" writable")
 		})
 	c.selectionFlags()
+	yesFlag(c.Command)
 	c.Flags().BoolVar(&c.req.AsIs, "as-is", false, "keep every copied record and offset, even if transactions are partly visible and groups skip input")
 	return c.Command
 }

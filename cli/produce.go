@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,11 +24,13 @@ import (
 const produceHelp = `Produce each line of the files, or of standard input, as one record.
 
 The line ending (LF or CRLF) is not sent, and is optional on the last line. An empty line is a record with an empty value.
+A leading byte order mark is dropped. So are blank lines in JSON, and a blank last line with --key split.
 By default the producer is idempotent, uses acks=all and retries, so each line is written exactly once. The command exits with
 status 1 if any line fails, and stops reading after an error that affects all lines, such as a deleted topic.
 
 --key number uses the line number as the key. --key split uses the text before the first separator.
---format json reads the output of consume --format json. It keeps keys, values, headers, timestamps and partitions.
+--format json reads the output of consume --format json, log dump --records -o json and the console's download.
+It keeps keys, values, headers, timestamps and partitions.
 Add --partition -1 to partition by key instead, for a topic with a different number of partitions.
 --acks-file writes a line "partition offset key" for each acknowledged record.`
 
@@ -159,6 +160,9 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	if n := run.unsplit.Load(); n > 0 {
 		fmt.Fprintf(a.Err, "warning: %s without the separator %q got a null key\n", tell.Count(int(n), "line"), o.line.separator)
 	}
+	if run.aborts > 0 {
+		fmt.Fprintf(a.Err, "warning: the input has %s, whose records were produced like all others\n", tell.Count(run.aborts, "aborted transaction"))
+	}
 	s := run.summary()
 	if a.output == "json" {
 		if jerr := a.json(s); err == nil {
@@ -228,7 +232,9 @@ type producing struct {
 	begin  time.Time
 
 	read, bytes, acked, failed atomic.Int64
-	unsplit                    atomic.Int64 // lines without the key separator
+	unsplit                    atomic.Int64   // lines without the key separator
+	aborts                     int            // abort markers in a log dump
+	pending                    sync.WaitGroup // records whose callback has not returned
 
 	mu       sync.Mutex
 	due      time.Time // when the first line after lastAck was read
@@ -250,7 +256,7 @@ func (p *producing) given() bool {
 
 // ofTheLine says whether an error is about one line only. Whatever passes by itself, the client has waited out already.
 func ofTheLine(err error) bool {
-	for _, of := range []error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage,
+	for _, of := range []error{errLineTooLong, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage,
 		kgo.ErrRecordTimeout, kgo.ErrRecordRetries, context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, of) {
 			return true
@@ -268,19 +274,19 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(10*time.Second, cancel) })()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	lines := make(chan [][]byte, 8)
+	lines := make(chan []inputLine, 8)
 	var readErr error
 	go func() { // ends with the input; one that blocks in a read of a terminal ends with the process
 		defer close(lines)
 		for _, r := range in {
-			if readErr = readLines(reading, r, lines); readErr != nil {
+			if readErr = p.o.readLines(reading, r, lines); readErr != nil {
 				return
 			}
 		}
 	}()
 	interrupted := false
 	for !interrupted && !p.given() {
-		var batch [][]byte
+		var batch []inputLine
 		var ok bool
 		select {
 		case batch, ok = <-lines:
@@ -300,6 +306,7 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 	if err := p.client.Flush(send); err != nil {
 		return errors.New("interrupted before all lines were acknowledged")
 	}
+	p.pending.Wait() // Flush does not wait for records that the client refused to buffer
 	if interrupted {
 		return ctx.Err()
 	}
@@ -312,55 +319,23 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 	return nil
 }
 
-// readLines sends the lines of r in batches. The lines are copies.
-func readLines(ctx context.Context, r io.Reader, out chan<- [][]byte) error {
-	br := bufio.NewReaderSize(r, 1<<20)
-	var batch [][]byte
-	size := 0
-	flush := func() error {
-		if len(batch) == 0 {
-			return nil
-		}
-		select {
-		case out <- batch:
-			batch, size = nil, 0
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	for {
-		line, err := br.ReadBytes('\n')
-		if len(line) > 0 {
-			line = bytes.TrimSuffix(line, []byte("\n"))
-			batch = append(batch, line)
-			size += len(line)
-			if len(batch) >= 1000 || size > 1<<20 || br.Buffered() == 0 { // a person's line goes at once
-				if err := flush(); err != nil {
-					return err
-				}
-			}
-		}
-		if err != nil {
-			if err == io.EOF {
-				err = nil
-			}
-			return errors.Join(flush(), err)
-		}
-	}
-}
-
 // send hands one line to the client; it blocks while too many lines wait.
-func (p *producing) send(ctx context.Context, line []byte) {
-	n := p.read.Add(1)
+func (p *producing) send(ctx context.Context, line inputLine) {
+	r, err := p.o.line.record(line, p.read.Load()+1)
+	if m, ok := errors.AsType[markerLine](err); ok {
+		if m == "abort" {
+			p.aborts++
+		}
+		return
+	}
+	p.read.Add(1)
 	now := time.Now()
 	p.mu.Lock()
 	if !p.due.After(p.lastAck) {
 		p.due = now
 	}
 	p.mu.Unlock()
-	p.bytes.Add(int64(len(line)) + 1)
-	r, err := p.o.line.record(line, n)
+	p.bytes.Add(int64(len(line.text)) + 1)
 	if err != nil {
 		p.done(nil, now, err)
 		return
@@ -371,7 +346,11 @@ func (p *producing) send(ctx context.Context, line []byte) {
 	if p.o.partition >= 0 {
 		r.Partition = int32(p.o.partition)
 	}
-	p.client.Produce(ctx, r, func(r *kgo.Record, err error) { p.done(r, now, err) })
+	p.pending.Add(1)
+	p.client.Produce(ctx, r, func(r *kgo.Record, err error) {
+		p.done(r, now, err)
+		p.pending.Done()
+	})
 }
 
 // done records the outcome of a line that was read at due. r is nil if the line could not be parsed.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -27,7 +28,7 @@ func (l *lineFormat) flags(cmd *cobra.Command) {
 	f.StringVar(&l.fixedKey, "fixed-key", "", "use this key for every record")
 	f.StringArrayVarP(&l.headers, "header", "H", nil, "add the header name=value to every record; may be repeated")
 	f.BoolVar(&l.tombstones, "tombstone", false, "send empty values as null")
-	f.BoolVar(&l.keepCR, "keep-cr", false, "keep the carriage return of a CRLF line ending")
+	f.BoolVar(&l.keepCR, "keep-cr", false, "keep the carriage return of a CRLF line ending, and a byte order mark")
 }
 
 // resolve applies the flags that imply a key source, and rejects those that would have no effect.
@@ -67,15 +68,21 @@ func (l *lineFormat) resolve(changed func(flag string) bool) error {
 	return nil
 }
 
-// record converts line number n, counted from 1.
-func (l *lineFormat) record(line []byte, n int64) (r *kgo.Record, err error) {
+var errLineTooLong = errors.New("is too long (MESSAGE_TOO_LARGE): split it, or raise --max-message-bytes and the topic's max.message.bytes")
+
+// record converts a line to record number n, counted from 1 over all files.
+func (l *lineFormat) record(in inputLine, n int64) (r *kgo.Record, err error) {
+	if in.tooLong {
+		return nil, fmt.Errorf("line %d %w", in.number, errLineTooLong)
+	}
+	line := in.text
 	if !l.keepCR {
 		line = bytes.TrimSuffix(line, []byte("\r"))
 	}
 	if l.format != "json" {
 		r = &kgo.Record{Value: line}
 	} else if r, err = parseJSON(line); err != nil {
-		return nil, fmt.Errorf("line %d is not a record as printed by consume --format json: %w", n, err)
+		return nil, fmt.Errorf("line %d is not a record as printed by consume --format json: %w", in.number, err)
 	}
 	switch l.key {
 	case "number":

@@ -25,7 +25,12 @@ Commands take their address and their client properties from the first of:
   4. the profile named by BARNABAS_PROFILE
   5. the default profile ("barnabas profile use"), unless a flag or variable gave the address
 
+Without any of these, bootstrap.servers in --command-config is the address. A file that names another cluster is a conflict.
+
 BARNABAS_CLIENT_* variables override single properties: BARNABAS_CLIENT_SASL_PASSWORD is sasl.password.`
+
+// hiddenValue replaces secrets in the output of `profile show`.
+const hiddenValue = "[hidden]"
 
 func (a *app) profileCommand() *cobra.Command {
 	return group("profile", "Manage saved addresses and credentials", a.profileSet(), a.profileUse(), a.profileList(), a.profileShow(), a.profileDelete())
@@ -83,6 +88,12 @@ func (a *app) profileChanges(file string, pairs []string) (map[string]string, er
 	if skipped := slices.DeleteFunc(slices.Sorted(maps.Keys(changes)), isProfileKey); len(skipped) > 0 {
 		fmt.Fprintf(a.Err, "warning: --from-file: ignoring %s\n", strings.Join(skipped, ", "))
 		maps.DeleteFunc(changes, func(key, _ string) bool { return !isProfileKey(key) })
+	}
+	for _, key := range slices.Sorted(maps.Keys(changes)) {
+		if changes[key] == hiddenValue {
+			fmt.Fprintf(a.Err, "warning: --from-file: ignoring %s, which `profile show` hid; set it separately\n", key)
+			delete(changes, key)
+		}
 	}
 	for _, pair := range pairs {
 		key, value, ok := strings.Cut(pair, "=")
@@ -166,7 +177,7 @@ func (a *app) profileShow() *cobra.Command {
 			}
 			for key := range p.settings {
 				if strings.HasSuffix(key, ".password") || key == "sasl.jaas.config" || key == "ssl.keystore.key" || !isProfileKey(key) {
-					p.settings[key] = "[hidden]"
+					p.settings[key] = hiddenValue
 				}
 			}
 			return a.printResult(p.settings, "%s", formatProperties(p.settings))

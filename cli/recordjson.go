@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// jsonRecord is a line of `consume --format json` and of `produce --format json`.
+// jsonRecord is a line of `consume --format json`.
 type jsonRecord struct {
 	Topic     string `json:"topic"`
 	Partition *int32 `json:"partition"`
@@ -40,16 +40,57 @@ func pairOf(key, value []byte) jsonPair {
 	return p
 }
 
-func (p jsonPair) bytes() (key, value []byte) {
+// inputRecord is a line of `consume --format json`, of `log dump --records -o json`, or of a
+// download from the console.
+type inputRecord struct {
+	Topic, Marker      string
+	Partition          *int32
+	Offset, ProducerID int64
+	Timestamp          *int64
+	inputPair
+	Headers        []inputPair
+	HeadersLeftOut int
+}
+
+type inputPair struct {
+	Key, Value             inputBytes
+	KeyBase64, ValueBase64 []byte
+}
+
+func (p inputPair) bytes() (key, value []byte) {
 	key, value = p.KeyBase64, p.ValueBase64
-	if key == nil && p.Key != nil {
-		key = []byte(*p.Key)
+	if key == nil {
+		key = p.Key
 	}
-	if value == nil && p.Value != nil {
-		value = []byte(*p.Value)
+	if value == nil {
+		value = p.Value
 	}
 	return key, value
 }
+
+// inputBytes is null, a string, or {"base64": ...} as the console writes binary data.
+type inputBytes []byte
+
+func (b *inputBytes) UnmarshalJSON(data []byte) error {
+	var plain *string
+	var binary map[string][]byte
+	switch {
+	case json.Unmarshal(data, &plain) == nil:
+		if plain != nil {
+			*b = []byte(*plain)
+		}
+	case json.Unmarshal(data, &binary) == nil && len(binary) == 1 && binary["base64"] != nil:
+		*b = binary["base64"]
+	default:
+		return errors.New(`a key or value must be a string, null or {"base64": "..."}`)
+	}
+	return nil
+}
+
+// markerLine is the error for a transaction marker in a log dump: commit or abort.
+type markerLine string
+
+func (m markerLine) Error() string { return string(m) + " marker" }
 
 func text(b []byte) *string {
 	if b == nil {
@@ -70,7 +111,7 @@ func printJSON(w *bufio.Writer, r *kgo.Record) error {
 
 // parseJSON rejects unknown fields: an application's own JSON would otherwise become a tombstone.
 func parseJSON(line []byte) (*kgo.Record, error) {
-	var v *jsonRecord
+	var v *inputRecord
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&v); err != nil {
@@ -78,6 +119,14 @@ func parseJSON(line []byte) (*kgo.Record, error) {
 	}
 	if v == nil || !utf8.Valid(line) || len(bytes.TrimSpace(line[dec.InputOffset():])) > 0 {
 		return nil, errors.New("expected one object in UTF-8")
+	}
+	switch {
+	case v.Marker == "commit" || v.Marker == "abort":
+		return nil, markerLine(v.Marker)
+	case v.Marker != "":
+		return nil, errors.New("a marker must be commit or abort")
+	case v.HeadersLeftOut > 0:
+		return nil, errors.New("the console omitted some of its headers; export it with consume")
 	}
 	r := &kgo.Record{Partition: -1}
 	if v.Partition != nil {

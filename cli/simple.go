@@ -44,13 +44,24 @@ func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printe
 	if o.exitAtEnd && len(spans) == 0 {
 		return errEnough
 	}
+	watch, err := o.watchTopics(ctx)
+	if err != nil {
+		return err
+	}
+	defer watch.client.Close()
 	cl, err := o.client(kgo.ConsumePartitions(from), o.isolationLevel(), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchMaxPartitionBytes(o.fetchMax), kgo.FetchMaxBytes(max(o.fetchMax, 50<<20)), kgo.KeepControlRecords(), kgo.DisableFetchSessions())
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error { return o.take(fetches, spans, print) })
+	err = watch.run(ctx, func(ctx context.Context) error {
+		return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error { return o.take(fetches, spans, print) })
+	})
+	if errors.Is(err, errRecreated) {
+		return fmt.Errorf("%w: read the new topic with --from-beginning", err)
+	}
+	return err
 }
 
 // poll gives take what is fetched, until that or ctx ends it, and says meanwhile why nothing comes.

@@ -455,11 +455,20 @@ func (a *app) topicTrim() *cobra.Command {
 				return fmt.Errorf("trim: %w", err)
 			}
 			var offsets kadm.Offsets
+			var deleted, held int64
 			for _, o := range where {
 				if at.Above(o.Offset) {
 					return fmt.Errorf("trim: %s-%d ends at %d, and --to is %s: nothing was deleted; --to latest deletes all", o.Topic, o.Partition, o.Offset, to)
 				}
 				offsets.AddOffset(o.Topic, o.Partition, o.Offset, -1)
+				deleted, held = deleted+o.Offset-o.start, held+o.end-o.start
+			}
+			a.warnClamped(where, to)
+			if err := a.confirm(cmd, fmt.Sprintf("delete the records at %d of %d offsets of %s", deleted, held, strings.Join(topics, ", "))); err != nil {
+				return err
+			}
+			if isDryRun(cmd) {
+				return a.previewTrim(where)
 			}
 			resp, err := adm.DeleteRecords(cmd.Context(), offsets)
 			if err != nil {
@@ -478,6 +487,7 @@ func (a *app) topicTrim() *cobra.Command {
 			}
 			return a.report("trimmed", out)
 		}}
+	safeguardFlags(cmd)
 	b.flag(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "an offset, latest, a time, or a duration ago")
 	return cmd
@@ -493,6 +503,12 @@ func (a *app) topicDelete() *cobra.Command {
 				return err
 			}
 			defer adm.Close()
+			if err := a.confirm(cmd, "delete topic "+strings.Join(names, ", ")); err != nil {
+				return err
+			}
+			if isDryRun(cmd) {
+				return a.previewTopicDeletion(cmd.Context(), adm, names)
+			}
 			resp, err := adm.DeleteTopics(cmd.Context(), names...)
 			if err != nil {
 				return fmt.Errorf("delete topics: %w", err)
@@ -507,6 +523,7 @@ func (a *app) topicDelete() *cobra.Command {
 			}
 			return a.report("deleted", out)
 		}}
+	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd
 }

@@ -201,26 +201,33 @@ func (a *app) txnAbort() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := a.confirm(cmd, "abort the transaction of "+strings.Join(names, ", ")); err != nil {
+				return err
+			}
 			all := make([]outcome, 0, len(names))
 			for _, name := range names {
 				o := outcome{Name: name, Error: "transactional ID not found"}
 				if i := slices.IndexFunc(views, func(v txnView) bool { return v.ID == name }); i >= 0 {
 					o.Error = ""
-					if err := abortTransaction(cmd.Context(), cl, &views[i]); err != nil {
+					if err := abortTransaction(cmd.Context(), cl, &views[i], isDryRun(cmd)); err != nil {
 						o.Error = err.Error()
 					}
 				}
 				all = append(all, o)
 			}
+			if isDryRun(cmd) {
+				return a.report("would abort", all)
+			}
 			return a.report("aborted", all)
 		}}
+	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd
 }
 
-func abortTransaction(ctx context.Context, cl *kgo.Client, v *txnView) error {
+func abortTransaction(ctx context.Context, cl *kgo.Client, v *txnView, dryRun bool) error {
 	req, err := request.Abort(v.ID, v.State, int32(v.timeout.Milliseconds()))
-	if err != nil {
+	if err != nil || dryRun {
 		return err
 	}
 	// The broker returns CONCURRENT_TRANSACTIONS until the abort markers are written.

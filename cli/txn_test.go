@@ -69,11 +69,17 @@ func TestTxnAbort(t *testing.T) {
 	if err := cl.ProduceSync(t.Context(), kgo.StringRecord("x")).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
+	if got := ok(t, "", "txn", "abort", "left", "--dry-run", "-b", b); got != "would abort left\n" {
+		t.Error(got)
+	}
+	notice := func(ids string) string {
+		return "about to abort the transaction of " + ids + " on cluster kfake at " + b + " (--bootstrap-server)\n"
+	}
 	got := run(t, "", "txn", "abort", "missing", "left", "-b", b)
-	if got.out != "aborted left\n" || got.err != "missing: transactional ID not found\n" || got.failure == nil {
+	if got.out != "aborted left\n" || got.err != notice("missing, left")+"missing: transactional ID not found\n" || got.failure == nil {
 		t.Errorf("%+v", got)
 	}
-	if again := run(t, "", "txn", "abort", "left", "-b", b); !strings.HasPrefix(again.err, "left: no open transaction") || again.failure == nil {
+	if again := run(t, "", "txn", "abort", "left", "-b", b); !strings.HasPrefix(again.err, notice("left")+"left: no open transaction") || again.failure == nil {
 		t.Errorf("again: %+v", again)
 	}
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +58,7 @@ func (a *app) userSet() *cobra.Command {
 	var b brokers
 	cmd := &cobra.Command{Use: "set NAME", Short: "Create a user or change a password, read from standard input", Args: cobra.ExactArgs(1),
 		Example: "  barnabas user set alice < password.txt", RunE: func(cmd *cobra.Command, args []string) error {
-			password, err := a.readPassword()
+			password, err := a.readPassword(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -76,15 +75,6 @@ func (a *app) userSet() *cobra.Command {
 		}}
 	b.flag(cmd)
 	return cmd
-}
-
-// readPassword keeps passwords out of the command line, which everybody on the machine can see.
-func (a *app) readPassword() (string, error) {
-	in := bufio.NewScanner(a.In)
-	if in.Scan(); in.Err() != nil || in.Text() == "" {
-		return "", usagef("no password on the first line of standard input")
-	}
-	return in.Text(), nil
 }
 
 func (a *app) userDelete() *cobra.Command {
@@ -112,8 +102,15 @@ func (a *app) userDelete() *cobra.Command {
 			case err != nil:
 				return fmt.Errorf("delete user %s: %w", args[0], err)
 			}
+			if err := a.confirm(cmd, "delete user "+args[0]); err != nil {
+				return err
+			}
+			if isDryRun(cmd) {
+				return a.printResult(map[string]string{"user": args[0], "result": "would delete"}, "would delete %s\n", args[0])
+			}
 			return a.changeUser(cmd.Context(), cl, "deleted", args[0], request.DeleteUsers(has.Results))
 		}}
+	safeguardFlags(cmd)
 	b.flag(cmd)
 	return cmd
 }

@@ -94,7 +94,7 @@ func readAuth(name string) (out []zkimport.Proof, err error) {
 	if err != nil {
 		return nil, usagef("--auth: %v", err)
 	}
-	for i, line := range strings.Split(string(text), "\n") {
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), byteOrderMark), "\n") {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}

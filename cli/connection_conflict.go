@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// identifyTimeout bounds a request for a cluster's ID.
+const identifyTimeout = 4 * time.Second
+
+// clusterID returns the ID of the brokers' cluster, or "" if they do not report one in time.
+func (b brokers) clusterID(ctx context.Context) string {
+	adm, err := b.admin()
+	if err != nil {
+		return ""
+	}
+	defer adm.Close()
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+	defer cancel()
+	metadata, _ := adm.BrokerMetadata(ctx) // empty after an error
+	return metadata.Cluster
+}
+
+// expectedCluster is the context key for the ID of the cluster that an admin port must belong to.
+type expectedCluster struct{}
+
+// readOnlyCommands are the names of the subcommands that only read.
+var readOnlyCommands = []string{"list", "describe", "explain", "get", "ls", "stat", "status", "doctor", "backup", "consume"}
+
+// checkSameCluster fails if a command is addressed to another cluster than its client file names.
+// Different addresses may lead to one cluster, so cluster IDs decide. target holds the command's
+// brokers, and is empty if only another port is known.
+func checkSameCluster(cmd *cobra.Command, file brokers, target, origin string) error {
+	ctx, readOnly := cmd.Context(), slices.Contains(readOnlyCommands, cmd.Name())
+	if target == "" {
+		if !readOnly && cmd.Flag("admin") != nil && cmd.Flag("bootstrap-server") != nil {
+			cmd.SetContext(context.WithValue(ctx, expectedCluster{}, file.clusterID(ctx)))
+		}
+		return nil
+	}
+	// In Kafka's tools the flag overrides the file. That is refused only for a change to a cluster
+	// that is known to be a different one.
+	explicit := strings.HasPrefix(origin, "--")
+	inFile := func(address string) bool { return slices.Contains(splitList(file.list), address) }
+	if explicit && readOnly || slices.ContainsFunc(splitList(target), inFile) {
+		return nil
+	}
+	named, reached := file.clusterID(ctx), ""
+	if named != "" {
+		reached = brokers{target, file.config}.clusterID(ctx)
+	}
+	if reached == "" && explicit || reached != "" && reached == named {
+		return nil
+	}
+	return usagef("conflicting addresses: %s is %s, but bootstrap.servers in %s is %s: use -b %[4]s, or remove bootstrap.servers from the file",
+		origin, target, file.config, file.list)
+}

@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/barnabas-mq/barnabas/internal/tell"
+)
+
+// Kafka's deletion requests have no validate-only mode, so dry runs describe the resources instead.
+
+func (a *app) previewTopicDeletion(ctx context.Context, adm *kadm.Client, names []string) error {
+	topics, err := adm.ListTopicsWithInternal(ctx, names...)
+	if err != nil {
+		return fmt.Errorf("describe topics: %w", err)
+	}
+	var out []outcome
+	for _, t := range topics.Sorted() {
+		o := outcome{Name: t.Topic, note: " with " + tell.Count(len(t.Partitions), "partition")}
+		if t.Err != nil {
+			o.Error = t.Err.Error()
+		}
+		out = append(out, o)
+	}
+	return a.report("would delete", out)
+}
+
+func (a *app) previewGroupDeletion(ctx context.Context, adm *kadm.Client, names []string) error {
+	var out []outcome
+	for _, name := range names {
+		o := outcome{Name: name}
+		views, err := lags(ctx, adm, name)
+		if err != nil {
+			o.Error = err.Error()
+		} else if len(views) > 0 && len(views[0].Members) > 0 {
+			o.Error = kerr.NonEmptyGroup.Error()
+		}
+		out = append(out, o)
+	}
+	return a.report("would delete", out)
+}
+
+func (a *app) previewTrim(where []position) error {
+	var out []outcome
+	for _, p := range where {
+		out = append(out, outcome{Name: fmt.Sprintf("%s-%d", p.Topic, p.Partition), Begins: &p.Offset,
+			note: fmt.Sprintf(": log start offset %d -> %d, end offset %d", p.start, p.Offset, p.end)})
+	}
+	return a.report("would trim", out)
+}
+
+func (a *app) previewACLDeletion(ctx context.Context, cl *kgo.Client, principal string, filters []kmsg.DeleteACLsRequestFilter) error {
+	matches := 0
+	for _, f := range filters {
+		req := kmsg.DescribeACLsRequest{ResourceType: f.ResourceType, ResourceName: f.ResourceName, ResourcePatternType: f.ResourcePatternType,
+			Principal: f.Principal, Host: f.Host, Operation: f.Operation, PermissionType: f.PermissionType}
+		resp, err := req.RequestWith(ctx, cl)
+		if err == nil {
+			err = refused(resp.ErrorCode, resp.ErrorMessage)
+		}
+		if err != nil {
+			return fmt.Errorf("list ACLs of %s: %w", principal, err)
+		}
+		for _, r := range resp.Resources {
+			matches += len(r.ACLs)
+		}
+	}
+	if matches == 0 {
+		return fmt.Errorf("no matching ACL for %s: see barnabas acl list", principal)
+	}
+	return a.printResult(map[string]any{"principal": principal, "matched": matches}, "would delete %s of %s\n", tell.Count(matches, "ACL"), principal)
+}

@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"bufio"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+)
+
+// asUTF16 encodes ASCII text as Windows PowerShell does.
+func asUTF16(ascii string) string {
+	return "\xff\xfe" + strings.Join(strings.Split(ascii, ""), "\x00") + "\x00"
+}
+
+func TestProduceInputForms(t *testing.T) {
+	do := against(t, fake(t))
+	const record = `{"key":"k","value":"v"}` + "\r\n"
+	for i, c := range []struct{ flags, in, want string }{
+		{"", "\ufeffa\n\ufeffb\n\n", "=a;=\ufeffb;=;"},
+		{"--keep-cr", "\ufeffa\r\n", "=\ufeffa\r;"},
+		{"-k split", "\ufeffk\tv\n\nl\tw\r\n\r\n", "k=v;=;l=w;"},
+		{"-f json", "\ufeff" + record + " \r\n\ufeff" + record + "\n", "k=v;k=v;"},
+		{"-f json", asUTF16(record), "k=v;"},
+		{"-f json", `{"key":{"base64":"/w=="},"value":"v","headers":[{"key":"h","value":{"base64":"gA=="}}]}`, "\xff=vh\x80;"},
+		{"-f json", `{"offset":0,"key":"k","value":"v","producerId":7}` + "\n" + `{"offset":1,"key":null,"value":null,"marker":"commit","producerId":7}`, "k=v;"},
+	} {
+		topic := string(rune('a' + i))
+		do(c.in, "produce "+c.flags, "-t", topic)
+		if got := do("", "consume --from-beginning -e -f %k=%v%h{%k%v}; -t", topic); got != c.want {
+			t.Errorf("%q: %q", c, got)
+		}
+	}
+	for _, line := range []string{`{"value":{"order":1}}`, `{"value":{}}`, `{"value":1}`, `{"value":"v","headersLeftOut":1}`} {
+		if r, err := parseJSON([]byte(line)); err == nil {
+			t.Errorf("%s became %+v", line, r)
+		}
+	}
+}
+
+func TestLongLinesAreDiscarded(t *testing.T) {
+	long := strings.Repeat("x", 3<<20)
+	if line, err := readLine(bufio.NewReader(strings.NewReader(long+"\n")), 1000); err != nil || !line.tooLong || line.text != nil {
+		t.Errorf("kept %d bytes: %v", len(line.text), err)
+	}
+	r := run(t, "short\n"+long, "produce", "-t", "t", "-b", fake(t))
+	if r.failure == nil || !strings.Contains(r.failure.Error(), "line 2 is too long") || !strings.Contains(r.err, "1 line written, 1 failed") {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestOffsetFileForms(t *testing.T) {
+	for _, content := range []string{"\ufefft,1,6\r\n \r\n", asUTF16("t,1,6\r\n"), "Topic;Partition;Offset\nt;1;6 \n;;\n", "t\t0\t5\rt\t1\t6", `[{"topic":"t","partition":1,"offset":6}]`} {
+		if got, err := readOffsets(fileWith(t, content)); err != nil || len(got) != 1 || got["t"][1].At != 6 {
+			t.Errorf("%q: %v, %v", content, got, err)
+		}
+	}
+	for _, content := range []string{"t,1,6,000", "t;1;6.000", "topic,offset,partition\nt,6,1", `[{"topic":"t","partition":1}]`, "[]"} {
+		if got, err := readOffsets(fileWith(t, content)); err == nil {
+			t.Errorf("%q: %v", content, got)
+		}
+	}
+}
+
+func TestPasswordFileForms(t *testing.T) {
+	for _, content := range []string{"p w", "\ufeffp w\r\n\r\n", asUTF16("p w\r\n")} {
+		a := app{Streams: Streams{In: strings.NewReader(content)}}
+		if got, err := a.readPassword(t.Context()); got != "p w" || err != nil {
+			t.Errorf("%q: %q, %v", content, got, err)
+		}
+	}
+}
+
+func TestImportOfShownProfileKeepsSecrets(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	ok(t, "", "profile", "set", "p", "sasl.username=u", "sasl.password=secret")
+	ok(t, "", "profile", "set", "p", "--from-file", fileWith(t, ok(t, "", "profile", "show", "p")))
+	if p, err := loadProfile("p"); err != nil || p.settings["sasl.password"] != "secret" {
+		t.Errorf("%v, %v", p, err)
+	}
+}
+
+func TestCompletionOffersTopicsAndGroups(t *testing.T) {
+	t.Setenv("BARNABAS_BOOTSTRAP_SERVER", fake(t, kfake.SeedTopics(1, "orders", "refunds")))
+	ok(t, "", "group", "reset-offsets", "billing", "-t", "orders", "--to", "0")
+	for line, want := range map[string]string{"topic describe o": "orders\n", "topic delete orders ": "refunds\n", "produce -t r": "refunds\n",
+		"consume -g ": "billing\n", "group explain ": "billing\n", "group reset-offsets billing ": "", "config get topic o": "orders\n"} {
+		if got := ok(t, "", strings.Split("__complete "+line, " ")...); got != want+":4\n" {
+			t.Errorf("%q: %q", line, got)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"golang.org/x/sys/unix"
+)
+
+// openTerminal returns both ends of a pseudo-terminal.
+func openTerminal(t *testing.T) (keyboard, tty *os.File) {
+	open := func(name string) *os.File {
+		f, err := os.OpenFile(name, os.O_RDWR|unix.O_NOCTTY, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { f.Close() })
+		return f
+	}
+	keyboard = open("/dev/ptmx")
+	n, err := unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
+	if err := errors.Join(err, unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0)); err != nil {
+		t.Fatal(err)
+	}
+	return keyboard, open(fmt.Sprint("/dev/pts/", n))
+}
+
+func TestConfirmationOnATerminal(t *testing.T) {
+	b := fake(t, kfake.SeedTopics(1, "t", "u"))
+	for _, c := range []struct {
+		line, reply string
+		want        error
+	}{
+		{"topic delete t", "\n", errDeclined}, {"topic delete t", "\x04", errDeclined}, {"topic trim t --to latest", "n\n", errDeclined},
+		{"group reset-offsets g -t t --to 9", "no\n", errDeclined}, {"group delete g", "n\n", errDeclined}, {"mirror failover m", "n\n", errDeclined},
+		{"topic delete t --dry-run", "n\n", nil}, {"topic delete t", "Y\n", nil}, {"topic delete u --yes", "n\n", nil},
+	} {
+		keyboard, tty := openTerminal(t)
+		fmt.Fprint(keyboard, c.reply)
+		root := New(Streams{In: tty, Out: tty, Err: tty}, "")
+		root.SetArgs(strings.Fields(c.line + " -b " + b))
+		if err := root.Execute(); !errors.Is(err, c.want) {
+			t.Errorf("%s, %q: %v", c.line, c.reply, err)
+		}
+	}
+}
+
+func TestPasswordIsNotEchoed(t *testing.T) {
+	keyboard, tty := openTerminal(t)
+	fd := int(tty.Fd())
+	echoes := func() bool {
+		state, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return state.Lflag&unix.ECHO != 0
+	}
+	a, got := app{Streams: Streams{In: tty, Err: io.Discard}}, make(chan string, 1)
+	go func() {
+		password, _ := a.readPassword(t.Context())
+		got <- password
+	}()
+	for deadline := time.Now().Add(time.Minute); echoes(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the echo stays on")
+		}
+	}
+	fmt.Fprintln(keyboard, "secret")
+	if password := <-got; password != "secret" || !echoes() {
+		t.Errorf("password %q, echo restored: %v", password, echoes())
+	}
+}
+
+func TestIdleMemberLeavesWhenItsPipeCloses(t *testing.T) {
+	b := fake(t)
+	do := against(t, b)
+	do("a\n", "produce -t t")
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	go func() {
+		_, _ = r.Read(make([]byte, 2))
+		r.Close()
+	}()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	root := New(Streams{Out: w, Err: io.Discard}, "")
+	root.SetArgs(strings.Fields("consume -t t -g g --from-beginning -b " + b))
+	if err := root.ExecuteContext(ctx); !errors.Is(err, unix.EPIPE) {
+		t.Error(err)
+	}
+	if got := do("", "group describe g"); !strings.Contains(got, "0 members, lag 0") {
+		t.Error(got)
+	}
+}
