@@ -175,5 +175,6 @@ func metricsTable(t *testing.T, reg metricsRegistry) string {
 		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", name, cmp.Or(metricTypes[name], kind), code(strings.ReplaceAll(m[3], ",", " ")), help, code(jmxEquivalents[name])))
 	}
 	slices.Sort(rows)
+	rows = slices.Compact(rows) // DescribeByCollect repeats a descriptor for each of its series
 	return "| Metric | Type | Labels | Meaning | JMX equivalent |\n|---|---|---|---|---|\n" + strings.Join(rows, "")
 }
