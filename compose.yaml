@@ -14,6 +14,7 @@ x-environment: &environment
   BARNABAS_CLUSTER_ID: barnabas-compose-00001
   BARNABAS_VOTERS: node-1@barnabas-1:7946,node-2@barnabas-2:7946,node-3@barnabas-3:7946
   # Set it before the first start (openssl rand -hex 16) to make the brokers authenticate each other.
+  # Without it, the log and `barnabas cluster doctor` warn.
   BARNABAS_CLUSTER_SECRET: ${BARNABAS_CLUSTER_SECRET:-}
   # After losing a volume: BARNABAS_REPLACE=true docker compose up --detach --wait barnabas-3
   BARNABAS_REPLACE: ${BARNABAS_REPLACE:-false}

@@ -490,14 +490,18 @@ func (n *node) keepKeys(ctx context.Context) error {
 	}
 }
 
+// certificateWarnings reports a registered node without a certificate, for the log and the doctor.
+func (n *node) certificateWarnings() []string {
+	if _, epoch := n.selfEpoch(); epoch == 0 || n.cluster.Keys() != nil {
+		return nil
+	}
+	return []string{"traffic between nodes is unencrypted and unauthenticated, because this node has no certificate: " +
+		"run `barnabas cluster certify` to enable mutual TLS without a restart"}
+}
+
 func (n *node) tendKeys(ctx context.Context) error {
 	k := n.cluster.Keys()
 	if k == nil {
-		if _, epoch := n.selfEpoch(); epoch != 0 {
-			n.plainOnce.Do(func() {
-				n.log.Warn("traffic between nodes is unencrypted and unauthenticated: run `barnabas cluster certify` to enable mutual TLS without a restart")
-			})
-		}
 		return nil
 	}
 	if k.Foreign {

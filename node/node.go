@@ -114,10 +114,9 @@ type node struct {
 	scanOutages   func() []partition.Outage // called only through outagesQuery
 	replicasQuery diskQuery[[]console.Reason]
 
-	plainOnce sync.Once
-	changing  sync.Mutex    // held while this node, as Raft leader, changes the authority of all certificates
-	keysMu    sync.Mutex    // held while keys are replaced by others that are made of them
-	nextKey   crypto.Signer // of the certificate that the Raft leader is about to sign
+	changing sync.Mutex    // held while this node, as Raft leader, changes the authority of all certificates
+	keysMu   sync.Mutex    // held while keys are replaced by others that are made of them
+	nextKey  crypto.Signer // of the certificate that the Raft leader is about to sign
 
 	mu      sync.Mutex
 	kafka   atomic.Pointer[broker.Server]  // nil before the first registration

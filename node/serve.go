@@ -26,6 +26,9 @@ func (n *node) serve(ctx context.Context) error {
 		return nil
 	case <-n.registered:
 	}
+	for _, warning := range n.certificateWarnings() {
+		n.log.Warn(warning)
+	}
 	kafka, err := n.newKafka()
 	if err != nil {
 		return err

@@ -264,9 +264,13 @@ func TestCompose(t *testing.T) {
 		if strings.Contains(servers[name].Tail(1000), "configuration warning") {
 			t.Errorf("%s has configuration warnings", name)
 		}
+		awaitLog(t, servers[name], "has no certificate")
 	}
 	c := containers["barnabas-2"]
 	c.awaitThreeVoters()
+	if out, _ := c.exec("", "cluster", "doctor"); !regexp.MustCompile(`WARN .*has no certificate`).MatchString(out) {
+		t.Errorf("the doctor does not warn about the cluster port:\n%s", out)
+	}
 	c.roundTrip()
 	c.expect("replication factor 3", "topic", "describe", "greetings")
 	c.expect("hello\n", "consume", "-b", net["barnabas-3:19092"], "--topic", "greetings", "--from-beginning", "--exit-at-end")
