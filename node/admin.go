@@ -188,7 +188,7 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	if err := n.mayFound(ctx); err != nil {
 		return "", err
 	}
-	if n.cluster.Keys() == nil {
+	if n.cluster.Keys() == nil && !n.cfg.InitWithoutCertificates {
 		a, err := trust.NewAuthority(n.clusterID())
 		if err != nil {
 			return "", err

@@ -26,6 +26,7 @@ type identity struct {
 	Mounts    string         // where the disks of the other log.dirs were mounted in the last run, comma-separated
 	Home      id.DirectoryID // of such a directory: the node's first
 	Strict    bool           // created after version 0.1.0, and never run by it: that version drops the field
+	Since03   bool           // created by version 0.3.0 or later, and never run by an older one
 }
 
 // dataDir is an opened data directory: locked, with its identity.
@@ -70,12 +71,32 @@ func openDataDir(fsys vfs.FS, path string, want identity) (*dataDir, error) {
 
 // InspectDataDir reports whether path is a node's data directory, and whether version 0.1.0 has run it. It takes no lock and writes nothing.
 func InspectDataDir(path string) (exists, upgraded bool) {
+	i, err := readIdentity(path)
+	return err == nil, err == nil && !i.Strict
+}
+
+// DataDirInfo is what the defaults of a configuration depend on in an existing data directory.
+type DataDirInfo struct {
+	Directory id.DirectoryID
+	ClusterID string // empty until the node has registered
+	Before03  bool   // a version before 0.3.0 has run it
+}
+
+// DescribeDataDir returns the zero value unless path is a node's data directory. It takes no lock.
+func DescribeDataDir(path string) DataDirInfo {
+	i, err := readIdentity(path)
+	if err != nil {
+		return DataDirInfo{}
+	}
+	return DataDirInfo{Directory: i.Directory, ClusterID: i.ClusterID, Before03: !i.Since03}
+}
+
+func readIdentity(path string) (identity, error) {
 	meta, err := (&dataDir{fs: vfs.OS(), path: path}).readMeta()
 	if err != nil {
-		return false, false
+		return identity{}, err
 	}
-	i, err := parseMeta(meta)
-	return err == nil, err == nil && !i.Strict
+	return parseMeta(meta)
 }
 
 func (d *dataDir) close() error {
@@ -154,7 +175,7 @@ func (d *dataDir) create(want identity) error {
 			return fmt.Errorf("data directory %s has no meta.properties but is not empty (%s): restore that file, or set log.dirs to another directory", d.path, n)
 		}
 	}
-	d.Directory, d.Home, d.Strict = want.Directory, want.Home, true
+	d.Directory, d.Home, d.Strict, d.Since03 = want.Directory, want.Home, true, true
 	if d.Directory == "" {
 		d.Directory = id.DirectoryID(newUUID())
 	}
@@ -237,6 +258,9 @@ func (d *dataDir) meta() []byte {
 	if d.Strict {
 		b.WriteString("config.strict=true\n")
 	}
+	if d.Since03 {
+		b.WriteString("config.image.defaults=true\n")
+	}
 	return sealed(b.Bytes())
 }
 
@@ -261,6 +285,8 @@ func parseMeta(b []byte) (identity, error) {
 			i.Home = id.DirectoryID(value)
 		case "config.strict":
 			i.Strict = value == "true"
+		case "config.image.defaults":
+			i.Since03 = value == "true"
 		case "version":
 			version = value
 		case "broker.id", "node.id":

@@ -14,6 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 	"github.com/barnabas-mq/barnabas/internal/memory"
 	"github.com/barnabas-mq/barnabas/internal/migrate"
+	"github.com/barnabas-mq/barnabas/internal/platform"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -57,6 +58,7 @@ type gathered struct {
 	init       bool              // --init
 	site       *migrate.Site     // nil for the parser of version 0.1.0
 	adopted    bool              // from Kafka, by `barnabas migrate`
+	dir        node.DataDirInfo
 }
 
 // configure reads and validates the configuration and the files that it names.
@@ -90,6 +92,9 @@ func (s sources) gather() (*gathered, error) {
 		return nil, err
 	}
 	s.applyDefaults(g)
+	g.dir = node.DescribeDataDir(g.dataDir())
+	g.deriveListeners(s.environ)
+	g.completeController()
 	return g, nil
 }
 
@@ -127,7 +132,7 @@ func (s sources) applyDefaults(g *gathered) {
 		}
 		g.note("log.dirs", fmt.Sprintf("not in force: version 0.1.0 stored this node's data in %s; stop the node and move it to %s", s.defaultLogDir, g.dataDir()))
 	}
-	g.values["log.dirs"] = s.defaultLogDir
+	g.values["log.dirs"] = s.imageVolume(platform.MountPoint)
 }
 
 // explicit returns the values of flags, and of the BARNABAS_ variables of declared keys.

@@ -23,7 +23,7 @@ const (
 
 var (
 	// processVariable matches variables that configure the process, the client commands or a JVM, not the broker.
-	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|BOOTSTRAP_SERVER|ZOOKEEPER|ADMIN|COMMAND_CONFIG|CLIENT_(SECURITY|SASL|SSL)_.*)$|^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
+	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|BOOTSTRAP_SERVER|ZOOKEEPER|ADMIN|COMMAND_CONFIG|CLIENT_(SECURITY|SASL|SSL)_.*)$|^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|CREATE_TOPICS(_SEPARATOR)?|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
 	// serviceLink matches what Kubernetes sets in every pod for a service called kafka or barnabas.
 	serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)`)
 )
@@ -56,7 +56,7 @@ func getenv(environ []string, name string) string {
 
 // variables returns those with a prefix. Empty ones count as unset: Compose files pass on variables that nobody has set.
 func (g *gathered) variables(environ []string, prefix string) (out []variable) {
-	listeners := g.get("listeners")
+	listeners := cmp.Or(g.get("listeners"), getenv(environ, kafkaPrefix+"ADVERTISED_LISTENERS"))
 	for _, kv := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(kv, "=")
 		rest, ok := strings.CutPrefix(name, prefix)

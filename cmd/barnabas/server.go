@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime/debug"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +30,8 @@ clamped key gets a warning.
 
 Initialize the first node with ` + "`barnabas cluster init`" + `, which prints the command for other nodes to join.
 With --init the node does so itself, unless it belongs to a cluster, its configuration refers to other nodes, or a running
-cluster expects a member at its address. The flag is safe to keep across restarts.`
+cluster expects a member at its address. Nodes with controller.quorum.voters or controller.quorum.bootstrap.servers form
+that quorum instead. The flag is safe to keep across restarts.`
 
 // serverOptions are the flags of `server` that are not configuration keys.
 type serverOptions struct {
@@ -67,7 +69,7 @@ func serverCommand() *cobra.Command {
 	f.StringArrayVar(&o.overrides, "override", nil, "set key=value, as with kafka-server-start; may be repeated")
 	f.Var(f.Lookup("override").Value, "set", "alias of --override")
 	f.BoolVar(&o.check, "check", false, "check the configuration and exit")
-	f.BoolVar(&o.init, "init", false, "initialize a single-node cluster if this node belongs to none")
+	f.BoolVar(&o.init, "init", false, "initialize a single-node cluster, or the configured KRaft quorum, if this node belongs to no cluster")
 	f.BoolVar(&o.health, "health", false, "check that the running broker with this configuration is ready, and exit")
 	f.StringVar(&o.defaultLogDir, "default-log-dir", "", "data directory to use if no file, variable or flag sets log.dirs")
 	f.BoolVar(&o.listKeys, "list-keys", false, "print every key with its default and environment variable, and exit")
@@ -101,7 +103,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	if err != nil {
 		return err
 	}
-	from := sources{file: o.file, environ: os.Environ(), flags: cmd.Flags(), overrides: o.overrides, defaultLogDir: o.defaultLogDir, init: o.init}
+	from := sources{file: o.file, environ: os.Environ(), flags: cmd.Flags(), overrides: o.overrides, defaultLogDir: o.defaultLogDir, init: o.init || o.health}
 	c, err := from.configure()
 	if err != nil {
 		return cli.Usage(err)
@@ -113,7 +115,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 		fmt.Fprintln(cmd.OutOrStdout(), "the broker is ready")
 		return nil
 	}
-	if c.Init, err = from.mayInit(c, log); err != nil {
+	if c.Init, err = from.mayInit(&c, log); err != nil {
 		return cli.Usage(err)
 	}
 	c.Version = cli.BuildVersion(version)
@@ -140,6 +142,10 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	if o.stopWithStdin {
 		ctx = untilEnd(ctx, cmd.InOrStdin())
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	var topics sync.WaitGroup
+	defer func() { cancel(); topics.Wait() }()
+	topics.Go(func() { createStartupTopics(ctx, c, from.environ, log) })
 	return serve(ctx, c, log)
 }
 

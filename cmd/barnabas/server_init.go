@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 
+	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/node"
 	"github.com/barnabas-mq/barnabas/node/config"
 )
@@ -21,7 +21,9 @@ func (g *gathered) defaultHost(hostname string, upgraded bool) string {
 	if g.adopted {
 		return cmp.Or(g.site.Hostname(), hostname)
 	}
-	if g.init && !upgraded && !g.namesCluster() && containerID.MatchString(hostname) {
+	// Kafka's images advertise the generated name, which the other services of a Compose file resolve.
+	forKafka := !g.dir.Before03 && g.quorumKey()+g.get("zookeeper.connect") != ""
+	if g.init && !upgraded && !forKafka && !g.namesCluster() && containerID.MatchString(hostname) {
 		return "localhost"
 	}
 	return hostname
@@ -32,8 +34,9 @@ func (g *gathered) namesCluster() bool {
 	return g.get("barnabas.join")+g.get("barnabas.voters")+g.get("barnabas.token") != ""
 }
 
-// mayInit decides whether --init applies to the configuration c. The node checks its own data directory and the network.
-func (s sources) mayInit(c config.Config, log *slog.Logger) (bool, error) {
+// mayInit decides whether this node may initialize a cluster alone, and applies a KRaft quorum
+// setting to c. The node checks its own data directory and the network.
+func (s sources) mayInit(c *config.Config, log *slog.Logger) (bool, error) {
 	if !s.init {
 		return false, nil
 	}
@@ -53,33 +56,57 @@ func (s sources) mayInit(c config.Config, log *slog.Logger) (bool, error) {
 	if g.adopted {
 		return false, nil
 	}
+	founder := true
+	if key := g.quorumKey(); key != "" && !g.overridesQuorum() {
+		if founder, err = g.applyQuorum(c, s.environ); err != nil {
+			return false, err
+		}
+		if len(c.Voters)+len(c.Join) > 0 {
+			log.Info("--init: "+key+" specifies the cluster", "voter", len(c.Voters) > 0, "address", c.ClusterAdvertise)
+			return false, nil
+		}
+	}
 	if g.namesCluster() {
 		log.Info("--init does not apply: barnabas.join, barnabas.token or barnabas.voters specifies the cluster")
 		return false, nil
 	}
-	reason := g.initObstacle(c)
+	reason := g.initObstacle(*c, founder, s.environ)
 	if reason != "" {
 		log.Warn("--init does not apply", "reason", reason)
+	} else if g.get("zookeeper.connect") != "" && g.quorumKey() == "" && !exists {
+		log.Warn("--init: assuming that this is the only broker, because brokers do not find each other through zookeeper.connect; "+
+			"ZooKeeper clients must connect to this node instead", "for several brokers", listBrokers)
 	}
 	return reason == "", nil
 }
 
+const listBrokers = "set controller.quorum.voters=ID@host:7946,... on all of them before their first start"
+
+// looksLikeOnlyBroker reports whether a ZooKeeper-based configuration is that of a single
+// container. It accepts one explicit ID, so that at most one of several numbered brokers passes.
+func (g *gathered) looksLikeOnlyBroker(c config.Config, environ []string) bool {
+	for _, key := range []string{"default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor", "min.insync.replicas"} {
+		if cmp.Or(g.get(key), "1") != "1" {
+			return false
+		}
+	}
+	inContainer := getenv(environ, kafkaPrefix+"ZOOKEEPER_CONNECT")+getenv(environ, bitnamiPrefix+"ZOOKEEPER_CONNECT") != ""
+	return inContainer && len(g.items("zookeeper.connect")) == 1 && (c.NodeID == 1 || c.NodeID == id.NoBroker)
+}
+
 // initObstacle returns why initializing a cluster needs an operator's decision, or "".
-func (g *gathered) initObstacle(c config.Config) string {
-	const remedy = ", so there may be other brokers: remove it for a single broker, or run `barnabas cluster init` on the first and set barnabas.join on the others"
-	voters := g.get("controller.quorum.voters")
+func (g *gathered) initObstacle(c config.Config, founder bool, environ []string) string {
+	const manually = "run `barnabas cluster init` on the first and set barnabas.join on the others"
 	usableWithoutUsers := func(l config.Listener) bool {
 		return l.SASL == nil || len(l.SASL.Passwords) > 0 || l.SASL.Tokens != nil || l.SASL.Kerberos != nil
 	}
 	switch {
 	case c.Replace:
 		return "barnabas.replace is set: also set barnabas.join"
-	case g.get("zookeeper.connect") != "":
-		return "zookeeper.connect is set" + remedy
-	case g.get("controller.quorum.bootstrap.servers") != "":
-		return "controller.quorum.bootstrap.servers is set" + remedy
-	case voters != "" && (strings.Contains(voters, ",") || !strings.HasPrefix(voters, fmt.Sprintf("%d@", c.NodeID))):
-		return "controller.quorum.voters lists another node" + remedy
+	case !founder:
+		return g.quorumKey() + " lists other nodes, but this data directory was not created from it: if the cluster is new, start all nodes with empty directories, or " + manually
+	case g.quorumKey() == "" && g.get("zookeeper.connect") != "" && !g.looksLikeOnlyBroker(c, environ):
+		return "zookeeper.connect is set, so there may be other brokers: remove it for a single broker; for several, " + listBrokers + ", or " + manually
 	case !slices.ContainsFunc(c.Listeners, usableWithoutUsers):
 		return "all listeners require a SCRAM user: initialize a new cluster with `barnabas cluster init --user NAME`"
 	}

@@ -26,8 +26,9 @@ func TestInitAppliesOnlyToALoneNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		var log strings.Builder
-		got, err := s.mayInit(c, slog.New(slog.NewTextHandler(&log, nil)))
-		if err != nil || got != want || strings.Contains(log.String(), "does not apply") == want {
+		got, err := s.mayInit(&c, slog.New(slog.NewTextHandler(&log, nil)))
+		explained := strings.Contains(log.String(), "does not apply") || strings.Contains(log.String(), "specifies the cluster")
+		if err != nil || got != want || explained == want {
 			t.Errorf("%q: %t, %v, log %q", properties, got, err, log.String())
 		}
 	}
@@ -53,7 +54,7 @@ func TestInitRefusesToAbandonData(t *testing.T) {
 		s.init, s.defaultLogDir = true, byDefault
 		c, err := s.configure()
 		if err == nil {
-			_, err = s.mayInit(c, slog.New(slog.DiscardHandler))
+			_, err = s.mayInit(&c, slog.New(slog.DiscardHandler))
 		}
 		if err == nil || !strings.HasSuffix(err.Error(), "set log.dirs="+used) {
 			t.Errorf("%s: %v", logDirs, err)

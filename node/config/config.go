@@ -42,6 +42,9 @@ type Config struct {
 	Voters []Voter
 	// Init makes a node that belongs to no cluster initialize one (server --init). It must not be combined with Voters or Join.
 	Init bool
+	// InitWithoutCertificates makes a cluster that this node initializes accept nodes without a join
+	// token, unless Secret or Certificate is set.
+	InitWithoutCertificates bool
 	// Join holds cluster addresses (host:port) of nodes to join through.
 	Join []string
 	// Token lets a node without a certificate of its cluster ask for one.

@@ -13,6 +13,7 @@ const (
 	whyGo       = "threads are managed by the Go runtime"
 	whyNoZK     = "brokers do not connect to ZooKeeper: metadata is stored in the Raft log"
 	whyRaft     = "the Raft quorum is formed by `cluster init` and `--join`"
+	whyQuorum   = "used only by `server --init`, to form a new cluster"
 	whyInLog    = "offsets, groups and transactions are stored in the metadata log, not in a topic"
 	whyShare    = "share groups have no broker-wide bounds on their settings, and always use the simple assignor"
 	whyStreams  = "streams groups have no broker-wide bounds on their settings, and always use the sticky assignor"

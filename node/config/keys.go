@@ -289,8 +289,8 @@ var specs = []spec{
 
 	// Known and without meaning here.
 	{name: "zookeeper.connect", kind: kText, unmet: "only the chroot path is used; " + whyNoZK},
-	{name: "controller.quorum.voters", kind: kText, unmet: whyRaft},
-	{name: "controller.quorum.bootstrap.servers", kind: kText, unmet: whyRaft},
+	{name: "controller.quorum.voters", kind: kText, unmet: whyQuorum},
+	{name: "controller.quorum.bootstrap.servers", kind: kText, unmet: whyQuorum},
 	{name: "controller.listener.names", kind: kList, unmet: "controller listeners are not opened: nodes communicate over cluster.port"},
 	{name: "num.network.threads", kind: kText, unmet: whyGo},
 	{name: "num.io.threads", kind: kText, unmet: whyGo},

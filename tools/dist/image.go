@@ -30,12 +30,17 @@ func (r *release) image(t target, binary string) error {
 		return err
 	}
 	layer, err := pack(r.made, []entry{
+		// A new volume inherits the owner of its mount point. Kafka's images use /bitnami, /kafka and /var/lib/kafka.
+		{name: "bitnami/", mode: 0o750, owner: imageUser},
+		{name: "bitnami/kafka/", mode: 0o750, owner: imageUser},
+		{name: "bitnami/kafka/data/", mode: 0o750, owner: imageUser},
 		{name: "etc/", mode: 0o755},
 		{name: "etc/group", mode: 0o644, text: fmt.Appendf(nil, "root:x:0:\nbarnabas:x:%d:\n", imageUser)},
 		{name: "etc/passwd", mode: 0o644, text: fmt.Appendf(nil, "root:x:0:0:root:/:/sbin/nologin\nbarnabas:x:%d:%[1]d:barnabas:/var/lib/barnabas:/sbin/nologin\n", imageUser)},
 		{name: "etc/ssl/", mode: 0o755},
 		{name: "etc/ssl/certs/", mode: 0o755},
 		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, text: authorities()},
+		{name: "kafka/", mode: 0o750, owner: imageUser},
 		{name: "tmp/", mode: 0o1777},
 		{name: "usr/", mode: 0o755},
 		{name: "usr/bin/", mode: 0o755},
@@ -48,6 +53,8 @@ func (r *release) image(t target, binary string) error {
 		{name: "var/", mode: 0o755},
 		{name: "var/lib/", mode: 0o755},
 		{name: "var/lib/barnabas/", mode: 0o750, owner: imageUser},
+		{name: "var/lib/kafka/", mode: 0o750, owner: imageUser},
+		{name: "var/lib/kafka/data/", mode: 0o750, owner: imageUser},
 	})
 	if err != nil {
 		return err
