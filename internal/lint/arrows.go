@@ -137,7 +137,7 @@ var Only = map[string][]string{
 	"github.com/twmb/avro":                              {"console/schemas"},
 	"github.com/chromedp":                               {"integration"},
 	"github.com/go-zookeeper/zk":                        {"cli", "integration", "bench", "tools"},
-	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "internal/compare", "internal/mirror/source", "integration", "bench", "tools"},
+	"github.com/twmb/franz-go/pkg/kgo":                  {"cli", "cmd", "internal/compare", "internal/mirror/source", "integration", "bench", "tools"},
 	"github.com/twmb/franz-go/pkg/kadm":                 {"cli", "integration", "bench", "tools"},
 	"github.com/barnabas-mq/barnabas/internal/testtool": {"internal/testtool", "integration", "bench", "tools"},
 }
