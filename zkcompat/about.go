@@ -29,7 +29,7 @@ func (c *conn) countDescendants(r request) {
 	}
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, code }, func(b []byte) []byte { return jute.AppendInt(b, count) })
 	if code == jute.NoAuth {
-		c.deny(r.Op, path)
+		c.logDenied(r.Op, path)
 	}
 }
 
@@ -69,9 +69,9 @@ func (c *conn) listEphemerals(r request) {
 func (c *conn) whoAmI(r request) {
 	who := c.who.Load()
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, func(b []byte) []byte {
-		b = jute.AppendInt(b, int32(1+len(who.proven)))
+		b = jute.AppendInt(b, int32(1+len(who.authIDs)))
 		b = jute.AppendString(jute.AppendString(b, "ip"), who.Host)
-		for _, p := range who.proven {
+		for _, p := range who.authIDs {
 			user := p.ID
 			if p.Scheme == "digest" {
 				user, _, _ = strings.Cut(p.ID, ":")

@@ -13,10 +13,10 @@ import (
 // Access lists are checked for form, stored and shown. They are enforced: see ztree.View.May.
 
 // maxListBytes bounds a list: it is gone through for each request and each event.
-const maxListBytes = 16 << 10
+const maxACLBytes = 16 << 10
 
 // listBytes is what entries take in a frame.
-func listBytes(entries ...jute.ACL) (n int) {
+func aclBytes(entries ...jute.ACL) (n int) {
 	for _, a := range entries {
 		n += 12 + len(a.Scheme) + len(a.ID)
 	}
@@ -28,7 +28,7 @@ func fixACL(acl, proven []jute.ACL) ([]jute.ACL, bool) {
 	var out []jute.ACL
 	size := 0
 	add := func(a jute.ACL) {
-		size += listBytes(a)
+		size += aclBytes(a)
 		if !slices.Contains(out, a) {
 			out = append(out, a)
 		}
@@ -65,7 +65,7 @@ func fixACL(acl, proven []jute.ACL) ([]jute.ACL, bool) {
 		default:
 			return nil, false
 		}
-		if size > maxListBytes {
+		if size > maxACLBytes {
 			return nil, false
 		}
 	}

@@ -47,10 +47,10 @@ func (s *Server) CommandNames() []string { return slices.Sorted(maps.Keys(comman
 func longName(name string) string { return cmp.Or(longNames[name], name) }
 
 // mostListings is how many clients at a time are told all paths of some kind. One that is slow leaves a turn to the others.
-const mostListings = 2
+const maxListings = 2
 
 // inTurn calls answer unless ctx ends first. A few bytes may ask for all paths that there are, and the answer takes its memory until it is sent.
-func (s *Server) inTurn(ctx context.Context, command string, answer func()) {
+func (s *Server) limitListings(ctx context.Context, command string, answer func()) {
 	if command == "dump" || command == "watches" || command == "watches_by_path" {
 		select {
 		case s.listings <- struct{}{}:
@@ -65,7 +65,7 @@ func (s *Server) inTurn(ctx context.Context, command string, answer func()) {
 // Command answers a command of the admin server, which may also be called by its four-letter word. send shows the answer as JSON, in a bounded time.
 func (s *Server) Command(ctx context.Context, name string, send func(map[string]any)) {
 	name = longName(name)
-	s.inTurn(ctx, name, func() { send(s.command(name)) })
+	s.limitListings(ctx, name, func() { send(s.command(name)) })
 }
 
 func (s *Server) command(name string) map[string]any {
@@ -82,7 +82,7 @@ func (s *Server) command(name string) map[string]any {
 }
 
 // named has figures by their long names.
-func named(figures []figure) map[string]any {
+func named(figures []metric) map[string]any {
 	out := map[string]any{}
 	for _, f := range figures {
 		out[f.long] = f.value
@@ -102,7 +102,7 @@ func (s *Server) serverStats() map[string]any {
 func (s *Server) connections(brief bool) map[string]any {
 	plain, secure := []any{}, []any{}
 	s.eachConn(func(c *conn) {
-		one := named(c.figures(brief))
+		one := named(c.metrics(brief))
 		one["remote_socket_address"] = c.nc.RemoteAddr().String()
 		if who := c.who.Load(); who != nil && who.secure {
 			secure = append(secure, one)

@@ -41,11 +41,11 @@ type conn struct {
 	since    time.Time
 	readOnly bool // its session is this node's alone (readonly.go)
 
-	heard  atomic.Int64 // boot time, ns, of the last sign that the client lives
-	who    atomic.Pointer[identity]
-	asked  atomic.Bool           // for something else than to log in
-	judged atomic.Uint64         // by which access control lists Server.takeBack has looked at it
-	writes atomic.Pointer[Write] // what it waits for; the group coordinator may hold it for seconds
+	lastSeen    atomic.Int64 // boot time, ns, of the last sign that the client lives
+	who         atomic.Pointer[identity]
+	sentRequest atomic.Bool           // for something else than to log in
+	checkedACLs atomic.Uint64         // by which access control lists Server.takeBack has looked at it
+	activeWrite atomic.Pointer[Write] // what it waits for; the group coordinator may hold it for seconds
 
 	// Only drain touches these.
 	nonce  string          // of the login by DIGEST-MD5 that has begun
@@ -59,35 +59,35 @@ type conn struct {
 	armed [tables]map[string]struct{}
 	gone  bool
 
-	mu        sync.Mutex
-	cond      sync.Cond // queue or output shrank, or closed
-	queue     []request
-	queued    int // bytes
-	borrowed  int // of Server.borrowed
-	pending   int // of Server.pending: queued, and the request that waits for room there
-	out       []byte
-	spare     []byte
-	unsent    int           // bytes of out, of held, and of what is being written
-	took      time.Duration // boot time when the client last took something, or had nothing to take
-	held      []byte        // events that go behind the answer that is being made
-	answering bool
-	lease     lease.Session
-	traffic   traffic
-	zxid      id.ZXID // no reply carries a lower one
-	unheard   bool    // run waits, and reads no frame
-	draining  bool
-	flushing  bool
-	putting   bool // flush waits for the client, not for the leader
-	ending    bool // the head is a closeSession: its reply is still to be sent
-	last      bool // nothing may be appended any more; close when out is sent
-	closed    bool
-	wg        sync.WaitGroup // drain and flush
+	mu           sync.Mutex
+	cond         sync.Cond // queue or output shrank, or closed
+	queue        []request
+	queued       int // bytes
+	borrowed     int // of Server.borrowed
+	pending      int // of Server.pending: queued, and the request that waits for room there
+	out          []byte
+	spare        []byte
+	unsent       int           // bytes of out, of held, and of what is being written
+	lastProgress time.Duration // boot time when the client last took something, or had nothing to take
+	held         []byte        // events that go behind the answer that is being made
+	answering    bool
+	lease        lease.Session
+	traffic      traffic
+	zxid         id.ZXID // no reply carries a lower one
+	readPaused   bool    // run waits, and reads no frame
+	draining     bool
+	flushing     bool
+	writing      bool // flush waits for the client, not for the leader
+	ending       bool // the head is a closeSession: its reply is still to be sent
+	finishing    bool // nothing may be appended any more; close when out is sent
+	closed       bool
+	wg           sync.WaitGroup // drain and flush
 }
 
 type request struct {
 	jute.RequestHeader
-	body []byte
-	came time.Duration // boot time
+	body     []byte
+	received time.Duration // boot time
 }
 
 // size is about what a request takes of memory while it waits.
@@ -108,29 +108,29 @@ func (c *conn) reader() ztree.Observer {
 }
 
 // ending is why this side ended a connection. A quiet one is no news.
-type ending struct {
+type closeReason struct {
 	why   string
 	quiet bool
 }
 
-func (e *ending) Error() string { return e.why }
+func (e *closeReason) Error() string { return e.why }
 
 // run is the life of the connection.
 func (c *conn) run() {
 	err := c.serve()
-	c.note(err, context.Cause(c.ctx))
+	c.logClose(err, context.Cause(c.ctx))
 	c.kill("closed by the client")
 	c.wg.Wait()
 	c.s.borrowed.Add(int64(-c.borrowed))
 	c.s.unbind(c)
-	c.s.judgeParting(c)
+	c.s.authorizeOnClose(c)
 }
 
 // note logs the end of the connection, in one line: err is what its reader met, ours why this side ended it.
-func (c *conn) note(err, ours error) {
+func (c *conn) logClose(err, ours error) {
 	level, reason := slog.LevelWarn, err
-	k := fault{host: hostOf(c.nc), session: c.caller.Session != 0}
-	var e *ending
+	k := logKey{host: hostOf(c.nc), session: c.caller.Session != 0}
+	var e *closeReason
 	switch {
 	case errors.As(ours, &e) && e.quiet, errors.Is(ours, context.Canceled):
 		return
@@ -141,7 +141,7 @@ func (c *conn) note(err, ours error) {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		level, k.why = slog.LevelDebug, "left"
 	}
-	c.s.say(level, k, "connection ended", "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "reason", reason)
+	c.s.logLimited(level, k, "connection ended", "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "reason", reason)
 }
 
 // hostOf is the other end's address without its port.
@@ -176,7 +176,7 @@ func (c *conn) serve() error {
 		return err
 	}
 	deadline.Stop()
-	c.keepPlace()
+	c.markActive()
 	if ok, err := c.handshake(body); !ok || err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (c *conn) serve() error {
 }
 
 // keepPlace says that a frame is whole. Who has sent less gives way when there are too many connections.
-func (c *conn) keepPlace() {
+func (c *conn) markActive() {
 	if place, ok := c.nc.(interface{ Asked() }); ok {
 		place.Asked()
 	}
@@ -204,9 +204,9 @@ func (c *conn) keepPlace() {
 
 // receive takes one frame: pings are answered here, everything else waits its turn.
 func (c *conn) receive(body []byte) error {
-	c.keepPlace()
+	c.markActive()
 	now := c.s.cfg.Clock.Boot()
-	c.heard.Store(int64(now))
+	c.lastSeen.Store(int64(now))
 	c.s.stats.received.Add(1)
 	c.mu.Lock()
 	c.traffic.received++
@@ -217,13 +217,13 @@ func (c *conn) receive(body []byte) error {
 		return fmt.Errorf("request of %d bytes has an incomplete header: %w", len(body), err)
 	}
 	if h.Op == jute.OpPing {
-		if !c.readOnly && !c.s.leaderHears(c, c.timeout/3) {
+		if !c.readOnly && !c.s.leaderAcked(c, c.timeout/3) {
 			return errors.New("cannot respond to a ping: this node has no contact with the Raft leader")
 		}
 		if !lasts {
 			return errors.New("ping arrived too late to guarantee the session; the client must reconnect")
 		}
-		if c.room() {
+		if c.awaitOutputSpace() {
 			c.replyToPing()
 		}
 		return nil
@@ -233,7 +233,7 @@ func (c *conn) receive(body []byte) error {
 }
 
 // room waits until the client has read enough of what it was sent; false if the connection ended.
-func (c *conn) room() bool {
+func (c *conn) awaitOutputSpace() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pauseLocked(func() bool { return c.unsent-len(c.held) > c.s.cfg.MaxOutput })
@@ -244,7 +244,7 @@ func (c *conn) room() bool {
 // renewed, and the connection ends while a third of the timeout is left: a client that lives connects again.
 func (c *conn) pauseLocked(full func() bool) {
 	for !c.closed && full() {
-		left := time.Duration(c.heard.Load()) + c.timeout*2/3 - c.s.cfg.Clock.Boot()
+		left := time.Duration(c.lastSeen.Load()) + c.timeout*2/3 - c.s.cfg.Clock.Boot()
 		if left <= 0 {
 			c.mu.Unlock()
 			c.kill("request or response backlog blocked reads for two thirds of the session timeout")
@@ -256,9 +256,9 @@ func (c *conn) pauseLocked(full func() bool) {
 			defer c.mu.Unlock()
 			c.cond.Broadcast()
 		})
-		c.unheard = true
+		c.readPaused = true
 		c.cond.Wait()
-		c.unheard = false
+		c.readPaused = false
 		alarm.Stop()
 	}
 }
@@ -266,14 +266,14 @@ func (c *conn) pauseLocked(full func() bool) {
 // enqueue adds a request, waiting while the queue is full.
 func (c *conn) enqueue(r request) {
 	c.mu.Lock()
-	c.pendLocked(r.size())
+	c.addPendingLocked(r.size())
 	c.mu.Unlock()
 	c.s.shedRequests()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pauseLocked(func() bool { return len(c.queue) > 0 && !c.borrowLocked(c.queued+r.size()) })
-	if c.closed || c.last {
-		c.pendLocked(-r.size())
+	if c.closed || c.finishing {
+		c.addPendingLocked(-r.size())
 		return
 	}
 	c.queue = append(c.queue, r)
@@ -285,7 +285,7 @@ func (c *conn) enqueue(r request) {
 }
 
 // pendLocked counts requests that are not answered. A connection that has ended has none.
-func (c *conn) pendLocked(more int) {
+func (c *conn) addPendingLocked(more int) {
 	if !c.closed {
 		c.pending += more
 		c.s.pending.Add(int64(more))
@@ -318,7 +318,7 @@ func (c *conn) drain() {
 		for !c.closed && c.unsent > c.s.cfg.MaxOutput {
 			c.cond.Wait()
 		}
-		if c.closed || c.last || len(c.queue) == 0 || c.ctx.Err() != nil {
+		if c.closed || c.finishing || len(c.queue) == 0 || c.ctx.Err() != nil {
 			c.draining = false
 			c.queue = nil
 			c.mu.Unlock()
@@ -352,17 +352,17 @@ func (c *conn) dequeue(n int) {
 	}
 	for i := range n {
 		r := &c.queue[i]
-		c.traffic.done(r, boot-r.came, now)
+		c.traffic.done(r, boot-r.received, now)
 		c.queued -= r.size()
-		c.pendLocked(-r.size())
+		c.addPendingLocked(-r.size())
 	}
 	clear(c.queue[:n])
 	c.queue = c.queue[n:]
 	if c.borrowed > 0 {
 		c.borrowLocked(c.queued)
 	}
-	if c.unheard { // a large request waits for room: each answer before it renews the session
-		c.heard.Store(int64(boot))
+	if c.readPaused { // a large request waits for room: each answer before it renews the session
+		c.lastSeen.Store(int64(boot))
 	}
 	c.cond.Broadcast()
 }
@@ -376,23 +376,23 @@ func (c *conn) awaitLarge() {
 }
 
 // mostEvents is how many times MaxOutput may wait to be sent when one more event comes: persistent watches tell on, whether the client asks for more or not.
-const mostEvents = 64
+const eventBacklogFactor = 64
 
 // event appends an event's frame. Gate held.
 func (c *conn) event(frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.closed || c.last:
-	case c.unsent > mostEvents*c.s.cfg.MaxOutput:
-		c.last = true
+	case c.closed || c.finishing:
+	case c.unsent > eventBacklogFactor*c.s.cfg.MaxOutput:
+		c.finishing = true
 		c.wakeLocked()
-		c.cancel(&ending{why: fmt.Sprintf("slow client: %d bytes of responses and watch events are unread", c.unsent)})
+		c.cancel(&closeReason{why: fmt.Sprintf("slow client: %d bytes of responses and watch events are unread", c.unsent)})
 	case c.answering:
 		c.held = append(c.held, frame...)
-		c.countLocked(len(frame))
+		c.addUnsentLocked(len(frame))
 	default:
-		c.saidLocked(append(c.out, frame...))
+		c.setOutputLocked(append(c.out, frame...))
 	}
 }
 
@@ -414,7 +414,7 @@ func (c *conn) replyAt(zxid id.ZXID, head func(Tree) (int32, jute.Code), body fu
 	xid, code := head(c.s.tree)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.closed && !c.last {
+	if !c.closed && !c.finishing {
 		c.frameLocked(cmp.Or(zxid, c.s.tree.Zxid()), xid, code, body)
 	}
 }
@@ -449,12 +449,12 @@ func (c *conn) answer(begin func(Tree) (int32, jute.Code), body func(Tree, []byt
 	defer c.mu.Unlock()
 	held := c.held
 	c.answering, c.held = false, nil
-	if c.closed || c.last {
+	if c.closed || c.finishing {
 		return
 	}
-	c.countLocked(-len(held))
+	c.addUnsentLocked(-len(held))
 	c.frameLocked(t.Zxid(), xid, code, func(b []byte) []byte { return append(b, made...) })
-	c.saidLocked(append(c.out, held...))
+	c.setOutputLocked(append(c.out, held...))
 }
 
 func (c *conn) frameLocked(zxid id.ZXID, xid int32, code jute.Code, body func([]byte) []byte) {
@@ -466,35 +466,35 @@ func (c *conn) frameLocked(zxid id.ZXID, xid int32, code jute.Code, body func([]
 	}
 	c.s.stats.sent.Add(1)
 	c.traffic.sent, c.traffic.zxid = c.traffic.sent+1, int64(c.zxid)
-	c.saidLocked(jute.EndFrame(b, start))
+	c.setOutputLocked(jute.EndFrame(b, start))
 }
 
 // saidLocked has the client sent what out has become.
-func (c *conn) saidLocked(out []byte) {
-	c.countLocked(len(out) - len(c.out))
+func (c *conn) setOutputLocked(out []byte) {
+	c.addUnsentLocked(len(out) - len(c.out))
 	c.out = out
 	c.wakeLocked()
 }
 
 // countLocked keeps in mind what the client has still to take.
-func (c *conn) countLocked(more int) {
+func (c *conn) addUnsentLocked(more int) {
 	if c.unsent == 0 {
-		c.took = c.s.cfg.Clock.Boot()
+		c.lastProgress = c.s.cfg.Clock.Boot()
 	}
 	c.unsent += more
 	if c.s.unsent.Add(int64(more)) > int64(c.s.cfg.MaxUnsent) {
 		select {
-		case c.s.crowded <- struct{}{}:
+		case c.s.outputFull <- struct{}{}:
 		default:
 		}
 	}
 }
 
 // lastWord sends b, which is all that the client is ever told, and then closes.
-func (c *conn) lastWord(b []byte) {
+func (c *conn) sendAndClose(b []byte) {
 	c.mu.Lock()
 	if !c.closed {
-		c.saidLocked(b)
+		c.setOutputLocked(b)
 		c.finishLocked()
 	}
 	c.mu.Unlock()
@@ -502,12 +502,12 @@ func (c *conn) lastWord(b []byte) {
 }
 
 // lastWordTimeout bounds how long a client may take to read what it is told before its connection is closed.
-const lastWordTimeout = 5 * time.Second
+const finalWriteTimeout = 5 * time.Second
 
 // finishLocked lets nothing more be appended and closes when all is sent.
 func (c *conn) finishLocked() {
-	c.last = true
-	_ = c.nc.SetWriteDeadline(time.Now().Add(lastWordTimeout))
+	c.finishing = true
+	_ = c.nc.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
 	c.wakeLocked()
 }
 
@@ -517,7 +517,7 @@ func (c *conn) sessionEnded() {
 	defer c.mu.Unlock()
 	if !c.ending && !c.closed {
 		c.finishLocked()
-		c.cancel(&ending{why: "session expired"})
+		c.cancel(&closeReason{why: "session expired"})
 	}
 }
 
@@ -531,13 +531,13 @@ func (c *conn) wakeLocked() {
 // awaitLeaderLocked waits while the leader does not hear from this node: an answer tells the client that its session lasts.
 // An answered report that was sent after this call ends the wait, however long it took: it has named the session. False if the connection ended.
 func (c *conn) awaitLeaderLocked() bool {
-	if c.last || c.readOnly || c.s.leaderHears(c, lease.AnswersFor) {
+	if c.finishing || c.readOnly || c.s.leaderAcked(c, lease.AnswersFor) {
 		return true
 	}
 	for made := c.s.cfg.Clock.Boot(); !c.closed; {
 		ack := *c.s.acks.Load()
-		reported := time.Duration(c.s.acked.Load()) >= made && c.s.leaderHears(c, c.timeout/3)
-		if reported || c.last || c.s.leaderHears(c, lease.AnswersFor) {
+		reported := time.Duration(c.s.acked.Load()) >= made && c.s.leaderAcked(c, c.timeout/3)
+		if reported || c.finishing || c.s.leaderAcked(c, lease.AnswersFor) {
 			return true
 		}
 		c.mu.Unlock()
@@ -563,9 +563,9 @@ func (c *conn) flush() {
 		c.mu.Unlock()
 		err := c.put(b)
 		c.mu.Lock()
-		c.putting = false
+		c.writing = false
 		if !c.closed {
-			c.countLocked(-len(b))
+			c.addUnsentLocked(-len(b))
 		}
 		if cap(b) > 16<<10 {
 			b = nil // an idle connection keeps no large buffer
@@ -580,28 +580,28 @@ func (c *conn) flush() {
 		}
 	}
 	c.flushing = false
-	end := c.last
+	end := c.finishing
 	c.mu.Unlock()
 	if end {
-		c.end(&ending{why: "last response sent", quiet: true})
+		c.end(&closeReason{why: "last response sent", quiet: true})
 	}
 }
 
 // stretch is what a client has to take at a time, so that a slow one lives.
-const stretch = 64 << 10
+const writeChunk = 64 << 10
 
 func (c *conn) put(b []byte) error {
 	for len(b) > 0 {
 		c.mu.Lock()
-		c.took, c.putting = c.s.cfg.Clock.Boot(), true
-		if c.unheard && c.unsent > c.s.cfg.MaxOutput { // a dead client's socket takes little, but not so much for long
-			c.heard.Store(int64(c.took))
+		c.lastProgress, c.writing = c.s.cfg.Clock.Boot(), true
+		if c.readPaused && c.unsent > c.s.cfg.MaxOutput { // a dead client's socket takes little, but not so much for long
+			c.lastSeen.Store(int64(c.lastProgress))
 		}
-		if !c.last { // else it has its last moment
+		if !c.finishing { // else it has its last moment
 			_ = c.nc.SetWriteDeadline(time.Now().Add(c.s.cfg.TakeTimeout))
 		}
 		c.mu.Unlock()
-		n, err := c.nc.Write(b[:min(len(b), stretch)])
+		n, err := c.nc.Write(b[:min(len(b), writeChunk)])
 		if err != nil {
 			return err
 		}
@@ -611,18 +611,18 @@ func (c *conn) put(b []byte) error {
 }
 
 // kill ends the connection now. The first reason stays.
-func (c *conn) kill(why string) { c.end(&ending{why: why}) }
+func (c *conn) kill(why string) { c.end(&closeReason{why: why}) }
 
-func (c *conn) end(why *ending) {
+func (c *conn) end(why *closeReason) {
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
 		return
 	}
-	c.pendLocked(-c.pending)
+	c.addPendingLocked(-c.pending)
 	clear(c.queue[min(1, len(c.queue)):]) // drain may be busy with the first for long
 	c.closed = true
-	c.countLocked(-c.unsent)
+	c.addUnsentLocked(-c.unsent)
 	c.out = nil
 	c.cond.Broadcast()
 	c.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 // execute answers one request; it returns when the reply has been appended or the connection is over.
 func (c *conn) execute(r request) {
 	if _, known := accesses[r.Op]; !known {
-		c.unserved(r)
+		c.unimplemented(r)
 		return
 	}
 	if c.lacksSASL() && r.Op != jute.OpSASL && r.Op != jute.OpAuth && r.Op != jute.OpClose {
@@ -22,11 +22,11 @@ func (c *conn) execute(r request) {
 		return
 	}
 	if r.Op != jute.OpSASL && r.Op != jute.OpAuth {
-		c.asked.Store(true)
+		c.sentRequest.Store(true)
 	}
 	switch r.Op {
 	case jute.OpExists, jute.OpGetData, jute.OpGetChildren, jute.OpGetChildren2, jute.OpGetACL:
-		if c.slow() {
+		if c.throttleRead() {
 			c.read(r)
 		}
 	case jute.OpCreate, jute.OpCreate2, jute.OpDelete, jute.OpSetData, jute.OpSetACL, jute.OpContainer, jute.OpCreateTTL, jute.OpDropUnowned, jute.OpRaiseCounter:
@@ -36,7 +36,7 @@ func (c *conn) execute(r request) {
 	case jute.OpMultiRead:
 		multi{c, r}.read()
 	case jute.OpDescendants:
-		if c.slow() {
+		if c.throttleRead() {
 			c.countDescendants(r)
 		}
 	case jute.OpEphemerals:
@@ -60,22 +60,22 @@ func (c *conn) execute(r request) {
 	case jute.OpAuth:
 		c.authenticate(r)
 	case jute.OpSASL:
-		c.logIn(r)
+		c.saslStep(r)
 	case jute.OpClose:
 		c.closeSession(r)
 	default:
-		c.unserved(r)
+		c.unimplemented(r)
 	}
 }
 
-func (c *conn) unserved(r request) {
+func (c *conn) unimplemented(r request) {
 	c.warn("unsupported operation", "op", r.Op)
 	c.reply(r.Xid, jute.Unimplemented)
 }
 
 // warn logs about this client.
 func (c *conn) warn(what string, args ...any) {
-	c.s.say(slog.LevelWarn, fault{host: hostOf(c.nc), why: what}, what, append(args, "remote", c.nc.RemoteAddr(), "session", c.sessionName())...)
+	c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: what}, what, append(args, "remote", c.nc.RemoteAddr(), "session", c.sessionName())...)
 }
 
 // malformed answers a request whose body could not be read, as ZooKeeper does.
@@ -86,7 +86,7 @@ func (c *conn) malformed(r request, err error) {
 
 // settled waits until this node's tree has a write's index. Without a certain outcome the connection is closed: the
 // client then knows that it does not know (CONNECTIONLOSS), which an error reply would deny.
-func (c *conn) settled(r request, res Result, err error) bool {
+func (c *conn) awaitApplied(r request, res Result, err error) bool {
 	if err == nil {
 		err = c.s.awaitIndex(c.ctx, res.Index)
 	}
@@ -112,7 +112,7 @@ func (c *conn) sync(r request) {
 		return
 	}
 	index, err := c.s.cfg.Backend.Sync(c.ctx)
-	if !c.settled(r, Result{Index: index}, err) {
+	if !c.awaitApplied(r, Result{Index: index}, err) {
 		return
 	}
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, req.Append)
@@ -125,7 +125,7 @@ func (c *conn) closeSession(r request) {
 		if errors.Is(err, ErrSessionGone) {
 			err = nil // somebody was faster; the client gets what it asked for
 		}
-		if !c.settled(r, res, err) {
+		if !c.awaitApplied(r, res, err) {
 			return
 		}
 	}

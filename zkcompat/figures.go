@@ -13,7 +13,7 @@ import (
 )
 
 // figure is something that monitoring reads: by a four-letter word under its short name, at the admin port under its long one.
-type figure struct {
+type metric struct {
 	short, long string
 	value       any
 }
@@ -23,11 +23,11 @@ type hex int64
 
 func (h hex) String() string { return fmt.Sprintf("0x%x", uint64(h)) }
 
-func (s *Server) monitor() []figure {
+func (s *Server) monitor() []metric {
 	st, v := s.Stats(), s.published().State()
 	mode := s.mode(v)
-	var out []figure
-	add := func(name string, value any) { out = append(out, figure{name, name, value}) }
+	var out []metric
+	add := func(name string, value any) { out = append(out, metric{name, name, value}) }
 	add("version", zooKeeperVersion)
 	add("server_state", mode)
 	add("min_latency", st.Fastest.Milliseconds())
@@ -75,7 +75,7 @@ func (s *Server) pendingSyncs() (n int) {
 }
 
 // settings are those of ZooKeeper's configuration that mean something here.
-func (s *Server) settings() []figure {
+func (s *Server) settings() []metric {
 	s.conns.Lock()
 	port := s.conns.port
 	s.conns.Unlock()
@@ -83,7 +83,7 @@ func (s *Server) settings() []figure {
 	if s.cfg.Self != nil {
 		self = s.cfg.Self()
 	}
-	return []figure{
+	return []metric{
 		{"clientPort", "client_port", json.Number(port)},
 		{"dataDir", "data_dir", s.cfg.DataDir},
 		{"dataLogDir", "data_log_dir", s.cfg.DataDir},
@@ -95,7 +95,7 @@ func (s *Server) settings() []figure {
 	}
 }
 
-func environment() (out []figure) {
+func environment() (out []metric) {
 	host, _ := os.Hostname()
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)
@@ -103,7 +103,7 @@ func environment() (out []figure) {
 		{"zookeeper.version", zooKeeperVersion}, {"host.name", host}, {"java.version", "<NA>"}, {"os.name", runtime.GOOS}, {"os.arch", runtime.GOARCH},
 		{"os.memory.free", fmt.Sprintf("%dMB", (mem.Sys-mem.HeapInuse)>>20)}, {"os.memory.total", fmt.Sprintf("%dMB", mem.Sys>>20)},
 	} {
-		out = append(out, figure{f[0], f[0], f[1]})
+		out = append(out, metric{f[0], f[0], f[1]})
 	}
 	return out
 }

@@ -62,7 +62,7 @@ var words = map[string]func(s *Server, c *conn, b *bytes.Buffer){
 }
 
 // usualWords are those that are answered when nobody has said which: wchc and wchp make a long answer of many watches.
-var usualWords = []string{"conf", "cons", "crst", "dump", "envi", "isro", "mntr", "ruok", "srst", "srvr", "stat", "wchs"}
+var defaultWords = []string{"conf", "cons", "crst", "dump", "envi", "isro", "mntr", "ruok", "srst", "srvr", "stat", "wchs"}
 
 // word answers a four-letter word, which stands where a frame's length would; false: it is none.
 func (s *Server) word(c *conn, first uint32) bool {
@@ -73,25 +73,25 @@ func (s *Server) word(c *conn, first uint32) bool {
 	}
 	allowed := name == "srvr" || slices.Contains(s.cfg.Words, name) || slices.Contains(s.cfg.Words, "*") // zkServer.sh needs srvr
 	if say == nil || !allowed {
-		c.lastWord([]byte(name + " is not executed because it is not in the whitelist.\n"))
+		c.sendAndClose([]byte(name + " is not executed because it is not in the whitelist.\n"))
 		return true
 	}
-	if need, lacks := c.lacksForWord(name); lacks {
+	if need, lacks := c.missingWordPermission(name); lacks {
 		who := c.who.Load()
-		s.say(slog.LevelWarn, fault{host: who.Host, why: "denied " + name}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(), "word", name, "needs", need)
-		c.lastWord(fmt.Appendf(nil, "%s is not executed because %s lacks the permission %v.\n", name, who.Principal, need))
+		s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + name}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(), "word", name, "needs", need)
+		c.sendAndClose(fmt.Appendf(nil, "%s is not executed because %s lacks the permission %v.\n", name, who.Principal, need))
 		return true
 	}
-	s.inTurn(c.ctx, longName(name), func() {
+	s.limitListings(c.ctx, longName(name), func() {
 		var b bytes.Buffer
 		say(s, c, &b)
-		c.lastWord(b.Bytes())
+		c.sendAndClose(b.Bytes())
 	})
 	return true
 }
 
 // lacksForWord is the right that a word needs, if the client has it not. Health and figures are for everybody, as at the admin port.
-func (c *conn) lacksForWord(name string) (need acl.Need, lacks bool) {
+func (c *conn) missingWordPermission(name string) (need acl.Need, lacks bool) {
 	switch name {
 	case "ruok", "isro", "srvr", "mntr":
 		return need, false
@@ -188,7 +188,7 @@ func brokerEphemerals(v *state.View) map[id.SessionID][]string {
 	return owners
 }
 
-func writeLines(b *bytes.Buffer, figures []figure) {
+func writeLines(b *bytes.Buffer, figures []metric) {
 	for _, f := range figures {
 		fmt.Fprintf(b, "%s=%v\n", f.short, f.value)
 	}

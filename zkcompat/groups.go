@@ -38,7 +38,7 @@ func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result
 		return Result{}, nil
 	}
 	plan.Command = &statepb.Command{Body: &statepb.Command_Multi{Multi: &statepb.Multi{Parts: []*statepb.Command{plan.Command}}}}
-	r, err := b.carryOut(ctx, c, plan)
+	r, err := b.submit(ctx, c, plan)
 	if err != nil {
 		return Result{}, err
 	}

@@ -37,7 +37,7 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	}
 	switch {
 	case errors.Is(err, ErrSessionGone):
-		c.s.say(slog.LevelInfo, fault{host: hostOf(c.nc), why: "gone"}, "client reconnected with an expired or unknown session", "remote", c.nc.RemoteAddr(),
+		c.s.logLimited(slog.LevelInfo, logKey{host: hostOf(c.nc), why: "gone"}, "client reconnected with an expired or unknown session", "remote", c.nc.RemoteAddr(),
 			"session", fmt.Sprintf("0x%x", uint64(req.SessionID)))
 		c.refuse(&req)
 		return false, nil
@@ -48,7 +48,7 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	c.caller, c.timeout = session.Caller, session.Timeout
 	c.lease = lease.NewSession(c.timeout, c.attached)
 	c.mu.Unlock()
-	c.heard.Store(int64(c.s.cfg.Clock.Boot()))
+	c.lastSeen.Store(int64(c.s.cfg.Clock.Boot()))
 	resp := jute.ConnectResponse{TimeoutMs: int32(session.Timeout.Milliseconds()), SessionID: int64(session.Session),
 		Password: session.Password, HasReadOnly: req.HasReadOnly}
 	if !c.s.bind(c, func() { c.event(frame(resp.Append)) }) {
@@ -97,8 +97,8 @@ func (c *conn) attach(ctx context.Context, req *jute.ConnectRequest) (Session, e
 	if req.SessionID == 0 {
 		return c.s.cfg.Backend.OpenSession(ctx, timeout, host)
 	}
-	if c.s.escapes.tooMany(id.SessionID(req.SessionID)) {
-		return Session{}, fmt.Errorf("not renewing session 0x%x: its last %d connections were not authorized for its ephemeral znodes", uint64(req.SessionID), mostEscapes)
+	if c.s.unauthorized.tooMany(id.SessionID(req.SessionID)) {
+		return Session{}, fmt.Errorf("not renewing session 0x%x: its last %d connections were not authorized for its ephemeral znodes", uint64(req.SessionID), maxUnauthorizedConns)
 	}
 	return c.s.cfg.Backend.AttachSession(ctx, id.SessionID(req.SessionID), req.Password, timeout, host)
 }
@@ -106,7 +106,7 @@ func (c *conn) attach(ctx context.Context, req *jute.ConnectRequest) (Session, e
 // refuse says that the session is over, and closes.
 func (c *conn) refuse(req *jute.ConnectRequest) {
 	resp := jute.ConnectResponse{Password: make([]byte, 16), HasReadOnly: req.HasReadOnly}
-	c.lastWord(frame(resp.Append))
+	c.sendAndClose(frame(resp.Append))
 }
 
 func frame(body func([]byte) []byte) []byte {

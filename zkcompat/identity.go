@@ -22,13 +22,13 @@ import (
 // identity is who a connection's client is. What it proves makes a new one.
 type identity struct {
 	acl.Client            // to Kafka's access control lists
-	proven     []jute.ACL // to the lists of znodes, without permissions
+	authIDs    []jute.ACL // to the lists of znodes, without permissions
 	secure     bool       // with TLS
 	super      bool       // it has proven Config.SuperDigest
 }
 
 const (
-	maxProven     = 100 // bounds what one client may prove
+	maxAuthIDs    = 100 // bounds what one client may prove
 	maxDigestName = 512 // bytes: anybody may prove any name by addauth
 )
 
@@ -43,7 +43,7 @@ func (c *conn) identify() error {
 			if err != nil {
 				return err
 			}
-			who.Principal, who.proven = "User:"+name, []jute.ACL{{Scheme: "x509", ID: authorizer.DistinguishedName(shown[0].RawSubject)}}
+			who.Principal, who.authIDs = "User:"+name, []jute.ACL{{Scheme: "x509", ID: authorizer.DistinguishedName(shown[0].RawSubject)}}
 		}
 	}
 	c.who.Store(who)
@@ -51,26 +51,26 @@ func (c *conn) identify() error {
 }
 
 // prove adds what the client has proven. Only drain calls it.
-func (c *conn) prove(principal string, known jute.ACL) {
+func (c *conn) addAuthID(principal string, known jute.ACL) {
 	who := *c.who.Load()
 	who.Principal = principal
 	who.super = who.super || known.Scheme == "digest" && subtle.ConstantTimeCompare([]byte(known.ID), []byte(c.s.cfg.SuperDigest)) == 1
-	if !slices.Contains(who.proven, known) && len(who.proven) < maxProven {
-		who.proven = append(slices.Clone(who.proven), known)
+	if !slices.Contains(who.authIDs, known) && len(who.authIDs) < maxAuthIDs {
+		who.authIDs = append(slices.Clone(who.authIDs), known)
 	}
 	c.who.Store(&who)
-	c.judged.Store(0)
+	c.checkedACLs.Store(0)
 }
 
 // means says whether an entry of a node's list is for the client.
-func (i *identity) means(e ztree.ACL) bool {
+func (i *identity) matches(e ztree.ACL) bool {
 	switch e.Scheme {
 	case "world":
 		return true
 	case "ip":
 		return inNet(i.Host, e.ID)
 	}
-	return slices.Contains(i.proven, jute.ACL{Scheme: e.Scheme, ID: e.ID})
+	return slices.Contains(i.authIDs, jute.ACL{Scheme: e.Scheme, ID: e.ID})
 }
 
 // inNet says whether an address is another, or in a net such as 10.0.0.0/8.
@@ -102,25 +102,25 @@ func (c *conn) authenticate(r request) {
 			return
 		}
 		sum := sha1.Sum(req.Auth)
-		c.prove(c.who.Load().Principal, jute.ACL{Scheme: "digest", ID: user + ":" + base64.StdEncoding.EncodeToString(sum[:])})
+		c.addAuthID(c.who.Load().Principal, jute.ACL{Scheme: "digest", ID: user + ":" + base64.StdEncoding.EncodeToString(sum[:])})
 	case "world", "ip":
 	default:
 		c.warn("unknown authentication scheme", "scheme", req.Scheme)
-		c.refuseLogin(r)
+		c.rejectAuth(r)
 		return
 	}
 	c.reply(r.Xid, jute.OK)
 }
 
 // logIn is SASL's. Who has a ticket of Kerberos begins with it. For DIGEST-MD5 an empty token asks for a challenge, and the next one answers it.
-func (c *conn) logIn(r request) {
+func (c *conn) saslStep(r request) {
 	var token jute.Token
 	if err := token.Decode(r.body); err != nil {
 		c.malformed(r, err)
 		return
 	}
 	if c.ticket != nil || c.s.cfg.Kerberos != nil && c.nonce == "" && len(token.Bytes) > 0 {
-		c.showTicket(r, token)
+		c.kerberosStep(r, token)
 		return
 	}
 	if len(c.s.cfg.Users) == 0 {
@@ -141,13 +141,13 @@ func (c *conn) logIn(r request) {
 		c.loginFailed(r, user, err)
 		return
 	}
-	c.prove("User:"+user, jute.ACL{Scheme: "sasl", ID: user})
+	c.addAuthID("User:"+user, jute.ACL{Scheme: "sasl", ID: user})
 	token.Bytes = proof
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 }
 
 // showTicket is one step of a login by Kerberos. The lists of znodes have whole principals, as in ZooKeeper.
-func (c *conn) showTicket(r request, token jute.Token) {
+func (c *conn) kerberosStep(r request, token jute.Token) {
 	if c.ticket == nil {
 		c.ticket = c.s.cfg.Kerberos.Login(c.nc.RemoteAddr().String())
 	}
@@ -158,7 +158,7 @@ func (c *conn) showTicket(r request, token jute.Token) {
 	}
 	if client.User != "" {
 		c.ticket = nil
-		c.prove("User:"+client.User, jute.ACL{Scheme: "sasl", ID: client.Principal})
+		c.addAuthID("User:"+client.User, jute.ACL{Scheme: "sasl", ID: client.Principal})
 	}
 	token.Bytes = answer
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
@@ -168,12 +168,12 @@ func (c *conn) loginFailed(r request, user string, err error) {
 	if _, known := c.s.cfg.Users[user]; !known {
 		user = "" // it may be a password
 	}
-	c.s.say(slog.LevelWarn, fault{host: hostOf(c.nc), why: "login"}, "authentication failed", "user", clip(user), "error", err, "remote", c.nc.RemoteAddr())
-	c.refuseLogin(r)
+	c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: "login"}, "authentication failed", "user", clip(user), "error", err, "remote", c.nc.RemoteAddr())
+	c.rejectAuth(r)
 }
 
 // refuseLogin says so, and closes: a client that thinks it is somebody must not go on as nobody.
-func (c *conn) refuseLogin(r request) {
+func (c *conn) rejectAuth(r request) {
 	var body func([]byte) []byte
 	if r.Op == jute.OpSASL { // as ZooKeeper does. Java's client fails by this null token alone; without it, it connects again.
 		body = new(jute.Token).Append
@@ -186,7 +186,7 @@ func (c *conn) refuseLogin(r request) {
 
 // lacksSASL reports whether the client has yet to authenticate before it may send other requests.
 func (c *conn) lacksSASL() bool {
-	return c.s.cfg.RequireSASL && !slices.ContainsFunc(c.who.Load().proven, func(id jute.ACL) bool { return id.Scheme == "sasl" })
+	return c.s.cfg.RequireSASL && !slices.ContainsFunc(c.who.Load().authIDs, func(id jute.ACL) bool { return id.Scheme == "sasl" })
 }
 
 // demandSASL rejects a request and closes the connection, as ZooKeeper does with sessionRequireClientSASLAuth.

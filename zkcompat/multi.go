@@ -48,10 +48,10 @@ func (m multi) write() {
 		return
 	}
 	if len(parts) > 0 && c.s.published().State().Level() < state.MultiLevel {
-		c.unserved(m.r)
+		c.unimplemented(m.r)
 		return
 	}
-	orders, err := c.s.ordersOf(parts)
+	orders, err := c.s.writeOpsOf(parts)
 	if err != nil {
 		c.malformed(m.r, err)
 		return
@@ -63,18 +63,18 @@ func (m multi) write() {
 	if !c.syncIfDenied(m.r, ws...) {
 		return
 	}
-	if results, ok := m.carryOut(ws); ok {
+	if results, ok := m.execute(ws); ok {
 		m.respond(orders, results)
 	}
 }
 
 // ordersOf returns the writes of a transaction.
-func (s *Server) ordersOf(parts []jute.Part) ([]order, error) {
-	orders := make([]order, len(parts))
+func (s *Server) writeOpsOf(parts []jute.Part) ([]writeOp, error) {
+	orders := make([]writeOp, len(parts))
 	for i, p := range parts {
 		p = asPart(p)
 		var code jute.Code
-		if orders[i], code = s.newOrder(p.Op, p.Record); code != jute.OK {
+		if orders[i], code = s.newWriteOp(p.Op, p.Record); code != jute.OK {
 			return nil, fmt.Errorf("operation %d has an unknown create mode", i)
 		}
 	}
@@ -82,12 +82,12 @@ func (s *Server) ordersOf(parts []jute.Part) ([]order, error) {
 }
 
 // respond sends the results of a transaction that this node has applied.
-func (m multi) respond(orders []order, results []Result) {
+func (m multi) respond(orders []writeOp, results []Result) {
 	c := m.c
 	last := outcome(results)
 	for i := range results {
 		if last.Code == jute.OK || results[i].Reason != "" {
-			c.noteWrite(&orders[i], &results[i])
+			c.logWrite(&orders[i], &results[i])
 		}
 	}
 	c.replyAt(last.zxid, func(t Tree) (int32, jute.Code) {
@@ -97,7 +97,7 @@ func (m multi) respond(orders []order, results []Result) {
 		return m.r.Xid, jute.OK
 	}, func(b []byte) []byte {
 		if last.Code != jute.OK {
-			return appendRefusal(b, len(orders), len(results)-1, last.Code)
+			return appendMultiFailure(b, len(orders), len(results)-1, last.Code)
 		}
 		for i := range results {
 			b = orders[i].append(jute.AppendMultiHeader(b, orders[i].op, jute.OK), &results[i])
@@ -115,14 +115,14 @@ func outcome(results []Result) Result {
 }
 
 // carryOut has the whole wait for each part that the group coordinator would hold. ok is false when the connection is over.
-func (m multi) carryOut(ws []Write) (results []Result, ok bool) {
+func (m multi) execute(ws []Write) (results []Result, ok bool) {
 	c := m.c
 	registrations, claims := heldParts(c.s.published(), ws)
 	held := slices.Concat(registrations, claims)
 	if len(held) > 0 && len(m.r.body) > bulkBytes { // others would wait with it
 		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition is limited to %d bytes: split it", bulkBytes)}}, true
 	}
-	refused, why := disagreeing(c.s.published().State(), registrations)
+	refused, why := dialectConflict(c.s.published().State(), registrations)
 	if why == jute.OK && len(held) > 1 && slices.ContainsFunc(registrations, hasFilter) { // the room that it is promised would go while others wait
 		return []Result{{Code: jute.BadArguments, Reason: "a transaction that registers a consumer with a topic filter cannot contain other registrations or partition claims: split it"}}, true
 	}
@@ -131,14 +131,14 @@ func (m multi) carryOut(ws []Write) (results []Result, ok bool) {
 			return nil, false
 		}
 	}
-	e := c.examiner(c.s.published())
+	e := c.validator(c.s.published())
 	results, err := c.s.cfg.Backend.Multi(c.ctx, c.caller, ws, func(t Tree, w *Write) jute.Code {
 		if why != jute.OK && w.Op == refused.Op && w.Path == refused.Path {
 			return why
 		}
-		return e.examine(t, w)
+		return e.validate(t, w)
 	})
-	if ok = c.settled(m.r, outcome(results), err); ok && outcome(results).Code == jute.OK && len(registrations) > 0 {
+	if ok = c.awaitApplied(m.r, outcome(results), err); ok && outcome(results).Code == jute.OK && len(registrations) > 0 {
 		results[len(results)-1].zxid = 0  // the reply also vouches for the generation
 		_, _, ok = m.await(registrations) // now until a generation shows them
 	}
@@ -172,7 +172,7 @@ func hasFilter(registration Write) bool {
 
 // disagreeing refuses a registration of another library than an earlier one of its group. The coordinator is asked about one at a time, and would take the
 // earlier one for lost.
-func disagreeing(v *state.View, registrations []Write) (refused Write, why jute.Code) {
+func dialectConflict(v *state.View, registrations []Write) (refused Write, why jute.Code) {
 	families := map[string]string{}
 	for _, w := range registrations {
 		group := state.ParsePath(w.Path).Group
@@ -191,11 +191,11 @@ func disagreeing(v *state.View, registrations []Write) (refused Write, why jute.
 // await waits for one part after the other, until one is refused.
 func (m multi) await(parts []Write) (refused Write, why jute.Code, ok bool) {
 	for _, w := range parts {
-		if code := m.c.examine(&w); code != jute.OK {
+		if code := m.c.validate(&w); code != jute.OK {
 			return w, code, true
 		}
 		res, err := m.c.s.cfg.Backend.AwaitPart(m.c.ctx, m.c.caller, w)
-		if ok := m.c.settled(m.r, res, err); !ok || res.Code != jute.OK {
+		if ok := m.c.awaitApplied(m.r, res, err); !ok || res.Code != jute.OK {
 			return w, res.Code, ok
 		}
 	}
@@ -214,7 +214,7 @@ func asPart(p jute.Part) jute.Part {
 }
 
 // appendRefusal says that nothing was done, since a part could not be.
-func appendRefusal(b []byte, parts, refused int, code jute.Code) []byte {
+func appendMultiFailure(b []byte, parts, refused int, code jute.Code) []byte {
 	for i := range parts {
 		part := jute.OK
 		switch {
@@ -230,10 +230,10 @@ func appendRefusal(b []byte, parts, refused int, code jute.Code) []byte {
 
 // mostRead is after how many bytes the rest of a multiRead is refused: a few hundred kilobytes may ask 20,000 times for the same megabyte. Clients take 1 MiB
 // unless they are told otherwise.
-const mostRead = 16 << 20
+const maxMultiReadBytes = 16 << 20
 
 // mostNames bounds the names that a multiRead looks at, since a client without rights is shown none of them: its answer stays small.
-const mostNames = 500_000
+const maxMultiReadNames = 500_000
 
 // read answers all parts from one tree. Each has a result of its own.
 func (m multi) read() {
@@ -244,7 +244,7 @@ func (m multi) read() {
 	c, paths := m.c, make([]string, len(parts))
 	for i, p := range parts {
 		_, paths[i] = c.s.cutChroot(p.Record.(*jute.PathWatch).Path)
-		if !c.slow() || p.Op == jute.OpGetData && !c.awaitRead(paths[i]) {
+		if !c.throttleRead() || p.Op == jute.OpGetData && !c.awaitRead(paths[i]) {
 			return
 		}
 	}
@@ -253,8 +253,8 @@ func (m multi) read() {
 		c.awaitLarge()
 		names := 0
 		for i, p := range parts {
-			f, code := found{}, jute.MarshallingError
-			if len(b) <= mostRead && names <= mostNames {
+			f, code := readResult{}, jute.MarshallingError
+			if len(b) <= maxMultiReadBytes && names <= maxMultiReadNames {
 				f, code = c.find(t, p.Op, paths[i])
 			}
 			if watched(p.Op) == childTable {
@@ -272,19 +272,19 @@ func (m multi) read() {
 		return jute.AppendMultiEnd(b)
 	})
 	for _, i := range denied {
-		c.deny(parts[i].Op, paths[i])
+		c.logDenied(parts[i].Op, paths[i])
 	}
 }
 
 // besideQuota is how many parts a transaction may have that makes a quota: the path, the limits, and what is counted.
-const besideQuota = 10
+const maxQuotaMultiOps = 10
 
 // Multi is Backend's. What goes into the log is one command, also for a refusal that others may have caused or lifted meanwhile.
 func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error) {
-	if len(ws) > besideQuota && slices.ContainsFunc(ws, makesQuota) {
-		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a transaction that creates a quota is limited to %d operations: split it", besideQuota)}}, nil
+	if len(ws) > maxQuotaMultiOps && slices.ContainsFunc(ws, makesQuota) {
+		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a transaction that creates a quota is limited to %d operations: split it", maxQuotaMultiOps)}}, nil
 	}
-	end, err := b.countSeldom(ctx, ws...)
+	end, err := b.throttleQuotaCreation(ctx, ws...)
 	if err != nil {
 		return nil, err
 	}
@@ -332,7 +332,7 @@ type part struct {
 const maxTopics = 100
 
 // maxListsBytes bounds all access lists of a transaction. The scheme auth makes them larger than they were sent.
-const maxListsBytes = 4 << 20
+const maxMultiACLBytes = 4 << 20
 
 // rehearse plans the writes one after the other, each in the state as those before it leave it.
 func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write) jute.Code) *transaction {
@@ -351,8 +351,8 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 		if code := examine(now, &w); code != jute.OK {
 			return refuse(Result{Code: code})
 		}
-		if lists += listBytes(w.ACL...); lists > maxListsBytes {
-			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the ACLs in a transaction are limited to %d bytes: split it", maxListsBytes)})
+		if lists += aclBytes(w.ACL...); lists > maxMultiACLBytes {
+			return refuse(Result{Code: jute.BadArguments, Reason: fmt.Sprintf("the ACLs in a transaction are limited to %d bytes: split it", maxMultiACLBytes)})
 		}
 		plan := b.plan(now, &w)
 		if plan.Command == nil {
@@ -398,7 +398,7 @@ func (t *transaction) lacksStat(r *statepb.Result) bool {
 }
 
 // tellRepeats gives each the Stat of the write of its node before it.
-func (t *transaction) tellRepeats(ws []Write) {
+func (t *transaction) fillRepeatStats(ws []Write) {
 	last, left := map[string]*ztree.Stat{}, t.repeats
 	for i := 0; len(left) > 0; i++ {
 		if res := &t.results[i]; i == left[0] {
@@ -422,7 +422,7 @@ func (t *transaction) settle(ws []Write, r *statepb.Result) bool {
 			t.results[p.write] = result(p.plan, r.Parts[i])
 			t.results[p.write].Index = id.Index(r.Index)
 		}
-		t.tellRepeats(ws)
+		t.fillRepeatStats(ws)
 		t.results[len(t.results)-1].zxid = id.ZXID(r.Zxid)
 		return true
 	}

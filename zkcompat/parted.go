@@ -9,7 +9,7 @@ import (
 )
 
 // parted are the sessions whose connection ended before the leader was told of its last frame. Their timeout counts from that frame too.
-type parted struct {
+type disconnectedSessions struct {
 	mu   sync.Mutex
 	last []lastHeard
 }
@@ -19,7 +19,7 @@ type lastHeard struct {
 	at, timeout time.Duration
 }
 
-func (p *parted) add(h lastHeard) {
+func (p *disconnectedSessions) add(h lastHeard) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last = append(p.last, h)
@@ -27,7 +27,7 @@ func (p *parted) add(h lastHeard) {
 
 // unreported returns those that were heard since the last answered report, and forgets the others. A node that was cut off for a third of a timeout has
 // no news any more: a leader below state.SessionAgeLevel would count from now.
-func (p *parted) unreported(since, now time.Duration) []lastHeard {
+func (p *disconnectedSessions) unreported(since, now time.Duration) []lastHeard {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last = slices.DeleteFunc(p.last, func(h lastHeard) bool { return h.at < since || now-h.at > h.timeout/3 })

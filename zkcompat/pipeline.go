@@ -22,11 +22,11 @@ const (
 // pipeline combines consecutive write requests of one session into one command, so that they share a disk sync. Each is authorized and planned in a
 // rehearsal of those before it. A request that needs more than that ends the pipeline and is executed alone.
 type pipeline struct {
-	backend  *StateBackend
-	caller   Caller
-	examiner *examiner
-	before   *state.View
-	stage    *state.Rehearsal
+	backend   *StateBackend
+	caller    Caller
+	validator *writeValidator
+	before    *state.View
+	stage     *state.Rehearsal
 
 	requests      []pipelined
 	steps         []*statepb.PipelineStep // one for each request
@@ -36,8 +36,8 @@ type pipeline struct {
 // pipelined is a single write or a transaction.
 type pipelined struct {
 	request
-	orders []order
-	plans  []ztree.Plan // one for each order
+	ops   []writeOp
+	plans []ztree.Plan // one for each order
 }
 
 // executePipelined executes the writes at the head of the queue together. It returns how many requests it has dealt with; after 0 the caller executes the first.
@@ -47,14 +47,14 @@ func (c *conn) executePipelined() int {
 		return 0
 	}
 	whole, results, err := p.propose(c.ctx)
-	if !c.settled(p.requests[0].request, whole, err) {
+	if !c.awaitApplied(p.requests[0].request, whole, err) {
 		return len(p.requests)
 	}
 	for i, res := range results {
 		if r := &p.requests[i]; r.Op == jute.OpMulti {
-			multi{c, r.request}.respond(r.orders, res)
+			multi{c, r.request}.respond(r.ops, res)
 		} else {
-			c.respondToWrite(r.request, &r.orders[0], res[0])
+			c.respondToWrite(r.request, &r.ops[0], res[0])
 		}
 	}
 	return len(results)
@@ -75,8 +75,8 @@ func (c *conn) planPipeline() *pipeline {
 	if before.Level() < state.Release02Level {
 		return nil
 	}
-	c.asked.Store(true)
-	p := &pipeline{backend: b, caller: c.caller, examiner: c.examiner(ztree.New(before)), before: before, stage: before.Rehearse()}
+	c.sentRequest.Store(true)
+	p := &pipeline{backend: b, caller: c.caller, validator: c.validator(ztree.New(before)), before: before, stage: before.Rehearse()}
 	for {
 		r, ok := c.queuedWrite(len(p.requests))
 		if !ok || !p.add(r, c.s.decodeWrites(r)) {
@@ -102,31 +102,31 @@ func (c *conn) queuedWrite(i int) (request, bool) {
 }
 
 // decodeWrites returns the writes of a request, or nil if it is malformed.
-func (s *Server) decodeWrites(r request) []order {
+func (s *Server) decodeWrites(r request) []writeOp {
 	if r.Op == jute.OpMulti {
 		var req jute.Multi
 		if req.Decode(r.body) != nil || len(req.Parts) == 0 || req.Parts[0].Reads() {
 			return nil
 		}
-		orders, _ := s.ordersOf(req.Parts) // the error is reported when the request is executed alone
+		orders, _ := s.writeOpsOf(req.Parts) // the error is reported when the request is executed alone
 		return orders
 	}
 	rec := r.Op.Record()
 	if rec.Decode(r.body) != nil {
 		return nil
 	}
-	if o, code := s.newOrder(r.Op, rec); code == jute.OK {
-		return []order{o}
+	if o, code := s.newWriteOp(r.Op, rec); code == jute.OK {
+		return []writeOp{o}
 	}
 	return nil
 }
 
 // add appends a request. After false the rehearsal may contain some of its writes, so nothing more can be added.
-func (p *pipeline) add(r request, orders []order) bool {
+func (p *pipeline) add(r request, orders []writeOp) bool {
 	if p.writes += len(orders); len(orders) == 0 || p.writes > maxPipelineWrites {
 		return false
 	}
-	next, step := pipelined{request: r, orders: orders}, &statepb.PipelineStep{}
+	next, step := pipelined{request: r, ops: orders}, &statepb.PipelineStep{}
 	var commands []*statepb.Command
 	for i := range orders {
 		w := &orders[i].Write
@@ -158,7 +158,7 @@ func (p *pipeline) add(r request, orders []order) bool {
 // they must apply to the next request.
 func (p *pipeline) plan(w *Write) (ztree.Plan, bool) {
 	now := ztree.New(p.stage.View())
-	if makesQuota(*w) || state.HoldsRights(w.Path) || !p.examiner.may(now, w.access(), w.named()) || p.examiner.examine(now, w) != jute.OK {
+	if makesQuota(*w) || state.HoldsRights(w.Path) || !p.validator.may(now, w.access(), w.aclPath()) || p.validator.validate(now, w) != jute.OK {
 		return ztree.Plan{}, false
 	}
 	plan := p.backend.plan(now, w)

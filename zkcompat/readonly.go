@@ -32,7 +32,7 @@ func (c *conn) beginReadOnly(req *jute.ConnectRequest) error {
 	c.mu.Lock() // for those who list connections
 	c.caller.Session, c.timeout, c.readOnly = id.SessionID(session), c.s.clamp(req.TimeoutMs), true
 	c.mu.Unlock()
-	c.heard.Store(int64(c.s.cfg.Clock.Boot()))
+	c.lastSeen.Store(int64(c.s.cfg.Clock.Boot()))
 	resp := jute.ConnectResponse{TimeoutMs: int32(c.timeout.Milliseconds()), SessionID: session, Password: make([]byte, 16), HasReadOnly: true, ReadOnly: true}
 	c.event(frame(resp.Append))
 	c.wg.Go(c.expireReadOnly)
@@ -53,7 +53,7 @@ func (c *conn) expireReadOnly() {
 		switch {
 		case !c.s.readOnly():
 			c.kill("read-only session closed because the quorum is restored")
-		case c.s.cfg.Clock.Boot()-time.Duration(c.heard.Load()) > c.timeout:
+		case c.s.cfg.Clock.Boot()-time.Duration(c.lastSeen.Load()) > c.timeout:
 			c.kill("read-only session expired")
 		}
 	}

@@ -9,13 +9,13 @@ import (
 )
 
 // found is what a read finds of a node.
-type found struct {
+type readResult struct {
 	ztree.Node
 	names []string // of its children, for a read that asks for them
 }
 
 // append appends the answer to a read.
-func (f *found) append(b []byte, op jute.Op) []byte {
+func (f *readResult) append(b []byte, op jute.Op) []byte {
 	switch op {
 	case jute.OpGetChildren:
 		return jute.AppendStrings(b, f.names)
@@ -39,14 +39,14 @@ func watched(op jute.Op) table {
 }
 
 // find looks up what a read asks for.
-func (c *conn) find(t Tree, op jute.Op, path string) (f found, code jute.Code) {
+func (c *conn) find(t Tree, op jute.Op, path string) (f readResult, code jute.Code) {
 	if !c.may(t, accesses[op], path) {
 		return f, jute.NoAuth
 	}
 	ok := false
 	if watched(op) == dataTable {
 		if f.Node, ok = t.Node(path, c.reader()); ok && op == jute.OpGetACL {
-			f.ACL = c.shownACL(t, f.ACL, path)
+			f.ACL = c.redactACL(t, f.ACL, path)
 		}
 	} else if f.names, f.Stat, ok = t.Children(path, c.observer(), []string{}); ok {
 		f.names = c.visible(t, path, f.names)
@@ -109,7 +109,7 @@ func (c *conn) read(r request) {
 	if r.Op == jute.OpGetData && !c.awaitRead(path) {
 		return
 	}
-	var f found
+	var f readResult
 	var code jute.Code
 	lists := watched(r.Op) == childTable
 	c.answer(func(t Tree) (int32, jute.Code) {
@@ -137,7 +137,7 @@ func (c *conn) read(r request) {
 		return f.append(b, r.Op)
 	})
 	if code == jute.NoAuth {
-		c.deny(r.Op, path)
+		c.logDenied(r.Op, path)
 	}
 }
 

@@ -18,27 +18,27 @@ var accesses = map[jute.Op]ztree.Access{
 	jute.OpGetACL: ztree.ReadACL, jute.OpSetACL: ztree.SetACL, jute.OpGetChildren: ztree.Read, jute.OpGetChildren2: ztree.Read,
 	jute.OpCreate2: ztree.Create, jute.OpDescendants: ztree.Read, jute.OpCheck: ztree.Read,
 	jute.OpContainer: ztree.Create, jute.OpCreateTTL: ztree.Create, jute.OpDropUnowned: ztree.Delete,
-	jute.OpRaiseCounter: ztree.SetACL,                 // it can use up all names
-	jute.OpMulti:        free, jute.OpMultiRead: free, // each part is judged
-	jute.OpEphemerals: free, jute.OpWhoAmI: free, jute.OpCheckWatches: free, jute.OpDropWatches: free, // of what is the client's own
-	jute.OpAddWatch: free, jute.OpSetWatches2: free, // each event is judged
-	jute.OpSync: free, jute.OpAuth: free, jute.OpSASL: free, jute.OpClose: free, jute.OpReconfig: free,
-	jute.OpSetWatches: free, // each path is judged as it is armed
+	jute.OpRaiseCounter: ztree.SetACL,                                 // it can use up all names
+	jute.OpMulti:        noPermission, jute.OpMultiRead: noPermission, // each part is judged
+	jute.OpEphemerals: noPermission, jute.OpWhoAmI: noPermission, jute.OpCheckWatches: noPermission, jute.OpDropWatches: noPermission, // of what is the client's own
+	jute.OpAddWatch: noPermission, jute.OpSetWatches2: noPermission, // each event is judged
+	jute.OpSync: noPermission, jute.OpAuth: noPermission, jute.OpSASL: noPermission, jute.OpClose: noPermission, jute.OpReconfig: noPermission,
+	jute.OpSetWatches: noPermission, // each path is judged as it is armed
 }
 
 // free is for what tells and changes nothing.
-const free ztree.Access = 0
+const noPermission ztree.Access = 0
 
 // may says whether the client may do something with a node of t.
 func (c *conn) may(t Tree, want ztree.Access, path string) bool {
 	by := c.asker(t)
-	return want == free || ztree.New(t.State()).May(&by, want, path)
+	return want == noPermission || ztree.New(t.State()).May(&by, want, path)
 }
 
 // asker is the client to the lists of t.
 func (c *conn) asker(t Tree) ztree.Asker {
 	who := c.who.Load()
-	by := ztree.Asker{Client: who.Client, Means: who.means, Exempt: who.super || c.s.cfg.SkipACL, Restricted: c.s.restricts(who)}
+	by := ztree.Asker{Client: who.Client, Means: who.matches, Exempt: who.super || c.s.cfg.SkipACL, Restricted: c.s.restricts(who)}
 	if a := c.s.cfg.Authorizer; a != nil {
 		by.Policy, by.Rules = &a.Policy, a.Rules(t.State())
 	}
@@ -68,12 +68,12 @@ func (c *conn) visible(t Tree, path string, names []string) []string {
 }
 
 // hears says whether the client may be told that something happened to a node, by its watch on that node or on the parent.
-func (c *conn) hears(t Tree, watched, changed string) bool {
+func (c *conn) mayNotify(t Tree, watched, changed string) bool {
 	return c.may(t, ztree.Read, watched) && (watched == changed || c.may(t, ztree.List, changed))
 }
 
 // hearsAlways is hears for persistent watches, which may tell names. What came and went in one entry has no list in t: the nearest stored node above it decides too.
-func (c *conn) hearsAlways(t Tree, watched, changed string) bool {
+func (c *conn) mayNotifyPersistent(t Tree, watched, changed string) bool {
 	nearest := watched
 	for !c.s.cfg.SkipACL && nearest != "/" {
 		if _, there := t.State().Znode(nearest); there {
@@ -81,24 +81,24 @@ func (c *conn) hearsAlways(t Tree, watched, changed string) bool {
 		}
 		nearest = ztree.Parent(nearest)
 	}
-	return c.hears(t, watched, changed) && (nearest == watched || c.may(t, ztree.Read, nearest))
+	return c.mayNotify(t, watched, changed) && (nearest == watched || c.may(t, ztree.Read, nearest))
 }
 
 // deny has the log say what the client wanted without the right to it.
-func (c *conn) deny(op jute.Op, path string) { c.denyAccess(op, accesses[op], path) }
+func (c *conn) logDenied(op jute.Op, path string) { c.logDeniedAccess(op, accesses[op], path) }
 
-func (c *conn) denyAccess(op jute.Op, want ztree.Access, path string) {
+func (c *conn) logDeniedAccess(op jute.Op, want ztree.Access, path string) {
 	who := c.who.Load()
 	needs := ztree.New(c.s.published().State()).Needs(want, path)
 	if c.s.restricts(who) && ztree.Protected(want, path) {
 		needs = "authentication as an administrator: see zookeeper.set.acl and zookeeper.sasl.jaas.config"
 	}
-	c.s.say(slog.LevelWarn, fault{host: who.Host, why: "denied " + who.Principal + op.String()}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(),
+	c.s.logLimited(slog.LevelWarn, logKey{host: who.Host, why: "denied " + who.Principal + op.String()}, "not authorized", "principal", who.Principal, "remote", c.nc.RemoteAddr(),
 		"session", c.sessionName(), "op", op, "path", clip(path), "needs", clip(needs))
 }
 
 // shownACL has no digest of a password for those who may not change the list, as in ZooKeeper.
-func (c *conn) shownACL(t Tree, list []ztree.ACL, path string) []ztree.ACL {
+func (c *conn) redactACL(t Tree, list []ztree.ACL, path string) []ztree.ACL {
 	if c.may(t, ztree.SetACL, path) {
 		return list
 	}

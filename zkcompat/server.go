@@ -122,7 +122,7 @@ func (c Config) withDefaults() Config {
 		c.Log = slog.Default()
 	}
 	if c.Words == nil {
-		c.Words = usualWords
+		c.Words = defaultWords
 	}
 	return c
 }
@@ -150,11 +150,11 @@ type Server struct {
 	watches *watches
 
 	// gate orders events and replies: see the package comment. It guards tree and bySession.
-	gate      sync.RWMutex
-	tree      Tree
-	bySession map[id.SessionID]*conn
-	waiters   map[*waiter]struct{}
-	patience  patience // of the entry whose events are sent
+	gate        sync.RWMutex
+	tree        Tree
+	bySession   map[id.SessionID]*conn
+	waiters     map[*waiter]struct{}
+	watchBudget watchBudget // of the entry whose events are sent
 
 	large sync.Mutex // while a client is answered for whom many nodes are looked at: that takes memory, and a processor for long
 	bulk  sync.Mutex // while a large transaction is carried out
@@ -165,7 +165,7 @@ type Server struct {
 	borrowed   atomic.Int64  // bytes of requests: see MaxBorrowed
 	pending    atomic.Int64  // bytes of requests: see MaxPending
 	unsent     atomic.Int64  // bytes of replies and events, of all connections
-	crowded    chan struct{} // they are more than MaxUnsent
+	outputFull chan struct{} // they are more than MaxUnsent
 
 	conns struct {
 		sync.Mutex
@@ -176,9 +176,9 @@ type Server struct {
 	}
 	wg sync.WaitGroup // one per connection
 
-	lines   loglimit.Limit[fault]
-	parted  parted
-	escapes escapes
+	logLimit     loglimit.Limit[logKey]
+	disconnected disconnectedSessions
+	unauthorized unauthorizedConns
 
 	acked atomic.Int64                  // boot time, ns: when the newest answered touch report was sent
 	acks  atomic.Pointer[chan struct{}] // closed by the next answer to a touch report
@@ -204,9 +204,9 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, watches: newWatches(cfg.MaxWatchBytes), bySession: make(map[id.SessionID]*conn),
-		waiters: make(map[*waiter]struct{}), crowded: make(chan struct{}, 1), listings: make(chan struct{}, mostListings)}
-	s.unfinished.most = cfg.MaxUnfinished
-	s.escapes.of = make(map[id.SessionID]int)
+		waiters: make(map[*waiter]struct{}), outputFull: make(chan struct{}, 1), listings: make(chan struct{}, maxListings)}
+	s.unfinished.limit = cfg.MaxUnfinished
+	s.unauthorized.of = make(map[id.SessionID]int)
 	s.conns.all = make(map[*conn]struct{})
 	s.acked.Store(int64(cfg.Clock.Boot()))
 	s.acks.Store(new(make(chan struct{})))
@@ -227,10 +227,10 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer stop()
 	var helpers sync.WaitGroup
 	helpers.Go(func() { s.sweep(ctx) })
-	helpers.Go(func() { s.makeRoom(ctx) })
-	helpers.Go(func() { s.takeBack(ctx) })
+	helpers.Go(func() { s.evictSlowClients(ctx) })
+	helpers.Go(func() { s.revokeSessions(ctx) })
 	first := s.published()
-	helpers.Go(func() { s.followRights(ctx, first) })
+	helpers.Go(func() { s.watchTopicACLs(ctx, first) })
 
 	err := s.accept(ctx, l)
 	cancel()
@@ -268,14 +268,14 @@ func (s *Server) accept(ctx context.Context, l net.Listener) error {
 }
 
 // fault is the kind of a line about connections: one host's one fault. In a session it is another than before one.
-type fault struct {
+type logKey struct {
 	host, why string
 	session   bool
 }
 
 // say writes a line about a connection, as often as loglimit.Limit allows: clients reconnect for ever.
-func (s *Server) say(level slog.Level, k fault, what string, args ...any) {
-	s.lines.Log(s.cfg.Log, level, k, s.cfg.Clock.Now(), "zookeeper: "+what, args...)
+func (s *Server) logLimited(level slog.Level, k logKey, what string, args ...any) {
+	s.logLimit.Log(s.cfg.Log, level, k, s.cfg.Clock.Now(), "zookeeper: "+what, args...)
 }
 
 func (s *Server) start(ctx context.Context, nc net.Conn) {
@@ -300,7 +300,7 @@ func (s *Server) closeAll() {
 	s.conns.Lock()
 	s.conns.done = true
 	for c := range s.conns.all {
-		c.end(&ending{why: "server shutting down", quiet: true})
+		c.end(&closeReason{why: "server shutting down", quiet: true})
 	}
 	s.conns.Unlock()
 }
@@ -310,7 +310,7 @@ func (s *Server) apply(u Update) {
 	s.gate.Lock()
 	defer s.gate.Unlock()
 	before := s.tree
-	s.tree, s.patience = u.Tree, patience{}
+	s.tree, s.watchBudget = u.Tree, watchBudget{}
 	if u.Reset {
 		s.reset(before)
 		for _, c := range s.bySession {
@@ -405,8 +405,8 @@ func (s *Server) unbind(c *conn) {
 	s.gate.Lock()
 	if s.bySession[c.caller.Session] == c {
 		delete(s.bySession, c.caller.Session)
-		if heard := time.Duration(c.heard.Load()); heard >= time.Duration(s.acked.Load()) {
-			s.parted.add(lastHeard{c.caller.Session, heard, c.timeout})
+		if heard := time.Duration(c.lastSeen.Load()); heard >= time.Duration(s.acked.Load()) {
+			s.disconnected.add(lastHeard{c.caller.Session, heard, c.timeout})
 		}
 	}
 	s.gate.Unlock()
@@ -446,12 +446,12 @@ func (s *Server) Touches() TouchReport {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
 	for session, c := range s.bySession {
-		if heard := c.heard.Load(); heard >= since {
+		if heard := c.lastSeen.Load(); heard >= since {
 			r.add(session, time.Duration(heard))
 			r.conns = append(r.conns, c)
 		}
 	}
-	for _, h := range s.parted.unreported(time.Duration(since), r.At) {
+	for _, h := range s.disconnected.unreported(time.Duration(since), r.At) {
 		if s.bySession[h.session] == nil {
 			r.add(h.session, h.at)
 		}
@@ -477,7 +477,7 @@ func (s *Server) AckTouches(r TouchReport) {
 }
 
 // leaderHears tells whether the leader acknowledged a report that was sent within some time, or took the session itself within it.
-func (s *Server) leaderHears(c *conn, within time.Duration) bool {
+func (s *Server) leaderAcked(c *conn, within time.Duration) bool {
 	last := max(time.Duration(s.acked.Load()), c.attached)
 	//plant:pings return true
 	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= within
@@ -510,7 +510,7 @@ func (s *Server) sweep(ctx context.Context) {
 		}
 		s.gate.RLock()
 		for _, c := range s.bySession {
-			if !s.leaderHears(c, c.timeout/3) {
+			if !s.leaderAcked(c, c.timeout/3) {
 				c.kill("the Raft leader has not acknowledged session heartbeats for a third of the session timeout")
 			}
 		}
@@ -519,12 +519,12 @@ func (s *Server) sweep(ctx context.Context) {
 }
 
 // makeRoom closes connections whose clients do not take what they are told, until all together have no more than MaxUnsent.
-func (s *Server) makeRoom(ctx context.Context) {
+func (s *Server) evictSlowClients(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.crowded:
+		case <-s.outputFull:
 		}
 		for s.unsent.Load() > int64(s.cfg.MaxUnsent) {
 			if s.shed(); s.closeSlowest(s.cfg.MaxUnsent, false) {
@@ -533,7 +533,7 @@ func (s *Server) makeRoom(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(stalled / 10):
+			case <-time.After(stallTimeout / 10):
 			}
 		}
 	}
@@ -546,7 +546,7 @@ func (s *Server) shed() {
 }
 
 // stalled clients have taken nothing for so long, and give way to others.
-const stalled = time.Second
+const stallTimeout = time.Second
 
 // closeSlowest closes the stalled client that has the most to take, if all together have more than some bytes. If none is stalled and it has to be
 // somebody, it is the one of all that has the most.
@@ -560,7 +560,7 @@ func (s *Server) closeSlowest(beyond int, somebody bool) (closed bool) {
 		s.eachConn(func(c *conn) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			if c.unsent > most && (all || c.putting && now-c.took >= stalled) {
+			if c.unsent > most && (all || c.writing && now-c.lastProgress >= stallTimeout) {
 				slowest, most = c, c.unsent
 			}
 		})
@@ -586,7 +586,7 @@ func (s *Server) shedRequests() {
 			defer c.mu.Unlock()
 			waited := time.Millisecond
 			if len(c.queue) > 0 {
-				waited = max(waited, now-c.queue[0].came)
+				waited = max(waited, now-c.queue[0].received)
 			}
 			if weight := float64(c.pending) * waited.Seconds(); weight > most {
 				heaviest, most = c, weight

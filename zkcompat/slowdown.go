@@ -25,7 +25,7 @@ func (b *bucket) take(now time.Duration, rate, burst int) time.Duration {
 
 // slow holds a read of a group's member that reads without pause: some old clients do, for as long as a partition has no leader or no broker
 // answers them. Pings go on. False when the connection ended meanwhile.
-func (c *conn) slow() bool {
+func (c *conn) throttleRead() bool {
 	wait := c.reads.take(c.s.cfg.Clock.Boot(), c.s.cfg.ReadRate, c.s.cfg.ReadBurst)
 	if wait <= 0 {
 		return true

@@ -145,12 +145,12 @@ func (b *StateBackend) propose(ctx context.Context, c *statepb.Command) (*statep
 	if err != nil {
 		return nil, fmt.Errorf("metadata log: %w", err)
 	}
-	return settled(r)
+	return checkEnvelope(r)
 }
 
 // settled turns refusals that are about the envelope into errors: nothing was decided about the request itself, and the
 // client must ask again, here or elsewhere.
-func settled(r *statepb.Result) (*statepb.Result, error) {
+func checkEnvelope(r *statepb.Result) (*statepb.Result, error) {
 	switch r.Code {
 	case statepb.Code_STALE_TERM, statepb.Code_OUT_OF_ORDER_SEQUENCE, statepb.Code_STALE_BROKER_EPOCH, statepb.Code_LEVEL, statepb.Code_NOT_BOOTSTRAPPED:
 		return nil, fmt.Errorf("zkcompat: command rejected by the metadata log: %v: %s", r.Code, r.Text)
@@ -238,7 +238,7 @@ var errNoStat = errors.New("zkcompat: the write was applied, but its Stat is mis
 
 // Write is Backend's. There must be a subscriber.
 func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, error) {
-	end, err := b.countSeldom(ctx, w)
+	end, err := b.throttleQuotaCreation(ctx, w)
 	if err != nil {
 		return Result{}, err
 	}
@@ -258,7 +258,7 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 				plan.Command.Judged, plan.Command.Level = w.Judged, max(plan.Command.Level, state.JudgedLevel)
 			}
 			var err error
-			if r, err = b.carryOut(ctx, c, plan); err != nil {
+			if r, err = b.submit(ctx, c, plan); err != nil {
 				return Result{}, err
 			}
 			switch stale := r.Code == statepb.Code_STALE; {
@@ -281,12 +281,12 @@ const (
 	// countingShare is which part of the time nodes may be busy with first counts of quotas, for the clients of one broker.
 	countingShare = 10
 	// mostRest bounds the pause after a count, which may have taken long for another reason.
-	mostRest = 10 * time.Second
+	maxQuotaPause = 10 * time.Second
 )
 
 // countSeldom waits until a quota may be made, if one of some writes makes it: all nodes count what is below its path before they do anything else. Call end
 // when it was written, or nobody knows whether it was.
-func (b *StateBackend) countSeldom(ctx context.Context, ws ...Write) (end func(), err error) {
+func (b *StateBackend) throttleQuotaCreation(ctx context.Context, ws ...Write) (end func(), err error) {
 	if !slices.ContainsFunc(ws, makesQuota) {
 		return func() {}, nil
 	}
@@ -298,10 +298,10 @@ func (b *StateBackend) countSeldom(ctx context.Context, ws ...Write) (end func()
 	begun := time.Now()
 	return func() {
 		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), mostRest)
+			ctx, cancel := context.WithTimeout(context.Background(), maxQuotaPause)
 			defer cancel()
 			_, _ = b.Sync(ctx) // behind it in the log; it may fail as the write may have
-			time.AfterFunc(min((countingShare-1)*time.Since(begun), mostRest), func() { <-b.counting })
+			time.AfterFunc(min((countingShare-1)*time.Since(begun), maxQuotaPause), func() { <-b.counting })
 		}()
 	}, nil
 }
@@ -317,7 +317,7 @@ func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 	if code, why := b.forbids(plan.Command); code != statepb.Code_OK {
 		return ztree.Plan{Code: code, Text: why}
 	}
-	b.limit(v.State(), plan.Command)
+	b.enforceQuotas(v.State(), plan.Command)
 	if why := cmp.Or(b.full(v.State(), w, plan.Command), v.State().Full(plan.Command, b.cfg.MaxMetadataBytes)); why != "" {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: why}
 	}
@@ -330,7 +330,7 @@ func newTopicID() []byte {
 }
 
 // limit has quotas refuse a write, where they are enforced.
-func (b *StateBackend) limit(v *state.View, c *statepb.Command) {
+func (b *StateBackend) enforceQuotas(v *state.View, c *statepb.Command) {
 	if !b.cfg.EnforceQuotas || v.Level() < state.ZnodeQuotasLevel {
 		return
 	}
@@ -395,7 +395,7 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 	return fmt.Sprintf("znodes use %d bytes, and zookeeper.max.bytes is %d: delete znodes or raise the limit on the brokers", v.ZnodeBytes(), b.cfg.MaxZnodeBytes)
 }
 
-func (b *StateBackend) carryOut(ctx context.Context, c Caller, plan ztree.Plan) (*statepb.Result, error) {
+func (b *StateBackend) submit(ctx context.Context, c Caller, plan ztree.Plan) (*statepb.Result, error) {
 	cmd := plan.Command
 	cmd.Origin = c.origin()
 	if !plan.Coordinator || b.cfg.Coordinator == nil {
@@ -406,7 +406,7 @@ func (b *StateBackend) carryOut(ctx context.Context, c Caller, plan ztree.Plan) 
 	if err != nil {
 		return nil, fmt.Errorf("group coordinator: %w", err)
 	}
-	return settled(r)
+	return checkEnvelope(r)
 }
 
 func planned(w Write) ztree.Write {

@@ -13,42 +13,42 @@ import (
 )
 
 // takeBackEvery is how soon a member without the right to its group or its partitions is none.
-const takeBackEvery = time.Second
+const revokeInterval = time.Second
 
 // takeBack ends the sessions of clients that hold a registration or a partition which they may not have any more.
-func (s *Server) takeBack(ctx context.Context) {
+func (s *Server) revokeSessions(ctx context.Context) {
 	if s.cfg.Authorizer == nil {
 		return
 	}
-	s.every(ctx, takeBackEvery, func() {
+	s.every(ctx, revokeInterval, func() {
 		s.gate.RLock()
 		t, due := s.tree, []*conn(nil)
 		lists := uint64(t.State().ACLs()) + 1
 		for _, c := range s.bySession {
-			if c.judged.Load() != lists && c.introduced() {
+			if c.checkedACLs.Load() != lists && c.authSettled() {
 				due = append(due, c)
 			}
 		}
 		s.gate.RUnlock()
-		s.escapes.forgetEnded(t)
+		s.unauthorized.forgetEnded(t)
 		for _, c := range due {
-			c.judged.Store(lists)
+			c.checkedACLs.Store(lists)
 			t = s.published() // to end a session takes time
-			if path := c.holdsWithoutRight(t); path != "" && !s.endSession(ctx, c, path) {
-				c.judged.Store(0)
+			if path := c.unauthorizedPath(t); path != "" && !s.endSession(ctx, c, path) {
+				c.checkedACLs.Store(0)
 			}
 		}
 	})
 }
 
 // introduced says whether the client has said who it is, if it ever will: it logs in before it asks for anything else.
-func (c *conn) introduced() bool {
-	return c.asked.Load() || c.s.cfg.Clock.Boot()-c.attached > c.s.cfg.HandshakeTimeout
+func (c *conn) authSettled() bool {
+	return c.sentRequest.Load() || c.s.cfg.Clock.Boot()-c.attached > c.s.cfg.HandshakeTimeout
 }
 
 // holdsWithoutRight is an ephemeral node of Kafka's that the client might not make now, or one that it still waits to write.
-func (c *conn) holdsWithoutRight(t Tree) string {
-	if w := c.writes.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, w.access(), w.named()) {
+func (c *conn) unauthorizedPath(t Tree) string {
+	if w := c.activeWrite.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, w.access(), w.aclPath()) {
 		return w.Path
 	}
 	for _, path := range t.State().Ephemerals(c.caller.Session) {
@@ -62,52 +62,52 @@ func (c *conn) holdsWithoutRight(t Tree) string {
 func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 	ctx, cancel := s.commitContext(ctx)
 	defer cancel()
-	k, args := fault{host: hostOf(c.nc), why: "taken back"}, []any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "path", clip(path)}
+	k, args := logKey{host: hostOf(c.nc), why: "taken back"}, []any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "path", clip(path)}
 	res, err := s.cfg.Backend.CloseSession(ctx, c.caller)
 	if err == nil && res.Code == jute.SessionMoved {
 		return true // its next connection is judged
 	}
 	if err != nil {
-		s.say(slog.LevelWarn, k, "failed to close the session of a client that is no longer authorized for its ephemeral znodes; retrying", append(args, "error", err)...)
+		s.logLimited(slog.LevelWarn, k, "failed to close the session of a client that is no longer authorized for its ephemeral znodes; retrying", append(args, "error", err)...)
 		return false
 	}
-	s.say(slog.LevelWarn, k, "closed the session of a client that is no longer authorized for its ephemeral znodes", args...)
+	s.logLimited(slog.LevelWarn, k, "closed the session of a client that is no longer authorized for its ephemeral znodes", args...)
 	return true
 }
 
 // mostEscapes is after how many connections in a row this node takes a session no more, if each ended without the right to what the session holds.
 // One proves nothing: it may have broken before its login.
-const mostEscapes = 3
+const maxUnauthorizedConns = 3
 
 // escapes counts them. To connect renews a session, so a client could keep it without ever staying until it is judged.
-type escapes struct {
+type unauthorizedConns struct {
 	mu sync.Mutex
 	of map[id.SessionID]int
 }
 
 // judgeParting looks at a client whose connection has ended.
-func (s *Server) judgeParting(c *conn) {
+func (s *Server) authorizeOnClose(c *conn) {
 	if s.cfg.Authorizer == nil || c.caller.Session == 0 {
 		return
 	}
-	escaped := c.holdsWithoutRight(s.published()) != ""
-	s.escapes.mu.Lock()
-	defer s.escapes.mu.Unlock()
+	escaped := c.unauthorizedPath(s.published()) != ""
+	s.unauthorized.mu.Lock()
+	defer s.unauthorized.mu.Unlock()
 	if escaped {
-		s.escapes.of[c.caller.Session]++
+		s.unauthorized.of[c.caller.Session]++
 	} else {
-		delete(s.escapes.of, c.caller.Session)
+		delete(s.unauthorized.of, c.caller.Session)
 	}
 }
 
-func (e *escapes) tooMany(session id.SessionID) bool {
+func (e *unauthorizedConns) tooMany(session id.SessionID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.of[session] >= mostEscapes
+	return e.of[session] >= maxUnauthorizedConns
 }
 
 // forgetEnded keeps the sessions of t.
-func (e *escapes) forgetEnded(t Tree) {
+func (e *unauthorizedConns) forgetEnded(t Tree) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	maps.DeleteFunc(e.of, func(session id.SessionID, _ int) bool {

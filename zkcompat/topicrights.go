@@ -9,21 +9,21 @@ import (
 )
 
 // followRights tells clients when a change of rights shows or hides a topic. It begins with the rights of from.
-func (s *Server) followRights(ctx context.Context, from Tree) {
+func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
 	if s.cfg.Authorizer == nil {
 		return
 	}
 	told := s.cfg.Authorizer.Rules(from.State())
-	s.every(ctx, takeBackEvery, func() {
+	s.every(ctx, revokeInterval, func() {
 		if rules := s.cfg.Authorizer.Rules(s.published().State()); rules != told {
-			s.tellOfTopics(told, rules)
+			s.notifyTopicVisibility(told, rules)
 			told = rules
 		}
 	})
 }
 
 // tellOfTopics fires a watch on the list of topics if the new rules change what its client sees. Consumers with a topic filter wait for that.
-func (s *Server) tellOfTopics(before, now *acl.Rules) {
+func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 	const path = "/brokers/topics"
 	moved := map[acl.Client]bool{}
 	s.watches.take(childTable, path, func(w *watch) bool {
@@ -41,6 +41,6 @@ func (s *Server) tellOfTopics(before, now *acl.Rules) {
 	s.gate.Lock()
 	defer s.gate.Unlock()
 	for _, w := range s.watches.take(childTable, path, func(w *watch) bool { return !moved[w.c.who.Load().Client] }) {
-		w.c.event(jute.Event{Type: jute.NodeChildrenChanged, Path: underChroot(w.as, path)}.AppendFrame(nil))
+		w.c.event(jute.Event{Type: jute.NodeChildrenChanged, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
 	}
 }

@@ -67,7 +67,7 @@ var lastOps = map[jute.Op]string{0: "SESS", jute.OpCreate: "CREA", jute.OpCreate
 // describe writes a connection as ServerCnxn.dumpConnectionInfo does.
 func (c *conn) describe(b *bytes.Buffer, brief bool) {
 	fmt.Fprintf(b, " /%s[1](", c.nc.RemoteAddr())
-	for i, f := range c.figures(brief) {
+	for i, f := range c.metrics(brief) {
 		if i > 0 {
 			b.WriteByte(',')
 		}
@@ -77,11 +77,11 @@ func (c *conn) describe(b *bytes.Buffer, brief bool) {
 }
 
 // figures of a connection; brief are those that it has before its session.
-func (c *conn) figures(brief bool) []figure {
+func (c *conn) metrics(brief bool) []metric {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := &c.traffic
-	out := []figure{{"queued", "outstanding_requests", len(c.queue)}, {"recved", "packets_received", t.received}, {"sent", "packets_sent", t.sent}}
+	out := []metric{{"queued", "outstanding_requests", len(c.queue)}, {"recved", "packets_received", t.received}, {"sent", "packets_sent", t.sent}}
 	if brief || c.caller.Session == 0 {
 		return out
 	}
@@ -89,14 +89,14 @@ func (c *conn) figures(brief bool) []figure {
 	if !ok {
 		op = "NA"
 	}
-	out = append(out, figure{"sid", "session_id", hex(c.caller.Session)}, figure{"lop", "last_operation", op}, figure{"est", "established", c.since.UnixMilli()},
-		figure{"to", "session_timeout", c.timeout.Milliseconds()})
+	out = append(out, metric{"sid", "session_id", hex(c.caller.Session)}, metric{"lop", "last_operation", op}, metric{"est", "established", c.since.UnixMilli()},
+		metric{"to", "session_timeout", c.timeout.Milliseconds()})
 	if t.op != 0 {
-		out = append(out, figure{"lcxid", "last_cxid", hex(t.xid)})
+		out = append(out, metric{"lcxid", "last_cxid", hex(t.xid)})
 	}
-	return append(out, figure{"lzxid", "last_zxid", hex(t.zxid)}, figure{"lresp", "last_response_time", t.answered.UnixMilli()},
-		figure{"llat", "last_latency", t.took.last.Milliseconds()}, figure{"minlat", "min_latency", t.took.least.Milliseconds()},
-		figure{"avglat", "avg_latency", t.took.average().Milliseconds()}, figure{"maxlat", "max_latency", t.took.most.Milliseconds()})
+	return append(out, metric{"lzxid", "last_zxid", hex(t.zxid)}, metric{"lresp", "last_response_time", t.answered.UnixMilli()},
+		metric{"llat", "last_latency", t.took.last.Milliseconds()}, metric{"minlat", "min_latency", t.took.least.Milliseconds()},
+		metric{"avglat", "avg_latency", t.took.average().Milliseconds()}, metric{"maxlat", "max_latency", t.took.most.Milliseconds()})
 }
 
 // eachConn calls f for every connection.

@@ -10,14 +10,14 @@ const smallFrame = 4 << 10
 
 // unfinished bounds the memory of frames that clients have begun to send. Who began first gives way: a real client's frame is whole in a moment.
 type unfinished struct {
-	most int // bytes
+	limit int // bytes
 
 	mu     sync.Mutex
 	bytes  int
-	frames []begunFrame // the oldest first
+	frames []partialFrame // the oldest first
 }
 
-type begunFrame struct {
+type partialFrame struct {
 	of    *conn
 	bytes int
 }
@@ -29,18 +29,18 @@ func (u *unfinished) holds(c *conn, bytes int) {
 	}
 }
 
-func (u *unfinished) note(c *conn, bytes int) (giveWay []begunFrame) {
+func (u *unfinished) note(c *conn, bytes int) (giveWay []partialFrame) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	i := slices.IndexFunc(u.frames, func(f begunFrame) bool { return f.of == c })
+	i := slices.IndexFunc(u.frames, func(f partialFrame) bool { return f.of == c })
 	if i < 0 {
-		i, u.frames = len(u.frames), append(u.frames, begunFrame{of: c})
+		i, u.frames = len(u.frames), append(u.frames, partialFrame{of: c})
 	}
 	u.bytes += bytes - u.frames[i].bytes
 	if u.frames[i].bytes = bytes; bytes == 0 {
 		u.frames = slices.Delete(u.frames, i, i+1)
 	}
-	for u.bytes > u.most {
+	for u.bytes > u.limit {
 		u.bytes -= u.frames[0].bytes
 		giveWay = append(giveWay, u.frames[0])
 		u.frames = slices.Delete(u.frames, 0, 1)

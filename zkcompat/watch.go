@@ -25,13 +25,13 @@ const (
 // watch is one armed watch of one connection.
 type watch struct {
 	c      *conn
-	as     string // chroot under which the client sees the path, or ""
+	chroot string // chroot under which the client sees the path, or ""
 	zxid   int64  // of the tree that the client saw when it armed, or of the generation that showed it the node
 	absent bool   // the node was missing then
 }
 
 // size is about what a watch on a path takes of memory. Its client decides how long the path is.
-func (w *watch) size(path string) int { return len(w.as) + len(path) + 200 }
+func (w *watch) size(path string) int { return len(w.chroot) + len(path) + 200 }
 
 // watches has every armed watch of a server. A path has few watchers, a connection few paths.
 type watches struct {
@@ -39,12 +39,12 @@ type watches struct {
 	paths   [tables]map[string][]watch
 	count   int
 	bytes   int // of memory, at most most
-	most    int
+	limit   int
 	holders map[*conn]int // bytes of each
 }
 
 func newWatches(most int) *watches {
-	w := &watches{most: most, holders: make(map[*conn]int)}
+	w := &watches{limit: most, holders: make(map[*conn]int)}
 	for t := range w.paths {
 		w.paths[t] = make(map[string][]watch)
 	}
@@ -52,7 +52,7 @@ func newWatches(most int) *watches {
 }
 
 // held adds to what a connection holds, or takes from it.
-func (w *watches) held(c *conn, bytes int) {
+func (w *watches) addBytes(c *conn, bytes int) {
 	w.bytes += bytes
 	if w.holders[c] += bytes; w.holders[c] == 0 {
 		delete(w.holders, c)
@@ -68,7 +68,7 @@ func (w *watches) arm(t table, path string, n watch) (armed int, greedy *conn) {
 	if c.gone { // its watches have been dropped already
 		return 0, nil
 	}
-	shown := underChroot(n.as, path)
+	shown := underChroot(n.chroot, path)
 	if _, armed := c.armed[t][shown]; !armed {
 		if c.armed[t] == nil {
 			c.armed[t] = make(map[string]struct{})
@@ -76,9 +76,9 @@ func (w *watches) arm(t table, path string, n watch) (armed int, greedy *conn) {
 		c.armed[t][shown] = struct{}{}
 		w.paths[t][path] = append(w.paths[t][path], n)
 		w.count++
-		w.held(c, n.size(path))
+		w.addBytes(c, n.size(path))
 	}
-	if w.bytes > w.most {
+	if w.bytes > w.limit {
 		for c := range w.holders {
 			if greedy == nil || w.holders[c] > w.holders[greedy] {
 				greedy = c
@@ -107,9 +107,9 @@ func (w *watches) take(t table, path string, keep func(*watch) bool) []watch {
 			kept = append(kept, all[i])
 			continue
 		}
-		delete(all[i].c.armed[t], underChroot(all[i].as, path))
+		delete(all[i].c.armed[t], underChroot(all[i].chroot, path))
 		w.count--
-		w.held(all[i].c, -all[i].size(path))
+		w.addBytes(all[i].c, -all[i].size(path))
 		taken = append(taken, all[i])
 	}
 	if len(kept) == 0 {
@@ -159,7 +159,7 @@ func (w *watches) find(t table, c *conn, shown string, drop bool) bool {
 	w.mu.Unlock()
 	if armed && drop {
 		as, path := c.s.cutChroot(shown)
-		w.take(t, path, func(o *watch) bool { return o.c != c || o.as != as })
+		w.take(t, path, func(o *watch) bool { return o.c != c || o.chroot != as })
 	}
 	return armed
 }
@@ -178,8 +178,8 @@ func (w *watches) dropLocked(c *conn) {
 			as, path := c.s.cutChroot(shown)
 			all := w.paths[t][path]
 			for i := range all {
-				if all[i].c == c && all[i].as == as {
-					w.held(c, -all[i].size(path))
+				if all[i].c == c && all[i].chroot == as {
+					w.addBytes(c, -all[i].size(path))
 					all[i] = all[len(all)-1]
 					all[len(all)-1] = watch{}
 					all = all[:len(all)-1]
@@ -238,66 +238,66 @@ func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent 
 // (one event for a connection with both), then the parent's child watches. before is the tree that still had what was deleted. Called with the gate
 // held for writing.
 func (s *Server) fire(e ztree.Event, before Tree) {
-	node, parent := news{s.tree, e.Path, e.Path}, news{s.tree, ztree.Parent(e.Path), e.Path}
+	node, parent := notification{s.tree, e.Path, e.Path}, notification{s.tree, ztree.Parent(e.Path), e.Path}
 	switch e.Type {
 	case ztree.Created:
 		s.send(dataTable, node, jute.NodeCreated, nil)
 		s.send(childTable, parent, jute.NodeChildrenChanged, nil)
 	case ztree.Deleted:
-		node.of = before
-		told := map[reader]bool{}
+		node.tree = before
+		told := map[recipient]bool{}
 		s.send(dataTable, node, jute.NodeDeleted, told)
 		s.send(childTable, node, jute.NodeDeleted, told)
 		s.send(childTable, parent, jute.NodeChildrenChanged, nil)
 	case ztree.Changed:
 		s.send(dataTable, node, jute.NodeDataChanged, nil)
 	case ztree.Shown:
-		s.shown(e.Path)
+		s.generationPublished(e.Path)
 	case ztree.Left:
-		s.left(e.Session)
+		s.memberLeft(e.Session)
 	}
 }
 
 // news is that something happened to a node, for those who watch it or its parent.
-type news struct {
-	of               Tree // by which it is judged who may know
+type notification struct {
+	tree             Tree // by which it is judged who may know
 	watched, changed string
 }
 
 // reader is a connection that sees the tree under a chroot, or under none.
-type reader struct {
-	c  *conn
-	as string
+type recipient struct {
+	c      *conn
+	chroot string
 }
 
 // patience is what one entry of the log has for watches that stay armed. They are looked at again for each of its changes, and the whole node waits for that.
-type patience struct {
-	looked int
+type watchBudget struct {
+	checks int
 	since  time.Duration // boot time of the first look
 	over   bool
 }
 
 const (
-	mostPatience = 250 * time.Millisecond
-	looksAtATime = 64 // before the clock is asked again
+	maxWatchTime       = 250 * time.Millisecond
+	checksPerClockRead = 64 // before the clock is asked again
 )
 
 // lasts counts one more look at a watch.
-func (p *patience) lasts(c clock.Clock) bool {
-	if p.looked++; p.looked == 1 {
+func (p *watchBudget) spend(c clock.Clock) bool {
+	if p.checks++; p.checks == 1 {
 		p.since = c.Boot()
-	} else if p.looked%looksAtATime == 0 {
-		p.over = c.Boot()-p.since > mostPatience
+	} else if p.checks%checksPerClockRead == 0 {
+		p.over = c.Boot()-p.since > maxWatchTime
 	}
 	return !p.over
 }
 
 // send tells those who watch, each once, but for those who were told already: told has them, and gets the others.
-func (s *Server) send(t table, n news, typ jute.EventType, told map[reader]bool) {
+func (s *Server) send(t table, n notification, typ jute.EventType, told map[recipient]bool) {
 	path := n.watched
 	var late []*conn
 	inTime := func(w *watch) bool {
-		ok := s.patience.lasts(s.cfg.Clock)
+		ok := s.watchBudget.spend(s.cfg.Clock)
 		if !ok {
 			late = append(late, w.c)
 		}
@@ -305,26 +305,26 @@ func (s *Server) send(t table, n news, typ jute.EventType, told map[reader]bool)
 	}
 	taken := s.watches.take(t, path, func(w *watch) bool {
 		_, gated := s.tree.Gated(path, w.c.observer()) // what happens to the node is no event for those who are shown it by a generation
-		return gated || !w.c.hears(n.of, path, n.changed) && inTime(w)
+		return gated || !w.c.mayNotify(n.tree, path, n.changed) && inTime(w)
 	})
-	stay := s.watches.persistent(t, path, func(w *watch) bool { return inTime(w) && w.c.hearsAlways(n.of, path, n.changed) })
+	stay := s.watches.persistent(t, path, func(w *watch) bool { return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed) })
 	for _, c := range late { // first: they are told nothing
 		c.kill("a change triggered too many watches to process this client's in time")
 		s.watches.drop(c)
 	}
 	if len(stay) > 0 && told == nil {
-		told = map[reader]bool{}
+		told = map[recipient]bool{}
 	}
 	frame := jute.Event{Type: typ, Path: path}.AppendFrame(nil)
 	for _, w := range append(taken, stay...) {
 		if told != nil {
-			if told[reader{w.c, w.as}] {
+			if told[recipient{w.c, w.chroot}] {
 				continue
 			}
-			told[reader{w.c, w.as}] = true
+			told[recipient{w.c, w.chroot}] = true
 		}
-		if w.as != "" {
-			w.c.event(jute.Event{Type: typ, Path: underChroot(w.as, path)}.AppendFrame(nil))
+		if w.chroot != "" {
+			w.c.event(jute.Event{Type: typ, Path: underChroot(w.chroot, path)}.AppendFrame(nil))
 			continue
 		}
 		w.c.event(frame)
@@ -356,20 +356,20 @@ func underChroot(as, path string) string {
 
 // shown sends members of a group one event per watch on a path whose node now differs from what the session last saw,
 // whatever happened in between. Nobody else sees a difference: what the others saw was the node itself.
-func (s *Server) shown(path string) {
-	s.settle(childTable, path, nil)
-	s.settle(dataTable, path, nil)
+func (s *Server) generationPublished(path string) {
+	s.fireMissed(childTable, path, nil)
+	s.fireMissed(dataTable, path, nil)
 }
 
 // left compares all watches of a session that is a member no more with the raw tree.
-func (s *Server) left(session id.SessionID) {
+func (s *Server) memberLeft(session id.SessionID) {
 	c := s.bySession[session]
 	if c == nil {
 		return
 	}
 	for _, t := range []table{childTable, dataTable} {
 		for _, p := range s.watches.armedPaths(t, c) {
-			s.settle(t, p, func(w *watch) bool { return w.c != c })
+			s.fireMissed(t, p, func(w *watch) bool { return w.c != c })
 		}
 	}
 }
@@ -383,7 +383,7 @@ func (s *Server) reset(before Tree) {
 	for _, t := range []table{childTable, dataTable} {
 		for _, p := range s.watches.armedPaths(t, nil) {
 			s.compare(t, p, before)
-			s.settle(t, p, nil)
+			s.fireMissed(t, p, nil)
 		}
 	}
 }
@@ -400,14 +400,14 @@ func (s *Server) compare(t table, path string, before Tree) {
 		}
 	case !had || !has:
 	case is.Stat.Czxid != was.Stat.Czxid:
-		s.send(t, news{before, path, path}, jute.NodeDeleted, nil)
+		s.send(t, notification{before, path, path}, jute.NodeDeleted, nil)
 	case t == childTable && is.Stat.NumChildren != was.Stat.NumChildren: // the directory of a user's clients keeps no zxid of a deletion
-		s.send(t, news{s.tree, path, path}, jute.NodeChildrenChanged, nil)
+		s.send(t, notification{s.tree, path, path}, jute.NodeChildrenChanged, nil)
 	}
 }
 
 // settle compares each watch on a path with the tree: an event if something was missed, else it stays armed.
-func (s *Server) settle(t table, path string, skip func(*watch) bool) {
+func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 	type told struct {
 		watch
 		typ jute.EventType
@@ -425,6 +425,6 @@ func (s *Server) settle(t table, path string, skip func(*watch) bool) {
 		return false
 	})
 	for _, o := range out {
-		o.c.event(jute.Event{Type: o.typ, Path: underChroot(o.as, path)}.AppendFrame(nil))
+		o.c.event(jute.Event{Type: o.typ, Path: underChroot(o.chroot, path)}.AppendFrame(nil))
 	}
 }

@@ -53,7 +53,7 @@ func (w watchRequest) restore() {
 	each(req.Persistent, func(t Tree, shown string) { w.arm(t, persistentTable, shown) })
 	each(req.Recursive, func(t Tree, shown string) { w.arm(t, recursiveTable, shown) })
 	if denied != "" {
-		c.denyAccess(w.r.Op, ztree.Read, denied)
+		c.logDeniedAccess(w.r.Op, ztree.Read, denied)
 	}
 	c.reply(w.r.Xid, jute.OK)
 }
@@ -128,7 +128,7 @@ func (c *conn) arm(t Tree, tab table, as, path string, absent bool) {
 	if since, gated := t.Gated(path, c.observer()); gated {
 		seen = since // what happened after it to the node itself was not shown
 	}
-	n, greedy := c.s.watches.arm(tab, path, watch{c: c, as: as, zxid: int64(seen), absent: absent})
+	n, greedy := c.s.watches.arm(tab, path, watch{c: c, chroot: as, zxid: int64(seen), absent: absent})
 	if greedy != nil {
 		greedy.kill("watch memory exhausted: this client uses the most")
 	}

@@ -10,14 +10,14 @@ import (
 )
 
 // order is a write as a client asked for it.
-type order struct {
+type writeOp struct {
 	Write
-	op jute.Op // create and create2 differ in the answer alone
-	as string  // chroot that the client put in front
+	op     jute.Op // create and create2 differ in the answer alone
+	chroot string  // chroot that the client put in front
 }
 
 // newOrder reads what a request, or a part of a multi, wants written. A code other than OK refuses it whatever the tree is.
-func (s *Server) newOrder(op jute.Op, r jute.Record) (o order, code jute.Code) {
+func (s *Server) newWriteOp(op jute.Op, r jute.Record) (o writeOp, code jute.Code) {
 	o.op, o.Op = op, op
 	switch q := r.(type) {
 	case *jute.CreateRequest:
@@ -44,16 +44,16 @@ func (s *Server) newOrder(op jute.Op, r jute.Record) (o order, code jute.Code) {
 	case *jute.SetACLRequest:
 		o.Path, o.ACL, o.Version = q.Path, q.ACL, q.Version
 	}
-	o.as, o.Path = s.cutChroot(o.Path)
+	o.chroot, o.Path = s.cutChroot(o.Path)
 	return o, code
 }
 
-func (o *order) create(q *jute.CreateRequest) {
+func (o *writeOp) create(q *jute.CreateRequest) {
 	o.Op, o.Path, o.Data, o.ACL = jute.OpCreate, q.Path, q.Data, q.ACL
 }
 
 // finish fills in of the result what only the published tree tells.
-func (o *order) finish(t Tree, by ztree.Observer, res *Result) {
+func (o *writeOp) finish(t Tree, by ztree.Observer, res *Result) {
 	if res.Code != jute.OK {
 		return
 	}
@@ -76,9 +76,9 @@ func (o *order) finish(t Tree, by ztree.Observer, res *Result) {
 }
 
 // append appends the answer to a write that was carried out.
-func (o *order) append(b []byte, res *Result) []byte {
+func (o *writeOp) append(b []byte, res *Result) []byte {
 	if o.Op == jute.OpCreate {
-		b = jute.AppendString(b, underChroot(o.as, res.Path))
+		b = jute.AppendString(b, underChroot(o.chroot, res.Path))
 	}
 	switch o.op {
 	case jute.OpCreate2, jute.OpSetData, jute.OpSetACL:
@@ -100,29 +100,29 @@ func (c *conn) write(r request) {
 		return
 	}
 	if need := levelOf[r.Op]; need > 0 && c.s.published().State().Level() < need {
-		c.unserved(r)
+		c.unimplemented(r)
 		return
 	}
-	o, code := c.s.newOrder(r.Op, rec)
+	o, code := c.s.newWriteOp(r.Op, rec)
 	if code == jute.OK {
 		if !c.syncIfDenied(r, o.Write) {
 			return
 		}
-		code = c.examine(&o.Write)
+		code = c.validate(&o.Write)
 	}
 	if code != jute.OK {
 		c.reply(r.Xid, code)
 		return
 	}
-	res, err := c.carryOut(&o.Write)
-	if c.settled(r, res, err) {
+	res, err := c.executeWrite(&o.Write)
+	if c.awaitApplied(r, res, err) {
 		c.respondToWrite(r, &o, res)
 	}
 }
 
 // respondToWrite sends the result of a write that this node has applied.
-func (c *conn) respondToWrite(r request, o *order, res Result) {
-	c.noteWrite(o, &res)
+func (c *conn) respondToWrite(r request, o *writeOp, res Result) {
+	c.logWrite(o, &res)
 	c.replyAt(res.zxid, func(t Tree) (int32, jute.Code) {
 		o.finish(t, c.observer(), &res)
 		return r.Xid, res.Code
@@ -133,32 +133,32 @@ func (c *conn) respondToWrite(r request, o *order, res Result) {
 // connection is over.
 func (c *conn) syncIfDenied(r request, ws ...Write) bool {
 	t := c.s.published()
-	e := c.examiner(t)
-	if !slices.ContainsFunc(ws, func(w Write) bool { return !e.may(t, w.access(), w.named()) }) {
+	e := c.validator(t)
+	if !slices.ContainsFunc(ws, func(w Write) bool { return !e.may(t, w.access(), w.aclPath()) }) {
 		return true
 	}
 	index, err := c.s.cfg.Backend.Sync(c.ctx)
-	return c.settled(r, Result{Index: index}, err)
+	return c.awaitApplied(r, Result{Index: index}, err)
 }
 
 // noteWrite logs what became of a write, where that is worth a line.
-func (c *conn) noteWrite(o *order, res *Result) {
+func (c *conn) logWrite(o *writeOp, res *Result) {
 	if res.Reason != "" {
 		c.warn("write not applied", "op", o.op, "path", o.Path, "code", res.Code, "reason", res.Reason)
 	}
 	if res.Code == jute.OK && o.Op != jute.OpCheck {
 		c.logChange(&o.Write)
 		if o.Ephemeral {
-			c.judged.Store(0) // the right may have gone while the write was held
+			c.checkedACLs.Store(0) // the right may have gone while the write was held
 		}
 	}
 }
 
 // carryOut has a write carried out that the client may make. It is judged again when the list has changed that allowed it.
-func (c *conn) carryOut(w *Write) (Result, error) {
-	c.writes.Store(w)
-	defer c.writes.Store(nil)
-	c.judged.Store(0) // takeBack may have looked just before
+func (c *conn) executeWrite(w *Write) (Result, error) {
+	c.activeWrite.Store(w)
+	defer c.activeWrite.Store(nil)
+	c.checkedACLs.Store(0) // takeBack may have looked just before
 	for {
 		res, err := c.s.cfg.Backend.Write(c.ctx, c.caller, *w)
 		if err != nil || !res.Stale {
@@ -167,41 +167,41 @@ func (c *conn) carryOut(w *Write) (Result, error) {
 		if err := c.s.awaitIndex(c.ctx, res.Index); err != nil {
 			return Result{}, err
 		}
-		if code := c.examine(w); code != jute.OK {
+		if code := c.validate(w); code != jute.OK {
 			return Result{Code: code, Index: res.Index}, nil
 		}
 	}
 }
 
 // examine checks a write by the published tree.
-func (c *conn) examine(w *Write) jute.Code {
+func (c *conn) validate(w *Write) jute.Code {
 	t := c.s.published()
-	return c.examiner(t).examine(t, w)
+	return c.validator(t).validate(t, w)
 }
 
 // examiner checks writes as far as ZooKeeper does before it looks at the node itself (PrepRequestProcessor.pRequest2Txn), and whether the client may
 // make them; what else can fail is decided where the change is applied. The parts of a transaction are examined one by one, each in the tree as those
 // before it leave it.
-type examiner struct {
+type writeValidator struct {
 	c  *conn
 	by ztree.Asker
 }
 
 // examiner goes by Kafka's access control lists as t has them.
-func (c *conn) examiner(t Tree) *examiner { return &examiner{c, c.asker(t)} }
+func (c *conn) validator(t Tree) *writeValidator { return &writeValidator{c, c.asker(t)} }
 
-func (e *examiner) examine(now Tree, w *Write) jute.Code {
+func (e *writeValidator) validate(now Tree, w *Write) jute.Code {
 	if code := e.check(now, w); code != jute.OK {
 		return code
 	}
-	return e.judge(now, w)
+	return e.authorize(now, w)
 }
 
-func (e *examiner) may(now Tree, want ztree.Access, path string) bool {
+func (e *writeValidator) may(now Tree, want ztree.Access, path string) bool {
 	return ztree.New(now.State()).May(&e.by, want, path)
 }
 
-func (e *examiner) check(now Tree, w *Write) jute.Code {
+func (e *writeValidator) check(now Tree, w *Write) jute.Code {
 	switch w.Op {
 	case jute.OpDelete:
 		switch {
@@ -221,7 +221,7 @@ func (e *examiner) check(now Tree, w *Write) jute.Code {
 		}
 	}
 	if w.Op == jute.OpCreate || w.Op == jute.OpSetACL {
-		acl, ok := fixACL(w.ACL, e.c.who.Load().proven)
+		acl, ok := fixACL(w.ACL, e.c.who.Load().authIDs)
 		if !ok {
 			return jute.InvalidACL
 		}
@@ -234,7 +234,7 @@ func (e *examiner) check(now Tree, w *Write) jute.Code {
 }
 
 // checkNewPath refuses what can never be made. ZooKeeper looks for the parent before it looks at the name.
-func (e *examiner) checkNewPath(now Tree, w *Write) jute.Code {
+func (e *writeValidator) checkNewPath(now Tree, w *Write) jute.Code {
 	path := w.Path
 	if w.Sequential {
 		path += "0"
@@ -255,8 +255,8 @@ func (e *examiner) checkNewPath(now Tree, w *Write) jute.Code {
 }
 
 // judge is the answer to a write that the client may not make.
-func (e *examiner) judge(now Tree, w *Write) jute.Code {
-	path := w.named()
+func (e *writeValidator) authorize(now Tree, w *Write) jute.Code {
+	path := w.aclPath()
 	if e.may(now, w.access(), path) {
 		w.Principal = e.by.Principal
 		if !e.by.Exempt {
@@ -270,12 +270,12 @@ func (e *examiner) judge(now Tree, w *Write) jute.Code {
 			return jute.NodeExists
 		}
 	}
-	e.c.denyAccess(w.Op, w.access(), path)
+	e.c.logDeniedAccess(w.Op, w.access(), path)
 	return jute.NoAuth
 }
 
 // named is the path that a write is judged by: that of a sequential node will be another one than was asked for.
-func (w *Write) named() string {
+func (w *Write) aclPath() string {
 	if w.Sequential {
 		return w.Path + "0000000000"
 	}
@@ -285,7 +285,7 @@ func (w *Write) named() string {
 // access is what a write wants of that path.
 func (w *Write) access() ztree.Access {
 	if w.Op == jute.OpCreate && !w.Ephemeral {
-		if kind := state.ParsePath(w.named()).Kind; kind == state.PathMember || kind == state.PathOwner {
+		if kind := state.ParsePath(w.aclPath()).Kind; kind == state.PathMember || kind == state.PathOwner {
 			return ztree.CreateLasting
 		}
 	}

@@ -43,7 +43,7 @@ type Write struct {
 }
 
 // odd tells whether a new node is none that Kafka makes of what it keeps in ZooKeeper.
-func (w *Write) odd() bool { return w.Ephemeral || w.Sequential || w.Container || w.TTL > 0 }
+func (w *Write) hasCreateFlags() bool { return w.Ephemeral || w.Sequential || w.Container || w.TTL > 0 }
 
 // Plan is what a write becomes: a command, or an answer without one.
 type Plan struct {
@@ -106,7 +106,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 		}
 	}
 	if w.Path == state.ServersPath {
-		return v.planProjected(w)
+		return v.planReadOnly(w)
 	}
 	if state.HoldsRights(w.Path) && (w.Ephemeral || w.Container || w.TTL > 0) {
 		return refuse(statepb.Code_NO_AUTH, "%s: a Kafka ACL must be a persistent znode, so that every change can be audited", w.Path)
@@ -117,13 +117,13 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	case state.PathConfig:
 		return v.planConfig(w, p)
 	case state.PathBroker, state.PathController:
-		return v.planProjected(w)
+		return v.planReadOnly(w)
 	case state.Free:
 		if user, ok := clientsOf(w.Path); ok {
 			if _, ok := v.s.Config("users", user); !ok {
 				return refuse(statepb.Code_NO_NODE, "%s: user %s does not exist", w.Path, user)
 			}
-			return v.planProjected(w)
+			return v.planReadOnly(w)
 		}
 		if entity, below := belowConfig(w.Path); below && w.Op == OpCreate {
 			if _, ok := v.Node(entity, Observer{}); ok {
@@ -132,7 +132,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 		}
 	case state.PathOffset:
 		if w.Op == OpSetACL {
-			return v.planProjected(w)
+			return v.planReadOnly(w)
 		}
 	case state.PathMember:
 		return v.planMember(w)
@@ -141,12 +141,12 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 			return planClaim(w, p)
 		}
 	}
-	return planFree(w)
+	return planStored(w)
 }
 
 // planMember is a write of a consumer's registration.
 func (v View) planMember(w Write) Plan {
-	plan := planFree(w)
+	plan := planStored(w)
 	// With data it is a join. kafka-node creates without and sets the data only after the reply.
 	plan.Coordinator = !w.Sequential && (w.Op == OpCreate && w.Ephemeral && w.Data != nil || w.Op == OpSetData)
 	if reg, ok := state.ParseRegistration(w.Data); !ok || reg.Pattern == "static" {
@@ -168,7 +168,7 @@ func (v View) planMember(w Write) Plan {
 func (v View) planCheck(w Write) Plan {
 	if user, ok := clientsOf(w.Path); ok { // the directory is there with the user, and never changes
 		if w.Version > 0 {
-			return v.planProjected(w)
+			return v.planReadOnly(w)
 		}
 		w.Path, w.Version = configDir+"users/"+user, -1
 	}
@@ -176,7 +176,7 @@ func (v View) planCheck(w Write) Plan {
 }
 
 // planFree is a write of a stored node.
-func planFree(w Write) Plan {
+func planStored(w Write) Plan {
 	null := w.Data == nil
 	switch w.Op {
 	case OpCreate:
@@ -225,7 +225,7 @@ func planClaim(w Write, p state.Path) Plan {
 }
 
 // planProjected refuses to write what barnabas itself keeps, with ZooKeeper's own refusal where there is one.
-func (v View) planProjected(w Write) Plan {
+func (v View) planReadOnly(w Write) Plan {
 	n, ok := v.Node(w.Path, Observer{})
 	switch {
 	case w.Op == OpCreate && ok:
@@ -280,8 +280,8 @@ func decode(data []byte, into any) error {
 }
 
 func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
-	if len(p.Rest) > 0 || w.Op != OpCreate && w.Op != OpSetData || w.odd() {
-		return v.planProjected(w)
+	if len(p.Rest) > 0 || w.Op != OpCreate && w.Op != OpSetData || w.hasCreateFlags() {
+		return v.planReadOnly(w)
 	}
 	t, exists := v.s.Topic(p.Topic)
 	switch {
@@ -353,8 +353,8 @@ type configDoc struct {
 }
 
 func (v View) planConfig(w Write, p state.Path) Plan {
-	if w.Op == OpSetACL || w.odd() {
-		return v.planProjected(w)
+	if w.Op == OpSetACL || w.hasCreateFlags() {
+		return v.planReadOnly(w)
 	}
 	set := &statepb.SetConfig{Type: p.Type, Name: p.Name, Replace: true, ZnodeVersion: w.Version}
 	plan := command(&statepb.Command{Body: &statepb.Command_SetConfig{SetConfig: set}})
@@ -422,7 +422,7 @@ type adminDoc struct {
 // planAdmin is a tool's order. But for a reassignment it is carried out by the time the create is answered, so the node is never seen. ok is
 // false for what is no order.
 func (v View) planAdmin(w Write) (p Plan, ok bool) {
-	if w.Op != OpCreate || w.odd() {
+	if w.Op != OpCreate || w.hasCreateFlags() {
 		return Plan{}, false
 	}
 	if topic, is := strings.CutPrefix(w.Path, deleteDir); is {

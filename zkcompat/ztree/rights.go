@@ -66,11 +66,11 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		return true
 	case state.ValidPath(path) != "":
 		return false
-	case changesZooKeepers(want, path) && !a.Policy.Has(a.Rules, a.Client, toSetQuotas):
+	case writesSystemTree(want, path) && !a.Policy.Has(a.Rules, a.Client, toSetQuotas):
 		return false
 	case !Kafkas(path):
 		return v.permits(a, want, path)
-	case path != "/" && !listByMember(want, path) && !v.permits(a, want, path):
+	case path != "/" && !isMemberACL(want, path) && !v.permits(a, want, path):
 		return false
 	case want == See: // who may make a node learns from the attempt whether there is one
 		return v.May(a, Read, path) || v.May(a, Create, path)
@@ -85,19 +85,19 @@ func (v View) May(a *Asker, want Access, path string) bool {
 
 // listByMember says whether the list that rules an access is of a node that a group's consumers make and share. It would keep the others out, also after
 // its maker has lost his right.
-func listByMember(want Access, path string) bool {
-	at, _ := ruling(want, path)
+func isMemberACL(want Access, path string) bool {
+	at, _ := governingACL(want, path)
 	kind := state.ParsePath(at).Kind
 	return kind == state.PathGroupDir || kind == state.PathMember || kind == state.PathOwner
 }
 
 // setsRootList says whether an access changes the list of the root, which rules the topmost znodes.
-func setsRootList(want Access, path string) bool { return path == "/" && want == SetACL }
+func setsRootACL(want Access, path string) bool { return path == "/" && want == SetACL }
 
 // Needs says what right an access takes, for people.
 func (v View) Needs(want Access, path string) string {
 	const byList = "permission in the znode's ACL"
-	if changesZooKeepers(want, path) {
+	if writesSystemTree(want, path) {
 		return toSetQuotas.String() + ", and " + byList
 	}
 	if !Kafkas(path) {
@@ -114,8 +114,8 @@ func (v View) Needs(want Access, path string) string {
 		}
 		all = append(all, strings.Join(some, " or "))
 	}
-	at, _ := ruling(want, path)
-	if n, ok := v.s.Znode(at); ok && len(n.ACL) > 0 && !listByMember(want, path) {
+	at, _ := governingACL(want, path)
+	if n, ok := v.s.Znode(at); ok && len(n.ACL) > 0 && !isMemberACL(want, path) {
 		all = append(all, byList)
 	}
 	return strings.Join(all, ", and ")
@@ -125,7 +125,7 @@ func (v View) Needs(want Access, path string) string {
 var toSetQuotas = acl.OnCluster(acl.AlterConfigs)
 
 // changesZooKeepers says whether an access changes /zookeeper or what is below it. The quotas there count and limit the nodes of others.
-func changesZooKeepers(want Access, path string) bool {
+func writesSystemTree(want Access, path string) bool {
 	changes := want == Create || want == Delete || want == SetData || want == SetACL
 	return changes && (path == "/zookeeper" || strings.HasPrefix(path, "/zookeeper/"))
 }
@@ -304,15 +304,15 @@ const (
 
 // Judged names the list that a write is judged by; nil for Kafka's nodes, which are judged by what the client's node has applied.
 func (v View) Judged(want Access, path string) *statepb.Judged {
-	if Kafkas(path) && !setsRootList(want, path) {
+	if Kafkas(path) && !setsRootACL(want, path) {
 		return nil
 	}
-	path, _ = ruling(want, path)
+	path, _ = governingACL(want, path)
 	return v.s.Judged(path)
 }
 
 // ruling is the node whose list is asked, which may be the parent, and for what, as in ZooKeeper.
-func ruling(want Access, path string) (at string, perm int32) {
+func governingACL(want Access, path string) (at string, perm int32) {
 	switch want {
 	case Create, CreateLasting:
 		return Parent(path), permCreate
@@ -333,8 +333,8 @@ func (v View) permits(a *Asker, want Access, path string) bool {
 	if a.Exempt || want == List {
 		return true
 	}
-	at, perm := ruling(want, path)
-	if at == "/" && Kafkas(path) && !setsRootList(want, path) {
+	at, perm := governingACL(want, path)
+	if at == "/" && Kafkas(path) && !setsRootACL(want, path) {
 		return true
 	}
 	n, ok := v.s.Znode(at)

@@ -69,7 +69,7 @@ func (v View) generation(path string, o Observer) *state.Legacy {
 	}
 	var found *state.Legacy // of the groups of a session, the first one that tells of the topic
 	v.s.GroupsOf(o.Session, func(group string) bool {
-		if g := v.s.Generation(o.Session, group); g != nil && tellsOfTopics(g, rest) {
+		if g := v.s.Generation(o.Session, group); g != nil && coversTopicPath(g, rest) {
 			found = g
 		}
 		return found == nil
@@ -78,7 +78,7 @@ func (v View) generation(path string, o Observer) *state.Legacy {
 }
 
 // tellsOfTopics reports whether a generation says what there is at a path below /brokers/topics.
-func tellsOfTopics(g *state.Legacy, rest string) bool {
+func coversTopicPath(g *state.Legacy, rest string) bool {
 	switch {
 	case rest == "":
 		return g.AllTopics
