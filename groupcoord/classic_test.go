@@ -127,7 +127,7 @@ func TestAskGivesUp(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, classic)
 	begun := time.Now()
-	if resp := <-w.asks(within(t), kmsg.NewPtrHeartbeatRequest()); resp != nil || time.Since(begun) < patience {
+	if resp := <-w.asks(within(t), kmsg.NewPtrHeartbeatRequest()); resp != nil || time.Since(begun) < findCoordinatorTimeout {
 		t.Fatalf("%+v after %v", resp, time.Since(begun))
 	}
 }

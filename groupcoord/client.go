@@ -97,7 +97,7 @@ func nonce(req kmsg.Request) string {
 }
 
 // patience is how long Ask looks for a coordinator: a node that is cut off sends its clients to the others.
-const patience = 3 * time.Second
+const findCoordinatorTimeout = 3 * time.Second
 
 // do asks until there is an answer.
 func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
@@ -115,7 +115,7 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 			if cluster.CodeOf(err) == codeMalformed {
 				return nil, err
 			}
-			if waited := time.Since(asked); waited > patience { // it was parked there, not lost
+			if waited := time.Since(asked); waited > findCoordinatorTimeout { // it was parked there, not lost
 				lost = time.Time{}
 			}
 			if !cluster.NotSent(err) {
@@ -126,8 +126,8 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 		if lost.IsZero() {
 			lost = time.Now()
 		}
-		if req.Kafka != nil && time.Since(lost) > patience {
-			return nil, fmt.Errorf("group request: no coordinator responded within %s", patience)
+		if req.Kafka != nil && time.Since(lost) > findCoordinatorTimeout {
+			return nil, fmt.Errorf("group request: no coordinator responded within %s", findCoordinatorTimeout)
 		}
 		pause := time.NewTimer(retryPause)
 		select {
@@ -147,7 +147,7 @@ func (c *Client) ask(ctx context.Context, leader id.DirectoryID, req core.Reques
 	call, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	defer func() { cancel(); <-ended }()
-	go func() { defer close(ended); c.abandon(call, cancel, leader) }()
+	go func() { defer close(ended); c.cancelOnLeaderChange(call, cancel, leader) }()
 	var re *reply
 	var err error
 	if leader == c.cfg.Self && c.cfg.Local != nil {
@@ -184,7 +184,7 @@ func (c *Client) call(ctx context.Context, leader id.DirectoryID, req *core.Requ
 }
 
 // abandon cancels a call once its coordinator is no longer the leader. It ends with the call.
-func (c *Client) abandon(call context.Context, cancel context.CancelFunc, asked id.DirectoryID) {
+func (c *Client) cancelOnLeaderChange(call context.Context, cancel context.CancelFunc, asked id.DirectoryID) {
 	for {
 		leader, changed := c.cfg.Leaders.Leader()
 		if leader != asked && leader != "" {

@@ -45,7 +45,7 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 				done <- outcome{err: err}
 				return
 			}
-			committed(t, group, member, rs[0].Result) // before the answer: what the client does next comes after it
+			notifyCommitted(t, group, member, rs[0].Result) // before the answer: what the client does next comes after it
 			done <- outcome{res: rs[0].Result}
 		})
 	late := time.NewTimer(limit)
@@ -67,7 +67,7 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 }
 
 // committed tells the coordinator, if there is something in it for it; it has been given the entry already.
-func committed(t *term.Term[*service], group, member string, res *statepb.Result) {
+func notifyCommitted(t *term.Term[*service], group, member string, res *statepb.Result) {
 	if member == "" && len(res.Parts) == 0 || res.Code == statepb.Code_STALE_TERM {
 		return
 	}

@@ -162,7 +162,7 @@ func malformed(err error) error {
 
 // ask is do for a client of this node.
 func (d *Driver) ask(ctx context.Context, r core.Request) (*reply, error) {
-	r, err := own(r)
+	r, err := cloneRequest(r)
 	if err != nil {
 		return nil, malformed(err)
 	}
@@ -171,7 +171,7 @@ func (d *Driver) ask(ctx context.Context, r core.Request) (*reply, error) {
 
 // own copies what the coordinator may keep for longer than its caller waits: bytes are in the buffer of the client's connection. A
 // command goes the way of the wire, which refuses texts that the log cannot carry.
-func own(r core.Request) (core.Request, error) {
+func cloneRequest(r core.Request) (core.Request, error) {
 	if r.Kafka == nil {
 		b, err := proto.Marshal(r.Command)
 		if err == nil {

@@ -64,14 +64,14 @@ func (c *Groups) Explain(g *Group) {
 		old.WaitedMs, old.WaitedFor = (c.Now - g.ConvergingSince).Milliseconds(), "interrupted by another rebalance"
 		c.Do(core.Action{Note: RebalanceNote(g.Name, old), Count: RebalanceCount(g, old)})
 	}
-	g.Draft.Record = planned(g, g.Draft)
+	g.Draft.Record = epochRecord(g, g.Draft)
 	if g.ConvergingSince, g.Converging = c.Now, g.Draft.Record; len(g.Draft.Row.Members) == 0 {
 		g.Converging = nil // nobody is to come to it
 	}
 }
 
 // planned explains a new epoch.
-func planned(g *Group, d *Draft) *statepb.Rebalance {
+func epochRecord(g *Group, d *Draft) *statepb.Rebalance {
 	r := &statepb.Rebalance{Generation: d.Row.Generation, Cause: d.NewEpoch.Cause, Text: d.NewEpoch.Text, After: int32(len(d.Row.Members))}
 	if g.Row != nil {
 		r.Before = int32(len(g.Row.Members))

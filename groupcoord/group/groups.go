@@ -40,8 +40,8 @@ type Groups struct {
 	All    map[string]*Group         // with members, joining members, or an end to come
 	Puts   map[core.RequestID]*Group // proposals of our own
 
-	keptBytes int // at least what sessions keep: those that end are not taken off
-	keptOrder int
+	usageBytes int // at least what sessions keep: those that end are not taken off
+	usageOrder int
 }
 
 // Get returns the memory of a group, with its newest row.
@@ -153,9 +153,9 @@ func Failure(req kmsg.Request, e *kerr.Error, member string) kmsg.Response {
 
 // What the members of a group may tell of themselves in all: a change of the group is one command, which may have all of it.
 const (
-	mostTold = 32 << 20
+	maxMemberMetadata = 32 << 20
 	// mostToldBefore is for clusters that cannot cut a command into parts yet (state.PartsLevel).
-	mostToldBefore = 768 << 10
+	maxMemberMetadataUnsplit = 768 << 10
 )
 
 // NoRoom tells why a member cannot be what it wants to be, "" if it can: one that tells no more than before always can.
@@ -167,9 +167,9 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 			grows -= o.Told()
 		}
 	}
-	told, whose, most, hint := all+grows, "the group's member metadata", mostTold, ""
+	told, whose, most, hint := all+grows, "the group's member metadata", maxMemberMetadata, ""
 	if c.View.Level() < state.PartsLevel {
-		most, hint = mostToldBefore, "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
+		most, hint = maxMemberMetadataUnsplit, "; feature level 2 raises the limit: run `barnabas cluster level` after upgrading all brokers"
 		if all > most && g.IsConsumer() && (g.Draft == nil || !g.Draft.KindChanged) { // an earlier build let it grow, and its members must be able to restart
 			told, whose = m.Told(), "the member's metadata"
 		}

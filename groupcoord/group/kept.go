@@ -16,7 +16,7 @@ import (
 // So nobody is refused when they take too much: those who have most lose their oldest.
 
 // kept is the weight of what a session keeps.
-type kept struct {
+type memoryUsage struct {
 	of    owner
 	bytes int
 	order int
@@ -35,7 +35,7 @@ func (c *Groups) GiveID(g *Group, k *core.KafkaRequest, member string, timeout t
 	c.StartSession(g, member, timeout)
 	s := g.Sessions[member]
 	s.Pending = true
-	c.keep(s, k, idSize+len(g.Name)+len(member))
+	c.charge(s, k, idSize+len(g.Name)+len(member))
 }
 
 // KeepOffsets keeps how far the state of a member's tasks goes, and how far it could go.
@@ -47,39 +47,39 @@ func (c *Groups) KeepOffsets(s *Session, k *core.KafkaRequest, offsets, ends []k
 			bytes += taskOffsetSize + len(list[i].SubtopologyID)
 		}
 	}
-	c.keep(s, k, bytes)
+	c.charge(s, k, bytes)
 }
 
-func (c *Groups) keep(s *Session, k *core.KafkaRequest, bytes int) {
-	c.keptBytes += bytes - s.kept.bytes
-	c.keptOrder++
-	s.kept = kept{owner{k.Principal, k.Host}, bytes, c.keptOrder}
-	if most := max(c.Config.MaxMetadata/16, 1<<20); c.Config.MaxMetadata > 0 && c.keptBytes > most {
-		c.keepOnly(most / 2) // it looks at all sessions, and must be rare
+func (c *Groups) charge(s *Session, k *core.KafkaRequest, bytes int) {
+	c.usageBytes += bytes - s.usage.bytes
+	c.usageOrder++
+	s.usage = memoryUsage{owner{k.Principal, k.Host}, bytes, c.usageOrder}
+	if most := max(c.Config.MaxMetadata/16, 1<<20); c.Config.MaxMetadata > 0 && c.usageBytes > most {
+		c.evictTo(most / 2) // it looks at all sessions, and must be rare
 	}
 }
 
 // keepOnly shares some bytes out evenly among principals, and the share of each among its addresses.
-func (c *Groups) keepOnly(most int) {
+func (c *Groups) evictTo(most int) {
 	var all []*Session
 	for _, g := range c.All {
 		g.Sessions = maps.Collect(maps.All(g.Sessions)) // a map keeps the room of what was deleted
 		for _, s := range g.Sessions {
-			if s.kept.bytes > 0 {
+			if s.usage.bytes > 0 {
 				all = append(all, s)
 			}
 		}
 	}
-	slices.SortFunc(all, func(a, b *Session) int { return cmp.Compare(b.kept.order, a.kept.order) })
-	inTurns(all, func(who owner) owner { return who })
-	inTurns(all, func(who owner) owner { return owner{principal: who.principal} })
-	c.keptBytes = 0
+	slices.SortFunc(all, func(a, b *Session) int { return cmp.Compare(b.usage.order, a.usage.order) })
+	sortByOwnerUsage(all, func(who owner) owner { return who })
+	sortByOwnerUsage(all, func(who owner) owner { return owner{principal: who.principal} })
+	c.usageBytes = 0
 	for _, s := range all {
-		if c.keptBytes+s.kept.bytes <= most {
-			c.keptBytes += s.kept.bytes
+		if c.usageBytes+s.usage.bytes <= most {
+			c.usageBytes += s.usage.bytes
 			continue
 		}
-		s.kept, s.Offsets, s.EndOffsets = kept{}, nil, nil
+		s.usage, s.Offsets, s.EndOffsets = memoryUsage{}, nil, nil
 		if s.Pending {
 			s.Ends = c.At(c.Now)
 		}
@@ -87,11 +87,11 @@ func (c *Groups) keepOnly(most int) {
 }
 
 // inTurns sorts sessions by how many bytes their owner has up to each.
-func inTurns(all []*Session, countsAs func(owner) owner) {
+func sortByOwnerUsage(all []*Session, countsAs func(owner) owner) {
 	has, upTo := map[owner]int{}, make(map[*Session]int, len(all))
 	for _, s := range all {
-		who := countsAs(s.kept.of)
-		has[who] += s.kept.bytes
+		who := countsAs(s.usage.of)
+		has[who] += s.usage.bytes
 		upTo[s] = has[who]
 	}
 	slices.SortStableFunc(all, func(a, b *Session) int { return cmp.Compare(upTo[a], upTo[b]) })

@@ -13,7 +13,7 @@ import (
 type Session struct {
 	Timeout, Ends time.Duration // ends never: it waits in joins
 	Pending       bool          // the id was given out (79), no join with it yet
-	pardoned      bool          // it was given the time for a heartbeat, and has not been heard since
+	graceUsed     bool          // it was given the time for a heartbeat, and has not been heard since
 
 	// Of a member of a consumer group; never: not running.
 	RevokeBy time.Duration // it must have given up partitions, or tasks
@@ -23,7 +23,7 @@ type Session struct {
 	// Of a member of a streams group: how far the state of tasks goes that it has, and how far it could go, as it says.
 	Offsets, EndOffsets []kmsg.TaskOffset
 
-	kept kept
+	usage memoryUsage
 }
 
 // NewSession ends at a moment.
@@ -43,13 +43,13 @@ func (s *Session) Pardon(now, stood time.Duration) {
 		return
 	}
 	s.Ends = min(s.Ends+stood, now+s.Timeout)
-	if heartbeat := now + s.Timeout/3; !s.pardoned && s.Ends < heartbeat { // members send three in a session timeout, or more
-		s.Ends, s.pardoned = heartbeat, true
+	if heartbeat := now + s.Timeout/3; !s.graceUsed && s.Ends < heartbeat { // members send three in a session timeout, or more
+		s.Ends, s.graceUsed = heartbeat, true
 	}
 }
 
 // heard begins a session anew.
-func (s *Session) heard(now time.Duration) { s.Ends, s.pardoned = now+s.Timeout, false }
+func (s *Session) renew(now time.Duration) { s.Ends, s.graceUsed = now+s.Timeout, false }
 
 // StartSession begins a member's.
 func (c *Groups) StartSession(g *Group, member string, timeout time.Duration) {
@@ -59,14 +59,14 @@ func (c *Groups) StartSession(g *Group, member string, timeout time.Duration) {
 // Alive renews a member's session. A member that waits here needs none.
 func (c *Groups) Alive(g *Group, member string) {
 	if s := g.Sessions[member]; s != nil && s.Ends != core.Never {
-		s.heard(c.Now) // it ends later than before: next stays a lower bound
+		s.renew(c.Now) // it ends later than before: next stays a lower bound
 	}
 }
 
 // Revive starts the session of a member that has waited here.
 func (c *Groups) Revive(g *Group, member string) {
 	if s := g.Sessions[member]; s != nil {
-		s.heard(c.Now)
+		s.renew(c.Now)
 		c.At(s.Ends)
 	}
 }

@@ -50,7 +50,7 @@ const maxStreams = 10_000
 const maxAllStreams = 200_000
 
 // usualID is for how many bytes of a member's id each of its streams counts once more: their names repeat it.
-const usualID = 256
+const idBytesPerStream = 256
 
 // javaPattern is a topic filter as kafka.consumer.TopicFilter reads it: quotes and blanks are dropped, a comma is an alternative,
 // and the whole name must match. What Java and Go read differently is refused.
@@ -116,7 +116,7 @@ func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 			return nil, err
 		}
 		for _, n := range m.Streams {
-			all += n * (1 + len(m.ID)/usualID)
+			all += n * (1 + len(m.ID)/idBytesPerStream)
 		}
 		if all > maxAllStreams {
 			return nil, fmt.Errorf("the group's members request more than %d streams in total", maxAllStreams)

@@ -110,11 +110,11 @@ func (p Assignors) placeholderSizes(group string, consumers []Member, partitions
 			sizes[topic] = 0
 		}
 	}
-	for most := min(size+tellingSizes, maxPlaceholders); size <= most; size++ {
+	for most := min(size+maxSizeAttempts, maxPlaceholders); size <= most; size++ {
 		for topic := range sizes {
 			sizes[topic] = size
 		}
-		if p.toldBy(group, consumers, placeholders(group, sizes), partitions, readers) {
+		if p.distinguishable(group, consumers, placeholders(group, sizes), partitions, readers) {
 			return sizes, nil
 		}
 	}
@@ -123,10 +123,10 @@ func (p Assignors) placeholderSizes(group string, consumers []Member, partitions
 
 // tellingSizes is how many numbers of placeholders are tried. When no number has the claims tell, there are next to no partitions: the consumers
 // keep them.
-const tellingSizes = 16
+const maxSizeAttempts = 16
 
 // toldBy reports whether the claims that consumers make beside these placeholders tell what is left.
-func (p Assignors) toldBy(group string, consumers, standing []Member, partitions map[string][]int32, readers map[string]int) bool {
+func (p Assignors) distinguishable(group string, consumers, standing []Member, partitions map[string][]int32, readers map[string]int) bool {
 	type outcome struct {
 		ranges bool
 		claims map[id.TopicPartition]string

@@ -117,7 +117,7 @@ func (s Assignor) Share(members []Member, partitions map[string][]int32) (Shares
 		}
 		return out, nil
 	}
-	return dealt(s, topics, partitions)
+	return roundRobin(s, topics, partitions)
 }
 
 // threadsByTopic are the threads of each subscribed topic, sorted as Java and JavaScript sort strings.
@@ -171,7 +171,7 @@ type hashedPartition struct {
 
 // dealt deals all partitions in the order of their hash to all threads in a circle, which skips threads without the topic. (Up to
 // 0.10.1 members fail when topics differ in their threads; where they do not, later releases compute the same: see even.)
-func dealt(s Assignor, topics map[string][]string, partitions map[string][]int32) (Shares, error) {
+func roundRobin(s Assignor, topics map[string][]string, partitions map[string][]int32) (Shares, error) {
 	var all []hashedPartition
 	var circle []string
 	out, subscribed := Shares{}, map[string]map[string]bool{}

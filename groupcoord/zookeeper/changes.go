@@ -23,11 +23,11 @@ type wanted struct {
 }
 
 // look takes in what the state says of a group: what is published, and what would be.
-func (c *Groups) look(g *group) {
+func (c *Groups) refresh(g *group) {
 	row, _ := c.View.Legacy(g.name)
 	if row.Generation() != g.number {
 		c.beginGeneration(g, row)
-		c.began(g)
+		c.generationPublished(g)
 	}
 	g.row = row
 	if !g.stale {
@@ -35,7 +35,7 @@ func (c *Groups) look(g *group) {
 	}
 	g.stale = false
 	before := g.want.digest
-	c.desire(g)
+	c.computeWanted(g)
 	switch {
 	case g.want.digest == g.digest:
 		g.since, g.why, g.deaths, g.urgent = core.Never, nil, false, false
@@ -57,7 +57,7 @@ func (c *Groups) delaySkipsRecords(g *group) bool {
 			continue
 		}
 		first := int32(0)
-		if shown, _ := g.row.Topic(name); shown.ID == t.ID && !g.row.Complete && !g.gone {
+		if shown, _ := g.row.Topic(name); shown.ID == t.ID && !g.row.Complete && !g.mayStayUnclaimed {
 			first = shown.Partitions // the current members are claiming these
 		}
 		for p := first; p < t.Partitions; p++ {
@@ -73,7 +73,7 @@ func (c *Groups) delaySkipsRecords(g *group) bool {
 }
 
 // desire makes want from the raw tree.
-func (c *Groups) desire(g *group) {
+func (c *Groups) computeWanted(g *group) {
 	w := wanted{}
 	seen := make(map[string]parsed, len(g.regs)+1)
 	g.families = map[string]int{}
@@ -83,7 +83,7 @@ func (c *Groups) desire(g *group) {
 		old, ok := g.regs[memberID]
 		p := c.registration(g, memberID, z)
 		if p.ok && old.mzxid != p.mzxid && p.key != g.shownKey(memberID) && (!ok || p.key != old.key) {
-			c.memberCame(g, memberID, p)
+			c.memberRegistered(g, memberID, p)
 		}
 		seen[memberID] = p
 		if !p.ok {
@@ -106,7 +106,7 @@ func (c *Groups) desire(g *group) {
 	for _, r := range patterns {
 		means := selects(r)
 		c.View.Topics(func(t *state.Topic) bool {
-			if !topics[t.Name] && (!state.InternalTopic(t.Name) || c.View.HasZnodes(t.Name) && spellsOut(r, t.Name)) && means(t.Name) {
+			if !topics[t.Name] && (!state.InternalTopic(t.Name) || c.View.HasZnodes(t.Name) && isLiteralFilter(r, t.Name)) && means(t.Name) {
 				topics[t.Name] = true
 			}
 			return true
@@ -119,13 +119,13 @@ func (c *Groups) desire(g *group) {
 }
 
 // spellsOut reports whether a filter is just a topic's name. The console consumer subscribes in that way.
-func spellsOut(r state.Registration, topic string) bool {
+func isLiteralFilter(r state.Registration, topic string) bool {
 	return len(r.Topics) == 1 && r.Topics[0].Topic == topic
 }
 
 // listTells reports whether each member with a pattern learns of the next generation by the list of topics: old consumers look whether it has
 // other topics for them, and do nothing if not.
-func (g *group) listTells() bool {
+func (g *group) topicListNotifies() bool {
 	var moved []string
 	for _, name := range g.want.topics {
 		if _, ok := g.row.Topic(name); !ok {
@@ -143,7 +143,7 @@ func (g *group) listTells() bool {
 		if !p.ok || p.reg.Pattern == "static" {
 			continue
 		}
-		if !slices.ContainsFunc(moved, selects(p.reg)) || !understands(p.reg) {
+		if !slices.ContainsFunc(moved, selects(p.reg)) || !patternSupported(p.reg) {
 			return false
 		}
 	}
@@ -183,37 +183,37 @@ type reason struct{ cause, text string }
 // maxReasons bounds what is told of one generation.
 const maxReasons = 20
 
-func (g *group) because(cause, text string) {
+func (g *group) addReason(cause, text string) {
 	if len(g.why) < maxReasons {
 		g.why = append(g.why, reason{cause, text})
 	}
 }
 
 // memberCame and memberLeft remember what people will be told of the next generation.
-func (c *Groups) memberCame(g *group, memberID string, p parsed) {
+func (c *Groups) memberRegistered(g *group, memberID string, p parsed) {
 	if memberID == g.expired { // it keeps fetching its former partitions until its registration returns
 		g.expired, g.urgent = "", g.urgent || g.row != nil && g.row.Complete
 	}
 	cause := "join"
 	if g.row.Shows(memberID) != nil {
 		cause = "registration"
-		g.gone = !g.row.Complete // what it has to release others may wait for, and it for the next generation
+		g.mayStayUnclaimed = !g.row.Complete // what it has to release others may wait for, and it for the next generation
 	}
-	g.because(cause, c.who(memberID, p.reg, p.owner)+map[string]string{"join": " joined", "registration": " registered again"}[cause])
+	g.addReason(cause, c.describeMember(memberID, p.reg, p.owner)+map[string]string{"join": " joined", "registration": " registered again"}[cause])
 }
 
 func (c *Groups) memberLeft(g *group, memberID string, session id.SessionID, expired bool) {
 	if _, alive := c.View.Session(session); alive {
-		g.because("leave", state.Clip(memberID)+" left")
+		g.addReason("leave", state.Clip(memberID)+" left")
 		c.noteUnregistered(g, session, memberID)
 	} else if expired {
-		g.because("expired", fmt.Sprintf("the session of %s expired", state.Clip(memberID)))
+		g.addReason("expired", fmt.Sprintf("the session of %s expired", state.Clip(memberID)))
 		g.deaths, g.died, g.expired = true, c.Now, memberID
 	} else {
-		g.because("leave", fmt.Sprintf("the session of %s ended", state.Clip(memberID)))
+		g.addReason("leave", fmt.Sprintf("the session of %s ended", state.Clip(memberID)))
 	}
 	if row, ok := c.View.Legacy(g.name); ok && !row.Complete && row.Shows(memberID) != nil {
-		g.gone = true
+		g.mayStayUnclaimed = true
 	}
 }
 
@@ -221,6 +221,6 @@ func (c *Groups) memberLeft(g *group, memberID string, session id.SessionID, exp
 func (c *Groups) Rebalance(group, cause, text string) {
 	g := c.group(group)
 	g.stale = true
-	g.because(cause, text)
+	g.addReason(cause, text)
 	c.turn(g)
 }

@@ -18,11 +18,11 @@ const claimTries = 5
 // claim holds the claims of libraries that back off after a refusal. wvanbergen/kafka retries every
 // second instead, and a hold would block the other partitions that share its session.
 func (c *Groups) claim(g *group, h *parked) {
-	c.look(g)
+	c.refresh(g)
 	member, _ := c.View.MemberOf(h.session, g.name)
 	h.reg, h.until = g.regs[member], c.deadline(h, ClaimBound)
 	if !c.holdsClaim(g, h) {
-		c.carryOut(h)
+		c.proposeRequest(h)
 		return
 	}
 	c.park(&g.claims, h)
@@ -34,7 +34,7 @@ func (c *Groups) holdsClaim(g *group, h *parked) bool {
 }
 
 func (c *Groups) claimSettled(g *group, h *parked, res *statepb.Result) {
-	g.dueFor(state.OwnersTopic(h.topic), h.partition)
+	g.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
 	if res.Code == statepb.Code_NODE_EXISTS && h.req.Repeat {
 		if path, own := ownClaim(c.View, h.req.Command); own {
 			res = &statepb.Result{Index: res.Index, Zxid: int64(c.View.ZXID()), Path: path}
@@ -90,7 +90,7 @@ func (c *Groups) turnClaims(g *group) {
 		if h.until <= c.Now {
 			h.due = true
 		}
-		if !g.looksAt(h, &c.Cost) {
+		if !g.takeDue(h, &c.Cost) {
 			c.wakeForClaim(g, h)
 			continue
 		}
@@ -99,7 +99,7 @@ func (c *Groups) turnClaims(g *group) {
 		if !waits && !taken {
 			g.dropClaim(h)
 			c.stopWaiting(h)
-			c.carryOut(h)
+			c.proposeRequest(h)
 			continue
 		}
 		if by != 0 {

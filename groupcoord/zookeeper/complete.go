@@ -16,7 +16,7 @@ import (
 func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 	g.overlaps = g.row == nil || !g.row.Complete
 	g.row, g.number = row, row.Generation()
-	g.missing, g.gone, g.began, g.claimedAt, g.claimedBy, g.granted = nil, false, c.Now, c.Now, "", 0
+	g.missing, g.mayStayUnclaimed, g.began, g.claimedAt, g.claimedBy, g.granted = nil, false, c.Now, c.Now, "", 0
 	maps.DeleteFunc(g.failed, func(_ id.SessionID, f *failedMember) bool { return !f.unregistered })
 	g.handoverEnds = 0
 	c.readPublished(g, row)
@@ -31,11 +31,11 @@ func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 		}
 	}
 	g.read = readBy(shown, row.Topics)
-	g.gone = slices.ContainsFunc(shown, func(reg state.Registration) bool {
-		return reg.Pattern != "static" && (c.cfg.Sees != nil || !understands(reg))
+	g.mayStayUnclaimed = slices.ContainsFunc(shown, func(reg state.Registration) bool {
+		return reg.Pattern != "static" && (c.cfg.Sees != nil || !patternSupported(reg))
 	})
 	// JVM consumers do not rebalance when a topic is deleted.
-	g.gone = g.gone || row.IDs.Pzxid != row.Zxid && slices.ContainsFunc(row.Topics, func(t state.ShownTopic) bool { return t.Partitions == 0 })
+	g.mayStayUnclaimed = g.mayStayUnclaimed || row.IDs.Pzxid != row.Zxid && slices.ContainsFunc(row.Topics, func(t state.ShownTopic) bool { return t.Partitions == 0 })
 	g.missing = predict.Set{}
 	c.countMissing(g)
 }
@@ -118,7 +118,7 @@ func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 		return
 	}
 	tp := id.TopicPartition{Topic: state.OwnersTopic(p.Topic), Partition: n}
-	g.dueFor(tp.Topic, n)
+	g.markPartitionDue(tp.Topic, n)
 	row, ok := c.View.Legacy(g.name)
 	if !ok || g.row == nil || row.Number != g.number || g.missing == nil {
 		return
@@ -148,7 +148,7 @@ func (c *Groups) turnCompletion(g *group) {
 	waited, why := c.Now-g.began, g.claimedBy
 	switch {
 	case len(g.missing) == 0:
-	case g.gone && c.Now >= g.claimedAt+completeDeaths:
+	case g.mayStayUnclaimed && c.Now >= g.claimedAt+completeDeaths:
 		why = "a member that failed, left, re-registered or has an unsupported pattern"
 	case waited >= CompleteWithin:
 		why = c.firstMissing(g)
@@ -157,7 +157,7 @@ func (c *Groups) turnCompletion(g *group) {
 		if tells := g.claimedAt + waitedClaim; tells > c.Now && g.row.Placeholders() {
 			g.wake(tells)
 		}
-		if g.gone {
+		if g.mayStayUnclaimed {
 			g.wake(g.claimedAt + completeDeaths)
 		}
 		return

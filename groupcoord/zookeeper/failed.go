@@ -60,7 +60,7 @@ func (c *Groups) turnFailed(g *group) {
 			g.wake(f.at + GaveUpAfter)
 		case !alive || len(g.missing) == 0 || !c.View.GateOn(g.name, state.GateGaveUp), c.ownsAny(s, g.name):
 			delete(g.failed, s)
-		case c.waiting[s] != nil, c.dying(g): // another member's expiry will make it try again
+		case c.waiting[s] != nil, c.hasSilentMember(g): // another member's expiry will make it try again
 			f.at = c.Now
 			g.wake(c.Now + GaveUpAfter)
 		case f.at+GaveUpAfter > c.Now:

@@ -55,20 +55,20 @@ type Groups struct {
 	cfg    *core.Config
 	others Others
 
-	groups  map[string]*group
-	asked   map[core.RequestID]*parked // requests whose command is being proposed
-	taken   map[takenKey]int           // partitions with a claim among asked
-	waiting map[id.SessionID]*parked   // what a session waits for: it has one request in flight
-	puts    map[core.RequestID]*group  // proposals of our own
-	order   int
-	filters filters
-	Cost    Work
+	groups    map[string]*group
+	proposing map[core.RequestID]*parked // requests whose command is being proposed
+	taken     map[takenKey]int           // partitions with a claim among asked
+	waiting   map[id.SessionID]*parked   // what a session waits for: it has one request in flight
+	puts      map[core.RequestID]*group  // proposals of our own
+	order     int
+	filters   filters
+	Cost      Work
 }
 
 // New is for a term that begins.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
-	return &Groups{Turn: t, cfg: cfg, others: others, groups: map[string]*group{}, asked: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{},
-		puts: map[core.RequestID]*group{}, filters: filters{promised: map[string]bool{}}}
+	return &Groups{Turn: t, cfg: cfg, others: others, groups: map[string]*group{}, proposing: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{},
+		puts: map[core.RequestID]*group{}, filters: filters{reserved: map[string]bool{}}}
 }
 
 // group is the memory of one group.
@@ -108,29 +108,29 @@ type changes struct {
 
 // generation is how far the published one has been claimed.
 type generation struct {
-	number    int32
-	began     time.Duration     // when it was published, or seen first in this term
-	published map[string]parsed // registrations that it shows, by id
-	digest    string            // of what it shows, as wanted.digest
-	read      map[string]bool   // topics that its members read, but the placeholders
-	missing   predict.Set       // not claimed in it
-	claimedBy string            // who claimed last
-	claimedAt time.Duration     // when; began before the first
-	overlaps  bool              // the previous generation was incomplete, so some claims may still follow that one
-	granted   int               // claims, seen in this term
-	gone      bool              // a member died in it, left or registered anew, or has a pattern that is not understood: some of it nobody may claim
+	number           int32
+	began            time.Duration     // when it was published, or seen first in this term
+	published        map[string]parsed // registrations that it shows, by id
+	digest           string            // of what it shows, as wanted.digest
+	read             map[string]bool   // topics that its members read, but the placeholders
+	missing          predict.Set       // not claimed in it
+	claimedBy        string            // who claimed last
+	claimedAt        time.Duration     // when; began before the first
+	overlaps         bool              // the previous generation was incomplete, so some claims may still follow that one
+	granted          int               // claims, seen in this term
+	mayStayUnclaimed bool              // a member died in it, left or registered anew, or has a pattern that is not understood: some of it nobody may claim
 }
 
 // requests are those that are parked, each list in the order of their arrival.
 type requests struct {
-	joins        []*parked
-	claims       []*parked
-	reads        []*parked
-	disagreeing  []*parked     // registrations that do not agree with the members that are there
-	coming       []comer       // those of transactions that were let in: their nodes write them
-	filterComes  time.Duration // until then a registration with a topic filter may be on its way into the log
-	used         map[state.Gate]gateUse
-	handoverEnds time.Duration // see limitHandover; 0: no request has waited in this generation
+	joins              []*parked
+	claims             []*parked
+	reads              []*parked
+	incompatible       []*parked     // registrations that do not agree with the members that are there
+	pendingJoins       []pendingJoin // those of transactions that were let in: their nodes write them
+	filterPendingUntil time.Duration // until then a registration with a topic filter may be on its way into the log
+	used               map[state.Gate]gateUse
+	handoverEnds       time.Duration // see limitHandover; 0: no request has waited in this generation
 }
 
 // Load finds the groups at the start of the term.
@@ -228,11 +228,11 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 		c.turn(g)
 		return true
 	}
-	h, ok := c.asked[r]
+	h, ok := c.proposing[r]
 	if !ok {
 		return false
 	}
-	c.noLongerAsked(h)
+	c.endProposal(h)
 	g := c.group(h.group)
 	if h.gate == state.GateClaim {
 		c.claimSettled(g, h, res)
@@ -263,7 +263,7 @@ func (c *Groups) Changed(changes []state.Change) {
 			case state.PathMember:
 				g := c.group(p.Group)
 				g.stale = true
-				g.dueOf(p.Name, ch.Session)
+				g.markMemberDue(p.Name, ch.Session)
 				if ch.Kind == state.ZnodeDeleted {
 					c.memberLeft(g, p.Name, ch.Session, expired[ch.Session])
 				}
@@ -274,7 +274,7 @@ func (c *Groups) Changed(changes []state.Change) {
 			}
 		case state.OffsetDecided:
 			if g := c.groups[ch.Group]; g != nil {
-				g.dueFor(ch.Topic, ch.Partition)
+				g.markPartitionDue(ch.Topic, ch.Partition)
 				touched[ch.Group] = true
 			}
 		case state.GroupChanged, state.GenerationShown:
@@ -302,16 +302,16 @@ func (c *Groups) Changed(changes []state.Change) {
 
 // Cancel forgets a request whose client is gone; false: it is none of these groups. What it did to the tree stands.
 func (c *Groups) Cancel(r core.RequestID) bool {
-	if h, ok := c.asked[r]; ok {
-		c.noLongerAsked(h)
+	if h, ok := c.proposing[r]; ok {
+		c.endProposal(h)
 		if g := c.groups[h.group]; g != nil && h.gate == state.GateClaim {
-			g.dueFor(state.OwnersTopic(h.topic), h.partition)
+			g.markPartitionDue(state.OwnersTopic(h.topic), h.partition)
 			c.turn(g)
 		}
 		return true
 	}
 	for _, g := range c.groups {
-		for _, list := range []*[]*parked{&g.joins, &g.claims, &g.reads, &g.disagreeing} {
+		for _, list := range []*[]*parked{&g.joins, &g.claims, &g.reads, &g.incompatible} {
 			i := slices.IndexFunc(*list, func(h *parked) bool { return h.req.ID == r })
 			if i < 0 {
 				continue
@@ -319,7 +319,7 @@ func (c *Groups) Cancel(r core.RequestID) bool {
 			h := (*list)[i]
 			*list = slices.Delete(*list, i, i+1)
 			c.stopWaiting(h)
-			c.spent(g, h)
+			c.recordHold(g, h)
 			c.turn(g)
 			return true
 		}
@@ -342,7 +342,7 @@ func (c *Groups) Expire() {
 // turn decides everything that can be decided of a group now.
 func (c *Groups) turn(g *group) {
 	g.next = core.Never
-	c.look(g)
+	c.refresh(g)
 	g.all = g.all || c.waitsForOthers(g)
 	c.turnLeftovers(g)
 	c.turnNewPartitions(g)
@@ -351,10 +351,10 @@ func (c *Groups) turn(g *group) {
 	c.turnJoins(g)
 	c.turnClaims(g)
 	c.turnReads(g)
-	c.turnComing(g)
-	c.turnDisagreeing(g)
+	c.turnPendingJoins(g)
+	c.turnIncompatible(g)
 	c.turnFailed(g)
-	c.turnRoom(g)
+	c.turnFilterSpace(g)
 	g.all = false
 	if g.next <= c.Now { // what is due waits for a proposal that is under way, or for others
 		g.next = c.Now + core.RetryAfter
@@ -362,8 +362,8 @@ func (c *Groups) turn(g *group) {
 	if g.next != core.Never {
 		c.At(g.next)
 	}
-	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.disagreeing)+len(g.coming)+len(g.failed) == 0 && g.putting == 0 && g.retryAt <= c.Now && g.since == core.Never
-	if idle && len(g.want.members) == 0 && (g.row == nil || len(g.row.Members)+len(g.row.Reserved) == 0) && !c.isAsked(g.name) && !c.filters.promised[g.name] {
+	idle := len(g.joins)+len(g.claims)+len(g.reads)+len(g.incompatible)+len(g.pendingJoins)+len(g.failed) == 0 && g.putting == 0 && g.retryAt <= c.Now && g.since == core.Never
+	if idle && len(g.want.members) == 0 && (g.row == nil || len(g.row.Members)+len(g.row.Reserved) == 0) && !c.isProposing(g.name) && !c.filters.reserved[g.name] {
 		delete(c.groups, g.name)
 	}
 }
@@ -393,7 +393,7 @@ func (c *Groups) put(g *group, cmd *statepb.Command) {
 }
 
 // who names a member with what is known of its client.
-func (c *Groups) who(memberID string, reg state.Registration, session int64) string {
+func (c *Groups) describeMember(memberID string, reg state.Registration, session int64) string {
 	s, ok := c.View.Session(id.SessionID(session))
 	if !ok || s.Host == "" {
 		return fmt.Sprintf("%s (%s)", state.Clip(memberID), reg.Dialect)

@@ -14,19 +14,19 @@ import (
 
 // join lets a registration into the tree. Its reply is parked until a generation shows it (joinSettled).
 func (c *Groups) join(g *group, h *parked) {
-	if c.disagrees(g, h) != "" {
+	if c.rejectionReason(g, h) != "" {
 		h.gate = state.GateDialect
-		c.park(&g.disagreeing, h)
+		c.park(&g.incompatible, h)
 		c.turn(g)
 		return
 	}
-	c.letIn(g, h)
+	c.admit(g, h)
 }
 
 func (c *Groups) joinSettled(g *group, h *parked, res *statepb.Result) {
 	if res.Code == statepb.Code_NODE_EXISTS {
 		// A repeated create by the same session joins the pending one.
-		if own, ok := c.joinStands(h); ok && (h.req.Repeat || !c.isShown(g, h)) {
+		if own, ok := c.alreadyRegistered(h); ok && (h.req.Repeat || !c.isShown(g, h)) {
 			res = own
 		}
 	}
@@ -35,30 +35,30 @@ func (c *Groups) joinSettled(g *group, h *parked, res *statepb.Result) {
 		return
 	}
 	if h.proposal.GetTick() != nil && h.reg.ok {
-		g.coming = append(g.coming, comer{h.memberID, h.reg.reg.Dialect.Family(), c.Now + comesWithin})
+		g.pendingJoins = append(g.pendingJoins, pendingJoin{h.memberID, h.reg.reg.Dialect.Family(), c.Now + pendingJoinTimeout})
 	}
 	h.result, h.gate = res, state.GateGenerations
 	c.park(&g.joins, h)
 }
 
 // comer is a registration that may be on its way into the log. Nobody tells when its transaction fails.
-type comer struct {
+type pendingJoin struct {
 	memberID, family string
 	until            time.Duration
 }
 
 // comesWithin is long enough for a transaction that still waits for a claim. Who waits behind it is not refused yet.
-const comesWithin = ClaimBound + time.Second
+const pendingJoinTimeout = ClaimBound + time.Second
 
-func (c *Groups) turnComing(g *group) {
-	g.coming = slices.DeleteFunc(g.coming, func(x comer) bool { return x.until <= c.Now })
-	if len(g.coming) > 0 {
-		g.wake(g.coming[0].until)
+func (c *Groups) turnPendingJoins(g *group) {
+	g.pendingJoins = slices.DeleteFunc(g.pendingJoins, func(x pendingJoin) bool { return x.until <= c.Now })
+	if len(g.pendingJoins) > 0 {
+		g.wake(g.pendingJoins[0].until)
 	}
 }
 
 // joinStands is the success of a request that an earlier coordinator, or an earlier connection of the session, has carried out already.
-func (c *Groups) joinStands(h *parked) (*statepb.Result, bool) {
+func (c *Groups) alreadyRegistered(h *parked) (*statepb.Result, bool) {
 	b := h.req.Command.GetCreateZnode()
 	if b == nil {
 		return nil, false
@@ -85,7 +85,7 @@ func (c *Groups) isShown(g *group, h *parked) bool {
 
 func (c *Groups) turnJoins(g *group) {
 	g.joins = slices.DeleteFunc(g.joins, func(h *parked) bool {
-		if (!g.looksAt(h, &c.Cost) || !c.isShown(g, h)) && c.mayHold(g, h) {
+		if (!g.takeDue(h, &c.Cost) || !c.isShown(g, h)) && c.mayHold(g, h) {
 			h.waited = true
 			return false
 		}
@@ -95,24 +95,24 @@ func (c *Groups) turnJoins(g *group) {
 }
 
 // disagrees tells why a registration cannot be beside the members that the group has: they assign partitions otherwise, or there is no room. "": it can.
-func (c *Groups) disagrees(g *group, h *parked) string {
+func (c *Groups) rejectionReason(g *group, h *parked) string {
 	if !h.reg.ok {
 		return ""
 	}
-	if why := cmp.Or(c.noRoom(g, h), c.others.Refuse(g.name, h.memberID, h.reg.reg)); why != "" {
+	if why := cmp.Or(c.checkFilterSpace(g, h), c.others.Refuse(g.name, h.memberID, h.reg.reg)); why != "" {
 		return why
 	}
 	if !c.View.GateOn(g.name, state.GateDialect) {
 		return ""
 	}
-	c.look(g)
+	c.refresh(g)
 	mine, others := h.reg.reg.Dialect.Family(), len(g.want.members)
 	others -= g.families[mine]
 	if own := g.regs[h.memberID]; own.ok && own.reg.Dialect.Family() != mine {
 		others--
 	}
-	other := others > 0 || slices.ContainsFunc(g.coming, func(x comer) bool { return x.memberID != h.memberID && x.family != mine })
-	for _, a := range c.asked {
+	other := others > 0 || slices.ContainsFunc(g.pendingJoins, func(x pendingJoin) bool { return x.memberID != h.memberID && x.family != mine })
+	for _, a := range c.proposing {
 		if a.group == g.name && a.gate == "" && a.memberID != h.memberID && a.reg.ok && a.reg.reg.Dialect.Family() != mine {
 			other = true
 		}
@@ -125,20 +125,20 @@ func (c *Groups) disagrees(g *group, h *parked) string {
 
 // turnDisagreeing lets consumers in when those that they do not agree with have left, and refuses them when the bound is over. Old clients create
 // their registration again at once, for ever: they are parked so that they do not spin.
-func (c *Groups) turnDisagreeing(g *group) {
-	for _, h := range slices.Clone(g.disagreeing) {
-		why := c.disagrees(g, h)
+func (c *Groups) turnIncompatible(g *group) {
+	for _, h := range slices.Clone(g.incompatible) {
+		why := c.rejectionReason(g, h)
 		if why != "" && c.Now < h.since+CompleteWithin && c.mayHold(g, h) {
 			h.waited = true
 			g.wake(h.since + CompleteWithin)
 			continue
 		}
-		i := slices.Index(g.disagreeing, h)
-		g.disagreeing = slices.Delete(g.disagreeing, i, i+1)
+		i := slices.Index(g.incompatible, h)
+		g.incompatible = slices.Delete(g.incompatible, i, i+1)
 		if why == "" {
 			c.stopWaiting(h)
 			h.gate = ""
-			c.letIn(g, h)
+			c.admit(g, h)
 			continue
 		}
 		c.ExplainRefusal(g.name, h.memberID, why)

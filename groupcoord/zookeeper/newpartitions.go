@@ -44,7 +44,7 @@ func (c *Groups) subscribes(g *group, topic string) bool {
 	}
 	return slices.ContainsFunc(g.row.Members, func(m *state.Shown) bool {
 		p := g.published[m.ID]
-		certain := p.reg.Pattern == "static" || understands(p.reg) && (c.cfg.Sees == nil || m.Node.Writer != nil && c.cfg.Sees.OfWriter(c.View, *m.Node.Writer)(topic))
+		certain := p.reg.Pattern == "static" || patternSupported(p.reg) && (c.cfg.Sees == nil || m.Node.Writer != nil && c.cfg.Sees.OfWriter(c.View, *m.Node.Writer)(topic))
 		return p.ok && !m.Placeholder && certain && readBy([]state.Registration{p.reg}, []state.ShownTopic{{Name: topic}})[topic]
 	})
 }

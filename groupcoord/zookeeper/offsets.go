@@ -36,7 +36,7 @@ func (c *Groups) readBlockers(g *group, h *parked) []id.SessionID {
 
 func (c *Groups) turnReads(g *group) {
 	for _, h := range slices.Clone(g.reads) {
-		if h.until > c.Now && !g.looksAt(h, &c.Cost) {
+		if h.until > c.Now && !g.takeDue(h, &c.Cost) {
 			g.wake(h.until)
 			continue
 		}

@@ -55,8 +55,8 @@ func (c *Groups) park(list *[]*parked, h *parked) {
 }
 
 // carryOut proposes what a request has waited for.
-func (c *Groups) carryOut(h *parked) {
-	c.asked[h.req.ID] = h
+func (c *Groups) proposeRequest(h *parked) {
+	c.proposing[h.req.ID] = h
 	if h.gate == state.GateClaim {
 		c.taken[takenKey{h.group, h.topic, h.partition}]++
 	}
@@ -64,8 +64,8 @@ func (c *Groups) carryOut(h *parked) {
 }
 
 // noLongerAsked forgets that a request's command is being proposed.
-func (c *Groups) noLongerAsked(h *parked) {
-	delete(c.asked, h.req.ID)
+func (c *Groups) endProposal(h *parked) {
+	delete(c.proposing, h.req.ID)
 	if h.gate != state.GateClaim {
 		return
 	}
@@ -75,8 +75,8 @@ func (c *Groups) noLongerAsked(h *parked) {
 	}
 }
 
-func (c *Groups) isAsked(group string) bool {
-	for _, h := range c.asked {
+func (c *Groups) isProposing(group string) bool {
+	for _, h := range c.proposing {
 		if h.group == group {
 			return true
 		}
@@ -90,7 +90,7 @@ func (c *Groups) answer(g *group, h *parked, res *statepb.Result) {
 	if f := g.failed[h.session]; f != nil {
 		f.at = c.Now // it was silent because it waited
 	}
-	c.spent(g, h)
+	c.recordHold(g, h)
 	res.Index = max(res.Index, uint64(c.View.Index())) // the client is answered from a view that shows why
 	c.Do(core.Action{Request: h.req.ID, Reply: res})
 }
@@ -102,7 +102,7 @@ func (c *Groups) stopWaiting(h *parked) {
 }
 
 // looksAt reports whether a request that waits is to be looked at in this turn.
-func (g *group) looksAt(h *parked, work *Work) bool {
+func (g *group) takeDue(h *parked, work *Work) bool {
 	if !h.due && !g.all {
 		return false
 	}
@@ -112,7 +112,7 @@ func (g *group) looksAt(h *parked, work *Work) bool {
 }
 
 // dueOf has what a member waits for looked at: its registration has changed.
-func (g *group) dueOf(memberID string, session id.SessionID) {
+func (g *group) markMemberDue(memberID string, session id.SessionID) {
 	for _, h := range g.joins {
 		h.due = h.due || h.memberID == memberID
 	}
@@ -124,7 +124,7 @@ func (g *group) dueOf(memberID string, session id.SessionID) {
 }
 
 // dueFor has what waits for a partition looked at.
-func (g *group) dueFor(topic string, partition int32) {
+func (g *group) markPartitionDue(topic string, partition int32) {
 	for _, h := range g.claims {
 		h.due = h.due || h.partition == partition && state.OwnersTopic(h.topic) == topic
 	}
@@ -136,7 +136,7 @@ func (g *group) dueFor(topic string, partition int32) {
 }
 
 // spent counts for how long a request was parked.
-func (c *Groups) spent(g *group, h *parked) {
+func (c *Groups) recordHold(g *group, h *parked) {
 	if !h.waited {
 		return
 	}

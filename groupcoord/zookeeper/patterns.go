@@ -24,7 +24,7 @@ func selects(r state.Registration) func(topic string) bool {
 }
 
 // understands reports whether it is known which topics a registration with a pattern means. The answer depends on all topics, hidden or not.
-func understands(r state.Registration) bool {
+func patternSupported(r state.Registration) bool {
 	f := filterOf(r)
 	return len(r.Topics) == 0 || f != nil && f.Err(topicfilter.All) == nil
 }

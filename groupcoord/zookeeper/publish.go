@@ -52,7 +52,7 @@ func (c *Groups) turnPublish(g *group) {
 		return
 	}
 	g.stale = true // members by Kafka's protocol may have gone in this very change
-	if c.look(g); g.since != core.Never {
+	if c.refresh(g); g.since != core.Never {
 		c.publish(g, false)
 	}
 }
@@ -71,14 +71,14 @@ func (c *Groups) settlesAt(g *group) time.Duration {
 	case !g.deaths:
 	case c.cfg.Silence == nil:
 		at = max(at, g.died+settleDeaths)
-	case c.dying(g):
+	case c.hasSilentMember(g):
 		at = max(at, c.Now+SilenceBeat)
 	}
 	return min(at, g.since+maxDelay)
 }
 
 // dying reports whether members' sessions are about to end.
-func (c *Groups) dying(g *group) bool {
+func (c *Groups) hasSilentMember(g *group) bool {
 	for _, p := range g.regs {
 		if c.silent(id.SessionID(p.owner)) {
 			return true
@@ -101,7 +101,7 @@ func (c *Groups) publish(g *group, withdraw bool) {
 	cmd.Strategy = c.others.Assignors(g.name)
 	if !withdraw {
 		cmd.Members, cmd.Placeholders, cmd.Topics, cmd.AllTopics = g.want.members, g.want.placeholders, g.want.topics, g.want.all
-		cmd.ListTells = c.cfg.Sees == nil && g.listTells()
+		cmd.ListTells = c.cfg.Sees == nil && g.topicListNotifies()
 	}
 	c.put(g, &statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
 }
@@ -137,7 +137,7 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 }
 
 // began tells of a generation that was published in this term.
-func (c *Groups) began(g *group) {
+func (c *Groups) generationPublished(g *group) {
 	g.why, g.reported = g.why[min(g.reported, len(g.why)):], 0
 	g.since, g.deaths, g.urgent = core.Never, false, false
 	g.stale = true

@@ -7,7 +7,7 @@ import "github.com/barnabas-mq/barnabas/internal/id"
 
 // filters are the groups that have been promised room.
 type filters struct {
-	promised map[string]bool
+	reserved map[string]bool
 	size     int      // of each
 	sizeAt   id.Index // when it was found
 }
@@ -16,41 +16,41 @@ type filters struct {
 func (g *group) showsAllTopics() bool { return g.row != nil && g.row.AllTopics }
 
 // noRoom tells why a registration has to stay out; "": it need not.
-func (c *Groups) noRoom(g *group, h *parked) string {
+func (c *Groups) checkFilterSpace(g *group, h *parked) string {
 	f := &c.filters
-	if h.reg.reg.Pattern == "static" || g.showsAllTopics() || f.promised[g.name] {
+	if h.reg.reg.Pattern == "static" || g.showsAllTopics() || f.reserved[g.name] {
 		return ""
 	}
 	if f.sizeAt != c.View.Index() {
 		f.size, f.sizeAt = c.View.FilterSize(), c.View.Index()
 	}
-	if why := c.View.FullForMembersBeside((len(f.promised)+1)*f.size, c.cfg.MaxMetadata); why != "" {
+	if why := c.View.FullForMembersBeside((len(f.reserved)+1)*f.size, c.cfg.MaxMetadata); why != "" {
 		return "cannot register a topic filter: " + why
 	}
 	return ""
 }
 
 // letIn has a registration carried out.
-func (c *Groups) letIn(g *group, h *parked) {
+func (c *Groups) admit(g *group, h *parked) {
 	if h.reg.ok && h.reg.reg.Pattern != "static" {
-		g.filterComes = c.Now + comesWithin
-		c.turnRoom(g)
+		g.filterPendingUntil = c.Now + pendingJoinTimeout
+		c.turnFilterSpace(g)
 	}
-	c.carryOut(h)
+	c.proposeRequest(h)
 }
 
 // turnRoom keeps the promise until the generation is weighed, or the registration has not come.
-func (c *Groups) turnRoom(g *group) {
+func (c *Groups) turnFilterSpace(g *group) {
 	if g.showsAllTopics() {
-		g.filterComes = 0
+		g.filterPendingUntil = 0
 	}
 	switch {
-	case g.filterComes > c.Now:
-		c.filters.promised[g.name] = true
-		g.wake(c.At(g.filterComes))
+	case g.filterPendingUntil > c.Now:
+		c.filters.reserved[g.name] = true
+		g.wake(c.At(g.filterPendingUntil))
 	case g.want.all && !g.showsAllTopics():
-		c.filters.promised[g.name] = true
+		c.filters.reserved[g.name] = true
 	default:
-		delete(c.filters.promised, g.name)
+		delete(c.filters.reserved, g.name)
 	}
 }

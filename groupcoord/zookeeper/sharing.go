@@ -12,7 +12,7 @@ const waitedClaim = time.Second
 
 // claimsTell reports whether what was claimed in a generation that is being claimed still tells how its consumers compute: nothing was for a
 // while.
-func (c *Groups) claimsTell(g *group) bool {
+func (c *Groups) claimsStalled(g *group) bool {
 	return g.row != nil && !g.row.Complete && g.claimedBy != "" && g.claimedAt+waitedClaim <= c.Now
 }
 
@@ -20,7 +20,7 @@ func (c *Groups) claimsTell(g *group) bool {
 // claimed for a while, and what has waited long.
 func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []predict.Claim) {
 	g := c.groups[group]
-	if row.Complete || g != nil && g.number == row.Number && c.claimsTell(g) {
+	if row.Complete || g != nil && g.number == row.Number && c.claimsStalled(g) {
 		c.View.GroupOwners(group, func(topic, name string, z *state.Znode) {
 			if n, ok := state.ParsePartition(name); ok && z.Stat.Czxid > row.Zxid {
 				granted = append(granted, predict.Claim{Topic: topic, Partition: n, Thread: string(z.Data)})
@@ -48,7 +48,7 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 			waiting++
 		}
 	}
-	if row, ok := c.View.Legacy(group); ok && row.Complete || c.claimsTell(g) {
+	if row, ok := c.View.Legacy(group); ok && row.Complete || c.claimsStalled(g) {
 		granted = g.granted
 	}
 	return granted, waiting
@@ -57,7 +57,7 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 // Claiming reports whether claims may soon tell more than they do.
 func (c *Groups) Claiming(group string) bool {
 	g := c.groups[group]
-	return g != nil && (len(g.claims) > 0 || c.claimsTell(g))
+	return g != nil && (len(g.claims) > 0 || c.claimsStalled(g))
 }
 
 // Recount has a group's claims counted anew: other partitions fall to placeholders.
