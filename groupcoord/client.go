@@ -17,12 +17,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Caller is the cluster port.
+// Caller sends RPCs to other nodes.
 type Caller interface {
 	Call(ctx context.Context, t cluster.Target, method string, payload []byte) ([]byte, error)
 }
 
-// Leaders tells where the coordinator is.
+// Leaders locates the Raft leader, which runs the coordinator.
 type Leaders interface {
 	// Leader returns the Raft leader's directory, "" when none is known, and a channel that is closed at the next change.
 	Leader() (id.DirectoryID, <-chan struct{})
@@ -40,15 +40,15 @@ type ClientConfig struct {
 	Caller  Caller
 	Leaders Leaders
 	Views   Applied
-	Self    id.DirectoryID // this node, and
-	Local   *Driver        // its own coordinator, which is asked without a call; nil: there is none
+	Self    id.DirectoryID // this node
+	Local   *Driver        // this node's driver, called without an RPC; may be nil
 	Log     *slog.Logger
 }
 
-// Client asks the coordinator for this node's clients.
+// Client forwards the group requests of this node's clients to the coordinator.
 type Client struct{ cfg ClientConfig }
 
-// NewClient starts nothing.
+// NewClient returns a Client. It starts no goroutines.
 func NewClient(cfg ClientConfig) *Client {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -56,11 +56,11 @@ func NewClient(cfg ClientConfig) *Client {
 	return &Client{cfg: cfg}
 }
 
-// retryPause bounds how often a node asks while no coordinator answers; a change of the leader ends it at once.
+// retryPause is the back-off between attempts. A leader change cuts it short.
 const retryPause = 50 * time.Millisecond
 
-// Do asks the coordinator and waits for its answer for as long as ctx lives: over fail-overs, and until the local view
-// shows what the answer says. An error means that the outcome is unknown.
+// Do sends a command to the coordinator, retrying across failovers until ctx ends. It returns once
+// the local view reflects the result. After an error the outcome is unknown.
 func (c *Client) Do(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	re, err := c.do(ctx, core.Request{Command: cmd})
 	if err != nil {
@@ -69,9 +69,9 @@ func (c *Client) Do(ctx context.Context, cmd *statepb.Command) (*statepb.Result,
 	return re.res, nil
 }
 
-// Ask passes a client's JoinGroup, SyncGroup, Heartbeat, LeaveGroup, ConsumerGroupHeartbeat, DescribeGroups, ConsumerGroupDescribe
-// or ListGroups of any version to the coordinator. It waits as Do does, but not for a coordinator that cannot be found. An error means
-// that the outcome is unknown; the client is to look for its coordinator again.
+// Ask forwards a Kafka group request of any version to the coordinator. It waits like Do, but gives
+// up if no coordinator can be found. After an error the outcome is unknown, and the client should
+// rediscover its coordinator.
 func (c *Client) Ask(ctx context.Context, clientID string, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
 	if c.cfg.Views.View().Level() < state.PrincipalsLevel {
 		who.Principal = ""
@@ -96,10 +96,11 @@ func nonce(req kmsg.Request) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// patience is how long Ask looks for a coordinator: a node that is cut off sends its clients to the others.
+// findCoordinatorTimeout limits Ask's retries, so that a partitioned node sends its clients
+// elsewhere.
 const findCoordinatorTimeout = 3 * time.Second
 
-// do asks until there is an answer.
+// do retries a request until a coordinator responds.
 func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 	begun := time.Now()
 	var lost time.Time
@@ -141,8 +142,8 @@ func (c *Client) do(ctx context.Context, req core.Request) (*reply, error) {
 	}
 }
 
-// ask asks one coordinator, and waits until the local view shows what it answers. It ends when another node becomes the leader, so that
-// nobody waits for a frozen one.
+// ask makes one attempt, and waits until the local view reflects the response. A leader change
+// cancels the attempt, in case the old leader is frozen.
 func (c *Client) ask(ctx context.Context, leader id.DirectoryID, req core.Request) (*reply, error) {
 	call, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
@@ -160,7 +161,7 @@ func (c *Client) ask(ctx context.Context, leader id.DirectoryID, req core.Reques
 		return nil, err
 	case re.res != nil:
 		return re, c.cfg.Views.WaitIndex(ctx, id.Index(re.res.Index))
-	case req.Kafka.Body.Key() == heartbeatKey: // its answer says nothing of the view
+	case req.Kafka.Body.Key() == heartbeatKey: // the response implies no metadata change
 		return re, nil
 	}
 	return re, c.cfg.Views.WaitIndex(ctx, re.index)
@@ -183,7 +184,7 @@ func (c *Client) call(ctx context.Context, leader id.DirectoryID, req *core.Requ
 	return re, nil
 }
 
-// abandon cancels a call once its coordinator is no longer the leader. It ends with the call.
+// cancelOnLeaderChange cancels call when another node becomes leader. It returns when call ends.
 func (c *Client) cancelOnLeaderChange(call context.Context, cancel context.CancelFunc, asked id.DirectoryID) {
 	for {
 		leader, changed := c.cfg.Leaders.Leader()

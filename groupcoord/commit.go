@@ -10,14 +10,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/term"
 )
 
-// ErrNotCoordinator says that a commit was not taken by this node's coordinator, or that its term ended before the outcome was known:
-// the client is to look for the coordinator and to commit again.
+// ErrNotCoordinator means that this node is not the coordinator, or that its term ended before a
+// commit's outcome was known. The client should rediscover the coordinator and retry.
 var ErrNotCoordinator = errors.New("this node is not the group coordinator")
 
-// Commit has this node's coordinator carry a commit out, once. Unlike Do it is never repeated at the next coordinator: a client that
-// gave up waiting may have committed a later offset there, and the repeat would lower it. What was proposed in a term stands, if
-// at all, before everything of the next term. It takes no longer than limit; a context for that would cost a tenth of what a commit
-// costs the coordinator. Errors: ErrNotCoordinator; state.ErrTooLarge; ctx's, and context.DeadlineExceeded (outcome unknown).
+// Commit commits offsets through this node's coordinator. Unlike Do, it never retries at the next
+// coordinator: a client that timed out may have committed a later offset there, which the retry
+// would overwrite. A proposal is applied, if at all, before anything from the next term.
+//
+// limit is a timeout; deriving a context instead would add a tenth to a commit's cost. The errors
+// are ErrNotCoordinator, state.ErrTooLarge, ctx's error and context.DeadlineExceeded. After the
+// last two the outcome is unknown.
 func (c *Client) Commit(ctx context.Context, limit time.Duration, cmd *statepb.CommitOffsets) (*statepb.Result, error) {
 	if c.cfg.Local == nil {
 		return nil, ErrNotCoordinator
@@ -25,8 +28,8 @@ func (c *Client) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 	return c.cfg.Local.Commit(ctx, limit, cmd)
 }
 
-// Commit carries a commit out in the present term. It does not ask the coordinator, which has no say in it, but tells it. The local view
-// shows the commit when it returns, since the entry was applied here.
+// Commit proposes an offset commit in the current term, and only notifies the coordinator of the
+// result. On success the local view reflects the commit.
 func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.CommitOffsets) (*statepb.Result, error) {
 	t := d.terms.Term()
 	if t == nil {
@@ -36,8 +39,8 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 		res *statepb.Result
 		err error
 	}
-	done := make(chan outcome, 1)          // nobody may be there any more
-	group, member := cmd.Group, cmd.Member // cmd is the caller's again when this returns
+	done := make(chan outcome, 1)          // buffered: the caller may have returned
+	group, member := cmd.Group, cmd.Member // the caller may reuse cmd after the return
 	d.cfg.Proposer.ProposeAllInTerm(t.Number, []*statepb.Command{{Body: &statepb.Command_CommitOffsets{CommitOffsets: cmd}}},
 		func(_, _ int, rs []state.Settled, err error) {
 			if err != nil {
@@ -45,7 +48,7 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 				done <- outcome{err: err}
 				return
 			}
-			notifyCommitted(t, group, member, rs[0].Result) // before the answer: what the client does next comes after it
+			notifyCommitted(t, group, member, rs[0].Result) // first, so that it precedes the client's next request
 			done <- outcome{res: rs[0].Result}
 		})
 	late := time.NewTimer(limit)
@@ -66,7 +69,8 @@ func (d *Driver) Commit(ctx context.Context, limit time.Duration, cmd *statepb.C
 	}
 }
 
-// committed tells the coordinator, if there is something in it for it; it has been given the entry already.
+// notifyCommitted passes a relevant commit result to the coordinator, which has already received
+// the applied entry.
 func notifyCommitted(t *term.Term[*service], group, member string, res *statepb.Result) {
 	if member == "" && len(res.Parts) == 0 || res.Code == statepb.Code_STALE_TERM {
 		return

@@ -1,9 +1,11 @@
-// Package groupcoord is the group coordinator: a Client on every node, and a Driver that runs the coordinator (package coordinator) while
-// its node is the Raft leader. A request of that node's clients is passed as it is; those of other nodes travel over the cluster port. The
-// node that has the client keeps the request, repeats it to the next coordinator after a fail-over, and answers only when its own view has
-// reached the answer's index.
+// Package groupcoord runs the group coordinator. Every node has a Client, and a Driver that runs
+// the state machine (package coordinator) while the node is the Raft leader. Local requests are
+// passed directly, and others over the cluster port. The client's node retries a request after a
+// failover, and responds only once its own view has reached the response's index.
 //
-// Goroutines: Driver.Run has, at first, one that matches expressions. A Client starts none.
+// Client and Driver are safe for concurrent use. The state machine runs on Driver.Run's goroutine;
+// a second one matches subscription patterns at the start of a term. No goroutine of a Client
+// outlives its call.
 package groupcoord
 
 import (
@@ -30,7 +32,7 @@ import (
 // Method is the RPC by which nodes ask the coordinator.
 const Method = "group.request"
 
-// Wire codes of errors that a Client meets; it repeats the request.
+// RPC error codes. A Client retries after CodeNotCoordinator.
 const (
 	CodeNotCoordinator cluster.Code = cluster.CodeFirstOfRooms + 0x100 + iota
 	codeMalformed
@@ -42,7 +44,7 @@ type DriverConfig struct {
 	Views          term.Views
 	Clock          clock.Clock
 	NewCoordinator func() core.Coordinator // one per term
-	Sees           core.Sight              // as the coordinator has it
+	Sees           core.Sight              // must match the coordinator's Config.Sees
 	Log            *slog.Logger
 }
 
@@ -55,16 +57,16 @@ type Driver struct {
 	counts Counts
 }
 
-// Counts is what happened in the terms of this node, for the metrics.
+// Counts holds metrics accumulated over all of this node's terms.
 type Counts struct {
 	Rebalances map[RebalanceKind]int64
 	Gates      map[string]GateCount // by gate (state.Gate)
 }
 
-// RebalanceKind is of whose members a rebalance was, and its cause in one of few words.
+// RebalanceKind labels a rebalance with its group type and cause.
 type RebalanceKind struct{ Kind, Reason string }
 
-// GateCount is how often a gate did something and for how long it held requests in all.
+// GateCount is the number of a gate's interventions and the total time it held requests.
 type GateCount struct {
 	Times int64
 	Held  time.Duration
@@ -88,7 +90,7 @@ func (d *Driver) count(n *core.Count) {
 	d.counts.Gates[n.Gate] = GateCount{g.Times + 1, g.Held + n.Held}
 }
 
-// NewDriver starts nothing.
+// NewDriver returns a Driver, which is idle until Run.
 func NewDriver(cfg DriverConfig) *Driver {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -100,7 +102,7 @@ func NewDriver(cfg DriverConfig) *Driver {
 	}
 }
 
-// service has the coordinator decide in one term.
+// service adapts one term's coordinator to term.Service.
 type service struct {
 	d           *Driver
 	term        *term.Term[*service]
@@ -111,7 +113,7 @@ type service struct {
 	open        map[core.RequestID]*request
 }
 
-// request is one that waits for its answer.
+// request is a request that awaits its response.
 type request struct {
 	core.Request
 	reply chan *reply // buffered: the coordinator never waits for a caller; nil: look for the next coordinator
@@ -124,8 +126,8 @@ type reply struct {
 	index  id.Index
 }
 
-// Run is the coordinator's work in one term, after the term's barrier has applied; it returns when ctx ends. Waiting requests
-// are told to look for the next coordinator.
+// Run runs the coordinator for term n until ctx ends. Call it after the term's barrier is applied.
+// Requests still pending at the end fail with CodeNotCoordinator.
 func (d *Driver) Run(ctx context.Context, n id.Term) {
 	var first *state.View
 	t := d.terms.Begin(n, func(t *term.Term[*service], v *state.View, now time.Duration) *service {
@@ -169,8 +171,9 @@ func (d *Driver) ask(ctx context.Context, r core.Request) (*reply, error) {
 	return d.do(ctx, r)
 }
 
-// own copies what the coordinator may keep for longer than its caller waits: bytes are in the buffer of the client's connection. A
-// command goes the way of the wire, which refuses texts that the log cannot carry.
+// cloneRequest copies the bytes that alias the client connection's buffer, because the coordinator
+// may retain them. A command is marshaled and unmarshaled, which also rejects strings that the log
+// cannot encode.
 func cloneRequest(r core.Request) (core.Request, error) {
 	if r.Kafka == nil {
 		b, err := proto.Marshal(r.Command)
@@ -286,7 +289,7 @@ func (s *service) act(actions []core.Action) {
 	}
 }
 
-// settled tells the coordinator what a command came to; res is nil when that is unknown.
+// settled passes a proposal's result to the coordinator. res is nil if the outcome is unknown.
 func (s *service) settled(i core.RequestID, res *statepb.Result, now time.Duration) {
 	r, asked := s.open[i]
 	switch {

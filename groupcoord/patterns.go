@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// learnTopics matches the expressions that a request brings with the topics that its client sees, on its caller's goroutine: the coordinator, for which all groups wait,
-// then finds them matched.
+// learnTopics matches a request's patterns against the topics visible to its client. This fills
+// topicfilter's cache on the caller's goroutine, so that matching does not block the coordinator.
 func learnTopics(ctx context.Context, v *state.View, sight core.Sight, r *core.Request) {
 	if r.Kafka != nil {
 		if b, ok := r.Kafka.Body.(*kmsg.ConsumerGroupHeartbeatRequest); ok && b.SubscribedTopicRegex != nil {
@@ -28,7 +28,7 @@ func learnTopics(ctx context.Context, v *state.View, sight core.Sight, r *core.R
 }
 
 func learnRegistration(ctx context.Context, v *state.View, data []byte) {
-	if reg, ok := state.ParseRegistration(data); ok && reg.Pattern != "static" && len(reg.Topics) == 1 { // several are not read
+	if reg, ok := state.ParseRegistration(data); ok && reg.Pattern != "static" && len(reg.Topics) == 1 { // multiple patterns are unsupported
 		learn(ctx, v, topicfilter.Old(reg.Topics[0].Topic), topicfilter.All)
 	}
 }
@@ -43,7 +43,7 @@ func learn(ctx context.Context, v *state.View, expression string, sees func(topi
 	})
 }
 
-// learnGroups does it for the members that a new coordinator finds, beside its first work.
+// learnGroups fills the cache for existing members while a new coordinator starts.
 func learnGroups(ctx context.Context, v *state.View, sight core.Sight) {
 	v.Groups(func(g *state.Group) bool {
 		for _, m := range g.Members {

@@ -50,7 +50,7 @@ func encodeRequest(r *core.Request) ([]byte, error) {
 		parts = append(parts, k.Principal)
 	}
 	for _, s := range parts {
-		if len(s) > math.MaxUint16 { // its beginning would pass for the whole, and may be another's name
+		if len(s) > math.MaxUint16 { // truncating could yield another client's name
 			return nil, fmt.Errorf("groupcoord: a client ID or principal of %d bytes is too long for the coordinator", len(s))
 		}
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(s))), s...)

@@ -1,7 +1,9 @@
-// Package core is what the group coordinator is asked and what it answers: the words that its parts share. PURE.
+// Package core defines the types shared by the parts of the group coordinator. PURE.
 //
-// A Coordinator is fed requests, results, changes of the view and the time. It answers with Actions, which the driver (package groupcoord) carries
-// out. Nothing but Apply changes the state. A Coordinator keeps only what dies with its term: parked requests and deadlines.
+// A Coordinator receives Requests, proposal results, metadata changes and the time, all on one
+// goroutine. It returns Actions, which the driver (package groupcoord) executes. Only Apply changes
+// the metadata. A Coordinator holds just parked requests and deadlines, which end with its Raft
+// term.
 package core
 
 import (
@@ -19,15 +21,15 @@ import (
 // RequestID names one request at the coordinator: the driver numbers them, below ownIDs.
 type RequestID uint64
 
-// ownIDs is where the numbers begin that the coordinator gives to proposals of its own.
+// ownIDs starts the ID range of the coordinator's own proposals.
 const ownIDs RequestID = 1 << 63
 
-// Request is what a node asks for one of its clients: Command or Kafka is set.
+// Request is a client request forwarded by a node. Either Command or Kafka is set.
 type Request struct {
 	ID RequestID
-	// Repeat: an earlier coordinator may have carried it out already, its answer was lost.
+	// Repeat marks a retry: an earlier coordinator may already have executed the request.
 	Repeat bool
-	// Waited is for how long its client's node has asked already: coordinators before this one, or while there was none.
+	// Waited is the time already spent at earlier coordinators or waiting for one.
 	Waited time.Duration
 	// Command is what the client wants, in the form of the command that grants it. The coordinator may propose it as it is,
 	// propose another, hold it, or refuse.
@@ -41,7 +43,8 @@ type KafkaRequest struct {
 	Body       kmsg.Request
 	ClientID   string
 	acl.Client // without a principal below state.PrincipalsLevel
-	// Nonce is random, made by the client's node, and the same when the request is repeated: a new member's id is made of it.
+	// Nonce is the random part of a new member's ID. The client's node generates it and reuses it
+	// on retries.
 	Nonce string
 }
 
@@ -49,17 +52,17 @@ type KafkaRequest struct {
 type Action struct {
 	Request RequestID
 	Propose *statepb.Command // propose it in this term; Settled follows
-	Reply   *statepb.Result  // answer a Command; it is over
-	Answer  kmsg.Response    // answer a KafkaRequest; it is over
-	Note    *Note            // write it to the log
-	Count   *Count           // count it
+	Reply   *statepb.Result  // final response to a Command
+	Answer  kmsg.Response    // final response to a KafkaRequest
+	Note    *Note            // log message
+	Count   *Count           // metrics event
 }
 
-// Count is one thing for the metrics: a request that a gate held, or a rebalance.
+// Count is a metrics event: an intervention by a gate (state.Gate), or a rebalance.
 type Count struct {
-	Gate         string        // which held a request; "": a rebalance
-	Held         time.Duration // for how long; 0: the gate did something else than hold
-	Kind, Reason string        // of the rebalance: of whose members, and its cause in one of few words
+	Gate         string        // "" for a rebalance
+	Held         time.Duration // 0 if the gate acted without holding a request
+	Kind, Reason string        // group type and cause of a rebalance; low cardinality
 }
 
 // Note is a line for the log: a message and slog's alternating keys and values.
@@ -68,18 +71,19 @@ type Note struct {
 	Args    []any
 }
 
-// NewNote is a line for the log.
+// NewNote returns a Note.
 func NewNote(message string, args ...any) *Note { return &Note{message, args} }
 
-// Coordinator is one term of it. The driver calls it from one goroutine. now is monotonic; views never go back.
+// Coordinator is the group state machine for one Raft term. The driver calls it from one goroutine.
+// Neither now nor the view ever goes back.
 //
 //	Request   a new request: Propose, Reply, or nothing (parked)
-//	Settled   what a proposed command came to; STALE_TERM also when that is unknown
-//	Committed what offsets that the coordinator did not propose came to: they are judged as they are applied
-//	Changed   the view moved on; changes are in order
-//	Cancel    the request's client, session or node is gone: forget it, no Reply
-//	Deadline  when Expire wants to be called next
-//	Expire    that moment has come
+//	Settled   the result of a proposal; STALE_TERM also if the outcome is unknown
+//	Committed the result of an offset commit, which Apply validates without the coordinator
+//	Changed   applied metadata changes, in order
+//	Cancel    the request's client, session or node is gone: drop it without a Reply
+//	Deadline  when to call Expire next
+//	Expire    the deadline has passed
 type Coordinator interface {
 	Request(v *state.View, r Request, now time.Duration) []Action
 	Settled(v *state.View, r RequestID, res *statepb.Result, now time.Duration) []Action
@@ -90,34 +94,34 @@ type Coordinator interface {
 	Expire(v *state.View, now time.Duration) []Action
 }
 
-// Config is how groups behave, under Kafka's names; zero values mean the defaults.
+// Config holds the group settings. Zero values select the defaults.
 type Config struct {
-	InitialDelay time.Duration // group.initial.rebalance.delay.ms, begun anew as long as members come; default 1 s (Kafka: 3 s), below 0 none
+	InitialDelay time.Duration // group.initial.rebalance.delay.ms, extended by joins; default 1 s (Kafka: 3 s), negative: none
 	MinSession   time.Duration // group.min.session.timeout.ms; default 6 s
 	MaxSession   time.Duration // group.max.session.timeout.ms; default 30 min
 	MaxSize      int           // group.max.size; default no limit
 	Sees         Sight
 
-	// Of groups that the coordinator assigns (KIP-848).
-	ConsumerHeartbeat time.Duration // group.consumer.heartbeat.interval.ms; default 1 s (Kafka: 5 s), so that a change reaches all in about that
+	// Consumer groups (KIP-848).
+	ConsumerHeartbeat time.Duration // group.consumer.heartbeat.interval.ms; default 1 s (Kafka: 5 s), to spread changes quickly
 	ConsumerSession   time.Duration // group.consumer.session.timeout.ms; default 45 s
 	ConsumerMaxSize   int           // group.consumer.max.size; default no limit
 	Migration         Migration     // group.consumer.migration.policy; default bidirectional
 
-	// Of groups of Kafka Streams applications (KIP-1071).
+	// Streams groups (KIP-1071).
 	StreamsHeartbeat time.Duration // group.streams.heartbeat.interval.ms; default 1 s (Kafka: 5 s)
 	StreamsSession   time.Duration // group.streams.session.timeout.ms; default 45 s
 	StreamsMaxSize   int           // group.streams.max.size; default no limit
 	StreamsStandbys  int           // group.streams.num.standby.replicas; default 0
 	StreamsDelay     time.Duration // group.streams.initial.rebalance.delay.ms; default 0 (Kafka: 3 s)
 
-	// Of share groups (KIP-932).
+	// Share groups (KIP-932).
 	ShareHeartbeat time.Duration // group.share.heartbeat.interval.ms; default 1 s (Kafka: 5 s)
 	ShareSession   time.Duration // group.share.session.timeout.ms; default 45 s
 	ShareMaxSize   int           // group.share.max.size; default 200
 
-	// Settle is how long a new member waits for others to come, so that they are assigned together; at most maxSettle in all. Default
-	// 200 ms, below 0 none.
+	// Settle is how long a join waits for further joins, so that they share one assignment. The
+	// total wait is capped at 1 s. Default 200 ms; negative disables it.
 	Settle time.Duration
 
 	// Fetching lists the client connections that fetch a partition or did.
@@ -125,7 +129,7 @@ type Config struct {
 	// Deprecated: the coordinator does not call it; brokers apply fences on their own.
 	Fetching func(id.TopicPartition) []Fetcher
 
-	// Silence is for how long nothing has been heard of a ZooKeeper session, as the brokers report; nil: nobody knows.
+	// Silence returns how long a ZooKeeper session has been idle, as brokers report. It may be nil.
 	Silence func(id.SessionID) time.Duration
 
 	MaxMetadata int // max.metadata.bytes; 0: no limit
@@ -134,15 +138,17 @@ type Config struct {
 	OffsetsCheck     time.Duration // offsets.retention.check.interval.ms; default 10 min
 }
 
-// Sight tells which topics a client may see, by the lists of a view, which it looks up once; nil: everybody sees all.
+// Sight returns a predicate for the topics that a client is authorized to see. It looks up the
+// view's ACLs once. A nil Sight allows everything.
 type Sight func(v *state.View, who acl.Client) func(topic string) bool
 
-// OfWriter is what a consumer by ZooKeeper sees, by its registration.
+// OfWriter is Of for the ZooKeeper client that wrote a registration.
 func (s Sight) OfWriter(v *state.View, w state.Writer) func(topic string) bool {
 	return s.Of(v, acl.Client{Principal: w.Principal, Host: w.Host})
 }
 
-// Of is what a client sees. A member that joined before members had a principal sees all.
+// Of returns a client's predicate. Members that joined before principals were stored see all
+// topics.
 func (s Sight) Of(v *state.View, who acl.Client) func(topic string) bool {
 	if s == nil || who.Principal == "" {
 		return func(string) bool { return true }
@@ -182,7 +188,7 @@ const (
 	MigrateNone                  // disabled
 )
 
-// Upgrades and Downgrades tell which way groups may go.
+// Upgrades reports whether classic groups may become consumer groups. Downgrades is the reverse.
 func (m Migration) Upgrades() bool   { return m == MigrateBoth || m == MigrateUp }
 func (m Migration) Downgrades() bool { return m == MigrateBoth || m == MigrateDown }
 
@@ -193,9 +199,10 @@ type Fetcher struct {
 	Conn     uint64
 	ClientID string
 	Host     string
-	Idle     time.Duration // since its last fetch of the partition, as far as is known: at most activeFetch when it goes on
-	// Closed: the connection is no more, and got no record from End on. A leader tells the last one of each client id and host; one without
-	// a host stands for all others, and for what other leaders gave before.
+	Idle     time.Duration // time since its last known fetch of the partition
+	// Closed means that the connection ended without receiving any record at or after End. A leader
+	// reports the last one per client ID and host. An entry without a host covers all others,
+	// including those of previous leaders.
 	Closed bool
 	End    id.Offset
 }
@@ -205,7 +212,7 @@ func (f Fetcher) Is(x Fetcher) bool {
 	return f.Broker == x.Broker && f.Epoch == x.Epoch && f.Conn == x.Conn
 }
 
-// From names what the connection fetches from a partition.
+// From returns the fence entry for this connection and a partition.
 func (f Fetcher) From(tp id.TopicPartition) *statepb.FencedFetch {
 	return &statepb.FencedFetch{Broker: int32(f.Broker), Epoch: uint64(f.Epoch), Conn: f.Conn, Topic: tp.Topic, Partition: tp.Partition}
 }

@@ -14,7 +14,8 @@ const Never = time.Duration(math.MaxInt64)
 // RetryAfter is the pause before a proposal whose outcome is unknown is decided again.
 const RetryAfter = 100 * time.Millisecond
 
-// Turn is one call of the coordinator: what it sees, and what it does. All that take part in the call share one.
+// Turn holds the inputs of the current Coordinator call and collects its actions. All protocol
+// implementations share one Turn.
 type Turn struct {
 	View *state.View
 	Now  time.Duration
@@ -22,11 +23,11 @@ type Turn struct {
 
 	maxMetadata int
 	actions     []Action
-	last        RequestID // of the coordinator's own proposals
+	last        RequestID // last ID returned by NewID
 	told        map[string]time.Duration
 }
 
-// NewTurn is for a term that begins.
+// NewTurn returns the Turn for a new term.
 func NewTurn(cfg *Config) *Turn {
 	return &Turn{Next: Never, maxMetadata: cfg.MaxMetadata, last: ownIDs, told: map[string]time.Duration{}}
 }
@@ -37,10 +38,10 @@ func (t *Turn) Begin(v *state.View, now time.Duration) { t.View, t.Now, t.action
 // Do adds an action.
 func (t *Turn) Do(a Action) { t.actions = append(t.actions, a) }
 
-// Actions are those of this call.
+// Actions returns the actions added since Begin.
 func (t *Turn) Actions() []Action { return t.actions }
 
-// At asks for a call at a moment, which it returns.
+// At schedules an Expire call no later than at, and returns at.
 func (t *Turn) At(at time.Duration) time.Duration {
 	t.Next = min(t.Next, at)
 	return at
@@ -59,13 +60,14 @@ func (t *Turn) Propose(cmd *statepb.Command) RequestID {
 	return id
 }
 
-// KeepsHistory reports whether there is room for what explains groups to people. The log has it in any case.
+// KeepsHistory reports whether the metadata has space for rebalance history. Rebalances are logged
+// either way.
 func (t *Turn) KeepsHistory() bool { return !t.View.FullForHistory(t.maxMetadata) }
 
-// explainAgain is how often the same refusal is told.
+// explainAgain is the minimum interval between reports of one member's rejection.
 const explainAgain = time.Minute
 
-// ExplainRefusal tells people that a member was not let in, in the log and in the group's history.
+// ExplainRefusal records a member's rejection in the log and in the group's history.
 func (t *Turn) ExplainRefusal(group, member, text string) {
 	key := group + "\x00" + member
 	if at, ok := t.told[key]; ok && t.Now < at+explainAgain {

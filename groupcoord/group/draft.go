@@ -8,45 +8,45 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Draft is a row being made.
+// Draft is an update to a group's metadata row that has not been proposed yet.
 type Draft struct {
 	Row       state.Group // Members is a copy; the members themselves are not written to
 	Completes bool        // a new generation: joins are answered
 	Assigns   bool        // an assignment: syncs are answered
 	Record    *statepb.Rebalance
-	Answers   []core.Action  // when it stands
-	Requests  []core.Request // asked again when it is refused
+	Answers   []core.Action  // sent once the update is applied
+	Requests  []core.Request // handled again if the update is rejected
 
-	// Of a consumer group.
-	NewEpoch    *Reason         // it is to be assigned anew; nil: it is not
-	Replies     []Reply         // owed when it is
-	Changed     map[string]bool // members
+	// Server-side assignment only.
+	NewEpoch    *Reason         // non-nil if a new target assignment is needed
+	Replies     []Reply         // built once that assignment is computed
+	Changed     map[string]bool // IDs of changed members
 	Gone        []string
-	KindChanged bool // the group changes its kind
+	KindChanged bool // the group converts to another protocol
 }
 
-// Put is a draft, proposed.
+// Put is a proposed Draft.
 type Put struct {
 	Draft
 	ID core.RequestID
-	// Reap: not a row but the group's end
+	// Reap means that the proposal deletes the group instead.
 	Reap bool
 }
 
-// Reason is why a consumer group is assigned anew: one word for metrics, and a text for people.
+// Reason explains a new group epoch: Cause is a metrics label, and Text is for operators.
 type Reason struct{ Cause, Text string }
 
-// Reply is owed to a member that hears what it has to do when the new epoch is planned.
+// Reply is a heartbeat response deferred until the new epoch's assignment is computed.
 type Reply struct {
 	Request core.Request
 	Member  string
-	Before  *state.ConsumerMember // as it was told last; nil: it is new
-	Owned   state.PartitionSet    // as the member says
-	Heard   bool                  // it does say
-	Full    bool                  // the answer names the assignment whether it has changed or not
+	Before  *state.ConsumerMember // state last sent to the member; nil if it is new
+	Owned   state.PartitionSet    // partitions that the member reports owning
+	Heard   bool                  // the request included Owned
+	Full    bool                  // include the assignment even if unchanged
 }
 
-// Edit begins the next row, or goes on with it.
+// Edit returns the group's draft, creating it from the current row if necessary.
 func (g *Group) Edit() *Draft {
 	if g.Draft == nil {
 		g.Draft = &Draft{Row: state.Group{Name: g.Name}}
@@ -71,7 +71,7 @@ func (g *Group) PutMember(m *state.Member) {
 	d.Row.Members = append(d.Row.Members, m)
 }
 
-// DropMember takes one out.
+// DropMember removes a member in the draft, and lists it in Gone.
 func (g *Group) DropMember(member string) {
 	d := g.Edit()
 	d.Remove(member)
@@ -79,7 +79,7 @@ func (g *Group) DropMember(member string) {
 	d.Gone = append(d.Gone, member)
 }
 
-// NewEpoch asks for a new epoch; the first cause is the one that is told.
+// NewEpoch requests a new group epoch. Only a draft's first reason is recorded.
 func (g *Group) NewEpoch(cause, text string) {
 	if d := g.Edit(); d.NewEpoch == nil {
 		d.NewEpoch = &Reason{cause, text}
@@ -95,7 +95,7 @@ func (d *Draft) Touch(member string) {
 	d.Gone = slices.DeleteFunc(d.Gone, func(m string) bool { return m == member })
 }
 
-// Remove takes a member out; the next one leads if it led.
+// Remove deletes a member. If it was the leader, the first remaining member takes over.
 func (d *Draft) Remove(member string) {
 	kept := d.Row.Members[:0]
 	for _, m := range d.Row.Members {
@@ -112,7 +112,8 @@ func (d *Draft) Remove(member string) {
 	}
 }
 
-// PutRow proposes a draft. cmd says of which kind the group is, and whether it has only the members that changed.
+// PutRow proposes a draft. The caller sets the group type in cmd, and cmd.Delta to send only
+// changed members.
 func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup) {
 	row := &d.Row
 	cmd.Group, cmd.Generation, cmd.State, cmd.Protocol = g.Name, max(row.Generation, 1), statepb.GroupState(row.State), row.Protocol
@@ -139,7 +140,7 @@ func (c *Groups) PutRow(g *Group, d *Draft, level uint32, cmd *statepb.PutGroup)
 	c.Do(core.Action{Request: g.Put.ID, Propose: &statepb.Command{Level: level, Body: &statepb.Command_PutGroup{PutGroup: cmd}}})
 }
 
-// leaveOutTopics leaves out what the state has of a member already: its topics are most of it, and seldom change.
+// leaveOutTopics omits an unchanged subscription, which is most of a member's size.
 func leaveOutTopics(m *statepb.GroupMember, old *state.Member) {
 	switch {
 	case old == nil:
@@ -150,7 +151,6 @@ func leaveOutTopics(m *statepb.GroupMember, old *state.Member) {
 	}
 }
 
-// memberMessage is a member in a command.
 func memberMessage(m *state.Member, s state.GroupState) *statepb.GroupMember {
 	out := &statepb.GroupMember{Id: m.ID, Instance: m.Instance, Client: m.Client, Host: m.Host, SessionMs: m.SessionMs,
 		RebalanceMs: m.RebalanceMs, Principal: m.Principal}
@@ -205,7 +205,7 @@ func tasksMessage(t state.Tasks) *statepb.StreamsTasks {
 	return &statepb.StreamsTasks{Active: list(t.Active), Standby: list(t.Standby)}
 }
 
-// PairsMessage is names with their values in a command.
+// PairsMessage converts key-value pairs to their protobuf form.
 func PairsMessage(kvs []state.KV) (out []*statepb.ConfigEntry) {
 	for _, kv := range kvs {
 		out = append(out, &statepb.ConfigEntry{Name: kv.Name, Value: kv.Value})
@@ -213,7 +213,7 @@ func PairsMessage(kvs []state.KV) (out []*statepb.ConfigEntry) {
 	return out
 }
 
-// NewPut numbers a proposal of a group.
+// NewPut allocates a proposal ID and registers it for g.
 func (c *Groups) NewPut(g *Group) core.RequestID {
 	id := c.NewID()
 	c.Puts[id] = g

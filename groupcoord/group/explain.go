@@ -8,17 +8,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// MemberText names a member for people.
+// MemberText formats a member for logs and history.
 func MemberText(m *state.Member) string {
 	return fmt.Sprintf("member %s (%s)", state.Clip(m.ID), ClientText(m.Client, m.Host))
 }
 
-// ClientText names a client for people.
+// ClientText formats a client for logs and history.
 func ClientText(client, host string) string {
 	return fmt.Sprintf("client %s at %s", state.Clip(client), host)
 }
 
-// ReasonText is what a client says of its reason, to be put behind a text.
+// ReasonText formats a client's join or leave reason (KIP-800) as a suffix.
 func ReasonText(reason *string) string {
 	if reason == nil || *reason == "" {
 		return ""
@@ -26,7 +26,7 @@ func ReasonText(reason *string) string {
 	return ": " + state.Clip(*reason)
 }
 
-// Listed bounds the lists of an explanation.
+// Listed appends id to ids, abbreviating the list after ten entries.
 func Listed(ids []string, id string) []string {
 	const most = 10
 	switch {
@@ -38,13 +38,13 @@ func Listed(ids []string, id string) []string {
 	return ids
 }
 
-// RebalanceNote tells of a rebalance in the log.
+// RebalanceNote returns the log message for a rebalance.
 func RebalanceNote(group string, r *statepb.Rebalance) *core.Note {
 	return core.NewNote("group rebalanced", "group", group, "generation", r.Generation, "cause", r.Cause, "reason", r.Text, "before", r.Before,
 		"after", r.After, "joined", r.Joined, "left", r.Left, "waited_ms", r.WaitedMs, "waited_for", r.WaitedFor)
 }
 
-// RebalanceCount is a rebalance for the metrics.
+// RebalanceCount returns the metrics event for a rebalance.
 func RebalanceCount(g *Group, r *statepb.Rebalance) *core.Count {
 	kind := "classic"
 	switch {
@@ -58,7 +58,7 @@ func RebalanceCount(g *Group, r *statepb.Rebalance) *core.Count {
 	return &core.Count{Kind: kind, Reason: r.Cause}
 }
 
-// Explain begins the explanation of the new epoch that the coordinator assigns in a draft. It is told to its end when all members have come to it.
+// Explain starts the history entry for the draft's new epoch. Converged completes it.
 func (c *Groups) Explain(g *Group) {
 	if old := g.Converging; old != nil {
 		old.WaitedMs, old.WaitedFor = (c.Now - g.ConvergingSince).Milliseconds(), "interrupted by another rebalance"
@@ -66,11 +66,11 @@ func (c *Groups) Explain(g *Group) {
 	}
 	g.Draft.Record = epochRecord(g, g.Draft)
 	if g.ConvergingSince, g.Converging = c.Now, g.Draft.Record; len(g.Draft.Row.Members) == 0 {
-		g.Converging = nil // nobody is to come to it
+		g.Converging = nil // no members to wait for
 	}
 }
 
-// planned explains a new epoch.
+// epochRecord builds the history entry for a new epoch.
 func epochRecord(g *Group, d *Draft) *statepb.Rebalance {
 	r := &statepb.Rebalance{Generation: d.Row.Generation, Cause: d.NewEpoch.Cause, Text: d.NewEpoch.Text, After: int32(len(d.Row.Members))}
 	if g.Row != nil {
@@ -89,7 +89,8 @@ func epochRecord(g *Group, d *Draft) *statepb.Rebalance {
 	return r
 }
 
-// Converged tells the explanation of an epoch to its end when the last member has come to it.
+// Converged completes the epoch's history entry if all members have reconciled. last is the member
+// that just did.
 func (c *Groups) Converged(g *Group, last string) {
 	row := g.Current()
 	if g.Converging == nil || g.Converging.Generation != row.Generation || !allReconciled(row) {

@@ -1,9 +1,10 @@
-// Package group is the memory that Kafka's two group protocols share (packages classic and consumer): who is in a group, who waits, and the change
-// of the group that is being made. PURE.
+// Package group holds the in-memory state shared by the classic, consumer, streams and share
+// protocols: Groups, each Group's parked requests, and its members' Sessions. PURE.
 //
-// A change goes the same way in both. A request edits a Draft of the group's row; at the end of the call the draft is proposed; when it is applied,
-// those who wait for it are answered. One change at a time: while it is under way, requests that may change the group wait behind it, heartbeats and
-// commits do not.
+// A request edits a Draft of the group's metadata row. The draft is proposed at the end of the
+// coordinator call, and responses are sent once it is applied. A group has one proposal (Put) in
+// flight at most. Requests that may change the group queue behind it; heartbeats and commits do
+// not. Nothing here is safe for concurrent use.
 package group
 
 import (
@@ -17,58 +18,59 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Group is the memory of one group in this term. What counts is the row; this is who waits, and for how long.
+// Group holds one group's parked requests and timers for this term. Row is authoritative.
 //
-// States as Kafka names them (ClassicGroupState):
+// Kafka's ClassicGroupState maps as follows:
 //
-//	Empty                row without members, no rebalance
-//	PreparingRebalance   Rebalance is set: the row's generation is in force, members are asked (27) to join again. The row is
-//	                     GroupPreparing when members were taken out, so that a fail-over does not forget it
-//	CompletingRebalance  row is GroupCompleting: the members wait in Syncs for the leader's assignment
-//	Stable               row is GroupStable
+//	Empty                Row has no members, and Rebalance is nil
+//	PreparingRebalance   Rebalance is set: Row's generation remains valid, and members get
+//	                     REBALANCE_IN_PROGRESS. If members were removed, Row is GroupPreparing,
+//	                     so that the rebalance survives a failover
+//	CompletingRebalance  Row is GroupCompleting: members wait in Syncs for the assignment
+//	Stable               Row is GroupStable
 type Group struct {
 	Name     string
-	Row      *state.Group        // newest; nil: none
+	Row      *state.Group        // latest applied row; nil if none
 	Draft    *Draft              // the next row, being made by this call
 	Put      *Put                // the next row, being proposed
-	Queue    []core.Request      // behind Put
-	RetryAt  time.Duration       // when a put whose outcome is unknown is decided again
-	Retries  int                 // how often one was
-	Sessions map[string]*Session // of members, and of ids that were given out and have not joined
-	UnusedAt time.Duration       // when an empty group is looked at
-	Highest  int32               // generation seen in this term
+	Queue    []core.Request      // requests waiting for Put
+	RetryAt  time.Duration       // end of the back-off after a Put with an unknown outcome
+	Retries  int                 // number of such retries
+	Sessions map[string]*Session // by member ID, including pending IDs
+	UnusedAt time.Duration       // when to consider deleting the empty group
+	Highest  int32               // highest generation seen in this term
 
-	// By JoinGroup and its family.
+	// Classic protocol.
 	Joins     map[string]*Join      // parked JoinGroups by member id
-	Arrivals  int                   // how many there were
+	Arrivals  int                   // counter for Join.Order
 	Syncs     map[string]ParkedSync // parked SyncGroups by member id
 	SyncBy    time.Duration         // when a completing generation ends for members that have not synced
-	Rebalance *Rebalance            // that has begun; nil: none
+	Rebalance *Rebalance            // in progress, or nil
 
-	// By ConsumerGroupHeartbeat.
-	Gathered        []core.Request     // joins and new subscriptions that wait for others to come, so that all are assigned together
-	GatheredFrom    time.Duration      // when the first came
-	GatherUntil     time.Duration      // when they are carried out
-	Admitting       bool               // they are now
-	TopicsMoved     *Reason            // why its topics are to be looked at; nil: they are not
-	Converging      *statepb.Rebalance // explains the epoch that members are coming to
+	// Consumer protocol (KIP-848).
+	Gathered        []core.Request     // joins and subscription changes batched into one epoch
+	GatheredFrom    time.Duration      // start of the batch
+	GatherUntil     time.Duration      // end of the batch
+	Admitting       bool               // the batch is being processed
+	TopicsMoved     *Reason            // non-nil if subscribed topics must be rechecked
+	Converging      *statepb.Rebalance // history entry of the epoch being reconciled
 	ConvergingSince time.Duration
 
-	// By StreamsGroupHeartbeat.
-	AssignAt   time.Duration // when a group that has begun is assigned
+	// Streams protocol (KIP-1071).
+	AssignAt   time.Duration // end of the initial rebalance delay
 	DescribeAt time.Duration // when a member may be asked for the topology's description
-	Shutdown   string        // the member that wants the whole application to end; "": none
+	Shutdown   string        // member that requested application shutdown, or ""
 }
 
 // Join is a parked JoinGroup.
 type Join struct {
 	Request core.Request
 	Version int16
-	Member  *state.Member // as it will be
+	Member  *state.Member // the member once the join completes
 	Order   int
 }
 
-// ProtocolType is what the member asks for.
+// ProtocolType returns the protocol type in the request.
 func (j *Join) ProtocolType() string {
 	return j.Request.Kafka.Body.(*kmsg.JoinGroupRequest).ProtocolType
 }
@@ -79,21 +81,21 @@ type ParkedSync struct {
 	Version int16
 }
 
-// Rebalance is a generation that is about to end.
+// Rebalance is the join phase of a classic rebalance.
 type Rebalance struct {
 	Cause, Text string
 	Before      []string // members when it began
 	Began       time.Duration
-	Ends        time.Duration // members that are not here by then are out
+	Ends        time.Duration // members that have not rejoined by then are removed
 	Last        string        // the member that joined last
-	// Of a group that was empty: the initial delay, begun anew as long as members come.
+	// The initial delay of a previously empty group, extended while members keep joining.
 	Settling bool
 	Settled  time.Duration
 	Left     time.Duration
 	Fresh    bool
 }
 
-// Current is the row with what this call has changed.
+// Current returns the draft's row if there is a draft, and otherwise Row.
 func (g *Group) Current() *state.Group {
 	if g.Draft != nil {
 		return &g.Draft.Row
@@ -101,7 +103,7 @@ func (g *Group) Current() *state.Group {
 	return g.Row
 }
 
-// Members are those of Current.
+// Members returns the members of Current.
 func (g *Group) Members() []*state.Member {
 	if cur := g.Current(); cur != nil {
 		return cur.Members
@@ -120,12 +122,12 @@ func (g *Group) Pending() int {
 	return n
 }
 
-// Joining reports whether somebody is on the way into the group.
+// Joining reports whether a join may be in progress.
 func (g *Group) Joining() bool {
 	return len(g.Joins) > 0 || len(g.Queue) > 0 || len(g.Gathered) > 0 || g.Put != nil || g.Pending() > 0
 }
 
-// Everyone is the group as it would be if all came back: joins count in place of the members they will become.
+// Everyone returns the members as they would be if all parked joins completed.
 func (g *Group) Everyone() []*state.Member {
 	var all []*state.Member
 	for _, m := range g.Members() {
@@ -142,7 +144,7 @@ func (g *Group) Everyone() []*state.Member {
 	return all
 }
 
-// Arrived are the parked joins in their order.
+// Arrived returns the parked joins in arrival order.
 func (g *Group) Arrived() []*Join {
 	js := make([]*Join, 0, len(g.Joins))
 	for _, j := range g.Joins {
@@ -152,7 +154,7 @@ func (g *Group) Arrived() []*Join {
 	return js
 }
 
-// State is the group's state in Kafka's words.
+// State returns Kafka's name for the group's state.
 func (g *Group) State() string {
 	switch {
 	case g.Rebalance != nil:
@@ -232,7 +234,7 @@ func (g *Group) IsShare() bool {
 	return cur != nil && cur.Share
 }
 
-// Milliseconds is a duration of the row.
+// Milliseconds converts a stored timeout to a Duration.
 func Milliseconds(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
 
 // Longest is the longest rebalance timeout.
@@ -244,7 +246,7 @@ func Longest(members []*state.Member) time.Duration {
 	return Milliseconds(t)
 }
 
-// Reconciled reports whether a member is where the group's epoch wants it. The coordinator assigns the group.
+// Reconciled reports whether a consumer or streams group member is stable at the target epoch.
 func Reconciled(row *state.Group, m *state.Member) bool {
 	if row.Streams != nil {
 		return m.Streams.State == state.MemberStable && m.Streams.Epoch == row.Streams.Assigned
@@ -252,7 +254,6 @@ func Reconciled(row *state.Group, m *state.Member) bool {
 	return m.Consumer.State == state.MemberStable && m.Consumer.Epoch == row.Generation
 }
 
-// allReconciled reports whether all are.
 func allReconciled(row *state.Group) bool {
 	return !slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !Reconciled(row, m) })
 }

@@ -15,36 +15,37 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Others is what consumers by ZooKeeper mean for the members of a group by Kafka's protocols.
+// Others describes how a mixed group's ZooKeeper-based consumers constrain its Kafka-protocol
+// members.
 type Others interface {
-	// Partitions are those of a topic that members may have. When it comes to another answer, the group is assigned anew.
+	// Partitions returns a topic's assignable partitions. A change causes a new assignment.
 	Partitions(group string, t *state.Topic) []int32
 	// Free reports whether a partition that no member has may be given to one now. It is asked again at each heartbeat.
 	Free(group string, t id.TopicID, partition int32) bool
-	// Refusal tells why nobody may join now; "": one may.
+	// Refusal returns why the group accepts no members now, or "".
 	Refusal(group string) string
 	// Assigns reports whether the coordinator assigns a group although nobody in it speaks ConsumerGroupHeartbeat.
 	Assigns(group string) bool
 }
 
-// NewGroups is for a term that begins. Others is to be set.
+// NewGroups returns empty Groups for a new term. The caller must set Others.
 func NewGroups(t *core.Turn, cfg *core.Config) *Groups {
 	return &Groups{Turn: t, Config: cfg, All: map[string]*Group{}, Puts: map[core.RequestID]*Group{}}
 }
 
-// Groups are the groups with members by Kafka's protocols, in this term.
+// Groups tracks the groups with Kafka-protocol members for one Raft term.
 type Groups struct {
 	*core.Turn
 	Config *core.Config
 	Others Others
-	All    map[string]*Group         // with members, joining members, or an end to come
-	Puts   map[core.RequestID]*Group // proposals of our own
+	All    map[string]*Group         // groups with members, joins or a pending deletion
+	Puts   map[core.RequestID]*Group // proposals in flight
 
-	usageBytes int // at least what sessions keep: those that end are not taken off
+	usageBytes int // upper bound: ended sessions are not subtracted
 	usageOrder int
 }
 
-// Get returns the memory of a group, with its newest row.
+// Get returns a group, creating it if necessary, with Row refreshed from the view.
 func (c *Groups) Get(name string) *Group {
 	g := c.All[name]
 	if g == nil {
@@ -70,7 +71,7 @@ func (c *Groups) WatchUnused(g *Group) {
 	}
 }
 
-// Names are the groups in a fixed order: equal inputs give equal actions.
+// Names returns the group names, sorted to keep the coordinator deterministic.
 func (c *Groups) Names() []string {
 	return slices.Sorted(maps.Keys(c.All))
 }
@@ -113,11 +114,12 @@ func (c *Groups) TopicName(t id.TopicID) string {
 // Busy reports whether the group's row may move under us: a put is in flight, or one with an unknown outcome was.
 func (c *Groups) Busy(g *Group) bool { return g.Put != nil || g.RetryAt != core.Never }
 
-// knowsRebalance is the version of JoinGroup from which on all clients join again after error 27. Java's consumers before 2.7 end with it, and librdkafka
-// hands it to the application. All of them look for their coordinator again after error 16, and join there.
+// knowsRebalance is the first JoinGroup version whose clients all rejoin after
+// REBALANCE_IN_PROGRESS. It is fatal to Java consumers before 2.7, and librdkafka passes it to the
+// application. All clients rediscover the coordinator and rejoin after NOT_COORDINATOR.
 const knowsRebalance = 8
 
-// Failure is an answer with an error. member is what a JoinGroup's answer names.
+// Failure builds an error response. member is the member ID for a JoinGroup response.
 func Failure(req kmsg.Request, e *kerr.Error, member string) kmsg.Response {
 	resp := req.ResponseKind()
 	switch resp := resp.(type) {
@@ -151,14 +153,15 @@ func Failure(req kmsg.Request, e *kerr.Error, member string) kmsg.Response {
 	return resp
 }
 
-// What the members of a group may tell of themselves in all: a change of the group is one command, which may have all of it.
+// Limits in bytes on a group's total member metadata, all of which may have to fit in one command.
 const (
 	maxMemberMetadata = 32 << 20
-	// mostToldBefore is for clusters that cannot cut a command into parts yet (state.PartsLevel).
+	// maxMemberMetadataUnsplit applies below state.PartsLevel, where commands cannot be split.
 	maxMemberMetadataUnsplit = 768 << 10
 )
 
-// NoRoom tells why a member cannot be what it wants to be, "" if it can: one that tells no more than before always can.
+// NoRoom returns why adding or updating m would exceed a size limit, or "". A member whose metadata
+// does not grow is always accepted.
 func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 	all, grows := 0, m.Told()
 	for _, o := range g.Everyone() {
@@ -183,7 +186,7 @@ func (c *Groups) NoRoom(g *Group, m *state.Member) string {
 	return c.View.FullForMembers(c.Config.MaxMetadata)
 }
 
-// Crowded refuses a member that NoRoom is against.
+// Crowded rejects r and returns true if m would exceed a size limit.
 func (c *Groups) Crowded(g *Group, r core.Request, m *state.Member) bool {
 	why := c.NoRoom(g, m)
 	if why != "" {
@@ -193,7 +196,7 @@ func (c *Groups) Crowded(g *Group, r core.Request, m *state.Member) bool {
 	return why != ""
 }
 
-// Setting is a number that a group has of its own, or the broker's.
+// Setting returns a numeric group config, or the broker's value if the group has no override.
 func (c *Groups) Setting(group, name string, broker int64) int64 {
 	if row, ok := c.View.Config(state.GroupConfigs, group); ok {
 		v, _ := row.Get(name)
@@ -204,7 +207,8 @@ func (c *Groups) Setting(group, name string, broker int64) int64 {
 	return broker
 }
 
-// Gather parks a request that asks for a new plan for a moment: members that start together are assigned together.
+// Gather briefly parks a request that needs a new assignment, so that members that start together
+// share an epoch. It reports whether it parked r.
 func (c *Groups) Gather(g *Group, r core.Request) bool {
 	if c.Config.Settle <= 0 || g.Admitting {
 		return false
@@ -217,5 +221,5 @@ func (c *Groups) Gather(g *Group, r core.Request) bool {
 	return true
 }
 
-// maxSettle bounds how long members that keep coming put off a plan.
+// maxSettle limits how long successive joins can delay an assignment.
 const maxSettle = time.Second

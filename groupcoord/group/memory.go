@@ -11,11 +11,12 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 )
 
-// Sessions keep two things for clients that are in no row, and so are not weighed with the metadata: ids that were given out, and offsets of tasks. Both
-// may be lost. A member whose id is unknown asks for another, and without offsets a task may be given to a member that has less of its state.
-// So nobody is refused when they take too much: those who have most lose their oldest.
+// Pending member IDs and task offsets live only in sessions, so they need a memory limit apart from
+// the metadata's. Both are safe to lose: a member with an unknown ID requests another, and without
+// offsets a task may go to a member with less of its state. At the limit no request is rejected;
+// the clients that use most lose their oldest entries.
 
-// kept is the weight of what a session keeps.
+// memoryUsage is the memory charged to a session.
 type memoryUsage struct {
 	of    owner
 	bytes int
@@ -24,13 +25,13 @@ type memoryUsage struct {
 
 type owner struct{ principal, host string }
 
-// About what a session and the memory of its group take, and an offset of a task, without their names.
+// Approximate bytes, excluding names, of a session with its Group, and of a task offset.
 const (
 	idSize         = 1 << 10
 	taskOffsetSize = 40
 )
 
-// GiveID begins the session of an id that no member has joined with.
+// GiveID starts the session of a pending member ID (KIP-394).
 func (c *Groups) GiveID(g *Group, k *core.KafkaRequest, member string, timeout time.Duration) {
 	c.StartSession(g, member, timeout)
 	s := g.Sessions[member]
@@ -38,7 +39,7 @@ func (c *Groups) GiveID(g *Group, k *core.KafkaRequest, member string, timeout t
 	c.charge(s, k, idSize+len(g.Name)+len(member))
 }
 
-// KeepOffsets keeps how far the state of a member's tasks goes, and how far it could go.
+// KeepOffsets stores a streams member's task offsets and end offsets.
 func (c *Groups) KeepOffsets(s *Session, k *core.KafkaRequest, offsets, ends []kmsg.TaskOffset) {
 	s.Offsets, s.EndOffsets = offsets, ends
 	bytes := 0
@@ -55,15 +56,16 @@ func (c *Groups) charge(s *Session, k *core.KafkaRequest, bytes int) {
 	c.usageOrder++
 	s.usage = memoryUsage{owner{k.Principal, k.Host}, bytes, c.usageOrder}
 	if most := max(c.Config.MaxMetadata/16, 1<<20); c.Config.MaxMetadata > 0 && c.usageBytes > most {
-		c.evictTo(most / 2) // it looks at all sessions, and must be rare
+		c.evictTo(most / 2) // scans all sessions, so free enough to make it rare
 	}
 }
 
-// keepOnly shares some bytes out evenly among principals, and the share of each among its addresses.
+// evictTo reduces usage to most bytes, shared evenly among principals and then among each
+// principal's hosts.
 func (c *Groups) evictTo(most int) {
 	var all []*Session
 	for _, g := range c.All {
-		g.Sessions = maps.Collect(maps.All(g.Sessions)) // a map keeps the room of what was deleted
+		g.Sessions = maps.Collect(maps.All(g.Sessions)) // copy, because maps never shrink
 		for _, s := range g.Sessions {
 			if s.usage.bytes > 0 {
 				all = append(all, s)
@@ -86,7 +88,8 @@ func (c *Groups) evictTo(most int) {
 	}
 }
 
-// inTurns sorts sessions by how many bytes their owner has up to each.
+// sortByOwnerUsage sorts sessions by their owner's cumulative bytes, which interleaves owners
+// fairly.
 func sortByOwnerUsage(all []*Session, countsAs func(owner) owner) {
 	has, upTo := map[owner]int{}, make(map[*Session]int, len(all))
 	for _, s := range all {

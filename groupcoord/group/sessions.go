@@ -9,30 +9,31 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Session is the clock of a member that does not wait here.
+// Session holds a member's timers.
 type Session struct {
-	Timeout, Ends time.Duration // ends never: it waits in joins
-	Pending       bool          // the id was given out (79), no join with it yet
-	graceUsed     bool          // it was given the time for a heartbeat, and has not been heard since
+	Timeout, Ends time.Duration // Ends is core.Never while the member's request is parked
+	Pending       bool          // ID issued with MEMBER_ID_REQUIRED and not yet used
+	graceUsed     bool          // Pardon granted extra time since the last heartbeat
 
-	// Of a member of a consumer group; never: not running.
-	RevokeBy time.Duration // it must have given up partitions, or tasks
-	JoinBy   time.Duration // a classic member must have joined again
-	SyncBy   time.Duration // a classic member must have asked for its assignment
+	// Deadlines under server-side assignment; core.Never if unset.
+	RevokeBy time.Duration // for revoking partitions or tasks
+	JoinBy   time.Duration // for a classic member's JoinGroup
+	SyncBy   time.Duration // for a classic member's SyncGroup
 
-	// Of a member of a streams group: how far the state of tasks goes that it has, and how far it could go, as it says.
+	// The task offsets and end offsets that a streams member last reported.
 	Offsets, EndOffsets []kmsg.TaskOffset
 
 	usage memoryUsage
 }
 
-// NewSession ends at a moment.
+// NewSession returns a session that expires at ends.
 func NewSession(timeout, ends time.Duration) *Session {
 	return &Session{Timeout: timeout, Ends: ends, RevokeBy: core.Never, JoinBy: core.Never, SyncBy: core.Never}
 }
 
-// Pardon gives a member back the time in which nobody could be heard. One whose session would end before its next heartbeat has until then, but
-// once: where a process stands still again and again, who is dead goes all the same.
+// Pardon extends the deadlines after the coordinator stalled for stood. A session that would still
+// expire before its next heartbeat is extended until then, but only once, so that dead members
+// expire despite repeated stalls.
 func (s *Session) Pardon(now, stood time.Duration) {
 	for _, by := range []*time.Duration{&s.RevokeBy, &s.JoinBy, &s.SyncBy} {
 		if *by != core.Never {
@@ -48,22 +49,21 @@ func (s *Session) Pardon(now, stood time.Duration) {
 	}
 }
 
-// heard begins a session anew.
 func (s *Session) renew(now time.Duration) { s.Ends, s.graceUsed = now+s.Timeout, false }
 
-// StartSession begins a member's.
+// StartSession starts or replaces a member's session.
 func (c *Groups) StartSession(g *Group, member string, timeout time.Duration) {
 	g.Sessions[member] = NewSession(timeout, c.At(c.Now+timeout))
 }
 
-// Alive renews a member's session. A member that waits here needs none.
+// Alive renews a member's session, unless a parked request has suspended it.
 func (c *Groups) Alive(g *Group, member string) {
 	if s := g.Sessions[member]; s != nil && s.Ends != core.Never {
-		s.renew(c.Now) // it ends later than before: next stays a lower bound
+		s.renew(c.Now) // Ends only grows, so Turn.Next remains a lower bound
 	}
 }
 
-// Revive starts the session of a member that has waited here.
+// Revive restarts a session that a parked request had suspended.
 func (c *Groups) Revive(g *Group, member string) {
 	if s := g.Sessions[member]; s != nil {
 		s.renew(c.Now)
@@ -71,7 +71,8 @@ func (c *Groups) Revive(g *Group, member string) {
 	}
 }
 
-// Adopt starts the sessions of members that have none: at the start of the term, and when a change did not come about.
+// Adopt starts sessions for members that have none, at the start of a term or after a failed
+// update.
 func (c *Groups) Adopt(g *Group) {
 	if g.Row == nil {
 		return

@@ -9,8 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// memberFrom counts a consumer as the others do. topics are the children of /brokers/topics that they see: a pattern is
-// matched against them. An error says why nobody can compute what a group with it does.
+// memberFrom interprets a registration as the other consumers do. Patterns are matched against
+// topics, the children of /brokers/topics. It fails if the member makes the assignment
+// unpredictable.
 func memberFrom(id string, reg state.Registration, topics []string) (Member, error) {
 	m := Member{ID: id, Streams: map[string]int{}, KafkaNode: reg.Dialect == state.DialectKafkaNode}
 	if reg.Dialect != state.DialectJVM && !m.KafkaNode {
@@ -43,13 +44,15 @@ func memberFrom(id string, reg state.Registration, topics []string) (Member, err
 	return m, nil
 }
 
-// maxStreams bounds what one registration makes us compute; nobody has as many threads.
+// maxStreams limits the work that one subscription can cause. No real consumer has that many
+// threads.
 const maxStreams = 10_000
 
-// maxAllStreams bounds it for a group, over all topics.
+// maxAllStreams limits a group's streams over all topics.
 const maxAllStreams = 200_000
 
-// usualID is for how many bytes of a member's id each of its streams counts once more: their names repeat it.
+// idBytesPerStream charges each stream once more per this many bytes of member ID, which every
+// thread ID repeats.
 const idBytesPerStream = 256
 
 // javaPattern is a topic filter as kafka.consumer.TopicFilter reads it: quotes and blanks are dropped, a comma is an alternative,
@@ -66,7 +69,8 @@ func javaPattern(raw string) (func(topic string) bool, error) {
 	return re.Match, nil
 }
 
-// TooCostly tells of a consumer whose pattern took too much for a topic: MembersOf has taken that topic as not matched.
+// TooCostly returns an error if a member's pattern exceeded the matching budget for some topic.
+// MembersOf treats such a topic as not matched.
 func TooCostly(members []Consumer) error {
 	for _, m := range members {
 		if reg := m.Registration; reg.Pattern != "static" && len(reg.Topics) == 1 {
@@ -106,7 +110,8 @@ type Consumer struct {
 	Registration state.Registration
 }
 
-// MembersOf counts all consumers of a group. With two dialects nobody can: each side counts the other otherwise.
+// MembersOf converts a group's consumers to Members. It fails if they mix client libraries, which
+// count each other's threads differently.
 func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 	var out []Member
 	all := 0
@@ -129,7 +134,7 @@ func MembersOf(members []Consumer, topics []string) ([]Member, error) {
 	return out, nil
 }
 
-// MembersShown is MembersOf for a list of members as it is shown, with its placeholders.
+// MembersShown is MembersOf for a published member list, which includes placeholders.
 func MembersShown(group string, all []Consumer, names []string) ([]Member, error) {
 	real := slices.DeleteFunc(slices.Clone(all), func(r Consumer) bool { return IsPlaceholder(group, r.ID) })
 	members, err := MembersOf(real, names)
@@ -140,15 +145,16 @@ func MembersShown(group string, all []Consumer, names []string) ([]Member, error
 	return append(members, standing...), err
 }
 
-// Claim is an owner znode, or the wish for one.
+// Claim is an existing or requested owner znode.
 type Claim struct {
 	Topic     string
 	Partition int32
 	Thread    string
 }
 
-// Learn keeps the assignors that lead to what consumers claim who were shown these members (placeholders included). When none of the set does,
-// all others are tried. fits is false when none does at all: then the consumers do not agree with each other, or use what nobody here knows.
+// Learn narrows p to the assignors consistent with claims, given the published members (including
+// placeholders). If none is, it tries all assignors. fits is false if that fails too: the consumers
+// disagree, or use an unknown assignor.
 func (p Assignors) Learn(members []Member, partitions map[string][]int32, claims []Claim) (left Assignors, fits bool) {
 	all := AnyAssignor
 	if slices.ContainsFunc(members, func(m Member) bool { return m.KafkaNode }) {

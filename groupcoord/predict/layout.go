@@ -1,24 +1,25 @@
 package predict
 
-// Layout is what is left to others when consumers by ZooKeeper are shown one list of members.
+// Layout describes the partitions that ZooKeeper-based consumers leave to Kafka-protocol members,
+// given one member list.
 type Layout struct {
-	all   bool            // nobody can tell which topics they read: it may be any
-	reads map[string]bool // their topics
-	left  Set             // of those: what falls to placeholders
+	all   bool            // the consumers may subscribe to any topic
+	reads map[string]bool // the consumers' topics
+	left  Set             // partitions of those topics assigned to placeholders
 }
 
-// Leaves reports whether a partition is left to others.
+// Leaves reports whether Kafka-protocol members may own a partition.
 func (l *Layout) Leaves(topic string, partition int32) bool {
 	return !l.all && (!l.reads[topic] || l.left.Has(topic, partition))
 }
 
-// FallsToPlaceholder reports whether a partition of a topic that they read falls to a placeholder.
+// FallsToPlaceholder reports whether a partition is assigned to a placeholder.
 func (l *Layout) FallsToPlaceholder(topic string, partition int32) bool {
 	return l.left.Has(topic, partition)
 }
 
-// AllTheirs is the layout for consumers of whom nobody can tell what they compute. They may take any partition of the topics that they name, and
-// with a pattern any at all.
+// AllTheirs returns the layout for unpredictable consumers. They may claim any partition of their
+// topics or, with a pattern, of any topic.
 func AllTheirs(all []Consumer) Layout {
 	l := Layout{reads: map[string]bool{}}
 	for _, r := range all {
@@ -30,7 +31,8 @@ func AllTheirs(all []Consumer) Layout {
 	return l
 }
 
-// LayoutOf computes it for members that include the placeholders. What only some of the assignors would leave is not left.
+// LayoutOf computes the layout for members, which include the placeholders. A partition is left
+// only if every assignor in p leaves it.
 func LayoutOf(p Assignors, group string, members []Member, counts map[string][]int32) Layout {
 	l := Layout{reads: map[string]bool{}}
 	for _, m := range members {
@@ -42,7 +44,7 @@ func LayoutOf(p Assignors, group string, members []Member, counts map[string][]i
 		all, err := s.Share(members, counts)
 		if err != nil {
 			l.left = nil
-			return l // everything is theirs
+			return l // the consumers keep everything
 		}
 		left := Set{}
 		for topic := range l.reads {

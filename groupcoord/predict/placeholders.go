@@ -9,8 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Placeholders are the members that are to stand for readers by Kafka's protocols in the list that some consumers are shown. readers tells how many
-// of them read each topic. An error says why they get no partition of the consumers' topics.
+// Placeholders returns the members to publish on behalf of Kafka-protocol members, whom readers
+// counts per topic. An error explains why they can get no partition of the consumers' topics.
 func (p Assignors) Placeholders(group string, consumers []Member, partitions map[string][]int32, readers map[string]int) ([]Member, error) {
 	sizes, err := p.placeholderSizes(group, consumers, partitions, readers)
 	return placeholders(group, sizes), err
@@ -19,7 +19,7 @@ func (p Assignors) Placeholders(group string, consumers []Member, partitions map
 // placeholderInfix stands between a group's name and a placeholder's number. It sorts after the ids that old clients make.
 const placeholderInfix = "_~barnabas-"
 
-// maxPlaceholders bounds those of a group.
+// maxPlaceholders is the limit per group.
 const maxPlaceholders = 999
 
 // placeholderID is the consumer id of a placeholder, from 0.
@@ -33,7 +33,7 @@ func IsPlaceholder(group, consumer string) bool {
 	return ok && len(rest) >= 3 && rest[0] >= '0' && rest[0] <= '9'
 }
 
-// placeholders makes as many as each topic is to have. Each counts as one thread of a topic.
+// placeholders builds sizes[topic] single-threaded subscribers for each topic.
 func placeholders(group string, sizes map[string]int) []Member {
 	var out []Member
 	for topic, size := range sizes {
@@ -47,11 +47,12 @@ func placeholders(group string, sizes map[string]int) []Member {
 	return out
 }
 
-// sizesFor is how many placeholders each topic gets. A reader by Kafka's protocols counts as much as a consumer: as many threads as those have
-// on average. A topic that is read by members of one kind only needs none.
+// sizesFor returns the number of placeholders per topic. A Kafka-protocol member (reader) counts as
+// the consumers' average number of threads. A topic with only one kind of subscriber needs none.
 //
-// With range each topic is shared out by itself. Round-robin deals all topics in one circle, and up to 0.10.1 only when all of them have the same
-// threads: there the placeholders have all topics of the consumers, so each of these topics needs a reader.
+// Range assigns each topic separately. Round-robin assigns all topics together, and up to 0.10.1
+// requires identical subscriptions. Placeholders must then subscribe to all of the consumers'
+// topics, so each topic needs a reader.
 func sizesFor(s Assignor, consumers []Member, partitions map[string][]int32, readers map[string]int) (map[string]int, error) {
 	sizes := map[string]int{}
 	if s == Range {
@@ -89,9 +90,10 @@ func sizesFor(s Assignor, consumers []Member, partitions map[string][]int32, rea
 	return sizes, nil
 }
 
-// placeholderSizes is sizesFor when several assignors are possible. Then the placeholders have all topics, in equal numbers, so that no assignor
-// fails. And there are so many of them that the next claims tell which assignor it is, or that it makes no difference. Placeholders of a topic that
-// no reader has do no harm: they are there for a moment.
+// placeholderSizes is sizesFor for a set of candidate assignors. With several, all topics get
+// equally many placeholders, so that no assignor fails. The number is chosen so that the next
+// claims identify the assignor, or show that it does not matter. Placeholders for a topic without
+// readers are harmless, because they are short-lived.
 func (p Assignors) placeholderSizes(group string, consumers []Member, partitions map[string][]int32, readers map[string]int) (map[string]int, error) {
 	if all := p.List(); len(all) == 1 {
 		return sizesFor(all[0], consumers, partitions, readers)
@@ -121,22 +123,23 @@ func (p Assignors) placeholderSizes(group string, consumers []Member, partitions
 	return nil, nil
 }
 
-// tellingSizes is how many numbers of placeholders are tried. When no number has the claims tell, there are next to no partitions: the consumers
-// keep them.
+// maxSizeAttempts limits the placeholder counts tried. If none works, there are very few
+// partitions, and the consumers keep them.
 const maxSizeAttempts = 16
 
-// toldBy reports whether the claims that consumers make beside these placeholders tell what is left.
+// distinguishable reports whether, with the placeholders in standing, the consumers' claims will
+// reveal which partitions they leave.
 func (p Assignors) distinguishable(group string, consumers, standing []Member, partitions map[string][]int32, readers map[string]int) bool {
 	type outcome struct {
 		ranges bool
 		claims map[id.TopicPartition]string
-		unread bool // placeholders have partitions that nobody is to read
+		unread bool // placeholders got partitions of a topic without readers
 	}
 	var all []outcome
 	for _, s := range p.List() {
 		shares, err := s.Share(append(slices.Clone(consumers), standing...), partitions)
 		if err != nil {
-			continue // nobody can compute by it
+			continue // unpredictable under this assignor
 		}
 		o := outcome{ranges: s == Range, claims: map[id.TopicPartition]string{}}
 		for topic, owners := range shares {
@@ -152,7 +155,7 @@ func (p Assignors) distinguishable(group string, consumers, standing []Member, p
 	}
 	for _, a := range all {
 		for _, b := range all {
-			within := true // whoever claims by a may as well be about to claim by b
+			within := true // a's claims could be an unfinished set of b's
 			for tp, thread := range a.claims {
 				within = within && b.claims[tp] == thread
 			}

@@ -1,14 +1,15 @@
-// Package predict computes what consumers by ZooKeeper compute: who of them takes which partition.
+// Package predict reproduces the partition assignment of ZooKeeper-based consumers. PURE.
 //
-// Old consumers assign for themselves. Each reads the list of members, their registrations and the partitions, and takes its own share. So
-// whoever knows what they are shown knows what they will take. That is how a group may have members by Kafka's protocols too: placeholders
-// that stand for these are shown in the list of members, and what falls to a placeholder is left to the others. PURE.
+// Each such consumer computes its own share from the member list, registrations and partitions, so
+// the coordinator can predict its claims. Mixed groups rely on this: placeholders in the member
+// list stand for Kafka-protocol members, which get the placeholders' partitions. The package has no
+// state of its own.
 //
-//	predict.go       the assignors of old releases
-//	consumers.go     members as the others count them; which assignor they use is learnt from their claims
+//	predict.go       Assignor: the algorithms of old releases
+//	consumers.go     registrations as Members; inferring the assignor from claims
 //	placeholders.go  how many placeholders a group needs
-//	layout.go        what is theirs, and what they leave
-//	set.go           many partitions in little memory
+//	layout.go        Layout: the partitions left to Kafka-protocol members
+//	set.go           Set: a compact partition set
 package predict
 
 import (
@@ -41,19 +42,19 @@ func (s Assignor) String() string {
 	return [...]string{"range", "roundrobin (up to 0.11)", "roundrobin (from 1.0)"}[s]
 }
 
-// Assignors is a set of them: those that the consumers of a group may use, as far as is known. Its numbers are kept in the state
-// (Legacy.Strategy): 1 and 2 have always been the two round-robins, 0 is that nobody knows.
+// Assignors is a bit set of the assignors that a group's consumers may be using. It is persisted in
+// Legacy.Strategy, so values must not change: 1 and 2 are the round-robins, and 0 is unknown.
 type Assignors int32
 
-// AnyAssignor is all of them.
+// AnyAssignor contains all assignors.
 const AnyAssignor Assignors = 7
 
-// Only is the set of one.
+// Only returns the set that contains just s.
 func (s Assignor) Only() Assignors {
 	return [...]Assignors{Range: 4, RoundRobin011: 1, RoundRobin10: 2}[s]
 }
 
-// AssignorsOf reads the number in a generation.
+// AssignorsOf returns the set stored in a generation, or AnyAssignor.
 func AssignorsOf(row *state.Legacy) Assignors {
 	if row == nil || row.Strategy <= 0 || row.Strategy > int32(AnyAssignor) {
 		return AnyAssignor
@@ -61,7 +62,7 @@ func AssignorsOf(row *state.Legacy) Assignors {
 	return Assignors(row.Strategy)
 }
 
-// List returns those of the set.
+// List returns the assignors in the set.
 func (p Assignors) List() (out []Assignor) {
 	for s := Range; s <= RoundRobin10; s++ {
 		if p&s.Only() != 0 {
@@ -71,14 +72,15 @@ func (p Assignors) List() (out []Assignor) {
 	return out
 }
 
-// Member is a consumer as the others count it.
+// Member is a consumer as input to an assignor.
 type Member struct {
 	ID        string
 	Streams   map[string]int // by topic, at least 1
-	KafkaNode bool           // its id stands for the one stream that it has of each topic
+	KafkaNode bool           // kafka-node has one stream per topic, named by the member ID
 }
 
-// threads are what a member counts as for a topic: what its claims say, and what the order is made of.
+// threads returns the member's thread IDs for a topic. Assignors sort them, and owner znodes
+// contain them.
 func (m *Member) threads(topic string) []string {
 	n := m.Streams[topic]
 	if n > 0 && m.KafkaNode {
@@ -91,10 +93,10 @@ func (m *Member) threads(topic string) []string {
 	return ids
 }
 
-// Shares tells which thread takes a partition, by topic.
+// Shares maps topic and partition to the owning thread ID.
 type Shares map[string]map[int32]string
 
-// of are the partitions of a topic whose thread is one of those, in order.
+// of returns a topic's partitions whose owner satisfies thread, sorted.
 func (s Shares) of(topic string, thread func(string) bool) []int32 {
 	out := []int32{}
 	for p, t := range s[topic] {
@@ -106,8 +108,8 @@ func (s Shares) of(topic string, thread func(string) bool) []int32 {
 	return out
 }
 
-// Share is what the members will compute from a view with exactly these members and partitions (sorted, by topic). An error says
-// why nobody can tell.
+// Share returns the assignment that members will compute, or an error if it is unpredictable. Each
+// topic's partitions must be sorted.
 func (s Assignor) Share(members []Member, partitions map[string][]int32) (Shares, error) {
 	topics := threadsByTopic(members)
 	if s == Range {
@@ -169,8 +171,8 @@ type hashedPartition struct {
 	partition int32
 }
 
-// dealt deals all partitions in the order of their hash to all threads in a circle, which skips threads without the topic. (Up to
-// 0.10.1 members fail when topics differ in their threads; where they do not, later releases compute the same: see even.)
+// roundRobin assigns partitions in hash order, skipping threads that do not subscribe to the topic.
+// Releases up to 0.10.1 fail unless subscriptions are Even, and otherwise compute the same.
 func roundRobin(s Assignor, topics map[string][]string, partitions map[string][]int32) (Shares, error) {
 	var all []hashedPartition
 	var circle []string

@@ -5,11 +5,11 @@ import (
 	"math/bits"
 )
 
-// Set has partitions, by topic, and takes one bit for each. Any number of groups may name the largest topics, and nobody weighs what is remembered of them.
-// A topic without partitions has no entry.
+// Set is a bitmap of partitions per topic. It must be compact: any number of groups may subscribe
+// to the largest topics, and no limit covers this memory. Empty topics have no entry.
 type Set map[string]*big.Int
 
-// Add puts a partition in.
+// Add inserts a partition.
 func (s Set) Add(topic string, partition int32) {
 	if s[topic] == nil {
 		s[topic] = new(big.Int)
@@ -17,7 +17,7 @@ func (s Set) Add(topic string, partition int32) {
 	s[topic].SetBit(s[topic], int(partition), 1)
 }
 
-// Remove takes one out.
+// Remove deletes a partition.
 func (s Set) Remove(topic string, partition int32) {
 	if s.Has(topic, partition) && s[topic].SetBit(s[topic], int(partition), 0).Sign() == 0 {
 		delete(s, topic)
@@ -29,7 +29,7 @@ func (s Set) Has(topic string, partition int32) bool {
 	return partition >= 0 && s[topic] != nil && s[topic].Bit(int(partition)) == 1
 }
 
-// First is the lowest partition of the first topic by name, and how many there are in all.
+// First returns the lowest partition of the first topic by name, and the size of the set.
 func (s Set) First() (topic string, partition int32, of int) {
 	for name, set := range s {
 		if topic == "" || name < topic {

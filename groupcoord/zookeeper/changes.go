@@ -13,16 +13,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// wanted is what members would be shown if it was published now.
+// wanted is the content of the next generation, if it were published now.
 type wanted struct {
-	members      []string // ids whose registrations can be shown, ascending
-	topics       []string // that they read, there or not, ascending
+	members      []string // IDs of members with valid registrations, sorted
+	topics       []string // subscribed topics, including nonexistent ones, sorted
 	all          bool     // a member has a pattern
 	placeholders []*statepb.Placeholder
-	digest       string // of all that members compute with
+	digest       string // hash of all inputs to the members' assignors
 }
 
-// look takes in what the state says of a group: what is published, and what would be.
+// refresh loads the published generation and, if g is stale, compares it with the live tree.
 func (c *Groups) refresh(g *group) {
 	row, _ := c.View.Legacy(g.name)
 	if row.Generation() != g.number {
@@ -72,13 +72,13 @@ func (c *Groups) delaySkipsRecords(g *group) bool {
 	return false
 }
 
-// desire makes want from the raw tree.
+// computeWanted rebuilds g.want from the live tree.
 func (c *Groups) computeWanted(g *group) {
 	w := wanted{}
 	seen := make(map[string]parsed, len(g.regs)+1)
 	g.families = map[string]int{}
 	topics := map[string]bool{}
-	patterns := map[string]state.Registration{} // members mostly have the same
+	patterns := map[string]state.Registration{} // deduplicated: members usually share a pattern
 	c.View.Members(g.name, func(memberID string, z *state.Znode) bool {
 		old, ok := g.regs[memberID]
 		p := c.registration(g, memberID, z)
@@ -87,7 +87,7 @@ func (c *Groups) computeWanted(g *group) {
 		}
 		seen[memberID] = p
 		if !p.ok {
-			return true // it would fail the rebalances of all: nobody is shown it
+			return true // hide it, or every member's rebalance would fail
 		}
 		w.members = append(w.members, memberID)
 		g.families[p.reg.Dialect.Family()]++
@@ -118,13 +118,14 @@ func (c *Groups) computeWanted(g *group) {
 	g.want.digest = c.wantedDigest(g)
 }
 
-// spellsOut reports whether a filter is just a topic's name. The console consumer subscribes in that way.
+// isLiteralFilter reports whether a filter is exactly the topic's name, which is how the console
+// consumer subscribes.
 func isLiteralFilter(r state.Registration, topic string) bool {
 	return len(r.Topics) == 1 && r.Topics[0].Topic == topic
 }
 
-// listTells reports whether each member with a pattern learns of the next generation by the list of topics: old consumers look whether it has
-// other topics for them, and do nothing if not.
+// topicListNotifies reports whether the change to the topic list is enough to make every wildcard
+// member rebalance. They ignore the event unless their set of matching topics changed.
 func (g *group) topicListNotifies() bool {
 	var moved []string
 	for _, name := range g.want.topics {
@@ -168,7 +169,7 @@ func (c *Groups) wantedDigest(g *group) string {
 	return digestOf(b.String())
 }
 
-// digestOf is short, however many topics the lines name. That of none is empty.
+// digestOf hashes lines to bound the memory per group. Empty input has an empty digest.
 func digestOf(lines string) string {
 	if lines == "" {
 		return ""
@@ -177,10 +178,10 @@ func digestOf(lines string) string {
 	return string(sum[:])
 }
 
-// reason is one change as people are told of it.
+// reason explains one change: cause is a metrics label, and text is for operators.
 type reason struct{ cause, text string }
 
-// maxReasons bounds what is told of one generation.
+// maxReasons limits the reasons recorded per generation.
 const maxReasons = 20
 
 func (g *group) addReason(cause, text string) {
@@ -189,7 +190,7 @@ func (g *group) addReason(cause, text string) {
 	}
 }
 
-// memberCame and memberLeft remember what people will be told of the next generation.
+// memberRegistered records a new or changed registration as a reason for the next generation.
 func (c *Groups) memberRegistered(g *group, memberID string, p parsed) {
 	if memberID == g.expired { // it keeps fetching its former partitions until its registration returns
 		g.expired, g.urgent = "", g.urgent || g.row != nil && g.row.Complete
@@ -197,7 +198,7 @@ func (c *Groups) memberRegistered(g *group, memberID string, p parsed) {
 	cause := "join"
 	if g.row.Shows(memberID) != nil {
 		cause = "registration"
-		g.mayStayUnclaimed = !g.row.Complete // what it has to release others may wait for, and it for the next generation
+		g.mayStayUnclaimed = !g.row.Complete // others may await its partitions while it awaits the next generation
 	}
 	g.addReason(cause, c.describeMember(memberID, p.reg, p.owner)+map[string]string{"join": " joined", "registration": " registered again"}[cause])
 }
@@ -217,7 +218,7 @@ func (c *Groups) memberLeft(g *group, memberID string, session id.SessionID, exp
 	}
 }
 
-// Rebalance asks for another generation, for a reason that people are told.
+// Rebalance requests a new generation, and records cause and text in its history entry.
 func (c *Groups) Rebalance(group, cause, text string) {
 	g := c.group(group)
 	g.stale = true

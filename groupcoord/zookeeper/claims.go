@@ -56,7 +56,7 @@ func (c *Groups) claimSettled(g *group, h *parked, res *statepb.Result) {
 	c.answer(g, h, res)
 }
 
-// ownClaim reports whether the owner that a claim met is the claim itself.
+// ownClaim reports whether an earlier attempt of the same claim created the owner znode.
 func ownClaim(v *state.View, cmd *statepb.Command) (path string, own bool) {
 	c := cmd.GetClaimOwner()
 	z, ok := v.Owner(c.Group, c.Topic, c.Name)
@@ -117,8 +117,9 @@ func (c *Groups) turnClaims(g *group) {
 	}
 }
 
-// abortFor ends the transactions that decide about offsets of free partitions, when a request has waited too long for them. Their producers were members
-// of the group and have lost the partitions. What somebody still has is not free, and its transaction is not in the way.
+// abortFor aborts the transactions with pending offsets for the given partitions, at most once per
+// timed-out request, and reports whether it did. Their producers are members that have lost the
+// partitions, so partitions that still have an owner are skipped.
 func (c *Groups) abortFor(g *group, h *parked, of ...*statepb.OwnedPartition) bool {
 	if h.aborts {
 		return false
@@ -141,7 +142,8 @@ func (c *Groups) abortFor(g *group, h *parked, of ...*statepb.OwnedPartition) bo
 	return true
 }
 
-// wakeForClaim has a claim looked at when its bound has passed, and when it tells how its member computes.
+// wakeForClaim schedules a turn for the claim's deadline, and for when it becomes evidence of its
+// member's assignor (see waitedClaim).
 func (c *Groups) wakeForClaim(g *group, h *parked) {
 	g.wake(h.until)
 	if tells := h.since + waitedClaim; tells > c.Now {
@@ -162,7 +164,7 @@ func (g *group) dropClaim(h *parked) bool {
 	return i >= 0
 }
 
-// refuseClaim says what ZooKeeper would have said at once.
+// refuseClaim responds with NODE_EXISTS, as ZooKeeper would have done immediately.
 func (c *Groups) refuseClaim(g *group, h *parked, why string) {
 	if !g.dropClaim(h) {
 		return

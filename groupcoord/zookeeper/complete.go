@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// beginGeneration starts to count what a generation's members claim.
+// beginGeneration resets claim tracking for a newly published generation.
 func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 	g.overlaps = g.row == nil || !g.row.Complete
 	g.row, g.number = row, row.Generation()
@@ -40,7 +40,7 @@ func (c *Groups) beginGeneration(g *group, row *state.Legacy) {
 	c.countMissing(g)
 }
 
-// countMissing finds out what is not claimed in the generation.
+// countMissing recomputes the generation's unclaimed partitions.
 func (c *Groups) countMissing(g *group) {
 	if g.missing == nil {
 		return
@@ -58,8 +58,9 @@ func (c *Groups) countMissing(g *group) {
 	}
 }
 
-// isClaimed reports whether a partition has the owner that the generation gives it. All but pykafka release everything and
-// claim anew; pykafka's members keep what stays theirs, and anybody can compute what that is.
+// isClaimed reports whether a partition has its owner for this generation. Most libraries release
+// everything and claim again, so the znode must be newer than the generation. pykafka keeps
+// partitions that do not move, so its expected owner is computed instead.
 func (c *Groups) isClaimed(g *group, tp id.TopicPartition) bool {
 	if c.others.FallsToPlaceholder(g.name, tp.Topic, tp.Partition) {
 		return true
@@ -110,7 +111,7 @@ func (c *Groups) pykafkaOwner(g *group, tp id.TopicPartition) string {
 	return ""
 }
 
-// ownerChanged keeps count of the claims.
+// ownerChanged updates claim tracking after a change to an owner znode.
 func (c *Groups) ownerChanged(g *group, p state.Path, kind state.ChangeKind) {
 	number := p.Name[strings.LastIndexByte(p.Name, '-')+1:]
 	n, ok := state.ParsePartition(number)
@@ -167,16 +168,16 @@ func (c *Groups) turnCompletion(g *group) {
 		Rebalance: &statepb.Rebalance{WaitedMs: waited.Milliseconds(), WaitedFor: why, Holds: g.gatesUsed()}}}})
 }
 
-// firstMissing names what was still not claimed when the cap passed.
+// firstMissing describes the partitions still unclaimed after CompleteWithin.
 func (c *Groups) firstMissing(g *group) string {
-	if c.cfg.Sees != nil && g.row.AllTopics { // whoever may describe the group reads it
+	if c.cfg.Sees != nil && g.row.AllTopics { // do not reveal topic names to those who describe the group
 		return "some partitions were not claimed; members may not be authorized for their topics"
 	}
 	topic, partition, of := g.missing.First()
 	return fmt.Sprintf("%s-%d and %d more partitions were not claimed", topic, partition, of-1)
 }
 
-// holds sums up the gates that a generation used.
+// gatesUsed summarizes and resets the generation's hold statistics.
 func (g *group) gatesUsed() []string {
 	var out []string
 	for gate, u := range g.used {

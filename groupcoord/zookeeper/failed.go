@@ -31,13 +31,14 @@ func (c *Groups) claimFailed(g *group, h *parked) {
 	}
 }
 
-// turnFailed expires the sessions of members that have given up: refused, without any partition, and silent for two back-offs after the
-// generation closed. A JVM consumer then registers anew and has four fresh attempts.
+// turnFailed expires the sessions of members that have given up: they were refused a claim, own
+// nothing, and have not retried for GaveUpAfter although the generation is complete. A JVM consumer
+// then re-registers and gets four more attempts.
 func (c *Groups) turnFailed(g *group) {
 	switch {
 	case len(g.failed) == 0:
 		return
-	case g.row.Generation() == 0: // there are no generations whose partitions would be missing
+	case g.row.Generation() == 0: // unclaimed partitions are tracked only for generations
 		clear(g.failed)
 		return
 	case !g.row.Complete:
@@ -88,7 +89,7 @@ func (c *Groups) noteUnregistered(g *group, s id.SessionID, memberID string) {
 	}
 }
 
-// findUnregistered looks for them at the start of a term.
+// findUnregistered finds owners without a registration at the start of a term.
 func (c *Groups) findUnregistered(g *group) {
 	c.View.GroupOwners(g.name, func(_, _ string, z *state.Znode) {
 		c.noteUnregistered(g, id.SessionID(z.Stat.EphemeralOwner), string(z.Data))

@@ -2,20 +2,21 @@ package zookeeper
 
 import "github.com/barnabas-mq/barnabas/internal/id"
 
-// A short registration with a topic filter makes a generation that has the names of all topics. The metadata weighs that when it is published, and
-// thousands may be asked for until then. So the room is promised when the registration is let in.
+// A small wildcard registration produces a generation that lists every topic. That counts toward
+// max.metadata.bytes only once published, and thousands of groups could register in the meantime,
+// so the space is reserved on admission.
 
-// filters are the groups that have been promised room.
+// filters tracks the groups that have reserved metadata space.
 type filters struct {
 	reserved map[string]bool
-	size     int      // of each
-	sizeAt   id.Index // when it was found
+	size     int      // bytes per reservation
+	sizeAt   id.Index // log index at which size was computed
 }
 
-// showsAllTopics reports whether the published generation is weighed with a filter.
+// showsAllTopics reports whether the published generation is already charged for a filter.
 func (g *group) showsAllTopics() bool { return g.row != nil && g.row.AllTopics }
 
-// noRoom tells why a registration has to stay out; "": it need not.
+// checkFilterSpace returns why a wildcard registration does not fit in the metadata, or "".
 func (c *Groups) checkFilterSpace(g *group, h *parked) string {
 	f := &c.filters
 	if h.reg.reg.Pattern == "static" || g.showsAllTopics() || f.reserved[g.name] {
@@ -30,7 +31,7 @@ func (c *Groups) checkFilterSpace(g *group, h *parked) string {
 	return ""
 }
 
-// letIn has a registration carried out.
+// admit proposes a registration, reserving space if it has a filter.
 func (c *Groups) admit(g *group, h *parked) {
 	if h.reg.ok && h.reg.reg.Pattern != "static" {
 		g.filterPendingUntil = c.Now + pendingJoinTimeout
@@ -39,7 +40,8 @@ func (c *Groups) admit(g *group, h *parked) {
 	c.proposeRequest(h)
 }
 
-// turnRoom keeps the promise until the generation is weighed, or the registration has not come.
+// turnFilterSpace keeps the reservation until the generation is published or the registration has
+// failed to appear.
 func (c *Groups) turnFilterSpace(g *group) {
 	if g.showsAllTopics() {
 		g.filterPendingUntil = 0

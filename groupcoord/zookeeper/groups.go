@@ -15,6 +15,9 @@
 // response. Requests of unknown client libraries are not held.
 //
 // All state here lasts for one Raft term. Nodes repeat their requests at a new coordinator.
+//
+// Groups is the entry point, and is not safe for concurrent use. Each event ends in a turn, which
+// re-evaluates one group. Each kind of hold is a gate (state.Gate) that can be disabled per group.
 package zookeeper
 
 import (
@@ -31,25 +34,26 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Others is what a group's members by Kafka's protocols mean for its consumers by ZooKeeper. These are shown placeholders that stand for the
-// others, and leave what falls to them.
+// Others represents the Kafka-protocol members of mixed groups. ZooKeeper-based consumers see
+// placeholder members in their stead, and leave the placeholders' partitions unclaimed.
 type Others interface {
 	// Share reports whether a group has members of both kinds that share its partitions.
 	Share(group string) bool
-	// Placeholders are the members that stand for the others in the next generation.
+	// Placeholders returns the placeholder members for the next generation.
 	Placeholders(group string) []*statepb.Placeholder
-	// Assignors are those that the consumers may use: Legacy.Strategy of the next generation.
+	// Assignors returns the consumers' possible assignors, for the next Legacy.Strategy.
 	Assignors(group string) int32
-	// GaveUp reports whether the others have given up what the next generation gives to consumers. Those whose leader assigns are waited for until a
-	// moment.
+	// GaveUp reports whether the Kafka-protocol members have revoked the partitions that the next
+	// generation takes from them. until limits the wait for members that a group leader assigns.
 	GaveUp(group string, until time.Duration) bool
-	// FallsToPlaceholder reports whether a partition falls to a placeholder in the published generation.
+	// FallsToPlaceholder reports whether the published generation assigns a partition to a
+	// placeholder.
 	FallsToPlaceholder(group, topic string, partition int32) bool
-	// Refuse tells why a consumer cannot be in a group beside its other members; "": it can.
+	// Refuse returns why a consumer is incompatible with the Kafka-protocol members, or "".
 	Refuse(group, memberID string, reg state.Registration) string
 }
 
-// Groups are all groups with consumers by ZooKeeper in this term.
+// Groups tracks all groups with ZooKeeper-based consumers for one Raft term.
 type Groups struct {
 	*core.Turn
 	cfg    *core.Config
@@ -57,30 +61,30 @@ type Groups struct {
 
 	groups    map[string]*group
 	proposing map[core.RequestID]*parked // requests whose command is being proposed
-	taken     map[takenKey]int           // partitions with a claim among asked
-	waiting   map[id.SessionID]*parked   // what a session waits for: it has one request in flight
-	puts      map[core.RequestID]*group  // proposals of our own
+	taken     map[takenKey]int           // number of claims being proposed per partition
+	waiting   map[id.SessionID]*parked   // the parked request of each session; at most one
+	puts      map[core.RequestID]*group  // the coordinator's own proposals in flight
 	order     int
 	filters   filters
 	Cost      Work
 }
 
-// New is for a term that begins.
+// New returns empty Groups for a new term. Call Load next.
 func New(t *core.Turn, cfg *core.Config, others Others) *Groups {
 	return &Groups{Turn: t, cfg: cfg, others: others, groups: map[string]*group{}, proposing: map[core.RequestID]*parked{}, taken: map[takenKey]int{}, waiting: map[id.SessionID]*parked{},
 		puts: map[core.RequestID]*group{}, filters: filters{reserved: map[string]bool{}}}
 }
 
-// group is the memory of one group.
+// group is the in-memory state of one group.
 type group struct {
 	name string
-	row  *state.Legacy // what is published; nil: nothing ever was
+	row  *state.Legacy // published generation; nil if none
 
-	all       bool           // look at all that waits in the next turn, not only at what is due
+	all       bool           // the next turn rechecks all parked requests, due or not
 	next      time.Duration  // when the next turn is due
 	putting   core.RequestID // proposal in flight; 0: none
-	retryAt   time.Duration  // after one whose outcome is unknown
-	publishAt time.Duration  // of the last generation of this term; never: none
+	retryAt   time.Duration  // end of the back-off after a failed proposal
+	publishAt time.Duration  // last publication in this term, or core.Never
 
 	changes
 	generation
@@ -88,47 +92,47 @@ type group struct {
 	failed map[id.SessionID]*failedMember
 }
 
-// changes are those since the last publish.
+// changes tracks what has changed since the last publication.
 type changes struct {
-	stale    bool // want is to be made again
+	stale    bool // want must be recomputed
 	want     wanted
-	regs     map[string]parsed // registrations by id, as they were when want was made
-	fresh    map[string]parsed // and those that were read since
-	families map[string]int    // readable registrations by family
-	since    time.Duration     // of the first change; never: none
-	last     time.Duration     // of the newest that is no session's end by silence
+	regs     map[string]parsed // registrations by member ID when want was computed
+	fresh    map[string]parsed // registrations parsed since then
+	families map[string]int    // count of valid registrations per client library family
+	since    time.Duration     // time of the first change, or core.Never
+	last     time.Duration     // time of the latest change other than a session expiry
 	why      []reason
 	reported int           // how many of why the last proposed generation covers
-	deaths   bool          // ends of sessions by silence are among them
-	died     time.Duration // the last one
+	deaths   bool          // the changes include a session expiry
+	died     time.Duration // time of the latest expiry
 	expired  string        // the member whose session expired last
 	grown    []string      // topics that changed since the last turn
 	urgent   bool          // publish without batching
 }
 
-// generation is how far the published one has been claimed.
+// generation tracks the claims of the published generation.
 type generation struct {
 	number           int32
 	began            time.Duration     // when it was published, or seen first in this term
-	published        map[string]parsed // registrations that it shows, by id
-	digest           string            // of what it shows, as wanted.digest
-	read             map[string]bool   // topics that its members read, but the placeholders
-	missing          predict.Set       // not claimed in it
+	published        map[string]parsed // its registrations by member ID
+	digest           string            // comparable with wanted.digest
+	read             map[string]bool   // topics that non-placeholder members subscribe to
+	missing          predict.Set       // unclaimed partitions
 	claimedBy        string            // who claimed last
-	claimedAt        time.Duration     // when; began before the first
+	claimedAt        time.Duration     // time of the last claim; initially began
 	overlaps         bool              // the previous generation was incomplete, so some claims may still follow that one
-	granted          int               // claims, seen in this term
-	mayStayUnclaimed bool              // a member died in it, left or registered anew, or has a pattern that is not understood: some of it nobody may claim
+	granted          int               // number of claims granted in this term
+	mayStayUnclaimed bool              // a member expired, left, re-registered or has an unsupported pattern
 }
 
-// requests are those that are parked, each list in the order of their arrival.
+// requests holds a group's parked requests, each list in arrival order.
 type requests struct {
 	joins              []*parked
 	claims             []*parked
 	reads              []*parked
-	incompatible       []*parked     // registrations that do not agree with the members that are there
-	pendingJoins       []pendingJoin // those of transactions that were let in: their nodes write them
-	filterPendingUntil time.Duration // until then a registration with a topic filter may be on its way into the log
+	incompatible       []*parked     // registrations that have a rejectionReason
+	pendingJoins       []pendingJoin // admitted in a multi, which the client's node proposes
+	filterPendingUntil time.Duration // a wildcard registration may be in flight until then
 	used               map[state.Gate]gateUse
 	handoverEnds       time.Duration // see limitHandover; 0: no request has waited in this generation
 }
@@ -165,13 +169,14 @@ func (c *Groups) group(name string) *group {
 	return g
 }
 
-// Request takes a request of a consumer; false: it is none.
+// Request handles a registration, claim or offset read. It returns false for other requests.
 func (c *Groups) Request(r core.Request) bool {
 	h := &parked{req: r, proposal: r.Command, session: id.SessionID(r.Command.GetOrigin().GetSession()), since: c.Now - r.Waited}
 	c.order++
 	h.order = c.order
 	if parts := r.Command.GetMulti().GetParts(); len(parts) == 1 {
-		// A part of a transaction waits as if it came alone. But its node proposes the whole: a repeat here could not tell whether that was done.
+		// An operation of a multi is held like a standalone one, but the client's node proposes the
+		// multi itself: a retry here could not determine whether it had been applied.
 		h.proposal = &statepb.Command{Origin: r.Command.Origin, Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}
 		r.Command, h.req.Command = parts[0], parts[0]
 	}
@@ -208,10 +213,11 @@ func (c *Groups) Request(r core.Request) bool {
 	return true
 }
 
-// tooLargePause is how long it takes until a change is proposed again that did not fit into the log. Somebody has to raise the feature level first.
+// tooLargePause is the back-off after a command that was too large for the log. It cannot succeed
+// until an operator raises the feature level.
 const tooLargePause = 10 * time.Second
 
-// Settled takes the result of a command; false: it is none of these groups.
+// Settled handles the result of a proposal. It returns false if r is not known here.
 func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 	if g, ok := c.puts[r]; ok {
 		delete(c.puts, r)
@@ -219,7 +225,7 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 			g.putting = 0
 		}
 		switch res.Code {
-		case statepb.Code_STALE_TERM: // unknown: what the state then shows decides
+		case statepb.Code_STALE_TERM: // outcome unknown: decide again from the metadata
 			g.retryAt = c.Now + core.RetryAfter
 		case statepb.Code_TOO_LARGE:
 			g.retryAt = c.Now + tooLargePause
@@ -243,7 +249,7 @@ func (c *Groups) Settled(r core.RequestID, res *statepb.Result) bool {
 	return true
 }
 
-// Changed follows the state.
+// Changed handles applied metadata changes.
 func (c *Groups) Changed(changes []state.Change) {
 	touched, expired := map[string]bool{}, map[id.SessionID]bool{}
 	for i := range changes {
@@ -300,7 +306,8 @@ func (c *Groups) Changed(changes []state.Change) {
 	}
 }
 
-// Cancel forgets a request whose client is gone; false: it is none of these groups. What it did to the tree stands.
+// Cancel drops a request whose client is gone, without undoing its writes. It returns false if r is
+// not known here.
 func (c *Groups) Cancel(r core.RequestID) bool {
 	if h, ok := c.proposing[r]; ok {
 		c.endProposal(h)
@@ -327,7 +334,7 @@ func (c *Groups) Cancel(r core.RequestID) bool {
 	return false
 }
 
-// Expire does what is due.
+// Expire runs a turn for each group whose deadline has passed.
 func (c *Groups) Expire() {
 	for _, name := range slices.Sorted(maps.Keys(c.groups)) {
 		g := c.groups[name]
@@ -339,7 +346,8 @@ func (c *Groups) Expire() {
 	}
 }
 
-// turn decides everything that can be decided of a group now.
+// turn advances a group as far as possible and schedules its next turn. It drops the in-memory
+// state of an idle, empty group.
 func (c *Groups) turn(g *group) {
 	g.next = core.Never
 	c.refresh(g)
@@ -356,7 +364,7 @@ func (c *Groups) turn(g *group) {
 	c.turnFailed(g)
 	c.turnFilterSpace(g)
 	g.all = false
-	if g.next <= c.Now { // what is due waits for a proposal that is under way, or for others
+	if g.next <= c.Now { // blocked on a proposal or on Kafka-protocol members
 		g.next = c.Now + core.RetryAfter
 	}
 	if g.next != core.Never {
@@ -375,7 +383,7 @@ func (c *Groups) waitsForOthers(g *group) bool {
 	return ok && len(head.Members) > 0 || c.others.Share(g.name)
 }
 
-// wake has a group looked at again at a moment.
+// wake schedules the group's next turn no later than at.
 func (g *group) wake(at time.Duration) { g.next = min(g.next, at) }
 
 // mayPut reports whether the group has no proposal in flight and is not backing off after a failed one.
@@ -392,7 +400,7 @@ func (c *Groups) put(g *group, cmd *statepb.Command) {
 	c.puts[g.putting] = g
 }
 
-// who names a member with what is known of its client.
+// describeMember formats a member's ID, client library and host.
 func (c *Groups) describeMember(memberID string, reg state.Registration, session int64) string {
 	s, ok := c.View.Session(id.SessionID(session))
 	if !ok || s.Host == "" {
@@ -401,11 +409,11 @@ func (c *Groups) describeMember(memberID string, reg state.Registration, session
 	return fmt.Sprintf("%s (%s at %s)", state.Clip(memberID), reg.Dialect, s.Host)
 }
 
-// State is a group's state in Kafka's words.
+// State returns the group's state as DescribeGroups names it.
 func (c *Groups) State(name string) string {
 	g := c.groups[name]
 	switch {
-	case g == nil, !c.showsGenerations(g): // nobody is shown generations: it cannot be told when the members claim
+	case g == nil, !c.showsGenerations(g): // rebalances are not observable without generations
 	case g.since != core.Never && (g.row == nil || g.row.Complete):
 		return "PreparingRebalance" // a generation is about to be published
 	case g.row != nil && g.row.Number > 0 && !g.row.Complete && !g.row.Withdrawn:

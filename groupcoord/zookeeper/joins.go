@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// join lets a registration into the tree. Its reply is parked until a generation shows it (joinSettled).
+// join admits a registration, or parks it if it is incompatible. joinSettled then holds the
+// response until a generation includes the member.
 func (c *Groups) join(g *group, h *parked) {
 	if c.rejectionReason(g, h) != "" {
 		h.gate = state.GateDialect
@@ -41,13 +42,15 @@ func (c *Groups) joinSettled(g *group, h *parked, res *statepb.Result) {
 	c.park(&g.joins, h)
 }
 
-// comer is a registration that may be on its way into the log. Nobody tells when its transaction fails.
+// pendingJoin is an admitted registration whose multi may still be in flight. It times out, because
+// the coordinator is not notified if the multi fails.
 type pendingJoin struct {
 	memberID, family string
 	until            time.Duration
 }
 
-// comesWithin is long enough for a transaction that still waits for a claim. Who waits behind it is not refused yet.
+// pendingJoinTimeout covers a multi that still waits for a claim, yet ends before the registrations
+// that it blocks are rejected.
 const pendingJoinTimeout = ClaimBound + time.Second
 
 func (c *Groups) turnPendingJoins(g *group) {
@@ -57,7 +60,8 @@ func (c *Groups) turnPendingJoins(g *group) {
 	}
 }
 
-// joinStands is the success of a request that an earlier coordinator, or an earlier connection of the session, has carried out already.
+// alreadyRegistered returns a successful result if the create was already applied, through an
+// earlier coordinator or an earlier connection of the session.
 func (c *Groups) alreadyRegistered(h *parked) (*statepb.Result, bool) {
 	b := h.req.Command.GetCreateZnode()
 	if b == nil {
@@ -70,15 +74,16 @@ func (c *Groups) alreadyRegistered(h *parked) (*statepb.Result, bool) {
 	return &statepb.Result{Path: b.Path, Zxid: int64(c.View.ZXID()), Index: uint64(c.View.Index())}, true
 }
 
-// isShown reports whether the generation has a member's registration as it is now.
+// isShown reports whether the published generation includes the member's current registration, or
+// waiting for that is pointless.
 func (c *Groups) isShown(g *group, h *parked) bool {
 	z, ok := c.View.Znode(state.GroupDir(g.name) + "/ids/" + h.memberID)
 	if !ok || id.SessionID(z.Stat.EphemeralOwner) != h.session || !c.showsGenerations(g) {
-		return true // it is gone, nobody's that waits here, or nobody is shown generations
+		return true // deleted, owned by another session, or generations are off
 	}
 	p := c.registration(g, h.memberID, z)
 	if !p.ok {
-		return true // it never will be
+		return true // invalid registrations are never published
 	}
 	return g.row != nil && !g.row.Withdrawn && g.shownKey(h.memberID) == p.key
 }
@@ -94,7 +99,8 @@ func (c *Groups) turnJoins(g *group) {
 	})
 }
 
-// disagrees tells why a registration cannot be beside the members that the group has: they assign partitions otherwise, or there is no room. "": it can.
+// rejectionReason returns why a registration cannot be admitted, or "". Either its assignor is
+// incompatible with the current members' or the metadata is full.
 func (c *Groups) rejectionReason(g *group, h *parked) string {
 	if !h.reg.ok {
 		return ""
@@ -123,8 +129,9 @@ func (c *Groups) rejectionReason(g *group, h *parked) string {
 	return ""
 }
 
-// turnDisagreeing lets consumers in when those that they do not agree with have left, and refuses them when the bound is over. Old clients create
-// their registration again at once, for ever: they are parked so that they do not spin.
+// turnIncompatible admits parked registrations once the conflict is gone, and rejects them when the
+// hold ends. Old clients retry a rejection immediately and forever, so the hold keeps them from
+// spinning.
 func (c *Groups) turnIncompatible(g *group) {
 	for _, h := range slices.Clone(g.incompatible) {
 		why := c.rejectionReason(g, h)

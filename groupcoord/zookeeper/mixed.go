@@ -7,17 +7,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// waitedClaim is from when on a parked claim tells how its member computes. Before, it may come from the view before.
+// waitedClaim is the age at which a parked claim becomes evidence of its member's assignor. A
+// younger claim may stem from the previous generation.
 const waitedClaim = time.Second
 
-// claimsTell reports whether what was claimed in a generation that is being claimed still tells how its consumers compute: nothing was for a
-// while.
+// claimsStalled reports whether an incomplete generation has claims, but no recent one. They then
+// count as evidence of the assignor.
 func (c *Groups) claimsStalled(g *group) bool {
 	return g.row != nil && !g.row.Complete && g.claimedBy != "" && g.claimedAt+waitedClaim <= c.Now
 }
 
-// Claims are those that tell how the consumers of a group compute: what was granted in a generation that is complete, or in which nobody has
-// claimed for a while, and what has waited long.
+// Claims returns the claims from which the consumers' assignor can be inferred: those granted in a
+// complete or stalled generation, and those parked for at least waitedClaim.
 func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []predict.Claim) {
 	g := c.groups[group]
 	if row.Complete || g != nil && g.number == row.Number && c.claimsStalled(g) {
@@ -37,7 +38,7 @@ func (c *Groups) Claims(group string, row *state.Legacy) (granted, waiting []pre
 	return granted, waiting
 }
 
-// CountClaims is equal as long as Claims are.
+// CountClaims returns counters with which callers cheaply detect a change in Claims.
 func (c *Groups) CountClaims(group string) (granted, waiting int) {
 	g := c.groups[group]
 	if g == nil {
@@ -54,13 +55,13 @@ func (c *Groups) CountClaims(group string) (granted, waiting int) {
 	return granted, waiting
 }
 
-// Claiming reports whether claims may soon tell more than they do.
+// Claiming reports whether Claims may soon return more evidence.
 func (c *Groups) Claiming(group string) bool {
 	g := c.groups[group]
 	return g != nil && (len(g.claims) > 0 || c.claimsStalled(g))
 }
 
-// Recount has a group's claims counted anew: other partitions fall to placeholders.
+// Recount recomputes a group's unclaimed partitions after the placeholders' share changed.
 func (c *Groups) Recount(group string) {
 	if g := c.groups[group]; g != nil {
 		c.countMissing(g)
@@ -68,7 +69,7 @@ func (c *Groups) Recount(group string) {
 	}
 }
 
-// LookAgain has all that waits in a group looked at in its next turn.
+// LookAgain makes the group's next turn recheck all parked requests.
 func (c *Groups) LookAgain(group string) {
 	if g := c.groups[group]; g != nil {
 		g.all = true

@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// awaitOffsets holds a read until those who had its partitions before the generation have committed and gone.
+// awaitOffsets holds an offset read until the partitions' owners from earlier generations have
+// committed and released them.
 func (c *Groups) awaitOffsets(g *group, h *parked) {
 	if len(c.readBlockers(g, h)) == 0 {
 		c.Do(core.Action{Request: h.req.ID, Reply: &statepb.Result{Index: uint64(c.View.Index())}})

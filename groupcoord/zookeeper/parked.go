@@ -10,29 +10,29 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// parked is a request that is answered later.
+// parked is a request whose response is deferred.
 type parked struct {
 	req     core.Request
 	gate    state.Gate
 	group   string
-	session id.SessionID // 0: not of a session
+	session id.SessionID // 0 if the request has no ZooKeeper session
 	since   time.Duration
 	until   time.Duration
 	order   int
 
-	proposal  *statepb.Command // when its turn has come
+	proposal  *statepb.Command // proposed once the request is unblocked
 	memberID  string           // of a join
 	reg       parsed           // what a join registers, or the registration of a claim's member
 	result    *statepb.Result
 	topic     string // of a claim, as in its path
 	partition int32
 	tries     int
-	due       bool // what it waits for may have come: look at it
+	due       bool // may be unblocked: recheck in the next turn
 	waited    bool // it was not answered at once
-	aborts    bool // the transaction that a claim waited for
+	aborts    bool // abortFor has already aborted the blocking transactions
 }
 
-// gateUse is how much a gate was used for a generation.
+// gateUse is the number and total duration of a gate's holds in one generation.
 type gateUse struct {
 	n     int
 	total time.Duration
@@ -44,7 +44,7 @@ type takenKey struct {
 	partition    int32
 }
 
-// park keeps a request until it can be answered.
+// park inserts a request into list in arrival order.
 func (c *Groups) park(list *[]*parked, h *parked) {
 	i, _ := slices.BinarySearchFunc(*list, h, func(a, b *parked) int { return a.order - b.order })
 	*list = slices.Insert(*list, i, h)
@@ -54,7 +54,6 @@ func (c *Groups) park(list *[]*parked, h *parked) {
 	}
 }
 
-// carryOut proposes what a request has waited for.
 func (c *Groups) proposeRequest(h *parked) {
 	c.proposing[h.req.ID] = h
 	if h.gate == state.GateClaim {
@@ -63,7 +62,6 @@ func (c *Groups) proposeRequest(h *parked) {
 	c.Do(core.Action{Request: h.req.ID, Propose: h.proposal})
 }
 
-// noLongerAsked forgets that a request's command is being proposed.
 func (c *Groups) endProposal(h *parked) {
 	delete(c.proposing, h.req.ID)
 	if h.gate != state.GateClaim {
@@ -88,10 +86,10 @@ func (c *Groups) isProposing(group string) bool {
 func (c *Groups) answer(g *group, h *parked, res *statepb.Result) {
 	c.stopWaiting(h)
 	if f := g.failed[h.session]; f != nil {
-		f.at = c.Now // it was silent because it waited
+		f.at = c.Now // time spent parked does not count as giving up
 	}
 	c.recordHold(g, h)
-	res.Index = max(res.Index, uint64(c.View.Index())) // the client is answered from a view that shows why
+	res.Index = max(res.Index, uint64(c.View.Index())) // the client's node must first catch up to this view
 	c.Do(core.Action{Request: h.req.ID, Reply: res})
 }
 
@@ -101,7 +99,7 @@ func (c *Groups) stopWaiting(h *parked) {
 	}
 }
 
-// looksAt reports whether a request that waits is to be looked at in this turn.
+// takeDue reports whether this turn must recheck a parked request, and clears its due flag.
 func (g *group) takeDue(h *parked, work *Work) bool {
 	if !h.due && !g.all {
 		return false
@@ -111,7 +109,7 @@ func (g *group) takeDue(h *parked, work *Work) bool {
 	return true
 }
 
-// dueOf has what a member waits for looked at: its registration has changed.
+// markMemberDue flags a member's parked requests after its registration changed.
 func (g *group) markMemberDue(memberID string, session id.SessionID) {
 	for _, h := range g.joins {
 		h.due = h.due || h.memberID == memberID
@@ -123,7 +121,7 @@ func (g *group) markMemberDue(memberID string, session id.SessionID) {
 	}
 }
 
-// dueFor has what waits for a partition looked at.
+// markPartitionDue flags the claims and offset reads that wait for a partition.
 func (g *group) markPartitionDue(topic string, partition int32) {
 	for _, h := range g.claims {
 		h.due = h.due || h.partition == partition && state.OwnersTopic(h.topic) == topic
@@ -135,7 +133,7 @@ func (g *group) markPartitionDue(topic string, partition int32) {
 	}
 }
 
-// spent counts for how long a request was parked.
+// recordHold adds a request's time parked to the statistics.
 func (c *Groups) recordHold(g *group, h *parked) {
 	if !h.waited {
 		return

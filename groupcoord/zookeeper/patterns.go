@@ -5,8 +5,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// filterOf reads the pattern of a registration as kafka.consumer.TopicFilter does; nil: it cannot be read here. Of several patterns each client reads
-// another one. A filter may take megabytes, so no group keeps it: package topicfilter remembers as many as it has room for.
+// filterOf compiles a registration's pattern as kafka.consumer.TopicFilter does. It returns nil if
+// the pattern is unsupported, or if there are several: clients disagree on which applies. A filter
+// can take megabytes, so groups rely on topicfilter's bounded cache instead of keeping it.
 func filterOf(r state.Registration) *topicfilter.Filter {
 	if len(r.Topics) != 1 {
 		return nil
@@ -15,7 +16,8 @@ func filterOf(r state.Registration) *topicfilter.Filter {
 	return f
 }
 
-// selects tells whether a registration with a pattern means a topic, or may mean it.
+// selects returns a predicate for the topics that a wildcard registration matches. When in doubt,
+// it reports a match.
 func selects(r state.Registration) func(topic string) bool {
 	f := filterOf(r)
 	return func(topic string) bool {
@@ -23,13 +25,14 @@ func selects(r state.Registration) func(topic string) bool {
 	}
 }
 
-// understands reports whether it is known which topics a registration with a pattern means. The answer depends on all topics, hidden or not.
+// patternSupported reports whether the topics that a pattern matches are known exactly. The result
+// depends on all topics, including those that the member is not authorized for.
 func patternSupported(r state.Registration) bool {
 	f := filterOf(r)
 	return len(r.Topics) == 0 || f != nil && f.Err(topicfilter.All) == nil
 }
 
-// readBy are the topics that members read, or may read, of those that a generation shows.
+// readBy returns the topics that members may consume. Patterns are matched against shown.
 func readBy(members []state.Registration, shown []state.ShownTopic) map[string]bool {
 	read := map[string]bool{}
 	for _, r := range members {

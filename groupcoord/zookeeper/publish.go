@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// showsGenerations reports whether the consumers of a group are shown generations. While they share with members by Kafka's protocols they always
-// are: the placeholders are in there.
+// showsGenerations reports whether a group's consumers read generations instead of the live tree.
+// Mixed groups always do, because placeholders exist only in generations.
 func (c *Groups) showsGenerations(g *group) bool {
 	return c.View.GateOn(g.name, state.GateGenerations) || c.others.Share(g.name)
 }
@@ -23,7 +23,7 @@ func (c *Groups) turnPublish(g *group) {
 	switch {
 	case !c.mayPut(g):
 		return
-	case !on && (!shown || g.since == core.Never): // what members do not know yet they are told first
+	case !on && (!shown || g.since == core.Never): // publish pending changes before withdrawing
 		if shown {
 			c.publish(g, true)
 		}
@@ -38,7 +38,7 @@ func (c *Groups) turnPublish(g *group) {
 	case shown && !g.row.Complete: // let the members finish, unless their claims have stalled
 		at = max(g.since+maxDelay, g.claimedAt+SettleAfter)
 	}
-	for _, h := range g.joins { // the first to come here need not have waited longest
+	for _, h := range g.joins { // deadlines are not in arrival order
 		at = min(at, h.until)
 	}
 	if at > c.Now {
@@ -51,14 +51,15 @@ func (c *Groups) turnPublish(g *group) {
 		}
 		return
 	}
-	g.stale = true // members by Kafka's protocol may have gone in this very change
+	g.stale = true // this same change may have removed Kafka-protocol members
 	if c.refresh(g); g.since != core.Never {
 		c.publish(g, false)
 	}
 }
 
-// settlesAt is when the settle window is over if nothing more happens. Those who died together end one by one, each when its last
-// ping is a session timeout old: they are waited for, and nobody else.
+// settlesAt returns the end of the batching window, absent further changes. Consumers that crash
+// together expire one by one, each a session timeout after its last ping, so after an expiry the
+// window stays open while another member is silent.
 func (c *Groups) settlesAt(g *group) time.Duration {
 	at := g.last + SettleAfter
 	if len(g.joins) > 0 && g.publishAt != core.Never && g.since-g.publishAt < SettleAtMost {
@@ -77,7 +78,7 @@ func (c *Groups) settlesAt(g *group) time.Duration {
 	return min(at, g.since+maxDelay)
 }
 
-// dying reports whether members' sessions are about to end.
+// hasSilentMember reports whether a member's session is likely to expire soon.
 func (c *Groups) hasSilentMember(g *group) bool {
 	for _, p := range g.regs {
 		if c.silent(id.SessionID(p.owner)) {
@@ -96,7 +97,7 @@ func (c *Groups) publish(g *group, withdraw bool) {
 	g.reported = len(g.why)
 	cmd := &statepb.PublishGeneration{Group: g.name, Generation: number, Withdraw: withdraw, Rebalance: r}
 	if head, ok := c.View.Group(g.name); ok && len(head.Members) > 0 {
-		cmd.GroupVersion = head.Version // nobody was given anything since the others were asked
+		cmd.GroupVersion = head.Version // fail if assignments changed since Others.GaveUp
 	}
 	cmd.Strategy = c.others.Assignors(g.name)
 	if !withdraw {
@@ -106,7 +107,7 @@ func (c *Groups) publish(g *group, withdraw bool) {
 	c.put(g, &statepb.Command{Body: &statepb.Command_PublishGeneration{PublishGeneration: cmd}})
 }
 
-// explanation is why a generation is published: the first change that is not a mere consequence.
+// explanation builds a generation's history entry. The first recorded reason supplies the cause.
 func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 	r := &statepb.Rebalance{Cause: "topics", Text: "topics of the group were created, deleted or given more partitions", Kind: state.KindLegacy}
 	if g.row != nil {
@@ -136,7 +137,7 @@ func (c *Groups) explanation(g *group, withdraw bool) *statepb.Rebalance {
 	return r
 }
 
-// began tells of a generation that was published in this term.
+// generationPublished resets batching, and logs and counts the new generation.
 func (c *Groups) generationPublished(g *group) {
 	g.why, g.reported = g.why[min(g.reported, len(g.why)):], 0
 	g.since, g.deaths, g.urgent = core.Never, false, false

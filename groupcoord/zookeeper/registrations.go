@@ -8,26 +8,25 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Registrations are read once for each version of their node, and kept: of the members that are there (regs), of those that came since they
-// were looked at last (fresh), and of those that the generation shows (published).
+// A registration is parsed once per znode version, and cached in group.regs (current members),
+// group.fresh (parsed since the last refresh) and group.published (the published generation).
 
-// parsed is a registration as it was read at a version of its node.
+// parsed is one version of a registration znode.
 type parsed struct {
 	mzxid id.ZXID
 	owner int64
 	reg   state.Registration
 	key   string // equal for registrations that mean the same
-	line  string // of the digest of what members compute with
-	ok    bool   // it can be read
+	line  string // its contribution to wanted.digest
+	ok    bool   // the data is a valid registration
 }
 
-// Work counts what groups cost, for the tests of scale.
+// Work counts operations for scalability tests.
 type Work struct {
-	Parsed int // registrations read
-	Looked int // looks at requests that wait
+	Parsed int // registrations parsed
+	Looked int // checks of parked requests
 }
 
-// parse reads a registration.
 func (c *Groups) parse(memberID string, data []byte) parsed {
 	c.Cost.Parsed++
 	p := parsed{}
@@ -38,7 +37,7 @@ func (c *Groups) parse(memberID string, data []byte) parsed {
 	return p
 }
 
-// registration is a member's as its node has it now.
+// registration parses a member's znode, using the caches.
 func (c *Groups) registration(g *group, memberID string, z *state.Znode) parsed {
 	for _, known := range []map[string]parsed{g.regs, g.fresh} {
 		if p, ok := known[memberID]; ok && p.mzxid == z.Stat.Mzxid {
@@ -51,7 +50,7 @@ func (c *Groups) registration(g *group, memberID string, z *state.Znode) parsed 
 	return p
 }
 
-// Registration is a member's in a group; ok is false when nobody can read it.
+// Registration parses a member's live znode; ok is false if it is invalid.
 func (c *Groups) Registration(group, memberID string, z *state.Znode) (reg state.Registration, ok bool) {
 	p := parsed{}
 	if g := c.groups[group]; g != nil {
@@ -62,7 +61,7 @@ func (c *Groups) Registration(group, memberID string, z *state.Znode) (reg state
 	return p.reg, p.ok
 }
 
-// Shown is a registration as the group's generation shows it; ok is false when nobody can read it.
+// Shown parses a member's published registration; ok is false if it is invalid.
 func (c *Groups) Shown(group string, m *state.Shown) (reg state.Registration, ok bool) {
 	if g := c.groups[group]; g != nil {
 		if p, known := g.published[m.ID]; known && p.mzxid == m.Node.Stat.Mzxid {
@@ -73,7 +72,7 @@ func (c *Groups) Shown(group string, m *state.Shown) (reg state.Registration, ok
 	return p.reg, p.ok
 }
 
-// readPublished reads what a generation shows, as far as it is not known from the members themselves or from the generation before.
+// readPublished rebuilds g.published, reusing cached registrations.
 func (c *Groups) readPublished(g *group, row *state.Legacy) {
 	before := g.published
 	g.published = map[string]parsed{}
@@ -97,7 +96,7 @@ func (c *Groups) readPublished(g *group, row *state.Legacy) {
 	}
 }
 
-// placeholderLine and topicLine are the other lines of the digest of what members compute with; topics in order.
+// placeholderLine returns a placeholder's contribution to the digest. topics must be sorted.
 func placeholderLine(memberID string, topics []string) string {
 	return fmt.Sprintf("%q stands for others %q\n", memberID, topics)
 }
@@ -106,7 +105,7 @@ func topicLine(t state.ShownTopic) string {
 	return fmt.Sprintf("%s %x %d\n", t.Name, t.ID, t.Partitions)
 }
 
-// shownKey is what the published registration of a member means, "" when there is none.
+// shownKey returns the key of a member's published registration, or "" if there is none.
 func (g *group) shownKey(memberID string) string {
 	if g.row.Shows(memberID) == nil {
 		return ""
