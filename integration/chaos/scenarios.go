@@ -163,7 +163,7 @@ var staged = map[string][]string{
 	"S26": {"integration/TestOldMembersCutOff"},
 	"S27": {"integration/TestSessionsOverKilledLeaders"},
 	"S28": {"zkcompat/TestPromisesWithUnknownOutcomes"},
-	"S29": {"integration/TestSessionsOverAKilledInstall", "raftmeta/TestKillAtEveryStepOfInstall"},
+	"S29": {"integration/TestSessionsOverAKilledInstall", "raftmeta/internal/storage/TestKillAtEveryStepOfInstall"},
 	"S32": {"partition/internal/maintenance/TestJumpsOfTheClock"},
 
 	"mirror": {"integration/disaster/TestDisasterRecovery"},
