@@ -10,12 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// Access lists are checked for form, stored and shown. They are enforced: see ztree.View.May.
+// This file validates znode ACLs and paths. ztree.View.May enforces the ACLs.
 
-// maxListBytes bounds a list: it is gone through for each request and each event.
+// maxACLBytes limits the size of an ACL, which is scanned for every request and watch event.
 const maxACLBytes = 16 << 10
 
-// listBytes is what entries take in a frame.
+// aclBytes returns the encoded size of the entries.
 func aclBytes(entries ...jute.ACL) (n int) {
 	for _, a := range entries {
 		n += 12 + len(a.Scheme) + len(a.ID)
@@ -23,7 +23,8 @@ func aclBytes(entries ...jute.ACL) (n int) {
 	return n
 }
 
-// fixACL expands and checks a list as PrepRequestProcessor.fixupACL does, for a client who has proven something.
+// fixACL validates and deduplicates an ACL as PrepRequestProcessor.fixupACL does. The scheme "auth"
+// expands to proven, the client's authenticated identities.
 func fixACL(acl, proven []jute.ACL) ([]jute.ACL, bool) {
 	var out []jute.ACL
 	size := 0
@@ -94,7 +95,7 @@ func wireACL(acl []ztree.ACL) []jute.ACL {
 	return out
 }
 
-// hasParent is the first check of a path: it names something below something and has no NUL.
+// hasParent is the preliminary path check: the path must contain a slash and no NUL.
 func hasParent(path string) bool {
 	return strings.IndexByte(path, '/') >= 0 && strings.IndexByte(path, 0) < 0
 }

@@ -10,32 +10,34 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// Each request is judged by ztree.View.May in the tree that it is answered from, and each event before it is sent.
+// ztree.View.May authorizes each request against the tree that serves it, and each watch event
+// before it is sent.
 
-// accesses is what each operation wants of the node that it names. An operation without a row is not served.
+// accesses maps each operation to the access it needs on its path. Operations not listed get
+// UNIMPLEMENTED.
 var accesses = map[jute.Op]ztree.Access{
 	jute.OpCreate: ztree.Create, jute.OpDelete: ztree.Delete, jute.OpExists: ztree.See, jute.OpGetData: ztree.Read, jute.OpSetData: ztree.SetData,
 	jute.OpGetACL: ztree.ReadACL, jute.OpSetACL: ztree.SetACL, jute.OpGetChildren: ztree.Read, jute.OpGetChildren2: ztree.Read,
 	jute.OpCreate2: ztree.Create, jute.OpDescendants: ztree.Read, jute.OpCheck: ztree.Read,
 	jute.OpContainer: ztree.Create, jute.OpCreateTTL: ztree.Create, jute.OpDropUnowned: ztree.Delete,
-	jute.OpRaiseCounter: ztree.SetACL,                                 // it can use up all names
-	jute.OpMulti:        noPermission, jute.OpMultiRead: noPermission, // each part is judged
-	jute.OpEphemerals: noPermission, jute.OpWhoAmI: noPermission, jute.OpCheckWatches: noPermission, jute.OpDropWatches: noPermission, // of what is the client's own
-	jute.OpAddWatch: noPermission, jute.OpSetWatches2: noPermission, // each event is judged
+	jute.OpRaiseCounter: ztree.SetACL,                                 // it can exhaust the sequence numbers
+	jute.OpMulti:        noPermission, jute.OpMultiRead: noPermission, // authorized per operation
+	jute.OpEphemerals: noPermission, jute.OpWhoAmI: noPermission, jute.OpCheckWatches: noPermission, jute.OpDropWatches: noPermission, // own session only
+	jute.OpAddWatch: noPermission, jute.OpSetWatches2: noPermission, // authorized per event
 	jute.OpSync: noPermission, jute.OpAuth: noPermission, jute.OpSASL: noPermission, jute.OpClose: noPermission, jute.OpReconfig: noPermission,
-	jute.OpSetWatches: noPermission, // each path is judged as it is armed
+	jute.OpSetWatches: noPermission, // authorized per path
 }
 
-// free is for what tells and changes nothing.
+// noPermission marks operations that need no authorization of their own.
 const noPermission ztree.Access = 0
 
-// may says whether the client may do something with a node of t.
+// may reports whether the client is allowed an access to path in t.
 func (c *conn) may(t Tree, want ztree.Access, path string) bool {
 	by := c.asker(t)
 	return want == noPermission || ztree.New(t.State()).May(&by, want, path)
 }
 
-// asker is the client to the lists of t.
+// asker combines the client's identity with the Kafka ACLs of t.
 func (c *conn) asker(t Tree) ztree.Asker {
 	who := c.who.Load()
 	by := ztree.Asker{Client: who.Client, Means: who.matches, Exempt: who.super || c.s.cfg.SkipACL, Restricted: c.s.restricts(who)}
@@ -53,7 +55,7 @@ func (s *Server) restricts(who *identity) bool {
 	return who.Principal == authorizer.Anonymous || s.cfg.Admins != nil && !slices.Contains(s.cfg.Admins, who.Principal)
 }
 
-// visible leaves out the names below a path that the client may not know.
+// visible filters names, in place, to the children that the client may list.
 func (c *conn) visible(t Tree, path string, names []string) []string {
 	if c.s.cfg.Authorizer == nil || !ztree.Kafkas(path) {
 		return names
@@ -67,12 +69,15 @@ func (c *conn) visible(t Tree, path string, names []string) []string {
 	return shown
 }
 
-// hears says whether the client may be told that something happened to a node, by its watch on that node or on the parent.
+// mayNotify reports whether the client may receive an event about changed. watched is that znode or
+// its parent.
 func (c *conn) mayNotify(t Tree, watched, changed string) bool {
 	return c.may(t, ztree.Read, watched) && (watched == changed || c.may(t, ztree.List, changed))
 }
 
-// hearsAlways is hears for persistent watches, which may tell names. What came and went in one entry has no list in t: the nearest stored node above it decides too.
+// mayNotifyPersistent is mayNotify for persistent watches, whose events can reveal names. A znode
+// created and deleted in one log entry has no ACL in t, so its nearest stored ancestor must be
+// readable too.
 func (c *conn) mayNotifyPersistent(t Tree, watched, changed string) bool {
 	nearest := watched
 	for !c.s.cfg.SkipACL && nearest != "/" {
@@ -84,7 +89,7 @@ func (c *conn) mayNotifyPersistent(t Tree, watched, changed string) bool {
 	return c.mayNotify(t, watched, changed) && (nearest == watched || c.may(t, ztree.Read, nearest))
 }
 
-// deny has the log say what the client wanted without the right to it.
+// logDenied logs an authorization failure.
 func (c *conn) logDenied(op jute.Op, path string) { c.logDeniedAccess(op, accesses[op], path) }
 
 func (c *conn) logDeniedAccess(op jute.Op, want ztree.Access, path string) {
@@ -97,7 +102,7 @@ func (c *conn) logDeniedAccess(op jute.Op, want ztree.Access, path string) {
 		"session", c.sessionName(), "op", op, "path", clip(path), "needs", clip(needs))
 }
 
-// shownACL has no digest of a password for those who may not change the list, as in ZooKeeper.
+// redactACL hides password digests from clients that may not change the ACL, as ZooKeeper does.
 func (c *conn) redactACL(t Tree, list []ztree.ACL, path string) []ztree.ACL {
 	if c.may(t, ztree.SetACL, path) {
 		return list
@@ -111,7 +116,8 @@ func (c *conn) redactACL(t Tree, list []ztree.ACL, path string) []ztree.ACL {
 	return list
 }
 
-// logChange writes down who changes the cluster itself: nobody else does.
+// logChange writes the audit log line for a change to cluster metadata or ACLs. No other component
+// logs the client behind such a write.
 func (c *conn) logChange(w *Write) {
 	top, _, _ := strings.Cut(strings.TrimPrefix(w.Path, "/"), "/")
 	tell := func(what string, more ...any) {
@@ -123,7 +129,7 @@ func (c *conn) logChange(w *Write) {
 	case "brokers", "config", "admin", "delegation_token":
 		tell("zookeeper: cluster metadata changed by a client")
 	default:
-		if w.Op == jute.OpSetACL { // the list itself may have what proves a password
+		if w.Op == jute.OpSetACL { // the ACL is not logged: it may contain password digests
 			tell("zookeeper: znode ACL changed")
 		}
 	}

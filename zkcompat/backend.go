@@ -21,18 +21,20 @@ type Tree interface {
 	Node(path string, o ztree.Observer) (ztree.Node, bool)
 	// Children appends the names below path to names, in any order, and returns the node's stat too.
 	Children(path string, o ztree.Observer, names []string) ([]string, ztree.Stat, bool)
-	// Gated tells whether o is shown the node at path as a generation of its group published it, and by which change. What
-	// happens to the node itself is then no event for o: an Event of type Shown says when o is shown something else.
+	// Gated reports whether o sees path through its group's published generation, and that
+	// generation's zxid. If so, o's watches fire on ztree.Shown events instead of on changes to the
+	// live znode.
 	Gated(path string, o ztree.Observer) (since id.ZXID, gated bool)
-	// Ephemerals are the paths of a session's nodes.
+	// Ephemerals returns the paths of a session's ephemeral znodes.
 	Ephemerals(s id.SessionID) []string
-	// Unlimited tells whether o may read as fast as it likes: it is no member of a group, or the load gate of its group is off.
+	// Unlimited reports whether o is exempt from read throttling, which applies only to members of
+	// groups with state.GateLoad on.
 	Unlimited(o ztree.Observer) bool
-	// Listing returns the generation that o is shown when path is the list of a group's members; else nil.
+	// Listing returns the generation that o sees if path is a group's ids directory, or else nil.
 	Listing(path string, o ztree.Observer) *state.Legacy
 	// State is the metadata that the tree shows.
 	State() *state.View
-	// Session tells whether a session lives and which attachment is its newest.
+	// Session returns a session's latest attach epoch, or false if it does not exist.
 	Session(s id.SessionID) (attachEpoch uint64, ok bool)
 }
 
@@ -40,13 +42,14 @@ type Tree interface {
 type Update struct {
 	Tree   Tree
 	Events []ztree.Event
-	// Sessions that ended or were attached anew; what became of each is in Tree.
+	// Sessions lists the sessions that ended or were reattached. Tree has their new state.
 	Sessions []id.SessionID
-	// Reset: the tree does not follow from the one before (a received snapshot); Events and Sessions are unknown.
+	// Reset means that Tree comes from a snapshot, so Events and Sessions are unknown.
 	Reset bool
 }
 
-// Caller is the session that asks, at the attachment that this connection is.
+// Caller identifies the session behind a request. AttachEpoch increases with each reconnection,
+// which fences requests from the session's earlier connections.
 type Caller struct {
 	Session     id.SessionID
 	AttachEpoch uint64
@@ -56,15 +59,16 @@ func (c Caller) origin() *statepb.Origin {
 	return &statepb.Origin{Session: int64(c.Session), AttachEpoch: c.AttachEpoch}
 }
 
-// Session is what opening or attaching one gave.
+// Session is the result of opening or resuming a session.
 type Session struct {
 	Caller
 	Password []byte
 	Timeout  time.Duration
-	Index    id.Index // the view must have reached it before the client is answered
+	Index    id.Index // must be applied locally before the connect response is sent
 }
 
-// Write is a client's create, delete, setData, setACL or raiseCounter, or in a multi a check. Path, ACL and flags have been checked for form.
+// Write is a create, delete, setData, setACL or raiseCounter, or a check within a multi. A Backend
+// can assume that its path, ACL and flags are well-formed.
 type Write struct {
 	Op                    jute.Op
 	Path                  string
@@ -72,22 +76,23 @@ type Write struct {
 	ACL                   []jute.ACL
 	Version               int32
 	Ephemeral, Sequential bool
-	Container             bool            // goes when it had children and has none
-	Timed                 bool            // goes when nobody has written it for TTL
+	Container             bool            // deleted after its last child
+	Timed                 bool            // deleted once unmodified for TTL
 	TTL                   int64           // milliseconds
-	NoEphemeral           bool            // of a delete: one that ends with a session is not deleted
-	Judged                *statepb.Judged // the list of a znode that allows it; nil: it does not depend on one
-	Principal             string          // who was allowed to make it
+	NoEphemeral           bool            // for a delete: fail if the znode is ephemeral
+	Judged                *statepb.Judged // the znode ACL that authorized it, if any
+	Principal             string          // the authorized client
 }
 
-// Result is what became of a write. With a Code the other fields but Index mean nothing.
+// Result is the outcome of a write. Path and Stat are valid only if Code is OK.
 type Result struct {
 	Code   jute.Code
 	Path   string      // of a created node
-	Stat   *ztree.Stat // of the node written; nil: as the tree shows it
+	Stat   *ztree.Stat // of the written znode; nil: read it from the tree
 	Index  id.Index
-	Reason string // of a refusal that is worth a log line
-	// Stale: nothing was written, since the list has changed that the write was judged by. It is to be judged again.
+	Reason string // why the write was not applied, if worth logging
+	// Stale means that nothing was written because the authorizing ACL has changed. The caller must
+	// authorize the write again.
 	Stale bool
 
 	zxid id.ZXID // for the reply header; 0: that of the published tree
@@ -96,28 +101,33 @@ type Result struct {
 // ErrSessionGone means that a session does not exist, or its password differs.
 var ErrSessionGone = errors.New("zkcompat: unknown session or wrong session password")
 
-// Backend is what a Server serves. Calls that wait end with their context; an error other than ErrSessionGone means
-// that the outcome is not known, and the client is told so by closing its connection.
+// Backend stores the znodes and sessions of a Server. Blocking calls return when their context
+// ends. Any error but ErrSessionGone means that the outcome is unknown, which the server signals by
+// closing the client's connection.
 type Backend interface {
 	// Subscribe calls f once with the current tree (Reset) and then for every applied entry, in order, before the
 	// proposer of any of its commands is answered. f must not block. cancel returns when f will not run again.
 	Subscribe(f func(Update)) (cancel func())
-	// OpenSession makes a session; AttachSession takes over a living one from wherever it is attached, with the timeout that its
-	// new connection negotiated. host is the client's address.
+	// OpenSession creates a session. AttachSession moves a live session to a new connection, with
+	// the newly negotiated timeout. host is the client's address.
 	OpenSession(ctx context.Context, timeout time.Duration, host string) (Session, error)
 	AttachSession(ctx context.Context, s id.SessionID, password []byte, timeout time.Duration, host string) (Session, error)
 	// CloseSession ends a session and its ephemerals.
 	CloseSession(ctx context.Context, c Caller) (Result, error)
-	// Write changes a node. It may be held for long: the queue's head is parked until it returns.
+	// Write changes a znode. The group coordinator may hold it for a long time, which blocks the
+	// connection's later requests.
 	Write(ctx context.Context, c Caller, w Write) (Result, error)
-	// Multi makes all changes, or none. examine is asked about each, with the tree as the ones before it leave it: a code other than OK refuses it. There
-	// is a result for each change, up to the first that was refused. It is never held.
+	// Multi applies all writes or none. It calls examine for each write with the tree that the
+	// preceding ones produce; a code other than OK fails the transaction. It returns one result per
+	// write, up to the first failure. The group coordinator never holds it.
 	Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error)
-	// AwaitPart is held for as long as Write would be, and writes nothing. A code other than OK refuses the transaction that w is a part of.
+	// AwaitPart waits as long as the group coordinator would hold w, without writing. A code other
+	// than OK fails the transaction that contains w.
 	AwaitPart(ctx context.Context, c Caller, w Write) (Result, error)
-	// AwaitRead is called before a client reads the data of a node below /consumers. It may be held for long, as Write; the read is
-	// answered from a tree that has the index. An error means only that there is nothing to wait for.
+	// AwaitRead is called before getData below /consumers, and may be held like Write. The read
+	// must be served from a tree at or after the returned index. After an error it proceeds without
+	// waiting.
 	AwaitRead(ctx context.Context, c Caller, path string) (id.Index, error)
-	// Sync returns an index that covers every write answered anywhere before the call.
+	// Sync returns an index that covers every write acknowledged by any node before the call.
 	Sync(ctx context.Context) (id.Index, error)
 }

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// commands are those of the admin server of a ZooKeeper (org.apache.zookeeper.server.admin.Commands) that mean something here.
+// commands holds the supported commands of ZooKeeper's AdminServer
+// (org.apache.zookeeper.server.admin.Commands).
 var commands = map[string]func(s *Server) map[string]any{
 	"ruok":         func(*Server) map[string]any { return map[string]any{} },
 	"is_read_only": func(s *Server) map[string]any { return map[string]any{"read_only": s.readOnly()} },
@@ -36,20 +37,22 @@ var commands = map[string]func(s *Server) map[string]any{
 	"stat_reset":            func(s *Server) map[string]any { s.resetServer(); return map[string]any{} },
 }
 
-// longNames are commands by the four-letter words that ask for the same.
+// longNames maps four-letter words and other aliases to command names.
 var longNames = map[string]string{"conf": "configuration", "config": "configuration", "cons": "connections", "crst": "connection_stat_reset", "env": "environment",
 	"envi": "environment", "isro": "is_read_only", "mntr": "monitor", "srst": "stat_reset", "srvr": "server_stats", "stat": "stats", "wchc": "watches",
 	"wchp": "watches_by_path", "wchs": "watch_summary"}
 
-// CommandNames are the commands of the admin server that Command answers.
+// CommandNames returns the sorted names of the supported AdminServer commands.
 func (s *Server) CommandNames() []string { return slices.Sorted(maps.Keys(commands)) }
 
 func longName(name string) string { return cmp.Or(longNames[name], name) }
 
-// mostListings is how many clients at a time are told all paths of some kind. One that is slow leaves a turn to the others.
+// maxListings limits concurrent dumps of all ephemeral znodes or watches. It is above 1 so that one
+// slow client does not block the others.
 const maxListings = 2
 
-// inTurn calls answer unless ctx ends first. A few bytes may ask for all paths that there are, and the answer takes its memory until it is sent.
+// limitListings calls answer. For dump commands it first waits for a slot, or gives up when ctx
+// ends: a tiny request yields a huge response that stays in memory until sent.
 func (s *Server) limitListings(ctx context.Context, command string, answer func()) {
 	if command == "dump" || command == "watches" || command == "watches_by_path" {
 		select {
@@ -62,7 +65,8 @@ func (s *Server) limitListings(ctx context.Context, command string, answer func(
 	answer()
 }
 
-// Command answers a command of the admin server, which may also be called by its four-letter word. send shows the answer as JSON, in a bounded time.
+// Command runs an AdminServer command, given by name or four-letter word. send must write the
+// response as JSON within a bounded time.
 func (s *Server) Command(ctx context.Context, name string, send func(map[string]any)) {
 	name = longName(name)
 	s.limitListings(ctx, name, func() { send(s.command(name)) })
@@ -81,7 +85,7 @@ func (s *Server) command(name string) map[string]any {
 	return out
 }
 
-// named has figures by their long names.
+// named maps the long names of metrics to their values.
 func named(figures []metric) map[string]any {
 	out := map[string]any{}
 	for _, f := range figures {

@@ -25,34 +25,34 @@ import (
 // maxConnectFrame bounds the first frame: 45 bytes and a password of 16.
 const maxConnectFrame = 1024
 
-// conn is one client connection. Three activities: run reads frames; drain answers the queue in order,
-// and exists only while there is one; flush writes output and exists only while there is some. So an idle
-// connection is one goroutine.
+// conn is a client connection with up to three goroutines: run reads frames, drain executes queued
+// requests in order, and flush writes output. The last two exit when they have no work, so an idle
+// connection costs one goroutine.
 type conn struct {
 	s      *Server
 	nc     net.Conn
 	ctx    context.Context // ends with the connection; its cause says why
 	cancel context.CancelCauseFunc
 
-	// Set by the handshake, before any other activity.
+	// Set by the handshake, before drain or flush starts.
 	caller   Caller
 	timeout  time.Duration
-	attached time.Duration // boot time before the leader took the session; it counts from then
+	attached time.Duration // boot time just before attaching; the session lease starts here
 	since    time.Time
-	readOnly bool // its session is this node's alone (readonly.go)
+	readOnly bool // the session is local to this node (readonly.go)
 
-	lastSeen    atomic.Int64 // boot time, ns, of the last sign that the client lives
+	lastSeen    atomic.Int64 // boot time in ns of the client's last activity
 	who         atomic.Pointer[identity]
-	sentRequest atomic.Bool           // for something else than to log in
-	checkedACLs atomic.Uint64         // by which access control lists Server.takeBack has looked at it
-	activeWrite atomic.Pointer[Write] // what it waits for; the group coordinator may hold it for seconds
+	sentRequest atomic.Bool           // the client has sent a request other than authentication
+	checkedACLs atomic.Uint64         // Kafka ACL version + 1 last checked by revokeSessions; 0: recheck
+	activeWrite atomic.Pointer[Write] // in progress; the group coordinator may hold it for seconds
 
 	// Only drain touches these.
-	nonce  string          // of the login by DIGEST-MD5 that has begun
-	ticket *kerberos.Login // that has begun
-	large  bool            // it has Server.large, until its answer is counted
+	nonce  string          // of the DIGEST-MD5 exchange in progress
+	ticket *kerberos.Login // Kerberos exchange in progress
+	large  bool            // holds Server.large until the response is counted in unsent
 	reads  bucket
-	// listed is the generation of the last list of a group's members that it read.
+	// listed is the generation from which the client last listed its group's members.
 	listed *state.Legacy
 
 	// Guarded by watches.mu.
@@ -60,26 +60,26 @@ type conn struct {
 	gone  bool
 
 	mu           sync.Mutex
-	cond         sync.Cond // queue or output shrank, or closed
+	cond         sync.Cond // signals that the queue or output shrank, or that closed was set
 	queue        []request
 	queued       int // bytes
-	borrowed     int // of Server.borrowed
-	pending      int // of Server.pending: queued, and the request that waits for room there
+	borrowed     int // this connection's share of Server.borrowed
+	pending      int // share of Server.pending: queued plus a request waiting to be queued
 	out          []byte
 	spare        []byte
 	unsent       int           // bytes of out, of held, and of what is being written
-	lastProgress time.Duration // boot time when the client last took something, or had nothing to take
-	held         []byte        // events that go behind the answer that is being made
+	lastProgress time.Duration // boot time when a write last progressed or the output was empty
+	held         []byte        // watch events deferred until after the reply being built
 	answering    bool
 	lease        lease.Session
 	traffic      traffic
 	zxid         id.ZXID // no reply carries a lower one
-	readPaused   bool    // run waits, and reads no frame
+	readPaused   bool    // run is blocked by backpressure
 	draining     bool
 	flushing     bool
-	writing      bool // flush waits for the client, not for the leader
-	ending       bool // the head is a closeSession: its reply is still to be sent
-	finishing    bool // nothing may be appended any more; close when out is sent
+	writing      bool // flush is writing to the socket, not waiting for the Raft leader
+	ending       bool // a closeSession is executing, and its reply must still be sent
+	finishing    bool // accept no more output, and close once out is sent
 	closed       bool
 	wg           sync.WaitGroup // drain and flush
 }
@@ -90,7 +90,7 @@ type request struct {
 	received time.Duration // boot time
 }
 
-// size is about what a request takes of memory while it waits.
+// size estimates the memory of a queued request in bytes.
 func (r *request) size() int { return len(r.body) + 100 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn) *conn {
@@ -102,12 +102,12 @@ func newConn(ctx context.Context, s *Server, nc net.Conn) *conn {
 
 func (c *conn) observer() ztree.Observer { return ztree.Observer{Session: c.caller.Session} }
 
-// reader is the observer for a read of a node. Only drain may ask.
+// reader returns the observer for reading a znode. Only drain may call it.
 func (c *conn) reader() ztree.Observer {
 	return ztree.Observer{Session: c.caller.Session, Listed: c.listed}
 }
 
-// ending is why this side ended a connection. A quiet one is no news.
+// closeReason is why the server closed a connection. Quiet reasons are not logged.
 type closeReason struct {
 	why   string
 	quiet bool
@@ -115,7 +115,7 @@ type closeReason struct {
 
 func (e *closeReason) Error() string { return e.why }
 
-// run is the life of the connection.
+// run serves the connection until it closes, then releases its resources.
 func (c *conn) run() {
 	err := c.serve()
 	c.logClose(err, context.Cause(c.ctx))
@@ -126,7 +126,8 @@ func (c *conn) run() {
 	c.s.authorizeOnClose(c)
 }
 
-// note logs the end of the connection, in one line: err is what its reader met, ours why this side ended it.
+// logClose logs why the connection ended. err is the reader's error, and ours the server's reason
+// for closing, if any.
 func (c *conn) logClose(err, ours error) {
 	level, reason := slog.LevelWarn, err
 	k := logKey{host: hostOf(c.nc), session: c.caller.Session != 0}
@@ -195,14 +196,15 @@ func (c *conn) serve() error {
 	}
 }
 
-// keepPlace says that a frame is whole. Who has sent less gives way when there are too many connections.
+// markActive reports a complete frame to the connection limiter, which evicts connections that have
+// not sent one first.
 func (c *conn) markActive() {
 	if place, ok := c.nc.(interface{ Asked() }); ok {
 		place.Asked()
 	}
 }
 
-// receive takes one frame: pings are answered here, everything else waits its turn.
+// receive handles one frame. It replies to pings directly and queues other requests.
 func (c *conn) receive(body []byte) error {
 	c.markActive()
 	now := c.s.cfg.Clock.Boot()
@@ -232,7 +234,8 @@ func (c *conn) receive(body []byte) error {
 	return nil
 }
 
-// room waits until the client has read enough of what it was sent; false if the connection ended.
+// awaitOutputSpace waits until unsent output is within MaxOutput. It returns false if the
+// connection closed.
 func (c *conn) awaitOutputSpace() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -240,8 +243,9 @@ func (c *conn) awaitOutputSpace() bool {
 	return !c.closed
 }
 
-// pauseLocked keeps run from reading while something is full. Pings may wait in the socket meanwhile, or the client may be dead. So its session is not
-// renewed, and the connection ends while a third of the timeout is left: a client that lives connects again.
+// pauseLocked blocks run while full returns true. Pings go unread meanwhile, so a live client looks
+// like a dead one and the session is not renewed. The connection is closed with a third of the
+// timeout left, which lets a live client reconnect.
 func (c *conn) pauseLocked(full func() bool) {
 	for !c.closed && full() {
 		left := time.Duration(c.lastSeen.Load()) + c.timeout*2/3 - c.s.cfg.Clock.Boot()
@@ -284,7 +288,7 @@ func (c *conn) enqueue(r request) {
 	}
 }
 
-// pendLocked counts requests that are not answered. A connection that has ended has none.
+// addPendingLocked adjusts the bytes of pending requests. A closed connection counts none.
 func (c *conn) addPendingLocked(more int) {
 	if !c.closed {
 		c.pending += more
@@ -292,8 +296,10 @@ func (c *conn) addPendingLocked(more int) {
 	}
 }
 
-// borrowLocked takes or gives back room, so that the queue may have some bytes; false if there is too little. What is left in the socket would be read late, and
-// renew the session of a client that has frozen since. One connection gets half at most: who sends without an end would take all.
+// borrowLocked resizes the connection's share of the read-ahead pool to fit a queue of the given
+// size, and reports whether it could. Reading ahead matters because requests left in the socket
+// would later renew the session of a client that has since frozen. One connection may take at most
+// half of the pool.
 func (c *conn) borrowLocked(bytes int) bool {
 	more := int64(max(bytes-c.s.cfg.MaxQueuedBytes, 0) - c.borrowed)
 	if more == 0 {
@@ -310,8 +316,8 @@ func (c *conn) borrowLocked(bytes int) bool {
 	return true
 }
 
-// drain answers requests in order until none is left. A request that waits parks the whole queue with it; the
-// connection's end cancels it.
+// drain executes requests in order until the queue is empty. Closing the connection cancels a
+// blocked request.
 func (c *conn) drain() {
 	for {
 		c.mu.Lock()
@@ -361,13 +367,13 @@ func (c *conn) dequeue(n int) {
 	if c.borrowed > 0 {
 		c.borrowLocked(c.queued)
 	}
-	if c.readPaused { // a large request waits for room: each answer before it renews the session
+	if c.readPaused { // while reading is paused, progress of the queue renews the session
 		c.lastSeen.Store(int64(boot))
 	}
 	c.cond.Broadcast()
 }
 
-// awaitLarge waits until no other client is given a large answer. The turn ends with the request.
+// awaitLarge acquires Server.large. drain releases it after the current request.
 func (c *conn) awaitLarge() {
 	if !c.large {
 		c.s.large.Lock()
@@ -375,10 +381,11 @@ func (c *conn) awaitLarge() {
 	}
 }
 
-// mostEvents is how many times MaxOutput may wait to be sent when one more event comes: persistent watches tell on, whether the client asks for more or not.
+// eventBacklogFactor times MaxOutput is the unsent output above which a watch event closes the
+// connection. Persistent watches fire without new requests, so backpressure cannot limit them.
 const eventBacklogFactor = 64
 
-// event appends an event's frame. Gate held.
+// event queues a watch event's frame. The caller holds Server.gate.
 func (c *conn) event(frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -401,8 +408,9 @@ func (c *conn) reply(xid int32, code jute.Code) {
 	c.replyWith(func(Tree) (int32, jute.Code) { return xid, code }, nil)
 }
 
-// replyWith appends a reply made from the published tree: head decides on it, body (when the code is OK) appends what
-// follows the header. The gate is held for reading throughout, so that every event of the tree is ahead of it.
+// replyWith queues a reply based on the published tree. head returns the xid and code, and body
+// appends the payload on success. Server.gate is read-locked throughout, so all of that tree's
+// watch events precede the reply.
 func (c *conn) replyWith(head func(Tree) (int32, jute.Code), body func([]byte) []byte) {
 	c.replyAt(0, head, body)
 }
@@ -431,8 +439,9 @@ func (c *conn) replyToPing() {
 	c.replyAt(zxid, func(Tree) (int32, jute.Code) { return jute.XidPing, jute.OK }, nil)
 }
 
-// answer appends a reply that may take long to make. begin decides on it, with the gate held. body makes it from the same tree, while others may change the
-// cluster: the client hears of that behind the reply. Only drain may call it.
+// answer is replyWith for replies that are slow to build. Only begin runs under Server.gate; body
+// then reads the same tree without it. Watch events that fire meanwhile are sent after the reply.
+// Only drain may call it.
 func (c *conn) answer(begin func(Tree) (int32, jute.Code), body func(Tree, []byte) []byte) {
 	c.s.gate.RLock()
 	t := c.s.tree
@@ -461,7 +470,7 @@ func (c *conn) frameLocked(zxid id.ZXID, xid int32, code jute.Code, body func([]
 	c.zxid = max(c.zxid, zxid)
 	b, start := jute.BeginFrame(c.out)
 	b = jute.ReplyHeader{Xid: xid, Zxid: int64(c.zxid), Err: code}.Append(b)
-	if (code == jute.OK || code == jute.AuthFailed) && body != nil { // see refuseLogin
+	if (code == jute.OK || code == jute.AuthFailed) && body != nil { // see rejectAuth
 		b = body(b)
 	}
 	c.s.stats.sent.Add(1)
@@ -469,14 +478,14 @@ func (c *conn) frameLocked(zxid id.ZXID, xid int32, code jute.Code, body func([]
 	c.setOutputLocked(jute.EndFrame(b, start))
 }
 
-// saidLocked has the client sent what out has become.
+// setOutputLocked replaces c.out with an extended buffer and starts flushing.
 func (c *conn) setOutputLocked(out []byte) {
 	c.addUnsentLocked(len(out) - len(c.out))
 	c.out = out
 	c.wakeLocked()
 }
 
-// countLocked keeps in mind what the client has still to take.
+// addUnsentLocked adjusts the unsent byte counts, and wakes evictSlowClients above MaxUnsent.
 func (c *conn) addUnsentLocked(more int) {
 	if c.unsent == 0 {
 		c.lastProgress = c.s.cfg.Clock.Boot()
@@ -490,7 +499,7 @@ func (c *conn) addUnsentLocked(more int) {
 	}
 }
 
-// lastWord sends b, which is all that the client is ever told, and then closes.
+// sendAndClose sends b as the connection's only output, and waits until the connection closes.
 func (c *conn) sendAndClose(b []byte) {
 	c.mu.Lock()
 	if !c.closed {
@@ -501,7 +510,7 @@ func (c *conn) sendAndClose(b []byte) {
 	<-c.ctx.Done()
 }
 
-// lastWordTimeout bounds how long a client may take to read what it is told before its connection is closed.
+// finalWriteTimeout is how long a closing connection may take to write its remaining output.
 const finalWriteTimeout = 5 * time.Second
 
 // finishLocked lets nothing more be appended and closes when all is sent.
@@ -511,7 +520,8 @@ func (c *conn) finishLocked() {
 	c.wakeLocked()
 }
 
-// sessionEnded is told by the state: at once, unless the client's own closeSession is being answered. Gate held.
+// sessionEnded closes the connection of an ended session, unless the reply to the client's own
+// closeSession is pending. The caller holds Server.gate.
 func (c *conn) sessionEnded() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -528,8 +538,10 @@ func (c *conn) wakeLocked() {
 	}
 }
 
-// awaitLeaderLocked waits while the leader does not hear from this node: an answer tells the client that its session lasts.
-// An answered report that was sent after this call ends the wait, however long it took: it has named the session. False if the connection ended.
+// awaitLeaderLocked holds output back while the Raft leader is not acknowledging touch reports,
+// because clients take any response as proof that their session is alive. A report sent after this
+// call covers the session, so even a slow acknowledgement of it ends the wait. It returns false if
+// the connection closed.
 func (c *conn) awaitLeaderLocked() bool {
 	if c.finishing || c.readOnly || c.s.leaderAcked(c, lease.AnswersFor) {
 		return true
@@ -587,17 +599,17 @@ func (c *conn) flush() {
 	}
 }
 
-// stretch is what a client has to take at a time, so that a slow one lives.
+// writeChunk is the number of bytes per write deadline, so a slow client only has to make progress.
 const writeChunk = 64 << 10
 
 func (c *conn) put(b []byte) error {
 	for len(b) > 0 {
 		c.mu.Lock()
 		c.lastProgress, c.writing = c.s.cfg.Clock.Boot(), true
-		if c.readPaused && c.unsent > c.s.cfg.MaxOutput { // a dead client's socket takes little, but not so much for long
+		if c.readPaused && c.unsent > c.s.cfg.MaxOutput { // sustained progress proves that the client is alive
 			c.lastSeen.Store(int64(c.lastProgress))
 		}
-		if !c.finishing { // else it has its last moment
+		if !c.finishing { // otherwise finalWriteTimeout applies
 			_ = c.nc.SetWriteDeadline(time.Now().Add(c.s.cfg.TakeTimeout))
 		}
 		c.mu.Unlock()
@@ -610,7 +622,7 @@ func (c *conn) put(b []byte) error {
 	return nil
 }
 
-// kill ends the connection now. The first reason stays.
+// kill closes the connection immediately. Only the first reason is kept.
 func (c *conn) kill(why string) { c.end(&closeReason{why: why}) }
 
 func (c *conn) end(why *closeReason) {
@@ -620,7 +632,7 @@ func (c *conn) end(why *closeReason) {
 		return
 	}
 	c.addPendingLocked(-c.pending)
-	clear(c.queue[min(1, len(c.queue)):]) // drain may be busy with the first for long
+	clear(c.queue[min(1, len(c.queue)):]) // drain may still be executing the first
 	c.closed = true
 	c.addUnsentLocked(-c.unsent)
 	c.out = nil
@@ -635,7 +647,7 @@ type frameReader struct {
 	r     io.Reader
 	buf   [512]byte
 	have  []byte          // of buf, not consumed
-	holds func(bytes int) // is told how much memory a large frame takes until it is whole
+	holds func(bytes int) // reports the memory held by a large incomplete frame
 }
 
 func (f *frameReader) length() (uint32, error) {

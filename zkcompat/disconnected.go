@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// parted are the sessions whose connection ended before the leader was told of its last frame. Their timeout counts from that frame too.
+// disconnectedSessions tracks sessions whose connection closed before its last activity was
+// reported to the Raft leader. That activity must still renew the session.
 type disconnectedSessions struct {
 	mu   sync.Mutex
 	last []lastHeard
@@ -25,8 +26,9 @@ func (p *disconnectedSessions) add(h lastHeard) {
 	p.last = append(p.last, h)
 }
 
-// unreported returns those that were heard since the last answered report, and forgets the others. A node that was cut off for a third of a timeout has
-// no news any more: a leader below state.SessionAgeLevel would count from now.
+// unreported returns the sessions active since the last acknowledged report, and drops the rest. It
+// also drops activity older than a third of the timeout, which a leader below state.SessionAgeLevel
+// would treat as current.
 func (p *disconnectedSessions) unreported(since, now time.Duration) []lastHeard {
 	p.mu.Lock()
 	defer p.mu.Unlock()

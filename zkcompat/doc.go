@@ -1,20 +1,34 @@
-// Package zkcompat is a ZooKeeper server for ZooKeeper's clients, over state that lives elsewhere: sessions, watches,
-// ordered replies and the gates for group paths are here; what a node holds is ztree's, and what a write becomes is
-// the Backend's.
+// Package zkcompat serves the ZooKeeper client protocol from the cluster metadata. Server handles
+// connections, sessions, watches and response ordering. It reads from an immutable Tree, which
+// package ztree renders, and writes through a Backend. StateBackend turns writes into commands for
+// the Raft log.
 //
-// # Promises and how each is kept
+// ZooKeeper-based Kafka consumers get special treatment. The group coordinator may hold (delay) a
+// registration under /consumers/<group>/ids, a partition claim under owners, or an offset read.
+// Members see their group's last published generation instead of the live tree. Each such
+// intervention is called a gate (state.Gate, unrelated to the lock Server.gate).
 //
-//   - Replies in request order: each connection has one queue and one goroutine that drains it. A request that must
-//     wait (a write, a held create) parks the head; what is behind it waits. Pings and events do not pass through
-//     the queue.
-//   - A watch event before any reply that shows the change: Server.gate. An update appends its events to the
-//     connections and publishes its tree under the write lock; a reply is made from a tree and appended under the
-//     read lock.
-//   - zxids never fall: the reply to a write carries the zxid of that write, and others that of the published tree.
-//   - Reads after an own write: the write's reply waits until the published tree has its index.
-//   - Ephemerals end with their session: that is one command of the state; here the connection is closed after the
-//     events of that command.
+// # Invariants
 //
-// The queue and the unsent output are bounded, and the reader stops when either is full. From then on a client is read
-// only as fast as it is answered.
+// The server keeps ZooKeeper's guarantees as follows:
+//   - Replies are in request order. Each connection has one queue, drained by one goroutine, so a
+//     waiting request blocks those behind it. Pings and watch events bypass the queue.
+//   - A watch event precedes any reply that shows the change. An update queues its events and
+//     publishes its tree under the write lock of Server.gate. A reply picks its tree and its
+//     position in the output under the read lock.
+//   - Zxids never decrease. The reply to a write carries that write's zxid, and other replies that
+//     of the published tree.
+//   - Clients read their own writes. The reply to a write waits until the published tree includes
+//     it.
+//   - Ephemeral znodes are deleted by the command that ends their session. The connection is closed
+//     after that command's events.
+//
+// Only the Raft leader expires sessions. Each node reports its active sessions to the leader
+// (TouchReport), and stops responding to clients while those reports go unacknowledged.
+//
+// # Concurrency
+//
+// Server and StateBackend are safe for concurrent use. See conn for the goroutines of a connection.
+// Its request queue and unsent output are bounded, and reading pauses when either is full. "Boot
+// time" means a reading of the monotonic clock.Clock.Boot.
 package zkcompat

@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// execute answers one request; it returns when the reply has been appended or the connection is over.
+// execute handles one request. It returns once the reply is queued or the connection has closed.
 func (c *conn) execute(r request) {
 	if _, known := accesses[r.Op]; !known {
 		c.unimplemented(r)
@@ -51,7 +51,7 @@ func (c *conn) execute(r request) {
 		c.sync(r)
 	case jute.OpSetWatches, jute.OpSetWatches2:
 		watchRequest{c, r}.restore()
-	case jute.OpReconfig: // as at a server on which it is switched off
+	case jute.OpReconfig: // as in ZooKeeper with reconfigEnabled=false
 		if err := new(jute.Reconfig).Decode(r.body); err != nil {
 			c.malformed(r, err)
 			return
@@ -73,7 +73,7 @@ func (c *conn) unimplemented(r request) {
 	c.reply(r.Xid, jute.Unimplemented)
 }
 
-// warn logs about this client.
+// warn logs a rate-limited warning with the client's address and session.
 func (c *conn) warn(what string, args ...any) {
 	c.s.logLimited(slog.LevelWarn, logKey{host: hostOf(c.nc), why: what}, what, append(args, "remote", c.nc.RemoteAddr(), "session", c.sessionName())...)
 }
@@ -84,8 +84,9 @@ func (c *conn) malformed(r request, err error) {
 	c.reply(r.Xid, jute.MarshallingError)
 }
 
-// settled waits until this node's tree has a write's index. Without a certain outcome the connection is closed: the
-// client then knows that it does not know (CONNECTIONLOSS), which an error reply would deny.
+// awaitApplied waits until the published tree includes res, and reports whether to reply. If the
+// outcome is unknown it closes the connection: the client then sees CONNECTIONLOSS, whereas an
+// error reply would claim that the write failed.
 func (c *conn) awaitApplied(r request, res Result, err error) bool {
 	if err == nil {
 		err = c.s.awaitIndex(c.ctx, res.Index)
@@ -104,7 +105,7 @@ func (c *conn) awaitApplied(r request, res Result, err error) bool {
 	return true
 }
 
-// sync returns when this node shows everything that was answered anywhere before.
+// sync replies once this node has applied every write that any node has acknowledged.
 func (c *conn) sync(r request) {
 	var req jute.Path
 	if err := req.Decode(r.body); err != nil {
@@ -123,7 +124,7 @@ func (c *conn) closeSession(r request) {
 	if !c.readOnly {
 		res, err := c.s.cfg.Backend.CloseSession(c.ctx, c.caller)
 		if errors.Is(err, ErrSessionGone) {
-			err = nil // somebody was faster; the client gets what it asked for
+			err = nil // already closed
 		}
 		if !c.awaitApplied(r, res, err) {
 			return

@@ -17,7 +17,7 @@ import (
 // zooKeeperVersion has a build date because parsers of srvr require one. Builds are reproducible and have none, so it is the epoch.
 const zooKeeperVersion = "3.9.5-barnabas, built on 01/01/1970 00:00 GMT"
 
-// words are the four-letter words, with what writes the answer (org.apache.zookeeper.server.command).
+// words maps four-letter words to their handlers (org.apache.zookeeper.server.command).
 var words = map[string]func(s *Server, c *conn, b *bytes.Buffer){
 	"ruok": func(_ *Server, _ *conn, b *bytes.Buffer) { b.WriteString("imok") },
 	"isro": func(s *Server, _ *conn, b *bytes.Buffer) {
@@ -58,13 +58,14 @@ var words = map[string]func(s *Server, c *conn, b *bytes.Buffer){
 		s.resetServer()
 		b.WriteString("Server stats reset.\n")
 	},
-	"dirs": nil, "gtmk": nil, "hash": nil, "stmk": nil, // about what there is only in ZooKeeper: never allowed
+	"dirs": nil, "gtmk": nil, "hash": nil, "stmk": nil, // ZooKeeper internals: always rejected
 }
 
-// usualWords are those that are answered when nobody has said which: wchc and wchp make a long answer of many watches.
+// defaultWords is the default whitelist. It omits wchc and wchp, whose output can be huge.
 var defaultWords = []string{"conf", "cons", "crst", "dump", "envi", "isro", "mntr", "ruok", "srst", "srvr", "stat", "wchs"}
 
-// word answers a four-letter word, which stands where a frame's length would; false: it is none.
+// word handles a four-letter word, which arrives in place of the first frame's length. It returns
+// false if first is not one.
 func (s *Server) word(c *conn, first uint32) bool {
 	name := string(binary.BigEndian.AppendUint32(nil, first))
 	say, known := words[name]
@@ -90,7 +91,8 @@ func (s *Server) word(c *conn, first uint32) bool {
 	return true
 }
 
-// lacksForWord is the right that a word needs, if the client has it not. Health and figures are for everybody, as at the admin port.
+// missingWordPermission returns the permission that a word requires, and whether the client lacks
+// it. Health checks and metrics are public, as on the admin port.
 func (c *conn) missingWordPermission(name string) (need acl.Need, lacks bool) {
 	switch name {
 	case "ruok", "isro", "srvr", "mntr":
@@ -104,7 +106,7 @@ func (c *conn) missingWordPermission(name string) (need acl.Need, lacks bool) {
 	return need, by.Policy != nil && !by.Policy.Has(by.Rules, by.Client, need)
 }
 
-// mode is what a ZooKeeper would call this node.
+// mode returns this node's role in ZooKeeper's terms.
 func (s *Server) mode(v *state.View) string {
 	brokers := 0
 	v.Brokers(func(*state.Broker) bool { brokers++; return true })
@@ -133,7 +135,7 @@ func (s *Server) status(b *bytes.Buffer, clients bool) {
 		st.Connections, st.Outstanding, uint64(st.Zxid), s.mode(v), v.Nodes())
 }
 
-// outstanding are the requests that wait for their answer.
+// outstanding counts the queued requests of all connections.
 func (s *Server) outstanding() (n int) {
 	s.eachConn(func(c *conn) {
 		c.mu.Lock()
@@ -143,7 +145,7 @@ func (s *Server) outstanding() (n int) {
 	return n
 }
 
-// dump lists the sessions of the whole cluster, and what ends with them.
+// dump lists the sessions and ephemeral znodes of the whole cluster.
 func (s *Server) dump(_ *conn, b *bytes.Buffer) {
 	v := s.published().State()
 	fmt.Fprintf(b, "SessionTracker dump:\nGlobal Sessions(%d):\n", v.SessionCount())

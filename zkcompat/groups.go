@@ -10,8 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// AwaitRead is Backend's. A member's read of an offset waits until the owner of the partition from before the present generation has
-// committed and gone: old consumers read their offsets before they claim. Reads of others are never held.
+// AwaitRead implements Backend. A member's offset read waits until the partition's owner from an
+// earlier generation has committed and released it, because ZooKeeper-based consumers read offsets
+// before they claim. Non-members never wait.
 func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id.Index, error) {
 	p := state.ParsePath(path)
 	if p.Kind != state.PathOffset || b.cfg.Coordinator == nil {
@@ -31,7 +32,7 @@ func (b *StateBackend) AwaitRead(ctx context.Context, c Caller, path string) (id
 	return id.Index(r.Index), nil
 }
 
-// AwaitPart is Backend's.
+// AwaitPart implements Backend.
 func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result, error) {
 	plan := ztree.New(b.view.Load()).Plan(planned(w), nil)
 	if !plan.Coordinator || b.cfg.Coordinator == nil {
@@ -45,7 +46,7 @@ func (b *StateBackend) AwaitPart(ctx context.Context, c Caller, w Write) (Result
 	return result(plan, r), nil
 }
 
-// count counts what was answered otherwise than by a plain ZooKeeper.
+// count updates GateCounts if a gate changed the outcome of a write.
 func (b *StateBackend) count(plan ztree.Plan, r *statepb.Result) {
 	switch {
 	case r.Code == statepb.Code_OK && r.Text != "":
@@ -57,8 +58,9 @@ func (b *StateBackend) count(plan ztree.Plan, r *statepb.Result) {
 	}
 }
 
-// GateCounts tells how many offsets written by members that had lost the partition were answered and not applied, and how many
-// deletes of other members' owner nodes were answered as if there was none.
+// GateCounts returns how often two gates intervened. GateCommit counts offset commits by former
+// partition owners that were acknowledged but dropped. GateDelete counts deletes of another
+// member's owner znode that got NONODE.
 func (b *StateBackend) GateCounts() map[state.Gate]int64 {
 	return map[state.Gate]int64{state.GateCommit: b.late.Load(), state.GateDelete: b.guarded.Load()}
 }

@@ -12,11 +12,13 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// handshake answers the connect request. ok means that a session is attached; an error or !ok ends the connection.
+// handshake handles the connect request. ok means that a session is attached; an error or !ok ends
+// the connection.
 //
-// A session that is not there is answered with timeout 0, id 0 and a zero password, then closed: only that tells a
-// client that its session is over (ZooKeeperServer.finishSessionInit). Everything that is only *unknown* (no leader,
-// a node behind its client) closes without a word, so that the client tries another node with the same session.
+// A missing session gets timeout 0, ID 0 and a zero password, the only response that clients take
+// as expiry (ZooKeeperServer.finishSessionInit). If the session's state is unknown (no leader, or
+// this node lags the client), the connection closes without a response, so that the client retries
+// the session on another node.
 func (c *conn) handshake(body []byte) (ok bool, err error) {
 	var req jute.ConnectRequest
 	if err := req.Decode(body); err != nil {
@@ -44,7 +46,7 @@ func (c *conn) handshake(body []byte) (ok bool, err error) {
 	case err != nil:
 		return false, fmt.Errorf("cannot establish the session: %w", err)
 	}
-	c.mu.Lock() // for those who list connections
+	c.mu.Lock() // monitoring reads these fields concurrently
 	c.caller, c.timeout = session.Caller, session.Timeout
 	c.lease = lease.NewSession(c.timeout, c.attached)
 	c.mu.Unlock()
@@ -77,7 +79,7 @@ func (s *Server) commitContext(ctx context.Context) (context.Context, context.Ca
 	}
 }
 
-// catchUp waits a moment for this node to see what the client has seen on another one.
+// catchUp waits up to AheadWait for this node to reach the client's last seen zxid.
 func (c *conn) catchUp(zxid int64) error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.AheadWait)
 	defer cancel()
@@ -103,7 +105,7 @@ func (c *conn) attach(ctx context.Context, req *jute.ConnectRequest) (Session, e
 	return c.s.cfg.Backend.AttachSession(ctx, id.SessionID(req.SessionID), req.Password, timeout, host)
 }
 
-// refuse says that the session is over, and closes.
+// refuse sends the session-expired response and closes the connection.
 func (c *conn) refuse(req *jute.ConnectRequest) {
 	resp := jute.ConnectResponse{Password: make([]byte, 16), HasReadOnly: req.HasReadOnly}
 	c.sendAndClose(frame(resp.Append))

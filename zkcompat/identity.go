@@ -19,20 +19,20 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// identity is who a connection's client is. What it proves makes a new one.
+// identity describes a connection's client. It is immutable: authentication replaces it.
 type identity struct {
-	acl.Client            // to Kafka's access control lists
-	authIDs    []jute.ACL // to the lists of znodes, without permissions
-	secure     bool       // with TLS
-	super      bool       // it has proven Config.SuperDigest
+	acl.Client            // matched against Kafka ACLs
+	authIDs    []jute.ACL // matched against znode ACLs; Perms is unused
+	secure     bool       // connected over TLS
+	super      bool       // authenticated as Config.SuperDigest
 }
 
 const (
-	maxAuthIDs    = 100 // bounds what one client may prove
-	maxDigestName = 512 // bytes: anybody may prove any name by addauth
+	maxAuthIDs    = 100 // per connection
+	maxDigestName = 512 // bytes; addauth accepts any name from any client
 )
 
-// identify is the client before it says anything: who its certificate says, or anonymous.
+// identify sets the initial identity from the client's TLS certificate, or to anonymous.
 func (c *conn) identify() error {
 	who := &identity{Client: acl.Client{Principal: authorizer.Anonymous, Host: hostOf(c.nc)}}
 	if s, ok := c.nc.(interface{ ConnectionState() tls.ConnectionState }); ok {
@@ -50,7 +50,7 @@ func (c *conn) identify() error {
 	return nil
 }
 
-// prove adds what the client has proven. Only drain calls it.
+// addAuthID adds an authenticated identity and sets the Kafka principal. Only drain calls it.
 func (c *conn) addAuthID(principal string, known jute.ACL) {
 	who := *c.who.Load()
 	who.Principal = principal
@@ -62,7 +62,7 @@ func (c *conn) addAuthID(principal string, known jute.ACL) {
 	c.checkedACLs.Store(0)
 }
 
-// means says whether an entry of a node's list is for the client.
+// matches reports whether a znode ACL entry applies to the client.
 func (i *identity) matches(e ztree.ACL) bool {
 	switch e.Scheme {
 	case "world":
@@ -73,7 +73,7 @@ func (i *identity) matches(e ztree.ACL) bool {
 	return slices.Contains(i.authIDs, jute.ACL{Scheme: e.Scheme, ID: e.ID})
 }
 
-// inNet says whether an address is another, or in a net such as 10.0.0.0/8.
+// inNet reports whether host matches expr, an IP address or a CIDR block.
 func inNet(host, expr string) bool {
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
@@ -87,7 +87,8 @@ func inNet(host, expr string) bool {
 	return err == nil && (net.Contains(addr) || net.Contains(addr.Unmap()))
 }
 
-// authenticate is addauth. A digest takes any name and password, so it counts for the lists of znodes alone.
+// authenticate handles addauth. The digest scheme accepts any name and password, so it affects only
+// znode ACLs and never the Kafka principal.
 func (c *conn) authenticate(r request) {
 	var req jute.AuthRequest
 	if err := req.Decode(r.body); err != nil {
@@ -112,7 +113,8 @@ func (c *conn) authenticate(r request) {
 	c.reply(r.Xid, jute.OK)
 }
 
-// logIn is SASL's. Who has a ticket of Kerberos begins with it. For DIGEST-MD5 an empty token asks for a challenge, and the next one answers it.
+// saslStep handles one SASL token. A non-empty first token starts Kerberos. In DIGEST-MD5 an empty
+// token requests a challenge, and the next one responds to it.
 func (c *conn) saslStep(r request) {
 	var token jute.Token
 	if err := token.Decode(r.body); err != nil {
@@ -125,7 +127,7 @@ func (c *conn) saslStep(r request) {
 	}
 	if len(c.s.cfg.Users) == 0 {
 		c.warn("client attempted SASL authentication, but no users are configured: set zookeeper.sasl.jaas.config")
-		token.Bytes = nil // as ZooKeeper does: anything else has Java's clients try for ever
+		token.Bytes = nil // as in ZooKeeper; otherwise Java clients retry forever
 		c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 		return
 	}
@@ -146,7 +148,7 @@ func (c *conn) saslStep(r request) {
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, token.Append)
 }
 
-// showTicket is one step of a login by Kerberos. The lists of znodes have whole principals, as in ZooKeeper.
+// kerberosStep handles one GSSAPI token. Znode ACLs match the full principal, as in ZooKeeper.
 func (c *conn) kerberosStep(r request, token jute.Token) {
 	if c.ticket == nil {
 		c.ticket = c.s.cfg.Kerberos.Login(c.nc.RemoteAddr().String())
@@ -172,10 +174,11 @@ func (c *conn) loginFailed(r request, user string, err error) {
 	c.rejectAuth(r)
 }
 
-// refuseLogin says so, and closes: a client that thinks it is somebody must not go on as nobody.
+// rejectAuth replies AUTHFAILED and closes the connection, so that the client cannot continue
+// anonymously by mistake.
 func (c *conn) rejectAuth(r request) {
 	var body func([]byte) []byte
-	if r.Op == jute.OpSASL { // as ZooKeeper does. Java's client fails by this null token alone; without it, it connects again.
+	if r.Op == jute.OpSASL { // without ZooKeeper's null token the Java client reconnects instead of failing
 		body = new(jute.Token).Append
 	}
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.AuthFailed }, body)
@@ -198,5 +201,5 @@ func (c *conn) demandSASL(r request) {
 	c.mu.Unlock()
 }
 
-// clip keeps a line of the log short.
+// clip truncates client-supplied text for logging.
 func clip(s string) string { return s[:min(len(s), 200)] }

@@ -7,9 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// What clients of ZooKeeper 3.5 and later ask about the tree, and about themselves.
+// This file handles the introspection requests of ZooKeeper 3.5 and later.
 
-// countDescendants answers how many nodes there are below one.
+// countDescendants handles getAllChildrenNumber.
 func (c *conn) countDescendants(r request) {
 	var req jute.Path
 	if err := req.Decode(r.body); err != nil {
@@ -23,7 +23,7 @@ func (c *conn) countDescendants(r request) {
 		code = jute.NoAuth
 	} else if _, ok := t.Node(path, c.observer()); !ok {
 		code = jute.NoNode
-	} else { // a large tree takes its time: changes of it do not wait for that
+	} else { // counting a large tree is slow, so it runs without Server.gate
 		c.awaitLarge()
 		count = c.descendants(t, path)
 	}
@@ -33,7 +33,7 @@ func (c *conn) countDescendants(r request) {
 	}
 }
 
-// descendants counts what the client may know of.
+// descendants counts the znodes below path that are visible to the client.
 func (c *conn) descendants(t Tree, path string) (n int32) {
 	names, _, _ := t.Children(path, c.observer(), nil)
 	for _, name := range c.visible(t, path, names) {
@@ -42,7 +42,7 @@ func (c *conn) descendants(t Tree, path string) (n int32) {
 	return n
 }
 
-// listEphemerals answers which nodes go with the client's session, of those whose paths begin in some way.
+// listEphemerals handles getEphemerals: it lists the session's ephemeral znodes by path prefix.
 func (c *conn) listEphemerals(r request) {
 	var req jute.Path
 	if err := req.Decode(r.body); err != nil {
@@ -65,7 +65,7 @@ func (c *conn) listEphemerals(r request) {
 	})
 }
 
-// whoAmI answers what the client has proven: an address always, and what it logged in with.
+// whoAmI responds with the client's IP address and its authenticated identities.
 func (c *conn) whoAmI(r request) {
 	who := c.who.Load()
 	c.replyWith(func(Tree) (int32, jute.Code) { return r.Xid, jute.OK }, func(b []byte) []byte {

@@ -12,13 +12,14 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// figure is something that monitoring reads: by a four-letter word under its short name, at the admin port under its long one.
+// metric is a monitoring value. Four-letter words use its short name, and AdminServer commands its
+// long one.
 type metric struct {
 	short, long string
 	value       any
 }
 
-// hex is a number that the four-letter words write with base 16.
+// hex is a number that four-letter words print in hexadecimal.
 type hex int64
 
 func (h hex) String() string { return fmt.Sprintf("0x%x", uint64(h)) }
@@ -74,7 +75,7 @@ func (s *Server) pendingSyncs() (n int) {
 	return n
 }
 
-// settings are those of ZooKeeper's configuration that mean something here.
+// settings returns the ZooKeeper configuration keys that have an equivalent here.
 func (s *Server) settings() []metric {
 	s.conns.Lock()
 	port := s.conns.port
@@ -145,7 +146,7 @@ func (w *watches) each(f func(of hex, path string)) {
 	}
 }
 
-// sorted has each list in order, and nothing in it twice.
+// sorted sorts and deduplicates each list in place.
 func sorted[K comparable, V cmp.Ordered](lists map[K][]V) map[K][]V {
 	for k, list := range lists {
 		slices.Sort(list)

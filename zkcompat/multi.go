@@ -13,13 +13,13 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// multi is a request of several operations: a transaction, or several reads of one tree.
+// multi handles a multi request (an atomic transaction) or a multiRead request.
 type multi struct {
 	c *conn
 	r request
 }
 
-// decode reads the parts; ok is false when the request has been answered.
+// decode parses the operations. If ok is false, it has already replied with an error.
 func (m multi) decode() (parts []jute.Part, ok bool) {
 	var req jute.Multi
 	err := req.Decode(m.r.body)
@@ -33,10 +33,11 @@ func (m multi) decode() (parts []jute.Part, ok bool) {
 	return req.Parts, true
 }
 
-// bulkBytes has a transaction that is carried out for one client at a time: a frame may have 30,000 parts, and they take a hundred megabytes.
+// bulkBytes is the request size above which transactions run one at a time. A frame can hold 30,000
+// operations, which take about 100 MB to process.
 const bulkBytes = 64 << 10
 
-// write carries out a transaction.
+// write executes a transaction and replies.
 func (m multi) write() {
 	c := m.c
 	if len(m.r.body) > bulkBytes {
@@ -68,7 +69,7 @@ func (m multi) write() {
 	}
 }
 
-// ordersOf returns the writes of a transaction.
+// writeOpsOf returns the writes of a transaction.
 func (s *Server) writeOpsOf(parts []jute.Part) ([]writeOp, error) {
 	orders := make([]writeOp, len(parts))
 	for i, p := range parts {
@@ -106,7 +107,7 @@ func (m multi) respond(orders []writeOp, results []Result) {
 	})
 }
 
-// outcome is the result of the last part that was looked at.
+// outcome returns the last result, which is the failure if there was one.
 func outcome(results []Result) Result {
 	if len(results) == 0 {
 		return Result{}
@@ -114,16 +115,17 @@ func outcome(results []Result) Result {
 	return results[len(results)-1]
 }
 
-// carryOut has the whole wait for each part that the group coordinator would hold. ok is false when the connection is over.
+// execute waits for each operation that the group coordinator would hold, then commits the
+// transaction. ok is false if the connection closed.
 func (m multi) execute(ws []Write) (results []Result, ok bool) {
 	c := m.c
 	registrations, claims := heldParts(c.s.published(), ws)
 	held := slices.Concat(registrations, claims)
-	if len(held) > 0 && len(m.r.body) > bulkBytes { // others would wait with it
+	if len(held) > 0 && len(m.r.body) > bulkBytes { // it would wait while holding Server.bulk
 		return []Result{{Code: jute.BadArguments, Reason: fmt.Sprintf("a transaction that registers a consumer or claims a partition is limited to %d bytes: split it", bulkBytes)}}, true
 	}
 	refused, why := dialectConflict(c.s.published().State(), registrations)
-	if why == jute.OK && len(held) > 1 && slices.ContainsFunc(registrations, hasFilter) { // the room that it is promised would go while others wait
+	if why == jute.OK && len(held) > 1 && slices.ContainsFunc(registrations, hasFilter) { // its reservation could lapse during the other waits
 		return []Result{{Code: jute.BadArguments, Reason: "a transaction that registers a consumer with a topic filter cannot contain other registrations or partition claims: split it"}}, true
 	}
 	if why == jute.OK {
@@ -139,13 +141,14 @@ func (m multi) execute(ws []Write) (results []Result, ok bool) {
 		return e.validate(t, w)
 	})
 	if ok = c.awaitApplied(m.r, outcome(results), err); ok && outcome(results).Code == jute.OK && len(registrations) > 0 {
-		results[len(results)-1].zxid = 0  // the reply also vouches for the generation
-		_, _, ok = m.await(registrations) // now until a generation shows them
+		results[len(results)-1].zxid = 0  // the reply's zxid must cover the generation too
+		_, _, ok = m.await(registrations) // wait until a generation includes them
 	}
 	return results, ok
 }
 
-// heldParts are the writes that the group coordinator decides. A claim waits for no owner that the transaction itself deletes.
+// heldParts returns the writes that need the group coordinator's approval. It omits claims whose
+// owner znode the transaction deletes first.
 func heldParts(t Tree, ws []Write) (registrations, claims []Write) {
 	deleted := map[string]bool{}
 	for _, w := range ws {
@@ -170,8 +173,9 @@ func hasFilter(registration Write) bool {
 	return ok && reg.Pattern != "static"
 }
 
-// disagreeing refuses a registration of another library than an earlier one of its group. The coordinator is asked about one at a time, and would take the
-// earlier one for lost.
+// dialectConflict rejects a registration whose client library differs from that of an earlier one
+// for the same group. The coordinator cannot detect this: it sees them one at a time and would
+// consider the earlier one abandoned.
 func dialectConflict(v *state.View, registrations []Write) (refused Write, why jute.Code) {
 	families := map[string]string{}
 	for _, w := range registrations {
@@ -188,7 +192,7 @@ func dialectConflict(v *state.View, registrations []Write) (refused Write, why j
 	return Write{}, jute.OK
 }
 
-// await waits for one part after the other, until one is refused.
+// await validates each write and waits for the coordinator to admit it, up to the first rejection.
 func (m multi) await(parts []Write) (refused Write, why jute.Code, ok bool) {
 	for _, w := range parts {
 		if code := m.c.validate(&w); code != jute.OK {
@@ -202,7 +206,8 @@ func (m multi) await(parts []Write) (refused Write, why jute.Code, ok bool) {
 	return Write{}, jute.OK, true
 }
 
-// asPart is the operation that a part of a transaction means. There, unlike in a request of its own, the flags of a new node decide.
+// asPart normalizes a create within a transaction. There, unlike in a standalone request, the flags
+// determine the kind of znode rather than the opcode.
 func asPart(p jute.Part) jute.Part {
 	if q, ok := p.Record.(*jute.CreateTTLRequest); ok && q.Flags >= 0 && q.Flags <= jute.FlagContainer {
 		p = jute.Part{Op: jute.OpCreate, Record: &q.CreateRequest}
@@ -213,7 +218,7 @@ func asPart(p jute.Part) jute.Part {
 	return p
 }
 
-// appendRefusal says that nothing was done, since a part could not be.
+// appendMultiFailure appends the results of a transaction that failed at index refused.
 func appendMultiFailure(b []byte, parts, refused int, code jute.Code) []byte {
 	for i := range parts {
 		part := jute.OK
@@ -228,14 +233,15 @@ func appendMultiFailure(b []byte, parts, refused int, code jute.Code) []byte {
 	return jute.AppendMultiEnd(b)
 }
 
-// mostRead is after how many bytes the rest of a multiRead is refused: a few hundred kilobytes may ask 20,000 times for the same megabyte. Clients take 1 MiB
-// unless they are told otherwise.
+// maxMultiReadBytes is the response size after which the remaining reads fail. A small request
+// could otherwise fetch the same megabyte 20,000 times. Clients accept only 1 MiB by default.
 const maxMultiReadBytes = 16 << 20
 
-// mostNames bounds the names that a multiRead looks at, since a client without rights is shown none of them: its answer stays small.
+// maxMultiReadNames limits the children that a multiRead scans. Names hidden by ACLs cost time
+// without counting towards maxMultiReadBytes.
 const maxMultiReadNames = 500_000
 
-// read answers all parts from one tree. Each has a result of its own.
+// read serves a multiRead from a single tree. Its operations fail independently.
 func (m multi) read() {
 	parts, ok := m.decode()
 	if !ok {
@@ -276,10 +282,12 @@ func (m multi) read() {
 	}
 }
 
-// besideQuota is how many parts a transaction may have that makes a quota: the path, the limits, and what is counted.
+// maxQuotaMultiOps limits a transaction that creates a quota. It suffices for the quota's path,
+// limits and stats znodes.
 const maxQuotaMultiOps = 10
 
-// Multi is Backend's. What goes into the log is one command, also for a refusal that others may have caused or lifted meanwhile.
+// Multi implements Backend by proposing one command. It proposes even if an operation fails in the
+// dry run, because concurrent writes may change that outcome.
 func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine func(Tree, *Write) jute.Code) ([]Result, error) {
 	if len(ws) > maxQuotaMultiOps && slices.ContainsFunc(ws, makesQuota) {
 		return []Result{{Code: jute.BadArguments, Index: b.view.Load().Index(), Reason: fmt.Sprintf("a transaction that creates a quota is limited to %d operations: split it", maxQuotaMultiOps)}}, nil
@@ -291,7 +299,7 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 	defer end()
 	for try := range maxReplans {
 		t := b.rehearse(c, ws, examine)
-		if (len(t.command.Parts) == 0 || len(t.parts) < len(t.results)) && try == 0 { // as in Write: a part is answered without the log
+		if (len(t.command.Parts) == 0 || len(t.parts) < len(t.results)) && try == 0 { // as in Write: sync before deciding locally
 			if _, err := b.Sync(ctx); err != nil {
 				return nil, err
 			}
@@ -314,27 +322,28 @@ func (b *StateBackend) Multi(ctx context.Context, c Caller, ws []Write, examine 
 	return nil, fmt.Errorf("zkcompat: transaction of %d operations keeps conflicting with concurrent changes", len(ws))
 }
 
-// transaction is what a multi becomes.
+// transaction is the plan for a multi.
 type transaction struct {
 	command statepb.Multi
-	parts   []part   // of the command
-	results []Result // of the writes; the last may be a refusal
-	repeats []int    // the writes that give a topic what earlier ones have given it
+	parts   []part   // parallel to command.Parts
+	results []Result // one per write; the last may be a failure
+	repeats []int    // indexes of writes that repeat an earlier write's topic assignment
 }
 
-// part is a write that is a part of the command.
+// part links a subcommand to the index of its write.
 type part struct {
 	write int
 	plan  ztree.Plan
 }
 
-// maxTopics of a transaction are made or deleted in it. Each is looked for in all groups, and no node does anything else until the whole entry is applied.
+// maxTopics limits the topics that one transaction creates or deletes. Each requires a scan of all
+// groups, during which every node's state machine is blocked.
 const maxTopics = 100
 
-// maxListsBytes bounds all access lists of a transaction. The scheme auth makes them larger than they were sent.
+// maxMultiACLBytes limits the total size of a transaction's ACLs after "auth" entries are expanded.
 const maxMultiACLBytes = 4 << 20
 
-// rehearse plans the writes one after the other, each in the state as those before it leave it.
+// rehearse plans a transaction by a dry run, in which each write sees the effects of earlier ones.
 func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write) jute.Code) *transaction {
 	before := b.view.Load() // never older than what the session has seen
 	stage, judged := before.Rehearse(), map[string]bool{}
@@ -360,7 +369,7 @@ func (b *StateBackend) rehearse(c Caller, ws []Write, examine func(Tree, *Write)
 				return refuse(res)
 			}
 			t.results = append(t.results, Result{Path: plan.Path, Stat: plan.Unchanged, Index: before.Index()})
-			if plan.Unchanged != nil && plan.Unchanged.Mzxid > int64(before.ZXID()) { // an earlier part has made it, and only in the rehearsal
+			if plan.Unchanged != nil && plan.Unchanged.Mzxid > int64(before.ZXID()) { // this Stat exists only in the dry run
 				t.results[i].Stat, t.repeats = nil, append(t.repeats, i)
 			}
 			continue
@@ -397,7 +406,7 @@ func (t *transaction) lacksStat(r *statepb.Result) bool {
 	return false
 }
 
-// tellRepeats gives each the Stat of the write of its node before it.
+// fillRepeatStats gives each repeated write the Stat of the previous write to the same znode.
 func (t *transaction) fillRepeatStats(ws []Write) {
 	last, left := map[string]*ztree.Stat{}, t.repeats
 	for i := 0; len(left) > 0; i++ {
@@ -409,7 +418,8 @@ func (t *transaction) fillRepeatStats(ws []Write) {
 	}
 }
 
-// settle takes in what the command came to; false: it is to be planned again.
+// settle fills t.results from the command's result. It returns false if the transaction must be
+// replanned.
 func (t *transaction) settle(ws []Write, r *statepb.Result) bool {
 	switch r.Code {
 	case statepb.Code_STALE:

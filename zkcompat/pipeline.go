@@ -19,8 +19,9 @@ const (
 	maxPipelineBytes  = 768 << 10
 )
 
-// pipeline combines consecutive write requests of one session into one command, so that they share a disk sync. Each is authorized and planned in a
-// rehearsal of those before it. A request that needs more than that ends the pipeline and is executed alone.
+// pipeline combines consecutive write requests of one session into one command, so that they share
+// a disk sync. Each is authorized and planned against a dry run (state.Rehearsal) of those before
+// it. A request that needs more than that ends the pipeline and is executed alone.
 type pipeline struct {
 	backend   *StateBackend
 	caller    Caller
@@ -37,7 +38,7 @@ type pipeline struct {
 type pipelined struct {
 	request
 	ops   []writeOp
-	plans []ztree.Plan // one for each order
+	plans []ztree.Plan // parallel to ops
 }
 
 // executePipelined executes the writes at the head of the queue together. It returns how many requests it has dealt with; after 0 the caller executes the first.

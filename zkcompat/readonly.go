@@ -11,17 +11,19 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// A node without a Raft leader may show what it has to clients who ask for that. Their sessions are in no log, own nothing, and end with the connection.
+// In read-only mode, a node without a Raft leader serves possibly stale reads to clients that opt
+// in. Their sessions are not replicated, own no znodes, and end with the connection.
 
 // firstReadOnlySession is above all ids that the metadata gives out.
 const firstReadOnlySession = 0x7f << 56
 
-// readOnly says whether such clients are served now.
+// readOnly reports whether the server is in read-only mode.
 func (s *Server) readOnly() bool {
 	return s.cfg.ReadOnly && (s.cfg.Alone || s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) > s.cfg.MinTimeout/2)
 }
 
-// beginReadOnly answers the connect request. A session of the cluster cannot go on here: it may have expired, and its client would believe in its locks.
+// beginReadOnly completes a read-only handshake. It does not resume regular sessions: one may have
+// expired, and its client would believe that it still holds its locks.
 func (c *conn) beginReadOnly(req *jute.ConnectRequest) error {
 	session := req.SessionID
 	if session == 0 {
@@ -29,7 +31,7 @@ func (c *conn) beginReadOnly(req *jute.ConnectRequest) error {
 	} else if session < firstReadOnlySession {
 		return errors.New("cannot resume a session without a quorum; only new read-only sessions are accepted")
 	}
-	c.mu.Lock() // for those who list connections
+	c.mu.Lock() // monitoring reads these fields concurrently
 	c.caller.Session, c.timeout, c.readOnly = id.SessionID(session), c.s.clamp(req.TimeoutMs), true
 	c.mu.Unlock()
 	c.lastSeen.Store(int64(c.s.cfg.Clock.Boot()))
@@ -39,7 +41,7 @@ func (c *conn) beginReadOnly(req *jute.ConnectRequest) error {
 	return nil
 }
 
-// expireReadOnly ends the connection when its client is silent, or can have a real session.
+// expireReadOnly closes the connection when the session times out or the quorum returns.
 func (c *conn) expireReadOnly() {
 	beat := clock.NewBeat(c.s.cfg.Clock, c.s.cfg.MinTimeout/4)
 	defer beat.Stop()

@@ -8,13 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// found is what a read finds of a node.
+// readResult is the result of reading one znode.
 type readResult struct {
 	ztree.Node
-	names []string // of its children, for a read that asks for them
+	names []string // children, for getChildren only
 }
 
-// append appends the answer to a read.
+// append appends the response body for op.
 func (f *readResult) append(b []byte, op jute.Op) []byte {
 	switch op {
 	case jute.OpGetChildren:
@@ -30,7 +30,7 @@ func (f *readResult) append(b []byte, op jute.Op) []byte {
 	return st.Append(b)
 }
 
-// watched is the kind of watch that a read may arm.
+// watched returns the kind of watch that a read sets.
 func watched(op jute.Op) table {
 	if op == jute.OpGetChildren || op == jute.OpGetChildren2 {
 		return childTable
@@ -38,7 +38,7 @@ func watched(op jute.Op) table {
 	return dataTable
 }
 
-// find looks up what a read asks for.
+// find authorizes and performs a read.
 func (c *conn) find(t Tree, op jute.Op, path string) (f readResult, code jute.Code) {
 	if !c.may(t, accesses[op], path) {
 		return f, jute.NoAuth
@@ -60,13 +60,13 @@ func (c *conn) find(t Tree, op jute.Op, path string) (f readResult, code jute.Co
 	return f, jute.OK
 }
 
-// manyChildren are listed for one client at a time, and so are names of more than longList bytes in all.
+// Listings of more than manyChildren names or longList bytes are built one at a time.
 const (
 	manyChildren = 10_000
 	longList     = 512 << 10
 )
 
-// listSize is what names take in an answer.
+// listSize returns the encoded size of names.
 func listSize(names []string) (n int) {
 	for _, name := range names {
 		n += 4 + len(name)
@@ -74,7 +74,7 @@ func listSize(names []string) (n int) {
 	return n
 }
 
-// look finds a node that the client may ask something of.
+// look authorizes an access and returns the znode.
 func (c *conn) look(t Tree, want ztree.Access, path string) (n ztree.Node, code jute.Code) {
 	if !c.may(t, want, path) {
 		return n, jute.NoAuth
@@ -86,7 +86,7 @@ func (c *conn) look(t Tree, want ztree.Access, path string) (n ztree.Node, code 
 	return n, jute.OK
 }
 
-// read answers from the published tree and arms a watch in the same step.
+// read serves a read from the published tree and atomically sets its watch.
 func (c *conn) read(r request) {
 	var req jute.PathWatch
 	var err error
@@ -113,7 +113,7 @@ func (c *conn) read(r request) {
 	var code jute.Code
 	lists := watched(r.Op) == childTable
 	c.answer(func(t Tree) (int32, jute.Code) {
-		if lists { // the names come later
+		if lists { // the children are listed below, outside Server.gate
 			f.Node, code = c.look(t, accesses[r.Op], path)
 		} else {
 			f, code = c.find(t, r.Op, path)
@@ -141,7 +141,8 @@ func (c *conn) read(r request) {
 	}
 }
 
-// awaitRead holds a read of a node's data until the backend lets it go; false when the connection ended meanwhile.
+// awaitRead delays a getData as Backend.AwaitRead requires. It returns false if the connection
+// closed.
 func (c *conn) awaitRead(path string) bool {
 	if c.readOnly || !strings.HasPrefix(path, "/consumers/") {
 		return true

@@ -12,10 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// takeBackEvery is how soon a member without the right to its group or its partitions is none.
+// revokeInterval is how often sessions are checked against changed Kafka ACLs.
 const revokeInterval = time.Second
 
-// takeBack ends the sessions of clients that hold a registration or a partition which they may not have any more.
+// revokeSessions closes sessions that hold a consumer registration or partition claim for which
+// they are no longer authorized. It runs until ctx ends.
 func (s *Server) revokeSessions(ctx context.Context) {
 	if s.cfg.Authorizer == nil {
 		return
@@ -33,7 +34,7 @@ func (s *Server) revokeSessions(ctx context.Context) {
 		s.unauthorized.forgetEnded(t)
 		for _, c := range due {
 			c.checkedACLs.Store(lists)
-			t = s.published() // to end a session takes time
+			t = s.published() // closing the previous session took time
 			if path := c.unauthorizedPath(t); path != "" && !s.endSession(ctx, c, path) {
 				c.checkedACLs.Store(0)
 			}
@@ -41,12 +42,14 @@ func (s *Server) revokeSessions(ctx context.Context) {
 	})
 }
 
-// introduced says whether the client has said who it is, if it ever will: it logs in before it asks for anything else.
+// authSettled reports whether the client has had its chance to authenticate. Clients do so before
+// any other request.
 func (c *conn) authSettled() bool {
 	return c.sentRequest.Load() || c.s.cfg.Clock.Boot()-c.attached > c.s.cfg.HandshakeTimeout
 }
 
-// holdsWithoutRight is an ephemeral node of Kafka's that the client might not make now, or one that it still waits to write.
+// unauthorizedPath returns a Kafka path that the client owns as an ephemeral znode, or is waiting
+// to write, without being authorized for it in t. It returns "" if there is none.
 func (c *conn) unauthorizedPath(t Tree) string {
 	if w := c.activeWrite.Load(); w != nil && ztree.Kafkas(w.Path) && !c.may(t, w.access(), w.aclPath()) {
 		return w.Path
@@ -65,7 +68,7 @@ func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 	k, args := logKey{host: hostOf(c.nc), why: "taken back"}, []any{"principal", c.who.Load().Principal, "remote", c.nc.RemoteAddr(), "session", c.sessionName(), "path", clip(path)}
 	res, err := s.cfg.Backend.CloseSession(ctx, c.caller)
 	if err == nil && res.Code == jute.SessionMoved {
-		return true // its next connection is judged
+		return true // the new connection gets its own check
 	}
 	if err != nil {
 		s.logLimited(slog.LevelWarn, k, "failed to close the session of a client that is no longer authorized for its ephemeral znodes; retrying", append(args, "error", err)...)
@@ -75,17 +78,18 @@ func (s *Server) endSession(ctx context.Context, c *conn, path string) bool {
 	return true
 }
 
-// mostEscapes is after how many connections in a row this node takes a session no more, if each ended without the right to what the session holds.
-// One proves nothing: it may have broken before its login.
+// maxUnauthorizedConns is how many consecutive connections of a session may end unauthorized before
+// this node stops resuming it. A single one may just have broken before authenticating.
 const maxUnauthorizedConns = 3
 
-// escapes counts them. To connect renews a session, so a client could keep it without ever staying until it is judged.
+// unauthorizedConns counts those connections per session. Connecting renews a session, so a client
+// could otherwise keep its claims by always reconnecting before revokeSessions checks it.
 type unauthorizedConns struct {
 	mu sync.Mutex
 	of map[id.SessionID]int
 }
 
-// judgeParting looks at a client whose connection has ended.
+// authorizeOnClose updates the session's count when a connection ends.
 func (s *Server) authorizeOnClose(c *conn) {
 	if s.cfg.Authorizer == nil || c.caller.Session == 0 {
 		return
@@ -106,7 +110,7 @@ func (e *unauthorizedConns) tooMany(session id.SessionID) bool {
 	return e.of[session] >= maxUnauthorizedConns
 }
 
-// forgetEnded keeps the sessions of t.
+// forgetEnded drops the counts of sessions that are not in t.
 func (e *unauthorizedConns) forgetEnded(t Tree) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

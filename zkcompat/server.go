@@ -21,28 +21,29 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/memory"
 )
 
-// Config is what a Server needs and its bounds. Zero values take the defaults named.
+// Config holds a Server's dependencies and limits. Zero values select the defaults, shown in
+// parentheses.
 type Config struct {
 	Backend Backend      // required
 	Clock   clock.Clock  // default: the system's
 	Log     *slog.Logger // default: slog.Default
 
-	MinTimeout       time.Duration // 4 s: sessions may not ask for less (2 ticks of 2 s)
-	MaxTimeout       time.Duration // 40 s: nor for more (20 ticks)
-	AheadWait        time.Duration // 1 s: how long a client that saw more than this node may wait for it
-	HandshakeTimeout time.Duration // 10 s: from accept to a whole connect request
-	TakeTimeout      time.Duration // 10 s: how long a client may take nothing of its replies
-	ConnectTimeout   time.Duration // 2.5 s: from then until the session is attached; four times as long while the Raft leader responds
-	MaxQueuedBytes   int           // 4 MiB of requests of one connection that wait, some 30,000 small ones; then it borrows
-	MaxBorrowed      int           // 64 MiB of requests beyond that, of all connections, and half for one; then the sockets of those that want more are not read
-	MaxPending       int           // 128 MiB of whole requests that are not answered, of all connections; then those are closed that have most for longest
-	MaxOutput        int           // 1 MiB of unsent replies of one connection; then its next request waits
-	MaxUnsent        int           // 64 MiB of unsent replies and events of all connections; then those are closed that do not take them
-	MaxUnfinished    int           // 128 MiB of requests that have begun to arrive, of all connections; then those are closed that began first
-	MaxWatches       int           // 200,000 of one connection; then it is closed
-	MaxWatchBytes    int           // 256 MiB of memory for the watches of all connections; then the one that has the most is closed
-	ReadRate         int           // 5,000 reads a second of a group's member, once it has used up ReadBurst: old clients spin without a pause
-	ReadBurst        int           // 20,000
+	MinTimeout       time.Duration // minimum session timeout (4 s, or 2 ticks)
+	MaxTimeout       time.Duration // maximum session timeout (40 s, or 20 ticks)
+	AheadWait        time.Duration // wait for this node to reach a client's last zxid (1 s)
+	HandshakeTimeout time.Duration // from accept to a complete connect request (10 s)
+	TakeTimeout      time.Duration // socket write timeout (10 s)
+	ConnectTimeout   time.Duration // for attaching the session (2.5 s); 4x while the Raft leader responds
+	MaxQueuedBytes   int           // queued requests per connection (4 MiB, about 30,000 small ones)
+	MaxBorrowed      int           // shared bytes beyond MaxQueuedBytes, half per connection; then reads pause (64 MiB)
+	MaxPending       int           // total bytes of pending requests; see shedRequests (128 MiB)
+	MaxOutput        int           // unsent bytes per connection before its next request waits (1 MiB)
+	MaxUnsent        int           // total unsent bytes before stalled clients are disconnected (64 MiB)
+	MaxUnfinished    int           // total bytes of partial requests before the oldest is disconnected (128 MiB)
+	MaxWatches       int           // watches per connection before it is closed (200,000)
+	MaxWatchBytes    int           // total watch memory before its largest user is disconnected (256 MiB)
+	ReadRate         int           // reads per second per group member, against busy loops (5,000)
+	ReadBurst        int           // reads allowed before ReadRate applies (20,000)
 
 	// MemoryLimit is the node's memory in bytes. It scales down the defaults of the bounds on all connections. 0: unlimited.
 	MemoryLimit int64
@@ -51,12 +52,12 @@ type Config struct {
 	DataDir                            string
 	MaxOpenFiles, MaxClientConnections int
 
-	// Self is this broker's id; it may be absent.
+	// Self returns this broker's ID. It may be nil.
 	Self func() id.BrokerID
-	// Words are the four-letter words that are answered, "*" for all; nil: all but wchc and wchp.
+	// Words is the whitelist of four-letter words, or "*" for all. nil: all but wchc and wchp.
 	Words []string
 
-	// Chroots are other names of the root, such as /kafka: zookeeper.connect=host:2181/kafka of old clients.
+	// Chroots are aliases of the root, such as /kafka for zookeeper.connect=host:2181/kafka.
 	Chroots []string
 
 	// Authorizer decides what clients may do with Kafka's nodes. nil: everything.
@@ -67,23 +68,23 @@ type Config struct {
 	Admins []string
 	// RequireSASL closes the connection of a client that sends a request before it has authenticated with SASL.
 	RequireSASL bool
-	// SkipACL: the lists of znodes are kept and shown, and keep nobody out.
+	// SkipACL disables enforcement of znode ACLs. They are still stored and returned.
 	SkipACL bool
-	// SuperDigest is of the one whom no list of a znode keeps out: user:base64(sha1(user:password)).
+	// SuperDigest identifies the user who bypasses znode ACLs: user:base64(sha1(user:password)).
 	SuperDigest string
-	// ReadOnly lets clients who ask for it read here while no Raft leader answers.
+	// ReadOnly enables read-only sessions while the Raft leader is unreachable.
 	ReadOnly bool
-	// Alone: no Raft leader has answered this server, and none will.
+	// Alone means that this server has never reached a Raft leader and never will.
 	Alone bool
-	// Names of clients with a certificate.
+	// Names maps client certificates to user names.
 	Names authorizer.NameRule
-	// Users may log in by SASL, with their passwords.
+	// Users maps DIGEST-MD5 user names to passwords.
 	Users map[string]string
-	// Kerberos lets in clients with a ticket. nil: it does not.
+	// Kerberos enables GSSAPI authentication if not nil.
 	Kerberos *kerberos.Acceptor
 
-	// UngatedPings answers pings without a leader that hears of them. Only for tests: a cut-off node would keep
-	// sessions alive that the leader expires.
+	// UngatedPings replies to pings without contact with the Raft leader. It is for tests only: a
+	// partitioned node would confirm sessions that the leader has expired.
 	UngatedPings bool
 }
 
@@ -144,7 +145,7 @@ func (c Config) validate() error {
 	return nil
 }
 
-// Server answers ZooKeeper clients. Make it with New, run it with Serve.
+// Server serves ZooKeeper clients. Create it with New and run it with Serve.
 type Server struct {
 	cfg     Config
 	watches *watches
@@ -154,25 +155,25 @@ type Server struct {
 	tree        Tree
 	bySession   map[id.SessionID]*conn
 	waiters     map[*waiter]struct{}
-	watchBudget watchBudget // of the entry whose events are sent
+	watchBudget watchBudget // of the update being applied
 
-	large sync.Mutex // while a client is answered for whom many nodes are looked at: that takes memory, and a processor for long
-	bulk  sync.Mutex // while a large transaction is carried out
+	large sync.Mutex // serializes reads of many znodes, which are costly in memory and CPU
+	bulk  sync.Mutex // serializes transactions above bulkBytes
 
-	listings chan struct{} // see inTurn
+	listings chan struct{} // semaphore of limitListings
 
 	unfinished unfinished
 	borrowed   atomic.Int64  // bytes of requests: see MaxBorrowed
 	pending    atomic.Int64  // bytes of requests: see MaxPending
 	unsent     atomic.Int64  // bytes of replies and events, of all connections
-	outputFull chan struct{} // they are more than MaxUnsent
+	outputFull chan struct{} // signals that unsent exceeds MaxUnsent
 
 	conns struct {
 		sync.Mutex
 		all  map[*conn]struct{}
 		done bool
 		port string  // of the listener
-		took latency // of those that are gone
+		took latency // of closed connections
 	}
 	wg sync.WaitGroup // one per connection
 
@@ -180,16 +181,16 @@ type Server struct {
 	disconnected disconnectedSessions
 	unauthorized unauthorizedConns
 
-	acked atomic.Int64                  // boot time, ns: when the newest answered touch report was sent
-	acks  atomic.Pointer[chan struct{}] // closed by the next answer to a touch report
+	acked atomic.Int64                  // boot time in ns when the last acknowledged report was sent
+	acks  atomic.Pointer[chan struct{}] // closed and replaced by each AckTouches
 	stats counters
 }
 
 type counters struct {
 	received, sent, started atomic.Int64
-	slowed, slowedFor       atomic.Int64 // reads, and for how many ns in all
+	slowed, slowedFor       atomic.Int64 // throttled reads, and their total delay in ns
 
-	receivedBefore, sentBefore atomic.Int64 // the last `srst`
+	receivedBefore, sentBefore atomic.Int64 // values at the last `srst`
 }
 
 type waiter struct {
@@ -253,7 +254,7 @@ func (s *Server) accept(ctx context.Context, l net.Listener) error {
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("zkcompat: the listener %v was closed: %w", l.Addr(), err)
-		case err != nil: // out of descriptors, a connection reset in the backlog: not the listener's end
+		case err != nil: // transient, such as EMFILE or a reset in the backlog
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
 			s.cfg.Log.Warn("zookeeper: accept failed, retrying", "error", err, "delay", delay)
 			select {
@@ -267,13 +268,13 @@ func (s *Server) accept(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// fault is the kind of a line about connections: one host's one fault. In a session it is another than before one.
+// logKey groups log lines for rate limiting: by host, cause, and whether a session was established.
 type logKey struct {
 	host, why string
 	session   bool
 }
 
-// say writes a line about a connection, as often as loglimit.Limit allows: clients reconnect for ever.
+// logLimited logs with a rate limit per key, because failing clients reconnect indefinitely.
 func (s *Server) logLimited(level slog.Level, k logKey, what string, args ...any) {
 	s.logLimit.Log(s.cfg.Log, level, k, s.cfg.Clock.Now(), "zookeeper: "+what, args...)
 }
@@ -305,7 +306,8 @@ func (s *Server) closeAll() {
 	s.conns.Unlock()
 }
 
-// apply is the Backend's subscriber: events first, then the tree, in one step as seen by every reply.
+// apply receives the Backend's updates. It fires watches and publishes the tree atomically with
+// respect to replies.
 func (s *Server) apply(u Update) {
 	s.gate.Lock()
 	defer s.gate.Unlock()
@@ -348,7 +350,7 @@ func (s *Server) checkSession(c *conn) {
 	delete(s.bySession, c.caller.Session)
 }
 
-// published is the tree that replies are made from.
+// published returns the tree that requests are currently served from.
 func (s *Server) published() Tree {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
@@ -413,16 +415,16 @@ func (s *Server) unbind(c *conn) {
 	s.watches.drop(c)
 }
 
-// TouchReport names the sessions that this node heard from since the last report that was answered. The caller sends
-// it to the leader and, when the leader has answered, passes it to AckTouches.
+// TouchReport lists the sessions active on this node since the last acknowledged report. The caller
+// sends it to the Raft leader and, once that responds, passes it to AckTouches.
 type TouchReport struct {
-	At       time.Duration // CLOCK_BOOTTIME before the sessions were read: send after this
+	At       time.Duration // boot time before the sessions were collected
 	Sessions []id.SessionID
-	Earlier  map[id.SessionID]time.Duration // in place of Sessions, those that were heard before a pause in the reports: how long before At
-	conns    []*conn                        // of those that have one
+	Earlier  map[id.SessionID]time.Duration // sessions with older activity, by age at At; not in Sessions
+	conns    []*conn                        // connections of the reported sessions
 }
 
-// All are the sessions that the report names, whenever they were heard.
+// All returns the sessions of both Sessions and Earlier.
 func (r TouchReport) All() []id.SessionID {
 	return slices.AppendSeq(slices.Clip(r.Sessions), maps.Keys(r.Earlier))
 }
@@ -459,7 +461,8 @@ func (s *Server) Touches() TouchReport {
 	return r
 }
 
-// AckTouches tells that the leader has taken a report. Clients are answered only in the light of it.
+// AckTouches records that the Raft leader accepted a report. It extends the sessions' leases and
+// releases responses that were waiting for the leader.
 func (s *Server) AckTouches(r TouchReport) {
 	now := s.cfg.Clock.Boot()
 	for _, c := range r.conns {
@@ -476,14 +479,15 @@ func (s *Server) AckTouches(r TouchReport) {
 	close(*s.acks.Swap(new(make(chan struct{}))))
 }
 
-// leaderHears tells whether the leader acknowledged a report that was sent within some time, or took the session itself within it.
+// leaderAcked reports whether an acknowledged touch report was sent, or c's session was attached,
+// within the given time.
 func (s *Server) leaderAcked(c *conn, within time.Duration) bool {
 	last := max(time.Duration(s.acked.Load()), c.attached)
 	//plant:pings return true
 	return s.cfg.UngatedPings || s.cfg.Clock.Boot()-last <= within
 }
 
-// every calls f at each beat, until ctx ends.
+// every calls f once per period until ctx ends.
 func (s *Server) every(ctx context.Context, period time.Duration, f func()) {
 	beat := clock.NewBeat(s.cfg.Clock, period)
 	defer beat.Stop()
@@ -498,8 +502,8 @@ func (s *Server) every(ctx context.Context, period time.Duration, f func()) {
 	}
 }
 
-// sweep closes connections whose sessions the leader may be about to expire without this node knowing, so that their
-// clients move to a node that the leader hears.
+// sweep closes connections when this node loses contact with the Raft leader, so that their clients
+// can move to another node before their sessions expire.
 func (s *Server) sweep(ctx context.Context) {
 	if s.cfg.UngatedPings {
 		return
@@ -518,7 +522,7 @@ func (s *Server) sweep(ctx context.Context) {
 	})
 }
 
-// makeRoom closes connections whose clients do not take what they are told, until all together have no more than MaxUnsent.
+// evictSlowClients disconnects stalled clients whenever total unsent output exceeds MaxUnsent.
 func (s *Server) evictSlowClients(ctx context.Context) {
 	for {
 		select {
@@ -539,17 +543,17 @@ func (s *Server) evictSlowClients(ctx context.Context) {
 	}
 }
 
-// shed does not wait until clients have stalled: beyond four times MaxUnsent somebody has to go.
+// shed enforces a hard limit of four times MaxUnsent, even if no client has stalled.
 func (s *Server) shed() {
 	for s.closeSlowest(4*s.cfg.MaxUnsent, true) {
 	}
 }
 
-// stalled clients have taken nothing for so long, and give way to others.
+// stallTimeout is how long a write must be blocked before its client counts as stalled.
 const stallTimeout = time.Second
 
-// closeSlowest closes the stalled client that has the most to take, if all together have more than some bytes. If none is stalled and it has to be
-// somebody, it is the one of all that has the most.
+// closeSlowest disconnects the stalled client with the most unsent output, if the total exceeds
+// beyond. With somebody set, it falls back to clients that have not stalled.
 func (s *Server) closeSlowest(beyond int, somebody bool) (closed bool) {
 	if s.unsent.Load() <= int64(beyond) {
 		return false
@@ -568,15 +572,16 @@ func (s *Server) closeSlowest(beyond int, somebody bool) (closed bool) {
 	if look(false); slowest == nil && somebody {
 		look(true)
 	}
-	if slowest == nil || s.unsent.Load() <= int64(beyond) { // the slowest may have been closed meanwhile: then this is an innocent one
+	if slowest == nil || s.unsent.Load() <= int64(beyond) { // the real offender may have closed during the scan
 		return false
 	}
 	slowest.kill(fmt.Sprintf("response memory exhausted: this client has %d unread bytes of responses and watch events", most))
 	return true
 }
 
-// shedRequests closes connections until all together have no more than MaxPending. Bytes count by how long they have waited: so neither one large request
-// ends a connection first, nor a small one that the group coordinator holds.
+// shedRequests closes connections until pending requests fit in MaxPending. It ranks them by bytes
+// times waiting time, which spares both a fresh large request and a small one that the group
+// coordinator holds.
 func (s *Server) shedRequests() {
 	for s.pending.Load() > int64(s.cfg.MaxPending) {
 		var heaviest *conn
@@ -599,20 +604,20 @@ func (s *Server) shedRequests() {
 	}
 }
 
-// Stats is what the monitoring words and metrics show.
+// Stats holds the values behind the four-letter words and metrics.
 type Stats struct {
 	Connections, Sessions, Watches int
-	WatchBytes                     int // about what the watches take of memory
+	WatchBytes                     int // estimated memory of all watches
 	Received, Sent, Connects       int64
-	Slowed                         int64         // reads that the load gate held
-	SlowedFor                      time.Duration // in all
+	Slowed                         int64         // throttled reads
+	SlowedFor                      time.Duration // their total delay
 	Zxid                           int64
 	MinTimeout, MaxTimeout         time.Duration
-	Outstanding                    int           // requests that wait for their answer
-	Fastest, Average, Slowest      time.Duration // of requests since the last `srst`
+	Outstanding                    int           // queued requests
+	Fastest, Average, Slowest      time.Duration // request latency since the last `srst`
 }
 
-// Stats counts what the server has and has done.
+// Stats returns the current statistics.
 func (s *Server) Stats() Stats {
 	st := Stats{Received: s.stats.received.Load(), Sent: s.stats.sent.Load(), Connects: s.stats.started.Load(),
 		Slowed: s.stats.slowed.Load(), SlowedFor: time.Duration(s.stats.slowedFor.Load()), MinTimeout: s.cfg.MinTimeout, MaxTimeout: s.cfg.MaxTimeout}

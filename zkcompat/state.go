@@ -27,8 +27,9 @@ type Proposer interface {
 	Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error)
 }
 
-// Coordinator takes the requests that the group coordinator decides (groupcoord.Client). It may hold one for long, ends
-// with ctx, and returns when the local state shows what the answer says; an error means that the outcome is unknown.
+// Coordinator submits commands to the group coordinator (groupcoord.Client). Do may block until ctx
+// ends, and otherwise returns once the local state reflects the result. An error means that the
+// outcome is unknown.
 type Coordinator interface {
 	Do(ctx context.Context, c *statepb.Command) (*statepb.Result, error)
 }
@@ -41,30 +42,34 @@ type StateConfig struct {
 	Proposer    Proposer    // required
 	Views       Views       // required
 	Coordinator Coordinator // nil: claims are proposed like other writes
-	// Broker returns this broker's id as it is registered now: sessions tell where their connection is.
+	// Broker returns this broker's current ID, which is recorded in the sessions attached here.
 	Broker func() id.BrokerID
 	// KeepTopics refuses to delete topics (delete.topic.enable=false).
 	KeepTopics bool
-	// EnforceQuotas has the hard limits of /zookeeper/quota refuse what would exceed them (zookeeper.enforceQuota).
+	// EnforceQuotas rejects writes beyond the hard limits in /zookeeper/quota
+	// (zookeeper.enforceQuota).
 	EnforceQuotas bool
-	// MaxZnodeBytes is about what znodes may take of memory, on every node: what would make more is refused. Kafka's own may take twice as much, so that
-	// consumers find room where others have filled the tree. 0: any number.
+	// MaxZnodeBytes limits the estimated memory of all znodes on each node. Writes to Kafka's paths
+	// get twice the limit, so that consumers keep working when other clients fill the tree. 0:
+	// unlimited.
 	MaxZnodeBytes int
-	// MaxMetadataBytes is the same of the offsets and settings that clients write as znodes (state.View.Full).
+	// MaxMetadataBytes is the corresponding limit for offsets and configurations written as znodes
+	// (state.View.Full).
 	MaxMetadataBytes int
-	// CheckSetting tells what is wrong with a topic's setting; nil when nothing is, or when it is no setting that brokers know: old
-	// tools write what they know. It may be absent.
+	// CheckSetting, if not nil, validates a topic configuration entry. It must accept unknown keys,
+	// which old tools may write.
 	CheckSetting func(name, value string) error
 	Log          *slog.Logger // default: slog.Default
 }
 
-// StateBackend serves the metadata state. The node must call Applied and Reset for every entry; see there.
+// StateBackend implements Backend on the metadata state machine. The node must call Applied for
+// every log entry and Reset for every restored snapshot.
 type StateBackend struct {
 	cfg StateConfig
 
-	view atomic.Pointer[state.View] // the newest that subscribers were or are being told of
+	view atomic.Pointer[state.View] // the latest view passed to subscribers
 
-	counting chan struct{} // has one while nodes count for a quota, and for some time after that
+	counting chan struct{} // semaphore of throttleQuotaCreation
 
 	late, guarded atomic.Int64 // see GateCounts
 
@@ -77,7 +82,7 @@ type StateBackend struct {
 
 var _ Backend = (*StateBackend)(nil)
 
-// NewStateBackend starts nothing.
+// NewStateBackend returns a backend. It starts no goroutines.
 func NewStateBackend(cfg StateConfig) (*StateBackend, error) {
 	if cfg.Proposer == nil || cfg.Views == nil {
 		return nil, errors.New("zkcompat: StateConfig.Proposer and Views are required")
@@ -91,7 +96,8 @@ func NewStateBackend(cfg StateConfig) (*StateBackend, error) {
 	return &StateBackend{cfg: cfg, subs: make(map[int]func(Update)), counting: make(chan struct{}, 1)}, nil
 }
 
-// Applied tells of one applied entry. It must be called for each, in order, before the proposers of the entry return.
+// Applied notifies subscribers of a log entry. It must be called for each entry, in order, before
+// its proposers return.
 func (b *StateBackend) Applied(v *state.View, changes []state.Change) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -108,7 +114,7 @@ func (b *StateBackend) Applied(v *state.View, changes []state.Change) {
 	}
 }
 
-// Reset tells of a restored snapshot: v does not follow from the entry before. Called like Applied.
+// Reset notifies subscribers of a restored snapshot. It must be ordered with calls to Applied.
 func (b *StateBackend) Reset(v *state.View) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -118,7 +124,7 @@ func (b *StateBackend) Reset(v *state.View) {
 	}
 }
 
-// Subscribe is Backend's.
+// Subscribe implements Backend.
 func (b *StateBackend) Subscribe(f func(Update)) (cancel func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -139,7 +145,7 @@ func (b *StateBackend) Subscribe(f func(Update)) (cancel func()) {
 func (b *StateBackend) propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	c.Version, c.Level = state.CommandVersion, max(c.Level, state.MinLevel)
 	r, err := b.cfg.Proposer.Propose(ctx, c)
-	if errors.Is(err, state.ErrTooLarge) { // and so it was not carried out
+	if errors.Is(err, state.ErrTooLarge) { // certainly not applied
 		return &statepb.Result{Code: statepb.Code_INVALID, Text: err.Error()}, nil
 	}
 	if err != nil {
@@ -148,8 +154,8 @@ func (b *StateBackend) propose(ctx context.Context, c *statepb.Command) (*statep
 	return checkEnvelope(r)
 }
 
-// settled turns refusals that are about the envelope into errors: nothing was decided about the request itself, and the
-// client must ask again, here or elsewhere.
+// checkEnvelope turns rejections of a command's envelope (term, sequence, epoch or level) into
+// errors. The request itself was not evaluated, so the client must retry.
 func checkEnvelope(r *statepb.Result) (*statepb.Result, error) {
 	switch r.Code {
 	case statepb.Code_STALE_TERM, statepb.Code_OUT_OF_ORDER_SEQUENCE, statepb.Code_STALE_BROKER_EPOCH, statepb.Code_LEVEL, statepb.Code_NOT_BOOTSTRAPPED:
@@ -158,7 +164,7 @@ func checkEnvelope(r *statepb.Result) (*statepb.Result, error) {
 	return r, nil
 }
 
-// OpenSession is Backend's. The password is 16 random bytes.
+// OpenSession implements Backend. The password is 16 random bytes.
 func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, host string) (Session, error) {
 	s := Session{Password: make([]byte, 16), Timeout: timeout}
 	_, _ = rand.Read(s.Password) // never fails (crypto/rand)
@@ -178,7 +184,7 @@ func (b *StateBackend) OpenSession(ctx context.Context, timeout time.Duration, h
 	return s, nil
 }
 
-// AttachSession is Backend's.
+// AttachSession implements Backend.
 func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, password []byte, timeout time.Duration, host string) (Session, error) {
 	attach := func(proof []byte) (*statepb.Result, error) {
 		return b.propose(ctx, &statepb.Command{Body: &statepb.Command_AttachSession{AttachSession: &statepb.AttachSession{
@@ -189,7 +195,7 @@ func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, pass
 		proof = verifier(password)
 	}
 	r, err := attach(proof)
-	if err == nil && r.Code == statepb.Code_NO_AUTH && !plain && keepsPassword(b.cfg.Views.View(), sid) { // this node had not heard of the session
+	if err == nil && r.Code == statepb.Code_NO_AUTH && !plain && keepsPassword(b.cfg.Views.View(), sid) { // the local view lacked the session at first
 		r, err = attach(password)
 	}
 	switch {
@@ -204,7 +210,7 @@ func (b *StateBackend) AttachSession(ctx context.Context, sid id.SessionID, pass
 		Timeout: time.Duration(r.Value) * time.Millisecond, Index: id.Index(r.Index)}, nil
 }
 
-// CloseSession is Backend's.
+// CloseSession implements Backend.
 func (b *StateBackend) CloseSession(ctx context.Context, c Caller) (Result, error) {
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_CloseSession{CloseSession: &statepb.CloseSession{
 		Session: int64(c.Session), AttachEpoch: c.AttachEpoch}}})
@@ -212,12 +218,12 @@ func (b *StateBackend) CloseSession(ctx context.Context, c Caller) (Result, erro
 	case err != nil:
 		return Result{}, err
 	case r.Code == statepb.Code_SESSION_EXPIRED:
-		return Result{Index: id.Index(r.Index)}, nil // what the client wants is so already
+		return Result{Index: id.Index(r.Index)}, nil // already closed
 	}
 	return Result{Code: codeOf(r.Code), Index: id.Index(r.Index)}, nil
 }
 
-// Sync is Backend's: a command that changes nothing takes its place behind all that was answered before.
+// Sync implements Backend by committing a no-op, which is ordered after all acknowledged writes.
 func (b *StateBackend) Sync(ctx context.Context) (id.Index, error) {
 	r, err := b.propose(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
@@ -229,14 +235,15 @@ func (b *StateBackend) Sync(ctx context.Context) (id.Index, error) {
 	return id.Index(r.Index), nil
 }
 
-// maxReplans bounds how often a write is planned anew because rows moved under it.
+// maxReplans limits the attempts of a write that conflicts with concurrent metadata changes.
 const maxReplans = 10
 
-// errNoStat closes the connection, as a ZooKeeper does that needs a snapshot. The tree may show a later write, and a client that is told
-// that version would overwrite what it has never seen.
+// errNoStat closes the connection, as ZooKeeper does when it syncs from a snapshot. Reading the
+// Stat from the tree is unsafe: it may belong to a later write, and with that version the client
+// could overwrite data it has never seen.
 var errNoStat = errors.New("zkcompat: the write was applied, but its Stat is missing from the snapshot that this node installed")
 
-// Write is Backend's. There must be a subscriber.
+// Write implements Backend. Subscribe must have been called.
 func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, error) {
 	end, err := b.throttleQuotaCreation(ctx, w)
 	if err != nil {
@@ -246,7 +253,7 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 	for try := range maxReplans {
 		v := ztree.New(b.view.Load()) // never older than what the session has seen
 		plan := b.plan(v, &w)
-		if plan.Command == nil && try == 0 { // an answer without the log needs a view that has all which others were told before
+		if plan.Command == nil && try == 0 { // a local decision must reflect all acknowledged writes
 			if _, err := b.Sync(ctx); err != nil {
 				return Result{}, err
 			}
@@ -278,14 +285,16 @@ func (b *StateBackend) Write(ctx context.Context, c Caller, w Write) (Result, er
 }
 
 const (
-	// countingShare is which part of the time nodes may be busy with first counts of quotas, for the clients of one broker.
+	// countingShare limits one broker's clients to 1/countingShare of the state machine's time for
+	// the initial usage counts of quotas.
 	countingShare = 10
-	// mostRest bounds the pause after a count, which may have taken long for another reason.
+	// maxQuotaPause caps the pause after a count, which may have been slow for unrelated reasons.
 	maxQuotaPause = 10 * time.Second
 )
 
-// countSeldom waits until a quota may be made, if one of some writes makes it: all nodes count what is below its path before they do anything else. Call end
-// when it was written, or nobody knows whether it was.
+// throttleQuotaCreation waits its turn if any of ws creates a quota, because counting the quota's
+// subtree blocks every node's state machine. Call end after the write, even if its outcome is
+// unknown.
 func (b *StateBackend) throttleQuotaCreation(ctx context.Context, ws ...Write) (end func(), err error) {
 	if !slices.ContainsFunc(ws, makesQuota) {
 		return func() {}, nil
@@ -300,7 +309,7 @@ func (b *StateBackend) throttleQuotaCreation(ctx context.Context, ws ...Write) (
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), maxQuotaPause)
 			defer cancel()
-			_, _ = b.Sync(ctx) // behind it in the log; it may fail as the write may have
+			_, _ = b.Sync(ctx) // best effort: wait until the write has been applied
 			time.AfterFunc(min((countingShare-1)*time.Since(begun), maxQuotaPause), func() { <-b.counting })
 		}()
 	}, nil
@@ -311,7 +320,7 @@ func makesQuota(w Write) bool {
 	return ok && accesses[w.Op] == ztree.Create
 }
 
-// plan is what a write becomes, or why it cannot be carried out.
+// plan turns a write into a command or a rejection, applying this broker's policies and limits.
 func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 	plan := v.Plan(planned(*w), newTopicID())
 	if code, why := b.forbids(plan.Command); code != statepb.Code_OK {
@@ -324,12 +333,13 @@ func (b *StateBackend) plan(v ztree.View, w *Write) ztree.Plan {
 	return plan
 }
 
-// newTopicID is drawn for each write. It is no secret, and the system's random bytes would cost 3 % of a create.
+// newTopicID runs for every write. Topic IDs are not secret, and crypto/rand would add 3% to the
+// cost of a create.
 func newTopicID() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), mathrand.Uint64()), mathrand.Uint64())
 }
 
-// limit has quotas refuse a write, where they are enforced.
+// enforceQuotas marks a command for quota checks if they are enabled.
 func (b *StateBackend) enforceQuotas(v *state.View, c *statepb.Command) {
 	if !b.cfg.EnforceQuotas || v.Level() < state.ZnodeQuotasLevel {
 		return
@@ -342,8 +352,8 @@ func (b *StateBackend) enforceQuotas(v *state.View, c *statepb.Command) {
 	}
 }
 
-// forbids refuses what this broker's configuration does not allow, and settings of a topic that no broker could follow: Kafka's
-// tools check these before they write, its brokers only log them, and no longer start.
+// forbids rejects topic deletion if it is disabled, and invalid topic configurations. In Kafka only
+// the tools validate those; its brokers log the error and then fail to restart.
 func (b *StateBackend) forbids(c *statepb.Command) (statepb.Code, string) {
 	if b.cfg.KeepTopics && c.GetDeleteTopic() != nil {
 		return statepb.Code_NO_AUTH, "topic deletion is disabled: delete.topic.enable is false"
@@ -364,7 +374,8 @@ func (b *StateBackend) forbids(c *statepb.Command) (statepb.Code, string) {
 	return statepb.Code_INVALID, errors.Join(wrong...).Error()
 }
 
-// full is why a write that makes the stored tree larger has no room; "" if it has.
+// full returns an error message if the write would grow the znodes beyond MaxZnodeBytes, or else
+// "".
 func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string {
 	if c.GetCreateZnode() == nil && c.GetSetZnode() == nil && c.GetSetAcl() == nil && c.GetClaimOwner() == nil || b.cfg.MaxZnodeBytes == 0 {
 		return ""
@@ -378,7 +389,7 @@ func (b *StateBackend) full(v *state.View, w *Write, c *statepb.Command) string 
 		next.ACL = append(next.ACL, state.ACL(a))
 	}
 	room := most - v.ZnodeBytes()
-	if next.Size()+len(w.Path) <= room { // even as a new node
+	if next.Size()+len(w.Path) <= room { // fits even as a new znode
 		return ""
 	}
 	if z, there := v.Znode(w.Path); there {
@@ -434,7 +445,7 @@ func planned(w Write) ztree.Write {
 
 func result(plan ztree.Plan, r *statepb.Result) Result {
 	res := Result{Code: codeOf(r.Code), Index: id.Index(r.Index), Path: r.Path, Stat: plan.Stat(r)}
-	if !plan.Coordinator { // a held write also vouches for what it waited for, such as a generation
+	if !plan.Coordinator { // a held write uses the tree's zxid, which covers what it waited for
 		res.zxid = id.ZXID(r.Zxid)
 	}
 	if r.Code == plan.Known {
@@ -447,12 +458,12 @@ func result(plan ztree.Plan, r *statepb.Result) Result {
 	case res.Code == jute.NoAuth, res.Code == jute.BadArguments, res.Code == jute.SystemError:
 		res.Reason = r.Text
 	case r.Code == statepb.Code_OK:
-		res.Reason = r.Text // answered so that old clients go on, and not done
+		res.Reason = r.Text // set if a gate acknowledged the write without applying it
 	}
 	return res
 }
 
-// codeOf is the ZooKeeper error of a refusal.
+// codeOf maps a command's result code to ZooKeeper's.
 func codeOf(c statepb.Code) jute.Code {
 	switch c {
 	case statepb.Code_OK:

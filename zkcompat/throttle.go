@@ -2,13 +2,13 @@ package zkcompat
 
 import "time"
 
-// bucket is how many reads a connection has left: it fills at a rate up to a burst.
+// bucket is a token bucket for one connection's reads.
 type bucket struct {
 	left float64
-	at   time.Duration // when left was true; 0: never, it is full
+	at   time.Duration // boot time of the last refill; 0: unused, and so full
 }
 
-// take takes one read and tells how long that read has to wait.
+// take consumes one token and returns how long the read must wait.
 func (b *bucket) take(now time.Duration, rate, burst int) time.Duration {
 	if b.at == 0 {
 		b.left = float64(burst)
@@ -23,8 +23,9 @@ func (b *bucket) take(now time.Duration, rate, burst int) time.Duration {
 	return time.Duration(-b.left / float64(rate) * float64(time.Second))
 }
 
-// slow holds a read of a group's member that reads without pause: some old clients do, for as long as a partition has no leader or no broker
-// answers them. Pings go on. False when the connection ended meanwhile.
+// throttleRead delays a group member that exceeds the read rate. Some old consumers poll in a tight
+// loop while a partition has no leader or no broker responds. Pings are unaffected. It returns
+// false if the connection closed.
 func (c *conn) throttleRead() bool {
 	wait := c.reads.take(c.s.cfg.Clock.Boot(), c.s.cfg.ReadRate, c.s.cfg.ReadBurst)
 	if wait <= 0 {

@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// followRights tells clients when a change of rights shows or hides a topic. It begins with the rights of from.
+// watchTopicACLs notifies watchers when an ACL change reveals or hides a topic. from provides the
+// initial ACLs.
 func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
 	if s.cfg.Authorizer == nil {
 		return
@@ -22,7 +23,8 @@ func (s *Server) watchTopicACLs(ctx context.Context, from Tree) {
 	})
 }
 
-// tellOfTopics fires a watch on the list of topics if the new rules change what its client sees. Consumers with a topic filter wait for that.
+// notifyTopicVisibility fires the child watches on /brokers/topics of clients whose visible topics
+// differ under the new rules. Consumers with a topic filter depend on this.
 func (s *Server) notifyTopicVisibility(before, now *acl.Rules) {
 	const path = "/brokers/topics"
 	moved := map[acl.Client]bool{}

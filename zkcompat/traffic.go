@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// latency is how long requests took, from their arrival to their answer.
+// latency accumulates the times from request arrival to reply.
 type latency struct {
 	requests          int64
 	total, most, last time.Duration
@@ -35,23 +35,23 @@ func (l *latency) merge(o latency) {
 
 func (l *latency) average() time.Duration { return l.total / time.Duration(max(l.requests, 1)) }
 
-// averageMs has the decimals that monitoring reads.
+// averageMs formats the average latency with the four decimals that monitoring tools expect.
 func (st Stats) averageMs() json.Number {
 	return json.Number(fmt.Sprintf("%.4f", st.Average.Seconds()*1000))
 }
 
-// traffic is what monitoring is told of one connection. Guarded by conn.mu.
+// traffic holds one connection's statistics. Guarded by conn.mu.
 type traffic struct {
 	received, sent int64
-	op             jute.Op // the last one, with its xid; 0: none yet
+	op             jute.Op // last completed operation; 0: none yet
 	xid            int32
 	zxid           int64 // of the last reply
 	answered       time.Time
 	took           latency // since `crst`
-	share          latency // in the latency of the server, since `srst`
+	share          latency // contribution to the server's latency since `srst`
 }
 
-// done notes an answered request.
+// done records a completed request.
 func (t *traffic) done(r *request, took time.Duration, now time.Time) {
 	t.op, t.xid, t.answered = r.Op, r.Xid, now
 	t.took.add(took)
@@ -76,7 +76,7 @@ func (c *conn) describe(b *bytes.Buffer, brief bool) {
 	b.WriteString(")\n")
 }
 
-// figures of a connection; brief are those that it has before its session.
+// metrics returns the connection's statistics. brief omits the session details.
 func (c *conn) metrics(brief bool) []metric {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +108,7 @@ func (s *Server) eachConn(f func(*conn)) {
 	}
 }
 
-// latency is that of all requests since the last `srst`.
+// latency aggregates all requests since the last `srst`.
 func (s *Server) latency() latency {
 	s.conns.Lock()
 	defer s.conns.Unlock()
@@ -121,7 +121,7 @@ func (s *Server) latency() latency {
 	return all
 }
 
-// resetServer begins the figures of the server anew, but for those of /metrics, which only rise.
+// resetServer implements `srst`. The counters in /metrics stay monotonic.
 func (s *Server) resetServer() {
 	s.conns.Lock()
 	defer s.conns.Unlock()
@@ -135,7 +135,7 @@ func (s *Server) resetServer() {
 	s.stats.sentBefore.Store(s.stats.sent.Load())
 }
 
-// resetConns begins the figures of each connection anew.
+// resetConns implements `crst`.
 func (s *Server) resetConns() {
 	s.eachConn(func(c *conn) {
 		c.mu.Lock()

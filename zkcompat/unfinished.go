@@ -5,10 +5,11 @@ import (
 	"sync"
 )
 
-// smallFrame is what each connection may have begun to send without being counted.
+// smallFrame is the largest frame that is exempt from MaxUnfinished.
 const smallFrame = 4 << 10
 
-// unfinished bounds the memory of frames that clients have begun to send. Who began first gives way: a real client's frame is whole in a moment.
+// unfinished limits the memory of partially received frames. Over the limit, it closes the
+// connection with the oldest one, since a healthy client completes a frame quickly.
 type unfinished struct {
 	limit int // bytes
 
@@ -22,7 +23,7 @@ type partialFrame struct {
 	bytes int
 }
 
-// holds notes how much a connection's frame takes now; 0: it is whole, or given up.
+// holds records the memory of c's partial frame, or 0 once that is complete or abandoned.
 func (u *unfinished) holds(c *conn, bytes int) {
 	for _, f := range u.note(c, bytes) {
 		f.of.kill("request memory exhausted: this client has the oldest incomplete request")

@@ -17,8 +17,8 @@ type table uint8
 const (
 	dataTable table = iota
 	childTable
-	persistentTable // they tell what the first two do, and stay
-	recursiveTable  // they tell what happens to a node, and to all below it, and stay
+	persistentTable // data and child events; not removed on firing
+	recursiveTable  // data events of a whole subtree; not removed on firing
 	tables
 )
 
@@ -26,11 +26,11 @@ const (
 type watch struct {
 	c      *conn
 	chroot string // chroot under which the client sees the path, or ""
-	zxid   int64  // of the tree that the client saw when it armed, or of the generation that showed it the node
+	zxid   int64  // of the tree or generation that the client saw when it set the watch
 	absent bool   // the node was missing then
 }
 
-// size is about what a watch on a path takes of memory. Its client decides how long the path is.
+// size estimates a watch's memory in bytes, including the client-controlled path.
 func (w *watch) size(path string) int { return len(w.chroot) + len(path) + 200 }
 
 // watches has every armed watch of a server. A path has few watchers, a connection few paths.
@@ -38,9 +38,9 @@ type watches struct {
 	mu      sync.Mutex
 	paths   [tables]map[string][]watch
 	count   int
-	bytes   int // of memory, at most most
+	bytes   int // estimated memory, at most limit
 	limit   int
-	holders map[*conn]int // bytes of each
+	holders map[*conn]int // bytes per connection
 }
 
 func newWatches(most int) *watches {
@@ -51,7 +51,7 @@ func newWatches(most int) *watches {
 	return w
 }
 
-// held adds to what a connection holds, or takes from it.
+// addBytes adjusts the watch memory attributed to c.
 func (w *watches) addBytes(c *conn, bytes int) {
 	w.bytes += bytes
 	if w.holders[c] += bytes; w.holders[c] == 0 {
@@ -59,8 +59,9 @@ func (w *watches) addBytes(c *conn, bytes int) {
 	}
 }
 
-// arm adds a watch; an armed one stays as it is. It tells how many the connection has now. When all take too much memory, the connection that holds the
-// most of it has lost its watches, and has to be closed.
+// arm adds a watch unless it exists, and returns the connection's watch count. Over the memory
+// limit, it drops all watches of the largest user and returns that connection for the caller to
+// close.
 func (w *watches) arm(t table, path string, n watch) (armed int, greedy *conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,7 +121,8 @@ func (w *watches) take(t table, path string, keep func(*watch) bool) []watch {
 	return taken
 }
 
-// persistent returns the persistent watches that hear of an event beside those of t.
+// persistent returns the persistent and recursive watches that match an event of kind t on path and
+// that hears accepts.
 func (w *watches) persistent(t table, path string, hears func(*watch) bool) (all []watch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,7 +142,7 @@ func (w *watches) persistent(t table, path string, hears func(*watch) bool) (all
 	return all
 }
 
-// persisting are the connections that have persistent watches.
+// persisting returns the connections that have persistent watches.
 func (w *watches) persisting() (all []*conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -152,7 +154,8 @@ func (w *watches) persisting() (all []*conn) {
 	return all
 }
 
-// find tells whether a connection has a watch on a path as it names it, and drops it if it is to.
+// find reports whether c watches shown, a path including the chroot, and optionally removes the
+// watch.
 func (w *watches) find(t table, c *conn, shown string, drop bool) bool {
 	w.mu.Lock()
 	_, armed := c.armed[t][shown]
@@ -215,8 +218,8 @@ func (w *watches) armedPaths(t table, c *conn) []string {
 	return out
 }
 
-// missed is what ZooKeeper's setWatches rule says about a watch that was armed at zxid: the event to send now, or 0
-// to (re-)arm (DataTree.setWatches).
+// missed returns the event that a watch set at zxid has missed, or 0 if none. It follows
+// ZooKeeper's DataTree.setWatches.
 func missed(tr Tree, t table, path string, o ztree.Observer, zxid int64, absent bool) jute.EventType {
 	n, ok := tr.Node(path, o)
 	switch {
@@ -258,31 +261,32 @@ func (s *Server) fire(e ztree.Event, before Tree) {
 	}
 }
 
-// news is that something happened to a node, for those who watch it or its parent.
+// notification describes a change for the watchers of a znode or of its parent.
 type notification struct {
-	tree             Tree // by which it is judged who may know
+	tree             Tree // used to authorize the watchers
 	watched, changed string
 }
 
-// reader is a connection that sees the tree under a chroot, or under none.
+// recipient is the key for deduplicating events: a connection and its chroot, if any.
 type recipient struct {
 	c      *conn
 	chroot string
 }
 
-// patience is what one entry of the log has for watches that stay armed. They are looked at again for each of its changes, and the whole node waits for that.
+// watchBudget limits the time that one log entry spends on watches that stay armed. They are
+// rechecked for every change in the entry, which blocks the node's state machine.
 type watchBudget struct {
 	checks int
-	since  time.Duration // boot time of the first look
+	since  time.Duration // boot time of the first check
 	over   bool
 }
 
 const (
 	maxWatchTime       = 250 * time.Millisecond
-	checksPerClockRead = 64 // before the clock is asked again
+	checksPerClockRead = 64
 )
 
-// lasts counts one more look at a watch.
+// spend counts one watch check and reports whether time remains.
 func (p *watchBudget) spend(c clock.Clock) bool {
 	if p.checks++; p.checks == 1 {
 		p.since = c.Boot()
@@ -292,7 +296,8 @@ func (p *watchBudget) spend(c clock.Clock) bool {
 	return !p.over
 }
 
-// send tells those who watch, each once, but for those who were told already: told has them, and gets the others.
+// send fires the matching watches, once per recipient. If told is not nil, it skips the recipients
+// in it and adds the others. Clients whose watches exceed the watchBudget are disconnected.
 func (s *Server) send(t table, n notification, typ jute.EventType, told map[recipient]bool) {
 	path := n.watched
 	var late []*conn
@@ -304,11 +309,11 @@ func (s *Server) send(t table, n notification, typ jute.EventType, told map[reci
 		return ok
 	}
 	taken := s.watches.take(t, path, func(w *watch) bool {
-		_, gated := s.tree.Gated(path, w.c.observer()) // what happens to the node is no event for those who are shown it by a generation
+		_, gated := s.tree.Gated(path, w.c.observer()) // such watches fire in generationPublished instead
 		return gated || !w.c.mayNotify(n.tree, path, n.changed) && inTime(w)
 	})
 	stay := s.watches.persistent(t, path, func(w *watch) bool { return inTime(w) && w.c.mayNotifyPersistent(n.tree, path, n.changed) })
-	for _, c := range late { // first: they are told nothing
+	for _, c := range late { // close first, so that they get no unauthorized event
 		c.kill("a change triggered too many watches to process this client's in time")
 		s.watches.drop(c)
 	}
@@ -331,8 +336,8 @@ func (s *Server) send(t table, n notification, typ jute.EventType, told map[reci
 	}
 }
 
-// cutChroot splits a path as a client sends it into the chroot it is under, or "", and the path that is meant. A chroot
-// is another name of the root: clients configured with host:port/chroot put it in front of every path.
+// cutChroot splits a client's path into a configured chroot, or "", and the real path. A chroot is
+// an alias of the root, which clients configured with host:port/chroot prepend to every path.
 func (s *Server) cutChroot(shown string) (as, path string) {
 	for _, root := range s.cfg.Chroots {
 		rest, ok := strings.CutPrefix(shown, root)
@@ -354,14 +359,16 @@ func underChroot(as, path string) string {
 	return as + path
 }
 
-// shown sends members of a group one event per watch on a path whose node now differs from what the session last saw,
-// whatever happened in between. Nobody else sees a difference: what the others saw was the node itself.
+// generationPublished fires the watches on path of group members for whom the new generation
+// changes the znode. Intermediate changes collapse into one event. Non-members already saw the live
+// znode and get none.
 func (s *Server) generationPublished(path string) {
 	s.fireMissed(childTable, path, nil)
 	s.fireMissed(dataTable, path, nil)
 }
 
-// left compares all watches of a session that is a member no more with the raw tree.
+// memberLeft fires the watches that a session missed while it saw a generation instead of the live
+// tree.
 func (s *Server) memberLeft(session id.SessionID) {
 	c := s.bySession[session]
 	if c == nil {
@@ -374,8 +381,9 @@ func (s *Server) memberLeft(session id.SessionID) {
 	}
 }
 
-// reset treats every armed watch as possibly changed: after a received snapshot there is no list of changes. Who has persistent watches must connect
-// again: only then does a client know that it has to look at everything anew. So must who waits for a node that may have come and gone.
+// reset rechecks all watches after a snapshot, which has no list of changes. Clients with
+// persistent watches are disconnected, the only signal that makes them reread everything. So are
+// clients that await a znode that may have been created and deleted meanwhile.
 func (s *Server) reset(before Tree) {
 	for _, c := range s.watches.persisting() {
 		c.kill("this node installed a snapshot, so the client's persistent watches may have missed events")
@@ -388,8 +396,8 @@ func (s *Server) reset(before Tree) {
 	}
 }
 
-// compare sends the events that only the tree before a snapshot tells. These clients were connected all the time: one that waits for the end of a node
-// hears of it, even if there is a new one of that name.
+// compare fires the events that can only be derived from the tree before a snapshot. The clients
+// stayed connected, so they must see a deletion even if the znode was recreated.
 func (s *Server) compare(t table, path string, before Tree) {
 	was, had := before.Node(path, ztree.Observer{})
 	is, has := s.tree.Node(path, ztree.Observer{})
@@ -401,12 +409,12 @@ func (s *Server) compare(t table, path string, before Tree) {
 	case !had || !has:
 	case is.Stat.Czxid != was.Stat.Czxid:
 		s.send(t, notification{before, path, path}, jute.NodeDeleted, nil)
-	case t == childTable && is.Stat.NumChildren != was.Stat.NumChildren: // the directory of a user's clients keeps no zxid of a deletion
+	case t == childTable && is.Stat.NumChildren != was.Stat.NumChildren: // /config/users/<user>/clients records no pzxid for deletions
 		s.send(t, notification{s.tree, path, path}, jute.NodeChildrenChanged, nil)
 	}
 }
 
-// settle compares each watch on a path with the tree: an event if something was missed, else it stays armed.
+// fireMissed fires the watches on path that have missed a change, and leaves the others armed.
 func (s *Server) fireMissed(t table, path string, skip func(*watch) bool) {
 	type told struct {
 		watch

@@ -5,13 +5,13 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// Watching is who watches a path, and how much else the sessions here watch.
+// Watching describes the watchers of one path on this node.
 type Watching struct {
-	Data, Children []id.SessionID       // that wait for a change of the node, or below it
-	Watches        map[id.SessionID]int // all that a session has
+	Data, Children []id.SessionID       // sessions with a data or child watch on the path
+	Watches        map[id.SessionID]int // watch count of each session, over all paths
 }
 
-// Watching looks at the sessions whose connections are here.
+// Watching returns the watchers of path among the sessions connected to this node.
 func (s *Server) Watching(path string) Watching {
 	out := Watching{Watches: map[id.SessionID]int{}}
 	s.gate.RLock()

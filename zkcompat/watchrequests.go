@@ -8,17 +8,18 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// watchRequest is a request about watches alone.
+// watchRequest handles setWatches, addWatch, checkWatches and removeWatches.
 type watchRequest struct {
 	c *conn
 	r request
 }
 
-// changed is what a watch tells of a node that is still there.
+// changed maps a watch kind to its event for a znode that still exists.
 var changed = map[table]jute.EventType{dataTable: jute.NodeDataChanged, childTable: jute.NodeChildrenChanged}
 
-// restore arms a client's watches after a reconnect: events at once for what it missed. The reply echoes the client's xid (-8 from JVM clients) after
-// those events. Persistent ones tell nothing of what was missed, as in ZooKeeper.
+// restore handles setWatches after a reconnect. Missed events are sent before the reply, which
+// echoes the client's xid (-8 from JVM clients). As in ZooKeeper, persistent watches do not report
+// missed events.
 func (w watchRequest) restore() {
 	c := w.c
 	var req jute.SetWatches2
@@ -32,7 +33,7 @@ func (w watchRequest) restore() {
 	}
 	each := func(paths []string, arm func(t Tree, shown string)) {
 		for _, shown := range paths {
-			c.s.gate.RLock() // for one at a time: a frame may have 170,000
+			c.s.gate.RLock() // per path, since a frame can hold 170,000
 			arm(c.s.tree, shown)
 			c.s.gate.RUnlock()
 		}
@@ -58,13 +59,14 @@ func (w watchRequest) restore() {
 	c.reply(w.r.Xid, jute.OK)
 }
 
-// rearm arms a watch again, or tells what it has missed since a zxid. Gate held.
+// rearm restores a watch, or fires it if it missed a change after zxid. The caller holds
+// Server.gate.
 func (w watchRequest) rearm(t Tree, tab table, shown string, zxid int64, absent bool) {
 	c := w.c
 	as, p := c.s.cutChroot(shown)
 	typ := missed(t, tab, p, c.observer(), zxid, absent)
 	if since, gated := t.Gated(p, c.observer()); typ == 0 && !absent && gated && int64(since) > zxid {
-		typ = changed[tab] // the node itself may have changed earlier, but the client was still shown the generation before
+		typ = changed[tab] // the change may predate zxid, but the client saw an older generation
 	}
 	if typ != 0 {
 		c.event(jute.Event{Type: typ, Path: shown}.AppendFrame(nil))
@@ -73,13 +75,13 @@ func (w watchRequest) rearm(t Tree, tab table, shown string, zxid int64, absent 
 	}
 }
 
-// arm arms a persistent watch. Gate held.
+// arm sets a persistent watch. The caller holds Server.gate.
 func (w watchRequest) arm(t Tree, tab table, shown string) {
 	as, path := w.c.s.cutChroot(shown)
 	w.c.arm(t, tab, as, path, false)
 }
 
-// add arms a persistent watch.
+// add handles addWatch.
 func (w watchRequest) add() {
 	var req jute.PathKind
 	err := req.Decode(w.r.body)
@@ -96,10 +98,10 @@ func (w watchRequest) add() {
 	}, func(b []byte) []byte { return jute.AppendInt(b, int32(jute.OK)) })
 }
 
-// kinds are the tables that a request means by a type of watches (Watcher.WatcherType).
+// kinds maps Watcher.WatcherType to watch tables.
 var kinds = map[int32][]table{1: {childTable}, 2: {dataTable}, 3: {dataTable, childTable, persistentTable, recursiveTable}, 4: {persistentTable}, 5: {recursiveTable}}
 
-// find answers whether the client has a watch, and drops it if that is what it wants.
+// find handles checkWatches and removeWatches.
 func (w watchRequest) find() {
 	var req jute.PathKind
 	err := req.Decode(w.r.body)
@@ -119,14 +121,15 @@ func (w watchRequest) find() {
 	w.c.reply(w.r.Xid, code)
 }
 
-// arm is called with the gate held, with the tree that the client is about to be shown.
+// arm sets a watch and enforces the watch limits. The caller holds Server.gate, and t is the tree
+// that the reply is based on.
 func (c *conn) arm(t Tree, tab table, as, path string, absent bool) {
 	if path == "" {
 		path = "/"
 	}
 	seen := t.Zxid()
 	if since, gated := t.Gated(path, c.observer()); gated {
-		seen = since // what happened after it to the node itself was not shown
+		seen = since // the client has not seen later changes to the live znode
 	}
 	n, greedy := c.s.watches.arm(tab, path, watch{c: c, chroot: as, zxid: int64(seen), absent: absent})
 	if greedy != nil {

@@ -9,14 +9,15 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// order is a write as a client asked for it.
+// writeOp is a Write with the details needed to encode its response.
 type writeOp struct {
 	Write
-	op     jute.Op // create and create2 differ in the answer alone
-	chroot string  // chroot that the client put in front
+	op     jute.Op // selects the response format, such as create or create2
+	chroot string  // stripped from the client's path
 }
 
-// newOrder reads what a request, or a part of a multi, wants written. A code other than OK refuses it whatever the tree is.
+// newWriteOp converts a decoded request or multi operation. A code other than OK means invalid
+// flags.
 func (s *Server) newWriteOp(op jute.Op, r jute.Record) (o writeOp, code jute.Code) {
 	o.op, o.Op = op, op
 	switch q := r.(type) {
@@ -52,7 +53,7 @@ func (o *writeOp) create(q *jute.CreateRequest) {
 	o.Op, o.Path, o.Data, o.ACL = jute.OpCreate, q.Path, q.Data, q.ACL
 }
 
-// finish fills in of the result what only the published tree tells.
+// finish reads the Stat from t if the response needs one and res lacks it.
 func (o *writeOp) finish(t Tree, by ztree.Observer, res *Result) {
 	if res.Code != jute.OK {
 		return
@@ -64,18 +65,18 @@ func (o *writeOp) finish(t Tree, by ztree.Observer, res *Result) {
 		}
 		n, ok := t.Node(o.Path, by)
 		if !ok {
-			res.Code = jute.NoNode // there was nothing to write, and it has been deleted since
+			res.Code = jute.NoNode // the write was a no-op, and the znode has since been deleted
 		}
 		res.Stat = &n.Stat
 	case jute.OpCreate2:
 		if res.Stat == nil {
-			n, _ := t.Node(res.Path, by) // none: it is gone again, as a request to delete a topic
+			n, _ := t.Node(res.Path, by) // zero if already gone, like a topic deletion request
 			res.Stat = &n.Stat
 		}
 	}
 }
 
-// append appends the answer to a write that was carried out.
+// append appends the response body of a successful write.
 func (o *writeOp) append(b []byte, res *Result) []byte {
 	if o.Op == jute.OpCreate {
 		b = jute.AppendString(b, underChroot(o.chroot, res.Path))
@@ -88,11 +89,11 @@ func (o *writeOp) append(b []byte, res *Result) []byte {
 	return b
 }
 
-// levelOf is the feature level that a write needs, where it is not the first.
+// levelOf maps operations to their required feature level, if above the minimum.
 var levelOf = map[jute.Op]uint32{jute.OpContainer: state.TransientLevel, jute.OpCreateTTL: state.TransientLevel, jute.OpDropUnowned: state.TransientLevel,
 	jute.OpRaiseCounter: state.CounterLevel}
 
-// write parks the queue until the state has taken or refused the change and this node shows it.
+// write executes a single write. It blocks until the write is rejected or applied on this node.
 func (c *conn) write(r request) {
 	rec := r.Op.Record()
 	if err := rec.Decode(r.body); err != nil {
@@ -129,8 +130,8 @@ func (c *conn) respondToWrite(r request, o *writeOp, res Result) {
 	}, func(b []byte) []byte { return o.append(b, &res) })
 }
 
-// syncIfDenied has this node catch up before it denies one of some writes: the right may just have been given at another node. False when the
-// connection is over.
+// syncIfDenied catches up with the Raft leader if any of ws would be denied, since the permission
+// may just have been granted through another node. It returns false if the connection closed.
 func (c *conn) syncIfDenied(r request, ws ...Write) bool {
 	t := c.s.published()
 	e := c.validator(t)
@@ -141,7 +142,8 @@ func (c *conn) syncIfDenied(r request, ws ...Write) bool {
 	return c.awaitApplied(r, Result{Index: index}, err)
 }
 
-// noteWrite logs what became of a write, where that is worth a line.
+// logWrite logs notable rejections and audited changes. After an ephemeral create it also schedules
+// a check by revokeSessions.
 func (c *conn) logWrite(o *writeOp, res *Result) {
 	if res.Reason != "" {
 		c.warn("write not applied", "op", o.op, "path", o.Path, "code", res.Code, "reason", res.Reason)
@@ -149,16 +151,16 @@ func (c *conn) logWrite(o *writeOp, res *Result) {
 	if res.Code == jute.OK && o.Op != jute.OpCheck {
 		c.logChange(&o.Write)
 		if o.Ephemeral {
-			c.checkedACLs.Store(0) // the right may have gone while the write was held
+			c.checkedACLs.Store(0) // the permission may have been revoked while the write was held
 		}
 	}
 }
 
-// carryOut has a write carried out that the client may make. It is judged again when the list has changed that allowed it.
+// executeWrite submits an authorized write, and authorizes it again if its znode ACL changes first.
 func (c *conn) executeWrite(w *Write) (Result, error) {
 	c.activeWrite.Store(w)
 	defer c.activeWrite.Store(nil)
-	c.checkedACLs.Store(0) // takeBack may have looked just before
+	c.checkedACLs.Store(0) // revokeSessions may have just missed this write
 	for {
 		res, err := c.s.cfg.Backend.Write(c.ctx, c.caller, *w)
 		if err != nil || !res.Stale {
@@ -173,21 +175,21 @@ func (c *conn) executeWrite(w *Write) (Result, error) {
 	}
 }
 
-// examine checks a write by the published tree.
+// validate checks and authorizes a write against the published tree.
 func (c *conn) validate(w *Write) jute.Code {
 	t := c.s.published()
 	return c.validator(t).validate(t, w)
 }
 
-// examiner checks writes as far as ZooKeeper does before it looks at the node itself (PrepRequestProcessor.pRequest2Txn), and whether the client may
-// make them; what else can fail is decided where the change is applied. The parts of a transaction are examined one by one, each in the tree as those
-// before it leave it.
+// writeValidator authorizes writes and performs the checks that ZooKeeper makes before it looks up
+// the znode (PrepRequestProcessor.pRequest2Txn). The state machine checks the rest. Each operation
+// of a transaction is validated against the tree that the preceding ones produce.
 type writeValidator struct {
 	c  *conn
 	by ztree.Asker
 }
 
-// examiner goes by Kafka's access control lists as t has them.
+// validator returns a writeValidator that uses the Kafka ACLs of t.
 func (c *conn) validator(t Tree) *writeValidator { return &writeValidator{c, c.asker(t)} }
 
 func (e *writeValidator) validate(now Tree, w *Write) jute.Code {
@@ -207,7 +209,7 @@ func (e *writeValidator) check(now Tree, w *Write) jute.Code {
 		switch {
 		case !hasParent(w.Path), w.Path == "/", w.Path == "/zookeeper", w.Path == "/zookeeper/quota", w.Path == state.ServersPath:
 			return jute.BadArguments
-		case !validPath(w.Path): // ZooKeeper checks no more: a bad path has no node
+		case !validPath(w.Path): // ZooKeeper does not validate further and just finds no znode
 			return jute.NoNode
 		}
 		return jute.OK
@@ -233,7 +235,8 @@ func (e *writeValidator) check(now Tree, w *Write) jute.Code {
 	return jute.OK
 }
 
-// checkNewPath refuses what can never be made. ZooKeeper looks for the parent before it looks at the name.
+// checkNewPath rejects invalid paths in a create. As in ZooKeeper, a missing parent takes
+// precedence over a bad name.
 func (e *writeValidator) checkNewPath(now Tree, w *Write) jute.Code {
 	path := w.Path
 	if w.Sequential {
@@ -254,7 +257,8 @@ func (e *writeValidator) checkNewPath(now Tree, w *Write) jute.Code {
 	return jute.BadArguments
 }
 
-// judge is the answer to a write that the client may not make.
+// authorize checks permission for w. On success it records the principal and the authorizing ACL in
+// w.
 func (e *writeValidator) authorize(now Tree, w *Write) jute.Code {
 	path := w.aclPath()
 	if e.may(now, w.access(), path) {
@@ -264,7 +268,7 @@ func (e *writeValidator) authorize(now Tree, w *Write) jute.Code {
 		}
 		return jute.OK
 	}
-	// Old clients make sure of the directories above what they write.
+	// Old clients create all parent directories and expect NODEEXISTS.
 	if w.Op == jute.OpCreate && ztree.Kafkas(path) && e.may(now, ztree.See, path) {
 		if _, there := now.Node(path, e.c.observer()); there {
 			return jute.NodeExists
@@ -274,7 +278,7 @@ func (e *writeValidator) authorize(now Tree, w *Write) jute.Code {
 	return jute.NoAuth
 }
 
-// named is the path that a write is judged by: that of a sequential node will be another one than was asked for.
+// aclPath returns the path to authorize, with a placeholder suffix for a sequential znode.
 func (w *Write) aclPath() string {
 	if w.Sequential {
 		return w.Path + "0000000000"
@@ -282,7 +286,7 @@ func (w *Write) aclPath() string {
 	return w.Path
 }
 
-// access is what a write wants of that path.
+// access returns the access that the write needs on aclPath.
 func (w *Write) access() ztree.Access {
 	if w.Op == jute.OpCreate && !w.Ephemeral {
 		if kind := state.ParsePath(w.aclPath()).Kind; kind == state.PathMember || kind == state.PathOwner {

@@ -1,5 +1,6 @@
-// Package digestmd5 is the server's part of SASL's mechanism DIGEST-MD5 (RFC 2831): the only one by which clients of ZooKeeper log in with a
-// name and a password. MD5 protects little. Over TLS nobody listens.
+// Package digestmd5 implements the server side of SASL DIGEST-MD5 (RFC 2831), the only password
+// mechanism of ZooKeeper clients. It is weak against eavesdropping, so use it over TLS. The package
+// is pure and stateless: the caller generates and keeps the nonce.
 package digestmd5
 
 import (
@@ -18,15 +19,16 @@ const (
 	Realm   = "zk-sasl-md5"
 )
 
-// Challenge is the server's first word. A nonce is for one login.
+// Challenge returns the server's first message. A nonce must not be reused.
 func Challenge(nonce string) []byte {
 	return []byte(`realm="` + Realm + `",nonce="` + nonce + `",charset=utf-8,algorithm=md5-sess`)
 }
 
-// ErrPassword says that there is no such user, or that the password is another one.
+// ErrPassword means that the user is unknown or the password is wrong.
 var ErrPassword = errors.New("invalid user name or password")
 
-// Verify checks a client's response to a challenge. proof is the server's last word, by which the client knows that the server knows the password too.
+// Verify checks a client's response to a challenge. proof is the server's final message (rspauth),
+// which shows that it knows the password too.
 func Verify(response []byte, nonce string, password func(user string) (string, bool)) (user string, proof []byte, err error) {
 	r, err := parse(string(response))
 	if err != nil {
@@ -64,7 +66,7 @@ func hash(s string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// latin1 is a text in ISO 8859-1, or as it is where that has not all of its characters.
+// latin1 encodes s in ISO 8859-1, or returns it unchanged if that is impossible.
 func latin1(s string) string {
 	b := make([]byte, 0, len(s))
 	for _, r := range s {
@@ -76,7 +78,8 @@ func latin1(s string) string {
 	return string(b)
 }
 
-// parse takes a list of name=value apart; values may be in quotes. Its errors repeat nothing: a client of another mechanism sends its password.
+// parse splits a list of name=value directives with optionally quoted values. Errors never quote
+// the input, because a client that uses another mechanism may have sent its password.
 func parse(s string) (map[string]string, error) {
 	if !utf8.ValidString(s) {
 		return nil, errors.New("the response is not valid UTF-8")

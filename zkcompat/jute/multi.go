@@ -2,14 +2,14 @@ package jute
 
 import "fmt"
 
-// Record is what a request on one node says after its header, alone or as a part of a multi.
+// Record is the body of a single-znode request, on its own or within a multi.
 type Record interface {
 	Decode(body []byte) error
 	read(d *Decoder)
 	Append(b []byte) []byte
 }
 
-// Record is an empty one for an operation; nil if it has none.
+// Record returns an empty record for the operation, or nil if it has none.
 func (o Op) Record() Record {
 	switch o {
 	case OpCreate, OpCreate2, OpContainer:
@@ -43,19 +43,19 @@ type Part struct {
 	Record Record
 }
 
-// Reads tells whether the part is one of OpMultiRead, and not of OpMulti.
+// Reads reports whether the part belongs in OpMultiRead rather than OpMulti.
 func (p Part) Reads() bool { return p.Op == OpGetData || p.Op == OpGetChildren }
 
-// Multi is the body of OpMulti and of OpMultiRead: all parts of the one write, or check, all of the other read.
+// Multi is the body of OpMulti (only writes and checks) or OpMultiRead (only reads).
 type Multi struct{ Parts []Part }
 
-// Decode reads the body; data alias it.
+// Decode reads the body; the parts' data aliases it.
 func (r *Multi) Decode(body []byte) error {
 	d := NewDecoder(body)
 	r.Parts = nil
 	for {
 		op, done := Op(d.Int()), d.Bool()
-		d.Int() // an error means nothing here
+		d.Int() // error code, unused in requests
 		if d.err != nil || done {
 			return d.err
 		}
@@ -82,12 +82,12 @@ func (r *Multi) Append(b []byte) []byte {
 	return AppendMultiEnd(b)
 }
 
-// AppendMultiHeader appends what comes before each part, and before its result.
+// AppendMultiHeader appends the header that precedes each operation or result.
 func AppendMultiHeader(b []byte, op Op, code Code) []byte {
 	return AppendInt(AppendBool(AppendInt(b, int32(op)), false), int32(code))
 }
 
-// AppendMultiEnd appends what comes after the last one.
+// AppendMultiEnd appends the header that terminates a multi.
 func AppendMultiEnd(b []byte) []byte {
 	return AppendInt(AppendBool(AppendInt(b, -1), true), -1)
 }

@@ -5,7 +5,7 @@ import "strconv"
 // Op is a request's type (org.apache.zookeeper.ZooDefs.OpCode).
 type Op int32
 
-// The operations this package has records for, and those that are known by name only.
+// Operation codes. OpDropUnowned is ZooKeeper's deleteContainer; opNames has the other names.
 const (
 	OpNotify       Op = 0
 	OpCreate       Op = 1
@@ -34,11 +34,11 @@ const (
 	OpSetWatches2  Op = 105
 	OpAddWatch     Op = 106
 	OpWhoAmI       Op = 107
-	OpRaiseCounter Op = 120 // ours, for `barnabas zk import`: sequential names below Path go on from Version
+	OpRaiseCounter Op = 120 // extension for `barnabas zk import`: raises Path's sequence counter to Version
 	OpAuth         Op = 100
 	OpSetWatches   Op = 101
 	OpSASL         Op = 102
-	OpError        Op = -1 // of a part of a multi that was not carried out
+	OpError        Op = -1 // result type of a multi operation that was not applied
 	OpClose        Op = -11
 )
 
@@ -61,7 +61,7 @@ func (o Op) String() string {
 // Code is an error number of a reply (org.apache.zookeeper.KeeperException.Code).
 type Code int32
 
-// The codes a server of this kind sends.
+// The error codes that barnabas uses.
 const (
 	OK                      Code = 0
 	SystemError             Code = -1
@@ -104,7 +104,7 @@ func (c Code) String() string {
 	return "code " + strconv.Itoa(int(c))
 }
 
-// EventType is what a watch tells (org.apache.zookeeper.Watcher.Event.EventType).
+// EventType is the type of a watch event (org.apache.zookeeper.Watcher.Event.EventType).
 type EventType int32
 
 // The four kinds of node events.
@@ -174,7 +174,8 @@ func (r *ConnectRequest) Append(b []byte) []byte {
 	return b
 }
 
-// ConnectResponse answers it; timeout 0, session 0 and a zero password mean that the session is gone.
+// ConnectResponse is the response to a ConnectRequest. Timeout 0, session 0 and a zero password
+// mean that the session has expired.
 type ConnectResponse struct {
 	Protocol    int32
 	TimeoutMs   int32
@@ -294,7 +295,7 @@ type ACL struct {
 // PermAll is every permission.
 const PermAll int32 = 31
 
-// OpenACL lets everybody do everything: the list of a node made without one.
+// OpenACL grants everyone all permissions. It is the default ACL of a znode.
 var OpenACL = []ACL{{Perms: PermAll, Scheme: "world", ID: "anyone"}}
 
 // ACLs reads a list of ACLs; null reads as none.
@@ -413,7 +414,7 @@ func (r *SetDataRequest) Append(b []byte) []byte {
 type SetACLRequest struct {
 	Path    string
 	ACL     []ACL
-	Version int32 // of the list (aversion); -1: any
+	Version int32 // expected aversion; -1: any
 }
 
 // Decode reads the body.

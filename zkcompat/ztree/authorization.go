@@ -10,32 +10,33 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Kafka's access control lists rule the nodes that are Kafka's: an act needs the same right here as on the Kafka port. A node that is stored has a list of
-// its own as well, as in ZooKeeper. For all other nodes that one counts alone. With an authorizer, the lists that members give to their group's nodes do not count.
+// An access to one of Kafka's znodes needs the same Kafka ACL as the equivalent Kafka request.
+// Stored znodes also have a ZooKeeper ACL, which alone governs paths outside Kafka's. With an
+// authorizer, the ZooKeeper ACLs that consumers set on their group's znodes are ignored.
 
-// Access is what somebody wants of a node.
+// Access is a kind of access to a znode.
 type Access uint8
 
 // The kinds of access.
 const (
-	See  Access = iota + 1 // whether it is there, and its Stat
-	List                   // its name, among those below its parent
-	Read                   // its data, the names below it, and when they change
+	See  Access = iota + 1 // existence and Stat
+	List                   // appearance in the parent's list of children
+	Read                   // data, children and watch events
 	Create
 	Delete
 	SetData
 	ReadACL
 	SetACL
-	CreateLasting // to create a registration or a claim that outlasts its session, and so cannot be taken back
+	CreateLasting // create a persistent registration or claim, which closing the session cannot revoke
 )
 
-// Asker is who asks.
+// Asker is the client to authorize, with the policy that applies to it.
 type Asker struct {
 	acl.Client
 	Policy *acl.Policy // nil: there is no authorizer
 	Rules  *acl.Rules
-	Means  func(ACL) bool // whether an entry of a node's own list is for him
-	Exempt bool           // no node's own list counts for him
+	Means  func(ACL) bool // reports whether a znode ACL entry matches the client
+	Exempt bool           // bypasses znode ACLs
 	// Restricted denies every access that is Protected.
 	Restricted bool
 }
@@ -52,7 +53,8 @@ func Protected(want Access, path string) bool {
 	return Kafkas(path) && !under("/consumers")
 }
 
-// May says whether somebody may do something with a node, whether or not there is one. Only super users get an answer to what is no path.
+// May reports whether the client is allowed an access to path, whether or not the znode exists.
+// With an authorizer, invalid paths are denied to all but super users.
 func (v View) May(a *Asker, want Access, path string) bool {
 	if path == "" {
 		path = "/"
@@ -72,7 +74,7 @@ func (v View) May(a *Asker, want Access, path string) bool {
 		return v.permits(a, want, path)
 	case path != "/" && !isMemberACL(want, path) && !v.permits(a, want, path):
 		return false
-	case want == See: // who may make a node learns from the attempt whether there is one
+	case want == See: // a create would reveal existence anyway
 		return v.May(a, Read, path) || v.May(a, Create, path)
 	}
 	for _, anyOf := range v.needs(want, path) {
@@ -83,18 +85,19 @@ func (v View) May(a *Asker, want Access, path string) bool {
 	return true
 }
 
-// listByMember says whether the list that rules an access is of a node that a group's consumers make and share. It would keep the others out, also after
-// its maker has lost his right.
+// isMemberACL reports whether the governing ACL is on a znode that a group's consumers create and
+// share. Enforcing it would lock out other members, even after its creator lost access to the
+// group.
 func isMemberACL(want Access, path string) bool {
 	at, _ := governingACL(want, path)
 	kind := state.ParsePath(at).Kind
 	return kind == state.PathGroupDir || kind == state.PathMember || kind == state.PathOwner
 }
 
-// setsRootList says whether an access changes the list of the root, which rules the topmost znodes.
+// setsRootACL reports whether an access changes the root's ACL, which governs top-level znodes.
 func setsRootACL(want Access, path string) bool { return path == "/" && want == SetACL }
 
-// Needs says what right an access takes, for people.
+// Needs describes the permissions that an access requires, for log messages.
 func (v View) Needs(want Access, path string) string {
 	const byList = "permission in the znode's ACL"
 	if writesSystemTree(want, path) {
@@ -121,16 +124,17 @@ func (v View) Needs(want Access, path string) string {
 	return strings.Join(all, ", and ")
 }
 
-// toSetQuotas is the right that Kafka's quotas need too.
+// toSetQuotas is the permission to change znode quotas, the same as for Kafka's client quotas.
 var toSetQuotas = acl.OnCluster(acl.AlterConfigs)
 
-// changesZooKeepers says whether an access changes /zookeeper or what is below it. The quotas there count and limit the nodes of others.
+// writesSystemTree reports whether an access modifies the /zookeeper subtree, whose quotas limit
+// other clients' znodes.
 func writesSystemTree(want Access, path string) bool {
 	changes := want == Create || want == Delete || want == SetData || want == SetACL
 	return changes && (path == "/zookeeper" || strings.HasPrefix(path, "/zookeeper/"))
 }
 
-// Kafkas says whether a path is one of those that Kafka keeps in ZooKeeper, or the root.
+// Kafkas reports whether path is the root or belongs to Kafka's ZooKeeper layout.
 func Kafkas(path string) bool {
 	top, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	switch top {
@@ -141,9 +145,10 @@ func Kafkas(path string) bool {
 	return false
 }
 
-// needs are the rights for an access to one of Kafka's nodes: of each line one.
+// needs returns the Kafka permissions for an access to one of Kafka's znodes. The client must hold
+// at least one from each inner slice.
 func (v View) needs(want Access, path string) [][]acl.Need {
-	if want == SetACL { // it can lock out those who have Kafka's right
+	if want == SetACL { // a znode ACL can lock out clients that Kafka ACLs allow
 		return one(acl.OnCluster(acl.Alter))
 	}
 	if want == CreateLasting {
@@ -162,7 +167,7 @@ func (v View) needs(want Access, path string) [][]acl.Need {
 			return topicNeeds(want, read, names[2], len(names) == 3)
 		}
 		fallthrough
-	case "controller", "controller_epoch", "cluster": // what Metadata tells everybody
+	case "controller", "controller_epoch", "cluster": // public, as in a Metadata response
 		if read {
 			return nil
 		}
@@ -177,7 +182,7 @@ func (v View) needs(want Access, path string) [][]acl.Need {
 		if !read {
 			return one(acl.OnCluster(acl.Alter))
 		}
-	case "delegation_token": // who changes it can log in as anybody
+	case "delegation_token": // write access would allow impersonating any user
 		return one(acl.Need{})
 	default:
 		if !read {
@@ -197,12 +202,12 @@ func onGroup(op acl.Operation, name string) acl.Need {
 	return acl.Need{Operation: op, Type: acl.Group, Name: name}
 }
 
-// newTopic is for those who make a topic.
+// newTopic returns the alternative permissions for creating a topic.
 func newTopic(name string) []acl.Need {
 	return []acl.Need{onTopic(acl.Create, name), acl.OnCluster(acl.Create)}
 }
 
-// topicNeeds are for /brokers/topics/<topic>, and below it.
+// topicNeeds covers the /brokers/topics/<topic> subtree.
 func topicNeeds(want Access, read bool, topic string, itself bool) [][]acl.Need {
 	switch {
 	case read:
@@ -214,10 +219,10 @@ func topicNeeds(want Access, read bool, topic string, itself bool) [][]acl.Need 
 	case want == Delete:
 		return one(onTopic(acl.Delete, topic))
 	}
-	return one(onTopic(acl.Alter, topic)) // more partitions
+	return one(onTopic(acl.Alter, topic)) // CreatePartitions
 }
 
-// groupNeeds are for /consumers, and below it.
+// groupNeeds covers the /consumers subtree.
 func groupNeeds(want Access, read bool, names []string) [][]acl.Need {
 	if len(names) == 1 {
 		if read {
@@ -243,18 +248,18 @@ func groupNeeds(want Access, read bool, names []string) [][]acl.Need {
 		return one(onGroup(acl.Read, group))
 	case want == Delete: // DeleteGroups
 		return one(onGroup(acl.Delete, group))
-	case topic != "": // OffsetCommit, and what comes before a Fetch
+	case topic != "": // OffsetCommit, or a partition claim
 		return [][]acl.Need{{onGroup(acl.Read, group)}, {onTopic(acl.Read, topic)}}
 	}
 	return one(onGroup(acl.Read, group)) // JoinGroup
 }
 
-// configNeeds are for /config, and below it.
+// configNeeds covers the /config subtree.
 func (v View) configNeeds(want Access, read bool, names []string) [][]acl.Need {
 	switch {
 	case read && (len(names) == 1 || len(names) == 2 && (names[1] == "changes" || state.ConfigType(names[1]))):
 		return nil
-	case len(names) > 2 && names[1] == "users": // has what passwords are verified by
+	case len(names) > 2 && names[1] == "users": // holds SCRAM credentials
 		return one(acl.Need{})
 	case len(names) > 2 && names[1] == "topics":
 		topic := names[2]
@@ -266,7 +271,7 @@ func (v View) configNeeds(want Access, read bool, names []string) [][]acl.Need {
 			anyOf = append(anyOf, newTopic(topic)...)
 		}
 		return [][]acl.Need{anyOf}
-	case len(names) > 2 && names[1] == "changes" && want == Create: // says what has been changed already
+	case len(names) > 2 && names[1] == "changes" && want == Create: // only announces an earlier change
 		return [][]acl.Need{{acl.OnCluster(acl.AlterConfigs), onTopic(acl.AlterConfigs, "")}}
 	case read:
 		return one(acl.OnCluster(acl.DescribeConfigs))
@@ -274,7 +279,7 @@ func (v View) configNeeds(want Access, read bool, names []string) [][]acl.Need {
 	return one(acl.OnCluster(acl.AlterConfigs))
 }
 
-// adminNeeds are for /admin, and below it.
+// adminNeeds covers the /admin subtree.
 func adminNeeds(want Access, read bool, names []string) [][]acl.Need {
 	topic := ""
 	if len(names) == 3 && names[1] == "delete_topics" {
@@ -293,7 +298,7 @@ func adminNeeds(want Access, read bool, names []string) [][]acl.Need {
 	return one(acl.OnCluster(acl.Alter))
 }
 
-// Permissions of a node's own list (org.apache.zookeeper.ZooDefs.Perms).
+// Permission bits of a znode ACL (org.apache.zookeeper.ZooDefs.Perms).
 const (
 	permRead int32 = 1 << iota
 	permWrite
@@ -302,7 +307,9 @@ const (
 	permAdmin
 )
 
-// Judged names the list that a write is judged by; nil for Kafka's nodes, which are judged by what the client's node has applied.
+// Judged identifies the znode ACL that authorizes a write, so that the state machine can reject the
+// write if that ACL changes first. It returns nil for Kafka's znodes, which are authorized only
+// against the local view.
 func (v View) Judged(want Access, path string) *statepb.Judged {
 	if Kafkas(path) && !setsRootACL(want, path) {
 		return nil
@@ -311,7 +318,8 @@ func (v View) Judged(want Access, path string) *statepb.Judged {
 	return v.s.Judged(path)
 }
 
-// ruling is the node whose list is asked, which may be the parent, and for what, as in ZooKeeper.
+// governingACL returns the znode whose ACL governs an access (path or its parent) and the
+// permission bits that allow it, as in ZooKeeper.
 func governingACL(want Access, path string) (at string, perm int32) {
 	switch want {
 	case Create, CreateLasting:
@@ -328,7 +336,8 @@ func governingACL(want Access, path string) (at string, perm int32) {
 	return path, permRead
 }
 
-// permits asks the list of a node. What is not stored forbids nothing. Nor does the root keep anybody from Kafka's directories.
+// permits checks the governing znode ACL. Znodes that are not stored allow everything, and the
+// root's ACL does not restrict Kafka's directories.
 func (v View) permits(a *Asker, want Access, path string) bool {
 	if a.Exempt || want == List {
 		return true

@@ -7,8 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Events appends what changes of one entry mean as znode events, in order. v is the view after the entry; the sessions
-// are those that ended or were attached anew.
+// Events appends the znode events for one log entry's changes, in order, and the sessions that
+// ended or were reattached. v is the view after the entry.
 func Events(v *state.View, changes []state.Change, events []Event, sessions []id.SessionID) ([]Event, []id.SessionID) {
 	for i := range changes {
 		c := &changes[i]
@@ -57,7 +57,7 @@ func Events(v *state.View, changes []state.Change, events []Event, sessions []id
 		case state.SessionEnded, state.SessionAttached:
 			sessions = append(sessions, c.Session)
 		case state.SessionCreated, state.BrokerRegistered, state.BrokerFenced, state.BrokerUnregistered, state.ControllerChanged:
-			// no node of their own: the others say it
+			// These have no znode, or come with a separate change that covers it.
 		}
 	}
 	return events, sessions
@@ -76,7 +76,7 @@ func configEvent(c *state.Change, typ EventType, events []Event) []Event {
 	if path == "" {
 		return events
 	}
-	if c.Type == "users" && typ != Changed { // a user's clients are below it
+	if c.Type == "users" && typ != Changed { // the clients directory is created and deleted with its user
 		clients := Event{Path: path + clientsDir, Type: typ}
 		if typ == Created {
 			return append(events, Event{Path: path, Type: typ}, clients)

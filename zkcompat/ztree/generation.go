@@ -7,12 +7,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// What a member of a group is shown of its group and its topics is the published generation (state.Legacy), not the raw tree: all
-// members compute their partitions from the same input, and learn of a change when it is complete. Everybody else sees the raw tree.
-// A member's own registration it sees as it wrote it.
+// A ZooKeeper-based consumer sees its group's members and topics as of the published generation
+// (state.Legacy). All members therefore compute their assignment from the same input, and learn of
+// a change only when it is complete. A member's own registration is always live, as is the whole
+// tree for other clients.
 
-// Gated tells whether o is shown the node at path by a generation, and which change brought that one about: what happens to the raw
-// node meanwhile is no event for o.
+// Gated reports whether o sees path through a generation, and that generation's zxid. If so,
+// changes to the live znode do not fire o's watches.
 func (v View) Gated(path string, o Observer) (since id.ZXID, gated bool) {
 	g := v.generation(path, o)
 	if g == nil {
@@ -32,7 +33,7 @@ func (v View) Unlimited(o Observer) bool {
 	return unlimited
 }
 
-// Listing returns the generation by which o is given the names below path, when those are the members of a group; else nil.
+// Listing returns the generation that o sees if path is a group's ids directory, or else nil.
 func (v View) Listing(path string, o Observer) *state.Legacy {
 	if !strings.HasPrefix(path, groupsDir) || !strings.HasSuffix(path, "/ids") {
 		return nil
@@ -40,7 +41,7 @@ func (v View) Listing(path string, o Observer) *state.Legacy {
 	return v.generation(path, o)
 }
 
-// generation returns what o is shown path by, nil for the raw tree.
+// generation returns the generation through which o sees path, or nil for the live tree.
 func (v View) generation(path string, o Observer) *state.Legacy {
 	if o.Session == 0 {
 		return nil
@@ -67,7 +68,7 @@ func (v View) generation(path string, o Observer) *state.Legacy {
 	if !ok {
 		return nil
 	}
-	var found *state.Legacy // of the groups of a session, the first one that tells of the topic
+	var found *state.Legacy // from the first of the session's groups that covers the path
 	v.s.GroupsOf(o.Session, func(group string) bool {
 		if g := v.s.Generation(o.Session, group); g != nil && coversTopicPath(g, rest) {
 			found = g
@@ -77,7 +78,7 @@ func (v View) generation(path string, o Observer) *state.Legacy {
 	return found
 }
 
-// tellsOfTopics reports whether a generation says what there is at a path below /brokers/topics.
+// coversTopicPath reports whether g determines the znode at "/brokers/topics" + rest.
 func coversTopicPath(g *state.Legacy, rest string) bool {
 	switch {
 	case rest == "":
@@ -146,7 +147,7 @@ func (v View) shownIDs(g *state.Legacy, o Observer, names []string) []string {
 		names = append(names, m.ID)
 	}
 	if own, ok := v.s.MemberOf(o.Session, g.Group); ok && g.Shows(own) == nil {
-		names = append(names, own) // not let in yet, or never: to itself it is there
+		names = append(names, own) // a member sees itself even if it has not been admitted
 	}
 	return names
 }

@@ -26,7 +26,7 @@ func appendString(b []byte, s string) []byte {
 	return append(b, q...)
 }
 
-// plain strings need no escapes; nearly all are.
+// plain reports whether s needs no JSON escaping, which is the common case.
 func plain(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
@@ -79,7 +79,7 @@ func brokerJSON(b *state.Broker) []byte {
 	return data
 }
 
-// topicJSON is of the first partitions of a topic.
+// topicJSON renders /brokers/topics/<topic>, limited to the given number of partitions.
 func (v View) topicJSON(t *state.Topic, partitions int32) []byte {
 	b := append(make([]byte, 0, 40+12*int(t.Partitions)), topicHead...)
 	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {

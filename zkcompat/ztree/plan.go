@@ -24,11 +24,11 @@ const (
 	OpDelete
 	OpSetData
 	OpSetACL
-	OpCheck        // changes nothing: a part of a transaction that wants a version
-	OpRaiseCounter // Version is the number from which on sequential nodes below the path are named
+	OpCheck        // version check within a transaction
+	OpRaiseCounter // raises the path's sequence counter to Version
 )
 
-// Write is a client's write; its path has been checked for form.
+// Write is a client's write, with a validated path.
 type Write struct {
 	Op                    Op
 	Path                  string
@@ -37,35 +37,37 @@ type Write struct {
 	Version               int32 // -1: any
 	Ephemeral, Sequential bool
 	Container             bool
-	TTL                   int64  // milliseconds; 0: it stays
-	NoEphemeral           bool   // of a delete: one that ends with a session is refused
+	TTL                   int64  // milliseconds; 0: no expiry
+	NoEphemeral           bool   // for a delete: fail if the znode is ephemeral
 	Principal             string // of the client
 }
 
-// odd tells whether a new node is none that Kafka makes of what it keeps in ZooKeeper.
+// hasCreateFlags reports whether w creates anything but a plain persistent znode, the only kind
+// that Kafka uses for topics, configurations and admin requests.
 func (w *Write) hasCreateFlags() bool { return w.Ephemeral || w.Sequential || w.Container || w.TTL > 0 }
 
-// Plan is what a write becomes: a command, or an answer without one.
+// Plan is the translation of a write: a metadata command, or an immediate result.
 type Plan struct {
-	Command *statepb.Command // nil: Code and Text are the answer; OK means that there is nothing to change
+	Command *statepb.Command // nil: Code and Text are the result, and OK means a no-op
 	Code    statepb.Code
-	Text    string // why it was refused, for people
+	Text    string // human-readable reason for a rejection
 	// Coordinator: the command goes to the group coordinator, which may hold it.
 	Coordinator bool
-	// Moved: the plan stands on a row that may change; after STALE it is made again from a newer view.
+	// Moved means that the plan depends on metadata that may change. After STALE, replan from a
+	// newer view.
 	Moved bool
-	// Known: refusals that are no failure for this write (deleting what is gone already).
+	// Known is an error code that counts as success, as when deleting a missing topic.
 	Known statepb.Code
-	// Path is what a create answers with when the command's result has none.
+	// Path is the path that a create returns if the command's result has none.
 	Path string
-	// Unchanged is the Stat of a node that has the data already.
+	// Unchanged is the znode's Stat if the write is a no-op.
 	Unchanged *Stat
 
-	length int  // of the data that a topic or configuration is shown with; 0: it writes none
+	length int  // rendered size of the topic or configuration written; 0 for other writes
 	user   bool // the configuration is a user's
 }
 
-// Stat is the one that the command has made, by its result; nil if that has none.
+// Stat returns the znode's Stat after the write, or nil if neither r nor the plan has one.
 func (p Plan) Stat(r *statepb.Result) *Stat {
 	s := r.Stat
 	if s == nil {
@@ -79,8 +81,8 @@ func (p Plan) Stat(r *statepb.Result) *Stat {
 	return made
 }
 
-// LacksStat reports whether a topic or configuration was written, and the result does not say which Stat that has made. Such a one is
-// from a snapshot below state.KeptStatLevel.
+// LacksStat reports whether a successful topic or configuration write has no Stat in its result.
+// That happens to results restored from a snapshot below state.KeptStatLevel.
 func (p Plan) LacksStat(r *statepb.Result) bool {
 	return p.length > 0 && r.Code == statepb.Code_OK && r.Stat == nil
 }
@@ -97,7 +99,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	switch w.Op {
 	case OpCheck:
 		return v.planCheck(w)
-	case OpRaiseCounter: // nodes that are shown from other rows have no sequential ones below them
+	case OpRaiseCounter: // only stored znodes have sequential children
 		return command(&statepb.Command{Level: state.CounterLevel, Body: &statepb.Command_RaiseCounter{RaiseCounter: &statepb.RaiseCounter{Path: w.Path, Creates: w.Version}}})
 	}
 	if w.Path == reassignPath || w.Path == preferredPath || strings.HasPrefix(w.Path, deleteDir) {
@@ -144,7 +146,7 @@ func (v View) Plan(w Write, topicID []byte) Plan {
 	return planStored(w)
 }
 
-// planMember is a write of a consumer's registration.
+// planMember plans a write to a consumer registration.
 func (v View) planMember(w Write) Plan {
 	plan := planStored(w)
 	// With data it is a join. kafka-node creates without and sets the data only after the reply.
@@ -153,7 +155,7 @@ func (v View) planMember(w Write) Plan {
 		return plan
 	}
 	switch c := plan.Command; {
-	case w.Op == OpCreate && !plan.Coordinator: // the coordinator asks for its room
+	case w.Op == OpCreate && !plan.Coordinator: // the coordinator must reserve capacity for the filter
 		return refuse(statepb.Code_INVALID, "%s: a registration with a topic filter must be ephemeral, and not sequential", w.Path)
 	case v.s.Level() < state.WriterLevel:
 	case w.Op == OpCreate:
@@ -164,9 +166,9 @@ func (v View) planMember(w Write) Plan {
 	return plan
 }
 
-// planCheck is a check of any node.
+// planCheck plans a version check of a stored or rendered znode.
 func (v View) planCheck(w Write) Plan {
-	if user, ok := clientsOf(w.Path); ok { // the directory is there with the user, and never changes
+	if user, ok := clientsOf(w.Path); ok { // exists as long as the user, always at version 0
 		if w.Version > 0 {
 			return v.planReadOnly(w)
 		}
@@ -175,7 +177,7 @@ func (v View) planCheck(w Write) Plan {
 	return command(&statepb.Command{Body: &statepb.Command_CheckZnode{CheckZnode: &statepb.CheckZnode{Path: w.Path, Version: w.Version}}})
 }
 
-// planFree is a write of a stored node.
+// planStored plans a write to an ordinary stored znode.
 func planStored(w Write) Plan {
 	null := w.Data == nil
 	switch w.Op {
@@ -194,7 +196,7 @@ func planStored(w Write) Plan {
 	}
 }
 
-// command is of the feature level that the kind of the node needs.
+// command wraps c in a Plan and sets the feature level that the kind of znode requires.
 func (w *Write) command(c *statepb.Command) Plan {
 	if w.Container || w.TTL > 0 || w.NoEphemeral {
 		c.Level = state.TransientLevel
@@ -210,7 +212,7 @@ func toACL(in []ACL) []*statepb.Acl {
 	return out
 }
 
-// planClaim is a create of an owner: whose partition it becomes is the coordinator's to decide.
+// planClaim plans the creation of a partition owner znode, which the group coordinator arbitrates.
 func planClaim(w Write, p state.Path) Plan {
 	number := p.Name
 	if i := strings.LastIndexByte(number, '-'); i >= 0 { // pykafka: <leader>-<partition>
@@ -224,7 +226,8 @@ func planClaim(w Write, p state.Path) Plan {
 	return plan
 }
 
-// planProjected refuses to write what barnabas itself keeps, with ZooKeeper's own refusal where there is one.
+// planReadOnly rejects a write to a znode that barnabas manages. It returns the error that
+// ZooKeeper would, if any, and otherwise NO_AUTH.
 func (v View) planReadOnly(w Write) Plan {
 	n, ok := v.Node(w.Path, Observer{})
 	switch {
@@ -240,7 +243,7 @@ func (v View) planReadOnly(w Write) Plan {
 
 // ---- /brokers/topics/<t> ----
 
-// topicDoc is the datum of /brokers/topics/<t>.
+// topicDoc is the JSON in /brokers/topics/<t>.
 type topicDoc struct {
 	Partitions map[string][]int32 `json:"partitions"`
 }
@@ -307,7 +310,8 @@ func (v View) planTopic(w Write, p state.Path, topicID []byte) Plan {
 	return v.planGrowth(w, t, as)
 }
 
-// planGrowth is a new partition map: more partitions, the same ones, or a reassignment, which is refused here.
+// planGrowth plans an update of a topic's partition map. It may add partitions but not change
+// existing ones.
 func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan {
 	same := len(as) >= int(t.Partitions)
 	v.s.Partitions(t.Name, func(n int32, p *state.Partition) bool {
@@ -318,7 +322,7 @@ func (v View) planGrowth(w Write, t *state.Topic, as []*statepb.Assignment) Plan
 	case !same:
 		return refuse(statepb.Code_NO_AUTH, "%s: partitions can only be added here; use /admin/reassign_partitions to move replicas", w.Path)
 	case len(as) == int(t.Partitions):
-		return Plan{Unchanged: new(stat(&t.Stat, len(assignmentsJSON(as))))} // the same again: nothing changes, nobody is woken
+		return Plan{Unchanged: new(stat(&t.Stat, len(assignmentsJSON(as))))} // no-op: no watch fires
 	}
 	grow := &statepb.CreatePartitions{Name: t.Name, From: t.Partitions, Assignments: as[t.Partitions:]}
 	if v.s.Level() >= state.TopicVersionLevel {
@@ -335,7 +339,7 @@ func sameReplicas(have []id.BrokerID, want []int32) bool {
 
 // ---- /config/<type>/<name> ----
 
-// belowConfig tells whether a path is below a configured entity, and which.
+// belowConfig returns the /config/<type>/<name> ancestor of path, if it has one.
 func belowConfig(path string) (entity string, below bool) {
 	rest, ok := strings.CutPrefix(path, configDir)
 	if !ok {
@@ -346,7 +350,7 @@ func belowConfig(path string) (entity string, below bool) {
 	return configDir + typ + "/" + name, ok && below && state.ConfigType(typ)
 }
 
-// configDoc is the datum of a configured entity.
+// configDoc is the JSON in /config/<type>/<name>.
 type configDoc struct {
 	Version json.Number       `json:"version"`
 	Config  map[string]string `json:"config"`
@@ -383,7 +387,7 @@ func (v View) planConfig(w Write, p state.Path) Plan {
 	case w.Op == OpSetData && !exists:
 		return refuse(statepb.Code_NO_NODE, "%s does not exist", w.Path)
 	case w.Op == OpCreate && w.Data == nil:
-		return plan // a directory on the way to something else: an entity without configuration
+		return plan // created as a parent directory: the configuration is empty
 	}
 	var doc configDoc
 	if err := decode(w.Data, &doc); err != nil {
@@ -419,8 +423,9 @@ type adminDoc struct {
 	} `json:"partitions"`
 }
 
-// planAdmin is a tool's order. But for a reassignment it is carried out by the time the create is answered, so the node is never seen. ok is
-// false for what is no order.
+// planAdmin plans a request that a Kafka tool makes by creating a znode under /admin. Except for
+// reassignments, it completes before the reply, so the znode never appears. ok is false for other
+// writes.
 func (v View) planAdmin(w Write) (p Plan, ok bool) {
 	if w.Op != OpCreate || w.hasCreateFlags() {
 		return Plan{}, false
@@ -443,7 +448,8 @@ func (v View) planAdmin(w Write) (p Plan, ok bool) {
 	return v.planReassignment(w, doc), true
 }
 
-// planReassignment begins to move what is not where it should be. The node is there until all has moved; as at Kafka, there is one at a time.
+// planReassignment starts reassigning the partitions whose replicas differ. The znode exists until
+// all have moved, so only one request runs at a time, as in Kafka.
 func (v View) planReassignment(w Write, doc adminDoc) Plan {
 	if _, ok := v.s.Znode(reassignPath); ok {
 		return refuse(statepb.Code_NODE_EXISTS, "%s exists: a partition reassignment is in progress", w.Path)

@@ -1,5 +1,13 @@
-// Package ztree shows the metadata state as znodes: what a path holds, what its children are, and which watch events
-// a change means. It is pure. Source: Kafka 0.8 to 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.
+// Package ztree maps the cluster metadata to a ZooKeeper tree. View reads znodes, View.May
+// authorizes access, View.Plan turns writes into metadata commands, and Events turns metadata
+// changes into watch events.
+//
+// Ordinary znodes are stored in the metadata. Those of brokers, topics, configurations and offsets
+// are rendered from their tables on each read. Members of a consumer group see part of the tree as
+// of the group's published generation (generation.go).
+//
+// The package is pure, and a View is immutable and safe for concurrent use. It follows Kafka 0.8 to
+// 1.1 and org.apache.zookeeper.server.DataTree 3.9.5.
 package ztree
 
 import (
@@ -10,11 +18,11 @@ import (
 // Stat is a node's metadata as clients see it (zookeeper.data.Stat).
 type Stat struct {
 	Czxid, Mzxid   int64
-	Ctime, Mtime   int64 // milliseconds since 1970; only ever shown
+	Ctime, Mtime   int64 // milliseconds since 1970; informational
 	Version        int32
 	Cversion       int32 // 2 x creates - children
 	Aversion       int32
-	EphemeralOwner int64 // session; of /brokers/ids/* and /controller from a reserved range
+	EphemeralOwner int64 // session ID; from a reserved range for /brokers/ids/* and /controller
 	DataLength     int32
 	NumChildren    int32
 	Pzxid          int64
@@ -34,25 +42,26 @@ type Node struct {
 	ACL  []ACL // empty: world:anyone may do all
 }
 
-// Observer is who looks. A member of a group may be shown an older view of its group than everybody else; the zero
-// Observer is nobody in particular.
+// Observer identifies the reader. A group member may see an older state of its group than other
+// clients. The zero Observer sees the live tree.
 type Observer struct {
 	Session id.SessionID
-	// Listed is the generation whose members the session was last given a list of (View.Listing), nil if none. What it was told of
-	// it can still read: old consumers ask for each registration by itself, and fail when one has gone meanwhile.
+	// Listed is the generation from which the session last listed the members (View.Listing), or
+	// nil. Their registrations stay readable, because old consumers fetch them one by one and fail
+	// if one has vanished.
 	Listed *state.Legacy
 }
 
 // EventType is what happened to a node.
 type EventType uint8
 
-// What can happen to a node; what it means for the parent follows from it.
+// Event types. Created and Deleted imply a child event on the parent.
 const (
 	Created EventType = iota + 1
 	Deleted
-	Changed // data set; a new ACL is no event
-	Shown   // members of Group are shown something else than before: one event for all that happened since they looked
-	Left    // Session is no member of a group any more: from now on it is shown the raw tree
+	Changed // data was set; ACL changes fire no event
+	Shown   // a new generation changed what the members of Group see at Path
+	Left    // Session left its group and now sees the live tree
 )
 
 // Event is one change of one node, as watches see it.

@@ -10,22 +10,22 @@ import (
 // View is the znode tree of one state. It never changes; any goroutine may read it.
 type View struct{ s *state.View }
 
-// New shows a state as znodes.
+// New returns the znode tree of s.
 func New(s *state.View) View { return View{s} }
 
-// Ephemerals are the paths of a session's nodes.
+// Ephemerals returns the paths of a session's ephemeral znodes.
 func (v View) Ephemerals(s id.SessionID) []string { return v.s.Ephemerals(s) }
 
-// State is what the view shows.
+// State returns the underlying metadata.
 func (v View) State() *state.View { return v.s }
 
-// Index is the last applied log entry, Zxid the last change that ZooKeeper clients can see.
+// Index returns the index of the last applied log entry.
 func (v View) Index() id.Index { return v.s.Index() }
 
 // Zxid is the last change that ZooKeeper clients can see.
 func (v View) Zxid() id.ZXID { return v.s.ZXID() }
 
-// Session tells whether a session lives and which attachment is its newest.
+// Session returns a session's latest attach epoch, or false if it does not exist.
 func (v View) Session(s id.SessionID) (attachEpoch uint64, ok bool) {
 	row, ok := v.s.Session(s)
 	if !ok {
@@ -67,7 +67,8 @@ const (
 	groupsDir = "/consumers/"
 )
 
-// stored is a row of the znode table; of a few the data comes from elsewhere.
+// stored converts a stored znode. For a few well-known paths it renders the data from other
+// metadata.
 func (v View) stored(path string, z *state.Znode) Node {
 	n := Node{Data: z.Data, ACL: acls(z.ACL)}
 	if z.Null {
@@ -128,8 +129,8 @@ func (v View) broker(name string) (Node, bool) {
 	return Node{Data: data, Stat: stat(&b.Stat, len(data))}, true
 }
 
-// topicPath takes apart what stands below /brokers/topics: depth 0 is the topic, 1 its partitions, 2 one of them, 3 that
-// one's state; -1 is nothing.
+// topicPath parses a path relative to /brokers/topics/. depth is 0 for <topic>, 1 for
+// <topic>/partitions, 2 for a partition, 3 for its state znode, and -1 for anything else.
 func topicPath(rest string) (topic string, p int32, depth int) {
 	topic, rest, more := strings.Cut(rest, "/")
 	if !more {
@@ -185,12 +186,13 @@ func (v View) topic(rest string) (Node, bool) {
 	}}, true
 }
 
-// partitionsStat is of /brokers/topics/<t>/partitions: only growth changes it.
+// partitionsStat returns the Stat of /brokers/topics/<t>/partitions, which changes only when
+// partitions are added.
 func partitionsStat(t *state.Topic) Stat {
 	return directoryStat(int64(t.Stat.Czxid), int64(t.Pzxid), t.Stat.Ctime, t.Partitions)
 }
 
-// directoryStat is of a directory without data whose children were all created and never deleted.
+// directoryStat returns the Stat of a znode without data whose children are never deleted.
 func directoryStat(czxid, pzxid, ctime int64, children int32) Stat {
 	return Stat{Czxid: czxid, Mzxid: czxid, Pzxid: pzxid, Ctime: ctime, Mtime: ctime, Cversion: children, NumChildren: children}
 }
@@ -221,12 +223,12 @@ func (v View) config(path string) (Node, bool) {
 	return n, true
 }
 
-// clientsDir is below each user, with the configurations of the user's clients.
+// clientsDir is the child of /config/users/<user> that holds per-client-ID configurations.
 const clientsDir = "/clients"
 
 func (s *Stat) addClientsDir() { s.NumChildren, s.Cversion = 1, 1 }
 
-// clientsOf says whose clients are below a path.
+// clientsOf extracts the user from /config/users/<user>/clients.
 func clientsOf(path string) (user string, ok bool) {
 	user, ok = strings.CutPrefix(path, configDir+"users/")
 	if !ok {
