@@ -43,9 +43,9 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 		}
 		//plant:written-twice condition false
 		if b.ProducerID() >= 0 {
-			old, err := l.writer.producers.judge(b)
+			old, err := l.writer.producers.validate(b)
 			if old != nil || errors.Is(err, ErrOutOfOrderSequence) {
-				old, err = l.judgeAfterAbort(v, b, old, err)
+				old, err = l.validateAfterAbort(v, b, old, err)
 			}
 			if err != nil {
 				return Appended{}, err
@@ -86,7 +86,7 @@ func (l *Log) appendNumbered(batches []byte, now int64, leader bool) (Appended, 
 	}
 	out := Appended{Base: v.end, Last: v.end - 1, Timestamp: record.NoTimestamp}
 	for len(batches) > 0 {
-		run, bad := l.goodRun(v, batches)
+		run, bad := l.validRun(v, batches)
 		if leader {
 			run.epochsFrom = 0
 		}
@@ -130,7 +130,7 @@ type run struct {
 }
 
 // goodRun takes checked batches off the front, as many as one segment takes. The first always counts: it may cause a roll.
-func (l *Log) goodRun(v *view, batches []byte) (r run, bad error) {
+func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 	r.timestamp = record.NoTimestamp
 	next, epoch, size := v.end, epochAt(v.epochs, v.end-1), v.active.size
 	n := 0
@@ -189,7 +189,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 		}
 		return fmt.Errorf("append to %s: %w", a.log.Name(), err)
 	}
-	a.proven.wrote(a.log)
+	a.verified.wrote(a.log)
 	if wanted {
 		a.remember(batches)
 	} else {
@@ -239,7 +239,7 @@ func (l *Log) skipTo(v *view, base id.Offset, now int64) (*view, error) {
 	if err := l.noteCompacted(l.cleaned(), l.DeletesFrom()); err != nil {
 		return nil, err
 	}
-	a, err := l.begin(base, now)
+	a, err := l.beginSegment(base, now)
 	if err != nil {
 		return nil, err
 	}
@@ -327,7 +327,7 @@ func (l *Log) RollOlder(before, now int64) error {
 }
 
 // begin makes the next segment, or leaves nothing of it: the log may go on in the one before, and Open would cut that where a newer one begins.
-func (l *Log) begin(base id.Offset, now int64) (active, error) {
+func (l *Log) beginSegment(base id.Offset, now int64) (active, error) {
 	a, err := createSegment(l.fs, l.dir, base, now)
 	if err == nil {
 		return a, nil
@@ -359,7 +359,7 @@ func (l *Log) roll(v *view, now int64) (*view, error) {
 	if err := l.writeProducers(v); err != nil {
 		return nil, err
 	}
-	a, err := l.begin(v.end, now)
+	a, err := l.beginSegment(v.end, now)
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ func (l *Log) TruncateAside(offset id.Offset, unique string, admit func(bytes in
 // asideDir chooses a directory that has no segments, or whose first segment begins at end.
 func (l *Log) asideDir(unique string, end id.Offset) (string, error) {
 	for n, name := 2, unique; ; n, name = n+1, fmt.Sprint(unique, ".", n) {
-		dir := marked(l.dir, name, straySuffix)
+		dir := suffixedPath(l.dir, name, straySuffix)
 		bases, err := offsetsOf(l.fs, dir, logSuffix)
 		if err != nil && !errors.Is(err, vfs.ErrNotExist) {
 			return "", err

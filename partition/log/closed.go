@@ -36,17 +36,17 @@ type Closing struct {
 	file vfs.File
 	out  *bufio.Writer
 	size int64
-	list map[string]closedPlace
+	list map[string]closedEntry
 	err  error // the file cannot be written
 }
 
 // closedPlace is where the file has what it says of a log.
-type closedPlace struct {
+type closedEntry struct {
 	at, size int64
 	sum      uint32
 }
 
-func (c *coder) place(p *closedPlace) {
+func (c *coder) place(p *closedEntry) {
 	number(c, &p.at)
 	number(c, &p.size)
 	number(c, &p.sum)
@@ -54,7 +54,7 @@ func (c *coder) place(p *closedPlace) {
 
 // CloseAll begins to close the logs below root.
 func CloseAll(fsys vfs.FS, root string) *Closing {
-	c := &Closing{fs: fsys, path: filepath.Join(root, closedFile), list: map[string]closedPlace{}}
+	c := &Closing{fs: fsys, path: filepath.Join(root, closedFile), list: map[string]closedEntry{}}
 	if c.file, c.err = fsys.Create(c.path + ".tmp"); c.err == nil {
 		c.out = bufio.NewWriterSize(vfs.NewWriter(c.file, 0), 1<<20)
 	}
@@ -81,7 +81,7 @@ func (c *Closing) add(name string, said []byte) {
 	if c.err != nil {
 		return
 	}
-	c.list[name] = closedPlace{c.size, int64(len(said)), crc32.Checksum(said, castagnoli)}
+	c.list[name] = closedEntry{c.size, int64(len(said)), crc32.Checksum(said, castagnoli)}
 	c.size += int64(len(said))
 	_, c.err = c.out.Write(said)
 }
@@ -120,7 +120,7 @@ func (c *Closing) End() error {
 // Closed is what the logs of one directory were when they were closed.
 type Closed struct {
 	file vfs.File
-	list map[string]closedPlace
+	list map[string]closedEntry
 }
 
 // ReadClosed reads what End wrote; nil if there is nothing that can be read. Close it.
@@ -137,7 +137,7 @@ func ReadClosed(fsys vfs.FS, root string) *Closed {
 	return c
 }
 
-func readClosedList(f vfs.File) (list map[string]closedPlace) {
+func readClosedList(f vfs.File) (list map[string]closedEntry) {
 	size, err := f.Size()
 	if err != nil || size < closedEnd {
 		return nil
@@ -169,7 +169,7 @@ func (c *Closed) Close() {
 
 // Open opens a log as Open does, if it is known and was only appended to since it was closed; else it returns nil. What was appended is durable after a Sync.
 func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
-	said := c.said(dir)
+	said := c.lookup(dir)
 	if said == nil {
 		return nil
 	}
@@ -186,7 +186,7 @@ func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
 }
 
 // said is the description of a log; nil if there is none.
-func (c *Closed) said(dir string) []byte {
+func (c *Closed) lookup(dir string) []byte {
 	if c == nil {
 		return nil
 	}
@@ -206,12 +206,12 @@ func endWhenClosed(fsys vfs.FS, dir string) id.Offset {
 	closed := ReadClosed(fsys, filepath.Dir(dir))
 	defer closed.Close()
 	var d description
-	c := coder{b: closed.said(dir), reads: true}
+	c := coder{b: closed.lookup(dir), reads: true}
 	if c.description(&d); c.bad {
 		return 0
 	}
 	l := &Log{fs: fsys, dir: dir}
-	if names, _, err := l.changed(d.view.active.base); err != nil || names != d.names {
+	if names, _, err := l.stamps(d.view.active.base); err != nil || names != d.names {
 		return 0
 	}
 	return d.view.end
@@ -232,7 +232,7 @@ func (l *Log) describe(v *view) ([]byte, error) {
 		deletesFrom: l.DeletesFrom(), replacedBy: l.ReplacedBy(), txnIndexed: l.writer.txnIndexed}
 	d.producers = snapshot{l.writer.producers, l.writer.transactional, l.unstable.unsettled()}.encode()
 	var err error
-	if d.names, d.newest, err = l.changed(v.active.base); err != nil {
+	if d.names, d.newest, err = l.stamps(v.active.base); err != nil {
 		return nil, err
 	}
 	c := coder{}
@@ -241,7 +241,7 @@ func (l *Log) describe(v *view) ([]byte, error) {
 }
 
 // changed says when a name in the directory, and when a segment was changed last; 0: the file system does not say it exactly.
-func (l *Log) changed(base id.Offset) (names, newest stamp, err error) {
+func (l *Log) stamps(base id.Offset) (names, newest stamp, err error) {
 	dir, err := l.fs.Stat(l.dir)
 	if err != nil {
 		return names, newest, err
@@ -275,7 +275,7 @@ func (l *Log) resume(said []byte, now int64) bool {
 	if !ok || d.topic != cfg.TopicID || cfg.StartsAt > v.start {
 		return false
 	}
-	names, newest, err := l.changed(v.active.base)
+	names, newest, err := l.stamps(v.active.base)
 	if err != nil || names != d.names || names == (stamp{}) || newest.size < v.active.size {
 		return false
 	}
@@ -290,9 +290,9 @@ func (l *Log) resume(said []byte, now int64) bool {
 		if list, err := l.abortedOf(sealed); err != nil || len(list) != sealed.aborted {
 			return false
 		}
-		sealed.log, sealed.proven = vfs.OpenLater(l.fs, segmentPath(l.dir, sealed.base, logSuffix)), provenFrom(sealed.size)
+		sealed.log, sealed.verified = vfs.OpenLater(l.fs, segmentPath(l.dir, sealed.base, logSuffix)), verifiedFrom(sealed.size)
 	}
-	v.active.log, v.active.proven = vfs.OpenLater(l.fs, segmentPath(l.dir, v.active.base, logSuffix)), nil
+	v.active.log, v.active.verified = vfs.OpenLater(l.fs, segmentPath(l.dir, v.active.base, logSuffix)), nil
 	v.active.created = now
 	l.holes.Store(d.gaps != none)
 	l.loose.Store(d.gaps == anywhere)
@@ -301,13 +301,13 @@ func (l *Log) resume(said []byte, now int64) bool {
 	l.replacedBy.Store(int64(d.replacedBy))
 	l.writer.bytesSince, l.writer.producers, l.writer.transactional, l.writer.txnIndexed = d.since, s.producers, s.transactional, d.txnIndexed
 	l.writer.recoveryPoint = v.end
-	l.unstable.become(restored(s.producers, s.ended))
+	l.unstable.become(restoreUnstable(s.producers, s.ended))
 	l.synced.Store(int64(v.end))
 	if newest != d.newest && !l.catchUp(v, newest.size, now) || cfg.DurableTo > v.end || v.latestEpoch() >= cfg.EpochsBelow {
 		_ = l.closeFiles(v) // they were only read
 		return false
 	}
-	v.active.proven = provenFrom(v.active.size) // of what was appended since, only the headers were read
+	v.active.verified = verifiedFrom(v.active.size) // of what was appended since, only the headers were read
 	l.learnTail(v)
 	l.view.Store(v)
 	l.countSmall(v.sealed)
@@ -341,7 +341,7 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 		l.note(a, b, now)
 		v.end = b.LastOffset() + 1
 	}
-	from, next, bad := l.durable(a.log, a.size, size, v.end, add)
+	from, next, bad := l.walkDurable(a.log, a.size, size, v.end, add)
 	if bad != nil {
 		return false
 	}
@@ -396,11 +396,11 @@ func (c *coder) description(d *description) {
 	c.stamp(&d.newest)
 	number(c, &d.view.start)
 	number(c, &d.view.end)
-	several(c, &d.view.epochs, func(e *EpochStart) {
+	repeated(c, &d.view.epochs, func(e *EpochStart) {
 		number(c, &e.Epoch)
 		number(c, &e.Start)
 	})
-	several(c, &d.view.sealed, func(s **segment) {
+	repeated(c, &d.view.sealed, func(s **segment) {
 		if *s == nil {
 			*s = &segment{}
 		}
@@ -409,15 +409,15 @@ func (c *coder) description(d *description) {
 	})
 	a := &d.view.active
 	c.segment(&a.base, &a.size, &a.maxTimestamp, &a.firstTS)
-	several(c, &a.index, func(e *indexEntry) {
+	repeated(c, &a.index, func(e *indexEntry) {
 		number(c, &e.offset)
 		number(c, &e.position)
 	})
-	several(c, &a.times, func(e *timeEntry) {
+	repeated(c, &a.times, func(e *timeEntry) {
 		number(c, &e.timestamp)
 		number(c, &e.offset)
 	})
-	several(c, &a.aborted, func(e *aborted) {
+	repeated(c, &a.aborted, func(e *aborted) {
 		number(c, &e.ProducerID)
 		number(c, &e.First)
 		number(c, &e.marker)
@@ -428,14 +428,14 @@ func (c *coder) description(d *description) {
 	number(c, &d.cleaned)
 	c.bool(&d.txnIndexed)
 	c.string(&d.producers)
-	later(c, &d.deletesFrom)
-	later(c, &d.replacedBy)
-	later(c, &a.tail.End)
-	later(c, &a.tail.Sum)
+	optional(c, &d.deletesFrom)
+	optional(c, &d.replacedBy)
+	optional(c, &a.tail.End)
+	optional(c, &a.tail.Sum)
 }
 
 // later is a number that earlier builds do not write.
-func later[T ~int64 | ~uint32](c *coder, n *T) {
+func optional[T ~int64 | ~uint32](c *coder, n *T) {
 	if !c.reads || len(c.b) > 0 {
 		number(c, n)
 	}
@@ -454,21 +454,21 @@ func (c *coder) stamp(s *stamp) {
 	number(c, &s.time)
 }
 
-func (c *coder) closedList(list *map[string]closedPlace) {
+func (c *coder) closedList(list *map[string]closedEntry) {
 	type entry struct {
 		name  []byte
-		place closedPlace
+		place closedEntry
 	}
 	var all []entry
 	for name, place := range *list {
 		all = append(all, entry{[]byte(name), place})
 	}
-	several(c, &all, func(e *entry) {
+	repeated(c, &all, func(e *entry) {
 		c.string(&e.name)
 		c.place(&e.place)
 	})
 	if c.reads {
-		*list = make(map[string]closedPlace, len(all))
+		*list = make(map[string]closedEntry, len(all))
 		for _, e := range all {
 			(*list)[string(e.name)] = e.place
 		}
@@ -525,7 +525,7 @@ func (c *coder) length(b *[]byte) {
 }
 
 // several are items of which each takes a byte at least.
-func several[T any](c *coder, list *[]T, each func(*T)) {
+func repeated[T any](c *coder, list *[]T, each func(*T)) {
 	n := len(*list)
 	if number(c, &n); c.reads {
 		if n < 0 || n > len(c.b) {

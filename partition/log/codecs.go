@@ -12,7 +12,7 @@ import (
 
 // A batch of a hundred kilobytes may unpack to a hundred megabytes, and a few dozen clients may ask for it at once. So what is unpacked
 // takes turns: as many at a time as there are processors to do it, each up to ordinary bytes, and of the larger ones a single one.
-const ordinary = 16 << 20
+const maxPooledUnpack = 16 << 20
 
 // Unpacking is who takes turns with whom.
 type Unpacking struct {
@@ -34,7 +34,7 @@ type loan struct {
 func newUnpacking() *Unpacking {
 	u := &Unpacking{turns: make(chan struct{}, min(2*runtime.GOMAXPROCS(0), 32))}
 	u.lent.New = func() any {
-		l := &loan{codecs: record.NewCodecs(ordinary)}
+		l := &loan{codecs: record.NewCodecs(maxPooledUnpack)}
 		l.codecs.BeforeUnpack = func() {
 			if !l.turn {
 				u.turns <- struct{}{}
@@ -61,12 +61,12 @@ func (u *Unpacking) WithCodecs(fn func(*record.Codecs) error) error {
 	}
 	large.Lock()
 	defer large.Unlock()
-	defer giveBack.Reset(giveBackAfter)
+	defer releaseTimer.Reset(releaseAfter)
 	return fn(record.NewCodecs(0))
 }
 
 // giveBack returns the memory of large batches to the system when no further one has come for a while. An idle broker would keep it for minutes: it
 // makes no garbage, and so nothing is collected.
-var giveBack = time.AfterFunc(1<<62, debug.FreeOSMemory)
+var releaseTimer = time.AfterFunc(1<<62, debug.FreeOSMemory)
 
-const giveBackAfter = 5 * time.Second
+const releaseAfter = 5 * time.Second

@@ -25,7 +25,7 @@ func TestBombsTakeTurns(t *testing.T) {
 		name  string
 		batch record.Batch
 		most  int32
-	}{{"bombs", packed(ordinary+1000, record.Zstd), 1}, {"batches", packed(1<<20, record.Gzip), int32(cap(ToRead.turns))}} {
+	}{{"bombs", packed(maxPooledUnpack+1000, record.Zstd), 1}, {"batches", packed(1<<20, record.Gzip), int32(cap(ToRead.turns))}} {
 		var at, most atomic.Int32
 		var all sync.WaitGroup
 		for range 3 * cap(ToRead.turns) {

@@ -122,11 +122,11 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	for _, a := range entries {
 		c.aborted[a.ProducerID] = append(c.aborted[a.ProducerID], a)
 	}
-	err = c.gather(ctx)
+	err = c.buildKeyMap(ctx)
 	for err == nil && len(c.segments) > 0 {
-		err = c.group(ctx)
+		err = c.compactGroup(ctx)
 	}
-	if err != nil && !errors.Is(err, errCut) {
+	if err != nil && !errors.Is(err, errTruncated) {
 		return c.done, err
 	}
 	l.writer.Lock()
@@ -143,7 +143,7 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 }
 
 // errCut says that segments that were to be compacted are no more, though the log does not begin behind them.
-var errCut = errors.New("log was truncated during compaction")
+var errTruncated = errors.New("log was truncated during compaction")
 
 type compactor struct {
 	l        *Log
@@ -164,7 +164,7 @@ type compactor struct {
 }
 
 // meanwhile judges an error that came of segments: nil if the first was deleted, errCut if any is gone for another reason.
-func (c *compactor) meanwhile(of []*segment, err error) error {
+func (c *compactor) classifyError(of []*segment, err error) error {
 	v := c.l.viewAfterRenames()
 	switch {
 	case err == nil || !v.closed && !slices.ContainsFunc(of, func(s *segment) bool { return !slices.Contains(v.sealed, s) }):
@@ -172,11 +172,11 @@ func (c *compactor) meanwhile(of []*segment, err error) error {
 	case of[0].next <= v.start:
 		return nil
 	}
-	return errCut
+	return errTruncated
 }
 
 // gather notes the newest offset of each key in what was not compacted before, as far as memory reaches.
-func (c *compactor) gather(ctx context.Context) error {
+func (c *compactor) buildKeyMap(ctx context.Context) error {
 	records := 0
 	for _, s := range c.segments {
 		if s.next > c.done.From {
@@ -192,7 +192,7 @@ func (c *compactor) gather(ctx context.Context) error {
 			if _, aborted := c.abortedWith(b); aborted || b.LastOffset() < c.done.From || b.IsControl() {
 				return nil
 			}
-			if !c.keys.takes(b.Count()) {
+			if !c.keys.fits(b.Count()) {
 				if c.done.To > c.done.From {
 					return errStop
 				}
@@ -218,7 +218,7 @@ func (c *compactor) gather(ctx context.Context) error {
 			c.segments = c.segments[:i+1]
 			return nil
 		}
-		if err := c.meanwhile(c.segments[i:i+1], err); err != nil {
+		if err := c.classifyError(c.segments[i:i+1], err); err != nil {
 			return err
 		}
 		c.done.To = s.next
@@ -234,7 +234,7 @@ func (c *compactor) batches(ctx context.Context, s *segment, fn func(record.Batc
 			return err
 		}
 		if b.LastOffset() >= s.next {
-			return &CorruptError{Dir: c.l.dir, Segment: s.base, Position: pos, Offset: expected, Cause: behind(b, s.next)}
+			return &CorruptError{Dir: c.l.dir, Segment: s.base, Position: pos, Offset: expected, Cause: overlapsNext(b, s.next)}
 		}
 		expected = b.LastOffset() + 1
 		if err := c.worked(len(b)); err != nil {
@@ -272,7 +272,7 @@ func (c *compactor) abortedWith(b record.Batch) (a aborted, ok bool) {
 }
 
 // group writes the first of the segments anew, several into one while that is small, and puts it in their place.
-func (c *compactor) group(ctx context.Context) error {
+func (c *compactor) compactGroup(ctx context.Context) error {
 	if c.segments[0].next <= c.l.LogStart() { // deleted meanwhile, with all before it
 		c.segments = c.segments[1:]
 		clear(c.begun)
@@ -303,10 +303,10 @@ func (c *compactor) group(ctx context.Context) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return c.meanwhile(old, errors.Join(err, c.l.fs.Remove(name)))
+		return c.classifyError(old, errors.Join(err, c.l.fs.Remove(name)))
 	}
-	if c.last, err = c.l.swap(name, old, &a, c.dropped, c.done.To); errors.Is(err, errCut) {
-		return c.meanwhile(old, err)
+	if c.last, err = c.l.swap(name, old, &a, c.dropped, c.done.To); errors.Is(err, errTruncated) {
+		return c.classifyError(old, err)
 	} else if err != nil {
 		return err
 	}
@@ -352,7 +352,7 @@ func (c *compactor) rewrite(ctx context.Context, a *active, s *segment, since in
 
 // keep appends what is kept of a batch: nothing, if no record is and its producer has written since.
 func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
-	c.healEpoch(b)
+	c.restoreEpoch(b)
 	if b.IsTransactional() {
 		c.begun[b.ProducerID()] = true
 	}
@@ -394,7 +394,7 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 
 // keepMarker is keep for a control batch. The list of aborted transactions that goes with a keeps those that have a batch left.
 func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, error) {
-	c.healEpoch(b)
+	c.restoreEpoch(b)
 	if c.begun[b.ProducerID()] {
 		delete(c.begun, b.ProducerID())
 		if entry, ok := c.abortedWith(b); ok {
@@ -419,7 +419,7 @@ func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, e
 }
 
 // healEpoch gives a batch the leader epoch that the log knows for its offset: no checksum covers it.
-func (c *compactor) healEpoch(b record.Batch) {
+func (c *compactor) restoreEpoch(b record.Batch) {
 	if e := epochAt(c.v.epochs, b.BaseOffset()); e >= 0 && e != b.LeaderEpoch() {
 		b.Assign(b.BaseOffset(), e)
 	}
@@ -465,7 +465,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	}
 	i := slices.Index(v.sealed, old[0])
 	if i < 0 || len(v.sealed) < i+len(old) || !slices.Equal(v.sealed[i:i+len(old)], old) {
-		return nil, errors.Join(errCut, l.fs.Remove(name))
+		return nil, errors.Join(errTruncated, l.fs.Remove(name))
 	}
 	if !l.holes.Load() || dropped > l.DeletesFrom() || replacedBy > l.ReplacedBy() {
 		if err := l.noteReplaced(l.cleaned(), max(dropped, l.DeletesFrom()), max(replacedBy, l.ReplacedBy())); err != nil {
@@ -481,7 +481,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	// Readers hold files by name, and must not meet another's content.
 	l.replacing.Lock()
 	defer l.replacing.Unlock()
-	if err := l.settleSwap(ready, a.base, next); err != nil {
+	if err := l.finishSwap(ready, a.base, next); err != nil {
 		return nil, l.fail("swap in a compacted segment", err)
 	}
 	f, err := l.fs.OpenRW(segmentPath(l.dir, a.base, logSuffix))
@@ -519,7 +519,7 @@ func parseSwapName(name string) (base, next id.Offset, ok bool) {
 
 // settleSwap removes the segments that a ready one replaces and gives it its name. Each step is durable before the next, and may be repeated. The last is
 // made durable by the next change of the directory; until then Open may have to repeat it.
-func (l *Log) settleSwap(ready string, base, next id.Offset) error {
+func (l *Log) finishSwap(ready string, base, next id.Offset) error {
 	//plant:swap-unsynced skip
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err

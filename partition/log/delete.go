@@ -20,7 +20,7 @@ const (
 
 // KeptPath is where the log of a deleted topic stays during its delete delay. FinishDeletes leaves
 // such a directory alone until it is passed to Discard.
-func KeptPath(dir, unique string) string { return marked(dir, unique, keptSuffix) }
+func KeptPath(dir, unique string) string { return suffixedPath(dir, unique, keptSuffix) }
 
 // IsKept reports whether a directory is named by KeptPath.
 func IsKept(name string) bool { return strings.HasSuffix(name, keptSuffix) }
@@ -30,7 +30,7 @@ const maxName = 255
 
 // marked is the path of a log's directory, or of one set aside, under such a name. Where that would be too long, the end of the
 // topic's name is left out: unique, the topic's id, tells them apart.
-func marked(dir, unique, suffix string) string {
+func suffixedPath(dir, unique, suffix string) string {
 	mark := "." + unique
 	name := strings.TrimSuffix(filepath.Base(dir), mark+straySuffix)
 	mark += suffix
@@ -44,7 +44,7 @@ func marked(dir, unique, suffix string) string {
 // SetAside renames the directory of a log that is not open, durably, so that its name is free and its records stay. It returns the new
 // path.
 func SetAside(fsys vfs.FS, dir, unique string) (to string, err error) {
-	to = marked(dir, unique, straySuffix)
+	to = suffixedPath(dir, unique, straySuffix)
 	if err = fsys.Rename(dir, to); err == nil {
 		err = fsys.SyncDir(filepath.Dir(dir))
 	}
@@ -70,7 +70,7 @@ func IsBlank(fsys vfs.FS, dir string) bool {
 
 // Discard gives the directory of a log that is not open, or was set aside, the name by which FinishDeletes knows it.
 func Discard(fsys vfs.FS, dir, unique string) error {
-	gone := marked(dir, unique, deleteSuffix)
+	gone := suffixedPath(dir, unique, deleteSuffix)
 	if name, kept := strings.CutSuffix(dir, keptSuffix); kept {
 		gone = name + deleteSuffix
 	}

@@ -48,7 +48,7 @@ func (l *Log) unshareSealed(v *view, i int) (*view, error) {
 		return v, err
 	}
 	private, next := *shared, *v
-	private.log, private.proven = f, provenFrom(shared.size)
+	private.log, private.verified = f, verifiedFrom(shared.size)
 	next.gen++
 	next.sealed = slices.Clone(v.sealed)
 	next.sealed[i] = &private

@@ -101,7 +101,7 @@ func importedLog(fsys vfs.FS, dir string, s *ImportedSegment) (*Log, error) {
 		return nil, fmt.Errorf("%w: %s", ErrImportState, path)
 	}
 	l.writer.producers, l.writer.transactional = state.producers, state.transactional
-	l.unstable.become(restored(state.producers, state.ended))
+	l.unstable.become(restoreUnstable(state.producers, state.ended))
 	return l, nil
 }
 

@@ -153,7 +153,7 @@ func floorInFile(fsys vfs.FS, dir string, s *segment, rel int64) indexEntry {
 const headerWindow = 4096
 
 // whole is the error of a read of bytes that a file is known to have: a file that is shorter has lost some.
-func whole(n int, want int64, err error) error {
+func checkFullRead(n int, want int64, err error) error {
 	if !errors.Is(err, io.EOF) {
 		return err
 	}
@@ -175,7 +175,7 @@ func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int6
 				return pos, 0, false, fmt.Errorf("%w: incomplete batch header of %d bytes", record.ErrCorrupt, want)
 			}
 			n, err := f.ReadAt(buf[:want], pos)
-			if err = whole(n, want, err); err != nil {
+			if err = checkFullRead(n, want, err); err != nil {
 				return pos, 0, false, err
 			}
 			have = buf[:want]

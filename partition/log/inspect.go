@@ -113,5 +113,5 @@ func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.O
 	if err == nil && end.cause != nil {
 		err = rejectLegacyAt(f, end.position, size)
 	}
-	return end, end.cause != nil && !goodBehind(f, size, end), err
+	return end, end.cause != nil && !validBatchFollows(f, size, end), err
 }

@@ -28,7 +28,7 @@ func newKeyMap(keys int, bytes int64) *keyMap {
 }
 
 // takes says whether so many more keys have room; with less of it, searches would get long.
-func (m *keyMap) takes(n int) bool { return m.used+n <= len(m.entries)*3/4 }
+func (m *keyMap) fits(n int) bool { return m.used+n <= len(m.entries)*3/4 }
 
 func (m *keyMap) find(key []byte) *keyEntry {
 	h := [2]uint64{maphash.Bytes(m.seeds[0], key), maphash.Bytes(m.seeds[1], key)}

@@ -284,7 +284,7 @@ func (l *Log) Close() error {
 		if l.writer.settled {
 			return nil
 		}
-		return l.settle(v)
+		return l.writeCleanState(v)
 	})
 }
 
@@ -309,7 +309,7 @@ func (l *Log) close(last func(*view) error) error {
 }
 
 // settle writes all that Open needs to trust the directory unseen.
-func (l *Log) settle(v *view) error {
+func (l *Log) writeCleanState(v *view) error {
 	if _, err := l.syncLocked(); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ type Move struct {
 // BeginMove prepares the move of a log's directory into root. unique tells it from one of another topic of the same name.
 func BeginMove(fsys vfs.FS, from, root, unique string) (*Move, error) {
 	m := &Move{fs: fsys, from: from, to: filepath.Join(root, filepath.Base(from)), have: map[string]vfs.Info{}}
-	m.copy = marked(m.to, unique, movingSuffix)
+	m.copy = suffixedPath(m.to, unique, movingSuffix)
 	err := vfs.RemoveAll(fsys, m.copy)
 	if err == nil {
 		err = vfs.EnsureDir(fsys, m.copy)

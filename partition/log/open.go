@@ -115,19 +115,19 @@ func (o *opener) open() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := o.settleStart(); err != nil {
+	if err := o.resolveStart(); err != nil {
 		return err
 	}
-	if err := o.settleCleaned(); err != nil {
+	if err := o.clampCleaned(); err != nil {
 		return err
 	}
 	if err := o.loadEpochs(); err != nil {
 		return err
 	}
 	for _, s := range o.v.sealed {
-		s.proven = provenFrom(s.size)
+		s.verified = verifiedFrom(s.size)
 	}
-	o.v.active.proven = provenFrom(o.v.active.size)
+	o.v.active.verified = verifiedFrom(o.v.active.size)
 	l.learnTail(&o.v)
 	l.view.Store(&o.v)
 	l.synced.Store(int64(o.v.end))
@@ -147,7 +147,7 @@ func (o *opener) open() (err error) {
 	stale := false // the checkpoint has the checksum of another file of epochs
 	if o.epochFileOutdated() {
 		stale = o.cp.epochs != 0
-		if err := spare(l.writeEpochs(o.v.epochs)); err != nil {
+		if err := ignoreDiskFull(l.writeEpochs(o.v.epochs)); err != nil {
 			return err
 		}
 	}
@@ -160,7 +160,7 @@ func (o *opener) open() (err error) {
 	if !shorter && !stale && !lessThanClosed && o.report.ScannedBytes < cheapScan && o.v.start == o.cp.start && o.v.end >= o.cp.recovery {
 		return nil // the next Open scans as little
 	}
-	return spare(l.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end}))
+	return ignoreDiskFull(l.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end}))
 }
 
 // epochFileOutdated reports whether Open must rewrite the epoch file. As in a running log, the file may lack the epochs that begin in the
@@ -177,7 +177,7 @@ func (o *opener) epochFileOutdated() bool {
 const cheapScan = 1 << 20
 
 // spare is the error of a write that only spares the next Open a scan. A full disk must not keep the log shut: who is to make room there needs it.
-func spare(err error) error {
+func ignoreDiskFull(err error) error {
 	if errors.Is(err, syscall.ENOSPC) {
 		return nil
 	}
@@ -186,7 +186,7 @@ func spare(err error) error {
 
 // create makes the first segment of an empty log: a new one, or one whose TruncateFullyAndStartAt was interrupted.
 func (o *opener) create(base id.Offset) error {
-	if err := o.l.forget(); err != nil {
+	if err := o.l.clearHistory(); err != nil {
 		return err
 	}
 	a, err := createSegment(o.l.fs, o.l.dir, base, o.now)
@@ -208,13 +208,13 @@ func (o *opener) segments() ([]id.Offset, error) {
 	names, err := l.fs.ReadDir(l.dir)
 	for _, name := range names {
 		if base, next, ok := parseSwapName(name); ok && err == nil { // a compaction was interrupted
-			if err = l.settleSwap(filepath.Join(l.dir, name), base, next); err == nil {
+			if err = l.finishSwap(filepath.Join(l.dir, name), base, next); err == nil {
 				names, err = l.fs.ReadDir(l.dir)
 			}
 		}
 	}
 	if err == nil {
-		err = o.settleMarks(names)
+		err = o.recoverMarks(names)
 	}
 	if err != nil {
 		return nil, err
@@ -329,7 +329,7 @@ func (o *opener) openSealed(base, next id.Offset) error {
 			o.damaged(base, end)
 		}
 		err = a.writeIndexes(l.fs, l.dir)
-		if err != nil && spare(err) == nil { // half of them would mislead
+		if err != nil && ignoreDiskFull(err) == nil { // half of them would mislead
 			err = removeFiles(l.fs, l.dir, base, indexSuffix, timeIndexSuffix)
 		}
 		if err != nil {
@@ -414,7 +414,7 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 		}
 	}
 	before := o.scanned.clone()
-	from, next, err := l.durable(a.log, 0, size, a.base, add)
+	from, next, err := l.walkDurable(a.log, 0, size, a.base, add)
 	if errors.Is(err, record.ErrCorrupt) {
 		*a, o.scanned, since = newActive(a.base, a.log, o.now), before, 0
 		from, next, err = 0, a.base, nil
@@ -445,7 +445,7 @@ func badMarker(header record.Batch) error {
 
 // durable walks the headers of what is known to be on disk, from a position where offset next is expected, and says where the rest begins, which a crash may
 // have torn. Like that of older segments, its content is checked when it is read.
-func (l *Log) durable(f vfs.File, at, size int64, next id.Offset, add func(record.Batch)) (int64, id.Offset, error) {
+func (l *Log) walkDurable(f vfs.File, at, size int64, next id.Offset, add func(record.Batch)) (int64, id.Offset, error) {
 	if l.writer.cfg.DurableTo <= next {
 		return at, next, nil
 	}
@@ -494,7 +494,7 @@ func (o *opener) openNewest(base id.Offset) error {
 		return err
 	}
 	if l.holes.Load() {
-		if end, err = o.misplaced(&a, end); err != nil {
+		if end, err = o.checkDurableBoundary(&a, end); err != nil {
 			return err
 		}
 	}
@@ -517,7 +517,7 @@ func (o *opener) openNewest(base id.Offset) error {
 
 // misplaced looks for the batch by which the newest segment passes what is known to be durable, though it was known to end there: no checksum covers a batch's
 // offset, and in a log with holes nothing behind the last batch tells it.
-func (o *opener) misplaced(a *active, end scanEnd) (scanEnd, error) {
+func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
 	durable, next := o.l.writer.cfg.DurableTo, a.base
 	if durable <= a.base || durable >= end.next {
 		return end, nil
@@ -542,7 +542,7 @@ func (o *opener) misplaced(a *active, end scanEnd) (scanEnd, error) {
 func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
 	o.report.CutBytes, o.report.CutAt, o.report.CutCause = size-end.position, end.next, end.cause
 	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position })
-	if end.next < max(durable, o.cp.recovery) || goodBehind(a.log, size, end) {
+	if end.next < max(durable, o.cp.recovery) || validBatchFollows(a.log, size, end) {
 		o.report.Rot = true
 		name := segmentPath(o.l.dir, a.base, logSuffix) + fmt.Sprintf(".%d.damaged", end.position)
 		if err := copyTail(o.l.fs, name, a.log, end.position, size); err != nil {
@@ -553,7 +553,7 @@ func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) 
 }
 
 // goodBehind says whether a good, later batch follows the bad one.
-func goodBehind(f vfs.File, size int64, end scanEnd) bool {
+func validBatchFollows(f vfs.File, size int64, end scanEnd) bool {
 	var prefix [record.HeaderSize]byte
 	if n, _ := f.ReadAt(prefix[:], end.position); n < len(prefix) {
 		return false
@@ -583,7 +583,7 @@ func copyTail(fsys vfs.FS, name string, from vfs.File, pos, size int64) error {
 }
 
 // settleStart decides the log start. One above the log end is the rest of an interrupted TruncateFullyAndStartAt, which goes on.
-func (o *opener) settleStart() error {
+func (o *opener) resolveStart() error {
 	first := o.v.active.base
 	if len(o.v.sealed) > 0 {
 		first = o.v.sealed[0].base
@@ -610,13 +610,13 @@ func (o *opener) settleStart() error {
 }
 
 // settleCleaned: what a log has lost at its end is fetched anew, and is not compacted then.
-func (o *opener) settleCleaned() error {
+func (o *opener) clampCleaned() error {
 	l := o.l
 	if l.cleaned() <= o.v.end {
 		return nil
 	}
 	l.cleanedTo.Store(int64(o.v.end))
-	return spare(l.noteCompacted(o.v.end, l.DeletesFrom()))
+	return ignoreDiskFull(l.noteCompacted(o.v.end, l.DeletesFrom()))
 }
 
 // loadEpochs takes the file for what was not scanned, and the scan for the rest. Without a good file all headers are read.

@@ -43,9 +43,9 @@ func batchOf(b record.Batch) producerBatch {
 }
 
 // judge says whether a leader may append b: nil; or, with a batch, that it is there already; or the error.
-func (ps producers) judge(b record.Batch) (*producerBatch, error) {
+func (ps producers) validate(b record.Batch) (*producerBatch, error) {
 	p := ps[b.ProducerID()]
-	old, err := p.judgeSequence(b)
+	old, err := p.validateSequence(b)
 	switch {
 	case p == nil || old != nil || err != nil:
 		return old, err
@@ -60,7 +60,7 @@ func (ps producers) judge(b record.Batch) (*producerBatch, error) {
 }
 
 // judgeSequence looks at epoch and sequence. An unknown producer may begin with any sequence: its state may have expired (KIP-360).
-func (p *producer) judgeSequence(b record.Batch) (*producerBatch, error) {
+func (p *producer) validateSequence(b record.Batch) (*producerBatch, error) {
 	if p == nil || b.BaseSequence() < 0 {
 		return nil, p.fenced(b)
 	}

@@ -146,35 +146,35 @@ type segmentReader struct {
 	holes bool
 	loose bool // the segment may end before the next begins
 	// epochs go before what the batches say of theirs, which no checksum covers.
-	epochs []EpochStart
-	floor  func(rel int64) indexEntry
-	proven *proven
-	more   bool // the wanted batch is there, but was not to be returned
+	epochs   []EpochStart
+	floor    func(rel int64) indexEntry
+	verified *verifiedRanges
+	more     bool // the wanted batch is there, but was not to be returned
 }
 
 func (l *Log) reader(v *view, i int) *segmentReader {
 	r := &segmentReader{fs: l.fs, dir: l.dir, holes: l.holes.Load(), loose: l.loose.Load(), epochs: v.epochs}
 	if i < len(v.sealed) {
 		s := v.sealed[i]
-		r.base, r.next, r.log, r.size, r.proven = s.base, s.next, s.log, s.size, s.proven
+		r.base, r.next, r.log, r.size, r.verified = s.base, s.next, s.log, s.size, s.verified
 		r.floor = func(rel int64) indexEntry { return floorInFile(l.fs, l.dir, s, rel) }
 		return r
 	}
 	a := &v.active
-	r.base, r.next, r.log, r.size, r.proven = a.base, v.end, a.log, a.size, a.proven
+	r.base, r.next, r.log, r.size, r.verified = a.base, v.end, a.log, a.size, a.verified
 	r.floor = func(rel int64) indexEntry { return floorEntry(a.index, rel) }
 	return r
 }
 
 func (r *segmentReader) corrupt(pos int64, offset id.Offset, cause error) error {
-	if r.proven != nil {
-		r.proven.bad.Store(true)
+	if r.verified != nil {
+		r.verified.bad.Store(true)
 	}
 	return &CorruptError{Dir: r.dir, Segment: r.base, Position: pos, Offset: offset, Cause: cause}
 }
 
 // place is where a batch is, and the offset that it begins with.
-type place struct {
+type batchLocation struct {
 	pos, size int64
 	base      id.Offset
 	expected  id.Offset // below base if a hole is in front of it
@@ -182,7 +182,7 @@ type place struct {
 
 // locate finds the batch that holds offset, or the first after it. What the index says is only a hint: if it leads nowhere, or
 // past the offset, the segment is walked from its start.
-func (r *segmentReader) locate(offset id.Offset) (place, bool, error) {
+func (r *segmentReader) locate(offset id.Offset) (batchLocation, bool, error) {
 	reach := func(b record.Batch) bool { return b.LastOffset() >= offset }
 	near := r.floor(int64(offset - r.base))
 	at, found, err := r.walk(near, reach)
@@ -198,7 +198,7 @@ func (r *segmentReader) locate(offset id.Offset) (place, bool, error) {
 // walk finds the first batch from an entry of the index on that match likes. No checksum covers the offset of a batch. In a log without
 // holes its place among the others tells it: match sees that one, and a batch that claims another is damaged. With holes, one that claims a place before
 // the last one is.
-func (r *segmentReader) walk(from indexEntry, match func(record.Batch) bool) (at place, found bool, err error) {
+func (r *segmentReader) walk(from indexEntry, match func(record.Batch) bool) (at batchLocation, found bool, err error) {
 	next, first, claimed, back := r.base, from.position > 0, id.Offset(0), false
 	at.pos, at.size, found, err = seek(r.log, int64(from.position), r.size, func(b record.Batch) bool {
 		if first {
@@ -245,9 +245,9 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 	} else {
 		buf = make([]byte, want)
 	}
-	r.proven.toCheck(r.log)
+	r.verified.beforeCheck(r.log)
 	n, err := r.log.ReadAt(buf, at.pos)
-	if err = whole(n, want, err); errors.Is(err, record.ErrCorrupt) {
+	if err = checkFullRead(n, want, err); errors.Is(err, record.ErrCorrupt) {
 		return nil, r.corrupt(at.pos, f.Offset, err)
 	} else if err != nil {
 		return nil, err
@@ -257,7 +257,7 @@ func (r *segmentReader) read(f Fetch, limit id.Offset) ([]byte, error) {
 		return nil, r.corrupt(at.pos, f.Offset, err)
 	}
 	r.more = n == 0
-	r.proven.checked(at.pos, at.pos+int64(n))
+	r.verified.checked(at.pos, at.pos+int64(n))
 	return buf[:n], nil
 }
 
@@ -276,20 +276,20 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 			err = follows(b, next, r.holes)
 		}
 		if err == nil && b.BaseOffset() > next {
-			err = movedUp(b, next, headerAt(r.log, pos+int64(n+len(b)), r.size, rest))
+			err = checkShifted(b, next, headerAt(r.log, pos+int64(n+len(b)), r.size, rest))
 		}
 		if err != nil {
 			return n, err
 		}
 		if b.LastOffset() >= r.next {
-			return n, behind(b, r.next)
+			return n, overlapsNext(b, r.next)
 		}
 		if b.LastOffset() >= limit {
 			return n, nil
 		}
 		if e := epochAt(r.epochs, b.BaseOffset()); e >= 0 && e != b.LeaderEpoch() {
 			b.Assign(b.BaseOffset(), e)
-			r.proven = nil // the file says something else
+			r.verified = nil // the file says something else
 		}
 		next = b.LastOffset() + 1
 		n += len(b)
@@ -298,7 +298,7 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 }
 
 // behind refuses a batch that reaches the next segment: no checksum covers its offset, and in a log with holes nothing else tells.
-func behind(b record.Batch, next id.Offset) error {
+func overlapsNext(b record.Batch, next id.Offset) error {
 	return fmt.Errorf("%w: offsets %d to %d, and the next segment begins at %d", record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), next)
 }
 

@@ -45,10 +45,10 @@ type segment struct {
 	log  vfs.File
 	size int64
 	maxTimestamp
-	firstTS int64     // largest timestamp of the first batch, or NoTimestamp
-	proven  *proven   // nil: nothing is
-	aborted int       // transactions in its .txnindex file
-	kept    []aborted // these, for a file that a full disk did not take
+	firstTS  int64           // largest timestamp of the first batch, or NoTimestamp
+	verified *verifiedRanges // nil: nothing is
+	aborted  int             // transactions in its .txnindex file
+	kept     []aborted       // these, for a file that a full disk did not take
 }
 
 // maxTimestamp is the largest timestamp of a segment and the last offset of the first batch that has it.
@@ -71,9 +71,9 @@ type active struct {
 	// tail is the last batch that was added, or that learnTail has read. It is the log's if it ends where the log does.
 	tail Tail
 	maxTimestamp
-	firstTS int64 // largest timestamp of the first batch, for the roll by age; NoTimestamp before the first
-	created int64 // milliseconds, for the roll by age without timestamps
-	proven  *proven
+	firstTS  int64 // largest timestamp of the first batch, for the roll by age; NoTimestamp before the first
+	created  int64 // milliseconds, for the roll by age without timestamps
+	verified *verifiedRanges
 }
 
 // newActive describes an empty segment.
@@ -102,7 +102,7 @@ func createSegment(fsys vfs.FS, dir string, base id.Offset, now int64) (active, 
 		return active{}, err
 	}
 	a := newActive(base, f, now)
-	a.proven = &proven{}
+	a.verified = &verifiedRanges{}
 	return a, nil
 }
 
@@ -137,7 +137,7 @@ func (a *active) add(b record.Batch, bytesSince, interval int64) int64 {
 
 // seal turns the active segment's state into a sealed one that ends where next begins.
 func (a *active) seal(next id.Offset) *segment {
-	return &segment{base: a.base, next: next, log: a.log, size: a.size, maxTimestamp: a.maxTimestamp, firstTS: a.firstTS, proven: a.proven, aborted: len(a.aborted)}
+	return &segment{base: a.base, next: next, log: a.log, size: a.size, maxTimestamp: a.maxTimestamp, firstTS: a.firstTS, verified: a.verified, aborted: len(a.aborted)}
 }
 
 // writeIndexes replaces both index files. The checkpoint may say that the old ones are good, and a crash must leave them so.
@@ -179,7 +179,7 @@ func scan(f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b re
 				buf = make([]byte, want)
 			}
 			n, err := f.ReadAt(buf[:want], end.position)
-			if err = whole(n, want, err); errors.Is(err, record.ErrCorrupt) {
+			if err = checkFullRead(n, want, err); errors.Is(err, record.ErrCorrupt) {
 				end.cause = err
 				return end, nil
 			} else if err != nil {
@@ -196,7 +196,7 @@ func scan(f vfs.File, from, size int64, next id.Offset, holes bool, fn func(b re
 			err = follows(b, end.next, holes)
 		}
 		if err == nil && b.BaseOffset() > end.next {
-			err = movedUp(b, end.next, headerAt(f, end.position+int64(len(b)), size, rest))
+			err = checkShifted(b, end.next, headerAt(f, end.position+int64(len(b)), size, rest))
 		}
 		if err != nil {
 			end.cause = err
@@ -221,7 +221,7 @@ func follows(b record.Batch, next id.Offset, holes bool) error {
 }
 
 // movedUp refuses a batch behind a hole that reaches the following one, and would fit before that: the hole is a changed offset.
-func movedUp(b record.Batch, next id.Offset, following record.Batch) error {
+func checkShifted(b record.Batch, next id.Offset, following record.Batch) error {
 	if following == nil || following.BaseOffset() > b.LastOffset() || following.BaseOffset() <= next+id.Offset(b.LastOffsetDelta()) {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 const startSuffix = ".start.tmp"
 
 // makeRoom removes the oldest n segments, and lets the log start at an offset behind them, durably and without a write. It returns the view that counts then.
-func (l *Log) makeRoom(v *view, n int, start id.Offset) (*view, error) {
+func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 	gone := v.sealed[:n]
 	next, err := l.markStart(v, n, start)
 	if errors.Is(err, syscall.ENOSPC) && l.Failed() == nil { // not even a name: indexes can be made again
@@ -69,7 +69,7 @@ func (l *Log) tidyMarks(start id.Offset) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(spare(f.Truncate(0)), f.Close())
+	return errors.Join(ignoreDiskFull(f.Truncate(0)), f.Close())
 }
 
 // removeMarks is called when a checkpoint is durable. It may say a lower start, so they go durably.
@@ -100,7 +100,7 @@ func markedStart(names []string) (start id.Offset, marks []id.Offset) {
 }
 
 // settleMarks takes the log start from a mark, and ends what a crash interrupted.
-func (o *opener) settleMarks(names []string) error {
+func (o *opener) recoverMarks(names []string) error {
 	l := o.l
 	start, marks := markedStart(names)
 	if len(marks) == 0 {

@@ -25,7 +25,7 @@ func (s *Stretch) Close() {
 }
 
 // mostStretches bounds them for all logs, since clients who do not read keep theirs. Beyond it Read serves.
-const mostStretches = 64
+const maxStretches = 64
 
 var stretches atomic.Int32
 
@@ -44,7 +44,7 @@ const readAhead = 4 << 20
 
 // proven is what of a segment's file this process knows to be good: it wrote it, or has checked it. That holds while nobody else writes there, and while it
 // is in memory: a disk may return something else.
-type proven struct {
+type verifiedRanges struct {
 	from     atomic.Int64 // to the end it is our own
 	to       atomic.Int64 // from the start it was read and checked
 	bad      atomic.Bool  // it has changed since: nothing is sent from the file any more
@@ -52,27 +52,27 @@ type proven struct {
 }
 
 // provenFrom is for a file of that size that is still to be checked. What is appended to it is our own.
-func provenFrom(size int64) *proven {
-	p := &proven{}
+func verifiedFrom(size int64) *verifiedRanges {
+	p := &verifiedRanges{}
 	p.from.Store(size)
 	return p
 }
 
-func (p *proven) wrote(f vfs.File) {
+func (p *verifiedRanges) wrote(f vfs.File) {
 	if p != nil {
 		p.modified.Store(vfs.Modified(f))
 	}
 }
 
 // toCheck is called before a part of the file is read to be checked.
-func (p *proven) toCheck(f vfs.File) {
+func (p *verifiedRanges) beforeCheck(f vfs.File) {
 	if p != nil && p.modified.Load() == 0 {
 		p.modified.CompareAndSwap(0, vfs.Modified(f))
 	}
 }
 
 // inMemory says whether a part of the file, and what the system would read with it, has stayed in memory. If not, all is to be checked again.
-func (p *proven) inMemory(fd int, from, to, size int64) bool {
+func (p *verifiedRanges) inMemory(fd int, from, to, size int64) bool {
 	if platform.InMemory(fd, from, min(to+readAhead, size)) {
 		return true
 	}
@@ -82,7 +82,7 @@ func (p *proven) inMemory(fd int, from, to, size int64) bool {
 }
 
 // checked notes that bytes were read and good.
-func (p *proven) checked(from, to int64) {
+func (p *verifiedRanges) checked(from, to int64) {
 	if p == nil {
 		return
 	}
@@ -90,7 +90,7 @@ func (p *proven) checked(from, to int64) {
 	}
 }
 
-func (p *proven) holds(from, to int64) bool {
+func (p *verifiedRanges) holds(from, to int64) bool {
 	return p != nil && !p.bad.Load() && (from >= p.from.Load() || to <= p.to.Load() || p.to.Load() >= p.from.Load())
 }
 
@@ -118,10 +118,10 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		to = int64(floorEntry(v.active.index, int64(limit-1-r.base)).position) // what is before it ends below the limit
 	}
 	at, found, err := r.locate(f.Offset)
-	if to = min(to, at.pos+int64(f.MaxBytes)); err != nil || !found || to-at.pos < max(at.size, minStretch) || !r.proven.holds(at.pos, to) || vfs.Modified(r.log) != r.proven.modified.Load() {
+	if to = min(to, at.pos+int64(f.MaxBytes)); err != nil || !found || to-at.pos < max(at.size, minStretch) || !r.verified.holds(at.pos, to) || vfs.Modified(r.log) != r.verified.modified.Load() {
 		return nil
 	}
-	if stretches.Add(1) > mostStretches {
+	if stretches.Add(1) > maxStretches {
 		stretches.Add(-1)
 		return nil
 	}
@@ -130,7 +130,7 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		stretches.Add(-1)
 		return nil
 	}
-	if !r.proven.inMemory(s.FD, at.pos, to, r.size) || l.view.Load().gen != v.gen { // what is there may be other records meanwhile
+	if !r.verified.inMemory(s.FD, at.pos, to, r.size) || l.view.Load().gen != v.gen { // what is there may be other records meanwhile
 		s.Close()
 		return nil
 	}

@@ -27,7 +27,7 @@ func (l *Log) AppendMarker(m Marker, epoch id.LeaderEpoch, now int64) (Appended,
 // judgeAfterAbort looks again at a batch that seems to be there already, or to be out of order. Who aborts a transaction counts on from what he knows to
 // be written, and librdkafka takes for not written what a leader could not answer any more before it was replaced. So the next transaction may begin with
 // sequences of the aborted one. Taken for a repeat, its records would be acknowledged and be nowhere.
-func (l *Log) judgeAfterAbort(v *view, b record.Batch, old *producerBatch, wrong error) (*producerBatch, error) {
+func (l *Log) validateAfterAbort(v *view, b record.Batch, old *producerBatch, wrong error) (*producerBatch, error) {
 	p := l.writer.producers[b.ProducerID()]
 	if !b.IsTransactional() || b.ProducerEpoch() != p.epoch {
 		return old, wrong
@@ -123,7 +123,7 @@ type unstable struct {
 }
 
 // mostEnded bounds unstable.ended where nobody asks for the last stable offset.
-const mostEnded = 1024
+const maxEnded = 1024
 
 // note takes what producers.update says of a batch, and returns the transaction if that was aborted.
 func (u *unstable) note(b record.Batch, began, ended *openTransaction) *aborted {
@@ -169,7 +169,7 @@ func (u *unstable) addEnded(e endedTransaction) {
 	for n := len(u.ended); n > 0 && u.ended[n-1].first >= e.first; n-- {
 		u.ended = u.ended[:n-1]
 	}
-	if u.ended = append(u.ended, e); len(u.ended) > mostEnded { // two neighbours become one: the offset rises later, and does not fall
+	if u.ended = append(u.ended, e); len(u.ended) > maxEnded { // two neighbours become one: the offset rises later, and does not fall
 		half := u.ended[:0]
 		for i := 0; i+1 < len(u.ended); i += 2 {
 			half = append(half, endedTransaction{u.ended[i].first, u.ended[i+1].marker})
@@ -199,7 +199,7 @@ func (u *unstable) first(hw id.Offset) id.Offset {
 }
 
 // restored is what is known of transactions as of an offset, before the log is read from there on.
-func restored(ps producers, ended []endedTransaction) *unstable {
+func restoreUnstable(ps producers, ended []endedTransaction) *unstable {
 	u := &unstable{ended: ended}
 	for p := range maps.Values(ps) {
 		if p.open != nil {

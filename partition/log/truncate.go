@@ -228,7 +228,7 @@ func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id
 		return 0, nil, err
 	}
 	l.writer.transactional = l.writer.transactional || s.transactional
-	u := restored(s.producers, s.ended)
+	u := restoreUnstable(s.producers, s.ended)
 	if len(u.open) > 0 && from < min(v.end, l.DeletesFrom()) { // their markers may be gone: only the records tell what is open
 		s.producers, u, from = producers{}, &unstable{}, 0
 	}
@@ -313,7 +313,7 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	c := checkpoint{start: offset, recovery: min(l.writer.recoveryPoint, v.start, offset)}
 	err := l.writeCheckpoint(c)
 	if errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // what goes makes room
-		if v, err = l.makeRoom(v, len(v.sealed), max(v.start, v.active.base)); err == nil {
+		if v, err = l.freeSpace(v, len(v.sealed), max(v.start, v.active.base)); err == nil {
 			err = l.writeCheckpoint(c)
 		}
 	}
@@ -326,7 +326,7 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	if err := v.removeFrom(0, l.removeSegment); err != nil {
 		return err
 	}
-	if err := l.forget(); err != nil {
+	if err := l.clearHistory(); err != nil {
 		return err
 	}
 	a, err := createSegment(l.fs, l.dir, offset, now)
@@ -356,7 +356,7 @@ func (l *Log) lowerDeletesFrom(to id.Offset) error {
 
 // forget removes, durably, what is known of records that are gone: a log that starts anew must not take a new batch for a duplicate
 // of an old one, nor a new leader's epoch for stale.
-func (l *Log) forget() error {
+func (l *Log) clearHistory() error {
 	offsets, err := offsetsOf(l.fs, l.dir, producersSuffix)
 	if err != nil {
 		return err
@@ -405,10 +405,10 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	c := checkpoint{start: offset, recovery: l.writer.recoveryPoint}
 	err = l.writeCheckpoint(c)
 	if errors.Is(err, syscall.ENOSPC) && n > 0 {
-		if v, err = l.makeRoom(v, n, offset); err != nil {
+		if v, err = l.freeSpace(v, n, offset); err != nil {
 			return err
 		}
-		return errors.Join(l.pruneProducers(v), spare(l.writeCheckpoint(c)))
+		return errors.Join(l.pruneProducers(v), ignoreDiskFull(l.writeCheckpoint(c)))
 	}
 	if err != nil {
 		return err

@@ -256,7 +256,7 @@ func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 		if good[i] && slices.Equal(list, files[i]) {
 			continue
 		}
-		if err := writeAborted(l.fs, l.dir, s.base, list); spare(err) != nil {
+		if err := writeAborted(l.fs, l.dir, s.base, list); ignoreDiskFull(err) != nil {
 			return err
 		} else if err != nil {
 			s.kept = list
@@ -288,7 +288,7 @@ func (l *Log) MendAborted(rest func() error) (mended int, err error) {
 		})
 		wrote := false
 		if err == nil {
-			wrote, err = l.mendAborted(s, found)
+			wrote, err = l.repairTxnIndex(s, found)
 		}
 		if wrote {
 			mended++
@@ -301,7 +301,7 @@ func (l *Log) MendAborted(rest func() error) (mended int, err error) {
 }
 
 // mendAborted has a sealed segment list what was found in it, if its file lacks any of that.
-func (l *Log) mendAborted(s *segment, found []aborted) (wrote bool, err error) {
+func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	v, err := l.writable()
