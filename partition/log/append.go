@@ -10,21 +10,23 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Appended tells where batches went.
+// Appended is the result of an append.
 type Appended struct {
 	// Base and Last are the first and last offset. An append of nothing has Last = Base-1.
 	Base, Last id.Offset
-	// Duplicate says that nothing was written: the offsets are those of the first time (KIP-98).
+	// Duplicate marks a retry: nothing was written, and the offsets are the original's (KIP-98).
 	Duplicate bool
 	// Timestamp is the largest timestamp in milliseconds, or record.NoTimestamp.
 	Timestamp int64
 }
 
-// AppendAsLeader numbers batches from the log end on, stamps them with the leader epoch, and writes them, in place: the bytes are
-// changed. They must come from record.PrepareProduce, or be as good: magic 2, whole, CRC right, offsets without holes. All of them
-// go or none. now is in milliseconds of the clock that ExpireProducers is called by.
-// Nothing is durable before Sync. Errors: ErrOutOfOrderSequence, ErrProducerFenced, ErrStaleEpoch, ErrClosed,
-// ErrFailed, record's, and the disk's, after which the log is as it was (or has failed).
+// AppendAsLeader assigns offsets and the leader epoch to batches, modifying them in place, and
+// appends all of them or none. They must be as record.PrepareProduce returns them: magic 2,
+// complete, with a valid CRC and consecutive offsets. now is in milliseconds, on the clock used for
+// ExpireProducers. Nothing is durable before Sync.
+//
+// Errors: ErrOutOfOrderSequence, ErrProducerFenced, ErrStaleEpoch, ErrClosed, ErrFailed, record
+// errors and I/O errors. After an error the log is unchanged or has failed.
 func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (Appended, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -70,9 +72,11 @@ func (l *Log) AppendAsLeader(batches []byte, epoch id.LeaderEpoch, now int64) (A
 	return out, l.write(v, batches, now, true)
 }
 
-// AppendAsFollower writes batches as the leader numbered them, after checking each: CRC, and that it continues the log, with a hole where the
-// leader's has one. Batches before a bad one are kept. Errors: ErrNotContiguous (or ErrStaleEpoch: the epochs fall) ask for truncation; record.ErrCorrupt for
-// another fetch; ErrClosed, ErrFailed; the disk's.
+// AppendAsFollower appends batches at the offsets that the leader assigned, checking each one's CRC
+// and order. Compaction holes are allowed. Batches before an invalid one are kept.
+//
+// After ErrNotContiguous or ErrStaleEpoch the caller should truncate, and after record.ErrCorrupt
+// fetch again. Other errors are ErrClosed, ErrFailed and I/O errors.
 func (l *Log) AppendAsFollower(batches []byte, now int64) (Appended, error) {
 	return l.appendNumbered(batches, now, false)
 }
@@ -125,11 +129,13 @@ type run struct {
 	firstLast id.Offset // its last offset
 	timestamp int64
 	holes     bool // offsets are missing before or within
-	// epochsFrom is behind the last batch whose leader epoch may have begun in the hole before it; 0: there is none.
+	// epochsFrom is the end offset of the last batch whose leader epoch may have begun in the
+	// preceding hole, or 0.
 	epochsFrom id.Offset
 }
 
-// goodRun takes checked batches off the front, as many as one segment takes. The first always counts: it may cause a roll.
+// validRun returns the longest valid prefix of batches that fits in one segment. A valid first
+// batch is always included, and may cause a roll.
 func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 	r.timestamp = record.NoTimestamp
 	next, epoch, size := v.end, epochAt(v.epochs, v.end-1), v.active.size
@@ -172,8 +178,9 @@ func (l *Log) validRun(v *view, batches []byte) (r run, bad error) {
 	return r, bad
 }
 
-// write appends batches to the active segment and publishes the new view. Nobody sees a half-written batch: readers stop at the
-// published size, and a failed write is cut off. wanted: they are kept in memory for readers.
+// write appends batches to the active segment and publishes the new view. A partial write is never
+// visible: readers stop at the published size, and a failed write is truncated. If wanted is set,
+// the batches are also cached for readers.
 func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 	next := *v
 	a := &next.active
@@ -204,7 +211,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 			return l.fail("append", err) // both callers checked: a broken invariant
 		}
 		if n := len(epochs); n == 0 || epochs[n-1].Epoch != b.LeaderEpoch() {
-			epochs = cutEpochs(epochs, next.end) // one without records goes, also if this batch lies behind a hole
+			epochs = cutEpochs(epochs, next.end) // drop an epoch without records, even across a hole
 			if epochs, err = addEpoch(epochs, EpochStart{b.LeaderEpoch(), b.BaseOffset()}); err != nil {
 				return l.fail("append", err)
 			}
@@ -219,7 +226,7 @@ func (l *Log) write(v *view, batches []byte, now int64, wanted bool) error {
 	return nil
 }
 
-// LastOffset is that of the last of several good batches.
+// LastOffset returns the last offset in a sequence of valid batches.
 func LastOffset(batches []byte) (last id.Offset) {
 	for len(batches) > 0 {
 		b, rest, err := record.Next(batches)
@@ -231,7 +238,8 @@ func LastOffset(batches []byte) (last id.Offset) {
 	return last
 }
 
-// skipTo lets the empty newest segment begin at a later offset: behind a hole that is larger than a segment can span.
+// skipTo replaces the empty active segment with one at base, to cross a hole that is larger than a
+// segment's relative offsets can span.
 func (l *Log) skipTo(v *view, base id.Offset, now int64) (*view, error) {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
@@ -288,7 +296,7 @@ func (l *Log) mustRoll(v *view, b record.Batch, size int64, last id.Offset, now 
 	return a.size+size > l.writer.cfg.SegmentBytes || age > l.writer.cfg.SegmentMs-l.jitter(a.base)
 }
 
-// jitter is the segment's part of JitterMs: another for each log and segment, the same whenever it is asked for.
+// jitter returns a segment's roll jitter in milliseconds, a stable hash of directory and base.
 func (l *Log) jitter(base id.Offset) int64 {
 	most := min(l.writer.cfg.JitterMs, l.writer.cfg.SegmentMs)
 	if most <= 0 {
@@ -311,7 +319,8 @@ func (l *Log) Roll(now int64) error {
 	return err
 }
 
-// RollOlder does it if the newest segment began with a batch of a timestamp before that, and Config.Small allows it.
+// RollOlder rolls the active segment if its first batch is older than the timestamp before and
+// Config.Small allows it.
 func (l *Log) RollOlder(before, now int64) error {
 	if a := l.view.Load().active; a.size == 0 || a.firstTS < 0 || a.firstTS >= before {
 		return nil
@@ -326,7 +335,8 @@ func (l *Log) RollOlder(before, now int64) error {
 	return err
 }
 
-// begin makes the next segment, or leaves nothing of it: the log may go on in the one before, and Open would cut that where a newer one begins.
+// beginSegment creates the next segment. On failure it removes the partial one: appends may
+// continue in the current segment, which Open would truncate at the newer one's base.
 func (l *Log) beginSegment(base id.Offset, now int64) (active, error) {
 	a, err := createSegment(l.fs, l.dir, base, now)
 	if err == nil {
@@ -342,8 +352,9 @@ func (l *Log) beginSegment(base id.Offset, now int64) (active, error) {
 	return a, err
 }
 
-// roll makes the active segment durable with its indexes and the producer state, and begins a new one. The order is what
-// recovery relies on: everything before the newest segment is durable before the newest has a name. An error may come when that is done.
+// roll persists the active segment, its indexes and the producer state, then starts a new segment.
+// Recovery relies on this order: older segments are durable before the newest exists. It may return
+// an error after the roll has taken effect.
 func (l *Log) roll(v *view, now int64) (*view, error) {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()

@@ -17,7 +17,7 @@ const (
 	metadataFile   = "partition.metadata"
 )
 
-// checkpoint is what must be known beside the segments.
+// checkpoint is the content of barnabas.checkpoint.
 type checkpoint struct {
 	start    id.Offset // log start
 	recovery id.Offset // segments that end at or below it are durable, with their indexes
@@ -26,7 +26,7 @@ type checkpoint struct {
 	clean      bool
 	activeBase id.Offset
 	activeSize int64
-	// epochs is the checksum of the file of epochs, which has none itself; 0: it was written or cut since.
+	// epochs is the checksum of the epoch file, which has none of its own, or 0 if unknown.
 	epochs uint32
 }
 
@@ -47,7 +47,7 @@ func (l *Log) writeCheckpoint(c checkpoint) error {
 	return l.removeMarks()
 }
 
-// readCheckpoint returns ok false if there is none, or none that can be trusted.
+// readCheckpoint returns ok == false if the file is missing or corrupt.
 func readCheckpoint(fsys vfs.FS, dir string) (c checkpoint, ok bool, err error) {
 	data, err := vfs.ReadFile(fsys, filepath.Join(dir, checkpointFile))
 	if errors.Is(err, vfs.ErrNotExist) {
@@ -92,7 +92,7 @@ func ReadMetadata(fsys vfs.FS, dir string) (topic id.TopicID, err error) {
 	return topic, fmt.Errorf("%s: %w", filepath.Join(dir, metadataFile), ErrNoTopicID)
 }
 
-// IsNew says that a directory holds no log, or one that never had a record.
+// IsNew reports whether a directory holds no log, or one that never had a record.
 func IsNew(fsys vfs.FS, dir string) (bool, error) {
 	names, err := fsys.ReadDir(dir)
 	if errors.Is(err, vfs.ErrNotExist) {

@@ -14,20 +14,23 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A broker that stops writes down how each of its logs is: all in one file, barnabas.closed, beside the logs' directories. With it a log opens
-// without a look into its files.
+// On shutdown a broker writes a description of each log to one file, barnabas.closed, next to the
+// partition directories. With it, a log opens without reading its segments.
 //
-// What the file says of a log counts as long as no name in the log's directory has changed, which the directory's time tells: all that changes a log
-// otherwise than by appending makes a new file there first, such as barnabas.checkpoint. What was appended since, before a kill, is read. So the file
-// may be lost, damaged, or older than what another build did to a log: then Open finds out by itself.
+// A description is valid while the modification time of the log's directory is unchanged: every
+// change other than an append first creates a file there, such as barnabas.checkpoint. Batches
+// appended since are scanned. If the file is missing, corrupt or stale, the caller falls back to
+// Open.
 const (
 	closedFile  = "barnabas.closed"
 	closedMagic = 0x42434c31 // "BCL1"
-	// The file ends with a list of names and places, and this: where the list begins 8, its CRC-32C 4, magic 4. Big-endian.
+	// The file ends with an index of descriptions and a big-endian footer: the index's position (8
+	// bytes), its CRC-32C (4) and the magic (4).
 	closedEnd = 16
 )
 
-// Closing closes the logs of one directory. Its methods may be called by many goroutines.
+// Closing closes the logs of one log directory and writes barnabas.closed. It is safe for
+// concurrent use.
 type Closing struct {
 	fs   vfs.FS
 	path string
@@ -37,10 +40,10 @@ type Closing struct {
 	out  *bufio.Writer
 	size int64
 	list map[string]closedEntry
-	err  error // the file cannot be written
+	err  error // first write error
 }
 
-// closedPlace is where the file has what it says of a log.
+// closedEntry locates a log's description in the file.
 type closedEntry struct {
 	at, size int64
 	sum      uint32
@@ -61,7 +64,7 @@ func CloseAll(fsys vfs.FS, root string) *Closing {
 	return c
 }
 
-// Close is the log's Close, and leaves it to End that the next Open needs no scan.
+// Close syncs and closes l and records its description, which End makes durable.
 func (c *Closing) Close(l *Log) error {
 	return l.close(func(v *view) error {
 		if _, err := l.syncLocked(); err != nil {
@@ -86,7 +89,7 @@ func (c *Closing) add(name string, said []byte) {
 	_, c.err = c.out.Write(said)
 }
 
-// End makes the file durable. After an error the next Open of each log is one as after a kill.
+// End makes the file durable. If it fails, the logs are next opened as after a crash.
 func (c *Closing) End() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,13 +120,14 @@ func (c *Closing) End() error {
 	return c.fs.SyncDir(filepath.Dir(c.path))
 }
 
-// Closed is what the logs of one directory were when they were closed.
+// Closed is an open barnabas.closed file. A nil Closed describes no logs.
 type Closed struct {
 	file vfs.File
 	list map[string]closedEntry
 }
 
-// ReadClosed reads what End wrote; nil if there is nothing that can be read. Close it.
+// ReadClosed opens the file that End wrote, or returns nil if it is missing or unreadable. The
+// caller must close the result.
 func ReadClosed(fsys vfs.FS, root string) *Closed {
 	f, err := fsys.Open(filepath.Join(root, closedFile))
 	if err != nil {
@@ -160,14 +164,15 @@ func readClosedList(f vfs.File) (list map[string]closedEntry) {
 	return list
 }
 
-// Close lets go of the file.
+// Close closes the file.
 func (c *Closed) Close() {
 	if c != nil {
 		_ = c.file.Close() // it was only read
 	}
 }
 
-// Open opens a log as Open does, if it is known and was only appended to since it was closed; else it returns nil. What was appended is durable after a Sync.
+// Open opens a log from its description. It returns nil if there is none, or if the log has changed
+// other than by appends. Such appends are durable only after a Sync.
 func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
 	said := c.lookup(dir)
 	if said == nil {
@@ -185,7 +190,7 @@ func (c *Closed) Open(fsys vfs.FS, dir string, cfg Config, now int64) *Log {
 	return l
 }
 
-// said is the description of a log; nil if there is none.
+// lookup returns the encoded description of a log, or nil.
 func (c *Closed) lookup(dir string) []byte {
 	if c == nil {
 		return nil
@@ -217,16 +222,17 @@ func endWhenClosed(fsys vfs.FS, dir string) id.Offset {
 	return d.view.end
 }
 
-// maxDescription is more than that of a log whose newest segment has an index entry for each byte that it can have.
+// maxDescription bounds the size in bytes of a description, whose bulk is the active segment's
+// index.
 const maxDescription = 1 << 30
 
-// describe says all that Open finds out about a log; nil if it cannot be said.
+// describe encodes the state that Open would recover. It returns nil if the log needs a full Open.
 func (l *Log) describe(v *view) ([]byte, error) {
 	if slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.kept != nil }) {
-		return nil, nil // a full disk kept a list of aborted transactions from its file
+		return nil, nil // a .txnindex file is unwritten because the disk was full
 	}
 	if len(l.writer.marks) > 0 {
-		return nil, nil // only Open finds them, or removes them if it is an earlier build's
+		return nil, nil // only Open handles start marks (earlier builds remove them)
 	}
 	d := description{topic: l.writer.cfg.TopicID, view: *v, since: l.writer.bytesSince, gaps: l.gaps(), cleaned: l.cleaned(),
 		deletesFrom: l.DeletesFrom(), replacedBy: l.ReplacedBy(), txnIndexed: l.writer.txnIndexed}
@@ -240,7 +246,7 @@ func (l *Log) describe(v *view) ([]byte, error) {
 	return c.b, nil
 }
 
-// changed says when a name in the directory, and when a segment was changed last; 0: the file system does not say it exactly.
+// stamps returns the stamps of the log's directory and of the segment at base.
 func (l *Log) stamps(base id.Offset) (names, newest stamp, err error) {
 	dir, err := l.fs.Stat(l.dir)
 	if err != nil {
@@ -250,11 +256,11 @@ func (l *Log) stamps(base id.Offset) (names, newest stamp, err error) {
 	return stampOf(dir), stampOf(log), err
 }
 
-// stamp tells one state of a file from another.
+// stamp identifies a version of a file. It is zero if modification times are too coarse.
 type stamp struct{ size, time int64 }
 
 func stampOf(i vfs.Info) stamp {
-	if i.ModTime.Nanosecond() == 0 { // whole seconds: what came soon after may have the same
+	if i.ModTime.Nanosecond() == 0 { // whole seconds could hide a later change
 		return stamp{}
 	}
 	if i.IsDir {
@@ -263,7 +269,8 @@ func stampOf(i vfs.Info) stamp {
 	return stamp{i.Size, i.ModTime.UnixNano()}
 }
 
-// resume makes the log what a description says; false if it is not that any more, or not what the caller knows of it.
+// resume restores the log from a description. It returns false if that contradicts the files or the
+// Config.
 func (l *Log) resume(said []byte, now int64) bool {
 	var d description
 	c := coder{b: said, reads: true}
@@ -314,7 +321,8 @@ func (l *Log) resume(said []byte, now int64) bool {
 	return true
 }
 
-// catchUp takes note of what was appended to a log since its description was written; false if its newest segment does not go on from there, or not to its end.
+// catchUp applies the batches appended since the description was written. It returns false unless
+// they continue the described log and are valid to the end of the file.
 func (l *Log) catchUp(v *view, size, now int64) bool {
 	a := &v.active
 	var err error
@@ -352,7 +360,7 @@ func (l *Log) catchUp(v *view, size, now int64) bool {
 // description is a log as it was when it was closed.
 type description struct {
 	topic id.TopicID
-	// names and newest are when a name in the directory, and the newest segment were changed last.
+	// names is the stamp of the directory, newest that of the active segment.
 	names, newest stamp
 	view          view
 	since         int64 // bytes since the last index entry
@@ -369,8 +377,8 @@ type gaps int
 
 const (
 	none     gaps = iota
-	anywhere      // what earlier builds say of each log with holes
-	within        // a segment, never between two
+	anywhere      // also between segments; earlier builds write this for any log with holes
+	within        // only inside segments
 )
 
 func (l *Log) gaps() gaps {
@@ -383,11 +391,11 @@ func (l *Log) gaps() gaps {
 	return none
 }
 
-// coder reads or writes numbers, by the same calls in the same order.
+// coder encodes or decodes varints, so that one function defines both directions of a format.
 type coder struct {
 	b     []byte // what was written, or is still to be read
 	reads bool
-	bad   bool // what is read is none of ours
+	bad   bool // the input is malformed
 }
 
 func (c *coder) description(d *description) {
@@ -434,7 +442,7 @@ func (c *coder) description(d *description) {
 	optional(c, &a.tail.Sum)
 }
 
-// later is a number that earlier builds do not write.
+// optional codes a trailing number that earlier builds do not write.
 func optional[T ~int64 | ~uint32](c *coder, n *T) {
 	if !c.reads || len(c.b) > 0 {
 		number(c, n)
@@ -497,7 +505,7 @@ func (c *coder) bool(b *bool) {
 	*b = n != 0
 }
 
-// bytes are of a length that both sides know.
+// bytes codes a fixed-length byte string.
 func (c *coder) bytes(b []byte) {
 	switch {
 	case !c.reads:
@@ -524,7 +532,7 @@ func (c *coder) length(b *[]byte) {
 	}
 }
 
-// several are items of which each takes a byte at least.
+// repeated codes a length-prefixed list. Each item must take at least one byte.
 func repeated[T any](c *coder, list *[]T, each func(*T)) {
 	n := len(*list)
 	if number(c, &n); c.reads {

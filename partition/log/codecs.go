@@ -10,17 +10,18 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A batch of a hundred kilobytes may unpack to a hundred megabytes, and a few dozen clients may ask for it at once. So what is unpacked
-// takes turns: as many at a time as there are processors to do it, each up to ordinary bytes, and of the larger ones a single one.
+// maxPooledUnpack is the largest decompressed size, in bytes, that is handled concurrently. A 100
+// KB batch may expand to 100 MB and dozens of clients may request it at once, so larger batches are
+// decompressed one at a time.
 const maxPooledUnpack = 16 << 20
 
-// Unpacking is who takes turns with whom.
+// Unpacking is a pool of codecs that limits concurrent decompression by the number of CPUs.
 type Unpacking struct {
 	turns chan struct{}
 	lent  sync.Pool
 }
 
-// ToAppend and ToRead do not wait for each other: a producer is not to stand still because many old clients read.
+// ToAppend and ToRead are separate so that down-conversion for old clients cannot stall producers.
 var (
 	ToAppend, ToRead = newUnpacking(), newUnpacking()
 	large            sync.Mutex
@@ -28,7 +29,7 @@ var (
 
 type loan struct {
 	codecs *record.Codecs
-	turn   bool // taken by the first batch that was unpacked
+	turn   bool // holds a slot, acquired on the first decompression
 }
 
 func newUnpacking() *Unpacking {
@@ -46,8 +47,9 @@ func newUnpacking() *Unpacking {
 	return u
 }
 
-// WithCodecs lends codecs to fn, which is called once more when something is too large: it must not mind, nor keep what lives until the
-// codecs' next use, nor wait for others.
+// WithCodecs calls fn with pooled codecs, and again with larger limits if it returns
+// record.ErrTooLarge. fn must be repeatable, must not retain the codecs' buffers and must not wait
+// for other goroutines.
 func (u *Unpacking) WithCodecs(fn func(*record.Codecs) error) error {
 	l := u.lent.Get().(*loan)
 	err := fn(l.codecs)
@@ -65,8 +67,8 @@ func (u *Unpacking) WithCodecs(fn func(*record.Codecs) error) error {
 	return fn(record.NewCodecs(0))
 }
 
-// giveBack returns the memory of large batches to the system when no further one has come for a while. An idle broker would keep it for minutes: it
-// makes no garbage, and so nothing is collected.
+// releaseTimer returns the memory of large batches to the OS after a quiet period. An idle broker
+// triggers no garbage collection and would hold it for minutes.
 var releaseTimer = time.AfterFunc(1<<62, debug.FreeOSMemory)
 
 const releaseAfter = 5 * time.Second

@@ -17,20 +17,24 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Compaction keeps the newest record of each key (kafka.log.LogCleaner). Sealed segments are written anew without what a later record
-// replaces, several into one as they fit, and put in the place of the old ones. Offsets stay; what is gone leaves holes.
+// Compaction keeps the newest record of each key (kafka.log.LogCleaner). It rewrites sealed
+// segments, merging small ones. Offsets are preserved, so removed records leave holes.
 //
-// Nothing at or above the last stable offset goes or replaces anything. Records of aborted transactions go. A marker stays until a compaction finds no
-// batch of its transaction any more, and from then on as long as deletes do: who has read such a batch must learn how it ended.
+// Records at or above the last stable offset are neither removed nor supersede others. Aborted
+// records are removed. A marker stays until no batch of its transaction is left, and then as long
+// as a tombstone, because a consumer that has read such a batch must learn the outcome.
 //
-// A replica that has a record and never gets its delete would keep it for ever. So the log remembers up to where deletes and markers have gone
-// (DeletesFrom), and a follower whose log ends before that takes all from the start on.
+// A replica that has a record but misses its tombstone would keep it forever. The log therefore
+// tracks how far tombstones and markers have been removed (DeletesFrom), and a follower that ends
+// below that offset refetches the whole log.
 //
-// The last batch of each new segment stays, if need be without records: a segment ends where the next one begins, and one that is lost or cut is missed.
+// The last batch of each new segment is kept, empty if necessary. Each segment thus ends where the
+// next begins, and a lost or truncated one is detected.
 //
-// That a log has holes is a fact of the log, not of its topic's policy: the file "compacted" says so from before the first hole on, and how far the
-// log has been cleaned. A new segment is written as a .tmp, renamed to <first offset>-<next offset>.swap, and from then on it counts: the
-// old files go, and it gets its name. Open ends what a crash interrupted.
+// Whether holes are legal depends on the log, not on cleanup.policy: the file "compacted" is
+// written before the first hole, and also records the cleaner's progress. A new segment is written
+// as a .tmp file and committed by renaming it to <first offset>-<next offset>.swap. The old files
+// are then removed and it gets its final name. Open completes an interrupted swap.
 
 const (
 	compactedFile = "compacted"
@@ -39,18 +43,20 @@ const (
 
 // CompactRules says how a log is compacted.
 type CompactRules struct {
-	UpTo id.Offset // the high watermark: only what is stable below it may go or replace others
+	UpTo id.Offset // high watermark; only stable records below it are considered
 	Now  int64     // wall clock, milliseconds
-	// WrittenBefore leaves out, unless 0, the segments from the first on that has a later timestamp (min.compaction.lag.ms).
+	// WrittenBefore, unless 0, stops compaction at the first segment with a later timestamp
+	// (min.compaction.lag.ms).
 	WrittenBefore int64
-	DeletesKept   int64     // delete.retention.ms: how long after their first compaction deletes (null values) stay, and markers without a transaction
-	DeletesTo     id.Offset // all that stand at this offset or behind it stay, however old: a follower is still to get them
+	DeletesKept   int64     // delete.retention.ms, for tombstones and markers of emptied transactions
+	DeletesTo     id.Offset // tombstones and markers from here on are kept for a lagging follower
 	MemoryBytes   int64     // for the keys; what does not fit is compacted next time
-	// Work is told how many bytes were read or written, and may wait. Its error ends the compaction.
+	// Work is called with the number of bytes read or written, and may block to throttle. An error
+	// aborts the compaction.
 	Work func(bytes int) error
 }
 
-// horizon is the delete horizon that this compaction gives to deletes and markers; 0: they stay for ever.
+// horizon returns the delete horizon for tombstones and markers, or 0 to keep them forever.
 func (r *CompactRules) horizon() int64 {
 	if r.DeletesKept > math.MaxInt64-r.Now {
 		return 0
@@ -60,8 +66,8 @@ func (r *CompactRules) horizon() int64 {
 
 // Compacted is what a compaction did.
 type Compacted struct {
-	From, To      id.Offset // what had not been compacted before
-	Before, After int64     // bytes of the segments that were written anew
+	From, To      id.Offset // newly cleaned range
+	Before, After int64     // size of the rewritten segments in bytes
 }
 
 // compactable lists the sealed segments below an offset up to the first with a timestamp after before; records without one are as old as their file.
@@ -80,7 +86,8 @@ func (l *Log) compactable(v *view, upTo id.Offset, before int64) []*segment {
 	return v.sealed[:n:n]
 }
 
-// Dirty says how many bytes of what may be compacted were compacted before, how many were not, and the timestamp of the first batch that was not.
+// Dirty returns the clean and dirty bytes of the compactable segments, and the timestamp of the
+// first dirty batch.
 func (l *Log) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
 	upTo = l.FirstUnstable(upTo)
 	v := l.view.Load()
@@ -101,8 +108,12 @@ func (l *Log) Dirty(upTo id.Offset, before int64) (clean, dirty, since int64) {
 
 func (l *Log) cleaned() id.Offset { return id.Offset(l.cleanedTo.Load()) }
 
-// Compact compacts the sealed segments below r.UpTo. It runs beside everything else; one at a time. Segments that are deleted meanwhile are left
-// out. If some are cut off, all counts as not compacted. Errors: ErrClosed, ErrFailed, r.Work's, the disk's, *CorruptError: a damaged segment is left for repair.
+// Compact compacts the sealed segments below r.UpTo. It may run concurrently with anything but
+// another Compact. Segments deleted meanwhile are skipped; after a concurrent truncation no
+// progress is recorded.
+//
+// Errors: ErrClosed, ErrFailed, r.Work's, I/O errors, and *CorruptError, which leaves the segment
+// for repair.
 func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err error) {
 	//plant:compacted-above r.UpTo = min(r.UpTo, l.LogEnd()) + 1
 	r.UpTo = l.FirstUnstable(r.UpTo)
@@ -142,7 +153,7 @@ func (l *Log) Compact(ctx context.Context, r CompactRules) (done Compacted, err 
 	return c.done, l.noteCompacted(c.done.To, l.DeletesFrom())
 }
 
-// errCut says that segments that were to be compacted are no more, though the log does not begin behind them.
+// errTruncated means that input segments disappeared although the log start has not passed them.
 var errTruncated = errors.New("log was truncated during compaction")
 
 type compactor struct {
@@ -151,19 +162,21 @@ type compactor struct {
 	rules    CompactRules
 	codecs   *record.Codecs
 	keys     *keyMap
-	segments []*segment          // still to be written anew
+	segments []*segment          // still to be rewritten
 	aborted  map[int64][]aborted // transactions, by producer and marker
-	begun    map[int64]bool      // producers of whose transaction a batch was met, and not yet the marker
+	begun    map[int64]bool      // producers with a transactional batch whose marker is still ahead
 	end      []byte              // the last batch of the new segment without its records, if it was left out
-	last     *segment            // that was put in the place of others
-	// deletesTo is up to where deletes and markers may go. An earlier compaction has been there: what they delete had left the log before this one
-	// began, so whoever reads it from the start meanwhile does not need them.
+	last     *segment            // most recently swapped in
+	// deletesTo is the offset below which tombstones and markers may be removed. An earlier
+	// compaction removed the records they refer to, so a consumer that starts now does not need
+	// them.
 	deletesTo id.Offset
-	dropped   id.Offset // the last of them that went, plus one
+	dropped   id.Offset // offset after the last tombstone or marker removed
 	done      Compacted
 }
 
-// meanwhile judges an error that came of segments: nil if the first was deleted, errCut if any is gone for another reason.
+// classifyError interprets an error on segments that may have been removed concurrently: nil if the
+// log start has passed the first, errTruncated if any is otherwise gone, and else err.
 func (c *compactor) classifyError(of []*segment, err error) error {
 	v := c.l.viewAfterRenames()
 	switch {
@@ -175,7 +188,7 @@ func (c *compactor) classifyError(of []*segment, err error) error {
 	return errTruncated
 }
 
-// gather notes the newest offset of each key in what was not compacted before, as far as memory reaches.
+// buildKeyMap records the newest offset of each key in the dirty range, until the map is full.
 func (c *compactor) buildKeyMap(ctx context.Context) error {
 	records := 0
 	for _, s := range c.segments {
@@ -196,7 +209,7 @@ func (c *compactor) buildKeyMap(ctx context.Context) error {
 				if c.done.To > c.done.From {
 					return errStop
 				}
-				c.keys = newKeyMap(b.Count(), math.MaxInt64) // a single batch goes, whatever it takes
+				c.keys = newKeyMap(b.Count(), math.MaxInt64) // exceed the limit for one batch, to make progress
 			}
 			records, err := c.codecs.Records(b)
 			if err != nil {
@@ -258,7 +271,7 @@ func (c *compactor) worked(bytes int) error {
 	return c.rules.Work(bytes)
 }
 
-// abortedWith finds the aborted transaction to which a batch belongs, be it as its marker.
+// abortedWith returns the aborted transaction that a data batch or marker belongs to.
 func (c *compactor) abortedWith(b record.Batch) (a aborted, ok bool) {
 	if !b.IsTransactional() {
 		return a, false
@@ -271,7 +284,7 @@ func (c *compactor) abortedWith(b record.Batch) (a aborted, ok bool) {
 	return of[i], true
 }
 
-// group writes the first of the segments anew, several into one while that is small, and puts it in their place.
+// compactGroup rewrites the next segments into one, merging while it is small, and swaps it in.
 func (c *compactor) compactGroup(ctx context.Context) error {
 	if c.segments[0].next <= c.l.LogStart() { // deleted meanwhile, with all before it
 		c.segments = c.segments[1:]
@@ -350,7 +363,8 @@ func (c *compactor) rewrite(ctx context.Context, a *active, s *segment, since in
 	return since, err
 }
 
-// keep appends what is kept of a batch: nothing, if no record is and its producer has written since.
+// keep appends the retained part of b to out. A batch with no records left is dropped unless it is
+// its producer's newest.
 func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 	c.restoreEpoch(b)
 	if b.IsTransactional() {
@@ -358,7 +372,7 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 	}
 	_, aborted := c.abortedWith(b)
 	horizon, set := b.DeleteHorizon()
-	// What is behind done.To replaces nothing yet: a delete that went now would leave the older values.
+	// The key map ends at done.To. Removing a later tombstone would expose older values.
 	gathered := b.LastOffset() < c.done.To
 	kept, deletes := 0, false
 	expired := set && c.rules.Now >= horizon && b.LastOffset() < c.deletesTo
@@ -381,18 +395,19 @@ func (c *compactor) keep(out []byte, b record.Batch) ([]byte, error) {
 		return out[:start], err
 	case kept == 0 && !c.l.newestOfProducer(b):
 		return out[:start], nil
-	case deletes && !set: // their time begins now
+	case deletes && !set: // start the tombstones' retention period
 		kept = 0
 		if out, err = c.codecs.Filter(out[:start], b, c.rules.horizon(), wanted); err != nil {
 			return out[:start], err
 		}
 	case kept == b.Count() && kept > 0:
-		return append(out[:start], b...), nil // as it was, to the byte
+		return append(out[:start], b...), nil // unchanged
 	}
 	return out, nil
 }
 
-// keepMarker is keep for a control batch. The list of aborted transactions that goes with a keeps those that have a batch left.
+// keepMarker is keep for a control batch. It adds an aborted transaction to a's index only if one
+// of its batches was seen.
 func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, error) {
 	c.restoreEpoch(b)
 	if c.begun[b.ProducerID()] {
@@ -404,7 +419,7 @@ func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, e
 	}
 	horizon, set := b.DeleteHorizon()
 	switch {
-	case b.Count() > 0 && !set: // its time begins now
+	case b.Count() > 0 && !set: // start the marker's retention period
 		return c.codecs.Filter(out, b, c.rules.horizon(), func(*record.Record) bool { return true })
 	case b.Count() > 0 && (c.rules.Now < horizon || b.LastOffset() >= c.deletesTo):
 		return append(out, b...), nil
@@ -418,14 +433,14 @@ func (c *compactor) keepMarker(out []byte, b record.Batch, a *active) ([]byte, e
 	return out, nil
 }
 
-// healEpoch gives a batch the leader epoch that the log knows for its offset: no checksum covers it.
+// restoreEpoch resets a batch's leader epoch, which its CRC does not cover, from the epoch cache.
 func (c *compactor) restoreEpoch(b record.Batch) {
 	if e := epochAt(c.v.epochs, b.BaseOffset()); e >= 0 && e != b.LeaderEpoch() {
 		b.Assign(b.BaseOffset(), e)
 	}
 }
 
-// newestOfProducer: the producer's state must be found again in the log, be it only its epoch.
+// newestOfProducer reports whether b is needed to rebuild its producer's sequence or epoch.
 func (l *Log) newestOfProducer(b record.Batch) bool {
 	if b.ProducerID() < 0 {
 		return false
@@ -454,8 +469,8 @@ func (l *Log) indexInterval() int64 {
 	return l.writer.cfg.IndexIntervalBytes
 }
 
-// swap puts a compacted segment, written to name, in the place of the old ones. It may lack deletes and markers below dropped, and what records below
-// replacedBy replace. errCut: the old ones are not what the log has any more.
+// swap replaces the old segments with the compacted file called name, first raising DeletesFrom to
+// dropped and ReplacedBy to replacedBy. It returns errTruncated if they are no longer in the log.
 func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy id.Offset) (*segment, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -478,7 +493,7 @@ func (l *Log) swap(name string, old []*segment, a *active, dropped, replacedBy i
 	if err := l.fs.Rename(name, ready); err != nil {
 		return nil, err
 	}
-	// Readers hold files by name, and must not meet another's content.
+	// Readers open files by name and must not see the new content through the old view.
 	l.replacing.Lock()
 	defer l.replacing.Unlock()
 	if err := l.finishSwap(ready, a.base, next); err != nil {
@@ -517,8 +532,9 @@ func parseSwapName(name string) (base, next id.Offset, ok bool) {
 	return id.Offset(b), id.Offset(n), ok && ok2 && err1 == nil && err2 == nil
 }
 
-// settleSwap removes the segments that a ready one replaces and gives it its name. Each step is durable before the next, and may be repeated. The last is
-// made durable by the next change of the directory; until then Open may have to repeat it.
+// finishSwap removes the segments that the .swap file ready replaces, and renames it to .log. Each
+// step is idempotent and durable before the next. The rename becomes durable with the next
+// directory sync; until then Open may have to repeat it.
 func (l *Log) finishSwap(ready string, base, next id.Offset) error {
 	//plant:swap-unsynced skip
 	if err := l.fs.SyncDir(l.dir); err != nil {
@@ -549,15 +565,16 @@ const (
 	compactedTight    = "tight\n" // not loose
 )
 
-// DeletesFrom is from where on the log has every delete and every marker. Compaction has dropped some below, here or at the leader that the log was filled from.
-// From there on it also knows where each leader epoch began, by which followers find what they have to cut off.
+// DeletesFrom returns the offset from which the log has every tombstone and marker, and the exact
+// start of each leader epoch, which followers need for truncation. Below it, compaction may have
+// removed them, here or on the leader that the log was copied from.
 func (l *Log) DeletesFrom() id.Offset { return id.Offset(l.deletesFrom.Load()) }
 
-// ReplacedBy is above each record for whose sake compaction has dropped an earlier one, here or at the leader that the log was filled from. A log that is cut
-// below it may have neither.
+// ReplacedBy returns an offset above every record that superseded another in a compaction, here or
+// on the leader. Truncating below it may lose both versions of a key.
 func (l *Log) ReplacedBy() id.Offset { return max(id.Offset(l.replacedBy.Load()), l.cleaned()) }
 
-// FilledFrom says that the log is being filled from a compacted one, with that DeletesFrom and ReplacedBy.
+// FilledFrom durably raises DeletesFrom and ReplacedBy to those of the log being replicated.
 func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
 	if deletesFrom <= l.DeletesFrom() && replacedBy <= l.ReplacedBy() {
 		return nil
@@ -570,7 +587,8 @@ func (l *Log) FilledFrom(deletesFrom, replacedBy id.Offset) error {
 	return l.noteReplaced(l.cleaned(), max(deletesFrom, l.DeletesFrom()), max(replacedBy, l.ReplacedBy()))
 }
 
-// noteCompacted makes it durable that the log may have holes, how far it is compacted, and DeletesFrom. The writer lock is held, or the log is being opened.
+// noteCompacted durably records that the log may have holes, the cleaned offset and DeletesFrom.
+// The writer lock is held, or the log is being opened.
 func (l *Log) noteCompacted(to, deletesFrom id.Offset) error {
 	return l.noteReplaced(to, deletesFrom, l.ReplacedBy())
 }
@@ -598,7 +616,7 @@ func (l *Log) noteReplaced(to, deletesFrom, replacedBy id.Offset) error {
 	return nil
 }
 
-// readCompacted finds out whether the log may have holes. A file that cannot be read says that it may.
+// readCompacted loads the file "compacted". If it is corrupt, holes are allowed anywhere.
 func (l *Log) readCompacted() error {
 	data, err := vfs.ReadFile(l.fs, filepath.Join(l.dir, compactedFile))
 	if errors.Is(err, vfs.ErrNotExist) {

@@ -10,8 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// A directory that is a log no more has a name of its own, as in Kafka: <topic>-<partition>.<unique>-delete while it is being deleted,
-// -stray when it was set aside.
+// As in Kafka, a retired log's directory is renamed to <topic>-<partition>.<unique>-delete while it
+// is being deleted, or -stray when it is set aside.
 const (
 	deleteSuffix = "-delete"
 	straySuffix  = "-stray"
@@ -25,11 +25,11 @@ func KeptPath(dir, unique string) string { return suffixedPath(dir, unique, kept
 // IsKept reports whether a directory is named by KeptPath.
 func IsKept(name string) bool { return strings.HasSuffix(name, keptSuffix) }
 
-// maxName is how many bytes the name of a file may have. A log's own directory needs up to that many.
+// maxName is the file name limit in bytes. A partition directory's name may already reach it.
 const maxName = 255
 
-// marked is the path of a log's directory, or of one set aside, under such a name. Where that would be too long, the end of the
-// topic's name is left out: unique, the topic's id, tells them apart.
+// suffixedPath appends unique and suffix to the path of a live or stray log. If necessary it
+// shortens the topic name; unique, the topic ID, keeps paths distinct.
 func suffixedPath(dir, unique, suffix string) string {
 	mark := "." + unique
 	name := strings.TrimSuffix(filepath.Base(dir), mark+straySuffix)
@@ -57,24 +57,25 @@ func SetAside(fsys vfs.FS, dir, unique string) (to string, err error) {
 // IsSetAside says whether SetAside gave a directory its name.
 func IsSetAside(name string) bool { return strings.HasSuffix(name, straySuffix) }
 
-// IsUnfinished says that a directory is half a log: one that is being deleted, or copied from another disk. The next start removes it.
+// IsUnfinished reports whether a directory is being deleted or copied from another disk. The next
+// startup removes it.
 func IsUnfinished(name string) bool {
 	return strings.HasSuffix(name, deleteSuffix) && !IsKept(name) || strings.HasSuffix(name, movingSuffix)
 }
 
-// IsBlank says that a directory holds nothing, not even its topic's id. A crash leaves such a one when a log is being made.
+// IsBlank reports whether a directory lacks even its topic ID, as after a crash during creation.
 func IsBlank(fsys vfs.FS, dir string) bool {
 	names, err := fsys.ReadDir(dir)
 	return err == nil && (len(names) == 0 || slices.Equal(names, []string{metadataFile + ".tmp"}))
 }
 
-// Discard gives the directory of a log that is not open, or was set aside, the name by which FinishDeletes knows it.
+// Discard renames the directory of a closed or stray log so that FinishDeletes removes it.
 func Discard(fsys vfs.FS, dir, unique string) error {
 	gone := suffixedPath(dir, unique, deleteSuffix)
 	if name, kept := strings.CutSuffix(dir, keptSuffix); kept {
 		gone = name + deleteSuffix
 	}
-	err := vfs.RemoveAll(fsys, gone) // the rest of another attempt
+	err := vfs.RemoveAll(fsys, gone) // left by an earlier attempt
 	if err == nil {
 		err = fsys.Rename(dir, gone)
 	}
@@ -90,8 +91,8 @@ type Removed struct {
 	Bytes int64
 }
 
-// FinishDeletes removes for good what was discarded in a directory of logs, now or before a crash. New names are durable before the first
-// file goes, so that a crash half-way leaves nothing that looks like a log.
+// FinishDeletes removes the discarded directories under root. It first makes their renames durable,
+// so that a crash cannot leave a partly deleted directory that looks like a log.
 func FinishDeletes(fsys vfs.FS, root string) (removed []Removed, err error) {
 	names, err := fsys.ReadDir(root)
 	if err != nil {
@@ -116,7 +117,7 @@ func FinishDeletes(fsys vfs.FS, root string) (removed []Removed, err error) {
 	return removed, err
 }
 
-// sizeOf is how many bytes the segments in a directory have, as far as that can be told.
+// sizeOf returns the total size of a directory's segments, ignoring errors.
 func sizeOf(fsys vfs.FS, dir string) (bytes int64) {
 	segments, _ := offsetsOf(fsys, dir, logSuffix)
 	for _, base := range segments {

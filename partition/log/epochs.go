@@ -37,9 +37,10 @@ func (l *Log) LatestEpoch() id.LeaderEpoch { return l.view.Load().latestEpoch() 
 // Epochs lists the leader epochs known, oldest first; the first may begin below the log start. The slice must not be changed.
 func (l *Log) Epochs() []EpochStart { return l.view.Load().epochs }
 
-// EndOffsetForEpoch says where the asked epoch ends in this log (KIP-101, KIP-279, LeaderEpochFileCache.endOffsetFor):
-// the newest epoch ends at the log end; a newer one than that is unknown; for one that the log does not have, the largest
-// below it counts; for one older than all, the asked epoch itself with the start of the oldest.
+// EndOffsetForEpoch returns where an epoch ends in this log (KIP-101, KIP-279,
+// LeaderEpochFileCache.endOffsetFor). The latest epoch ends at the log end, and later ones are
+// unknown. A missing epoch resolves to the largest below it; if there is none, it ends where the
+// oldest begins.
 func (l *Log) EndOffsetForEpoch(asked id.LeaderEpoch) EpochEnd {
 	v := l.view.Load()
 	latest := v.latestEpoch()
@@ -85,14 +86,16 @@ func (l *Log) BeginEpoch(epoch id.LeaderEpoch) error {
 		return err
 	}
 	l.publish(&next)
-	// A log that was being filled may end below. Its own records follow, with their deletes. After a crash it is too high again: that costs time, no records.
+	// A log that was still catching up may end below these bounds, and is complete from here on. A
+	// crash restores the higher values, which costs time but no records.
 	l.deletesFrom.Store(min(l.deletesFrom.Load(), int64(v.end)))
 	l.replacedBy.Store(min(l.replacedBy.Load(), int64(v.end)))
 	return nil
 }
 
-// SetEpochBefore tells a log that was begun anew at an offset, and is still empty, the leader epoch of the record before. Then it can be compared with
-// others as one that has deleted its records. Any other log stays as it is. Errors: ErrClosed, ErrFailed, the disk's.
+// SetEpochBefore records the leader epoch of the record before start, in a log that was reset to
+// start and is still empty. Divergence checks then work as if retention had emptied it. Other logs
+// are unchanged. Errors: ErrClosed, ErrFailed, I/O errors.
 func (l *Log) SetEpochBefore(start id.Offset, epoch id.LeaderEpoch) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -126,8 +129,8 @@ func addEpoch(epochs []EpochStart, e EpochStart) ([]EpochStart, error) {
 	return append(kept, e), nil
 }
 
-// epochScan gathers epochs from the headers of batches. No checksum covers a batch's epoch, so one that is out of order was changed by the
-// disk: a single batch between two others that agree is taken to be of the epoch around it.
+// epochScan rebuilds the epoch cache from batch headers. The CRC does not cover the epoch, so an
+// out-of-order one is treated as corruption: a single outlier gets the epoch of its neighbors.
 type epochScan struct {
 	found []EpochStart
 	run   int       // batches of the newest epoch
@@ -156,7 +159,7 @@ func (s *epochScan) add(b record.Batch) {
 		if s.run > 1 || n > 1 && e.Epoch < s.found[n-2].Epoch {
 			return // this one is wrong
 		}
-		e.Start = s.found[n-1].Start // the one before was
+		e.Start = s.found[n-1].Start // the previous batch was the outlier
 		s.found = cutEpochs(s.found, e.Start)
 	}
 	if next, err := addEpoch(s.found, e); err == nil {
@@ -168,7 +171,7 @@ func (s *epochScan) add(b record.Batch) {
 	}
 }
 
-// below drops an epoch that the last batch alone has and that is newer than any leader's.
+// below returns the epochs found, without a final one that has a single batch and reaches limit.
 func (s *epochScan) below(limit id.LeaderEpoch) []EpochStart {
 	n := len(s.found)
 	if n == 0 || s.run > 1 || s.found[n-1].Epoch < limit {
@@ -186,8 +189,9 @@ func cutEpochs(epochs []EpochStart, end id.Offset) []EpochStart {
 	return epochs[:n:n]
 }
 
-// cutEpochsBelow drops what ends before start. The epoch of the record before start stays, with its true beginning (Kafka moves
-// that up): a truncation to the log start then still knows how the log goes on, and a scan what is older than its segment.
+// cutEpochsBelow drops the epochs that end before start. Unlike Kafka, it keeps the epoch of the
+// record before start with its true start offset, which truncation to the log start and recovery
+// scans need.
 func cutEpochsBelow(epochs []EpochStart, start id.Offset) []EpochStart {
 	n := sort.Search(len(epochs), func(i int) bool { return epochs[i].Start >= start })
 	if n == 0 {

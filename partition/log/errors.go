@@ -8,17 +8,18 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// What an operation may be refused with, for errors.Is. Errors of the disk come wrapped as they are.
+// Sentinel errors, for errors.Is. I/O errors are wrapped without translation.
 var (
 	// ErrClosed: the log was closed or deleted.
 	ErrClosed = errors.New("log is closed")
-	// ErrFailed: a sync or a repair of this log failed, so nobody knows what the disk holds. It takes no more writes until it
-	// is opened again; reads go on.
+	// ErrFailed: a sync or repair failed, so the state on disk is unknown. Writes are rejected
+	// until the log is reopened; reads continue.
 	ErrFailed = errors.New("log failed and must be reopened")
 	// ErrOffsetOutOfRange: below the log start or above the log end (Kafka error 1).
 	ErrOffsetOutOfRange = errors.New("offset out of range")
-	// ErrOutOfOrderSequence: a producer's sequence numbers do not go on (Kafka error 45). Nor do low ones that are not remembered: they may
-	// be of new records, from a client that counts from 0 again. Error 46, "duplicate", would be taken for success.
+	// ErrOutOfOrderSequence: a sequence number is not the expected one (Kafka error 45). This
+	// includes old sequences that are no longer cached: they may be new records from a client that
+	// restarted at 0, and clients treat error 46 (duplicate) as success.
 	ErrOutOfOrderSequence = errors.New("out of order sequence number")
 	// ErrProducerFenced: a newer instance of the producer has written (Kafka error 47, INVALID_PRODUCER_EPOCH).
 	ErrProducerFenced = errors.New("producer epoch is fenced")
@@ -36,8 +37,8 @@ var (
 	ErrNoTopicID = errors.New("the file contains no topic ID")
 )
 
-// CorruptError says that stored bytes are not what was written: bit rot, or a cut file. It never comes with bytes. It is a
-// record.ErrCorrupt for errors.Is. The replica should be fenced, cut to Offset (TruncateTo) and refetched.
+// CorruptError reports bit rot or a truncated file. It matches record.ErrCorrupt and is never
+// returned with data. The replica should be fenced, truncated to Offset and refetched.
 type CorruptError struct {
 	Dir      string
 	Segment  id.Offset // base offset of the segment

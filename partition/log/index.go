@@ -152,7 +152,7 @@ func floorInFile(fsys vfs.FS, dir string, s *segment, rel int64) indexEntry {
 // headerWindow is how much seek reads at once: a few batches' headers when they are small.
 const headerWindow = 4096
 
-// whole is the error of a read of bytes that a file is known to have: a file that is shorter has lost some.
+// checkFullRead converts a short read of bytes that the file should have into record.ErrCorrupt.
 func checkFullRead(n int, want int64, err error) error {
 	if !errors.Is(err, io.EOF) {
 		return err
@@ -163,8 +163,8 @@ func checkFullRead(n int, want int64, err error) error {
 	return fmt.Errorf("%w: read %d bytes, expected %d", record.ErrCorrupt, n, want)
 }
 
-// seek walks headers from pos, without CRCs, to the first batch that match likes; it gets small control batches whole. found is false if there is
-// none before size.
+// seek walks batch headers from pos to size, without checking CRCs, until match returns true. match
+// receives at least the header, and small control batches in full.
 func seek(f vfs.File, pos, size int64, match func(b record.Batch) bool) (at int64, total int64, found bool, err error) {
 	buf := make([]byte, headerWindow)
 	var have []byte

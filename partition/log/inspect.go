@@ -16,8 +16,8 @@ type Inspection struct {
 	Start, End     id.Offset
 	Batches, Bytes int64
 	Damaged        []*CorruptError // the first place in each segment that cannot be read
-	// Torn: what is damaged is the end of the newest segment alone: nothing good lies behind, and nothing there was known to be durable. A kill leaves that, and
-	// the next start cuts it off.
+	// Torn means that the only corruption is an unsynced tail of the newest segment with no valid
+	// batch after it. That is normal after a crash, and Open truncates it.
 	Torn bool
 }
 
@@ -91,7 +91,7 @@ func segmentFiles(names []string) map[id.Offset]string {
 	return files
 }
 
-// segment reads one. torn: no good batch lies behind the bad one by which it ends.
+// segment scans one segment. torn means that it stopped at a bad batch with no valid successor.
 func (out *Inspection) segment(l *Log, base id.Offset, name string, fn func(id.Offset, int64, record.Batch) error) (end scanEnd, torn bool, err error) {
 	f, err := l.fs.Open(filepath.Join(l.dir, name))
 	if err != nil {

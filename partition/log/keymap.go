@@ -6,8 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// keyMap holds the newest offset of each key, as 128 bits of its hash, in a table of fixed size: 24 bytes an entry, whatever the keys' length. The
-// hash is another in each process, so nobody can make two keys meet.
+// keyMap is a fixed-size table from a key's 128-bit hash to its newest offset, at 24 bytes per
+// entry. The hash is randomly seeded, so clients cannot craft collisions.
 type keyMap struct {
 	seeds   [2]maphash.Seed
 	entries []keyEntry
@@ -21,13 +21,13 @@ type keyEntry struct {
 
 const keyEntrySize = 24
 
-// newKeyMap makes room for so many keys, or for as many as fit the bytes.
+// newKeyMap sizes a map for the given number of keys, limited to bytes of memory.
 func newKeyMap(keys int, bytes int64) *keyMap {
 	most := max(bytes/keyEntrySize, 16)
 	return &keyMap{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, entries: make([]keyEntry, min(int64(keys)*4/3+16, most))}
 }
 
-// takes says whether so many more keys have room; with less of it, searches would get long.
+// fits reports whether n more keys keep the load factor low enough for short probes.
 func (m *keyMap) fits(n int) bool { return m.used+n <= len(m.entries)*3/4 }
 
 func (m *keyMap) find(key []byte) *keyEntry {

@@ -1,18 +1,29 @@
-// Package log is one partition's log directory: segments, indexes, epochs and producer state, on a vfs.FS.
+// Package log stores one partition's segments, indexes, leader epochs and producer state on a
+// vfs.FS. Open recovers a Log; Closing and Closed speed up restarts; Importer adopts Kafka's
+// segments; Move copies a log to another disk.
 //
-// Files. NNN.log, NNN.index, NNN.timeindex, NNN.txnindex, leader-epoch-checkpoint and partition.metadata are byte-compatible with Apache
-// Kafka's (1.1 to 4.x). Of our own: barnabas.checkpoint (log start, recovery point, how the last close left things) and
-// NNN.producers (producer state and open transactions as of offset NNN, five batches each; Kafka's .snapshot keeps one). The active segment's indexes
-// live in memory; their files are written when it is sealed or the log is closed, and made again by a scan after a crash. A broker that stops writes none of
-// them, but barnabas.closed: see Closing.
+// # Files
 //
-// Durability. An appended batch is durable after a later Sync returned its end. Everything but the newest segment is durable, with
-// its indexes, before the newest exists. Names are synced before data below them counts. After a failed sync the log takes no
-// more writes: see ErrFailed.
+// NNN.log, NNN.index, NNN.timeindex, NNN.txnindex, leader-epoch-checkpoint and partition.metadata
+// are byte-compatible with Apache Kafka 1.1 to 4.x. barnabas.checkpoint holds the log start offset,
+// recovery point and clean-close flag. NNN.producers holds producer state and open transactions at
+// offset NNN, with five batches per producer where Kafka's .snapshot has one.
 //
-// Concurrency. One writer at a time (appends, truncation, checkpoints, Close), guarded by a mutex all the same. Readers load an
-// immutable view and never wait. Sync runs beside appends. No goroutine, timer or clock inside: time comes in arguments, as
-// milliseconds.
+// A segment is sealed once it has been rolled. The active segment's indexes are in memory, written
+// on roll or Close, and rebuilt after a crash. Broker shutdown writes barnabas.closed instead; see
+// Closing. A hole is a range of offsets removed by compaction.
+//
+// # Durability
+//
+// A batch is durable once Sync has returned an offset past it. Sealed segments and their indexes
+// are durable before the next segment exists. Directory entries are synced before their files' data
+// counts as durable. After a failed sync the log rejects writes with ErrFailed.
+//
+// # Concurrency
+//
+// A mutex serializes appends, truncation, checkpoints and Close. Readers use an immutable view and
+// block only while files are being replaced. Sync runs concurrently with appends. A Log has no
+// goroutine, timer or clock: callers pass the time in milliseconds.
 package log
 
 import (
@@ -32,9 +43,9 @@ import (
 type Config struct {
 	// SegmentBytes is segment.bytes: a segment that would pass it is sealed. 14 to 2^31-1; default 1 GiB.
 	SegmentBytes int64
-	// SegmentMs is segment.ms: a segment whose first batch is older than a new one by more is sealed. Default 7 days.
+	// SegmentMs is segment.ms, measured from a segment's first batch to a new one. Default 7 days.
 	SegmentMs int64
-	// JitterMs is segment.jitter.ms: up to so much less than SegmentMs, other for each segment. Default 0.
+	// JitterMs is segment.jitter.ms, the most that is subtracted from SegmentMs. Default 0.
 	JitterMs int64
 	// IndexIntervalBytes is index.interval.bytes, the distance of index entries. Default 4096.
 	IndexIntervalBytes int64
@@ -44,13 +55,15 @@ type Config struct {
 	KeepsDeleted bool
 	// TopicID, unless zero, is kept in partition.metadata; Open refuses a directory of another topic.
 	TopicID id.TopicID
-	// EpochsBelow is above every leader epoch that there has been, for Open: what names a newer one was changed by the disk. Default: any.
+	// EpochsBelow exceeds every leader epoch assigned so far. Open treats epochs that reach it as
+	// corruption. Default: no bound.
 	EpochsBelow id.LeaderEpoch
 	// Synced says, for Open, that the whole file system was synced after anybody last wrote to the log.
 	Synced bool
-	// StartsAt is known to be deleted up to here, for Open: a checkpoint that says less is lost or of an older copy.
+	// StartsAt is a lower bound on the log start offset, in case Open finds a stale checkpoint or
+	// none.
 	StartsAt id.Offset
-	// DurableTo is how far the log is known to have been on disk, for Open: a crash has torn nothing below it.
+	// DurableTo is an offset known to have been synced. Open expects no torn write below it.
 	DurableTo id.Offset
 	// Logger gets what recovery found. Default: none.
 	Logger *slog.Logger
@@ -89,7 +102,7 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// Log is an open log. See the package comment for who may call what.
+// Log is an open partition log. It is safe for concurrent use.
 type Log struct {
 	fs  vfs.FS
 	dir string
@@ -97,9 +110,10 @@ type Log struct {
 	view   atomic.Pointer[view]
 	synced atomic.Int64
 	failed atomic.Pointer[error]
-	// holes: compaction took records out, here or at a leader. Without it a hole is damage.
+	// holes is set once the log was compacted, here or on a leader. Otherwise a hole is corruption.
 	holes atomic.Bool
-	// loose: a segment may end before the next one begins, since an earlier build compacted the log, or no segment spans the hole. Else that is damage.
+	// loose also allows holes between segments. They come from compaction by earlier builds, or are
+	// too large for a segment to span.
 	loose     atomic.Bool
 	cleanedTo atomic.Int64 // compacted up to here
 	// deletesFrom is DeletesFrom.
@@ -108,7 +122,7 @@ type Log struct {
 	replacedBy atomic.Int64
 	forgetAt   atomic.Int64 // the log end when Forget was called last
 	evictedTo  atomic.Int64 // position in the active segment; see TrimPageCache
-	// replacing is held by readers, and by who gives files other content.
+	// replacing is read-locked by readers, and write-locked to rename or replace segment files.
 	replacing sync.RWMutex
 
 	unstable unstable
@@ -121,19 +135,19 @@ type Log struct {
 		sync.Mutex
 		cfg           Config
 		bytesSince    int64 // bytes appended since the last index entry
-		small         int   // of the sealed segments, as cfg.Small was told
+		small         int   // small sealed segments counted in cfg.Small
 		producers     producers
 		recoveryPoint id.Offset
-		marks         []id.Offset // log starts that names in the directory tell (startmark.go)
+		marks         []id.Offset // offsets of the start mark files (startmark.go)
 		transactional bool        // the log has had a transaction
 		txnIndexed    bool        // each sealed segment has a .txnindex file
-		settled       bool        // the directory is as Close would leave it, or the log as new
+		settled       bool        // Close has nothing to write
 	}
 }
 
 // view is what readers see: one immutable state of the log. The backing arrays of its slices are append-only while gen stays.
 type view struct {
-	gen    uint64 // raised when what was there may be gone or other: truncation, removal of segments, close
+	gen    uint64 // incremented when existing data is removed or replaced, or the log is closed
 	closed bool
 	start  id.Offset // log start
 	end    id.Offset // log end: the next offset
@@ -212,19 +226,20 @@ func (l *Log) syncLocked() (id.Offset, error) {
 	return v.end, nil
 }
 
-// Mark is how far a log had been written when somebody began to sync the whole file system.
+// Mark is a log's write position before a sync of the whole file system.
 type Mark struct {
 	gen uint64
 	end id.Offset
 }
 
-// Mark is asked for before the file system is synced.
+// Mark returns the position to pass to SyncedTo after syncing the file system.
 func (l *Log) Mark() Mark {
 	v := l.view.Load()
 	return Mark{v.gen, v.end}
 }
 
-// SyncedTo says that the file system was synced after the mark was taken. false: the log was cut or closed meanwhile; it needs a Sync of its own.
+// SyncedTo records that the file system was synced after m was taken. It returns false if the log
+// was meanwhile truncated, closed or otherwise invalidated, and needs its own Sync.
 func (l *Log) SyncedTo(m Mark) bool {
 	l.syncMu.Lock()
 	defer l.syncMu.Unlock()
@@ -246,7 +261,7 @@ func (l *Log) fail(what string, cause error) error {
 	return l.Failed()
 }
 
-// writable is asked by every writing call, with the writer lock held.
+// writable returns the current view unless the log is closed or failed. The writer lock is held.
 func (l *Log) writable() (*view, error) {
 	v := l.view.Load()
 	if v.closed {
@@ -277,8 +292,8 @@ func (l *Log) Checkpoint() error {
 	return l.writeCheckpoint(checkpoint{start: v.start, recovery: v.end, epochs: sumOfEpochs(v.epochs)})
 }
 
-// Close makes everything durable, so that the next Open needs no scan, and closes the files. A log that failed is only closed.
-// Calls that still run, and later ones, get ErrClosed. Closing closes many.
+// Close persists all state, so that the next Open needs no scan, and closes the files. A failed log
+// is only closed. Concurrent and later calls get ErrClosed. Use Closing for many logs.
 func (l *Log) Close() error {
 	return l.close(func(v *view) error {
 		if l.writer.settled {
@@ -288,10 +303,10 @@ func (l *Log) Close() error {
 	})
 }
 
-// Abandon closes the files of a log that is to be deleted, and makes nothing durable. Else it is Close.
+// Abandon closes a log that is about to be deleted, without persisting anything.
 func (l *Log) Abandon() error { return l.close(func(*view) error { return nil }) }
 
-// close closes the files after last, which a log that failed is spared.
+// close calls last, unless the log has failed, and closes the files.
 func (l *Log) close(last func(*view) error) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -308,7 +323,7 @@ func (l *Log) close(last func(*view) error) error {
 	return errors.Join(err, l.closeFiles(v))
 }
 
-// settle writes all that Open needs to trust the directory unseen.
+// writeCleanState writes everything that Open needs to skip recovery.
 func (l *Log) writeCleanState(v *view) error {
 	if _, err := l.syncLocked(); err != nil {
 		return err
@@ -333,7 +348,7 @@ func (l *Log) closeFiles(v *view) error {
 	l.view.Store(&next)
 	l.countSmall(nil)
 	var err error
-	if v.active.log != nil { // else it failed while it began anew
+	if v.active.log != nil { // nil after a failed reset
 		err = v.active.log.Close()
 	}
 	for _, s := range v.sealed {
@@ -374,7 +389,8 @@ func (l *Log) Segments() ([]SegmentInfo, error) {
 	return out, nil
 }
 
-// viewAfterRenames is the view for one who has missed a file without holding replacing: whoever took its name away has published by then.
+// viewAfterRenames waits for any file replacement to be published and returns the view. It is for
+// callers that found a file missing while not holding l.replacing.
 func (l *Log) viewAfterRenames() *view {
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()

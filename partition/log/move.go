@@ -15,12 +15,12 @@ import (
 // movingSuffix ends the name of a directory to which a log is being copied.
 const movingSuffix = "-future"
 
-// Move copies the directory of a log to another disk while the log is in use. In the end it is closed for a moment, and opened there.
+// Move copies a log to another disk while it is in use. Only the final step needs it closed.
 type Move struct {
 	fs       vfs.FS
 	from, to string
 	copy     string              // where the copy is made
-	have     map[string]vfs.Info // the files that it has, as they were
+	have     map[string]vfs.Info // source metadata of the files copied so far
 	bytes    atomic.Int64
 }
 
@@ -38,7 +38,7 @@ func BeginMove(fsys vfs.FS, from, root, unique string) (*Move, error) {
 	return m, nil
 }
 
-// ForgetMoves removes what moves have left in root that a stop or a crash ended.
+// ForgetMoves removes the partial copies that interrupted moves left in root.
 func ForgetMoves(fsys vfs.FS, root string) error {
 	names, err := fsys.ReadDir(root)
 	for _, n := range names {
@@ -52,7 +52,7 @@ func ForgetMoves(fsys vfs.FS, root string) error {
 // Bytes is how much was copied.
 func (m *Move) Bytes() int64 { return m.bytes.Load() }
 
-// Ahead copies the files of an open log to which nothing is written any more, at the pace of work: those of all segments but the newest.
+// Ahead copies the sealed segments of an open log. work may block to throttle it.
 func (m *Move) Ahead(l *Log, work func(bytes int) error) error {
 	segments, err := l.Segments()
 	if err != nil {
@@ -75,7 +75,7 @@ func (m *Move) Ahead(l *Log, work func(bytes int) error) error {
 	return nil
 }
 
-// End makes the copy whole, now that the log is closed, and gives it the log's name. The old directory stays.
+// End completes the copy and gives it the log's name. The log must be closed. The source stays.
 func (m *Move) End(work func(bytes int) error) error {
 	names, err := m.fs.ReadDir(m.from)
 	if err != nil {
@@ -87,7 +87,7 @@ func (m *Move) End(work func(bytes int) error) error {
 			return err
 		}
 	}
-	copied, err := m.fs.ReadDir(m.copy) // with those that went while they were being copied
+	copied, err := m.fs.ReadDir(m.copy) // includes files since deleted from the source
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (m *Move) End(work func(bytes int) error) error {
 // GiveUp removes the copy.
 func (m *Move) GiveUp() error { return vfs.RemoveAll(m.fs, m.copy) }
 
-// file copies a file, unless the copy has it as it is.
+// file copies a file unless its copy is up to date.
 func (m *Move) file(name string, work func(int) error) (err error) {
 	info, err := m.fs.Stat(filepath.Join(m.from, name))
 	if err != nil || m.have[name] == info {

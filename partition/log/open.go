@@ -16,30 +16,32 @@ import (
 
 // Recovery is what Open found.
 type Recovery struct {
-	// Clean says that the log was closed in order, so that nothing had to be scanned.
+	// Clean means that the log was closed cleanly and needed no scan.
 	Clean bool
 	// ScannedBytes were read and checked.
 	ScannedBytes int64
 	// RebuiltIndexes counts the segments whose index files were missing or damaged.
 	RebuiltIndexes int
-	// CutBytes is what was cut off the newest segment, from offset CutAt on, since it was not a good batch: CutCause. Normal after a
-	// crash: what was not synced may be torn.
+	// CutBytes were truncated from the newest segment at offset CutAt because of CutCause. This is
+	// normal after a crash, which may tear unsynced writes.
 	CutBytes int64
 	CutAt    id.Offset
 	CutCause error
-	// Rot says that the bad batch was durable, or good ones lie behind it: the disk lost bytes in the middle. What was cut is kept in a .damaged file.
+	// Rot means that the bad batch had been synced or is followed by a valid one, which indicates
+	// disk corruption. The truncated bytes are saved in a .damaged file.
 	Rot bool
-	// LostBelow, unless 0, says that offsets from the log end up to it were durable once and are gone: the replica is not what
-	// it promised to be.
+	// LostBelow, unless 0, means that synced records between the log end and this offset are lost.
 	LostBelow id.Offset
-	// Damaged are the places in older segments, and the markers, that cannot be read. Nothing was cut there: refetch, or lose the rest.
+	// Damaged lists corruption in sealed segments and markers. It is left for the caller to repair.
 	Damaged []*CorruptError
 }
 
-// Open opens a log, or makes an empty one, and repairs what a crash left: it cuts a torn tail off the newest segment and makes its
-// indexes, epochs and producer state anew. Everything that is there afterwards is durable. now is in milliseconds, as for appends: it is
-// when producers found by the scan count as seen. Errors: ErrTopicMismatch, ErrLegacyFormat, a bad Config, the disk's. The caller sees to it that no
-// two processes open one directory.
+// Open opens or creates a log. After a crash it truncates a torn tail and rebuilds indexes, epochs
+// and producer state. All remaining records are then durable. now, in milliseconds, becomes the
+// last-seen time of the producers found by the scan. The caller must ensure that only one process
+// opens the directory.
+//
+// Errors: ErrTopicMismatch, ErrLegacyFormat, an invalid Config, I/O errors.
 func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -59,17 +61,17 @@ func Open(fsys vfs.FS, dir string, cfg Config, now int64) (*Log, Recovery, error
 	return o.l, o.report, nil
 }
 
-// opener holds what Open needs on the way.
+// opener holds the state of one Open.
 type opener struct {
 	l      *Log
 	now    int64
 	files  []vfs.File
 	cp     checkpoint
-	known  bool      // where the log starts, by the checkpoint or the caller
-	lost   id.Offset // the base of an empty segment in the place of those that are gone; -1: none
+	known  bool      // the log start is known from the checkpoint or the caller
+	lost   id.Offset // base of the empty placeholder for lost segments, or -1
 	report Recovery
 	v      view
-	// What scans found: the epochs from offset epochsFrom on.
+	// scanned holds the epochs found by scanning from offset scannedFrom.
 	scanned     epochScan
 	scannedFrom id.Offset
 	// epochsOnDisk is what the file says; nil if there is none that can be read.
@@ -139,7 +141,7 @@ func (o *opener) open() (err error) {
 	if err := l.loadAborted(&o.v, asOf, found); err != nil {
 		return err
 	}
-	shorter := durable > o.v.end // it has lost something: what barnabas.closed says must not count again when it has grown
+	shorter := durable > o.v.end // records were lost: invalidate barnabas.closed before the log regrows
 	if !shorter && o.report.Clean && asOf == o.v.end {
 		l.writer.settled = true
 		return nil
@@ -152,13 +154,14 @@ func (o *opener) open() (err error) {
 		}
 	}
 	if !shorter && !known && o.v.end == 0 && len(o.v.epochs) == 0 && len(l.writer.producers) == 0 {
-		// Nothing was ever in it, and no checkpoint says the same as one of zeros. Thousands of partitions are made at once.
+		// A never-used log needs no checkpoint, since a missing one reads as zeros. This matters
+		// when thousands of partitions are created at once.
 		l.writer.settled, o.report.Clean = true, len(bases) > 0
 		return nil
 	}
-	lessThanClosed := o.report.CutBytes > 0 && l.writer.cfg.DurableTo == 0 // perhaps: what barnabas.closed says must not count any more
+	lessThanClosed := o.report.CutBytes > 0 && l.writer.cfg.DurableTo == 0 // barnabas.closed may be stale
 	if !shorter && !stale && !lessThanClosed && o.report.ScannedBytes < cheapScan && o.v.start == o.cp.start && o.v.end >= o.cp.recovery {
-		return nil // the next Open scans as little
+		return nil // rescanning is cheaper than a checkpoint
 	}
 	return ignoreDiskFull(l.writeCheckpoint(checkpoint{start: o.v.start, recovery: o.v.end}))
 }
@@ -176,7 +179,8 @@ func (o *opener) epochFileOutdated() bool {
 // cheapScan is how many bytes are scanned in the time that a checkpoint takes to be written.
 const cheapScan = 1 << 20
 
-// spare is the error of a write that only spares the next Open a scan. A full disk must not keep the log shut: who is to make room there needs it.
+// ignoreDiskFull drops ENOSPC from a write that is only an optimization. A log must open on a full
+// disk, so that retention can free space.
 func ignoreDiskFull(err error) error {
 	if errors.Is(err, syscall.ENOSPC) {
 		return nil
@@ -198,8 +202,8 @@ func (o *opener) create(base id.Offset) error {
 	return nil
 }
 
-// segments lists the bases of the segments that count, oldest first. Segments wholly below the log start are the rest of an
-// interrupted SetLogStart, index files without a log of an interrupted truncation: they go.
+// segments returns the base offsets of the live segments in order. It removes segments below the
+// log start and orphaned indexes, left by an interrupted SetLogStart or truncation.
 func (o *opener) segments() ([]id.Offset, error) {
 	l := o.l
 	if err := l.readCompacted(); err != nil {
@@ -235,7 +239,8 @@ func (o *opener) segments() ([]id.Offset, error) {
 		bases = bases[1:]
 	}
 	if o.known && len(bases) > 0 && bases[0] > o.cp.start {
-		// The oldest segments are lost. Began the log behind them, its followers would delete what they held.
+		// The oldest segments are lost. Add a placeholder: advancing the log start would make
+		// followers delete their copies.
 		f, err := l.fs.Create(segmentPath(l.dir, o.cp.start, logSuffix))
 		if err == nil {
 			err = f.Close()
@@ -288,8 +293,8 @@ func (o *opener) damaged(base id.Offset, end scanEnd) {
 		&CorruptError{Dir: o.l.dir, Segment: base, Position: end.position, Offset: end.next, Cause: end.cause})
 }
 
-// openSealed opens a segment that another follows. Its data were durable before that one existed, so whatever is wrong is damage,
-// not a crash's doing: it is reported and left alone, unless nothing is missing.
+// openSealed opens a sealed segment. It was durable before its successor existed, so any defect is
+// corruption, not a torn write. Trailing garbage is truncated; other defects are only reported.
 func (o *opener) openSealed(base, next id.Offset) error {
 	l := o.l
 	f, size, err := o.openFile(base)
@@ -317,7 +322,7 @@ func (o *opener) openSealed(base, next id.Offset) error {
 			end.position, end.next = 0, base
 		}
 		switch {
-		case end.cause != nil && end.next == next: // all of it is there, and something behind it that never was in the log
+		case end.cause != nil && end.next == next: // complete, but with trailing garbage
 			if a.log, err = o.unshare(base, f); err != nil {
 				return err
 			}
@@ -329,7 +334,7 @@ func (o *opener) openSealed(base, next id.Offset) error {
 			o.damaged(base, end)
 		}
 		err = a.writeIndexes(l.fs, l.dir)
-		if err != nil && ignoreDiskFull(err) == nil { // half of them would mislead
+		if err != nil && ignoreDiskFull(err) == nil { // partial indexes would mislead
 			err = removeFiles(l.fs, l.dir, base, indexSuffix, timeIndexSuffix)
 		}
 		if err != nil {
@@ -357,7 +362,8 @@ func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err e
 		a.maxTimestamp = maxTimestamp{a.times[n-1].timestamp, a.base + id.Offset(a.times[n-1].offset)}
 	}
 	first := true
-	// By the largest timestamp a segment is deleted, and no checksum covers the file: the batch that it names must have it, and no other a later one.
+	// Retention relies on the largest timestamp, and the time index has no checksum. Verify that
+	// the indexed batch has it and that no batch visited has a later one.
 	proven, later := len(a.times) == 0, false
 	judge := func(b record.Batch) {
 		later = later || b.MaxTimestamp() > a.maxTS
@@ -395,8 +401,8 @@ func (o *opener) loadIndexed(a *active, size int64) (end scanEnd, ok bool, err e
 	return end, proven && !later, err
 }
 
-// scan reads and checks a whole segment and makes its indexes, in memory, anew. epochs says that all later segments are scanned
-// too, so that their epochs are found anew and those of the file do not count.
+// scan validates a segment and rebuilds its indexes in memory. Set epochs if all later segments are
+// scanned too; the epochs found then override the epoch file.
 func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	l := o.l
 	*a = newActive(a.base, a.log, o.now)
@@ -431,7 +437,8 @@ func (o *opener) scan(a *active, size int64, epochs bool) (scanEnd, error) {
 	return end, err
 }
 
-// badMarker checks a marker that a walk of headers meets. It cannot wait for a reader: it decides on the records before it.
+// badMarker checks the CRC of a control batch during a header walk. This cannot be deferred to a
+// read, because the marker decides the outcome of earlier records.
 func badMarker(header record.Batch) error {
 	if !header.IsControl() {
 		return nil
@@ -443,8 +450,9 @@ func badMarker(header record.Batch) error {
 	return b.Check()
 }
 
-// durable walks the headers of what is known to be on disk, from a position where offset next is expected, and says where the rest begins, which a crash may
-// have torn. Like that of older segments, its content is checked when it is read.
+// walkDurable passes add the headers below Config.DurableTo, starting at position at and offset
+// next. It returns where the possibly torn remainder begins. As in sealed segments, CRCs are
+// checked on read.
 func (l *Log) walkDurable(f vfs.File, at, size int64, next id.Offset, add func(record.Batch)) (int64, id.Offset, error) {
 	if l.writer.cfg.DurableTo <= next {
 		return at, next, nil
@@ -461,8 +469,8 @@ func (l *Log) walkDurable(f vfs.File, at, size int64, next id.Offset, add func(r
 	return at, next, errors.Join(err, wrong)
 }
 
-// openNewest opens the segment that is written. If Close left it as it is, its indexes are good; else it is scanned, and a bad
-// tail is cut off.
+// openNewest opens the active segment. After a clean Close it loads the indexes; otherwise it scans
+// the segment and truncates a bad tail.
 func (o *opener) openNewest(base id.Offset) error {
 	l := o.l
 	f, size, err := o.openFile(base)
@@ -486,7 +494,7 @@ func (o *opener) openNewest(base id.Offset) error {
 	}
 	before, durable := o.scanned.clone(), l.writer.cfg.DurableTo
 	end, err := o.scan(&a, size, true)
-	if err == nil && end.next < durable { // it is not the log of which that is known, but perhaps an older copy
+	if err == nil && end.next < durable { // DurableTo does not hold; this may be an older copy
 		l.writer.cfg.DurableTo, o.scanned = 0, before
 		end, err = o.scan(&a, size, true)
 	}
@@ -515,8 +523,9 @@ func (o *opener) openNewest(base id.Offset) error {
 	return nil
 }
 
-// misplaced looks for the batch by which the newest segment passes what is known to be durable, though it was known to end there: no checksum covers a batch's
-// offset, and in a log with holes nothing behind the last batch tells it.
+// checkDurableBoundary verifies that a batch ends exactly at Config.DurableTo, and otherwise ends
+// the scan before the batch that crosses it. The CRC does not cover offsets, and in a log with
+// holes nothing else exposes a corrupt offset in the last batch.
 func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
 	durable, next := o.l.writer.cfg.DurableTo, a.base
 	if durable <= a.base || durable >= end.next {
@@ -538,7 +547,8 @@ func (o *opener) checkDurableBoundary(a *active, end scanEnd) (scanEnd, error) {
 	return end, err
 }
 
-// cutTail cuts the newest segment behind its last good batch. What no crash can have torn is kept in a file beside it.
+// cutTail truncates the active segment after its last valid batch. If a torn write cannot explain
+// the bad bytes, it first saves them in a .damaged file.
 func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) error {
 	o.report.CutBytes, o.report.CutAt, o.report.CutCause = size-end.position, end.next, end.cause
 	o.report.Damaged = slices.DeleteFunc(o.report.Damaged, func(d *CorruptError) bool { return d.Segment == a.base && d.Position >= end.position })
@@ -552,7 +562,7 @@ func (o *opener) cutTail(a *active, size int64, end scanEnd, durable id.Offset) 
 	return a.log.Truncate(end.position)
 }
 
-// goodBehind says whether a good, later batch follows the bad one.
+// validBatchFollows reports whether a valid, later batch follows the bad one at end.
 func validBatchFollows(f vfs.File, size int64, end scanEnd) bool {
 	var prefix [record.HeaderSize]byte
 	if n, _ := f.ReadAt(prefix[:], end.position); n < len(prefix) {
@@ -582,7 +592,8 @@ func copyTail(fsys vfs.FS, name string, from vfs.File, pos, size int64) error {
 	return errors.Join(err, to.Close())
 }
 
-// settleStart decides the log start. One above the log end is the rest of an interrupted TruncateFullyAndStartAt, which goes on.
+// resolveStart sets the log start offset. If that is above the log end, it completes the
+// interrupted TruncateFullyAndStartAt.
 func (o *opener) resolveStart() error {
 	first := o.v.active.base
 	if len(o.v.sealed) > 0 {
@@ -609,7 +620,7 @@ func (o *opener) resolveStart() error {
 	return o.create(o.cp.start)
 }
 
-// settleCleaned: what a log has lost at its end is fetched anew, and is not compacted then.
+// clampCleaned lowers the cleaned offset to the log end, because refetched records are dirty.
 func (o *opener) clampCleaned() error {
 	l := o.l
 	if l.cleaned() <= o.v.end {
@@ -650,7 +661,7 @@ func (o *opener) loadEpochs() error {
 	return nil
 }
 
-// log tells what is worth telling.
+// log logs any corruption, loss or truncation that recovery found.
 func (o *opener) log() {
 	r, logger := &o.report, o.l.writer.cfg.Logger.With("dir", o.l.dir, "log_end", o.l.LogEnd())
 	for _, d := range r.Damaged {

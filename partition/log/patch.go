@@ -7,11 +7,12 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Patch writes another replica's batches over the damage at an offset, durably, and returns how many bytes that took. theirs is what Read gave for
-// the offset there. Nothing is written unless the first few of them fill the damaged place exactly.
+// Patch durably overwrites the corruption at offset with theirs, another replica's Read result for
+// that offset, and returns the bytes written. It writes nothing unless a prefix of those batches
+// fills the corrupt range exactly.
 //
-// That makes the records readable again. Indexes and producer state that were made from the damaged bytes stay as they are.
-// Errors: ErrClosed, ErrFailed, the disk's.
+// Indexes and producer state derived from the corrupt bytes are not rebuilt. Errors: ErrClosed,
+// ErrFailed, I/O errors.
 func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -42,8 +43,9 @@ func (l *Log) Patch(offset id.Offset, theirs []byte) (int, error) {
 	return n, nil
 }
 
-// fitting says how many bytes of batches belong at a position: those up to the next good batch here, or the segment's end. 0: they do not fit.
-// Offset and leader epoch name a batch on all replicas. Only compaction takes records out of one, and then its size tells.
+// fitting returns the size of the prefix of batches that reaches exactly from pos to the next valid
+// batch or the segment's end, or 0. Offset and leader epoch identify a batch across replicas; if
+// compaction changed it, its size differs.
 func (r *segmentReader) fitting(pos int64, batches []byte) (n int) {
 	for rest := batches; len(rest) > 0; {
 		b, behind, err := record.Next(rest)

@@ -16,7 +16,7 @@ import (
 // rememberedBatches is how many batches of a producer are known by offset (KIP-98; as many as a client may have in flight).
 const rememberedBatches = 5
 
-// maxProducers bounds what made-up producer ids take in a log: about 20 MB. Nobody checks that an id was given out.
+// maxProducers bounds a log's producer state to about 20 MB, since clients can invent producer IDs.
 const maxProducers = 1 << 16
 
 // producers is the idempotent producers' state, by producer id (ProducerStateManager).
@@ -28,7 +28,7 @@ type producer struct {
 	batches  []producerBatch // newest last, at most five; empty if only markers were seen
 	// open is its open transaction, or nil.
 	open *openTransaction
-	// coordinator is the epoch of who wrote its last marker, or -1.
+	// coordinator is the coordinator epoch of its last marker, or -1.
 	coordinator int32
 }
 
@@ -42,7 +42,7 @@ func batchOf(b record.Batch) producerBatch {
 	return producerBatch{b.BaseSequence(), b.LastSequence(), b.BaseOffset(), b.LastOffset(), b.MaxTimestamp()}
 }
 
-// judge says whether a leader may append b: nil; or, with a batch, that it is there already; or the error.
+// validate checks whether a leader may append b. For a duplicate it returns the original batch.
 func (ps producers) validate(b record.Batch) (*producerBatch, error) {
 	p := ps[b.ProducerID()]
 	old, err := p.validateSequence(b)
@@ -59,7 +59,8 @@ func (ps producers) validate(b record.Batch) (*producerBatch, error) {
 	return nil, nil
 }
 
-// judgeSequence looks at epoch and sequence. An unknown producer may begin with any sequence: its state may have expired (KIP-360).
+// validateSequence checks the producer epoch and sequence. An unknown producer may begin with any
+// sequence, because its state may have expired (KIP-360).
 func (p *producer) validateSequence(b record.Batch) (*producerBatch, error) {
 	if p == nil || b.BaseSequence() < 0 {
 		return nil, p.fenced(b)
@@ -97,7 +98,8 @@ func (p *producer) fenced(b record.Batch) error {
 	return nil
 }
 
-// update takes note of an appended batch, without judging it. It returns the transaction that began or ended with it.
+// update applies an appended batch without validation. It returns the transaction that the batch
+// began or ended.
 func (ps producers) update(b record.Batch, now int64) (began, ended *openTransaction) {
 	pid := b.ProducerID()
 	if pid < 0 {
@@ -137,8 +139,8 @@ func (ps producers) update(b record.Batch, now int64) (began, ended *openTransac
 	return began, nil
 }
 
-// forgetIdlest forgets the quarter of the producers that were silent the longest, except those with an open transaction. They may go on: to the log they
-// are new.
+// forgetIdlest evicts the least recently seen quarter of the producers without an open transaction.
+// They can continue as unknown producers.
 func (ps producers) forgetIdlest() {
 	idle := make([]int64, 0, len(ps))
 	for pid, p := range ps {
@@ -184,8 +186,8 @@ func (l *Log) Producers() []ProducerInfo {
 	return out
 }
 
-// ExpireProducers forgets producers last seen before the given time that have no open transaction, and returns how many. It is the only way but truncation that
-// state goes: removal of their records does not touch it.
+// ExpireProducers removes the producers last seen before the given time that have no open
+// transaction, and returns their number. Deleting a producer's records does not expire it.
 func (l *Log) ExpireProducers(before int64) int {
 	l.writer.Lock()
 	defer l.writer.Unlock()

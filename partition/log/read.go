@@ -13,7 +13,7 @@ import (
 
 // Fetch says what to read.
 type Fetch struct {
-	// Offset is wanted first; the first batch may begin below it.
+	// Offset is the first offset to read; the first batch may begin below it.
 	Offset id.Offset
 	// MaxBytes bounds the result.
 	MaxBytes int
@@ -28,9 +28,11 @@ type Fetch struct {
 // All as Fetch.UpTo reads to the log end.
 const All id.Offset = math.MaxInt64
 
-// Read returns whole, checked batches of one segment that continue from Offset; none if there is nothing to read. Others may get the same
-// bytes: nobody changes them. It runs beside everything else. Errors: ErrOffsetOutOfRange, *CorruptError (if the first batch is bad: batches before a bad one are returned),
-// ErrClosed, the disk's.
+// Read returns complete, validated batches of one segment, starting at f.Offset, or none if there
+// is nothing to read. The bytes may be shared and must not be modified.
+//
+// Errors: ErrOffsetOutOfRange, ErrClosed, I/O errors, and *CorruptError if the first batch is bad.
+// A later bad batch only ends the result.
 func (l *Log) Read(f Fetch) ([]byte, error) {
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
@@ -43,11 +45,12 @@ func (l *Log) Read(f Fetch) ([]byte, error) {
 		if l.view.Load().gen == v.gen {
 			return data, err
 		}
-		// What was read may have been cut and written anew meanwhile.
+		// Retry: the range may have been truncated and rewritten during the read.
 	}
 }
 
-// SoundFrom is an offset behind a damaged one at which Read works again, or the log end. It is the first, unless more damage is near.
+// SoundFrom returns a readable offset after a corrupt one, or the log end. It is the first such
+// offset unless there is more corruption nearby.
 func (l *Log) SoundFrom(damaged id.Offset) id.Offset {
 	end := l.LogEnd()
 	sound := func(ahead int) bool {
@@ -70,8 +73,8 @@ func (l *Log) BaseOf(offset id.Offset) id.Offset {
 	return l.reader(v, v.find(offset)).base
 }
 
-// HasUntimed says whether a segment has a batch without a timestamp, or may have one since it cannot be read. One that was compacted says no: the time of
-// its file is that of the last compaction, and tells nothing of its records.
+// HasUntimed reports whether a segment has a batch without a timestamp, or is unreadable. It is
+// false for a compacted segment, whose modification time does not reflect its records' age.
 func (l *Log) HasUntimed(base id.Offset) bool {
 	v := l.view.Load()
 	r := l.reader(v, v.find(base))
@@ -145,11 +148,11 @@ type segmentReader struct {
 	size  int64
 	holes bool
 	loose bool // the segment may end before the next begins
-	// epochs go before what the batches say of theirs, which no checksum covers.
+	// epochs overrides the batches' leader epochs, which their CRC does not cover.
 	epochs   []EpochStart
 	floor    func(rel int64) indexEntry
 	verified *verifiedRanges
-	more     bool // the wanted batch is there, but was not to be returned
+	more     bool // the batch exists, but the fetch's limits exclude it
 }
 
 func (l *Log) reader(v *view, i int) *segmentReader {
@@ -173,7 +176,7 @@ func (r *segmentReader) corrupt(pos int64, offset id.Offset, cause error) error 
 	return &CorruptError{Dir: r.dir, Segment: r.base, Position: pos, Offset: offset, Cause: cause}
 }
 
-// place is where a batch is, and the offset that it begins with.
+// batchLocation is a batch's byte range and base offset.
 type batchLocation struct {
 	pos, size int64
 	base      id.Offset
@@ -195,9 +198,9 @@ func (r *segmentReader) locate(offset id.Offset) (batchLocation, bool, error) {
 	return at, found, err
 }
 
-// walk finds the first batch from an entry of the index on that match likes. No checksum covers the offset of a batch. In a log without
-// holes its place among the others tells it: match sees that one, and a batch that claims another is damaged. With holes, one that claims a place before
-// the last one is.
+// walk returns the first batch, starting at an index entry, for which match is true. The CRC does
+// not cover offsets. Without holes, match sees the offset implied by the preceding batches, and a
+// match that stores another is corrupt. With holes, only a backward offset is detected.
 func (r *segmentReader) walk(from indexEntry, match func(record.Batch) bool) (at batchLocation, found bool, err error) {
 	next, first, claimed, back := r.base, from.position > 0, id.Offset(0), false
 	at.pos, at.size, found, err = seek(r.log, int64(from.position), r.size, func(b record.Batch) bool {
@@ -289,7 +292,7 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 		}
 		if e := epochAt(r.epochs, b.BaseOffset()); e >= 0 && e != b.LeaderEpoch() {
 			b.Assign(b.BaseOffset(), e)
-			r.verified = nil // the file says something else
+			r.verified = nil // the file has the wrong epoch, so the range stays unverified
 		}
 		next = b.LastOffset() + 1
 		n += len(b)
@@ -297,12 +300,13 @@ func (r *segmentReader) check(buf []byte, pos int64, next, limit id.Offset) (n i
 	return n, nil
 }
 
-// behind refuses a batch that reaches the next segment: no checksum covers its offset, and in a log with holes nothing else tells.
+// overlapsNext returns the error for a batch that reaches into the next segment. In a log with
+// holes this may be the only sign of a corrupt offset.
 func overlapsNext(b record.Batch, next id.Offset) error {
 	return fmt.Errorf("%w: offsets %d to %d, and the next segment begins at %d", record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), next)
 }
 
-// endsEarly says that what is between a segment and the next is missing.
+// endsEarly returns the error for offsets missing between two segments.
 func endsEarly(end, next id.Offset) error {
 	return fmt.Errorf("%w: the segment ends at offset %d, the next begins at %d", record.ErrCorrupt, end, next)
 }
@@ -374,7 +378,8 @@ func (l *Log) byTime(find func(*view) (TimedOffset, bool, error)) (TimedOffset, 
 	}
 }
 
-// confirmed is the offset of an entry of the time index, which has no checksum: the segment's first, unless a batch ends there that has the timestamp.
+// confirmed returns the offset of a time index entry if the batch there matches it, and otherwise
+// the segment's base. The index has no checksum.
 func (r *segmentReader) confirmed(e timeEntry) id.Offset {
 	offset, same := r.base+id.Offset(e.offset), false
 	_, _, err := r.walk(r.floor(int64(e.offset)), func(b record.Batch) bool {
@@ -399,8 +404,8 @@ func (l *Log) segmentTimes(v *view, i int) (maxTimestamp, []timeEntry, error) {
 	return s.maxTimestamp, times, err
 }
 
-// firstWith finds the first record that match likes, by the batch's largest timestamp and the record's, in the batches from the one
-// that holds from, and not below start.
+// firstWith returns the first record at or above start for which match is true, searching from the
+// batch that holds from. match receives the batch's largest timestamp and the record's.
 func (r *segmentReader) firstWith(from, start id.Offset, match func(batch, rec int64) bool) (t TimedOffset, found bool, err error) {
 	err = ToRead.WithCodecs(func(codecs *record.Codecs) (err error) {
 		t, found, err = r.firstIn(codecs, from, start, match)

@@ -9,10 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// What a leader has just appended is wanted at once: by each follower, and by the consumers at the log's end. So it stays in memory for
-// them, as it was checked when it came, in two chunks of a few appends each. All logs share the pool memory.LogTail; what finds no
-// room there is read from the file, as what is older.
-const recentChunk = 256 << 10 // of one chunk
+// Followers and tailing consumers read a leader's appends immediately, so the latest validated
+// batches are cached in two chunks of a few appends each. All logs share the pool memory.LogTail.
+// Anything not cached is read from the file.
+const recentChunk = 256 << 10 // maximum chunk size in bytes
 
 var (
 	recentBytes atomic.Int64 // of chunks that somebody may still read
@@ -51,7 +51,8 @@ func (a *active) remember(batches []byte) {
 	r.bytes = append(r.bytes, batches...)
 }
 
-// newRecent makes a chunk that begins with so many bytes; nil: there is no room for it.
+// newRecent allocates a chunk for an append of first bytes. It returns nil if the append is too
+// large or the pool is full.
 func newRecent(first int) []byte {
 	size := int64(min(4*first, recentChunk))
 	if pool := MemoryUsage(); size < int64(first) || pool.Used+size > pool.Size {
@@ -79,12 +80,13 @@ func (a *active) readRecent(f Fetch, limit id.Offset) (data []byte, ok bool) {
 		return data, true
 	}
 	more, _ := newer.read(Fetch{Offset: newer.base, MaxBytes: f.MaxBytes - len(data)}, limit, newer.at)
-	return append(data, more...), true // a copy, if there is more: data has no room
+	return append(data, more...), true // copies, since data has no spare capacity
 }
 
 func (r *recent) holds(offset id.Offset) bool { return len(r.bytes) > 0 && offset >= r.base }
 
-// read looks for the offset from a position near it on. all: it got to the end.
+// read serves f from the chunk, searching from segment position near. all means that it reached the
+// chunk's end.
 func (r *recent) read(f Fetch, limit id.Offset, near int64) (data []byte, all bool) {
 	from, to := -1, int(max(0, near-r.at))
 	for to < len(r.bytes) {
@@ -107,7 +109,7 @@ func (r *recent) read(f Fetch, limit id.Offset, near int64) (data []byte, all bo
 	return r.bytes[from:to:to], true
 }
 
-// Forget lets go of what is kept in memory for readers, unless there were appends since the last call.
+// Forget drops the cached batches if nothing was appended since the last call.
 func (l *Log) Forget() {
 	if v := l.view.Load(); v.active.recent[1].bytes == nil || l.forgetAt.Swap(int64(v.end)) != int64(v.end) {
 		return

@@ -46,9 +46,9 @@ type segment struct {
 	size int64
 	maxTimestamp
 	firstTS  int64           // largest timestamp of the first batch, or NoTimestamp
-	verified *verifiedRanges // nil: nothing is
+	verified *verifiedRanges // nil if nothing is verified
 	aborted  int             // transactions in its .txnindex file
-	kept     []aborted       // these, for a file that a full disk did not take
+	kept     []aborted       // the entries, if a full disk prevented writing that file
 }
 
 // maxTimestamp is the largest timestamp of a segment and the last offset of the first batch that has it.
@@ -64,7 +64,7 @@ type active struct {
 	size  int64
 	index []indexEntry
 	times []timeEntry
-	// aborted are the transactions whose marker is here, by its offset.
+	// aborted lists the transactions aborted in this segment, ordered by marker offset.
 	aborted []aborted
 	// recent is what was appended last, the older chunk first; only a leader's.
 	recent [2]recent
@@ -106,7 +106,8 @@ func createSegment(fsys vfs.FS, dir string, base id.Offset, now int64) (active, 
 	return a, nil
 }
 
-// The index of the newest segment is in memory. So only its first denseEntries may be closer to each other than by default.
+// The active segment's index is in memory, so an interval below the default applies only to its
+// first denseEntries entries.
 const (
 	defaultIndexInterval = 4096
 	denseEntries         = 4096
@@ -220,7 +221,8 @@ func follows(b record.Batch, next id.Offset, holes bool) error {
 	return fmt.Errorf("%w: batch begins at offset %d, expected %d", record.ErrCorrupt, b.BaseOffset(), next)
 }
 
-// movedUp refuses a batch behind a hole that reaches the following one, and would fit before that: the hole is a changed offset.
+// checkShifted detects a corrupt base offset that looks like a hole: b overlaps the following
+// batch, but would fit before it if it began at next.
 func checkShifted(b record.Batch, next id.Offset, following record.Batch) error {
 	if following == nil || following.BaseOffset() > b.LastOffset() || following.BaseOffset() <= next+id.Offset(b.LastOffsetDelta()) {
 		return nil
@@ -228,11 +230,11 @@ func checkShifted(b record.Batch, next id.Offset, following record.Batch) error 
 	return fmt.Errorf("%w: offsets %d to %d, and the next batch begins at %d", record.ErrCorrupt, b.BaseOffset(), b.LastOffset(), following.BaseOffset())
 }
 
-// headerAt is the header at a position in a file of a size; nil: there is none. have is what was read from there on already.
+// headerAt returns the batch header at pos, or nil. have holds any bytes already read from pos.
 func headerAt(f vfs.File, pos, size int64, have []byte) record.Batch {
 	if len(have) < record.HeaderSize && pos+record.HeaderSize <= size {
 		have = make([]byte, record.HeaderSize)
-		n, _ := f.ReadAt(have, pos) // who reads on meets the error
+		n, _ := f.ReadAt(have, pos) // the next read reports the error
 		have = have[:n]
 	}
 	if _, magic, err := record.Peek(have); err != nil || magic != 2 || len(have) < record.HeaderSize {

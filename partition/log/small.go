@@ -5,12 +5,12 @@ import "sync/atomic"
 // smallSegment is the least segment.bytes of Kafka 4.
 const smallSegment = 1 << 20
 
-// SmallSegments bounds the sealed segments below 1 MiB of all logs that share it. Each segment takes memory, files and time at a start, however little is in
-// it. And clients decide when one is sealed: by settings of their topic, and by the timestamps of their records.
+// SmallSegments limits the sealed segments below 1 MiB across logs. Every segment costs memory,
+// files and startup time, and clients control rolling through topic settings and timestamps.
 //
-// A log that may have no more goes on in its newest segment until that is not small. Nothing is refused.
+// A log at its limit postpones the roll until the segment reaches 1 MiB. No append is rejected.
 type SmallSegments struct {
-	// A log may have Own in any case, and up to Each while all together have fewer than All.
+	// A log may always have Own small segments, and up to Each while the total is below All.
 	Own, Each, All int
 
 	count atomic.Int64

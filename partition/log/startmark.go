@@ -7,17 +7,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A full disk may take no checkpoint before segments have gone, and they must not go before the new log start is durable. A name needs no room for data.
-// So the oldest segment is renamed to NNN.start.tmp, and emptied: in one step it is gone, and the log starts at NNN. The next checkpoint takes the mark's place.
+// On a full disk the checkpoint cannot be written until segments are deleted, yet they must not be
+// deleted until the new log start offset is durable. A rename needs no data blocks, so the oldest
+// segment is renamed to the start mark NNN.start.tmp and then emptied. This atomically removes it
+// and sets the log start to NNN. The next checkpoint supersedes the mark.
 //
-// Earlier builds remove every .tmp file when they open a log. So a mark cannot outlive what they do to it.
+// Earlier builds remove all .tmp files on open, so a mark cannot outlive their changes to a log.
 const startSuffix = ".start.tmp"
 
-// makeRoom removes the oldest n segments, and lets the log start at an offset behind them, durably and without a write. It returns the view that counts then.
+// freeSpace durably removes the oldest n segments and advances the log start without writing data.
+// It returns the current view.
 func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 	gone := v.sealed[:n]
 	next, err := l.markStart(v, n, start)
-	if errors.Is(err, syscall.ENOSPC) && l.Failed() == nil { // not even a name: indexes can be made again
+	if errors.Is(err, syscall.ENOSPC) && l.Failed() == nil { // even the rename needs space; indexes can be rebuilt
 		for _, s := range gone {
 			if err := removeFiles(l.fs, l.dir, s.base, indexSuffix, timeIndexSuffix); err != nil {
 				return v, err
@@ -34,7 +37,7 @@ func (l *Log) freeSpace(v *view, n int, start id.Offset) (*view, error) {
 	return next, errors.Join(err, l.tidyMarks(start))
 }
 
-// markStart is the step of makeRoom that counts.
+// markStart is the commit point of freeSpace.
 func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 	l.replacing.Lock() // readers hold files by name
 	defer l.replacing.Unlock()
@@ -51,7 +54,7 @@ func (l *Log) markStart(v *view, n int, start id.Offset) (*view, error) {
 	return next, nil
 }
 
-// tidyMarks empties the mark that counts, which is durable, and removes the older ones.
+// tidyMarks empties the current mark, which is durable, and removes older ones.
 func (l *Log) tidyMarks(start id.Offset) error {
 	for _, old := range l.writer.marks {
 		if old < start {
@@ -72,7 +75,8 @@ func (l *Log) tidyMarks(start id.Offset) error {
 	return errors.Join(ignoreDiskFull(f.Truncate(0)), f.Close())
 }
 
-// removeMarks is called when a checkpoint is durable. It may say a lower start, so they go durably.
+// removeMarks removes the marks after a checkpoint. The removal must be durable, because the
+// checkpoint may have a lower log start.
 func (l *Log) removeMarks() error {
 	if len(l.writer.marks) == 0 {
 		return nil
@@ -89,7 +93,7 @@ func (l *Log) removeMarks() error {
 	return nil
 }
 
-// markedStart is the log start by the marks among the names in a log's directory; 0: there are none.
+// markedStart returns the highest start mark among file names, or 0, and all the marks.
 func markedStart(names []string) (start id.Offset, marks []id.Offset) {
 	for _, name := range names {
 		if at, ok := parseSegmentName(name, startSuffix); ok {
@@ -99,7 +103,7 @@ func markedStart(names []string) (start id.Offset, marks []id.Offset) {
 	return start, marks
 }
 
-// settleMarks takes the log start from a mark, and ends what a crash interrupted.
+// recoverMarks takes the log start from the marks and completes an interrupted freeSpace.
 func (o *opener) recoverMarks(names []string) error {
 	l := o.l
 	start, marks := markedStart(names)

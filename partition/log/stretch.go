@@ -9,7 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// Stretch is a run of batches in a file, to be sent from there. It holds a descriptor of its own until Close.
+// Stretch is a byte range of a segment for zero-copy transfer with sendfile. It owns a file
+// descriptor until Close.
 type Stretch struct {
 	FD   int
 	At   int64
@@ -18,40 +19,42 @@ type Stretch struct {
 	UpTo id.Offset
 }
 
-// Close lets go of the file.
+// Close releases the descriptor.
 func (s *Stretch) Close() {
 	platform.CloseDuplicate(s.FD)
 	stretches.Add(-1)
 }
 
-// mostStretches bounds them for all logs, since clients who do not read keep theirs. Beyond it Read serves.
+// maxStretches limits open stretches across all logs, since stalled clients hold theirs. Beyond it,
+// fetches use Read.
 const maxStretches = 64
 
 var stretches atomic.Int32
 
-// SendTo writes to a connection what of the stretch it has not taken yet, as Write does.
+// SendTo sends the remaining bytes to c and advances by the number sent, which it returns.
 func (s *Stretch) SendTo(c syscall.RawConn) (int, error) {
 	n, err := platform.SendFile(c, s.FD, s.At, s.Size)
 	s.At, s.Size = s.At+int64(n), s.Size-n
 	return n, err
 }
 
-// minStretch is what is worth a descriptor and a system call of its own.
+// minStretch is the smallest size in bytes that justifies a descriptor and an extra system call.
 const minStretch = 64 << 10
 
-// readAhead is more than the system reads from a disk unasked.
+// readAhead is an upper bound on the kernel's readahead, in bytes.
 const readAhead = 4 << 20
 
-// proven is what of a segment's file this process knows to be good: it wrote it, or has checked it. That holds while nobody else writes there, and while it
-// is in memory: a disk may return something else.
+// verifiedRanges tracks the bytes of a segment that this process wrote or validated, and may send
+// without a CRC check. They are trusted only while no other process modifies the file and they stay
+// in the page cache, because the disk may return different data.
 type verifiedRanges struct {
-	from     atomic.Int64 // to the end it is our own
-	to       atomic.Int64 // from the start it was read and checked
-	bad      atomic.Bool  // it has changed since: nothing is sent from the file any more
-	modified atomic.Int64 // when the file was written to last, as far as this process knows; 0: it has not looked yet
+	from     atomic.Int64 // bytes from here on were written by this process
+	to       atomic.Int64 // bytes below were read and validated
+	bad      atomic.Bool  // corruption was found; disables zero-copy
+	modified atomic.Int64 // last known modification time, or 0
 }
 
-// provenFrom is for a file of that size that is still to be checked. What is appended to it is our own.
+// verifiedFrom returns the ranges of a file whose first size bytes are unverified.
 func verifiedFrom(size int64) *verifiedRanges {
 	p := &verifiedRanges{}
 	p.from.Store(size)
@@ -64,14 +67,15 @@ func (p *verifiedRanges) wrote(f vfs.File) {
 	}
 }
 
-// toCheck is called before a part of the file is read to be checked.
+// beforeCheck records the modification time before the first validating read.
 func (p *verifiedRanges) beforeCheck(f vfs.File) {
 	if p != nil && p.modified.Load() == 0 {
 		p.modified.CompareAndSwap(0, vfs.Modified(f))
 	}
 }
 
-// inMemory says whether a part of the file, and what the system would read with it, has stayed in memory. If not, all is to be checked again.
+// inMemory reports whether a range and its readahead are in the page cache. If not, it marks the
+// whole file unverified.
 func (p *verifiedRanges) inMemory(fd int, from, to, size int64) bool {
 	if platform.InMemory(fd, from, min(to+readAhead, size)) {
 		return true
@@ -94,9 +98,9 @@ func (p *verifiedRanges) holds(from, to int64) bool {
 	return p != nil && !p.bad.Load() && (from >= p.from.Load() || to <= p.to.Load() || p.to.Load() >= p.from.Load())
 }
 
-// Stretch is Read for much at once: the bytes stay in their file. As with Apache Kafka the last batch may be cut off by MaxBytes; consumers
-// ask for it again. nil: there is no long run that is known to be good, or the file is none of the system's. Then Read has what there is, and
-// the errors.
+// Stretch is the zero-copy form of Read. As in Kafka, MaxBytes may cut the last batch short, and
+// consumers refetch it. It returns nil if there is no large verified range or no OS file. The
+// caller then uses Read, which also reports any error.
 func (l *Log) Stretch(f Fetch) *Stretch {
 	l.replacing.RLock()
 	defer l.replacing.RUnlock()
@@ -130,7 +134,7 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		stretches.Add(-1)
 		return nil
 	}
-	if !r.verified.inMemory(s.FD, at.pos, to, r.size) || l.view.Load().gen != v.gen { // what is there may be other records meanwhile
+	if !r.verified.inMemory(s.FD, at.pos, to, r.size) || l.view.Load().gen != v.gen { // evicted or rewritten meanwhile
 		s.Close()
 		return nil
 	}

@@ -5,8 +5,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Tail names the last batch of a log by its content. Two logs are compared by their leader epochs, but no checksum covers those: after
-// a changed bit, a log may seem to match another one. The zero value names no batch.
+// Tail identifies a log's last batch by end offset and CRC. Replicas detect divergence by leader
+// epoch, but no checksum covers epochs, so a flipped bit could hide it. The zero value means
+// unknown.
 type Tail struct {
 	End id.Offset
 	Sum uint32

@@ -24,9 +24,10 @@ func (l *Log) AppendMarker(m Marker, epoch id.LeaderEpoch, now int64) (Appended,
 	return l.AppendAsLeader(b, epoch, now)
 }
 
-// judgeAfterAbort looks again at a batch that seems to be there already, or to be out of order. Who aborts a transaction counts on from what he knows to
-// be written, and librdkafka takes for not written what a leader could not answer any more before it was replaced. So the next transaction may begin with
-// sequences of the aborted one. Taken for a repeat, its records would be acknowledged and be nowhere.
+// validateAfterAbort rechecks a batch that appears duplicate or out of order. After an abort a
+// producer continues from the last sequence it knows was written, and librdkafka assumes that
+// batches unacknowledged at a leader change were not. The next transaction may thus reuse aborted
+// sequences. Treating them as duplicates would acknowledge records without storing them.
 func (l *Log) validateAfterAbort(v *view, b record.Batch, old *producerBatch, wrong error) (*producerBatch, error) {
 	p := l.writer.producers[b.ProducerID()]
 	if !b.IsTransactional() || b.ProducerEpoch() != p.epoch {
@@ -73,7 +74,7 @@ func (l *Log) OpenTransaction(producerID int64) (epoch int16, first id.Offset, o
 	return p.epoch, p.open.first, true
 }
 
-// OpenTransactions lists the open transactions, the one that begins first before the others.
+// OpenTransactions lists the open transactions, ordered by first offset.
 func (l *Log) OpenTransactions() []OpenTransaction {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -87,15 +88,15 @@ func (l *Log) OpenTransactions() []OpenTransaction {
 	return out
 }
 
-// FirstUnstable is the last stable offset for a high watermark: consumers that read only what is committed may read what is below. It is the first
-// offset of the oldest transaction that is open or whose marker is not below the high watermark, and never above that. It does not fall while
-// the high watermark does not. It waits for no disk.
+// FirstUnstable returns the last stable offset: the first offset of the oldest transaction that is
+// open or whose marker is not below hw, capped at hw. It never decreases unless hw does, and does
+// not block on I/O.
 func (l *Log) FirstUnstable(hw id.Offset) id.Offset {
 	//plant:stable-inclusive return min(hw-1, max(l.unstable.first(hw), l.LogStart())) + 1
 	return min(hw, max(l.unstable.first(hw), l.LogStart()))
 }
 
-// note takes note of an appended batch: of its producer, and of the transaction that began or ended with it.
+// note updates producer and transaction state for an appended batch.
 func (l *Log) note(a *active, b record.Batch, now int64) {
 	l.writer.transactional = l.writer.transactional || b.IsTransactional()
 	began, ended := l.writer.producers.update(b, now)
@@ -104,28 +105,28 @@ func (l *Log) note(a *active, b record.Batch, now int64) {
 	}
 }
 
-// openTransaction is what a producer has not ended.
+// openTransaction is shared by its producer's state and unstable.
 type openTransaction struct {
 	first id.Offset
-	ended bool // belongs to unstable
+	ended bool // guarded by unstable's mutex
 }
 
 // endedTransaction is one whose marker a high watermark may not have passed.
 type endedTransaction struct{ first, marker id.Offset }
 
-// unstable finds the oldest transaction that is not settled. All takes constant time, on average.
+// unstable tracks the transactions that hold back the last stable offset, in amortized O(1).
 type unstable struct {
 	sync.Mutex
-	open []*openTransaction // by first offset; one that ended stays until it is the oldest, or half of them are such
-	gone int                // how many have ended
-	// ended rises by both offsets: a transaction that began before another and ended after it speaks for both.
+	open []*openTransaction // by first offset; ended entries are removed lazily
+	gone int                // ended entries in open
+	// ended ascends in both offsets: a transaction that encloses another replaces it.
 	ended []endedTransaction
 }
 
-// mostEnded bounds unstable.ended where nobody asks for the last stable offset.
+// maxEnded bounds unstable.ended on replicas that never query the last stable offset.
 const maxEnded = 1024
 
-// note takes what producers.update says of a batch, and returns the transaction if that was aborted.
+// note applies the result of producers.update, and returns an index entry if b is an abort.
 func (u *unstable) note(b record.Batch, began, ended *openTransaction) *aborted {
 	if began != nil {
 		u.begin(began)
@@ -169,7 +170,7 @@ func (u *unstable) addEnded(e endedTransaction) {
 	for n := len(u.ended); n > 0 && u.ended[n-1].first >= e.first; n-- {
 		u.ended = u.ended[:n-1]
 	}
-	if u.ended = append(u.ended, e); len(u.ended) > maxEnded { // two neighbours become one: the offset rises later, and does not fall
+	if u.ended = append(u.ended, e); len(u.ended) > maxEnded { // merge pairs, which only delays the last stable offset
 		half := u.ended[:0]
 		for i := 0; i+1 < len(u.ended); i += 2 {
 			half = append(half, endedTransaction{u.ended[i].first, u.ended[i+1].marker})
@@ -198,7 +199,7 @@ func (u *unstable) first(hw id.Offset) id.Offset {
 	return first
 }
 
-// restored is what is known of transactions as of an offset, before the log is read from there on.
+// restoreUnstable builds the transaction state of a producer snapshot.
 func restoreUnstable(ps producers, ended []endedTransaction) *unstable {
 	u := &unstable{ended: ended}
 	for p := range maps.Values(ps) {
@@ -217,7 +218,7 @@ func (u *unstable) unsettled() []endedTransaction {
 	return slices.Clone(u.ended)
 }
 
-// become takes the state of another that nobody else has, all at once for those who ask.
+// become atomically takes over the state of other, which must not be shared.
 func (u *unstable) become(other *unstable) {
 	u.Lock()
 	defer u.Unlock()

@@ -16,10 +16,10 @@ import (
 // errStop ends a scan that has seen enough.
 var errStop = errors.New("stop")
 
-// TruncateTo removes every batch that holds offset or a later one, durably, and what epochs and producer state say of them; it
-// returns the new log end, which is below offset if that lay within a batch. At or above the log end only epochs without records
-// that begin there go. Below the log start it is TruncateFullyAndStartAt. It also cuts at damage that lies before offset.
-// After an error the log has failed.
+// TruncateTo durably removes every batch that holds offset or a later one, with its epochs and
+// producer state. It returns the new log end, which is below offset if that is inside a batch or
+// corruption is found before it. At or above the log end it only drops empty epochs from offset on.
+// Below the log start it acts as TruncateFullyAndStartAt. An I/O error fails the log.
 func (l *Log) TruncateTo(offset id.Offset) (id.Offset, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -78,7 +78,7 @@ func (l *Log) cut(v *view, offset id.Offset, dispose func(id.Offset, vfs.File) e
 	if err := l.writeCheckpoint(checkpoint{start: next.start, recovery: recovery}); err != nil {
 		return 0, err
 	}
-	// Readers leave what goes before it goes.
+	// Publish first, so that readers stop using the data before it is removed.
 	l.publish(&next)
 	l.writer.recoveryPoint, l.writer.bytesSince = recovery, since
 	l.synced.Store(min(l.synced.Load(), int64(next.end)))
@@ -204,8 +204,9 @@ func removeFiles(fsys vfs.FS, dir string, base id.Offset, suffixes ...string) er
 	return nil
 }
 
-// rebuildProducers loads the newest usable producers file and replays the batches after it. Files beyond the end are removed, durably: a later log must
-// not meet them. from is the offset of the file, found what was aborted from there on.
+// rebuildProducers loads the newest usable snapshot and replays later batches. It durably removes
+// snapshots beyond the log end, which would look valid once the log regrows. from is the snapshot's
+// offset, and found lists the transactions aborted since.
 func (l *Log) rebuildProducers(v *view, lastSeen func(pid int64) int64) (from id.Offset, found []aborted, err error) {
 	offsets, err := offsetsOf(l.fs, l.dir, producersSuffix)
 	if err != nil {
@@ -312,7 +313,7 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	}
 	c := checkpoint{start: offset, recovery: min(l.writer.recoveryPoint, v.start, offset)}
 	err := l.writeCheckpoint(c)
-	if errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // what goes makes room
+	if errors.Is(err, syscall.ENOSPC) && len(v.sealed) > 0 { // free space by deleting segments first
 		if v, err = l.freeSpace(v, len(v.sealed), max(v.start, v.active.base)); err == nil {
 			err = l.writeCheckpoint(c)
 		}
@@ -346,7 +347,7 @@ func (l *Log) restart(v *view, offset id.Offset, now int64) error {
 	return l.writeCheckpoint(checkpoint{start: offset, recovery: offset})
 }
 
-// lowerDeletesFrom is called when all from an offset on is gone, durably: other records will stand there.
+// lowerDeletesFrom caps DeletesFrom after a durable truncation, since the offsets will be reused.
 func (l *Log) lowerDeletesFrom(to id.Offset) error {
 	if l.DeletesFrom() <= to {
 		return nil
@@ -354,8 +355,8 @@ func (l *Log) lowerDeletesFrom(to id.Offset) error {
 	return l.noteCompacted(l.cleaned(), to)
 }
 
-// forget removes, durably, what is known of records that are gone: a log that starts anew must not take a new batch for a duplicate
-// of an old one, nor a new leader's epoch for stale.
+// clearHistory durably removes producer snapshots and epochs, so that a reset log does not reject a
+// new batch as a duplicate or a new epoch as stale.
 func (l *Log) clearHistory() error {
 	offsets, err := offsetsOf(l.fs, l.dir, producersSuffix)
 	if err != nil {
@@ -374,9 +375,11 @@ func (l *Log) clearHistory() error {
 	return l.writeEpochs(nil) // syncs the directory
 }
 
-// SetLogStart raises the log start, durably, and removes the segments that lie below it wholly (DeleteRecords, retention). A lower
-// or equal offset does nothing. Producer state stays. now is as for appends. On a full disk it needs no room, if a segment goes. Errors:
-// ErrOffsetOutOfRange above the log end, ErrClosed, ErrFailed, the disk's.
+// SetLogStart durably raises the log start offset and removes the segments entirely below it
+// (DeleteRecords, retention). It ignores a lower offset and keeps producer state. now is as for
+// appends. It works on a full disk if at least one segment is removed.
+//
+// Errors: ErrOffsetOutOfRange above the log end, ErrClosed, ErrFailed, I/O errors.
 func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -392,7 +395,7 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 			return err
 		}
 	}
-	if offset == v.end && v.active.size > 0 { // else the newest segment would stay, without a record that counts
+	if offset == v.end && v.active.size > 0 { // roll so that the active segment can be deleted too
 		if _, err := l.roll(v, now); l.Failed() != nil {
 			return err
 		}
@@ -417,7 +420,7 @@ func (l *Log) SetLogStart(offset id.Offset, now int64) error {
 	l.publish(next)
 	for _, s := range v.sealed[:n] {
 		if l.writer.cfg.KeepsDeleted {
-			_ = l.fs.Rename(segmentPath(l.dir, s.base, logSuffix), segmentPath(l.dir, s.base, deletedSuffix)) // else it goes now
+			_ = l.fs.Rename(segmentPath(l.dir, s.base, logSuffix), segmentPath(l.dir, s.base, deletedSuffix)) // on failure it is removed below
 		}
 		err = errors.Join(err, removeFiles(l.fs, l.dir, s.base, logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix), s.log.Close())
 	}

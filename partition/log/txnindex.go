@@ -15,10 +15,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// NNN.txnindex is Kafka's list of the aborted transactions whose marker is in the segment, by the marker's offset. In a log that has had a transaction
-// each sealed segment has one, if only to say that nothing was aborted: so a lost one is missed, and made anew from the records.
+// NNN.txnindex is Kafka's index of the transactions aborted in a segment, ordered by marker offset.
+// Once a log has had a transaction, every sealed segment has one, even if empty, so that a lost
+// file is detected and rebuilt.
 //
-// Behind the entries is their CRC-32C. Kafka reads whole entries, and not what is shorter.
+// A CRC-32C follows the entries. Kafka ignores it, because it is shorter than an entry.
 const (
 	txnIndexSuffix = ".txnindex"
 	abortedSize    = 34 // version 2 (0), producer id 8, and three offsets: first, marker, last stable
@@ -45,7 +46,7 @@ func appendAborted(dst []byte, a aborted) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(a.stable))
 }
 
-// decodeAborted is false for what is no entry. Later versions may say more, but no less.
+// decodeAborted decodes an entry, and reports whether it is a valid one of version 0.
 func decodeAborted(p []byte) (a aborted, ok bool) {
 	a.ProducerID = int64(binary.BigEndian.Uint64(p[2:]))
 	a.First = id.Offset(binary.BigEndian.Uint64(p[10:]))
@@ -54,7 +55,7 @@ func decodeAborted(p []byte) (a aborted, ok bool) {
 	return a, binary.BigEndian.Uint16(p) == 0 && a.ProducerID >= 0 && a.First >= 0 && a.First < a.marker
 }
 
-// readAborted reads a whole file; errBadIndex if it is none.
+// readAborted reads a segment's transaction index. It returns errBadIndex if that is corrupt.
 func readAborted(fsys vfs.FS, dir string, base id.Offset) ([]aborted, error) {
 	data, err := vfs.ReadFile(fsys, segmentPath(dir, base, txnIndexSuffix))
 	if err != nil {
@@ -112,8 +113,8 @@ func (l *Log) writeTxnIndex(v *view) error {
 	return writeAborted(l.fs, l.dir, v.active.base, v.active.aborted) // syncs the directory
 }
 
-// Aborted lists the aborted transactions that have records in [from, upTo), and some that end there: what a consumer has to know that reads
-// these offsets and only what is committed. Errors: ErrClosed, the disk's, and *CorruptError.
+// Aborted lists, for read_committed fetches, the aborted transactions with records in [from, upTo).
+// It may include some that only end there. Errors: ErrClosed, *CorruptError, I/O errors.
 func (l *Log) Aborted(from, upTo id.Offset) (out []AbortedTransaction, err error) {
 	entries, err := l.abortedBetween(from, upTo)
 	for _, a := range entries {
@@ -213,8 +214,8 @@ func (l *Log) abortedOf(s *segment) ([]aborted, error) {
 	return readAborted(l.fs, l.dir, s.base)
 }
 
-// loadAborted gives each segment its aborted transactions: of those that ended below from what the files say, and what was found in the log from there
-// on. Where a file is missing or damaged, all are looked up in the log.
+// loadAborted assigns aborted transactions to segments, using the index files for markers below
+// from and found for the rest. If a file is missing or corrupt, it replays the whole log.
 func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 	if !l.writer.transactional {
 		return nil
@@ -267,9 +268,10 @@ func (l *Log) loadAborted(v *view, from id.Offset, found []aborted) error {
 	return nil
 }
 
-// MendAborted looks in the records for aborted transactions that the .txnindex files of sealed segments lack, and writes those files anew: one that was put
-// back from an older copy is whole by its checksum. It reads headers alone, beside everything else, and returns how many files it wrote. rest is called
-// after each segment, and may end it.
+// MendAborted rebuilds the sealed segments' transaction indexes that lack an entry, and returns
+// their number. A stale file restored from a backup would pass its checksum. It reads only headers
+// and may run concurrently with other calls. rest is called after each segment; its error stops the
+// scan.
 func (l *Log) MendAborted(rest func() error) (mended int, err error) {
 	l.writer.Lock()
 	v, indexed := l.view.Load(), l.writer.txnIndexed
@@ -300,7 +302,7 @@ func (l *Log) MendAborted(rest func() error) (mended int, err error) {
 	return mended, nil
 }
 
-// mendAborted has a sealed segment list what was found in it, if its file lacks any of that.
+// repairTxnIndex rewrites a sealed segment's transaction index if it lacks an entry of found.
 func (l *Log) repairTxnIndex(s *segment, found []aborted) (wrote bool, err error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
