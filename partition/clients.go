@@ -55,7 +55,7 @@ type clientConn struct {
 }
 
 // fetched notes a request. Only partitions that exist are: a client may name any.
-func (m *Manager) fetched(req *FetchRequest, now time.Duration) {
+func (m *Manager) recordFetch(req *FetchRequest, now time.Duration) {
 	if req.Client.Conn == 0 {
 		return
 	}

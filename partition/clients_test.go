@@ -47,7 +47,7 @@ func TestClosedConnectionsAreRemembered(t *testing.T) {
 			}
 			f := FetchInfo{Client: Client{Conn: conn, ClientID: fmt.Sprint("c", conn%3), Host: fmt.Sprint("h", conn%7)}, TopicPartition: tp, Last: now}
 			open[conn] = f
-			m.fetched(&FetchRequest{Client: f.Client, Items: []FetchItem{{Topic: "t"}, {Topic: "unknown"}}}, now)
+			m.recordFetch(&FetchRequest{Client: f.Client, Items: []FetchItem{{Topic: "t"}, {Topic: "unknown"}}}, now)
 		}
 		told, others, closed, any := map[[2]string]id.Offset{}, id.Offset(-1), 0, len(open)+len(gone) > 0
 		for _, f := range m.Fetches() {
@@ -94,7 +94,7 @@ func TestConnectionIsOpenOrClosed(t *testing.T) {
 	wg.Go(func() {
 		for i := range int32(conns) {
 			c := Client{Conn: uint64(i + 1), ClientID: "c", Host: "h"}
-			m.fetched(&FetchRequest{Client: c, Items: []FetchItem{{Topic: "t", Partition: i}}}, 1)
+			m.recordFetch(&FetchRequest{Client: c, Items: []FetchItem{{Topic: "t", Partition: i}}}, 1)
 			fetched.Add(1)
 			m.ConnectionClosed(c.Conn)
 		}
@@ -121,7 +121,7 @@ func TestInventedPartitionsAreNotRegistered(t *testing.T) {
 	for i := range int32(100) {
 		req.Items = append(req.Items, FetchItem{Topic: "invented", Partition: i})
 	}
-	m.fetched(req, 1)
+	m.recordFetch(req, 1)
 	if n := len(m.clients.conns[1].fetches); n > 0 {
 		t.Errorf("%d partitions are remembered", n)
 	}

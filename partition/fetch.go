@@ -62,14 +62,14 @@ type Memory interface {
 	Keep(n int)
 }
 
-type enough struct{}
+type unlimitedMemory struct{}
 
-func (enough) Some(n int) int                  { return n }
-func (enough) Whole(context.Context, int) bool { return true }
-func (enough) Buffer(n int) []byte             { return make([]byte, n) }
-func (enough) Hold(*Stretch)                   {}
-func (enough) Drop()                           {}
-func (enough) Keep(int)                        {}
+func (unlimitedMemory) Some(n int) int                  { return n }
+func (unlimitedMemory) Whole(context.Context, int) bool { return true }
+func (unlimitedMemory) Buffer(n int) []byte             { return make([]byte, n) }
+func (unlimitedMemory) Hold(*Stretch)                   {}
+func (unlimitedMemory) Drop()                           {}
+func (unlimitedMemory) Keep(int)                        {}
 
 // Stretch is a part of a log's file.
 type Stretch = log.Stretch
@@ -138,9 +138,9 @@ func failedResult(err error) FetchResult {
 // between high watermark and log end there is just nothing), ErrFencedLeaderEpoch, ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (a
 // new leader, after MaxWait), ErrUnsupportedForFetch, ErrStorage.
 func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
-	m.fetched(req, m.env.Clock.Boot())
+	m.recordFetch(req, m.env.Clock.Boot())
 	if req.Memory == nil {
-		req.Memory = enough{}
+		req.Memory = unlimitedMemory{}
 	}
 	p := replica.Waiter{Timeout: req.MaxWait}
 	defer p.Close()
@@ -235,12 +235,12 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 	if err != nil {
 		return failedResult(err), 0
 	}
-	s, err := r.BeginRead(item.LeaderEpoch, req.nearby())
+	s, err := r.BeginRead(item.LeaderEpoch, req.allowsFollower())
 	if err != nil {
 		return failedResult(err), 0
 	}
 	var nearby *id.BrokerID
-	if req.nearby() {
+	if req.allowsFollower() {
 		nearby = r.PreferredReplica(req.Rack, req.Listener, item.Offset)
 	}
 	l, hw := s.Log, s.HighWatermark

@@ -35,7 +35,7 @@ func (m *Manager) housekeep(ctx context.Context) {
 		changed := m.replicas.Tick(now, m.sessions.Heartbeats())
 		m.jobs.Changed(changed)
 		m.toCheckpoint.Add(changed...)
-		m.beat.Notify()
+		m.checkpointDue.Notify()
 		if logNow := m.env.LogNow(); logNow >= expire {
 			expire = logNow + expireEvery.Milliseconds()
 			expiry := int64(m.env.Settings().Number("producer.id.expiration.ms", float64(m.cfg.ProducerExpiry.Milliseconds())))
@@ -56,9 +56,9 @@ func (m *Manager) purge(ctx context.Context) {
 const expireEvery = 10 * time.Minute
 
 // keepEnds checkpoints the ends of the logs that have changed.
-func (m *Manager) keepEnds(ctx context.Context) {
+func (m *Manager) checkpointEnds(ctx context.Context) {
 	failing := false
-	for m.beat.Wait(ctx) {
+	for m.checkpointDue.Wait(ctx) {
 		changed := m.toCheckpoint.Take()
 		err := m.replicas.Checkpoint(changed)
 		if err != nil && !failing {
@@ -81,13 +81,13 @@ func (m *Manager) watchDisks(ctx context.Context) {
 }
 
 // relieveDisks is the goroutine that gives away the leaderships of replicas that cannot write. It touches no disk, for one may hang.
-func (m *Manager) relieveDisks(ctx context.Context) {
+func (m *Manager) shedLeadership(ctx context.Context) {
 	var again <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.refused:
+		case <-m.diskUnwritable:
 		case <-again:
 		}
 		again = nil

@@ -43,12 +43,12 @@ type Manager struct {
 	clients  clients
 	work     workQueue
 
-	toCheckpoint task.Pending[*replica.Replica]
-	beat         task.Signal // the log ends are due for a checkpoint
-	refused      task.Signal // a disk is full, or has rejected a write
-	ready        chan struct{}
-	silent       chan struct{}
-	synced       atomic.Bool // see Synced
+	toCheckpoint   task.Pending[*replica.Replica]
+	checkpointDue  task.Signal // the log ends are due for a checkpoint
+	diskUnwritable task.Signal // a disk is full, or has rejected a write
+	ready          chan struct{}
+	silent         chan struct{}
+	synced         atomic.Bool // see Synced
 }
 
 // New makes a Manager that does nothing until Run.
@@ -74,7 +74,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		cfg: cfg, env: e, restored: deps.RolledBack, small: &log.SmallSegments{Own: 16, Each: 4096, All: 100_000},
 		dirs: dirs, replicas: replicas, sessions: fetchsession.NewCache(e, replicas), markers: markers.NewWriter(e, replicas),
 		jobs: maintenance.NewJobs(e, replicas), deleter: maintenance.NewDeleter(e, replicas, dirs), mirrors: mirror.NewSet(e), work: newWorkQueue(),
-		beat: task.NewSignal(), refused: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
+		checkpointDue: task.NewSignal(), diskUnwritable: task.NewSignal(), ready: make(chan struct{}), silent: make(chan struct{}),
 	}
 	m.moves = maintenance.NewMover(e, replicas, dirs, m.work.reconcile)
 	m.fetchers = fetcher.NewPool(e, fetcher.Config[*replica.Replica]{
@@ -85,7 +85,7 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 		r := replicas.Find(tp)
 		return r, r != nil
 	}
-	dirs.Events = logdir.Events{Offline: replicas.FailDir, SpaceChanged: m.fetchers.RefreshAll, Unwritable: m.refused.Notify}
+	dirs.Events = logdir.Events{Offline: replicas.FailDir, SpaceChanged: m.fetchers.RefreshAll, Unwritable: m.diskUnwritable.Notify}
 	return m, nil
 }
 
@@ -103,7 +103,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		FoundCorruption: m.jobs.FoundCorruption, SetAside: m.deleter.SetAside})
 	m.markers.Start()
 	m.SelfChanged()
-	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.purge, m.keepEnds, m.watchDisks, m.relieveDisks, m.moves.Run} {
+	for _, loop := range []func(context.Context){m.reconcile, m.housekeep, m.purge, m.checkpointEnds, m.watchDisks, m.shedLeadership, m.moves.Run} {
 		m.env.Go(loop)
 	}
 	m.env.Go(func(ctx context.Context) { m.jobs.Retain(ctx, m.cfg.RetentionCheck) })

@@ -4,4 +4,4 @@ package partition
 
 // nearby says whether a request may be answered by a follower: clients understand that from version 11 on, and only those with a rack are sent there. It does
 // not ask for the follower's own setting: else its leader would send clients there in vain while the setting is switched on node by node.
-func (req *FetchRequest) nearby() bool { return req.Version >= 11 && req.Rack != "" }
+func (req *FetchRequest) allowsFollower() bool { return req.Version >= 11 && req.Rack != "" }

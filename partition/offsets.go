@@ -30,20 +30,20 @@ type TimedOffset struct {
 }
 
 // shown is a log with the marks that may be shown for one epoch.
-type shown struct{ replica.Snapshot }
+type leaderRead struct{ replica.Snapshot }
 
 // leader finds a partition that is led here, for a question about its log. The answer must pass mayAnswer.
-func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (shown, error) {
+func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (leaderRead, error) {
 	r, err := m.replicas.Lookup(topic, partition)
 	if err != nil {
-		return shown{}, err
+		return leaderRead{}, err
 	}
 	s, err := r.BeginRead(epoch, false)
-	return shown{s}, err
+	return leaderRead{s}, err
 }
 
 // mayAnswer is asked after the data was read.
-func (s *shown) mayAnswer() error {
+func (s *leaderRead) confirmLease() error {
 	_, err := s.Confirm()
 	return err
 }
@@ -76,21 +76,21 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 			out, err = s.byTime(ts, end)
 		}
 	}
-	if no := s.mayAnswer(); no != nil {
+	if no := s.confirmLease(); no != nil {
 		return TimedOffset{}, no
 	}
 	return out, err
 }
 
 // epochOf is the leader epoch of the record at an offset; at the end, the epoch that the next record will have.
-func (s *shown) epochOf(offset id.Offset) id.LeaderEpoch {
+func (s *leaderRead) epochOf(offset id.Offset) id.LeaderEpoch {
 	if offset >= s.Log.LogEnd() {
 		return s.Epoch
 	}
 	return s.Log.EpochAt(offset)
 }
 
-func (s *shown) byTime(ts int64, end id.Offset) (TimedOffset, error) {
+func (s *leaderRead) byTime(ts int64, end id.Offset) (TimedOffset, error) {
 	none := TimedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	var t log.TimedOffset
 	var found bool
@@ -150,7 +150,7 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 			out = append(out, at)
 		}
 	}
-	if err := s.mayAnswer(); err != nil {
+	if err := s.confirmLease(); err != nil {
 		return nil, err
 	}
 	return out[:min(len(out), max(n, 0))], nil
@@ -167,7 +167,7 @@ func (m *Manager) EndOffsetForEpoch(topic string, partition int32, current, aske
 		asked = min(asked, s.Log.LatestEpoch())
 	}
 	end := s.Log.EndOffsetForEpoch(asked)
-	if err := s.mayAnswer(); err != nil {
+	if err := s.confirmLease(); err != nil {
 		return -1, -1, err
 	}
 	return end.Epoch, end.End, nil
@@ -185,5 +185,5 @@ func (m *Manager) Marks(topic string, partition int32) (Marks, error) {
 		return Marks{}, err
 	}
 	out := Marks{LogStart: s.Log.LogStart(), HighWatermark: s.HighWatermark, LogEnd: s.Log.LogEnd()}
-	return out, s.mayAnswer()
+	return out, s.confirmLease()
 }

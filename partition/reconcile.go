@@ -38,7 +38,7 @@ func (m *Manager) reconcile(ctx context.Context) {
 			}
 		}
 		given := make(chan struct{})
-		m.work.given.Store(&given)
+		m.work.rolesAssigned.Store(&given)
 		InParallel(affected, m.cfg.Workers, func(tp id.TopicPartition) {
 			if ctx.Err() == nil {
 				m.reconcilePartition(ctx, v, tp, configs[tp.Topic])

@@ -14,10 +14,10 @@ import (
 
 // workQueue is what applied entries left for the reconciler to look at. Only names: the reconciler looks at the newest view.
 type workQueue struct {
-	mu    sync.Mutex
-	b     batch
-	kick  task.Signal
-	given atomic.Pointer[chan struct{}] // closed when the reconciler's latest round has assigned its roles
+	mu            sync.Mutex
+	b             batch
+	kick          task.Signal
+	rolesAssigned atomic.Pointer[chan struct{}] // closed when the reconciler's latest round has assigned its roles
 }
 
 // batch is what was queued between two rounds.
@@ -76,7 +76,7 @@ func InParallel[T any](items []T, n int, fn func(T)) {
 // awaitRoles returns when the reconciler has given out the roles that it is about to. Thousands may change at once, and whoever looked at all after each of them
 // would keep a processor busy with that alone. A disk that hangs holds nobody up for long.
 func (q *workQueue) awaitRoles(ctx context.Context) {
-	given := q.given.Load()
+	given := q.rolesAssigned.Load()
 	if given == nil {
 		return
 	}
