@@ -17,43 +17,46 @@ import (
 // AppendItem is one partition's part of a Produce request.
 type AppendItem struct {
 	Topic     string
-	TopicID   id.TopicID // zero: any topic of the name; with an id, a topic without a name is unknown
+	TopicID   id.TopicID // zero matches by name alone; if set, an empty Topic is an unknown ID
 	Partition int32
-	Records   []byte // as on the wire; the Manager changes it, and keeps no part of it
+	Records   []byte // wire format; modified in place, but not retained
 	Version   int16  // of the Produce request: it decides which formats are allowed
 	// TransactionalID is that of the request; "": none.
 	TransactionalID string
-	// Behind: this broker could not find out which transactions are open now. Records that it knows no transaction for are answered ErrNotLeader.
+	// Behind means that this broker could not refresh its transaction metadata. Records of a
+	// transaction that it does not know then get ErrNotLeader.
 	Behind bool
 }
 
-// AppendResult answers one item.
+// AppendResult is the outcome of one AppendItem.
 type AppendResult struct {
 	BaseOffset id.Offset // of the first record; -1 with an error, or when there was no record
 	AppendTime int64     // ms, with message.timestamp.type=LogAppendTime; else -1
-	LogStart   id.Offset // -1 while it is not agreed or another may lead, and with an error that is no RecordsError
+	LogStart   id.Offset // -1 if it or the leadership is unconfirmed, and on errors but RecordsError
 	Err        error     // nil: appended, and with acks=all committed
 }
 
-// Appending is a set of appends that are in the logs, as far as they succeeded, and wait for their acks.
+// Appending is a set of appends that have been written and await acknowledgement.
 type Appending struct {
 	results []AppendResult
 	acks    *replica.Acks
 }
 
-// Append appends and waits: with acks=0 never, with acks=1 rarely, with any other value until every in-sync replica, and at least
-// min.insync.replicas, have the records on disk, at most for timeout (Kafka's TimeoutMs; 0 and less: no wait). Results are by
-// item. An idempotent batch that is there already is answered with its first offset, and waited for like a new one.
+// Append appends items and returns one result for each. acks=0 never waits, and acks=1 rarely. Any
+// other value waits, for at most timeout, until the whole ISR and at least min.insync.replicas have
+// the records on disk. A timeout of 0 or less does not wait. A duplicate batch gets its original
+// offset and waits like a new one.
 //
-// Errors of an item: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrNotEnoughReplicas (nothing written),
-// ErrNotEnoughReplicasAfterAppend and ErrRequestTimedOut (written, may yet be committed), ErrOutOfOrderSequence,
-// ErrInvalidProducerEpoch, ErrStorage, every sentinel of package record; and ctx's.
+// Item errors: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrNotEnoughReplicas
+// (nothing written), ErrNotEnoughReplicasAfterAppend and ErrRequestTimedOut (written, may yet be
+// committed), ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrStorage, record errors and ctx's
+// error.
 func (m *Manager) Append(ctx context.Context, items []AppendItem, acks int16, timeout time.Duration) []AppendResult {
 	return m.BeginAppend(items, acks).Wait(ctx, timeout)
 }
 
-// BeginAppend is the first half of Append: when it returns, the order of the records is settled, and the caller may begin
-// another append before it waits for this one. Wait must be called once.
+// BeginAppend is the first half of Append. On return the records' order is fixed, so the caller may
+// pipeline further appends. It must call Wait exactly once.
 func (m *Manager) BeginAppend(items []AppendItem, acks int16) *Appending {
 	a := &Appending{results: make([]AppendResult, len(items)), acks: replica.NewAcks(m.env, len(items), acks)}
 	for i := range items {
@@ -117,18 +120,18 @@ func (m *Manager) appendItem(a *Appending, i int, item *AppendItem, acks int16) 
 	return nil
 }
 
-// Took says, after Wait, how long this broker took to write and sync the records, and how much longer the followers took.
+// Took returns, after Wait, the local write and sync time and the additional wait for followers.
 func (a *Appending) Took() (disk, followers time.Duration) {
 	return a.acks.Took()
 }
 
-// Settled says that Wait will return at once.
+// Settled reports whether Wait would return immediately.
 func (a *Appending) Settled() bool {
 	return a.acks.Settled()
 }
 
-// Wait is the second half of Append. The timeout counts from the beginning of the first: of many requests that wait for each other's answers, the last is not
-// answered many timeouts later.
+// Wait is the second half of Append. The timeout runs from BeginAppend, so the timeouts of
+// pipelined requests do not add up.
 func (a *Appending) Wait(ctx context.Context, timeout time.Duration) []AppendResult {
 	a.acks.Wait(ctx, timeout)
 	for i := range a.results {
@@ -142,7 +145,7 @@ func (a *Appending) Wait(ctx context.Context, timeout time.Duration) []AppendRes
 	return a.results
 }
 
-// Transactional returns who wrote the records, if they belong to a transaction.
+// Transactional returns the producer ID and epoch if the batch is transactional.
 func (item *AppendItem) Transactional() (by state.ProducerEpoch, ok bool) {
 	b, _, err := record.Next(item.Records)
 	if err != nil || !b.IsTransactional() {
@@ -151,7 +154,8 @@ func (item *AppendItem) Transactional() (by state.ProducerEpoch, ok bool) {
 	return state.ProducerEpoch{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}, true
 }
 
-// AbortHanging ends the transactions that are open in the logs of partitions and nowhere else, for an operator who asks for it.
+// AbortHanging aborts, at an operator's request, the transactions that are open in the partitions'
+// logs but unknown to the metadata.
 func (m *Manager) AbortHanging(ctx context.Context, in []id.TopicPartition) []error {
 	out := make([]error, len(in))
 	behind := m.env.CatchUp(ctx)

@@ -8,20 +8,22 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Client is who fetches.
+// Client identifies a fetching connection.
 type Client struct {
 	Conn     uint64 // of the listener; unique for the life of the process. 0: not registered
 	ClientID string // a state.ClientKey
 	Host     string // remote address without the port
 }
 
-// FetchInfo says who fetches what. Only requests that name a Client are recorded; the broker's do not.
+// FetchInfo records that a client fetched a partition. Only requests that name a Client are
+// recorded; the broker's do not.
 type FetchInfo struct {
 	Client
 	id.TopicPartition
 	Last time.Duration // Boot time of the last request; 0 when Closed
-	// Closed: the connection is no more, and got no record from End on. Only the one that got most of each client id and host is told;
-	// without a host it stands for everybody else that ever got a record. Told by the leader only.
+	// Closed marks a closed connection that received no record at or above End. Only the leader
+	// reports these, and only the latest per client ID and host. An entry without a host stands for
+	// all other past readers.
 	Closed bool
 	End    id.Offset
 }
@@ -43,10 +45,10 @@ type clients struct {
 // closedConns are connections that fetched a partition while this broker led it.
 type closedConns struct {
 	known []FetchInfo // at most maxClosed
-	end   id.Offset   // of those that are not known any more
+	end   id.Offset   // highest End of the evicted entries
 }
 
-// maxClosed is how many client ids and hosts whose connections have closed are told apart of a partition.
+// maxClosed is the number of closed (client ID, host) pairs kept per partition.
 const maxClosed = 8
 
 type clientConn struct {
@@ -54,7 +56,7 @@ type clientConn struct {
 	fetches map[id.TopicPartition]time.Duration // Boot time of the last request
 }
 
-// fetched notes a request. Only partitions that exist are: a client may name any.
+// recordFetch registers a request. It skips unknown partitions, since a client may name any.
 func (m *Manager) recordFetch(req *FetchRequest, now time.Duration) {
 	if req.Client.Conn == 0 {
 		return
@@ -80,8 +82,8 @@ func (m *Manager) recordFetch(req *FetchRequest, now time.Duration) {
 	}
 }
 
-// Fetches lists who fetched what: who still may, in no order, then who has gone, and last who is not known any more. Only partitions
-// that exist are listed.
+// Fetches lists the readers of existing partitions: open connections in no order, then closed ones,
+// then the entries that stand for all others.
 func (m *Manager) Fetches() []FetchInfo {
 	c := &m.clients
 	c.mu.Lock()
@@ -90,7 +92,7 @@ func (m *Manager) Fetches() []FetchInfo {
 	for _, conn := range c.conns {
 		lines += len(conn.fetches)
 	}
-	all, ends := make([]FetchInfo, 0, lines), map[id.TopicPartition]id.Offset{} // of the others, where this broker leads
+	all, ends := make([]FetchInfo, 0, lines), map[id.TopicPartition]id.Offset{} // ends: End of unlisted readers
 	for _, conn := range c.conns {
 		for tp, last := range conn.fetches {
 			if _, known := ends[tp]; !known {
@@ -118,7 +120,7 @@ func (m *Manager) Fetches() []FetchInfo {
 	return all
 }
 
-// leads tells, while this broker leads a partition, where that began and the high watermark.
+// leads returns the offset at which this broker's leadership began, and the high watermark.
 func (c *clients) leads(tp id.TopicPartition) (start, hw id.Offset, ok bool) {
 	if r, ok := c.find(tp); ok {
 		return r.Leadership()
@@ -126,7 +128,7 @@ func (c *clients) leads(tp id.TopicPartition) (start, hw id.Offset, ok bool) {
 	return 0, 0, false
 }
 
-// ConnectionClosed remembers what a client fetched as that of a closed connection. Its last fetch has ended.
+// ConnectionClosed marks a connection's entries as closed. Its last fetch must have returned.
 func (m *Manager) ConnectionClosed(conn uint64) {
 	c := &m.clients
 	c.mu.Lock()
@@ -143,7 +145,8 @@ func (m *Manager) ConnectionClosed(conn uint64) {
 	}
 }
 
-// rememberLocked keeps the newest closed connection of each client id and host, and of the oldest only how far it may have got.
+// rememberLocked keeps the newest closed connection per client ID and host. Beyond maxClosed it
+// evicts the oldest and keeps only its End.
 func (c *clients) rememberLocked(f FetchInfo) {
 	closed := c.closed[f.TopicPartition]
 	if closed == nil {

@@ -25,12 +25,13 @@ import (
 // of responses.
 const MaxBatchBytes = peerwire.MaxBatchBytes
 
-// Config holds the broker's defaults; a topic's own configuration goes before those with a topic's name in brackets. The zero
-// value of each field means its default.
+// Config holds the broker's settings. A name in brackets is the topic setting that overrides the
+// field. Zero values select the defaults.
 type Config struct {
 	// Dirs hold one directory per replica, <topic>-<partition>. At least one; made if missing.
 	Dirs []Dir
-	// EndsDir is the directory of the metadata log. What is noted there of all replicas shows when one of Dirs has lost something. Required.
+	// EndsDir is the directory of the metadata log. Log end offsets are checkpointed there to
+	// detect data loss in Dirs. Required.
 	EndsDir string
 	// UnsyncedAcks counts bytes in the page cache as written, as Apache Kafka does (flush.on.ack=false).
 	UnsyncedAcks bool
@@ -50,8 +51,8 @@ type Config struct {
 	// CleanupPolicy is log.cleanup.policy [cleanup.policy]: delete (the default), compact, or both.
 	CleanupPolicy string
 	Cleaner       Cleaner
-	// ScrubBytesPerSecond bounds how fast all logs are read again in search of damage; 0: never. ScrubEvery is from the begin of one
-	// pass to the next. Default 3 days.
+	// ScrubBytesPerSecond throttles the background scan for corruption; 0 disables it. ScrubEvery
+	// is the interval between the starts of passes. Default 3 days.
 	ScrubBytesPerSecond int64
 	ScrubEvery          time.Duration
 	// RetentionCheck is log.retention.check.interval.ms. Default 5 min.
@@ -72,8 +73,8 @@ type Config struct {
 	ReplicaFetchBytes int
 	// ReplicaReplyBytes bounds a reply to a replica over all partitions. Default 10 MiB.
 	ReplicaReplyBytes int
-	// ReplicaFetchWait is how long a follower asks its leader to park a fetch for which there is nothing. Default 1 s, and at most
-	// that: two thirds of lease.Duration, since fetches keep the leader's right to serve.
+	// ReplicaFetchWait is the maximum wait of a follower's fetch. Its default and limit is 1 s, two
+	// thirds of lease.Duration, because fetches renew the leader lease.
 	ReplicaFetchWait time.Duration
 	// ReadNearby has consumers read from an in-sync replica in their rack (replica.selector.class, KIP-392).
 	ReadNearby bool
@@ -82,8 +83,8 @@ type Config struct {
 	// ProducerExpiry is producer.id.expiration.ms, in cluster time: the state of a producer that wrote nothing for longer is
 	// forgotten. Default 24 h.
 	ProducerExpiry time.Duration
-	// RetryFailed is the pause before a replica whose disk failed is opened again, and how long a full disk must have had room before it takes
-	// records. Default 10 s.
+	// RetryFailed is the delay before a failed replica is reopened, and how long a full disk must
+	// have free space before it accepts writes again. Default 10 s.
 	RetryFailed time.Duration
 	// BrokerDefaults are the broker's static settings by key. They supply the defaults of topic settings that have no field here.
 	BrokerDefaults map[string]string
@@ -154,7 +155,8 @@ type Views interface {
 	View() *state.View
 }
 
-// Proposer commits AlterPartition. It returns after the result is applied here; an error means unknown.
+// Proposer commits metadata commands. Propose returns after the local apply. After an error the
+// outcome is unknown.
 type Proposer interface {
 	Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error)
 }
@@ -179,13 +181,17 @@ type Deps struct {
 	OpenCredentials func(context.Context, state.Secret) (state.Secret, error)
 	// Lease returns the broker's lease as it is now.
 	Lease func() lease.Lease
-	// Synced, unless nil, is told how long each sync of a log took (barnabas_log_flush_seconds). Called from many goroutines.
+	// Synced, if set, receives the duration of each log sync (barnabas_log_flush_seconds). It is
+	// called concurrently.
 	Synced func(time.Duration)
-	// RolledBack says that the whole data directory was put back from an older copy: no log here is what it was. Default: never.
+	// RolledBack reports whether the data directory was restored from an older copy, so that every
+	// log may be stale. Default: false.
 	RolledBack func() bool
-	// Disk tells the bytes of the file system that holds a directory, and how many are free; -1: unknown. Default: unknown.
+	// Disk returns the total and free bytes of a directory's file system, or -1 if unknown (the
+	// default).
 	Disk func(dir string) (total, usable int64)
-	// Self returns this broker and its incarnation; epoch 0 before it has registered. SelfChanged tells of a change.
+	// Self returns this broker's ID and broker epoch, which is 0 before registration. Call
+	// Manager.SelfChanged when they change.
 	Self func() (id.BrokerID, id.BrokerEpoch)
 }
 
@@ -221,14 +227,15 @@ func (d Deps) validate() error {
 // Dir is a directory that holds replicas, one of log.dirs.
 type Dir struct {
 	Path string
-	Lost error // why it cannot be used in this run; nil: it can
+	Lost error // why it is offline for this run, or nil
 }
 
-// Cleaner is how compacted topics are kept small (log.cleaner.*). Each replica compacts its own log. The zero value of each field means its default.
+// Cleaner configures log compaction (log.cleaner.*). Each replica compacts its own log. Zero values
+// select the defaults.
 type Cleaner struct {
 	Off            bool          // log.cleaner.enable=false
 	Threads        int           // compactions at a time; default 1
-	Every          time.Duration // log.cleaner.backoff.ms, between two looks; default 15 s
+	Every          time.Duration // log.cleaner.backoff.ms; default 15 s
 	MemoryBytes    int64         // log.cleaner.dedupe.buffer.size, for the keys of all compactions; default 128 MiB
 	BytesPerSecond float64       // log.cleaner.io.max.bytes.per.second, read and written; 0: any
 	// Defaults of topics: min.cleanable.dirty.ratio (0.5), delete.retention.ms (a day), min. and max.compaction.lag.ms (0 and never).
@@ -258,7 +265,7 @@ func (c Cleaner) withDefaults() Cleaner {
 	return c
 }
 
-// cleaner is how logs are compacted now: settings may be changed while the broker runs.
+// cleaner returns the cleaner's configuration with dynamic broker settings applied.
 func (m *Manager) cleaner() maintenance.CleanerConfig {
 	c, set := m.cfg.Cleaner, m.env.Settings()
 	c.Threads = int(set.Number("log.cleaner.threads", float64(c.Threads)))

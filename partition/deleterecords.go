@@ -9,14 +9,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
-// DeleteItem asks that a partition begins at Offset; -1: at the high watermark.
+// DeleteItem requests a new log start offset. Offset -1 means the high watermark.
 type DeleteItem struct {
 	Topic     string
 	Partition int32
 	Offset    id.Offset
 }
 
-// DeleteResult answers it with the log start, or -1 and an error.
+// DeleteResult holds the resulting low watermark, or -1 and an error.
 type DeleteResult struct {
 	LogStart id.Offset
 	Err      error

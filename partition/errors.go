@@ -5,7 +5,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Error is a kind of refusal with the Kafka error code that a client of the newest version is to see.
+// Error is a sentinel error with the Kafka error code for the newest protocol version.
 type Error errcode.Error
 
 func (e *Error) Error() string { return e.Unwrap().Error() }
@@ -13,8 +13,8 @@ func (e *Error) Error() string { return e.Unwrap().Error() }
 // Unwrap returns the same error as the internal packages declare it.
 func (e *Error) Unwrap() error { return (*errcode.Error)(e) }
 
-// The refusals of this package, by Kafka's names. Errors of Append, Fetch and the other calls wrap one of these or of package
-// record; Code finds the number in either.
+// Sentinel errors, named as in Kafka. The Manager's errors wrap one of these or one of package
+// record; Code handles both.
 var (
 	ErrOffsetOutOfRange             = (*Error)(errcode.ErrOffsetOutOfRange)
 	ErrUnknownTopicOrPartition      = (*Error)(errcode.ErrUnknownTopicOrPartition)
@@ -27,7 +27,7 @@ var (
 	ErrPolicyViolation              = (*Error)(errcode.ErrPolicyViolation)
 	ErrOutOfOrderSequence           = (*Error)(errcode.ErrOutOfOrderSequence)
 	ErrInvalidProducerEpoch         = (*Error)(errcode.ErrInvalidProducerEpoch)
-	// ErrTransactionState: the transaction that a record belongs to is not open, or has not this partition.
+	// ErrTransactionState: the batch's transaction is not open or does not include this partition.
 	ErrTransactionState = (*Error)(errcode.ErrTransactionState)
 	ErrUnknownProducer  = (*Error)(errcode.ErrUnknownProducer)
 	// ErrStorage: the partition's disk failed or is full (KAFKA_STORAGE_ERROR).

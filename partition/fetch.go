@@ -33,32 +33,33 @@ type FetchRequest struct {
 	Isolation Isolation
 	Items     []FetchItem
 	Client    Client // for Fetches
-	// Rack is the client's, "" if it has none; it reaches brokers by Listener.
+	// Rack is the client's rack, if any. Listener is the listener that it connects to.
 	Rack, Listener string
-	// Memory is what the records of the answer are read into; nil: there is enough.
+	// Memory provides the buffers for the response's records. nil means unlimited.
 	Memory Memory
-	// Files: what is much may be answered as a part of a file (from version 10 on).
+	// Files allows large results to be returned as file ranges for sendfile, from version 10 on.
 	Files bool
 	// Cursor is the partition at which a Fetch before v3 starts to read if not everything fits. Fetch updates it, and the caller keeps it
 	// for the connection's next request. nil: the first item.
 	Cursor *id.TopicPartition
-	// Waited is how long Fetch waited for records, when it has returned.
+	// Waited is set by Fetch to the time it spent waiting for records.
 	Waited time.Duration
 }
 
-// Memory is shared by all answers that clients have not taken yet. One call of Fetch uses it from one goroutine.
+// Memory reserves from a budget shared by all unsent responses. Fetch calls it from one goroutine.
 type Memory interface {
-	// Some lends up to n bytes, at once: less when others have much.
+	// Some reserves up to n bytes without blocking, and returns how many.
 	Some(n int) int
-	// Whole lends n bytes in place of what Some lent, for a batch that is larger, and waits for them; false: ctx has ended.
+	// Whole replaces the reservation with n bytes for an oversized batch, blocking if necessary. It
+	// returns false if ctx ends.
 	Whole(ctx context.Context, n int) bool
-	// Buffer makes a buffer of n bytes for records. It may be used again for others when the answer has been sent, or after Drop.
+	// Buffer returns n bytes that are valid until the response is sent or Drop is called.
 	Buffer(n int) []byte
-	// Hold takes a part of a file that is in the answer, to be closed when that has been sent, or after Drop.
+	// Hold takes ownership of s, and closes it after the response is sent or on Drop.
 	Hold(s *Stretch)
-	// Drop says that there is no answer yet: all is given back.
+	// Drop releases everything, before the fetch waits for more records.
 	Drop()
-	// Keep says how much of what was lent the answer takes in the end; the rest is given back.
+	// Keep shrinks the reservation to the response's final size.
 	Keep(n int)
 }
 
@@ -84,7 +85,7 @@ type FetchItem struct {
 	MaxBytes    int
 }
 
-// FetchResult answers one item. The marks are -1 with an error.
+// FetchResult is the outcome of one FetchItem. On error the offsets are -1.
 type FetchResult struct {
 	Err           error
 	HighWatermark id.Offset
@@ -93,12 +94,12 @@ type FetchResult struct {
 	Records       []byte               // ready for the wire in the version's format; others may read the same bytes
 	File          *Stretch             // in place of Records
 	Aborted       []AbortedTransaction // with ReadCommitted
-	Nearby        *id.BrokerID         // a replica in the client's rack: it is to read there, and gets nothing here
+	Nearby        *id.BrokerID         // preferred read replica (KIP-392); if set, there are no records
 
 	traffic *replica.Traffic // of its topic
 }
 
-// size is that of the records.
+// size returns the size of the records in bytes.
 func (r *FetchResult) size() int {
 	if r.File != nil {
 		return r.File.Size
@@ -106,7 +107,8 @@ func (r *FetchResult) size() int {
 	return len(r.Records)
 }
 
-// cutShort reports whether an item has more records than fit the answer, which is below MinBytes all the same: no wait would add to it.
+// cutShort reports whether a result is below MinBytes although more records are available, so that
+// waiting would not enlarge it.
 func (r *FetchResult) cutShort(req *FetchRequest) bool {
 	end := r.HighWatermark
 	if req.Isolation == ReadCommitted {
@@ -115,7 +117,7 @@ func (r *FetchResult) cutShort(req *FetchRequest) bool {
 	switch {
 	case r.size() == 0 || r.size() >= req.MinBytes:
 		return false
-	case r.File != nil: // the newest records are elsewhere
+	case r.File != nil: // a file range excludes the newest records
 		return true
 	case req.Version < 4:
 		return record.LastMessage(r.Records)+1 < end
@@ -123,20 +125,21 @@ func (r *FetchResult) cutShort(req *FetchRequest) bool {
 	return log.LastOffset(r.Records)+1 < end
 }
 
-// failedResult is the answer with an error.
 func failedResult(err error) FetchResult {
 	return FetchResult{Err: err, HighWatermark: -1, LastStable: -1, LogStart: -1}
 }
 
-// Fetch reads for a consumer: nothing at or above the high watermark, and only while this broker surely leads; or, from version 11 on, while it
-// follows and is in sync (KIP-392): then what it has may be older. Results are by item.
+// Fetch reads below the high watermark for a consumer and returns one result per item. This broker
+// must hold the leader lease or, from version 11 on, be an in-sync follower (KIP-392), which may
+// lag.
 //
-// It waits for MinBytes over all partitions, or for as many as the limits allow. The wait ends early after MaxWait, with ctx (a client that went away),
-// and when an item has an error or is to be read elsewhere.
+// It waits for MinBytes over all partitions, or for as many as the limits allow. The wait ends
+// after MaxWait, when ctx ends, and when an item has an error or a preferred read replica.
 //
-// Errors of an item: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrOffsetOutOfRange (below the log start or above the log end;
-// between high watermark and log end there is just nothing), ErrFencedLeaderEpoch, ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (a
-// new leader, after MaxWait), ErrUnsupportedForFetch, ErrStorage.
+// Item errors: ErrUnknownTopicOrPartition, ErrUnknownTopicID, ErrNotLeader, ErrOffsetOutOfRange
+// (outside the log; between high watermark and log end the result is empty), ErrFencedLeaderEpoch,
+// ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (a new leader, after MaxWait),
+// ErrUnsupportedForFetch, ErrStorage.
 func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	m.recordFetch(req, m.env.Clock.Boot())
 	if req.Memory == nil {
@@ -159,7 +162,7 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 					p.WatchHighWatermark(r)
 				}
 			}
-			continue // what happened before the watch began
+			continue // recheck for changes that preceded the watch
 		}
 		begun := time.Now()
 		goesOn := p.Sleep(ctx, again)
@@ -185,8 +188,8 @@ func failedResults(req *FetchRequest, err error) []FetchResult {
 	return out
 }
 
-// fetchOnce reads all items. again is how soon a mark that cannot be shown yet is worth another look; atOnce says that an item's
-// error ends the wait. Once ctx has ended nothing more is read.
+// fetchOnce reads all items, stopping if ctx ends. again is the delay before retrying a partition
+// whose high watermark cannot be exposed yet. atOnce means that the response must not wait.
 func (m *Manager) fetchOnce(ctx context.Context, req *FetchRequest) (out []FetchResult, total int, again time.Duration, atOnce bool) {
 	left := m.cfg.FetchBytes
 	if req.Version >= 3 && req.MaxBytes > 0 {
@@ -268,7 +271,7 @@ func (m *Manager) fetchItem(ctx context.Context, req *FetchRequest, item *FetchI
 			res.Aborted, err = aborted(r, l, item.Offset, end, &res)
 		}
 	}
-	// The right is asked after the data was read; it also goes before an error, which is an answer about the log too.
+	// Check the lease after the read, and before returning err, which also reveals log state.
 	if wait, no := s.Confirm(); no != nil {
 		return failedResult(no), wait
 	}
@@ -287,11 +290,11 @@ type reader struct {
 	fetchBytes int // Config.FetchBytes
 }
 
-// readFor reads below the high watermark in the format of the request's version. A batch that is larger than limit is returned all the
-// same when it is the first of the answer, once there is memory for it.
+// readFor reads below hw in the format of the request's version. The response's first batch is
+// returned even if it exceeds limit, once memory is available.
 func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, first bool) ([]byte, error) {
 	data, err := r.readWithin(req, item, l, hw, limit, false)
-	old := req.Version < 3 // such a client is to see that its own limit is too small, and only then
+	old := req.Version < 3 // gets a partial message only if its own limit is too small
 	if len(data) > 0 || err != nil || !first && !(old && limit >= item.MaxBytes) {
 		return data, err
 	}
@@ -305,7 +308,8 @@ func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem,
 		}
 		return r.readWithin(req, item, l, hw, limit, true)
 	}
-	// Only its conversion shows how large it is for such a client. Who asked for all that it may get at once would keep the memory from all others.
+	// The converted size is not known in advance. Grow the reservation by doubling, because
+	// reserving the maximum would starve other fetches.
 	most := min(item.MaxBytes, max(r.fetchBytes, MaxBatchBytes))
 	for size = max(size, limit); ; {
 		size = min(2*size, most)
@@ -318,7 +322,8 @@ func (r reader) readFor(ctx context.Context, req *FetchRequest, item *FetchItem,
 	}
 }
 
-// readWithin reads at most limit bytes, or with atLeast what the version promises of a batch that is larger.
+// readWithin reads at most limit bytes. With atLeast, a larger first batch is returned whole, or
+// partially before version 3.
 func (r reader) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
 	if req.Version < 4 {
 		return r.readDown(req, item, l, hw, limit, atLeast)
@@ -330,7 +335,7 @@ func (r reader) readWithin(req *FetchRequest, item *FetchItem, l *log.Log, hw id
 	return data, nil
 }
 
-// readDown reads and converts for Fetch v0 to v3. It reads on while what it read holds nothing for old clients.
+// readDown reads and down-converts for Fetch v0 to v3, skipping batches that yield no messages.
 func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.Offset, limit int, atLeast bool) ([]byte, error) {
 	rules := record.DownRules{From: item.Offset, UpTo: hw, MaxBytes: limit, AtLeastOne: req.Version >= 3 && atLeast}
 	if req.Version >= 2 {
@@ -365,7 +370,7 @@ func (r reader) readDown(req *FetchRequest, item *FetchItem, l *log.Log, hw id.O
 // AbortedTransaction is one whose records a consumer is to leave out.
 type AbortedTransaction = log.AbortedTransaction
 
-// aborted lists the aborted transactions that have records in an answer.
+// aborted lists the aborted transactions that have records in res.
 func aborted(r *replica.Replica, l *log.Log, from, end id.Offset, res *FetchResult) ([]AbortedTransaction, error) {
 	switch {
 	case res.File != nil:
@@ -385,7 +390,7 @@ func aborted(r *replica.Replica, l *log.Log, from, end id.Offset, res *FetchResu
 	return found, nil
 }
 
-// countRead counts the records of an answer.
+// countRead adds a response's bytes to the topics' traffic counters.
 func countRead(answer []FetchResult) {
 	for i := range answer {
 		if size := answer[i].size(); size > 0 {

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Piece is the records of one partition of a response. They are sent from where they are, behind the bytes up to At.
+// Piece is one partition's records, to be sent without copying at position At of a response.
 type Piece struct {
 	At      int
 	Records []byte
@@ -22,8 +22,9 @@ func (p *Piece) Size() int {
 	return len(p.Records)
 }
 
-// AppendFetchResponse appends the body of a Fetch response of versions 0 to 18, as kmsg does, but for the records: those are returned as
-// pieces, in order. files are those that lie in files, by their place among all partitions; nil: none. A snapshot is never sent here.
+// AppendFetchResponse encodes a Fetch response body (v0 to v18) like kmsg, except that it appends
+// the records to pieces instead of copying them. files is nil, or has an entry per partition that
+// is set if its records are in a file. SnapshotId is never encoded.
 func AppendFetchResponse(dst []byte, res *kmsg.FetchResponse, files []*Stretch, pieces []Piece) ([]byte, []Piece) {
 	w := fetchWriter{dst: dst, files: files, pieces: pieces, version: res.Version, flexible: res.IsFlexible()}
 	if w.version >= 1 {
@@ -120,7 +121,7 @@ func (w *fetchWriter) partition(p *kmsg.FetchResponseTopicPartition) {
 	w.dst = p.UnknownTags.AppendEach(w.dst)
 }
 
-// end writes what comes behind the topics.
+// end writes the response's tagged fields.
 func (w *fetchWriter) end(res *kmsg.FetchResponse) {
 	if !w.flexible {
 		return
@@ -182,7 +183,7 @@ func (w *fetchWriter) tags(tags *kmsg.Tags) {
 	}
 }
 
-// Buffers puts pieces that lie in memory between the bytes that they belong to.
+// Buffers interleaves the encoded response out with its in-memory pieces.
 func Buffers(out []byte, pieces []Piece) net.Buffers {
 	all, from := make(net.Buffers, 0, 2*len(pieces)+1), 0
 	for _, p := range pieces {

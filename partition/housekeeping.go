@@ -14,7 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
-// housekeep shrinks ISRs, opens failed replicas again, repeats failed deletions, forgets idle producers, and notices a new incarnation.
+// housekeep periodically shrinks ISRs, reopens failed replicas, retries deletions, expires
+// producers and checks for a new broker epoch.
 func (m *Manager) housekeep(ctx context.Context) {
 	_, epoch := m.env.Self()
 	expire := m.env.LogNow() + expireEvery.Milliseconds()
@@ -55,7 +56,7 @@ func (m *Manager) purge(ctx context.Context) {
 // expireEvery is how often idle producers are looked for.
 const expireEvery = 10 * time.Minute
 
-// keepEnds checkpoints the ends of the logs that have changed.
+// checkpointEnds checkpoints the end offsets of the logs that have changed.
 func (m *Manager) checkpointEnds(ctx context.Context) {
 	failing := false
 	for m.checkpointDue.Wait(ctx) {
@@ -71,7 +72,7 @@ func (m *Manager) checkpointEnds(ctx context.Context) {
 	}
 }
 
-// watchDisks is the goroutine that looks at the disks, and finds those that are lost or full.
+// watchDisks periodically checks for offline and full log directories.
 func (m *Manager) watchDisks(ctx context.Context) {
 	reporter := maintenance.NewDirReporter(m.env, m.replicas, m.dirs)
 	for range task.Ticks(ctx, m.env.Clock, m.env.CheckEvery()) {
@@ -80,7 +81,8 @@ func (m *Manager) watchDisks(ctx context.Context) {
 	}
 }
 
-// relieveDisks is the goroutine that gives away the leaderships of replicas that cannot write. It touches no disk, for one may hang.
+// shedLeadership transfers leadership away from replicas that cannot write. It does no disk I/O,
+// which could hang.
 func (m *Manager) shedLeadership(ctx context.Context) {
 	var again <-chan time.Time
 	for {

@@ -23,8 +23,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Manager is all replicas of this broker. Its calls may be made from any goroutine, before Run too (they find no partition
-// then) and after (ErrNotLeader).
+// Manager owns this broker's replicas and is safe for concurrent use. Before Run, requests find no
+// partition; after it they get ErrNotLeader.
 type Manager struct {
 	cfg      Config
 	env      *env.Env
@@ -89,8 +89,9 @@ func New(cfg Config, deps Deps) (*Manager, error) {
 	return m, nil
 }
 
-// Run opens what the metadata gives to this broker and serves it until ctx ends; then it closes the logs cleanly and returns when
-// every goroutine has ended. Calls that wait are answered ErrNotLeader. An error: the data directory cannot be used.
+// Run opens the assigned replicas and serves them until ctx ends. It then fails waiting requests
+// with ErrNotLeader, waits for its goroutines and closes the logs. It returns an error if the data
+// directory is unusable.
 func (m *Manager) Run(ctx context.Context) error {
 	if err := m.dirs.Open(m.cfg.EndsDir, func(i int) error { return m.cfg.Dirs[i].Lost }); err != nil {
 		return fmt.Errorf("partition: data directory %s: %w", m.dirs.All[0].Path, err)
@@ -118,7 +119,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	<-ctx.Done()
 	m.replicas.StopServing()
 	m.env.Wait()
-	m.replicas.StopServing() // of what the reconciler was opening
+	m.replicas.StopServing() // again, for replicas that the reconciler was still opening
 	close(m.silent)
 	m.synced.Store(m.replicas.CloseLogs())
 	if err := errors.Join(m.replicas.Checkpoint(m.replicas.All()), m.dirs.Close()); err != nil {
@@ -127,14 +128,14 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-// Synced tells, when Run has ended, whether all that the logs had was on disk by then.
+// Synced reports, after Run has returned, whether every log was fully synced.
 func (m *Manager) Synced() bool {
 	return m.synced.Load()
 }
 
-// ApplyChanges takes in one applied Raft entry: the view after it and its changes. The node calls it synchronously, entry by
-// entry, in order, before it calls itself applied: from its return on, nothing is answered by an older leader epoch. It touches
-// no disk and waits for none.
+// ApplyChanges processes an applied Raft entry, given its changes and the resulting view. The node
+// calls it synchronously and in log order, before advancing its applied index. After it returns, no
+// request is served in an older leader epoch. It never waits for a disk.
 func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
 	before := m.env.View()
 	m.env.SetView(v)
@@ -167,7 +168,7 @@ func (m *Manager) ApplyChanges(v *state.View, changes []state.Change) {
 	m.work.wake()
 }
 
-// Reset takes in a whole view, of which no changes are known: at the start, and after a snapshot was restored.
+// Reset replaces the view without a list of changes, at startup and after a snapshot restore.
 func (m *Manager) Reset(v *state.View) {
 	m.env.SetView(v)
 	for _, r := range m.replicas.All() {
@@ -178,27 +179,30 @@ func (m *Manager) Reset(v *state.View) {
 	m.work.wake()
 }
 
-// Ready is closed when every log that the metadata gave to this broker was opened (or failed to) for the first time. It needs the
-// broker's id from Self, not its epoch: a node that knows its id from the metadata can open its logs, which may take long after
-// a crash, before it registers and gets leaderships.
+// Ready is closed after the first attempt to open every assigned log. That needs the broker's ID
+// but not its epoch, so a node can finish a long recovery before it registers and is elected.
 func (m *Manager) Ready() <-chan struct{} { return m.ready }
 
-// Silent is closed when no replica answers any more, at the end of Run. The logs are closed after that, which may take seconds.
+// Silent is closed at the end of Run, when all replicas have stopped serving. Closing the logs
+// follows, and may take seconds.
 func (m *Manager) Silent() <-chan struct{} { return m.silent }
 
-// SelfChanged says that Self returns something new, after a registration: leaderships of the new incarnation begin.
+// SelfChanged signals that Deps.Self has changed after a registration, so that replicas can lead
+// under the new broker epoch.
 func (m *Manager) SelfChanged() {
 	m.work.everything()
 	m.work.wake()
 }
 
-// ProvenDead says that an incarnation of a broker surely runs no more (its port refuses connections, it said goodbye): leaders
-// need not wait for its leases. It never renews a lease. Proofs that the metadata holds are noticed without it.
+// ProvenDead reports that the broker process with this epoch has exited: it announced so, or its
+// port refuses connections. Leaders then need not wait for its leases to expire. It never renews a
+// lease, and is unnecessary for exits recorded in the metadata.
 func (m *Manager) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch, _ time.Duration) {
 	m.replicas.ProvenDead(b, epoch)
 }
 
-// WaitsFor returns the brokers whose death is worth a proof (ProvenDead): new leaders here wait for them before they answer.
+// WaitsFor returns the brokers whose leases new leaders here are waiting out. ProvenDead can end
+// that wait early.
 func (m *Manager) WaitsFor() []id.BrokerID {
 	return m.replicas.WaitsFor()
 }

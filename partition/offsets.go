@@ -10,29 +10,29 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// Timestamps with a meaning of their own in ListOffsets.
+// Special timestamps of ListOffsets.
 const (
 	TimestampLatest   int64 = -1
 	TimestampEarliest int64 = -2
 	TimestampMax      int64 = -3 // v7, KIP-734
 
-	// Of tiered storage (KIP-405, KIP-1005, KIP-1023), which this broker has not: everything is local.
+	// For tiered storage (KIP-405, KIP-1005, KIP-1023), which is unsupported: all data is local.
 	TimestampEarliestLocal   int64 = -4 // v8
 	TimestampLatestTiered    int64 = -5 // v9
 	TimestampEarliestPending int64 = -6 // v11
 )
 
-// TimedOffset answers ListOffsets v1 and later. Offset -1: no record is that young.
+// TimedOffset is the result of ListOffsets v1 and later. Offset is -1 if no record matches.
 type TimedOffset struct {
 	Offset      id.Offset
 	Timestamp   int64 // ms, or -1
 	LeaderEpoch id.LeaderEpoch
 }
 
-// shown is a log with the marks that may be shown for one epoch.
+// leaderRead is a leader's log and high watermark, captured in one leader epoch.
 type leaderRead struct{ replica.Snapshot }
 
-// leader finds a partition that is led here, for a question about its log. The answer must pass mayAnswer.
+// leader begins a read of a partition led here. Call confirmLease before using the result.
 func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (leaderRead, error) {
 	r, err := m.replicas.Lookup(topic, partition)
 	if err != nil {
@@ -42,16 +42,19 @@ func (m *Manager) leader(topic string, partition int32, epoch id.LeaderEpoch) (l
 	return leaderRead{s}, err
 }
 
-// mayAnswer is asked after the data was read.
+// confirmLease checks that the result may be exposed. It must be called after the read.
 func (s *leaderRead) confirmLease() error {
 	_, err := s.Confirm()
 	return err
 }
 
-// ListOffset answers ListOffsets v1 and later for one partition: the end that the isolation level shows (TimestampLatest), the
-// log start (TimestampEarliest, TimestampEarliestLocal), the record with the largest timestamp (TimestampMax), or the first record whose timestamp is at
-// least ts. epoch is the client's leader epoch, -1: not checked. Errors: ErrUnknownTopicOrPartition, ErrNotLeader,
-// ErrFencedLeaderEpoch, ErrUnknownLeaderEpoch, ErrOffsetNotAvailable (clients before v5 know ErrNotLeader in its place), ErrStorage.
+// ListOffset serves ListOffsets v1 and later for one partition. It returns the high watermark or
+// last stable offset (TimestampLatest), the log start offset (TimestampEarliest,
+// TimestampEarliestLocal), the record with the largest timestamp (TimestampMax), or the first
+// record at or after ts. epoch is the client's leader epoch, or -1 to skip that check.
+//
+// Errors: ErrUnknownTopicOrPartition, ErrNotLeader, ErrFencedLeaderEpoch, ErrUnknownLeaderEpoch,
+// ErrOffsetNotAvailable (clients before v5 need ErrNotLeader instead), ErrStorage.
 func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.LeaderEpoch, level Isolation) (TimedOffset, error) {
 	s, err := m.leader(topic, partition, epoch)
 	if err != nil {
@@ -68,7 +71,7 @@ func (m *Manager) ListOffset(topic string, partition int32, ts int64, epoch id.L
 	case TimestampEarliest, TimestampEarliestLocal:
 		out.Offset = s.Log.LogStart()
 		out.LeaderEpoch = s.epochOf(out.Offset)
-	case TimestampLatestTiered, TimestampEarliestPending: // nothing is
+	case TimestampLatestTiered, TimestampEarliestPending: // nothing is tiered
 	default:
 		if index, ok := extension.ParseEndAt(ts); ok {
 			out.Offset, err = s.Replica.EndAt(s.Epoch, index)
@@ -112,9 +115,10 @@ func (s *leaderRead) byTime(ts int64, end id.Offset) (TimedOffset, error) {
 	return TimedOffset{Offset: t.Offset, Timestamp: t.Timestamp, LeaderEpoch: t.LeaderEpoch}, nil
 }
 
-// ListOffsetsV0 answers ListOffsets v0 for one partition: at most n offsets, newest first, out of the segments' first offsets and
-// the end, of those not younger than ts; TimestampLatest takes all, TimestampEarliest only the log start. Segments' ages are
-// their files' (kafka.log.UnifiedLog.legacyFetchOffsetsBefore). It may be empty. Errors as for ListOffset.
+// ListOffsetsV0 serves ListOffsets v0 (kafka.log.UnifiedLog.legacyFetchOffsetsBefore). Of the
+// segments' base offsets and the log end, it returns up to n, newest first, whose file time is at
+// most ts. TimestampLatest selects all, and TimestampEarliest only the log start. The result may be
+// empty. Errors are as for ListOffset.
 func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) ([]id.Offset, error) {
 	s, err := m.leader(topic, partition, -1)
 	if err != nil {
@@ -144,7 +148,7 @@ func (m *Manager) ListOffsetsV0(topic string, partition int32, ts int64, n int) 
 			from--
 		}
 	}
-	var out []id.Offset // newest first; what is above the high watermark shows as that, once
+	var out []id.Offset // newest first; offsets above the high watermark collapse into it
 	for ; from >= 0; from-- {
 		if at := min(cs[from].offset, s.HighWatermark); len(out) == 0 || at < out[len(out)-1] || cs[from].offset <= s.HighWatermark {
 			out = append(out, at)
@@ -178,7 +182,7 @@ type Marks struct {
 	LogStart, HighWatermark, LogEnd id.Offset
 }
 
-// Marks returns the marks of a partition that is led here and may be shown. Errors as for ListOffset.
+// Marks returns the offsets of a partition led here. Errors are as for ListOffset.
 func (m *Manager) Marks(topic string, partition int32) (Marks, error) {
 	s, err := m.leader(topic, partition, -1)
 	if err != nil {

@@ -16,9 +16,9 @@ import (
 // MethodFetch is the name of the replica fetch on the cluster port.
 const MethodFetch = peerwire.MethodFetch
 
-// HandleReplicaFetch answers MethodFetch: a follower's fetch, parked until there is something new for it. from and fromEpoch are
-// the peer's broker and incarnation. Errors: ErrStaleBrokerEpoch (a newer incarnation has registered), ErrInvalidRequest for
-// bytes that are no such fetch, fetchsession.ErrSuperseded; those of a partition are in the reply, as Kafka's codes.
+// HandleReplicaFetch serves MethodFetch, waiting until there is news for the follower. It returns
+// ErrStaleBrokerEpoch if the sender has since re-registered, ErrInvalidRequest for a malformed
+// payload, or fetchsession.ErrSuperseded. Partition errors are Kafka codes in the response.
 func (m *Manager) HandleReplicaFetch(ctx context.Context, from id.BrokerID, fromEpoch id.BrokerEpoch, payload []byte) (net.Buffers, error) {
 	if newest := m.env.BrokerEpoch(from); fromEpoch < newest {
 		return nil, fmt.Errorf("%w: broker %d fetched at epoch %d, current epoch is %d", ErrStaleBrokerEpoch, from, fromEpoch, newest)
@@ -66,8 +66,9 @@ func (m *Manager) HandleFinalFetch(payload []byte) ([]byte, error) {
 	return res.Message().AppendTo(nil), nil
 }
 
-// MethodCheck is the call by which a corrupt follower has its leader verify a range. Its payload is a peerwire.CheckRequest, and behind it perhaps batches. The reply is 8 bytes: the
-// offset to ask for next. If that is the same one, the leader has damage there.
+// MethodCheck lets a corrupt follower have its leader verify a range. The payload is a
+// peerwire.CheckRequest, optionally followed by batches. The response is the next offset to check
+// (8 bytes); an unchanged offset means that the leader is corrupt there too.
 const MethodCheck = peerwire.MethodCheck
 
 // HandleCheck answers MethodCheck.

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// reconcile is the goroutine that makes replicas what the metadata says.
+// reconcile is the goroutine that opens, updates and deletes replicas to match the metadata.
 func (m *Manager) reconcile(ctx context.Context) {
 	first := true
 	for m.work.kick.Wait(ctx) {
@@ -52,7 +52,7 @@ func (m *Manager) reconcile(ctx context.Context) {
 				for _, d := range m.dirs.All {
 					d.Started()
 				}
-				if err := m.replicas.Checkpoint(m.replicas.All()); err != nil { // which logs lost records must be known before anybody counts on them
+				if err := m.replicas.Checkpoint(m.replicas.All()); err != nil { // persist known losses before the logs are relied on
 					m.env.Log.Warn("failed to checkpoint log end offsets at startup", slog.Any("error", err))
 				}
 				close(m.ready)
@@ -101,7 +101,7 @@ func (m *Manager) affected(v *state.View, b *batch) []id.TopicPartition {
 	return out
 }
 
-// reconcilePartition makes one replica what a view says.
+// reconcilePartition makes one replica match v.
 func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.TopicPartition, config func() *replica.TopicConfig) {
 	self, _ := m.env.Self()
 	topic, ok := v.Topic(tp.Topic)
@@ -109,7 +109,7 @@ func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.T
 	wanted := ok && ok2 && slices.Contains(row.Replicas, self)
 	r := m.replicas.Find(tp)
 	if r != nil && (!wanted || r.TopicID != topic.ID || r.Deleted()) {
-		recovered := ok2 && state.Leapt(r.Status().Epoch, row.LeaderEpoch) // the metadata may have forgotten that the replica came here
+		recovered := ok2 && state.Leapt(r.Status().Epoch, row.LeaderEpoch) // a metadata recovery may have lost the assignment
 		reassigned := ok && ok2 && r.TopicID == topic.ID && !wanted
 		if reassigned && !recovered && !r.MayHoldLostRecords() {
 			m.replicas.Close(r, (*log.Log).Abandon)
@@ -142,7 +142,8 @@ func (m *Manager) reconcilePartition(ctx context.Context, v *state.View, tp id.T
 	m.mirrors.Update(r)
 }
 
-// rolledBack: what is opened now was in a data directory that was put back from an older copy. What comes after the start is new.
+// rolledBack reports whether logs opened now come from a restored data directory. Logs opened after
+// startup never do.
 func (m *Manager) rolledBack() bool {
 	select {
 	case <-m.ready:
@@ -152,8 +153,9 @@ func (m *Manager) rolledBack() bool {
 	}
 }
 
-// MoveReplica has a replica lie in one of Config.Dirs, named as DiskInfo does. Errors: ErrLogDirNotFound, ErrStorage, ErrUnknownTopicOrPartition, and
-// ErrReplicaNotAvailable for one that is not here; it will be made there.
+// MoveReplica moves a replica to the log directory dir, named as in DiskInfo. Errors:
+// ErrLogDirNotFound, ErrStorage, ErrUnknownTopicOrPartition, and ErrReplicaNotAvailable if the
+// replica is not here yet, in which case it will be created in dir.
 func (m *Manager) MoveReplica(topic string, partition int32, dir string) error {
 	return m.moves.Move(topic, partition, dir)
 }

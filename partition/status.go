@@ -11,13 +11,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// Replaced says that this node leads the partition by what it knows, but is cut off, and that another one has had time to take over.
+// Replaced reports whether this broker leads a partition by its own metadata, but has been isolated
+// long enough for another leader to take over.
 func (m *Manager) Replaced(topic string, n int32) bool {
 	r := m.replicas.Find(id.TopicPartition{Topic: topic, Partition: n})
 	return r != nil && r.Replaced()
 }
 
-// Awaited lists the partitions that are not served before certain brokers are back, since metadata was lost, and those brokers.
+// Awaited lists the partitions that, after a metadata loss, are unavailable until certain brokers
+// return, and those brokers.
 func (m *Manager) Awaited() (partitions []id.TopicPartition, brokers []id.BrokerID) {
 	for _, r := range m.replicas.Active() {
 		if awaited := r.Status().Awaited; len(awaited) > 0 {
@@ -28,7 +30,8 @@ func (m *Manager) Awaited() (partitions []id.TopicPartition, brokers []id.Broker
 	return partitions, slices.Compact(brokers)
 }
 
-// Astray lists the partitions that are not served because their records are on none of their replicas, since metadata was lost.
+// Astray lists the partitions that, after a metadata loss, are unavailable because none of their
+// assigned replicas has their records.
 func (m *Manager) Astray() (partitions []id.TopicPartition) {
 	for _, r := range m.replicas.Active() {
 		if r.Status().NoRecords {
@@ -38,7 +41,8 @@ func (m *Manager) Astray() (partitions []id.TopicPartition) {
 	return partitions
 }
 
-// Failed is how many replicas cannot use their logs, and why one of them cannot. They are tried again, and others lead meanwhile.
+// Failed returns the number of replicas with a failed log, and one of the errors. They are retried
+// while other replicas lead.
 func (m *Manager) Failed() (n int, why error) {
 	for _, r := range m.replicas.Active() {
 		if st := r.Status(); st.Role == replica.Failed {
@@ -50,7 +54,7 @@ func (m *Manager) Failed() (n int, why error) {
 	return n, why
 }
 
-// Sound says that each replica here has its log open, and misses none of the records that it is known to have had.
+// Sound reports whether every replica's log is open, with no known corruption or lost records.
 func (m *Manager) Sound() bool {
 	return !slices.ContainsFunc(m.replicas.All(), func(r *replica.Replica) bool {
 		st := r.Status()
@@ -62,7 +66,7 @@ func (m *Manager) Sound() bool {
 type DiskInfo struct {
 	Dir           string // as in log.dirs
 	Total, Usable int64  // bytes of its file system, and how many of them records may take; -1: unknown
-	// Lost says why its replicas cannot be used, Full why they take no records, both as an ErrStorage; nil: they can, they do.
+	// Lost is an ErrStorage if the directory is offline, and Full if it is out of space.
 	Lost, Full error
 }
 
@@ -84,14 +88,14 @@ type LogInfo struct {
 	TopicID id.TopicID
 	Dir     string // as in DiskInfo
 	Future  string // the directory to which it is being copied; "": none
-	Copied  int64  // bytes that are there
+	Copied  int64  // bytes copied to Future
 	Role    string // leading, following, idle, failed
 	Size    int64  // bytes of its segments
-	Lag     int64  // records that the replica knows to be behind: a follower's end below the high watermark
+	Lag     int64  // offsets by which the log end trails the high watermark
 	TooFew  bool   // it leads, and fewer than min.insync.replicas are in sync
 	// FollowerLag is, on the leader, how many records its slowest live follower is behind the log end.
 	FollowerLag int64
-	// LogStart, HighWatermark and LogEnd as this replica knows them, for reports and metrics: no promise to a consumer.
+	// These offsets are for reports and metrics. They are read without a lease and may be stale.
 	LogStart, HighWatermark, LogEnd id.Offset
 	Failure                         error // why it stopped, or what it cannot serve; shows in JSON as its text
 }
@@ -104,7 +108,8 @@ func (f failure) Error() string { return string(f) }
 // DescribeLogs lists every replica here, in no order.
 func (m *Manager) DescribeLogs() []LogInfo { return slices.Collect(m.Logs(nil)) }
 
-// Logs describes one replica after the other, of those that are wanted; nil: all. A list of 10,000 would take megabytes.
+// Logs iterates over the replicas that wanted accepts, or all if it is nil. Unlike DescribeLogs it
+// builds no list, which takes megabytes for 10,000 replicas.
 func (m *Manager) Logs(wanted func(id.TopicPartition) bool) iter.Seq[LogInfo] {
 	return func(yield func(LogInfo) bool) {
 		for _, r := range m.replicas.All() {
@@ -152,7 +157,7 @@ type Traffic struct {
 	Rejected      int64 // bytes of batches that were too large or invalid
 }
 
-// Traffic is that of each topic here since the start. It forgets the topics that were deleted.
+// Traffic returns each topic's counters since startup, without deleted topics.
 func (m *Manager) Traffic() map[string]Traffic {
 	out := map[string]Traffic{}
 	for topic, t := range m.replicas.Traffic() {
@@ -178,7 +183,7 @@ type UnknownDirectory struct {
 	Why  string
 }
 
-// Unknown lists what was found in the data directory and belongs to nothing.
+// Unknown lists the entries of the log directories that the metadata does not know.
 func (m *Manager) Unknown() []UnknownDirectory {
 	var out []UnknownDirectory
 	for _, u := range m.deleter.Unknown() {

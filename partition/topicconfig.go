@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// configOf reads a topic's settings. A value that no check let through is as good as absent: one line in the log, the default.
+// configOf resolves a topic's settings. An invalid value is logged and the default is used.
 func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica.TopicConfig {
 	c := &replica.TopicConfig{
 		MaxMessageBytes: m.cfg.MaxMessageBytes,
@@ -74,7 +74,7 @@ func (m *Manager) configOf(v *state.View, topic string, tid id.TopicID) *replica
 	number("segment.ms", 1, math.MaxInt64, func(n int64) { c.Log.SegmentMs = n })
 	number("segment.jitter.ms", 0, math.MaxInt64, func(n int64) { c.Log.JitterMs = n })
 	number("index.interval.bytes", 0, math.MaxInt32, func(n int64) { c.Log.IndexIntervalBytes = n })
-	number("message.timestamp.difference.max.ms", 0, math.MaxInt64, func(n int64) { c.Before, c.After = max(n, 1), max(n, 1) }) // older, and weaker
+	number("message.timestamp.difference.max.ms", 0, math.MaxInt64, func(n int64) { c.Before, c.After = max(n, 1), max(n, 1) }) // deprecated; the next two override it
 	number("message.timestamp.before.max.ms", 0, math.MaxInt64, func(n int64) { c.Before = max(n, 1) })
 	number("message.timestamp.after.max.ms", 0, math.MaxInt64, func(n int64) { c.After = max(n, 1) })
 	number("delete.retention.ms", 0, math.MaxInt64, func(n int64) { c.DeletesKeptMs = n })

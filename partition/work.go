@@ -12,7 +12,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
-// workQueue is what applied entries left for the reconciler to look at. Only names: the reconciler looks at the newest view.
+// workQueue collects what the reconciler must revisit. It holds only names, because the reconciler
+// reads the newest view.
 type workQueue struct {
 	mu            sync.Mutex
 	b             batch
@@ -73,8 +74,9 @@ func InParallel[T any](items []T, n int, fn func(T)) {
 	task.InParallel(items, n, fn)
 }
 
-// awaitRoles returns when the reconciler has given out the roles that it is about to. Thousands may change at once, and whoever looked at all after each of them
-// would keep a processor busy with that alone. A disk that hangs holds nobody up for long.
+// awaitRoles waits until the reconciler's current round has assigned its roles. Thousands may
+// change at once, and rescanning all replicas after each would occupy a CPU. The wait is bounded in
+// case a disk hangs.
 func (q *workQueue) awaitRoles(ctx context.Context) {
 	given := q.rolesAssigned.Load()
 	if given == nil {
