@@ -40,7 +40,7 @@ func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
 		return Down{}, fmt.Errorf("%w: cannot down-convert to magic %d", ErrUnsupportedFormat, r.Magic)
 	}
 	w := downWriter{c: c, r: r, out: dst, start: len(dst), next: r.From}
-	for len(batches) > 0 && !w.full && (w.unpacked < convertedAtOnce || len(w.out) == w.start) {
+	for len(batches) > 0 && !w.full && (w.unpacked < maxConvertedBytes || len(w.out) == w.start) {
 		b, rest, err := Next(batches)
 		if err != nil {
 			return Down{}, err
@@ -62,7 +62,7 @@ func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
 
 // convertedAtOnce is after how many unpacked bytes a conversion ends, though more would fit: a few kilobytes may hold hundreds of megabytes, and others
 // wait for their turn.
-const convertedAtOnce = 16 << 20
+const maxConvertedBytes = 16 << 20
 
 // downWriter writes one set.
 type downWriter struct {
@@ -75,7 +75,7 @@ type downWriter struct {
 	unpacked int
 }
 
-func (w *downWriter) room() int { return w.r.MaxBytes - (len(w.out) - w.start) }
+func (w *downWriter) remaining() int { return w.r.MaxBytes - (len(w.out) - w.start) }
 
 func (w *downWriter) batch(b Batch) error {
 	if codec := b.Codec(); codec != None && codec != Zstd {
@@ -114,7 +114,7 @@ func (w *downWriter) plain(b Batch) error {
 	err := w.each(b, func(rec *Record) bool {
 		m := message{offset: int64(rec.Offset), magic: w.r.Magic, tsType: b.TimestampType(), timestamp: rec.Timestamp, key: rec.Key, value: rec.Value}
 		size := msgOverhead(m.magic) + len(m.key) + len(m.value)
-		if size > w.room() {
+		if size > w.remaining() {
 			w.full = true
 			if len(w.out) > w.start {
 				return false
@@ -132,13 +132,13 @@ func (w *downWriter) plain(b Batch) error {
 		return true
 	})
 	if err == nil && !w.full {
-		w.passed(b)
+		w.advancePast(b)
 	}
 	return err
 }
 
 // passed moves next behind a batch of which nothing is left.
-func (w *downWriter) passed(b Batch) {
+func (w *downWriter) advancePast(b Batch) {
 	if w.r.UpTo == 0 || b.LastOffset() < w.r.UpTo {
 		w.next = max(w.next, b.LastOffset()+1)
 	}
@@ -167,14 +167,14 @@ func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 		return false, err
 	}
 	if first < 0 {
-		w.passed(b)
+		w.advancePast(b)
 		return true, nil
 	}
 	if wrapper.value, err = w.c.compress(w.c.wrapper, codec, w.r.Magic, inner); err != nil {
 		return false, err
 	}
 	w.c.wrapper = reusable(wrapper.value)
-	if msgOverhead(w.r.Magic)+len(wrapper.value) > w.room() {
+	if msgOverhead(w.r.Magic)+len(wrapper.value) > w.remaining() {
 		if len(w.out) == w.start {
 			return false, nil // plain messages can be sent in parts
 		}
@@ -183,6 +183,6 @@ func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 	}
 	w.out = appendMessage(w.out, &wrapper)
 	w.next = id.Offset(wrapper.offset) + 1
-	w.passed(b)
+	w.advancePast(b)
 	return true, nil
 }

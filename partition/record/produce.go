@@ -112,7 +112,7 @@ func (c *Codecs) validateHeader(b Batch, r ProduceRules) error {
 		return invalidf("a transactional batch without a producer id")
 	}
 	if err := cmp.Or(r.checkTimestamp(b.MaxTimestamp()), r.checkTimestamp(b.BaseTimestamp())); err != nil {
-		return c.blame(b, r, err)
+		return c.recordErrors(b, r, err)
 	}
 	return nil
 }
@@ -156,12 +156,12 @@ func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error
 			break
 		}
 		if err := r.checkKey(&rec); err != nil {
-			return c.blame(b, r, err)
+			return c.recordErrors(b, r, err)
 		}
 		seen = seen.with(rec.Timestamp)
 	}
 	if err := cmp.Or(r.checkTimestamp(seen.newest), r.checkTimestamp(seen.oldest)); err != nil {
-		return c.blame(b, r, err)
+		return c.recordErrors(b, r, err)
 	}
 	if seen.newest != b.MaxTimestamp() { // sarama does not fill it in
 		b.setMaxTimestamp(seen.newest)
@@ -170,10 +170,10 @@ func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error
 }
 
 // maxBlamed bounds what is kept and answered of a batch in which much is wrong: a packed one may hold millions of records.
-const maxBlamed = 10_000
+const maxRecordErrors = 10_000
 
 // blame names the records for which a batch is refused. Without a name its client takes all for wrong.
-func (c *Codecs) blame(b Batch, r ProduceRules, why error) error {
+func (c *Codecs) recordErrors(b Batch, r ProduceRules, why error) error {
 	records, err := c.Records(b)
 	if err != nil {
 		return err
@@ -190,7 +190,7 @@ func (c *Codecs) blame(b Batch, r ProduceRules, why error) error {
 		if late == nil && keyless == nil {
 			continue
 		}
-		if wrong.Indexes = append(wrong.Indexes, i); len(wrong.Indexes) > maxBlamed {
+		if wrong.Indexes = append(wrong.Indexes, i); len(wrong.Indexes) > maxRecordErrors {
 			return why
 		}
 		if wrong.Why == nil || late != nil && !errors.Is(wrong.Why, ErrInvalidTimestamp) { // as in Kafka, one wrong timestamp makes it the batch's error
@@ -242,7 +242,7 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	if err != nil {
 		return Prepared{}, err
 	}
-	in := legacyInput{rules: r, most: max(c.maxUnpacked, len(payload)), bytes: c.legacy.bytes, ends: c.legacy.ends}
+	in := legacyInput{rules: r, maxBytes: max(c.maxUnpacked, len(payload)), bytes: c.legacy.bytes, ends: c.legacy.ends}
 	if err := c.walkSet(payload, in.add); err != nil {
 		return Prepared{}, err
 	}
@@ -288,10 +288,10 @@ func outerCodec(set []byte, r ProduceRules) (codec Codec, err error) {
 
 // legacyInput gathers the records of a set. Their bytes are copied, since the next wrapper is unpacked over the last one's.
 type legacyInput struct {
-	rules ProduceRules
-	most  int // bytes: a set may hold many messages that unpack to much
-	bytes []byte
-	ends  []legacyRecord
+	rules    ProduceRules
+	maxBytes int // bytes: a set may hold many messages that unpack to much
+	bytes    []byte
+	ends     []legacyRecord
 }
 
 // legacyRecord is where a record lies in legacyInput.bytes; -1 is null.
@@ -316,8 +316,8 @@ func (in *legacyInput) add(outer *message, rec *Record) error {
 			return err
 		}
 	}
-	if size := len(in.bytes) + len(rec.Key) + len(rec.Value) + len(in.ends)*msgOverhead(0); size > in.most { // empty ones take memory too
-		return tooLarge(size, in.most)
+	if size := len(in.bytes) + len(rec.Key) + len(rec.Value) + len(in.ends)*msgOverhead(0); size > in.maxBytes { // empty ones take memory too
+		return tooLarge(size, in.maxBytes)
 	}
 	lr := legacyRecord{timestamp: rec.Timestamp, key: -1, value: -1}
 	if rec.Key != nil {

@@ -344,7 +344,7 @@ func TestDownConvertEndsSoon(t *testing.T) {
 	h.Codec = Gzip
 	var run []byte
 	for i := range batches {
-		b := build(t, h, Record{Value: make([]byte, convertedAtOnce/3)})
+		b := build(t, h, Record{Value: make([]byte, maxConvertedBytes/3)})
 		b.Assign(id.Offset(i), 0)
 		run = append(run, b...)
 	}
@@ -637,7 +637,7 @@ func TestProduceBlamesRecords(t *testing.T) {
 			{[]Record{good, keyless, good, keyless}, ErrInvalidRecord, []int32{1, 3}},
 			{[]Record{late, good}, ErrInvalidTimestamp, []int32{0}},
 			{[]Record{good, keyless, late}, ErrInvalidTimestamp, []int32{1, 2}},
-			{slices.Repeat([]Record{keyless}, maxBlamed+1), ErrInvalidRecord, nil},
+			{slices.Repeat([]Record{keyless}, maxRecordErrors+1), ErrInvalidRecord, nil},
 		} {
 			h := PlainHeader()
 			h.Codec = codec
