@@ -28,7 +28,8 @@ const (
 
 	// HeaderSize is the size in bytes of a batch without records.
 	HeaderSize = 61
-	// PrefixSize is how many bytes tell the size of a batch or message of any magic (offset and length).
+	// PrefixSize is the size of the offset and length fields that begin a batch or message of any
+	// magic.
 	PrefixSize = 12
 )
 
@@ -53,7 +54,7 @@ const (
 	NoSequence  int32 = -1
 )
 
-// TimestampType says who stamped a record.
+// TimestampType distinguishes producer timestamps from broker timestamps.
 type TimestampType int8
 
 // The timestamp types, as in message.timestamp.type.
@@ -84,8 +85,8 @@ func Next(run []byte) (b Batch, rest []byte, err error) {
 	return Batch(run[:size:size]), run[size:], nil
 }
 
-// Peek tells the size, in bytes with its prefix, and the magic of the batch or message that starts at p, which needs only its
-// first 17 bytes. The size may exceed len(p).
+// Peek returns the total size in bytes and the magic of the batch or message at the start of p. It
+// needs only the first 17 bytes, so size may exceed len(p).
 func Peek(p []byte) (size int64, magic int8, err error) {
 	if len(p) < atMagic+1 {
 		return 0, 0, corruptf("%d bytes are too few for a batch", len(p))
@@ -97,10 +98,10 @@ func Peek(p []byte) (size int64, magic int8, err error) {
 	return size, int8(p[atMagic]), nil
 }
 
-// BaseOffset is the offset of the first record (of a compacted batch: that it once had).
+// BaseOffset is the offset of the first record, even if compaction has removed it.
 func (b Batch) BaseOffset() id.Offset { return id.Offset(binary.BigEndian.Uint64(b[atBaseOffset:])) }
 
-// LastOffset is the offset of the last record, or that it once had.
+// LastOffset is the offset of the last record, even if compaction has removed it.
 func (b Batch) LastOffset() id.Offset { return b.BaseOffset() + id.Offset(b.LastOffsetDelta()) }
 
 // LastOffsetDelta is LastOffset less BaseOffset.
@@ -167,7 +168,7 @@ func (b Batch) attributes() uint16 { return binary.BigEndian.Uint16(b[atAttribut
 func (b Batch) int32(at int) int32 { return int32(binary.BigEndian.Uint32(b[at:])) }
 func (b Batch) int64(at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
 
-// Check verifies the CRC and that the header makes sense: no record is looked at. Errors: ErrCorrupt.
+// Check verifies the CRC and the header fields without decoding records. Errors: ErrCorrupt.
 func (b Batch) Check() error {
 	if len(b) < HeaderSize || PrefixSize+int64(b.int32(atLength)) != int64(len(b)) || b[atMagic] != 2 {
 		return corruptf("%d bytes are not one magic 2 batch", len(b))

@@ -7,7 +7,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// BatchHeader is what a new batch says beside its records.
+// BatchHeader holds the header fields that Build cannot derive from the records.
 type BatchHeader struct {
 	Codec         Codec
 	TimestampType TimestampType

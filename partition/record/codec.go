@@ -16,7 +16,7 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Codec is a compression type as the attributes spell it.
+// Codec is a compression type, numbered as in the batch attributes.
 type Codec int8
 
 // The codecs.
@@ -44,14 +44,14 @@ func (c Codec) String() string {
 	return fmt.Sprintf("codec(%d)", int8(c))
 }
 
-// DefaultMaxUnpacked bounds the unpacked size of one batch: 100 MiB, as much as a plain one may have.
+// DefaultMaxUnpacked limits a batch's decompressed size to that of the largest uncompressed batch.
 const DefaultMaxUnpacked = 100 << 20
 
-// minUnpacked is the first buffer that something is unpacked into.
+// minUnpacked is the initial size of the decompression buffer.
 const minUnpacked = 16 << 10
 
-// Codecs packs and unpacks batches. It keeps buffers and codec state between calls: one goroutine at a time; its results that
-// are documented so live until its next use.
+// Codecs compresses and decompresses batches, reusing buffers and codec state. It is not safe for
+// concurrent use. Where documented, results are valid only until its next use.
 type Codecs struct {
 	// BeforeUnpack, unless nil, is called before anything is decompressed or recompressed.
 	BeforeUnpack func()
@@ -84,7 +84,8 @@ func reusable(b []byte) []byte {
 	return b[:0]
 }
 
-// NewCodecs makes codecs that refuse to unpack a batch to more than maxUnpacked bytes (0: DefaultMaxUnpacked).
+// NewCodecs returns codecs that limit a decompressed batch to maxUnpacked bytes, or to
+// DefaultMaxUnpacked if that is 0.
 func NewCodecs(maxUnpacked int) *Codecs {
 	if maxUnpacked <= 0 {
 		maxUnpacked = DefaultMaxUnpacked
@@ -102,7 +103,7 @@ func tooLarge(size, limit int) error {
 	return fmt.Errorf("%w: %d bytes, limit is %d", ErrTooLarge, size, limit)
 }
 
-// Unpack returns what was packed as a batch of Kafka's newest format is. It lives until the next use of c.
+// Unpack decompresses src with magic 2 framing. The result is valid until the next use of c.
 func (c *Codecs) Unpack(codec Codec, src []byte) ([]byte, error) {
 	if codec == None {
 		return src, nil
@@ -110,7 +111,7 @@ func (c *Codecs) Unpack(codec Codec, src []byte) ([]byte, error) {
 	return c.decompress(codec, 2, src)
 }
 
-// decompress unpacks into c.unpacked. magic decides how LZ4's header is read.
+// decompress decompresses src into c.unpacked. magic selects the LZ4 header checksum.
 func (c *Codecs) decompress(codec Codec, magic int8, src []byte) (out []byte, err error) {
 	if cap(c.unpacked) > keepBuffer {
 		c.unpacked = nil
@@ -135,15 +136,15 @@ func (c *Codecs) decompress(codec Codec, magic int8, src []byte) (out []byte, er
 		c.unpacked = out
 		return out, nil
 	}
-	c.gzipReader = nil // its state after an error is nobody's promise
+	c.gzipReader = nil // its state after an error is undefined
 	if _, ours := Code(err); !ours {
 		err = fmt.Errorf("%w: %v decompression failed: %w", ErrCorrupt, codec, err)
 	}
 	return nil, err
 }
 
-// readAll drains r into c.unpacked and stops one byte past the cap. It grows by doubling, but never past that byte: what
-// unpacks to far more costs one and a half times the cap, not three or four.
+// readAll drains r into c.unpacked, stopping one byte past the limit. The buffer doubles but never
+// grows past that byte, so a compression bomb costs about 1.5 times the limit, not 3 or 4.
 func (c *Codecs) readAll(r io.Reader) ([]byte, error) {
 	buf := c.unpacked[:0]
 	for len(buf) <= c.maxUnpacked {
@@ -198,7 +199,7 @@ const xerialHeaderSize = 16
 
 var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
-// snappySize sums what the blocks announce, so that nothing is allocated for a lie beyond the cap.
+// snappySize sums the blocks' declared sizes, so that the limit is checked before allocating.
 func snappySize(src []byte) (int, error) {
 	if !bytes.HasPrefix(src, xerialMagic) {
 		return s2.DecodedLen(src)
@@ -241,8 +242,8 @@ func (c *Codecs) unzstd(src []byte) (out []byte, err error) {
 	return out, err
 }
 
-// compress appends the packed form of src to dst. Snappy is xerial-framed whatever the magic: old JVM clients read nothing else,
-// and all others read it.
+// compress appends the compressed src to dst. Snappy always uses xerial framing, which old JVM
+// clients require and all others accept.
 func (c *Codecs) compress(dst []byte, codec Codec, magic int8, src []byte) ([]byte, error) {
 	return c.compressAt(dst, codec, defaultLevel, magic, src)
 }

@@ -26,8 +26,9 @@ type DownRules struct {
 type Down struct {
 	// Set is the message set, ready to be sent.
 	Set []byte
-	// Next is the offset after the last record considered. If Set is empty and Next is below the high watermark, what was read
-	// held nothing for old clients (control batches, holes of compaction): read on from Next, or they never get past it.
+	// Next is the offset after the last record considered. If Set is empty and Next is below the
+	// high watermark, the input had only control or compacted batches. The caller must then
+	// continue from Next, or the client would be stuck.
 	Next id.Offset
 }
 
@@ -60,8 +61,8 @@ func (c *Codecs) DownConvert(dst, batches []byte, r DownRules) (Down, error) {
 	return Down{Set: w.out[w.start:], Next: w.next}, nil
 }
 
-// convertedAtOnce is after how many unpacked bytes a conversion ends, though more would fit: a few kilobytes may hold hundreds of megabytes, and others
-// wait for their turn.
+// maxConvertedBytes ends a conversion after this many decompressed bytes, even if more would fit. A
+// few kilobytes can expand to hundreds of megabytes while other fetches wait for the codecs.
 const maxConvertedBytes = 16 << 20
 
 // downWriter writes one set.
@@ -109,7 +110,7 @@ func (w *downWriter) each(b Batch, fn func(*Record) bool) error {
 	}
 }
 
-// plain writes uncompressed messages while there is room.
+// plain writes as many uncompressed messages as fit.
 func (w *downWriter) plain(b Batch) error {
 	err := w.each(b, func(rec *Record) bool {
 		m := message{offset: int64(rec.Offset), magic: w.r.Magic, tsType: b.TimestampType(), timestamp: rec.Timestamp, key: rec.Key, value: rec.Value}
@@ -137,14 +138,15 @@ func (w *downWriter) plain(b Batch) error {
 	return err
 }
 
-// passed moves next behind a batch of which nothing is left.
+// advancePast moves w.next past b, unless UpTo excludes part of it.
 func (w *downWriter) advancePast(b Batch) {
 	if w.r.UpTo == 0 || b.LastOffset() < w.r.UpTo {
 		w.next = max(w.next, b.LastOffset()+1)
 	}
 }
 
-// wrapped writes the batch as one packed message; false, with nothing written, if that is too large for the first in the set.
+// wrapped writes b as one compressed wrapper message. It writes nothing and returns false if that
+// would be the set's first message and does not fit.
 func (w *downWriter) wrapped(b Batch, codec Codec) (done bool, err error) {
 	inner := w.c.scratch[:0]
 	wrapper := message{magic: w.r.Magic, codec: codec, tsType: b.TimestampType(), timestamp: NoTimestamp}

@@ -1,10 +1,13 @@
-// Package record knows Kafka's batch formats: it checks, numbers, reads and converts them, and does no I/O.
+// Package record validates, reads, builds and converts Kafka's record formats.
 //
-// Stored format is magic 2 (KIP-98). Produce payloads of older formats are converted up when they are appended (PrepareProduce),
-// and stored batches are converted down for old fetchers (DownConvert). A Batch is a view of bytes that somebody else owns.
+// The stored format is magic 2 (KIP-98). PrepareProduce up-converts older payloads, and DownConvert
+// serves old fetchers. A Batch is a view of bytes that the caller owns. "Unpack" means decompress.
 //
-// The room is pure: no goroutine, lock or clock. Codecs holds buffers and is for one goroutine at a time; callers pool it.
-// Sources: org.apache.kafka.common.record (DefaultRecordBatch, LegacyRecord, MemoryRecordsBuilder), kafka.log.LogValidator.
+// The package is pure: it has no I/O, goroutine, lock or clock. Codecs holds buffers and is not
+// safe for concurrent use; callers pool it.
+//
+// Sources: org.apache.kafka.common.record (DefaultRecordBatch, LegacyRecord, MemoryRecordsBuilder),
+// kafka.log.LogValidator.
 package record
 
 import (
@@ -12,8 +15,7 @@ import (
 	"fmt"
 )
 
-// Error is a kind of refusal. Code is the Kafka error code a client is to see; errors of this package wrap one of the
-// sentinels below, each with what was found.
+// Error is a sentinel error with its Kafka error code. This package's errors wrap one with details.
 type Error struct {
 	Code int16
 	msg  string
@@ -21,7 +23,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.msg }
 
-// The refusals, by Kafka's names of their codes.
+// Sentinel errors, named after Kafka's error codes.
 var (
 	ErrCorrupt                = &Error{2, "corrupt message"}
 	ErrTooLarge               = &Error{10, "message too large"}
@@ -44,7 +46,7 @@ func corruptf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrCorrupt, fmt.Sprintf(format, args...))
 }
 
-// RecordsError says which records of a batch are wrong (KIP-467): clients blame them alone.
+// RecordsError identifies the invalid records of a rejected batch (KIP-467).
 type RecordsError struct {
 	Why     error   // what is wrong with the first; an ErrInvalidRecord or ErrInvalidTimestamp
 	Indexes []int32 // in the batch, from 0

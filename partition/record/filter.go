@@ -4,10 +4,12 @@ import (
 	"encoding/binary"
 )
 
-// attrDeleteHorizon says that the base timestamp is the time after which deletes in the batch need not be kept (KIP-534).
+// attrDeleteHorizon marks the base timestamp as the expiry time of the batch's tombstones
+// (KIP-534).
 const attrDeleteHorizon = 0x40
 
-// DeleteHorizon is when a compaction may remove the batch's deletes and markers, in milliseconds; false before a compaction has set it.
+// DeleteHorizon returns the time in milliseconds from which compaction may remove the batch's
+// tombstones and markers, and whether it has been set.
 func (b Batch) DeleteHorizon() (int64, bool) {
 	return b.BaseTimestamp(), b.attributes()&attrDeleteHorizon != 0
 }

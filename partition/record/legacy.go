@@ -23,7 +23,7 @@ const (
 
 const msgAttrLogAppendTime = 0x08
 
-// message is one decoded message of magic 0 or 1, perhaps a wrapper whose value is a packed set.
+// message is a decoded message of magic 0 or 1. A wrapper's value is a compressed message set.
 type message struct {
 	offset    int64
 	magic     int8
@@ -163,8 +163,8 @@ func (c *Codecs) walkSet(set []byte, fn func(outer *message, rec *Record) error)
 	return nil
 }
 
-// walkWrapper opens a packed set. Magic 0 holds absolute offsets inside, magic 1 relative ones with the last record's absolute
-// offset outside (KIP-31).
+// walkWrapper decompresses and walks a wrapper. Inner offsets are absolute in magic 0. In magic 1
+// they are relative, and the wrapper has the last record's absolute offset (KIP-31).
 func (c *Codecs) walkWrapper(outer *message, fn func(*message, *Record) error) error {
 	if outer.value == nil {
 		return invalidf("compressed message has a null value")

@@ -37,7 +37,8 @@ func (c *Codecs) unlz4(magic int8, src []byte) ([]byte, error) {
 		fixed[n] = byte(xxh32(src[4:n]) >> 8)
 		in = io.MultiReader(bytes.NewReader(fixed[:n+1]), bytes.NewReader(src[n+1:]))
 	}
-	// A new reader each time: Reset keeps what linked blocks unpacked to, and the next batch could refer to that. Its buffers are the library's pool's.
+	// Use a new reader: Reset keeps the history of linked blocks, which the next batch could
+	// reference. The library pools the buffers.
 	r := lz4.NewReader(in)
 	if err := r.Apply(lz4.ConcurrencyOption(1)); err != nil {
 		return nil, err

@@ -40,8 +40,8 @@ func AppendMarker(dst []byte, m Marker) ([]byte, error) {
 	return new(Codecs).Build(dst, h, []Record{{Offset: id.Offset(0), Timestamp: m.Timestamp, Key: key[:], Value: value[:]}})
 }
 
-// Marker is what a control batch says. ok is false for any other batch, for one that a compaction has emptied, and for control records that end
-// no transaction.
+// Marker decodes a transaction marker. ok is false for data batches, other control records and
+// markers emptied by compaction.
 func (b Batch) Marker() (m Marker, ok bool) {
 	if !b.IsControl() || b.Codec() != None || b.Count() != 1 {
 		return m, false

@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// ProduceRules says how a Produce payload for one partition is judged.
+// ProduceRules configures the validation of one partition's Produce payload.
 type ProduceRules struct {
 	// Version is that of the Produce request: 0 to 2 carry magic 0 and 1, or one magic 2 batch, whatever the version: clients exist
 	// that send a newer format in an older request (pykafka 2.8.0), and Kafka never refused it. 3 and up carry exactly one
@@ -24,8 +24,9 @@ type ProduceRules struct {
 	MaxBefore, MaxAfter int64
 	// NeedKeys refuses records without a key (cleanup.policy=compact).
 	NeedKeys bool
-	// Deep unpacks packed magic 2 batches too and checks every record, as Apache Kafka does. Without it a client with a fault of its
-	// own can store a batch with a right CRC that nobody can unpack; plain batches are always walked.
+	// Deep validates the records of compressed magic 2 batches, as Kafka does. Without it a faulty
+	// client can store an undecodable batch with a valid CRC. Uncompressed batches are always
+	// validated.
 	Deep bool
 	// Compression is compression.type with its level. A batch that already has the codec is stored as it is.
 	Compression Compression
@@ -108,7 +109,7 @@ func (c *Codecs) validateHeader(b Batch, r ProduceRules) error {
 		return fmt.Errorf("%w: producers must not set the timestamp type to LogAppendTime", ErrInvalidTimestamp)
 	case b.ProducerID() >= 0 && (b.BaseSequence() < 0 || b.ProducerEpoch() < 0):
 		return invalidf("producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
-	case b.ProducerID() < 0 && b.IsTransactional(): // a sequence alone is nothing to mind: franz-go sends one when it is not idempotent
+	case b.ProducerID() < 0 && b.IsTransactional(): // a sequence without a producer ID is fine: franz-go sends one
 		return invalidf("a transactional batch without a producer id")
 	}
 	if err := cmp.Or(r.checkTimestamp(b.MaxTimestamp()), r.checkTimestamp(b.BaseTimestamp())); err != nil {
@@ -169,10 +170,12 @@ func (c *Codecs) validateRecords(b Batch, records Records, r ProduceRules) error
 	return nil
 }
 
-// maxBlamed bounds what is kept and answered of a batch in which much is wrong: a packed one may hold millions of records.
+// maxRecordErrors bounds RecordsError.Indexes, since a compressed batch may hold millions of
+// records.
 const maxRecordErrors = 10_000
 
-// blame names the records for which a batch is refused. Without a name its client takes all for wrong.
+// recordErrors returns a RecordsError for b's invalid records. If there are none or too many it
+// returns why, which clients apply to every record.
 func (c *Codecs) recordErrors(b Batch, r ProduceRules, why error) error {
 	records, err := c.Records(b)
 	if err != nil {
@@ -262,7 +265,8 @@ func (c *Codecs) prepareLegacy(payload []byte, r ProduceRules) (Prepared, error)
 	return Prepared{Batches: out, Records: len(in.ends), Converted: true}, nil
 }
 
-// outerCodec hops over a set: magic, sizes and codecs are checked, and the last codec that packs is the batch's.
+// outerCodec checks the magic, size and codec of a set's outer messages. It returns the last
+// compression codec used, or None.
 func outerCodec(set []byte, r ProduceRules) (codec Codec, err error) {
 	for len(set) > 0 {
 		size, magic, err := Peek(set)
@@ -286,15 +290,16 @@ func outerCodec(set []byte, r ProduceRules) (codec Codec, err error) {
 	return codec, nil
 }
 
-// legacyInput gathers the records of a set. Their bytes are copied, since the next wrapper is unpacked over the last one's.
+// legacyInput collects a set's records. It copies them, because wrappers share one decompression
+// buffer.
 type legacyInput struct {
 	rules    ProduceRules
-	maxBytes int // bytes: a set may hold many messages that unpack to much
+	maxBytes int // limit on the decompressed size of the whole set
 	bytes    []byte
 	ends     []legacyRecord
 }
 
-// legacyRecord is where a record lies in legacyInput.bytes; -1 is null.
+// legacyRecord holds the lengths of a key and value in legacyInput.bytes; -1 is null.
 type legacyRecord struct {
 	timestamp int64
 	key       int

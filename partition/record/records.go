@@ -31,7 +31,7 @@ func (r *Record) HeaderCount() int { return r.nHeaders }
 // Headers decodes the headers.
 func (r *Record) Headers() []Header { return r.FirstHeaders(r.nHeaders) }
 
-// FirstHeaders decodes at most so many: a record may have millions, of three bytes each.
+// FirstHeaders decodes up to most headers. A record may have millions, of three bytes each.
 func (r *Record) FirstHeaders(most int) []Header {
 	n := min(r.nHeaders, most)
 	if n == 0 {
@@ -46,7 +46,7 @@ func (r *Record) FirstHeaders(most int) []Header {
 	return out
 }
 
-// SetHeaders encodes headers into the record, for Builder.
+// SetHeaders encodes headers into the record, for Codecs.Build.
 func (r *Record) SetHeaders(headers []Header) {
 	r.headers, r.nHeaders = nil, len(headers)
 	for _, h := range headers {
@@ -103,8 +103,9 @@ func (r *Records) Next(rec *Record) (bool, error) {
 	return true, nil
 }
 
-// skipPlain passes over good records without headers, with a key if they need one, up to the first that it is not sure of: Next has the last
-// word on that. Nearly all records are such, and a broker that takes in small ones does little else. It returns their timestamps.
+// skipPlain is the fast path of validation, which dominates the cost of small records. It skips
+// valid records without headers, requiring a key if keys is set, and returns their timestamp range.
+// It stops at the first record that needs the full check in Next.
 func (r *Records) skipPlain(keys bool) timestamps {
 	p, at, last, most := r.d.p, 0, r.last, r.b.LastOffsetDelta()
 	base, seen := r.b.BaseTimestamp(), timestamps{NoTimestamp, NoTimestamp}
@@ -138,7 +139,8 @@ func (t timestamps) with(ts int64) timestamps {
 	return timestamps{int64(min(uint64(t.oldest), uint64(ts))), max(t.newest, ts)} // without a sign, NoTimestamp is the largest
 }
 
-// shortVarint reads a number of up to three bytes; next is -1 when it is longer, when at was, or near the end of p.
+// shortVarint decodes a varint of up to three bytes. next is -1 if it is longer, if at is negative,
+// or if fewer than three bytes remain.
 func shortVarint(p []byte, at int) (v, next int) {
 	if at < 0 || at+3 > len(p) {
 		return 0, -1
