@@ -284,7 +284,7 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 		return f != nil && l.lagging(b, f)
 	})
 	for _, b := range l.Replicas {
-		if f := l.Followers[b]; f != nil && ((f.Leaving && !l.needed(f, isr) || l.Lacks(b)) && len(isr) > l.MinISR || f.Unfit && max(f.Start, 0) < l.Unagreed) {
+		if f := l.Followers[b]; f != nil && ((f.Leaving && !l.mustStay(f, isr) || l.Lacks(b)) && len(isr) > l.MinISR || f.Unfit && max(f.Start, 0) < l.Unagreed) {
 			isr = slices.DeleteFunc(isr, func(m id.BrokerID) bool { return m == b })
 		}
 	}
@@ -304,7 +304,7 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 
 // needed says that a follower has to stay, although it cannot write. Too few others of the ISR are known to have what this leader took over.
 // If they cannot write either, this leader could show those records only by going on alone. Who is known to lack them is not needed.
-func (l *Leader) needed(f *Follower, isr []id.BrokerID) bool {
+func (l *Leader) mustStay(f *Follower, isr []id.BrokerID) bool {
 	if f.Unfit || f.HasFetched() && f.End < l.Took {
 		return false
 	}
@@ -342,7 +342,7 @@ func (l *Leader) Epochs(isr []id.BrokerID) (epochs []id.BrokerEpoch) {
 // LagClock is the time that followers are measured by. It is Boot time, of which a stretch without a check counts as no more than most: a
 // broker that was starved, frozen or suspended could not answer fetches either, and their absence says nothing.
 type LagClock struct {
-	most    time.Duration
+	maxStep time.Duration
 	checked time.Duration // Boot time of the last check
 	lag     time.Duration // what this clock said then
 }
@@ -351,7 +351,9 @@ type LagClock struct {
 func NewLagClock(boot, most time.Duration) LagClock { return LagClock{most, boot, boot} }
 
 // At is the time at a Boot time that was just read. It never goes back by more than its callers' own delay.
-func (c *LagClock) At(boot time.Duration) time.Duration { return c.lag + min(boot-c.checked, c.most) }
+func (c *LagClock) At(boot time.Duration) time.Duration {
+	return c.lag + min(boot-c.checked, c.maxStep)
+}
 
 // Check says that the broker runs.
 func (c *LagClock) Check(boot time.Duration) { c.lag, c.checked = c.At(boot), boot }
