@@ -1,6 +1,10 @@
-// Package replication is what the leader of a partition decides: who is in sync, how far the high watermark may rise, and which transactions
-// it ends; and what a follower does with a fetch response. PURE: package partition has the locks and the clocks, integration/simulate a
-// cluster in one thread.
+// Package replication holds the decisions of the replication protocol. Leader computes the ISR and
+// high watermark, MarkersDue the transaction markers to write, and DecideFetch a follower's
+// reaction to a fetch response. The high watermark never passes a replica that may be elected
+// (Leader.Counts).
+//
+// PURE: callers supply time and locking. Package partition runs it in the broker, and
+// integration/simulate in a single-threaded simulation.
 package replication
 
 import (
@@ -12,24 +16,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Leader is what a leader decides on: how things are at one moment. Only Followers is written to.
+// Leader is a snapshot of a partition leader's state. Its methods modify only Followers.
 type Leader struct {
 	Self      lease.Member
 	Replicas  []id.BrokerID
 	ISR       []id.BrokerID
-	Eligible  []id.BrokerID // out of the ISR, and may lead when nobody of it lives
-	Asked     []id.BrokerID // an ISR that was proposed, and may yet be true; nil: none
+	Eligible  []id.BrokerID // eligible leader replicas (KIP-966)
+	Asked     []id.BrokerID // proposed ISR that may yet be committed, or nil
 	Followers map[id.BrokerID]*Follower
 
 	Start, End  id.Offset // of the log
-	DeletesFrom id.Offset // compaction has dropped deletes and markers below
-	Synced      id.Offset // up to where it counts for replication
-	Took        id.Offset // log end when the leader took over: the high watermark is not shown below it
-	Named       id.Offset // where followers are told to begin, if that is above Start
-	Unagreed    id.Offset // log start when the leader took over, as long as nothing is shown because it is not agreed; else 0
+	DeletesFrom id.Offset // compaction has removed tombstones and markers below this
+	Synced      id.Offset // the leader's own contribution to the high watermark
+	Took        id.Offset // log end inherited at election; a lower high watermark is not exposed
+	Named       id.Offset // log start offset announced to followers, if above Start
+	Unagreed    id.Offset // inherited log start while reads wait for followers to reach it; else 0
 
 	MinISR int           // min.insync.replicas
-	Lag    time.Duration // the time that followers are measured by
+	Lag    time.Duration // current LagClock time
 	LagMax time.Duration // replica.lag.time.max.ms
 	View   *state.View
 
@@ -38,24 +42,24 @@ type Leader struct {
 	ReadBelowMinISR bool      // the high watermark advances with fewer than MinISR in sync, so no replica remains eligible
 }
 
-// Follower is what a leader knows of one (kafka.cluster.Replica).
+// Follower is the leader's view of a follower (kafka.cluster.Replica).
 type Follower struct {
 	Epoch    id.BrokerEpoch // of its last fetch; 0 before the first
-	End      id.Offset      // what it has, synced; -1: unknown
+	End      id.Offset      // synced log end offset, or -1 if unknown
 	Start    id.Offset      // of its log
 	Leaving  bool           // it asked to be taken out of the ISR
 	Unfit    bool           // it is Leaving, and has not said that it may stay eligible (Position.Fit)
 	Stopping bool           // it has announced a controlled shutdown
-	filled   bool           // it has had this leader's log from the start on, and compaction has waited for it since
+	filled   bool           // replicated from this leader's log start, with tombstones kept for it since
 
-	caughtUp     time.Duration // when it last had all; valid if everCaughtUp
+	caughtUp     time.Duration // when it was last caught up; valid if everCaughtUp
 	everCaughtUp bool
-	fetched      time.Duration // when its last fetch came, or the end of its being parked; 0: none
+	fetched      time.Duration // when its last fetch arrived or stopped waiting; 0 if none
 	fetchedEnd   id.Offset     // the leader's log end then
 	sent         time.Duration // its own Boot time at its last fetch
 }
 
-// Newer says whether a fetch was sent after the last one that was noted, and notes it.
+// Newer reports whether a fetch is at least as recent as the last one, and if so records its time.
 func (f *Follower) Newer(epoch id.BrokerEpoch, sent time.Duration) bool {
 	if epoch < f.Epoch || epoch == f.Epoch && sent < f.sent {
 		return false
@@ -67,7 +71,7 @@ func (f *Follower) Newer(epoch id.BrokerEpoch, sent time.Duration) bool {
 // HasFetched says whether it has fetched in this leadership.
 func (f *Follower) HasFetched() bool { return f.fetched != 0 }
 
-// Track keeps one Follower for each other replica. A member of the ISR was caught up when it became one.
+// Track makes Followers match Replicas. ISR members start as caught up.
 func (l *Leader) Track() {
 	for _, b := range l.Replicas {
 		if b != l.Self.Broker && l.Followers[b] == nil {
@@ -85,18 +89,18 @@ func (l *Leader) Track() {
 	}
 }
 
-// Fetched takes in what a follower's fetch says, at its receipt: it has synced everything below offset, and its log has not parted from the
-// leader's.
+// Fetched records the arrival of a fetch: the follower has synced everything below offset and has
+// not diverged.
 func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
 	f := l.Followers[from.Broker]
 	if f == nil || from.Epoch < f.Epoch {
-		return // not a replica, or a dead incarnation
+		return // not a replica, or a stale broker epoch
 	}
 	if from.Epoch > f.Epoch && f.Epoch != 0 {
-		*f = Follower{End: -1, sent: f.sent, Start: f.Start, Stopping: f.Stopping} // a new incarnation: what its disk kept is not known
+		*f = Follower{End: -1, sent: f.sent, Start: f.Start, Stopping: f.Stopping} // restarted, and may have lost data
 	}
 	switch {
-	case offset < f.End: // it was cut: whatever it had, nobody waits for it
+	case offset < f.End: // it truncated, so earlier progress is void
 		f.caughtUp, f.everCaughtUp = 0, false
 	case offset >= l.End:
 		f.caughtUp, f.everCaughtUp = l.Lag, true
@@ -107,15 +111,15 @@ func (l *Leader) Fetched(from lease.Member, offset id.Offset) {
 	f.Epoch, f.End, f.fetched, f.fetchedEnd = from.Epoch, offset, l.Lag, l.End
 }
 
-// Lacks says whether a follower's log may lack deletes or transactions' markers that compaction has dropped here. With what they ended it would show deleted
-// and aborted records, so it has to take this log from the start on.
+// Lacks reports whether a follower may have missed tombstones or markers that compaction has
+// removed here. It would expose deleted or aborted records, so it must refetch the whole log.
 func (l *Leader) Lacks(b id.BrokerID) bool {
 	f := l.Followers[b]
 	return f != nil && f.HasFetched() && f.End < l.DeletesFrom && !f.filled
 }
 
-// DeletesTo is up to where compaction may drop deletes and markers: all live followers with a log have them. The others are not waited for, and are filled
-// from the start on if they come back without.
+// DeletesTo returns the offset below which compaction may remove tombstones and markers, because
+// all live followers with a log have them. Others must refetch the log if they miss any.
 func (l *Leader) DeletesTo() id.Offset {
 	to := l.End
 	for b, f := range l.Followers {
@@ -139,7 +143,7 @@ func (l *Leader) LowWatermark(topic id.TopicID, partition int32) id.Offset {
 	return low
 }
 
-// CommonStart is how far all followers that count have raised their log start, up to a limit.
+// CommonStart returns the lowest log start offset of the electable followers, capped at limit.
 func (l *Leader) CommonStart(limit id.Offset) id.Offset {
 	for b, f := range l.Followers {
 		if l.Counts(b) {
@@ -156,8 +160,8 @@ func (l *Leader) live(b id.BrokerID) (*state.Broker, bool) {
 	return row, ok && row.Liveness == state.Live && !(f.HasFetched() && f.End < 0)
 }
 
-// Parked says that a follower's last fetch, sent at its Boot time sent, was parked until now: it had all until then, and what it does next
-// is measured from here. The leader's own wait is no lag.
+// Parked records that the follower's last fetch, sent at its Boot time sent, waited at the leader
+// until now. It was caught up throughout, so the wait does not count as lag.
 func (l *Leader) Parked(from lease.Member, sent time.Duration) {
 	f := l.Followers[from.Broker]
 	if f == nil || f.Epoch != from.Epoch || f.sent != sent || !f.everCaughtUp {
@@ -166,17 +170,20 @@ func (l *Leader) Parked(from lease.Member, sent time.Duration) {
 	f.caughtUp, f.fetched, f.fetchedEnd = l.Lag, l.Lag, l.End
 }
 
-// Counts says whether a broker is in the ISR as the leader must count it: from the moment it was asked to be added until its removal is
-// answered (KIP-497). So does a replica that is eligible (KIP-966), for it may lead next, as they may.
+// Counts reports whether a broker may be elected, so that the leader must wait for it. That covers
+// the maximal ISR, which includes pending additions and removals (KIP-497), and the eligible leader
+// replicas (KIP-966).
 func (l *Leader) Counts(b id.BrokerID) bool {
 	//plant:eligible-uncounted return slices.Contains(l.ISR, b) || slices.Contains(l.Asked, b)
 	//plant:asked-uncounted return slices.Contains(l.ISR, b) || slices.Contains(l.Eligible, b)
 	return slices.Contains(l.ISR, b) || slices.Contains(l.Eligible, b) || slices.Contains(l.Asked, b)
 }
 
-// GoesAlone says whether the partition has to go on without those who are eligible, or would be by leaving the ISR: enough are in the next one, or one
-// of them keeps this leader from showing what it took over, or from deleting what is below start. Or one is not what the metadata takes it for: it lacks
-// committed records, or says itself that it is unfit. Or electing one after a planned stop would lose acks=1 records.
+// GoesAlone reports whether the replicas outside the proposed isr must lose their eligibility
+// (KIP-966). That is so if isr reaches MinISR, if ReadBelowMinISR is set, or if one of them:
+//   - blocks the leader from exposing the inherited records or deleting those below start;
+//   - lacks committed records or reports itself unfit; or
+//   - would lose acks=1 records if elected after a planned stop.
 func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 	return slices.ContainsFunc(slices.Concat(l.ISR, l.Eligible), func(b id.BrokerID) bool {
 		f := l.Followers[b]
@@ -185,13 +192,14 @@ func (l *Leader) GoesAlone(isr []id.BrokerID, hw, start id.Offset) bool {
 	})
 }
 
-// willDelete says that a follower is soon to take over a log start. One that cannot write records lags, but deletes as long as it fetches.
+// willDelete reports whether a follower is expected to adopt a new log start offset soon. One that
+// cannot append lags, but still deletes as long as it fetches.
 func (l *Leader) willDelete(b id.BrokerID, f *Follower) bool {
 	_, live := l.live(b)
 	return !l.lagging(b, f) || f.Leaving && live && l.Lag-f.fetched <= l.LagMax
 }
 
-// Members are the others that count.
+// Members returns the electable followers with their newest known broker epochs.
 func (l *Leader) Members() []lease.Member {
 	members := make([]lease.Member, 0, len(l.Followers))
 	for b, f := range l.Followers {
@@ -212,8 +220,9 @@ func (l *Leader) Enough() bool {
 	return len(l.ISR) >= l.MinISR
 }
 
-// Acknowledges says that writes below the high watermark may be acknowledged. Enough are in sync, and all who may lead next have matched their
-// logs with this one. Before that, one of them may have more than this log: records of a transaction that seems to need no marker here.
+// Acknowledges reports whether writes below the high watermark may be acknowledged: the ISR has
+// MinISR members, and every electable follower has matched its log with the leader's. Until then
+// one may hold extra records of a transaction that appears to need no marker here.
 func (l *Leader) Acknowledges() bool {
 	for b, f := range l.Followers {
 		if f.End < 0 && l.Counts(b) {
@@ -223,9 +232,9 @@ func (l *Leader) Acknowledges() bool {
 	return l.Enough()
 }
 
-// HighWatermark is how far the high watermark may rise: as far as every member of the ISR that counts has synced, and any follower that is
-// about to join (so that it can join). Without min.insync.replicas it rises no further than to what this leader took over (KIP-966): nobody
-// knows how much of that the leader before had shown, so all of it is.
+// HighWatermark returns the lowest synced end of the leader, the electable followers and those
+// about to join the ISR. Below min.insync.replicas it is capped at Took (KIP-966): the previous
+// leader may have exposed any inherited record, so all of them must become readable.
 func (l *Leader) HighWatermark() id.Offset {
 	hw := l.Synced
 	//plant:leader-unsynced hw = l.End
@@ -245,14 +254,14 @@ func (l *Leader) joining(b id.BrokerID, f *Follower) bool {
 	return f.everCaughtUp && !f.Leaving && l.eligible(b, f.Epoch) && l.Lag-f.caughtUp <= l.LagMax
 }
 
-// eligible: a broker may be added to an ISR if the metadata holds it live, in the incarnation that fetches (KIP-903).
+// mayJoinISR reports whether a broker is live and fetches with its current broker epoch (KIP-903).
 func (l *Leader) eligible(b id.BrokerID, epoch id.BrokerEpoch) bool {
 	row, ok := l.View.Broker(b)
 	return ok && row.Liveness == state.Live && row.Epoch <= epoch
 }
 
-// Nearby is the replica that a consumer in a rack should read an offset from (KIP-392): the in-sync one there that has most. NoBroker: this leader,
-// which is in the rack itself, or nobody there has the offset. listener is how the consumer reaches brokers.
+// Nearby returns the preferred read replica (KIP-392): the most advanced in-sync follower in rack
+// that has offset and listener. It returns NoBroker if there is none or the leader is in rack.
 func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 	best := id.NoBroker
 	if self, ok := l.View.Broker(l.Self.Broker); !ok || self.Rack == rack {
@@ -274,10 +283,15 @@ func (l *Leader) Nearby(rack, listener string, offset id.Offset) id.BrokerID {
 	return best
 }
 
-// NextISR is who should be in the ISR. Members that were not caught up for LagMax, that the metadata holds dead, or that ask for it or lack deletes
-// (while enough remain) leave. One that is unfit and keeps this leader from showing its log start leaves in any case.
-// A follower that has all up to the high watermark and to what was taken over, deletes too, and has deleted what is
-// deleted here, joins. Only a leader that may serve lets a follower join: before that, an earlier one may still be serving.
+// NextISR returns the desired ISR.
+//
+// A member leaves if it has lagged for LagMax, is not live, or is unfit and blocks agreement on the
+// log start offset. While more than MinISR remain, so does one that asks to or has missed
+// tombstones.
+//
+// A follower joins once it has reached the high watermark, Took and the leader's log start offset,
+// with all tombstones. That requires the leader lease (mayServe), since otherwise an earlier leader
+// may still be serving.
 func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	isr := slices.DeleteFunc(slices.Clone(l.ISR), func(b id.BrokerID) bool {
 		f := l.Followers[b]
@@ -302,8 +316,10 @@ func (l *Leader) NextISR(hw id.Offset, mayServe func() bool) []id.BrokerID {
 	return isr
 }
 
-// needed says that a follower has to stay, although it cannot write. Too few others of the ISR are known to have what this leader took over.
-// If they cannot write either, this leader could show those records only by going on alone. Who is known to lack them is not needed.
+// mustStay reports whether a follower that cannot write must remain in the ISR, because too few
+// other members are known to have the inherited records. If they cannot write either, the leader
+// could expose those records only as the sole electable replica. A follower known to lack them may
+// leave.
 func (l *Leader) mustStay(f *Follower, isr []id.BrokerID) bool {
 	if f.Unfit || f.HasFetched() && f.End < l.Took {
 		return false
@@ -327,7 +343,7 @@ func (l *Leader) lagging(b id.BrokerID, f *Follower) bool {
 	return !f.everCaughtUp || l.Lag-f.caughtUp > l.LagMax
 }
 
-// Epochs are the incarnations of an ISR, as far as this leader knows them.
+// Epochs returns the broker epochs of isr's members, as known to this leader.
 func (l *Leader) Epochs(isr []id.BrokerID) (epochs []id.BrokerEpoch) {
 	for _, b := range isr {
 		e := l.Self.Epoch
@@ -339,18 +355,18 @@ func (l *Leader) Epochs(isr []id.BrokerID) (epochs []id.BrokerEpoch) {
 	return epochs
 }
 
-// LagClock is the time that followers are measured by. It is Boot time, of which a stretch without a check counts as no more than most: a
-// broker that was starved, frozen or suspended could not answer fetches either, and their absence says nothing.
+// LagClock measures follower lag. It follows Boot time, but advances at most maxStep between
+// checks: a paused leader cannot serve fetches, so its pause must not count against followers.
 type LagClock struct {
 	maxStep time.Duration
 	checked time.Duration // Boot time of the last check
-	lag     time.Duration // what this clock said then
+	lag     time.Duration // reading at the last check
 }
 
-// NewLagClock begins at a Boot time.
+// NewLagClock returns a clock that starts at boot and advances by up to most between checks.
 func NewLagClock(boot, most time.Duration) LagClock { return LagClock{most, boot, boot} }
 
-// At is the time at a Boot time that was just read. It never goes back by more than its callers' own delay.
+// At converts a current Boot time. Readings go back by no more than the caller's own delay.
 func (c *LagClock) At(boot time.Duration) time.Duration {
 	return c.lag + min(boot-c.checked, c.maxStep)
 }

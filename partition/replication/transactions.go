@@ -7,7 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// MarkersDue returns the markers that a partition's log lacks of some transactions, and what to tell when it has them. open is the log's OpenTransaction.
+// MarkersDue returns the markers that a partition's log lacks for the given transactions, and the
+// confirmations to propose once they are written. open is the log's OpenTransaction.
 func MarkersDue(v *state.View, in state.TopicIDPartition, transactionalIDs []string, open func(producer int64) (epoch int16, first id.Offset, open bool)) (
 	lacks []record.Marker, written []*statepb.WrittenMarkers) {
 	for _, name := range transactionalIDs {
@@ -17,16 +18,18 @@ func MarkersDue(v *state.View, in state.TopicIDPartition, transactionalIDs []str
 		}
 		written = append(written, &statepb.WrittenMarkers{Id: name, Producer: t.Marker.ID, Epoch: int32(t.Marker.Epoch), Began: uint64(t.Began),
 			Partitions: []*statepb.TopicPartitions{{TopicId: in.Topic[:], Partitions: []int32{in.Partition}}}})
-		// Else nothing was written, or a former leader has written the marker, or metadata was lost that knew of a later transaction.
+		// No marker is needed if the transaction wrote nothing, a former leader wrote the marker,
+		// or the open transaction is a later one whose metadata was lost.
 		if epoch, _, open := open(t.Marker.ID); open && epoch <= t.Marker.Epoch {
-			commit := t.Phase == state.Committed && epoch >= t.Marker.Epoch-1 // older records are of one whose marker was lost
+			commit := t.Phase == state.Committed && epoch >= t.Marker.Epoch-1 // older records belong to a transaction whose marker was lost
 			lacks = append(lacks, record.Marker{ProducerID: t.Marker.ID, ProducerEpoch: t.Marker.Epoch, Commit: commit})
 		}
 	}
 	return lacks, written
 }
 
-// Ending returns which transactions that are open in a partition's log the metadata knows, so that their markers come. Any other hangs.
+// Ending returns a predicate for whether the metadata knows a producer's open transaction in a
+// partition, so that a marker will follow. Any other open transaction is hanging.
 func Ending(v *state.View, in state.TopicIDPartition) func(state.ProducerEpoch) bool {
 	open, ended := map[state.ProducerEpoch]bool{}, map[int64]int16{}
 	v.Transactions(func(t *state.Transaction) bool {

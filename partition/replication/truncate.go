@@ -2,21 +2,23 @@ package replication
 
 import "github.com/barnabas-mq/barnabas/internal/id"
 
-// EpochEnd is the largest leader epoch that a log has up to one that was asked for, and where it ends; (-1, -1) if that is unknown.
+// EpochEnd is an OffsetForLeaderEpoch result: a log's largest epoch up to the requested one, and
+// its end offset. It is (-1, -1) if unknown.
 type EpochEnd struct {
 	Epoch id.LeaderEpoch
 	End   id.Offset
 }
 
-// Parts says whether a follower's log, which ends at offset with a record of epoch last, has parted from the leader's (KIP-595). leader is what the
-// leader's log says of that epoch.
+// Parts reports whether a follower's log, ending at offset in epoch last, has diverged (KIP-595).
+// leader is the leader's EpochEnd for last.
 func Parts(last id.LeaderEpoch, offset id.Offset, leader EpochEnd) bool {
 	return last >= 0 && (leader.Epoch < last || leader.End < offset)
 }
 
-// CutAt is where a follower cuts a log that has parted from the leader's (KIP-101, KIP-279; AbstractFetcherThread.getOffsetTruncationState).
-// leader is the leader's largest epoch at most the follower's last, own what the follower's log says of that epoch, and end where it ends. A follower
-// without that epoch cuts to the end of the largest below it, and the next fetch goes on from there.
+// CutAt returns a diverged follower's truncation offset (KIP-101, KIP-279,
+// AbstractFetcherThread.getOffsetTruncationState). leader is the diverging epoch, own the
+// follower's EpochEnd for it, and end its log end. A follower that lacks the epoch truncates to the
+// end of the preceding one, and the next fetch repeats the check.
 func CutAt(leader, own EpochEnd, end id.Offset) id.Offset {
 	switch {
 	case own.End < 0:
