@@ -29,7 +29,7 @@ func Tasks(workers []Worker, work []Work, standbys int) map[string]state.Tasks {
 	if len(workers) == 0 {
 		return nil
 	}
-	d := newDealer(workers)
+	d := newTaskAssignor(workers)
 	var stateful, stateless []state.Task
 	for _, w := range work {
 		for n := range w.Partitions {
@@ -44,34 +44,34 @@ func Tasks(workers []Worker, work []Work, standbys int) map[string]state.Tasks {
 	d.active(stateless)
 	d.standbys(stateful, standbys)
 	out := make(map[string]state.Tasks, len(workers))
-	for _, h := range d.hands {
+	for _, h := range d.workers {
 		out[h.ID] = state.Tasks{Active: h.tasks.Active.Sorted(), Standby: h.tasks.Standby.Sorted()}
 	}
 	return out
 }
 
 // hand is what a worker gets.
-type hand struct {
+type workerState struct {
 	*Worker
 	process *process
 	tasks   state.Tasks
 }
 
-func (h *hand) load() int { return len(h.tasks.Active) + len(h.tasks.Standby) }
+func (h *workerState) load() int { return len(h.tasks.Active) + len(h.tasks.Standby) }
 
 type process struct {
 	threads, load int
 	has           map[state.Task]bool
 }
 
-type dealer struct {
-	hands []*hand
-	had   map[state.Task]*hand   // active
-	knows map[state.Task][]*hand // its state, those that know most first
+type taskAssignor struct {
+	workers   []*workerState
+	previous  map[state.Task]*workerState   // active
+	withState map[state.Task][]*workerState // its state, those that know most first
 }
 
-func newDealer(workers []Worker) *dealer {
-	d := &dealer{had: map[state.Task]*hand{}, knows: map[state.Task][]*hand{}}
+func newTaskAssignor(workers []Worker) *taskAssignor {
+	d := &taskAssignor{previous: map[state.Task]*workerState{}, withState: map[state.Task][]*workerState{}}
 	processes := map[string]*process{}
 	for i := range workers {
 		w := &workers[i]
@@ -81,24 +81,24 @@ func newDealer(workers []Worker) *dealer {
 			processes[w.Process] = p
 		}
 		p.threads++
-		h := &hand{Worker: w, process: p}
-		d.hands = append(d.hands, h)
+		h := &workerState{Worker: w, process: p}
+		d.workers = append(d.workers, h)
 		for _, t := range w.Has.Active {
-			if d.had[t.Task] == nil {
-				d.had[t.Task] = h
+			if d.previous[t.Task] == nil {
+				d.previous[t.Task] = h
 			}
 		}
 		for _, t := range w.Has.Standby {
-			d.knows[t.Task] = append(d.knows[t.Task], h)
+			d.withState[t.Task] = append(d.withState[t.Task], h)
 		}
 		for t := range w.Offsets {
 			if !w.Has.Standby.Has(t) {
-				d.knows[t] = append(d.knows[t], h)
+				d.withState[t] = append(d.withState[t], h)
 			}
 		}
 	}
-	for t, hs := range d.knows {
-		slices.SortStableFunc(hs, func(a, b *hand) int {
+	for t, hs := range d.withState {
+		slices.SortStableFunc(hs, func(a, b *workerState) int {
 			if is, other := a.Has.Standby.Has(t), b.Has.Standby.Has(t); is != other { // it follows the task still
 				if is {
 					return -1
@@ -114,12 +114,12 @@ func newDealer(workers []Worker) *dealer {
 // quota is an equal share for everybody, and one more for some.
 type quota struct{ each, more int }
 
-func (d *dealer) quota(add int, has func(*hand) int) *quota {
-	for _, h := range d.hands {
+func (d *taskAssignor) quota(add int, has func(*workerState) int) *quota {
+	for _, h := range d.workers {
 		add += has(h)
 	}
-	q := &quota{add / len(d.hands), add % len(d.hands)}
-	for _, h := range d.hands {
+	q := &quota{add / len(d.workers), add % len(d.workers)}
+	for _, h := range d.workers {
 		if has(h) > q.each {
 			q.more--
 		}
@@ -136,16 +136,16 @@ func (q *quota) takes(has int) bool {
 	return has < q.each
 }
 
-func (d *dealer) active(tasks []state.Task) {
-	count := func(h *hand) int { return len(h.tasks.Active) }
+func (d *taskAssignor) active(tasks []state.Task) {
+	count := func(h *workerState) int { return len(h.tasks.Active) }
 	q := d.quota(len(tasks), count)
-	give := func(t state.Task, h *hand) {
+	give := func(t state.Task, h *workerState) {
 		h.tasks.Active = append(h.tasks.Active, state.GivenTask{Task: t})
 		h.took(t)
 	}
 	left := tasks[:0:0]
 	for _, t := range tasks {
-		if h := d.had[t]; h != nil && q.takes(count(h)) {
+		if h := d.previous[t]; h != nil && q.takes(count(h)) {
 			give(t, h)
 		} else {
 			left = append(left, t)
@@ -153,8 +153,8 @@ func (d *dealer) active(tasks []state.Task) {
 	}
 	rest := left[:0:0]
 	for _, t := range left {
-		if i := slices.IndexFunc(d.knows[t], func(h *hand) bool { return q.takes(count(h)) }); i >= 0 {
-			give(t, d.knows[t][i])
+		if i := slices.IndexFunc(d.withState[t], func(h *workerState) bool { return q.takes(count(h)) }); i >= 0 {
+			give(t, d.withState[t][i])
 		} else {
 			rest = append(rest, t)
 		}
@@ -164,21 +164,21 @@ func (d *dealer) active(tasks []state.Task) {
 	}
 }
 
-func (d *dealer) standbys(tasks []state.Task, n int) {
-	give := func(t state.Task, h *hand) {
+func (d *taskAssignor) standbys(tasks []state.Task, n int) {
+	give := func(t state.Task, h *workerState) {
 		h.tasks.Standby = append(h.tasks.Standby, state.GivenTask{Task: t})
 		h.took(t)
 	}
 	processes := map[*process]bool{}
-	for _, h := range d.hands {
+	for _, h := range d.workers {
 		processes[h.process] = true
 	}
 	n = min(n, len(processes)-1)
-	q := d.quota(len(tasks)*n, (*hand).load)
+	q := d.quota(len(tasks)*n, (*workerState).load)
 	missing := map[state.Task]int{}
 	for _, t := range tasks {
 		missing[t] = n
-		for _, h := range append([]*hand{d.had[t]}, d.knows[t]...) {
+		for _, h := range append([]*workerState{d.previous[t]}, d.withState[t]...) {
 			if missing[t] > 0 && h != nil && !h.process.has[t] && q.takes(h.load()) {
 				give(t, h)
 				missing[t]--
@@ -187,19 +187,19 @@ func (d *dealer) standbys(tasks []state.Task, n int) {
 	}
 	for _, t := range tasks {
 		for range missing[t] {
-			give(t, d.idlest((*hand).load, func(h *hand) bool { return !h.process.has[t] }))
+			give(t, d.idlest((*workerState).load, func(h *workerState) bool { return !h.process.has[t] }))
 		}
 	}
 }
 
-func (h *hand) took(t state.Task) {
+func (h *workerState) took(t state.Task) {
 	h.process.load++
 	h.process.has[t] = true
 }
 
 // idlest is the worker with least, of the process with least for each of its threads.
-func (d *dealer) idlest(has func(*hand) int, may func(*hand) bool) (best *hand) {
-	for _, h := range d.hands {
+func (d *taskAssignor) idlest(has func(*workerState) int, may func(*workerState) bool) (best *workerState) {
+	for _, h := range d.workers {
 		if may != nil && !may(h) {
 			continue
 		}

@@ -70,7 +70,7 @@ func (c *Protocol) Sync(g *group.Group, r core.Request, req *kmsg.SyncGroupReque
 }
 
 // usualAssignment is how many bytes a member may always be given beyond what it told: groups go on when others have filled the metadata.
-const usualAssignment = 4 << 10
+const assignmentAllowance = 4 << 10
 
 // noRoomToAssign tells why a leader's assignments cannot be kept, "" if they can.
 func (c *Protocol) noRoomToAssign(row *state.Group, req *kmsg.SyncGroupRequest) string {
@@ -82,7 +82,7 @@ func (c *Protocol) noRoomToAssign(row *state.Group, req *kmsg.SyncGroupRequest) 
 		beyond += len(a.MemberAssignment)
 	}
 	for _, m := range row.Members {
-		beyond -= m.Told() + usualAssignment
+		beyond -= m.Told() + assignmentAllowance
 	}
 	if beyond <= 0 {
 		return ""

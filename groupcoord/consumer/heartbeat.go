@@ -118,7 +118,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 	if !g.IsConsumer() {
 		c.migration.Upgrade(g, group.MemberText(m)+" joined")
 	}
-	_, session := c.times(g.Name)
+	_, session := c.timeouts(g.Name)
 	m.SessionMs = int32(session.Milliseconds())
 	if old == nil || old.ID != m.ID || !equalMembers(old, m) {
 		if old != nil && old.ID != m.ID {
@@ -149,7 +149,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 
 // times are how often members of a consumer group shall ask, and for how long they may be silent: the group's own, or the
 // broker's. Each is checked when it is set; together, with the other one from a broker's file, they may not fit.
-func (c *Protocol) times(group string) (beat, session time.Duration) {
+func (c *Protocol) timeouts(group string) (beat, session time.Duration) {
 	beat = time.Duration(c.Setting(group, state.GroupHeartbeat, c.Config.ConsumerHeartbeat.Milliseconds())) * time.Millisecond
 	session = time.Duration(c.Setting(group, state.GroupSession, c.Config.ConsumerSession.Milliseconds())) * time.Millisecond
 	if beat >= session {
@@ -356,7 +356,7 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 func (c *Protocol) heartbeatAnswer(req *kmsg.ConsumerGroupHeartbeatRequest, m *state.Member, t group.Reply) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &m.ID, m.Consumer.Epoch
-	beat, _ := c.times(req.Group)
+	beat, _ := c.timeouts(req.Group)
 	resp.HeartbeatIntervalMillis = int32(beat.Milliseconds())
 	if t.Full || t.Before == nil || !t.Before.Assigned.Equal(m.Consumer.Assigned) {
 		a := kmsg.NewConsumerGroupHeartbeatResponseAssignment()

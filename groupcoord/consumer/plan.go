@@ -25,7 +25,7 @@ func (c *Protocol) Plan(g *group.Group) {
 	row.Generation = max(g.Highest, row.Generation, 1) + 1 // a new group's first is 2, as at Kafka
 	row.ProtocolType, row.Consumer = "consumer", true
 	row.Protocol = preferredAssignor(row.Members)
-	partitions, seats := c.seats(g)
+	partitions, seats := c.assignorInput(g)
 	row.Subscribed = digest(partitions)
 	targets := assign.Partitions(row.Protocol, seats, partitions)
 	for i, m := range row.Members {
@@ -77,7 +77,7 @@ func (c *Protocol) Reads(g *group.Group, m *state.Member) []id.TopicID {
 }
 
 // seats are the members in order of their ids, and what there is to give them.
-func (c *Protocol) seats(g *group.Group) (map[id.TopicID][]int32, []assign.Member) {
+func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID][]int32, []assign.Member) {
 	partitions, seats := map[id.TopicID][]int32{}, []assign.Member{}
 	byRegex := map[string][]id.TopicID{}
 	for _, m := range g.Members() {
@@ -144,7 +144,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	if p == nil || !g.IsConsumer() {
 		return
 	}
-	if partitions, _ := c.seats(g); digest(partitions) != g.Current().Subscribed {
+	if partitions, _ := c.assignorInput(g); digest(partitions) != g.Current().Subscribed {
 		g.NewEpoch(p.Cause, p.Text)
 	}
 }
@@ -155,7 +155,7 @@ func (c *Protocol) RightsMoved(g *group.Group) {
 	if !g.IsConsumer() || !slices.ContainsFunc(row.Members, func(m *state.Member) bool { return m.Principal != "" }) {
 		return
 	}
-	partitions, seats := c.seats(g)
+	partitions, seats := c.assignorInput(g)
 	targets := assign.Partitions(row.Protocol, seats, partitions)
 	if slices.ContainsFunc(row.Members, func(m *state.Member) bool { return !targets[m.ID].Equal(m.Consumer.Target) }) {
 		g.NewEpoch("topics", "the set of topics that members are authorized to describe changed")

@@ -35,10 +35,10 @@ type Coordinator struct {
 	open      map[core.RequestID]bool // commands that are being proposed
 	loaded    bool
 	expiry    expiry
-	rights    rights
+	acls      aclWatch
 	zookeeper *zookeeper.Groups
 	migration *migration
-	sharing   *sharing
+	mixed     *mixedGroups
 }
 
 var _ core.Coordinator = (*Coordinator)(nil)
@@ -47,32 +47,32 @@ var _ core.Coordinator = (*Coordinator)(nil)
 func New(cfg core.Config) *Coordinator {
 	cfg = cfg.WithDefaults()
 	c := &Coordinator{Groups: group.NewGroups(core.NewTurn(&cfg), &cfg), open: map[core.RequestID]bool{}, expiry: expiry{busy: map[core.RequestID]string{}}}
-	c.migration, c.sharing = &migration{c}, newSharing(c)
-	c.Others = c.sharing
+	c.migration, c.mixed = &migration{c}, newMixedGroups(c)
+	c.Others = c.mixed
 	c.classic, c.consumer = classic.New(c.Groups), consumer.New(c.Groups, c.migration)
 	c.streams, c.share = streams.New(c.Groups), share.New(c.Groups)
-	c.zookeeper = zookeeper.New(c.Turn, c.Config, c.sharing)
+	c.zookeeper = zookeeper.New(c.Turn, c.Config, c.mixed)
 	return c
 }
 
 // beat is how often the coordinator wants to be called at least. When that comes later by lateness, this process stood still.
-const beat, lateness = time.Second, time.Second
+const tickInterval, stallThreshold = time.Second, time.Second
 
 // begin starts a call; the first one of the term takes over the members that the state has.
 func (c *Coordinator) begin(v *state.View, now time.Duration) {
-	stood := now - c.Now - beat
+	stood := now - c.Now - tickInterval
 	c.Begin(v, now)
 	if c.loaded {
-		if stood > lateness {
-			c.pardon(stood)
+		if stood > stallThreshold {
+			c.extendSessions(stood)
 		}
 		return
 	}
 	c.loaded = true
 	c.expiry.at = c.At(now + c.Config.OffsetsCheck)
-	c.rights.at = core.Never
+	c.acls.at = core.Never
 	if c.Config.Sees != nil {
-		c.rights.at = c.At(now + rightsPause)
+		c.acls.at = c.At(now + aclBatchDelay)
 	}
 	v.Groups(func(row *state.Group) bool {
 		if row.ByKafka() {
@@ -80,7 +80,7 @@ func (c *Coordinator) begin(v *state.View, now time.Duration) {
 		}
 		return true
 	})
-	c.sharing.load() // zookeeper looks at the placeholders
+	c.mixed.load() // zookeeper looks at the placeholders
 	c.zookeeper.Load()
 }
 
@@ -148,10 +148,10 @@ func (c *Coordinator) Committed(v *state.View, group, member string, res *statep
 // Changed has consumer groups follow their topics. What else a group waits for comes as a request, a result or the time.
 func (c *Coordinator) Changed(v *state.View, changes []state.Change, now time.Duration) []core.Action {
 	c.begin(v, now)
-	c.noteRights()
+	c.noteACLChange()
 	c.topicsChanged(changes)
 	c.zookeeper.Changed(changes)
-	c.sharing.changed(changes)
+	c.mixed.changed(changes)
 	return c.Actions()
 }
 
@@ -175,20 +175,20 @@ func (c *Coordinator) Deadline() (time.Duration, bool) {
 	if !c.loaded {
 		return 0, true
 	}
-	return min(c.Next, c.Now+beat), true
+	return min(c.Next, c.Now+tickInterval), true
 }
 
 // Expire ends sessions, waits and empty groups whose time has come.
 func (c *Coordinator) Expire(v *state.View, now time.Duration) []core.Action {
 	c.begin(v, now)
-	c.lookAtRights()
+	c.applyACLChanges()
 	if now < c.Next { // it is only the beat
 		return c.Actions()
 	}
 	c.expire()
 	c.expireOffsets()
 	c.zookeeper.Expire()
-	c.sharing.expire()
+	c.mixed.expire()
 	return c.Actions()
 }
 

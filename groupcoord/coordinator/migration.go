@@ -63,7 +63,7 @@ func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 			return no("the embedded consumer protocol is malformed")
 		}
 	}
-	if why := c.ownedAside(g); why != "" {
+	if why := c.conflictingOwner(g); why != "" {
 		return no(why)
 	}
 	return nil, ""
@@ -71,7 +71,7 @@ func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 
 // ownedAside tells which partition that a classic member reads has an owner by ZooKeeper as well, left behind by a tool or by a consumer that
 // is registered no more: the state would refuse to give the partition to the member, for ever. "" for none.
-func (c *migration) ownedAside(g *group.Group) (why string) {
+func (c *migration) conflictingOwner(g *group.Group) (why string) {
 	if !c.View.HasOwners(g.Name) {
 		return ""
 	}
@@ -361,7 +361,7 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 	case req.ProtocolType != nil && *req.ProtocolType != "consumer" || req.Protocol != nil && *req.Protocol != m.Protocols[0].Name:
 		e = kerr.InconsistentGroupProtocol
 	case g.Current().Generation > m.Consumer.Epoch && m.Consumer.State != state.MemberUnrevoked:
-		c.callBack(g, m)
+		c.startRejoinTimer(g, m)
 		e = kerr.RebalanceInProgress
 	}
 	if e != nil {
@@ -385,7 +385,7 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 }
 
 // callBack begins the time that a member has to join again.
-func (c *migration) callBack(g *group.Group, m *state.Member) {
+func (c *migration) startRejoinTimer(g *group.Group, m *state.Member) {
 	if s := g.Sessions[m.ID]; s != nil && s.JoinBy == core.Never {
 		s.JoinBy = c.At(c.Now + group.Milliseconds(m.RebalanceMs))
 	}
@@ -400,7 +400,7 @@ func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.
 	c.Alive(g, m.ID)
 	if m.Consumer.Epoch < g.Row.Generation || m.Consumer.State == state.MemberUnrevoked ||
 		m.Consumer.State == state.MemberUnreleased && !c.waiting(g, m) {
-		c.callBack(g, m)
+		c.startRejoinTimer(g, m)
 		return kerr.RebalanceInProgress
 	}
 	return nil

@@ -24,10 +24,10 @@ import (
 // Time is the cluster clock: a wall clock that jumps expires nothing.
 
 const (
-	maxExpiring  = 64   // commands of one look
-	maxExpired   = 1000 // offsets of one command
-	lookAgain    = time.Second
-	consumerType = "consumer"
+	maxExpiring           = 64   // commands of one look
+	maxExpired            = 1000 // offsets of one command
+	expiryBacklogInterval = time.Second
+	consumerType          = "consumer"
 )
 
 // expiry is when the coordinator looks for offsets to expire, and what it has proposed.
@@ -41,7 +41,7 @@ func (c *Coordinator) expireOffsets() {
 	if c.Now >= c.expiry.at {
 		next := c.Config.OffsetsCheck
 		if c.expireSome() {
-			next = min(next, lookAgain)
+			next = min(next, expiryBacklogInterval)
 		}
 		c.expiry.at = c.Now + next
 	}
@@ -52,7 +52,7 @@ func (c *Coordinator) expireOffsets() {
 func (c *Coordinator) expireSome() (more bool) {
 	c.View.Groups(func(row *state.Group) bool {
 		items, rest := c.expired(row)
-		if len(items) == 0 && !c.over(row) {
+		if len(items) == 0 && !c.onlyOffsetsDirLeft(row) {
 			return true
 		}
 		if more = more || rest; len(c.expiry.busy) >= maxExpiring {
@@ -93,7 +93,7 @@ func (c *Coordinator) expired(row *state.Group) (items []*statepb.ExpiredOffset,
 
 // over reports whether of a group only the directory is left that held its offsets: their topics were deleted. One that a client made ephemeral,
 // or as a container, does not count: Apply would leave it, and it would be proposed for ever.
-func (c *Coordinator) over(row *state.Group) bool {
+func (c *Coordinator) onlyOffsetsDirLeft(row *state.Group) bool {
 	dir, ok := c.View.Znode(state.GroupDir(row.Name) + "/offsets")
 	return ok && dir.Stat.Children == 0 && dir.Stat.EphemeralOwner == 0 && len(row.Members) == 0 &&
 		!c.View.HasConsumers(row.Name) && (c.All[row.Name] == nil || !c.All[row.Name].Joining())

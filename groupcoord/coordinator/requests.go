@@ -68,7 +68,7 @@ func (c *Coordinator) change(name string, r core.Request) {
 		c.Fail(r, kerr.InvalidGroupID)
 		return
 	}
-	if !readable(r.Kafka) {
+	if !validStrings(r.Kafka) {
 		c.Fail(r, kerr.InvalidRequest)
 		return
 	}
@@ -77,14 +77,14 @@ func (c *Coordinator) change(name string, r core.Request) {
 		g.Queue = append(g.Queue, r)
 		return
 	}
-	c.carryOut(g, r)
+	c.dispatch(g, r)
 	c.step(g)
 }
 
 // readable reports whether the texts of a request are texts: a command with others cannot be written, and would keep those of the group's
 // other members from being written with it; and whether they are short enough for everybody who may ask who is in the group. The client's name
 // is made one.
-func readable(k *core.KafkaRequest) bool {
+func validStrings(k *core.KafkaRequest) bool {
 	k.ClientID = strings.ToValidUTF8(k.ClientID, "?")
 	texts := []string{k.Host, k.ClientID + "-" + k.Nonce} // which is a member's id
 	add := func(ss ...*string) {
@@ -131,14 +131,14 @@ func readable(k *core.KafkaRequest) bool {
 }
 
 // carryOut hands a request to the protocol that its group speaks now.
-func (c *Coordinator) carryOut(g *group.Group, r core.Request) {
+func (c *Coordinator) dispatch(g *group.Group, r core.Request) {
 	asks := familyAsked(r.Kafka.Body)
 	if g.Draft != nil && familyOf(&g.Draft.Row) != asks { // a change is of one family: the request is judged when it stands
 		g.Queue = append(g.Queue, r)
 		return
 	}
 	if (g.IsShare() || g.IsStreams()) && familyOf(g.Current()) != asks {
-		c.refuseStranger(g, r)
+		c.refuseWrongFamily(g, r)
 		return
 	}
 	switch req := r.Kafka.Body.(type) {
@@ -197,7 +197,7 @@ func familyAsked(req kmsg.Request) family {
 }
 
 // refuseStranger refuses what members of other kinds ask of a streams group that has members, or of a share group, which stays one until it is deleted.
-func (c *Coordinator) refuseStranger(g *group.Group, r core.Request) {
+func (c *Coordinator) refuseWrongFamily(g *group.Group, r core.Request) {
 	switch r.Kafka.Body.(type) {
 	case *kmsg.JoinGroupRequest:
 		c.Fail(r, kerr.InconsistentGroupProtocol)
@@ -217,7 +217,7 @@ func (c *Coordinator) admit(g *group.Group) {
 	waits := g.Gathered
 	g.Gathered, g.GatherUntil, g.Admitting = nil, core.Never, true
 	for _, r := range waits {
-		c.carryOut(g, r)
+		c.dispatch(g, r)
 	}
 	g.Admitting = false
 }
@@ -251,14 +251,14 @@ func (c *Coordinator) heartbeat(r core.Request, req *kmsg.HeartbeatRequest) {
 func (c *Coordinator) leave(g *group.Group, r core.Request, req *kmsg.LeaveGroupRequest) {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	if req.Version < 3 {
-		if e := c.leaver(g, req.MemberID, nil, nil); e != nil {
+		if e := c.removeMember(g, req.MemberID, nil, nil); e != nil {
 			resp.ErrorCode = e.Code
 		}
 	}
 	for _, m := range req.Members {
 		out := kmsg.NewLeaveGroupResponseMember()
 		out.MemberID, out.InstanceID = m.MemberID, m.InstanceID
-		if e := c.leaver(g, m.MemberID, m.InstanceID, m.Reason); e != nil {
+		if e := c.removeMember(g, m.MemberID, m.InstanceID, m.Reason); e != nil {
 			out.ErrorCode = e.Code
 		}
 		resp.Members = append(resp.Members, out)
@@ -273,7 +273,7 @@ func (c *Coordinator) leave(g *group.Group, r core.Request, req *kmsg.LeaveGroup
 }
 
 // leaver takes one member out; an operator names static ones by their instance alone (KIP-345).
-func (c *Coordinator) leaver(g *group.Group, member string, instance, reason *string) *kerr.Error {
+func (c *Coordinator) removeMember(g *group.Group, member string, instance, reason *string) *kerr.Error {
 	if instance != nil && *instance != "" {
 		in := g.Current().Instance(*instance)
 		if j := g.InstanceJoin(*instance); in == nil && j != nil {

@@ -50,28 +50,28 @@ type planKey struct {
 	group   *state.Group
 	legacy  *state.Legacy
 	topics  uint64
-	claims  int    // that have waited for a while
-	told    int    // that were granted and tell how members compute
+	parked  int    // that have waited for a while
+	granted int    // that were granted and tell how members compute
 	readers string // how many members by Kafka's protocols read each topic, those that are just joining included
 	off     bool
-	lists   id.Index // of rights, as last looked at
+	acls    id.Index // of rights, as last looked at
 	dirs    int32    // of owners
 }
 
 // sharing is where members of several kinds share a group, in this term.
-type sharing struct {
+type mixedGroups struct {
 	*Coordinator
 	groups  map[string]*plan
 	asked   map[string]string // the placeholders that were asked for, by group
 	counted map[string]*plan  // by which zookeeper has counted claims, by group
 }
 
-func newSharing(of *Coordinator) *sharing {
-	return &sharing{Coordinator: of, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
+func newMixedGroups(of *Coordinator) *mixedGroups {
+	return &mixedGroups{Coordinator: of, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
 }
 
 // hasConsumers reports whether a group has consumers by ZooKeeper, live or still shown, or what they have left behind.
-func (c *sharing) hasConsumers(group string) bool {
+func (c *mixedGroups) hasConsumers(group string) bool {
 	if c.View.HasConsumers(group) {
 		return true
 	}
@@ -80,7 +80,7 @@ func (c *sharing) hasConsumers(group string) bool {
 }
 
 // plan is the present one.
-func (c *sharing) plan(group string) *plan {
+func (c *mixedGroups) plan(group string) *plan {
 	m, g := c.groups[group], c.All[group]
 	settled := g == nil || g.Draft == nil
 	if m != nil && settled && m.view == c.View && m.at == c.Now {
@@ -99,7 +99,7 @@ func (c *sharing) plan(group string) *plan {
 }
 
 // readers counts the members by Kafka's protocols by the topics that they read.
-func (c *sharing) readers(group string) map[string]int {
+func (c *mixedGroups) readers(group string) map[string]int {
 	readers := map[string]int{}
 	if row, ok := c.View.Group(group); c.All[group] == nil && (!ok || len(row.Members) == 0) {
 		return readers
@@ -115,7 +115,7 @@ func (c *sharing) readers(group string) map[string]int {
 	return readers
 }
 
-func (c *sharing) keyOf(group string, modern map[string]int) planKey {
+func (c *mixedGroups) keyOf(group string, modern map[string]int) planKey {
 	k := planKey{off: !c.View.GateOn(group, state.GateGenerations), readers: fmt.Sprint(modern)}
 	k.group, _ = c.View.Group(group)
 	k.legacy, _ = c.View.Legacy(group)
@@ -129,12 +129,12 @@ func (c *sharing) keyOf(group string, modern map[string]int) planKey {
 	if z, ok := c.View.Znode(state.GroupDir(group) + "/owners"); ok && c.Config.Sees != nil {
 		k.dirs = z.Stat.Children
 	}
-	k.lists = c.rights.followed
-	k.told, k.claims = c.zookeeper.CountClaims(group)
+	k.acls = c.acls.applied
+	k.granted, k.parked = c.zookeeper.CountClaims(group)
 	return k
 }
 
-func (m *plan) compute(c *sharing, group string) {
+func (m *plan) compute(c *mixedGroups, group string) {
 	row := m.key.legacy
 	shown := row != nil && row.Number > 0 && !row.Withdrawn && len(row.Members) > 0
 	var raw []predict.Consumer
@@ -175,7 +175,7 @@ func (m *plan) compute(c *sharing, group string) {
 
 // seenBy tells which topics the filters of some registrations can mean: those that their writers may see. Placeholders must have no others, since a
 // consumer fails at a topic that it may not see. If no writer is known, they are taken to see what the group reads.
-func (c *sharing) seenBy(registrations []*state.Znode, group string, readers map[string]int) func(topic string) bool {
+func (c *mixedGroups) seenBy(registrations []*state.Znode, group string, readers map[string]int) func(topic string) bool {
 	if c.Config.Sees == nil {
 		return func(string) bool { return true }
 	}
@@ -197,7 +197,7 @@ func (c *sharing) seenBy(registrations []*state.Znode, group string, readers map
 }
 
 // computeNow is for the list of members that is published. It also learns which assignor the consumers use.
-func (m *plan) computeNow(c *sharing, group string, names []string) error {
+func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	row := m.key.legacy
 	var all []predict.Consumer
 	var nodes []*state.Znode
@@ -233,7 +233,7 @@ func (m *plan) computeNow(c *sharing, group string, names []string) error {
 }
 
 // computeNext is for the list that would be published now, with the placeholders that the other members need.
-func (m *plan) computeNext(c *sharing, group string, raw []predict.Consumer, names []string, counts map[string][]int32) error {
+func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer, names []string, counts map[string][]int32) error {
 	members, err := predict.MembersOf(raw, names)
 	if err = cmp.Or(err, c.tooCostly(raw)); err != nil {
 		m.next = predict.AllTheirs(raw)
@@ -250,7 +250,7 @@ func (m *plan) computeNext(c *sharing, group string, raw []predict.Consumer, nam
 }
 
 // tooCostly is predict.TooCostly, unless topics may be hidden: a refusal would tell of their names.
-func (c *sharing) tooCostly(members []predict.Consumer) error {
+func (c *mixedGroups) tooCostly(members []predict.Consumer) error {
 	if c.Config.Sees != nil {
 		return nil
 	}
@@ -258,7 +258,7 @@ func (c *sharing) tooCostly(members []predict.Consumer) error {
 }
 
 // Partitions is group's.
-func (c *sharing) Partitions(group string, t *state.Topic) []int32 {
+func (c *mixedGroups) Partitions(group string, t *state.Topic) []int32 {
 	all := state.AllPartitions(t.Partitions)
 	if !c.hasConsumers(group) {
 		return all
@@ -268,7 +268,7 @@ func (c *sharing) Partitions(group string, t *state.Topic) []int32 {
 }
 
 // Free is group's.
-func (c *sharing) Free(group string, t id.TopicID, partition int32) bool {
+func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	topic := c.TopicName(t)
 	if !c.hasConsumers(group) && !c.View.HasOwners(group) {
 		return true
@@ -282,7 +282,7 @@ func (c *sharing) Free(group string, t id.TopicID, partition int32) bool {
 
 // Refusal is group's: why the first member by Kafka's protocols is not let into a group. Once there are some, it is the consumers by ZooKeeper that do not
 // fit.
-func (c *sharing) Refusal(group string) string {
+func (c *mixedGroups) Refusal(group string) string {
 	if row, ok := c.View.Group(group); ok && len(row.Members) > 0 || !c.hasConsumers(group) {
 		return ""
 	}
@@ -290,7 +290,7 @@ func (c *sharing) Refusal(group string) string {
 }
 
 // Assigns is group's.
-func (c *sharing) Assigns(group string) bool {
+func (c *mixedGroups) Assigns(group string) bool {
 	if !c.hasConsumers(group) {
 		return false
 	}
@@ -299,10 +299,10 @@ func (c *sharing) Assigns(group string) bool {
 }
 
 // Share is zookeeper's.
-func (c *sharing) Share(group string) bool { return c.asked[group] != "" }
+func (c *mixedGroups) Share(group string) bool { return c.asked[group] != "" }
 
 // Placeholders is zookeeper's.
-func (c *sharing) Placeholders(group string) []*statepb.Placeholder {
+func (c *mixedGroups) Placeholders(group string) []*statepb.Placeholder {
 	if !c.View.HasConsumers(group) {
 		return nil
 	}
@@ -317,11 +317,11 @@ func (c *sharing) Placeholders(group string) []*statepb.Placeholder {
 }
 
 // Assignors is zookeeper's.
-func (c *sharing) Assignors(group string) int32 { return int32(c.plan(group).assignors) }
+func (c *mixedGroups) Assignors(group string) int32 { return int32(c.plan(group).assignors) }
 
 // GaveUp is zookeeper's: the next list is published when members have given up what it does not leave. A busy one has its rebalance timeout for
 // that, as at Kafka, and is taken out then: old consumers that were told sooner would claim in vain, and give up.
-func (c *sharing) GaveUp(group string, until time.Duration) bool {
+func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
 	row, ok := c.View.Group(group)
 	if !ok || len(row.Members) == 0 {
 		return true
@@ -333,7 +333,7 @@ func (c *sharing) GaveUp(group string, until time.Duration) bool {
 }
 
 // keeps reports whether a member has a partition that a layout gives to consumers by ZooKeeper.
-func (c *sharing) keeps(row *state.Group, l *predict.Layout) bool {
+func (c *mixedGroups) keeps(row *state.Group, l *predict.Layout) bool {
 	for _, m := range row.Members {
 		if m.Consumer == nil {
 			return true
@@ -354,7 +354,7 @@ func (c *sharing) keeps(row *state.Group, l *predict.Layout) bool {
 }
 
 // FallsToPlaceholder is zookeeper's.
-func (c *sharing) FallsToPlaceholder(group, topic string, partition int32) bool {
+func (c *mixedGroups) FallsToPlaceholder(group, topic string, partition int32) bool {
 	if row, _ := c.View.Legacy(group); !row.Placeholders() {
 		return false // asked for each partition: without placeholders there is nothing to compute
 	}
@@ -362,7 +362,7 @@ func (c *sharing) FallsToPlaceholder(group, topic string, partition int32) bool 
 }
 
 // Refuse is zookeeper's.
-func (c *sharing) Refuse(group, memberID string, reg state.Registration) string {
+func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) string {
 	g, row := c.All[group], (*state.Group)(nil)
 	if row, _ = c.View.Group(group); (row == nil || len(row.Members) == 0) && (g == nil || !g.Joining()) {
 		return ""
@@ -397,7 +397,7 @@ func (c *sharing) Refuse(group, memberID string, reg state.Registration) string 
 }
 
 // load looks at every group at the start of the term.
-func (c *sharing) load() {
+func (c *mixedGroups) load() {
 	c.View.Groups(func(row *state.Group) bool {
 		c.turn(row.Name)
 		return true
@@ -405,7 +405,7 @@ func (c *sharing) load() {
 }
 
 // changed follows the state, after the protocols have.
-func (c *sharing) changed(changes []state.Change) {
+func (c *mixedGroups) changed(changes []state.Change) {
 	touched, all := map[string]bool{}, false
 	for i := range changes {
 		switch ch := &changes[i]; ch.Kind {
@@ -432,7 +432,7 @@ func (c *sharing) changed(changes []state.Change) {
 }
 
 // expire looks at groups whose members claim: after a while their claims tell how they compute.
-func (c *sharing) expire() {
+func (c *mixedGroups) expire() {
 	for _, group := range slices.Sorted(maps.Keys(c.groups)) {
 		if c.zookeeper.Claiming(group) {
 			c.turn(group)
@@ -441,7 +441,7 @@ func (c *sharing) expire() {
 }
 
 // turn looks at a group, and tells both sides when it is to be shared otherwise.
-func (c *sharing) turn(group string) {
+func (c *mixedGroups) turn(group string) {
 	row, ok := c.View.Group(group)
 	if !ok || !c.hasConsumers(group) {
 		if _, was := c.groups[group]; !was {
@@ -504,7 +504,7 @@ func textOf(m *plan, members int) string {
 }
 
 // takeOver makes a group whose leader assigns one that the coordinator assigns, for a consumer by ZooKeeper has come.
-func (c *sharing) takeOver(group string) {
+func (c *mixedGroups) takeOver(group string) {
 	g := c.Get(group)
 	if c.Busy(g) {
 		return // it is looked at again when the put stands
@@ -516,5 +516,5 @@ func (c *sharing) takeOver(group string) {
 	c.migration.Upgrade(g, "a ZooKeeper-based consumer joined")
 	g.NewEpoch("legacy", "a ZooKeeper-based consumer joined: the coordinator assigns the group's partitions")
 	c.step(g)
-	c.markAll(g)
+	c.scheduleDeadlines(g)
 }

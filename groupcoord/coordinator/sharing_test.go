@@ -75,7 +75,7 @@ func TestMixedWithRoundRobin(t *testing.T) {
 				w.pass(60 * time.Second)
 				row, _ := w.s.View().Legacy("g")
 				got := w.read()
-				if strings.Contains(got, "nobody") || !w.steady() || predict.AssignorsOf(row) != deals.Only() && legacyFirst || w.coordinator.sharing.plan("g").assignors != deals.Only() {
+				if strings.Contains(got, "nobody") || !w.steady() || predict.AssignorsOf(row) != deals.Only() && legacyFirst || w.coordinator.mixed.plan("g").assignors != deals.Only() {
 					t.Errorf("%s\n%s\n%s", got, w.dump(), w.out.String())
 				}
 				if legacyFirst && w.failures > 0 {
@@ -490,7 +490,7 @@ func (w *mixedGroup) dump() string {
 			fmt.Fprintf(&b, " %s", m.ID)
 		}
 	}
-	plan := w.coordinator.sharing.plan("g")
+	plan := w.coordinator.mixed.plan("g")
 	fmt.Fprintf(&b, "\nplan: %q %v placeholders %v now %+v next %+v\n", plan.why, plan.assignors.List(), plan.placeholders, plan.published, plan.next)
 	for _, zk := range w.members {
 		fmt.Fprintf(&b, "%s act %d expired %v owned %v want %v\n", zk.name, zk.act, zk.expired, zk.owned, zk.want)

@@ -31,7 +31,7 @@ func (c *Coordinator) load(row *state.Group) {
 }
 
 // pardon gives all members the time back in which this process stood still.
-func (c *Coordinator) pardon(stood time.Duration) {
+func (c *Coordinator) extendSessions(stood time.Duration) {
 	for _, g := range c.All {
 		for _, s := range g.Sessions {
 			s.Pardon(c.Now, stood)
@@ -41,7 +41,7 @@ func (c *Coordinator) pardon(stood time.Duration) {
 
 // expire looks at every group; it is called about as often as the shortest session lasts.
 func (c *Coordinator) expire() {
-	c.Next = c.rights.at
+	c.Next = c.acls.at
 	for _, name := range c.Names() {
 		c.resume(c.Get(name))
 	}
@@ -63,7 +63,7 @@ func (c *Coordinator) resume(g *group.Group) {
 		queue := g.Queue
 		g.Queue = nil
 		for _, r := range queue {
-			c.carryOut(g, r)
+			c.dispatch(g, r)
 		}
 		c.classic.Resume(g)
 		switch {
@@ -78,7 +78,7 @@ func (c *Coordinator) resume(g *group.Group) {
 		}
 		c.step(g)
 	}
-	c.markAll(g)
+	c.scheduleDeadlines(g)
 }
 
 // step is the end of every event of a group: it completes what is complete and proposes what changed.
@@ -160,7 +160,7 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 	case p.Reap:
 	case res.Code == statepb.Code_OK:
 		g.Retries = 0
-		c.stands(g, p)
+		c.putApplied(g, p)
 	case g.Retries < maxRetries && (res.Code == statepb.Code_STALE || res.Code == statepb.Code_STALE_TERM):
 		// Refused although the row is the one that was decided on: decided again at once, it would be refused again.
 		same := g.Row != nil && g.Row.Version == p.Row.Version
@@ -181,7 +181,7 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 			e = kerr.GroupMaxSizeReached
 		}
 		for _, r := range p.Requests {
-			if staysMember(r) {
+			if isMemberHeartbeat(r) {
 				c.Fail(r, again)
 			} else {
 				c.Fail(r, e)
@@ -194,7 +194,7 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 }
 
 // staysMember reports whether a request is a heartbeat of who is in the group already: it may have met a change that others asked for.
-func staysMember(r core.Request) bool {
+func isMemberHeartbeat(r core.Request) bool {
 	switch req := r.Kafka.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		return req.MemberEpoch > 0
@@ -207,7 +207,7 @@ func staysMember(r core.Request) bool {
 }
 
 // stands answers those who waited for a put.
-func (c *Coordinator) stands(g *group.Group, p *group.Put) {
+func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 	for _, a := range p.Answers {
 		c.Do(a)
 	}
@@ -221,7 +221,7 @@ func (c *Coordinator) stands(g *group.Group, p *group.Put) {
 }
 
 // markAll sets the next deadline after a look at a whole group.
-func (c *Coordinator) markAll(g *group.Group) {
+func (c *Coordinator) scheduleDeadlines(g *group.Group) {
 	if g.Put != nil || c.All[g.Name] == nil { // what is due is looked at when the put has settled
 		return
 	}
@@ -252,7 +252,7 @@ func (c *Coordinator) Replan(name, cause, text string) {
 	g := c.Get(name)
 	g.TopicsMoved = &group.Reason{Cause: cause, Text: text}
 	c.step(g)
-	c.markAll(g)
+	c.scheduleDeadlines(g)
 }
 
 // topicsChanged has the consumer groups look at their topics that read one which has changed.

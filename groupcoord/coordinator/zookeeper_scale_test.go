@@ -27,7 +27,7 @@ func TestClaimsOfConsumersAloneComputeNoPlan(t *testing.T) {
 	c := p.coordinator
 	plans := map[*plan]bool{}
 	p.check = func() {
-		if m := c.sharing.groups["g"]; m != nil {
+		if m := c.mixed.groups["g"]; m != nil {
 			plans[m] = true
 		}
 	}

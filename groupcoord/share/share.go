@@ -59,7 +59,7 @@ func Validate(req *heartbeat) (*kerr.Error, string) {
 // Heartbeat is GroupMetadataManager.shareGroupHeartbeat.
 func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	cur := g.Current()
-	if c.another(g) {
+	if c.isOtherType(g) {
 		c.Refuse(r, kerr.GroupIDNotFound, "Group "+g.Name+" is not a share group.")
 		return
 	}
@@ -108,11 +108,11 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		g.Draft.Replies = append(g.Draft.Replies, t)
 		return
 	}
-	c.tell(g, t)
+	c.respond(g, t)
 }
 
 // another reports whether a group is of another kind, with or without members: it keeps its offsets until it is deleted, or they expire.
-func (c *Protocol) another(g *group.Group) bool {
+func (c *Protocol) isOtherType(g *group.Group) bool {
 	cur := g.Current()
 	switch {
 	case cur != nil && cur.Share:
@@ -182,7 +182,7 @@ func (c *Protocol) Plan(g *group.Group) {
 	row := &d.Row
 	row.Generation = max(g.Highest, row.Generation, 0) + 1
 	row.ProtocolType, row.Protocol = "share", assignor
-	partitions, seats := c.seats(row.Members)
+	partitions, seats := c.assignorInput(row.Members)
 	row.Subscribed = digest(partitions)
 	given := assign.Shared(seats, partitions)
 	for i, m := range row.Members {
@@ -198,7 +198,7 @@ func (c *Protocol) Plan(g *group.Group) {
 	tell := d.Replies
 	d.Replies, d.NewEpoch = nil, nil
 	for _, t := range tell {
-		c.tell(g, t)
+		c.respond(g, t)
 	}
 }
 
@@ -206,7 +206,7 @@ func (c *Protocol) Plan(g *group.Group) {
 const assignor = "simple"
 
 // seats are members in order of their ids, and the partitions of the topics that they read.
-func (c *Protocol) seats(members []*state.Member) (map[id.TopicID]int32, []assign.Member) {
+func (c *Protocol) assignorInput(members []*state.Member) (map[id.TopicID]int32, []assign.Member) {
 	partitions, seats := map[id.TopicID]int32{}, []assign.Member{}
 	for _, m := range members {
 		s := assign.Member{ID: m.ID, Has: m.Share.Assigned}
@@ -237,7 +237,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	if p == nil || !g.IsShare() {
 		return
 	}
-	if partitions, _ := c.seats(g.Members()); digest(partitions) != g.Current().Subscribed {
+	if partitions, _ := c.assignorInput(g.Members()); digest(partitions) != g.Current().Subscribed {
 		g.NewEpoch(p.Cause, p.Text)
 	}
 }
@@ -250,13 +250,13 @@ func ReadsAny(row *state.Group, topics []string) bool {
 }
 
 // tell answers a member, at once when nothing has changed.
-func (c *Protocol) tell(g *group.Group, t group.Reply) {
+func (c *Protocol) respond(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	if m == nil {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed while its request was pending")
 		return
 	}
-	a := core.Action{Request: t.Request.ID, Answer: c.answer(g, m, t.Request.Kafka.Body.(*heartbeat))}
+	a := core.Action{Request: t.Request.ID, Answer: c.response(g, m, t.Request.Kafka.Body.(*heartbeat))}
 	if g.Draft == nil {
 		c.Do(a)
 		return
@@ -266,7 +266,7 @@ func (c *Protocol) tell(g *group.Group, t group.Reply) {
 }
 
 // answer names the member's partitions when it is not in the group's epoch, or when it says all of itself.
-func (c *Protocol) answer(g *group.Group, m *state.Member, req *heartbeat) *kmsg.ShareGroupHeartbeatResponse {
+func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat) *kmsg.ShareGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, g.Current().Generation
 	beat, session := c.Setting(g.Name, state.ShareHeartbeat, c.Config.ShareHeartbeat.Milliseconds()), int64(m.SessionMs)

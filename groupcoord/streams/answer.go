@@ -25,7 +25,7 @@ const (
 const describeAgain = 30 * time.Second
 
 // tell moves a member on and answers it, at once when nothing has changed.
-func (c *Protocol) tell(g *group.Group, t group.Reply) {
+func (c *Protocol) respond(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	if m == nil {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed or replaced while its request was pending")
@@ -34,7 +34,7 @@ func (c *Protocol) tell(g *group.Group, t group.Reply) {
 	req := t.Request.Kafka.Body.(*heartbeat)
 	has := owned(req)
 	m = c.advance(g, m, has)
-	a := core.Action{Request: t.Request.ID, Answer: c.answer(g, m, req, t.Full || missed(m.Streams, has))}
+	a := core.Action{Request: t.Request.ID, Answer: c.response(g, m, req, t.Full || missed(m.Streams, has))}
 	if g.Draft == nil {
 		c.Do(a)
 		return
@@ -50,7 +50,7 @@ func missed(m *state.StreamsMember, has *state.Tasks) bool {
 }
 
 // answer names the member's tasks when they are not what it was told last, or when it is to hear all.
-func (c *Protocol) answer(g *group.Group, m *state.Member, req *heartbeat, full bool) *kmsg.StreamsGroupHeartbeatResponse {
+func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, full bool) *kmsg.StreamsGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = m.ID, m.Streams.Epoch
 	beat, session := c.Setting(g.Name, state.StreamsHeartbeat, c.Config.StreamsHeartbeat.Milliseconds()), int64(m.SessionMs)

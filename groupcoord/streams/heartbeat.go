@@ -166,7 +166,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	}
 	m := updated(old, r.Kafka, req)
 	if old != nil && req.MemberEpoch == 0 && old.Streams.Process != m.Streams.Process {
-		c.moveIn(g, m, old.ID)
+		c.changeProcess(g, m, old.ID)
 	}
 	changed := old == nil || !same(old, m)
 	if changed && (c.Crowded(g, r, m) || c.Gather(g, r)) {
@@ -191,17 +191,17 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	case g.Current().Streams.Standbys != c.standbys(g.Name):
 		g.NewEpoch("settings", state.StreamsStandbys+" has changed")
 	}
-	c.heard(g, m, r.Kafka, req)
+	c.recordHeartbeat(g, m, r.Kafka, req)
 	t := group.Reply{Request: r, Member: m.ID, Full: req.MemberEpoch == 0 || r.Repeat}
 	if g.Draft != nil && g.Draft.NewEpoch != nil {
 		g.Draft.Replies = append(g.Draft.Replies, t)
 		return
 	}
-	c.tell(g, t)
+	c.respond(g, t)
 }
 
 // heard keeps what a member says, for as long as it is a member of this term.
-func (c *Protocol) heard(g *group.Group, m *state.Member, k *core.KafkaRequest, req *heartbeat) {
+func (c *Protocol) recordHeartbeat(g *group.Group, m *state.Member, k *core.KafkaRequest, req *heartbeat) {
 	if s := g.Sessions[m.ID]; s == nil || s.Pending {
 		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	} else {
@@ -210,10 +210,10 @@ func (c *Protocol) heard(g *group.Group, m *state.Member, k *core.KafkaRequest, 
 	}
 	s := g.Sessions[m.ID]
 	if req.TaskOffsets != nil {
-		c.KeepOffsets(s, k, c.known(g, req.TaskOffsets), s.EndOffsets)
+		c.KeepOffsets(s, k, c.validOffsets(g, req.TaskOffsets), s.EndOffsets)
 	}
 	if req.TaskEndOffsets != nil {
-		c.KeepOffsets(s, k, s.Offsets, c.known(g, req.TaskEndOffsets))
+		c.KeepOffsets(s, k, s.Offsets, c.validOffsets(g, req.TaskEndOffsets))
 	}
 	if req.ShutdownApplication && g.Shutdown == "" {
 		g.Shutdown = m.ID
@@ -222,7 +222,7 @@ func (c *Protocol) heard(g *group.Group, m *state.Member, k *core.KafkaRequest, 
 
 // known are the offsets of tasks that there are, each once. What a member says is kept as long as it lives, and looked at whenever the group is assigned:
 // it must not grow beyond the group's work.
-func (c *Protocol) known(g *group.Group, told []kmsg.TaskOffset) (out []kmsg.TaskOffset) {
+func (c *Protocol) validOffsets(g *group.Group, told []kmsg.TaskOffset) (out []kmsg.TaskOffset) {
 	if len(told) == 0 {
 		return nil
 	}

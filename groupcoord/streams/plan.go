@@ -39,7 +39,7 @@ func (c *Protocol) Plan(g *group.Group) {
 	tell := d.Replies
 	d.Replies, d.NewEpoch = nil, nil
 	for _, t := range tell {
-		c.tell(g, t)
+		c.respond(g, t)
 	}
 }
 

@@ -84,7 +84,7 @@ func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role)
 
 // moveIn is for a member that joins again from another process. It keeps only the tasks that this process does not have already. It works on nothing
 // yet, so it has nothing to revoke. was is its former member id.
-func (c *Protocol) moveIn(g *group.Group, m *state.Member, was string) {
+func (c *Protocol) changeProcess(g *group.Group, m *state.Member, was string) {
 	free, sm := c.free(g, &state.Member{ID: was, Streams: m.Streams}), m.Streams
 	kept := func(tasks state.TaskSet, as role) state.TaskSet {
 		return slices.DeleteFunc(slices.Clone(tasks), func(t state.GivenTask) bool { return !free(t.Task, as) })

@@ -22,10 +22,10 @@ const (
 	maxSteps = 50_000
 	// maxKnown bounds what is remembered of all filters, in names, which take about unit bytes each; maxProgram bounds one filter's own size:
 	// a class such as \pL is a table of hundreds.
-	maxKnown   = 1 << 20
-	unit       = 64
-	maxProgram = 2 << 20
-	placeSize  = 56
+	maxKnown        = 1 << 20
+	unit            = 64
+	maxProgram      = 2 << 20
+	instructionSize = 56
 	// maxWide bounds the classes that reach far into Unicode. The parser goes through them, letter by letter if case is ignored: 10 ms for each.
 	maxWide = 8
 )
@@ -92,7 +92,7 @@ func compile(text string) (*Filter, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n := places(re); n > maxProgram/placeSize {
+	if n := instructionCount(re); n > maxProgram/instructionSize {
 		return nil, fmt.Errorf("it is too complex: its repetitions expand to %d terms", n)
 	}
 	prog, err := syntax.Compile(re.Simplify())
@@ -107,9 +107,9 @@ func compile(text string) (*Filter, error) {
 }
 
 // places is about how many the program of an expression will have.
-func places(re *syntax.Regexp) (n int) {
+func instructionCount(re *syntax.Regexp) (n int) {
 	for _, sub := range re.Sub {
-		n += places(sub)
+		n += instructionCount(sub)
 	}
 	switch re.Op {
 	case syntax.OpLiteral:
@@ -130,7 +130,7 @@ func (f *Filter) size() (n int) {
 		return 0
 	}
 	for i := range f.prog.Inst {
-		n += placeSize + 4*len(f.prog.Inst[i].Rune)
+		n += instructionSize + 4*len(f.prog.Inst[i].Rune)
 	}
 	return n
 }

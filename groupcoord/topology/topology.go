@@ -67,7 +67,7 @@ func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 	l, tasks := &Layout{Partitions: d.count}, int64(0)
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
-		w := assign.Work{Subtopology: s.ID, Partitions: d.most(i), Stateful: len(s.Changelogs) > 0}
+		w := assign.Work{Subtopology: s.ID, Partitions: d.maxInputPartitions(i), Stateful: len(s.Changelogs) > 0}
 		sources := set(s.Sources)
 		for _, c := range s.Changelogs {
 			if !sources[c.Name] { // a source may be its own changelog
@@ -140,7 +140,7 @@ func (d *decision) of(topic string) int32 {
 }
 
 // most is the largest number of partitions of what a subtopology reads.
-func (d *decision) most(subtopology int) (n int32) {
+func (d *decision) maxInputPartitions(subtopology int) (n int32) {
 	for _, topic := range d.external[subtopology] {
 		n = max(n, d.of(topic))
 	}
@@ -163,13 +163,13 @@ func (d *decision) repartitions() (why string) {
 		}
 	}
 	for len(open) > 0 {
-		if !d.follow(open, true) && !d.follow(open, false) { // round a loop, what is known of it counts
+		if !d.propagate(open, true) && !d.propagate(open, false) { // round a loop, what is known of it counts
 			return fmt.Sprintf("Cannot determine the number of partitions for topics %s.", strings.Join(slices.Sorted(maps.Keys(open)), ", "))
 		}
 	}
 	for i := range d.t.Subtopologies {
 		for _, topics := range d.t.Subtopologies[i].Copartitioned {
-			if why := d.equal(topics); why != "" {
+			if why := d.copartition(topics); why != "" {
 				return why
 			}
 		}
@@ -178,7 +178,7 @@ func (d *decision) repartitions() (why string) {
 }
 
 // follow decides for topics whose writers read what is decided: all of it, or some.
-func (d *decision) follow(open map[string]bool, all bool) (decided bool) {
+func (d *decision) propagate(open map[string]bool, all bool) (decided bool) {
 	for i := range d.t.Subtopologies {
 		s := &d.t.Subtopologies[i]
 		if all && slices.ContainsFunc(s.Repartitions, func(r state.AppTopic) bool { return open[r.Name] }) {
@@ -187,7 +187,7 @@ func (d *decision) follow(open map[string]bool, all bool) (decided bool) {
 		if !slices.ContainsFunc(s.Sinks, func(sink string) bool { return open[sink] }) {
 			continue
 		}
-		n := d.most(i)
+		n := d.maxInputPartitions(i)
 		for _, sink := range s.Sinks {
 			if open[sink] && n > 0 {
 				d.count[sink], decided = n, true
@@ -199,7 +199,7 @@ func (d *decision) follow(open map[string]bool, all bool) (decided bool) {
 }
 
 // equal has topics that are joined with each other have equally many partitions: as many as those whose number is not ours to choose.
-func (d *decision) equal(topics []string) (why string) {
+func (d *decision) copartition(topics []string) (why string) {
 	var given, chosen int32
 	differ := false
 	for _, topic := range topics {
