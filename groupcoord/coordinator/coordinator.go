@@ -4,7 +4,7 @@
 //	requests.go       which protocol carries a request out
 //	turns.go          one change of a group at a time: what waits for it, and what comes after
 //	migration.go      groups that change between Kafka's two protocols while they have members
-//	sharing.go        groups that consumers by ZooKeeper share with members by Kafka's protocols
+//	mixed.go          groups that consumers by ZooKeeper share with members by Kafka's protocols
 //	describe.go       what tools are told
 //	offset_expiry.go  when committed offsets expire
 //
