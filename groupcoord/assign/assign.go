@@ -1,5 +1,5 @@
-// Package assign gives the partitions of a consumer group to its members, as Kafka's assignors on the server's side do. PURE: functions over
-// members and partitions.
+// Package assign implements the server-side assignors for consumer groups (Partitions), share
+// groups (Shared) and streams groups (Tasks). They are deterministic and keep no state. PURE.
 package assign
 
 import (
@@ -13,18 +13,18 @@ const (
 	Range   = "range"   // per topic contiguous, in the order of instance ids, then member ids
 )
 
-// Assignors are all of them.
+// Assignors lists the consumer group assignors.
 var Assignors = []string{Uniform, Range} // the first is the default
 
 // Member is a member as an assignor sees it.
 type Member struct {
 	ID, Instance string
 	Topics       []id.TopicID       // subscribed and existing
-	Has          state.PartitionSet // its target so far
+	Has          state.PartitionSet // previous target assignment
 }
 
-// Partitions gives every partition of every subscribed topic to one of its subscribers, and returns what each member gets. partitions is what there
-// is to give. Members must be in order of their ids; equal inputs give equal results.
+// Partitions assigns each of partitions to one subscriber of its topic, and returns the assignments
+// by member ID. members must be sorted by ID.
 func Partitions(assignor string, members []Member, partitions map[id.TopicID][]int32) map[string]state.PartitionSet {
 	given := map[string]*state.PartitionSetBuilder{}
 	for i := range members {

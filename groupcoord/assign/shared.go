@@ -7,9 +7,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Shared gives partitions to the members of a share group: each partition that somebody reads to at least one of them, and to each member at least one. With
-// more partitions than members they are given as by the uniform assignor. Who would get none then shares one that few have, if it can the one that it has. Members
-// must be in order of their ids; equal inputs give equal results.
+// Shared assigns a share group, so that every subscribed partition has a member and every member a
+// partition. It starts from the uniform assignment. A member left without a partition then joins a
+// least shared one, preferably its current one. members must be sorted by ID.
 func Shared(members []Member, partitions map[id.TopicID]int32) map[string]state.PartitionSet {
 	all := make(map[id.TopicID][]int32, len(partitions))
 	for t, n := range partitions {

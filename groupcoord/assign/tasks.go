@@ -11,20 +11,21 @@ import (
 // Worker is a member of a streams group as the assignor sees it: a thread of a process.
 type Worker struct {
 	ID, Process string
-	Has         state.Tasks          // its target so far
-	Offsets     map[state.Task]int64 // how far the state goes that it has on its disk, as it says
+	Has         state.Tasks          // previous target assignment
+	Offsets     map[state.Task]int64 // reported offsets of its local task state
 }
 
-// Work is the tasks of a subtopology: one for each of so many partitions.
+// Work describes a subtopology's tasks, one per partition.
 type Work struct {
 	Subtopology string
 	Partitions  int32
 	Stateful    bool
 }
 
-// Tasks gives every task to one worker, and standbys of those with state to workers of other processes, as many as there are processes for. Who has a task
-// keeps it, and who has its state gets it, unless that would be out of balance: tasks with state are even over all workers, and so are all active
-// ones. Workers must be in order of their ids; equal inputs give equal results.
+// Tasks assigns each task to one worker, and each stateful task's standbys to workers in distinct
+// other processes, as far as there are enough. It prefers the previous owner and then workers with
+// the task's state, subject to balancing both stateful and all active tasks. workers must be sorted
+// by ID.
 func Tasks(workers []Worker, work []Work, standbys int) map[string]state.Tasks {
 	if len(workers) == 0 {
 		return nil
@@ -50,7 +51,7 @@ func Tasks(workers []Worker, work []Work, standbys int) map[string]state.Tasks {
 	return out
 }
 
-// hand is what a worker gets.
+// workerState is a worker's assignment in progress.
 type workerState struct {
 	*Worker
 	process *process
@@ -66,8 +67,8 @@ type process struct {
 
 type taskAssignor struct {
 	workers   []*workerState
-	previous  map[state.Task]*workerState   // active
-	withState map[state.Task][]*workerState // its state, those that know most first
+	previous  map[state.Task]*workerState   // previous active owner
+	withState map[state.Task][]*workerState // workers with the task's state, most up to date first
 }
 
 func newTaskAssignor(workers []Worker) *taskAssignor {
@@ -99,7 +100,7 @@ func newTaskAssignor(workers []Worker) *taskAssignor {
 	}
 	for t, hs := range d.withState {
 		slices.SortStableFunc(hs, func(a, b *workerState) int {
-			if is, other := a.Has.Standby.Has(t), b.Has.Standby.Has(t); is != other { // it follows the task still
+			if is, other := a.Has.Standby.Has(t), b.Has.Standby.Has(t); is != other { // a current standby is still keeping up
 				if is {
 					return -1
 				}
@@ -111,7 +112,7 @@ func newTaskAssignor(workers []Worker) *taskAssignor {
 	return d
 }
 
-// quota is an equal share for everybody, and one more for some.
+// quota allows every worker each tasks, and one extra to as many workers as more.
 type quota struct{ each, more int }
 
 func (d *taskAssignor) quota(add int, has func(*workerState) int) *quota {
@@ -127,7 +128,7 @@ func (d *taskAssignor) quota(add int, has func(*workerState) int) *quota {
 	return q
 }
 
-// takes reports whether somebody who has so many may have one more, and counts it.
+// takes reports whether a worker with has tasks may get another, using up an extra if needed.
 func (q *quota) takes(has int) bool {
 	if has == q.each && q.more > 0 {
 		q.more--
@@ -197,7 +198,8 @@ func (h *workerState) took(t state.Task) {
 	h.process.has[t] = true
 }
 
-// idlest is the worker with least, of the process with least for each of its threads.
+// idlest returns the least loaded eligible worker. Ties go to the process with the lowest load per
+// thread.
 func (d *taskAssignor) idlest(has func(*workerState) int, may func(*workerState) bool) (best *workerState) {
 	for _, h := range d.workers {
 		if may != nil && !may(h) {

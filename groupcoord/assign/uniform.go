@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// uniform is the work of the uniform assignor: who has a partition keeps it unless that would be out of balance.
+// uniform is one run of the uniform assignor. Members keep their partitions as far as balance
+// allows.
 type uniform struct {
 	members []Member
 	readers map[id.TopicID][]int           // members that read a topic
@@ -84,7 +85,8 @@ func (u *uniform) assign(given map[string]*state.PartitionSetBuilder) {
 	}
 }
 
-// even gives everybody the same number, or one more: those that have most keep most.
+// even balances identical subscriptions to within one partition. The most loaded members keep the
+// extras.
 func (u *uniform) even() {
 	least, extra := u.all/len(u.members), u.all%len(u.members)
 	order := make([]int, len(u.members))
@@ -105,7 +107,7 @@ func (u *uniform) even() {
 		}
 	}
 	slices.SortFunc(u.spare, comparePartitions)
-	for len(u.spare) > 0 { // one each in turn: topics are spread too
+	for len(u.spare) > 0 { // round-robin, which also spreads each topic
 		for s := range u.members {
 			if u.load[s] < quota[s] && len(u.spare) > 0 {
 				u.give(u.spare[0], s)
@@ -115,7 +117,7 @@ func (u *uniform) even() {
 	}
 }
 
-// spread gives what nobody has to the reader with least.
+// spread gives each unassigned partition to its least loaded subscriber.
 func (u *uniform) spread() {
 	for _, p := range u.spare {
 		if s := u.idlest(p.Topic); s >= 0 {

@@ -1,8 +1,12 @@
-// Package classic is Kafka's classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. PURE.
+// Package classic implements Kafka's classic group protocol: JoinGroup, SyncGroup, Heartbeat and
+// LeaveGroup. PURE.
 //
-// Members join, one of them leads, and the leader assigns. A JoinGroup is parked until all members have joined or their time is over (rebalance.go).
-// Then the members and their generation are put into the state, the joins are answered, and each member's SyncGroup is parked until the leader's
-// brings the assignment (sync.go). A heartbeat's error 27 tells members to join again. What is remembered of a group is group.Group.
+// A JoinGroup is parked until all members have joined or the rebalance times out (rebalance.go).
+// Responses are sent only after the new generation is in the metadata. Each SyncGroup is then
+// parked until the leader's supplies the assignment (sync.go). REBALANCE_IN_PROGRESS in a heartbeat
+// response makes members rejoin.
+//
+// Protocol keeps its state in group.Group, and runs on the coordinator's goroutine.
 package classic
 
 import (
@@ -18,10 +22,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Protocol keeps the groups whose members speak it.
+// Protocol handles the requests and timers of classic groups.
 type Protocol struct{ *group.Groups }
 
-// New is for a term that begins.
+// New returns the Protocol for a new term.
 func New(g *group.Groups) *Protocol { return &Protocol{g} }
 
 // Join is GroupMetadataManager.classicGroupJoin.
@@ -33,12 +37,12 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 	}
 	if in := g.Current().Instance(m.Instance); m.ID == "" && in != nil {
 		m.ID = m.Instance + "-" + r.Kafka.Nonce
-		if in.ID != m.ID { // else repeated: it has its place
+		if in.ID != m.ID { // otherwise a retry of an applied replacement
 			c.replaceStatic(g, r, in, m)
 			return
 		}
 	}
-	if j := g.InstanceJoin(m.Instance); m.ID == "" && j != nil && j.Request.ID != r.ID { // it joins for the first time and has been restarted meanwhile
+	if j := g.InstanceJoin(m.Instance); m.ID == "" && j != nil && j.Request.ID != r.ID { // restarted during its first join
 		c.drop(g, j.Member.ID, kerr.FencedInstanceID)
 	}
 	known := true
@@ -48,7 +52,7 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 	case m.ID == "":
 		m.ID, known = r.Kafka.ClientID+"-"+r.Kafka.Nonce, false
 		if old := g.Current().Member(m.ID); old != nil {
-			known = true // repeated: an earlier coordinator took it in
+			known = true // a retry: an earlier coordinator added the member
 		} else if req.Version >= 4 {
 			c.GiveID(g, r.Kafka, m.ID, group.Milliseconds(m.SessionMs))
 			c.Do(core.Action{Request: r.ID, Answer: group.Failure(req, kerr.MemberIDRequired, m.ID)})
@@ -75,7 +79,7 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 	}
 }
 
-// refuseJoin checks what needs no place in the group.
+// refuseJoin validates a JoinGroup, and returns its error or nil.
 func (c *Protocol) refuseJoin(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
 	cur := g.Current()
@@ -128,7 +132,7 @@ func (c *Protocol) refuseJoin(g *group.Group, m *state.Member, req *kmsg.JoinGro
 	return nil
 }
 
-// MemberOf is a member as its JoinGroup describes it.
+// MemberOf builds a member from its JoinGroup request.
 func MemberOf(k *core.KafkaRequest, req *kmsg.JoinGroupRequest) *state.Member {
 	m := &state.Member{ID: req.MemberID, Client: k.ClientID, Host: k.Host, SessionMs: req.SessionTimeoutMillis,
 		RebalanceMs: req.RebalanceTimeoutMillis}
@@ -144,7 +148,8 @@ func MemberOf(k *core.KafkaRequest, req *kmsg.JoinGroupRequest) *state.Member {
 	return m
 }
 
-// Park keeps a join until the generation is complete. An older one of the same member is told to try again.
+// Park holds a JoinGroup until the join phase ends. An earlier one from the same member gets a
+// retriable error.
 func (c *Protocol) Park(g *group.Group, r core.Request, m *state.Member, req *kmsg.JoinGroupRequest) {
 	if old := g.Joins[m.ID]; old != nil && old.Request.ID != r.ID {
 		c.Fail(old.Request, kerr.RebalanceInProgress)
@@ -182,7 +187,8 @@ func (c *Protocol) replaceStatic(g *group.Group, r core.Request, old, m *state.M
 	}
 	resp := Joined(&d.Row, m.ID, req.Version)
 	if led {
-		// A leader before KIP-814 would assign anew without being asked to: it is told that another one leads.
+		// A leader that predates KIP-814 would compute a needless assignment, so it is made to
+		// think that it is a follower.
 		if resp.SkipAssignment = req.Version >= 9; !resp.SkipAssignment {
 			resp.LeaderID, resp.Members = old.ID, nil
 		}
@@ -190,7 +196,7 @@ func (c *Protocol) replaceStatic(g *group.Group, r core.Request, old, m *state.M
 	d.Answers = append(d.Answers, core.Action{Request: r.ID, Answer: resp})
 }
 
-// Joined is the answer that tells a member its generation; the leader gets the members and what they say.
+// Joined builds a successful JoinGroup response. The leader's includes all members' metadata.
 func Joined(row *state.Group, member string, version int16) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.Version = version
@@ -210,7 +216,7 @@ func Joined(row *state.Group, member string, version int16) *kmsg.JoinGroupRespo
 	return resp
 }
 
-// drop answers and forgets what a member has parked, and its session.
+// drop fails a member's parked requests and ends its session.
 func (c *Protocol) drop(g *group.Group, member string, e *kerr.Error) {
 	if j := g.Joins[member]; j != nil {
 		c.Fail(j.Request, e)
@@ -258,7 +264,7 @@ func Vote(members []*state.Member) (string, bool) {
 	return slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(votes[a], votes[b]) }), true
 }
 
-// Metadata is what a member tells the leader under a protocol.
+// Metadata returns a member's metadata for a protocol, or nil.
 func Metadata(m *state.Member, protocol string) []byte {
 	for _, p := range m.Protocols {
 		if p.Name == protocol {

@@ -13,15 +13,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Resume goes on with what the row says of a rebalance or a generation that an earlier coordinator had begun.
+// Resume restarts a rebalance that an earlier coordinator recorded in the row.
 func (c *Protocol) Resume(g *group.Group) {
 	if g.Rebalance == nil && g.Row != nil && g.Row.State == state.GroupPreparing {
 		c.Prepare(g, "failover", "resuming a rebalance started by the previous coordinator")
 	}
 }
 
-// Prepare begins a rebalance: heartbeats answer 27 from now on, and members come to join again. The first cause is the one
-// that is told.
+// Prepare starts a rebalance, during which heartbeats return REBALANCE_IN_PROGRESS. If one is
+// already in progress, it keeps its cause.
 func (c *Protocol) Prepare(g *group.Group, cause, text string) {
 	if g.Rebalance != nil {
 		return
@@ -63,10 +63,10 @@ func (c *Protocol) settle(r *group.Rebalance) bool {
 	return true
 }
 
-// Complete ends a rebalance when all are here or the time is over: the draft becomes the next generation.
+// Complete drafts the next generation once all members have joined or the rebalance has timed out.
 func (c *Protocol) Complete(g *group.Group) {
 	r := g.Rebalance
-	first := r.Settling // then nobody waits for ids that were given out
+	first := r.Settling // the initial rebalance does not wait for pending member IDs
 	if !c.settle(r) {
 		return
 	}
@@ -95,7 +95,7 @@ func (c *Protocol) Complete(g *group.Group) {
 	case len(arrived) == 0:
 		r.Ends = c.At(c.Now + max(group.Longest(members), time.Second))
 		return
-	case len(g.Members()) == 0 && arrived[0].ProtocolType() == "consumer" && c.Others.Assigns(g.Name): // consumers by ZooKeeper have come: nobody leads
+	case len(g.Members()) == 0 && arrived[0].ProtocolType() == "consumer" && c.Others.Assigns(g.Name): // now a mixed group, which has no leader
 		c.RefuseAll(g, kerr.RebalanceInProgress)
 		return
 	case arrived[0].ProtocolType() == "consumer" && c.Others.Refusal(g.Name) != "":
@@ -118,7 +118,7 @@ func (c *Protocol) Complete(g *group.Group) {
 	}
 }
 
-// record explains a generation.
+// record builds the history entry for a generation.
 func (c *Protocol) record(g *group.Group, members []*state.Member) *statepb.Rebalance {
 	r := &statepb.Rebalance{Generation: g.Highest + 1, Cause: g.Rebalance.Cause, Text: g.Rebalance.Text, Before: int32(len(g.Rebalance.Before)),
 		After: int32(len(members)), WaitedMs: (c.Now - g.Rebalance.Began).Milliseconds(), WaitedFor: state.Clip(g.Rebalance.Last)}
@@ -155,7 +155,7 @@ func (c *Protocol) RefuseAll(g *group.Group, e *kerr.Error) {
 	g.Rebalance, g.Retries = nil, 0
 }
 
-// Remove takes a member out of the group, whatever it waits for.
+// Remove removes a member, fails its parked requests and starts a rebalance.
 func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 	c.drop(g, m.ID, kerr.UnknownMemberID)
 	if g.Current().Member(m.ID) == nil {
@@ -165,7 +165,7 @@ func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 	g.Edit().Remove(m.ID)
 }
 
-// Leave takes out a member that says goodbye, on its way into the group or in it.
+// Leave handles LeaveGroup for a current, joining or pending member.
 func (c *Protocol) Leave(g *group.Group, member string, reason *string) *kerr.Error {
 	m := g.Current().Member(member)
 	if j := g.Joins[member]; m == nil && j != nil {
@@ -174,7 +174,7 @@ func (c *Protocol) Leave(g *group.Group, member string, reason *string) *kerr.Er
 	switch {
 	case g.Sessions[member] == nil:
 		return kerr.UnknownMemberID
-	case m == nil: // an id that was given out and not used
+	case m == nil: // a pending member ID
 		delete(g.Sessions, member)
 		return nil
 	}
@@ -182,9 +182,9 @@ func (c *Protocol) Leave(g *group.Group, member string, reason *string) *kerr.Er
 	return nil
 }
 
-// Expire takes out members whose time is over.
+// Expire removes members whose session or SyncGroup deadline has passed.
 func (c *Protocol) Expire(g *group.Group) {
-	for _, s := range g.Sessions { // of a consumer group that it no longer is
+	for _, s := range g.Sessions { // clear timers left over from a downgrade
 		s.RevokeBy, s.JoinBy, s.SyncBy = core.Never, core.Never, core.Never
 	}
 	for _, id := range due(g.Sessions, c.Now) {
@@ -230,7 +230,7 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	c.PutRow(g, d, 0, &statepb.PutGroup{ProtocolType: row.ProtocolType, Leader: row.Leader})
 }
 
-// Stands goes on after a put that was applied: those who joined are told their generation.
+// Stands handles an applied put. If it completed the join phase, the JoinGroup responses are sent.
 func (c *Protocol) Stands(g *group.Group, p *group.Put) {
 	switch {
 	case p.Completes:
@@ -240,7 +240,7 @@ func (c *Protocol) Stands(g *group.Group, p *group.Put) {
 			c.StartSession(g, j.Member.ID, group.Milliseconds(j.Member.SessionMs))
 			c.Do(core.Action{Request: j.Request.ID, Answer: Joined(g.Row, j.Member.ID, j.Version)})
 		}
-		c.Adopt(g) // those whose connection broke while the generation was being put
+		c.Adopt(g) // members that disconnected while the put was in flight
 		g.SyncBy = core.Never
 		if g.Row.State == state.GroupCompleting {
 			g.SyncBy = c.At(c.Now + group.Longest(g.Row.Members))

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Check finds a member as requests name it (ClassicGroup.validateMember).
+// Check validates a request's member ID and instance ID (ClassicGroup.validateMember).
 func Check(row *state.Group, member string, instance *string) *kerr.Error {
 	if instance != nil && *instance != "" {
 		switch in := row.Instance(*instance); {
@@ -69,10 +69,11 @@ func (c *Protocol) Sync(g *group.Group, r core.Request, req *kmsg.SyncGroupReque
 	}
 }
 
-// usualAssignment is how many bytes a member may always be given beyond what it told: groups go on when others have filled the metadata.
+// assignmentAllowance is the number of bytes per member by which assignments may exceed the member
+// metadata even when the metadata store is full, so that existing groups keep working.
 const assignmentAllowance = 4 << 10
 
-// noRoomToAssign tells why a leader's assignments cannot be kept, "" if they can.
+// noRoomToAssign returns why the leader's assignments cannot be stored, or "".
 func (c *Protocol) noRoomToAssign(row *state.Group, req *kmsg.SyncGroupRequest) string {
 	if req.MemberID != row.Leader {
 		return ""
@@ -90,7 +91,7 @@ func (c *Protocol) noRoomToAssign(row *state.Group, req *kmsg.SyncGroupRequest) 
 	return c.View.FullForMembers(c.Config.MaxMetadata)
 }
 
-// assign makes the generation stable by what its leader decided; who is not named gets nothing.
+// assign stores the leader's assignments and makes the group stable. Omitted members get none.
 func assign(d *group.Draft, req *kmsg.SyncGroupRequest) {
 	of := map[string][]byte{}
 	for _, a := range req.GroupAssignment {
@@ -115,7 +116,7 @@ func synced(row *state.Group, member string, version int16) *kmsg.SyncGroupRespo
 	return resp
 }
 
-// AnswerSyncs answers those who wait for an assignment, once it stands.
+// AnswerSyncs responds to parked SyncGroups once the assignment is applied.
 func (c *Protocol) AnswerSyncs(g *group.Group) {
 	if g.Rebalance != nil || g.Row == nil || g.Row.State != state.GroupStable {
 		return

@@ -1,11 +1,14 @@
-// Package consumer is Kafka's consumer group protocol (KIP-848): ConsumerGroupHeartbeat. PURE.
+// Package consumer implements Kafka's consumer group protocol (KIP-848): ConsumerGroupHeartbeat.
+// PURE.
 //
-// The coordinator assigns. The group's row holds everything that a member was told: its epoch, what it may own, what it must give up, and its target.
-// A change of members, subscriptions or topics is a new epoch of the group with new targets at once, in one put (plan.go). Members then come to their
-// target heartbeat by heartbeat: first each gives up what it must, and only then it is given what nobody else has (reconcile.go). Members that came
-// by JoinGroup are in the same plan while a member by ConsumerGroupHeartbeat is in the group: see coordinator/migration.go.
+// The group's metadata row holds each member's epoch and its assigned, revoking and target
+// partitions. A change of members, subscriptions or topics bumps the group epoch and computes new
+// targets in the same update (plan.go). Members converge by heartbeats: each revokes first, and
+// then receives only partitions that nobody else holds (reconcile.go). Classic members take part
+// during an online migration; see coordinator/migration.go.
 //
-// States as Kafka names them: Empty, Reconciling (a member is not at its target), Stable. Assigning is never seen.
+// Kafka's states Empty, Reconciling and Stable occur, but Assigning does not. Protocol keeps its
+// state in group.Group, and runs on the coordinator's goroutine.
 package consumer
 
 import (
@@ -24,28 +27,29 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Migration changes a group's kind while it has members.
+// Migration converts non-empty groups between the classic and consumer protocols.
 type Migration interface {
-	// RefuseUpgrade tells why a classic group with members cannot become a consumer group; nil: it can.
+	// RefuseUpgrade returns why a classic group cannot become a consumer group, or nil.
 	RefuseUpgrade(g *group.Group) (*kerr.Error, string)
-	// Upgrade makes a consumer group of a classic one.
+	// Upgrade converts a classic group to a consumer group.
 	Upgrade(g *group.Group, because string)
-	// Downgrades reports whether a consumer group is to become a classic one: its members are classic ones only.
+	// Downgrades reports whether a consumer group has only classic members and may convert back.
 	Downgrades(g *group.Group) bool
-	// Downgrade makes a classic group of a consumer group.
+	// Downgrade converts a consumer group to a classic group.
 	Downgrade(g *group.Group, cause, text string)
 }
 
-// Protocol keeps the groups whose partitions the coordinator assigns.
+// Protocol handles the requests and timers of consumer groups.
 type Protocol struct {
 	*group.Groups
 	migration Migration
 }
 
-// New is for a term that begins.
+// New returns the Protocol for a new term.
 func New(g *group.Groups, m Migration) *Protocol { return &Protocol{g, m} }
 
-// Validate checks what needs no group (GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid).
+// Validate performs the checks that need no group state
+// (GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid).
 func (c *Protocol) Validate(k *core.KafkaRequest, req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	switch {
@@ -83,7 +87,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		c.leave(g, r, req)
 		return
 	}
-	if !g.IsConsumer() && req.MemberEpoch > 0 { // it was in the group before: it may join again
+	if !g.IsConsumer() && req.MemberEpoch > 0 { // a former member: this error makes it rejoin
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), req.Group))
 		return
 	}
@@ -110,7 +114,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		return
 	}
 	t := group.Reply{Request: r, Member: member, Owned: owned, Heard: req.Topics != nil}
-	// A repeated one may have been carried out before, and its answer was lost.
+	// A retry gets the full assignment, because an earlier response may have been lost.
 	t.Full = req.MemberEpoch == 0 || r.Repeat || req.RebalanceTimeoutMillis != -1 && (req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil) && t.Heard
 	if old != nil && old.Consumer != nil {
 		t.Before = old.Consumer
@@ -147,8 +151,8 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 	c.Tell(g, t)
 }
 
-// times are how often members of a consumer group shall ask, and for how long they may be silent: the group's own, or the
-// broker's. Each is checked when it is set; together, with the other one from a broker's file, they may not fit.
+// timeouts returns a group's heartbeat interval and session timeout. They are validated separately,
+// and one may come from the broker's configuration, so the interval may need lowering.
 func (c *Protocol) timeouts(group string) (beat, session time.Duration) {
 	beat = time.Duration(c.Setting(group, state.GroupHeartbeat, c.Config.ConsumerHeartbeat.Milliseconds())) * time.Millisecond
 	session = time.Duration(c.Setting(group, state.GroupSession, c.Config.ConsumerSession.Milliseconds())) * time.Millisecond
@@ -158,7 +162,7 @@ func (c *Protocol) timeouts(group string) (beat, session time.Duration) {
 	return beat, session
 }
 
-// refuseMember tells why a member may not be in the group at all.
+// refuseMember returns why the group cannot accept a member, or nil.
 func (c *Protocol) refuseMember(g *group.Group, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest) (*kerr.Error, string) {
 	if why := c.Others.Refusal(g.Name); why != "" && g.Current().Member(req.MemberID) == nil {
 		c.ExplainRefusal(g.Name, group.ClientText(r.Kafka.ClientID, r.Kafka.Host), why)
@@ -176,8 +180,8 @@ func (c *Protocol) refuseMember(g *group.Group, r core.Request, req *kmsg.Consum
 	return nil, ""
 }
 
-// findMember finds who sends a heartbeat: nil for a new member. A static member may take the place of one that said that it would
-// come back, or of a classic one.
+// findMember returns the sender of a heartbeat, or nil for a new member. A static member may
+// replace one that left temporarily, or a classic one.
 func (c *Protocol) findMember(g *group.Group, member string, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest, owned state.PartitionSet) (*state.Member, *kerr.Error, string) {
 	old := g.Current().Member(member)
 	if req.InstanceID != nil {
@@ -188,7 +192,7 @@ func (c *Protocol) findMember(g *group.Group, member string, r core.Request, req
 		case in == nil:
 			return old, nil, ""
 		case req.MemberEpoch == 0 && in.ID == member && in.Consumer != nil && in.Consumer.Epoch != state.StaticLeft:
-			old = in // its join is repeated
+			old = in // a retried join
 		case req.MemberEpoch == 0 && !in.Classic() && in.Consumer.Epoch != state.StaticLeft:
 			return nil, kerr.UnreleasedInstanceID, fmt.Sprintf("Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 				state.Clip(member), state.Clip(*req.InstanceID), state.Clip(in.ID))
@@ -211,7 +215,7 @@ func (c *Protocol) findMember(g *group.Group, member string, r core.Request, req
 	return old, nil, ""
 }
 
-// updated is the member as its heartbeat wants it, and whether the group must be assigned anew for it.
+// updated returns a copy of old with the heartbeat applied, and whether it needs a new epoch.
 func updated(old *state.Member, member string, k *core.KafkaRequest, req *kmsg.ConsumerGroupHeartbeatRequest) (m *state.Member, replan bool) {
 	m, cm := &state.Member{ID: member}, &state.ConsumerMember{}
 	if old != nil {
@@ -219,7 +223,7 @@ func updated(old *state.Member, member string, k *core.KafkaRequest, req *kmsg.C
 		if old.Consumer != nil {
 			*cm = *old.Consumer
 		}
-		if m.ID != member { // it takes a static member's place, with all that this one held
+		if m.ID != member { // replaces a static member, and inherits its assignment
 			m.ID, cm.Epoch, cm.Previous = member, 0, 0
 		}
 	}
@@ -252,14 +256,14 @@ func updated(old *state.Member, member string, k *core.KafkaRequest, req *kmsg.C
 	return m, old == nil || old.Consumer == nil || old.Principal != m.Principal || !slices.Equal(was.Topics, cm.Topics) || was.Regex != cm.Regex || was.Assignor != cm.Assignor
 }
 
-// equalMembers compares what a heartbeat without a new plan can change.
+// equalMembers compares the fields that a heartbeat can set.
 func equalMembers(a, b *state.Member) bool {
 	return a.Client == b.Client && a.Host == b.Host && a.Principal == b.Principal && a.Instance == b.Instance && a.SessionMs == b.SessionMs && a.RebalanceMs == b.RebalanceMs &&
 		len(a.Protocols) == len(b.Protocols) && a.Consumer != nil && a.Consumer.Rack == b.Consumer.Rack && a.Consumer.Assignor == b.Consumer.Assignor &&
 		a.Consumer.Regex == b.Consumer.Regex && slices.Equal(a.Consumer.Topics, b.Consumer.Topics)
 }
 
-// leave takes a member out (-1), or lets a static one be away for a while (-2).
+// leave handles member epoch -1 (leave) and -2 (a static member leaves temporarily).
 func (c *Protocol) leave(g *group.Group, r core.Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	m := g.Current().Member(req.MemberID)
 	if req.InstanceID != nil {
@@ -290,7 +294,7 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *kmsg.ConsumerGroup
 	g.Draft.Requests = append(g.Draft.Requests, r)
 }
 
-// Remove takes a member out of a consumer group, which becomes a classic one again with its last consumer member.
+// Remove removes a member, and downgrades the group if only classic members remain.
 func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 	delete(g.Sessions, m.ID)
 	g.DropMember(m.ID)
@@ -301,13 +305,13 @@ func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 	g.NewEpoch(cause, text)
 }
 
-// Expire takes out members whose time is over.
+// Expire removes members whose session or rebalance timeout has passed.
 func (c *Protocol) Expire(g *group.Group) {
 	g.SyncBy = core.Never
 	for _, id := range slices.Sorted(maps.Keys(g.Sessions)) {
 		s, m := g.Sessions[id], g.Current().Member(id)
 		switch {
-		case m == nil || m.Consumer == nil: // its change did not come about
+		case m == nil || m.Consumer == nil: // the update that added it was not applied
 			if c.Now >= min(s.Ends, s.RevokeBy, s.JoinBy, s.SyncBy) {
 				delete(g.Sessions, id)
 			}
@@ -326,7 +330,8 @@ func (c *Protocol) Expire(g *group.Group) {
 	}
 }
 
-// Tell moves a member on and answers it, at once when nothing has changed.
+// Tell reconciles a member and responds: immediately if there is no draft, and otherwise once the
+// draft is applied.
 func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	_, classic := t.Request.Kafka.Body.(*kmsg.JoinGroupRequest)

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Plan makes the draft's new epoch, then tells those who wait for it.
+// Plan computes the draft's new epoch, if one was requested, and builds the deferred responses.
 func (c *Protocol) Plan(g *group.Group) {
 	d := g.Draft
 	if d == nil || d.NewEpoch == nil {
@@ -44,7 +44,7 @@ func (c *Protocol) Plan(g *group.Group) {
 	}
 }
 
-// PutGroup proposes a draft of a consumer group: what changed, unless its kind did.
+// PutGroup proposes a draft, as a delta unless the group is new or changed its type.
 func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	row := &d.Row
 	if row.State = state.GroupStable; len(row.Members) == 0 {
@@ -53,7 +53,8 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	c.PutRow(g, d, 0, &statepb.PutGroup{ProtocolType: "consumer", Consumer: true, Delta: g.Row != nil && g.Row.Consumer && !d.KindChanged})
 }
 
-// Reads are the topics that a member reads and that exist, in order of id. Its expression means those that it may see.
+// Reads returns the sorted IDs of the existing topics that a member subscribes to. Its regex
+// matches only topics that it is authorized to see.
 func (c *Protocol) Reads(g *group.Group, m *state.Member) []id.TopicID {
 	var out []id.TopicID
 	for _, name := range m.Consumer.Topics {
@@ -62,10 +63,10 @@ func (c *Protocol) Reads(g *group.Group, m *state.Member) []id.TopicID {
 		}
 	}
 	if m.Consumer.Regex != "" {
-		if filter, err := topicfilter.Compile(m.Consumer.Regex); err == nil { // checked when it came
+		if filter, err := topicfilter.Compile(m.Consumer.Regex); err == nil { // already checked by Validate
 			sees := c.Config.Sees.Of(c.View, acl.Client{Principal: m.Principal, Host: m.Host})
 			c.View.Topics(func(t *state.Topic) bool {
-				if sees(t.Name) && filter.Match(t.Name) { // in this order: how long it takes must not tell of hidden ones
+				if sees(t.Name) && filter.Match(t.Name) { // in this order, so that timing does not leak hidden topics
 					out = append(out, t.ID)
 				}
 				return true
@@ -76,7 +77,7 @@ func (c *Protocol) Reads(g *group.Group, m *state.Member) []id.TopicID {
 	return slices.Compact(out)
 }
 
-// seats are the members in order of their ids, and what there is to give them.
+// assignorInput returns the assignable partitions, and the members sorted by ID.
 func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID][]int32, []assign.Member) {
 	partitions, seats := map[id.TopicID][]int32{}, []assign.Member{}
 	byRegex := map[string][]id.TopicID{}
@@ -85,7 +86,8 @@ func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID][]int32, []assi
 		if m.Consumer.Regex == "" {
 			s.Topics = c.Reads(g, m)
 		} else {
-			// One member's host stands for those of all who are the same principal: at Kafka one member's rights stand for all with the expression.
+			// One member's host is used for all with the same principal and subscription. Kafka
+			// likewise uses one member's permissions for all with the same regex.
 			key := fmt.Sprintf("%q%q%q", m.Consumer.Regex, m.Consumer.Topics, m.Principal)
 			if _, ok := byRegex[key]; !ok {
 				byRegex[key] = c.Reads(g, m)
@@ -104,7 +106,7 @@ func (c *Protocol) assignorInput(g *group.Group) (map[id.TopicID][]int32, []assi
 	return partitions, seats
 }
 
-// digest is equal for equal topics with equal partitions to give.
+// digest hashes the assignable partitions.
 func digest(partitions map[id.TopicID][]int32) uint64 {
 	topics := make([]id.TopicID, 0, len(partitions))
 	for t := range partitions {
@@ -137,7 +139,8 @@ func preferredAssignor(members []*state.Member) string {
 	return best
 }
 
-// TopicsMoved looks whether a consumer group's topics are still what it was assigned by.
+// TopicsMoved consumes g.TopicsMoved, and requests a new epoch if the group's topics changed since
+// its last assignment.
 func (c *Protocol) TopicsMoved(g *group.Group) {
 	p := g.TopicsMoved
 	g.TopicsMoved = nil
@@ -149,7 +152,7 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	}
 }
 
-// RightsMoved gives a consumer group a new epoch if its members would get other partitions by what they may see now.
+// RightsMoved requests a new epoch if an ACL change alters the target assignment.
 func (c *Protocol) RightsMoved(g *group.Group) {
 	row := g.Current()
 	if !g.IsConsumer() || !slices.ContainsFunc(row.Members, func(m *state.Member) bool { return m.Principal != "" }) {
@@ -162,8 +165,8 @@ func (c *Protocol) RightsMoved(g *group.Group) {
 	}
 }
 
-// ReadsAny reports whether a member of a consumer group reads one of some topics, there or not. With thousands of topics and hundreds of
-// expressions it takes seconds to ask each group what it reads in all.
+// ReadsAny reports whether a member subscribes to any of topics, which need not exist. Calling
+// Reads instead would take seconds with thousands of topics and hundreds of regexes.
 func ReadsAny(row *state.Group, topics []string) bool {
 	return slices.ContainsFunc(row.Members, func(m *state.Member) bool {
 		filter, _ := topicfilter.Compile(m.Consumer.Regex)

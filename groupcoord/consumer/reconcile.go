@@ -6,7 +6,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// advance reconciles a member and keeps its clock.
+// advance reconciles a member and updates its revocation timer.
 func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.PartitionSet, heard bool) *state.Member {
 	if group.Reconciled(g.Current(), m) {
 		return m
@@ -20,7 +20,7 @@ func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.Partitio
 	g.PutMember(&n)
 	s := g.Sessions[m.ID]
 	switch {
-	case s == nil || n.Classic(): // classic members have the time for a join and for a sync
+	case s == nil || n.Classic(): // classic members use JoinBy and SyncBy instead
 	case cm.State == state.MemberUnrevoked:
 		s.RevokeBy = c.At(c.Now + group.Milliseconds(n.RebalanceMs))
 	default:
@@ -30,7 +30,7 @@ func (c *Protocol) advance(g *group.Group, m *state.Member, owned state.Partitio
 	return &n
 }
 
-// Free tells which partitions nobody holds.
+// Free returns a predicate for the partitions that nobody holds.
 func (c *Protocol) Free(g *group.Group) func(state.TopicIDPartition) bool {
 	var held map[state.TopicIDPartition]bool
 	return func(p state.TopicIDPartition) bool {
@@ -46,10 +46,11 @@ func (c *Protocol) Free(g *group.Group) func(state.TopicIDPartition) bool {
 	}
 }
 
-// reconcile moves a member of a consumer group one step towards its target (Kafka's CurrentAssignmentBuilder): it is told to give up
-// what it must, and only when it is heard to have done so it is given what nobody else holds. epoch is the group's. owned is what the
-// member says that it owns; heard is false when it did not say. free tells whether a partition that it does not hold may be given to it.
-// The member itself is returned when nothing changes.
+// reconcile moves a member one step toward its target (Kafka's CurrentAssignmentBuilder). It
+// receives free partitions only after it has acknowledged its revocations.
+//
+// epoch is the group epoch. owned is what the member reports owning, and is valid only if heard is
+// set. reconcile returns m itself if nothing changes.
 func reconcile(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, heard bool, free func(state.TopicIDPartition) bool) *state.ConsumerMember {
 	switch {
 	case m.State == state.MemberStable && m.Epoch == epoch:
@@ -87,12 +88,12 @@ func reconcile(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, h
 		n.State = state.MemberUnreleased
 	}
 	if n.State == m.State && n.Epoch == m.Epoch && len(m.Revoking) == 0 && n.Assigned.Equal(m.Assigned) {
-		return m // it waited, and goes on waiting
+		return m // still waiting for a release
 	}
 	return &n
 }
 
-// stillOwns reports whether a member may still read any of some partitions.
+// stillOwns reports whether a member may still be consuming any of ps.
 func stillOwns(ps, owned state.PartitionSet, heard bool) bool {
 	if !heard {
 		return true
@@ -102,9 +103,10 @@ func stillOwns(ps, owned state.PartitionSet, heard bool) bool {
 	return still
 }
 
-// checkEpoch judges the epoch that a member comes with. It may be one behind, as long as it owns nothing that it was not given: the
-// answer that told it the present one may have been lost. known is false when it does not say what it owns; a request that is repeated for it need
-// not, for it has been told nothing since. 0 joins again and owns nothing.
+// checkEpoch returns why a heartbeat's member epoch is fenced, or "". Epoch 0 rejoins. The previous
+// epoch is accepted if the member owns only assigned partitions, since a response may have been
+// lost. known means that owned is reliable: the member reported it, or the request is a node's
+// retry and the member has received nothing since.
 func checkEpoch(m *state.ConsumerMember, epoch int32, owned state.PartitionSet, known bool) (why string) {
 	switch {
 	case epoch == 0 || epoch == m.Epoch:

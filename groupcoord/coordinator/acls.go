@@ -9,17 +9,18 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// rightsPause is how long changes of access control lists are gathered: a tool writes many in a row, and each group has to be looked at.
+// aclBatchDelay is how long ACL changes are batched. Tools write many in a row, and each batch
+// rechecks every group.
 const aclBatchDelay = 5 * time.Second
 
-// rights is when the coordinator looks what members with expressions may see.
+// aclWatch schedules rechecks of the topics that members with patterns are authorized to see.
 type aclWatch struct {
-	seen    id.Index // that were looked at, or will be
-	applied id.Index // that were
+	seen    id.Index // latest ACL version observed
+	applied id.Index // ACL version of the last recheck
 	at      time.Duration
 }
 
-// noteRights sees whether the lists have changed.
+// noteACLChange schedules a recheck if the ACLs have changed.
 func (c *Coordinator) noteACLChange() {
 	if c.Config.Sees == nil {
 		return
@@ -30,7 +31,7 @@ func (c *Coordinator) noteACLChange() {
 	}
 }
 
-// lookAtRights has groups assigned anew whose members may see other topics than before.
+// applyACLChanges, when due, reassigns groups whose members' visible topics changed.
 func (c *Coordinator) applyACLChanges() {
 	if c.Now < c.acls.at {
 		return

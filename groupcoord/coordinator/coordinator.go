@@ -1,14 +1,17 @@
-// Package coordinator is the group coordinator: it hands each request to the protocol that its group speaks, and keeps what is above the protocols.
-// PURE.
+// Package coordinator is the group coordinator's state machine. A Coordinator routes each request
+// to its group's protocol (package classic, consumer, streams, share or zookeeper), and implements
+// what spans protocols. PURE.
 //
-//	requests.go       which protocol carries a request out
-//	turns.go          one change of a group at a time: what waits for it, and what comes after
-//	migration.go      groups that change between Kafka's two protocols while they have members
-//	mixed.go          groups that consumers by ZooKeeper share with members by Kafka's protocols
-//	describe.go       what tools are told
-//	offset_expiry.go  when committed offsets expire
+//	requests.go       routing of Kafka requests
+//	turns.go          proposing group updates, and handling their results and timers
+//	migration.go      online conversion between classic and consumer groups
+//	mixed.go          groups with both ZooKeeper-based and Kafka-protocol members
+//	acls.go           reassignment after ACL changes
+//	describe.go       DescribeGroups and ListGroups
+//	offset_expiry.go  offset retention
 //
-// The protocols are packages of their own: classic, consumer, streams, share and zookeeper.
+// A group has at most one put, a proposed update of its metadata row, in flight. A Coordinator
+// lasts for one Raft term and is called from one goroutine; see core.Coordinator.
 package coordinator
 
 import (
@@ -43,7 +46,7 @@ type Coordinator struct {
 
 var _ core.Coordinator = (*Coordinator)(nil)
 
-// New starts a term without memory of earlier ones.
+// New returns the Coordinator for a new term. Its first call loads the groups from the view.
 func New(cfg core.Config) *Coordinator {
 	cfg = cfg.WithDefaults()
 	c := &Coordinator{Groups: group.NewGroups(core.NewTurn(&cfg), &cfg), open: map[core.RequestID]bool{}, expiry: expiry{busy: map[core.RequestID]string{}}}
@@ -55,10 +58,11 @@ func New(cfg core.Config) *Coordinator {
 	return c
 }
 
-// beat is how often the coordinator wants to be called at least. When that comes later by lateness, this process stood still.
+// The coordinator asks to be called at least every tickInterval. A call that is more than
+// stallThreshold late means that the process stalled.
 const tickInterval, stallThreshold = time.Second, time.Second
 
-// begin starts a call; the first one of the term takes over the members that the state has.
+// begin starts a call. The first call of a term loads the existing groups.
 func (c *Coordinator) begin(v *state.View, now time.Duration) {
 	stood := now - c.Now - tickInterval
 	c.Begin(v, now)
@@ -80,11 +84,12 @@ func (c *Coordinator) begin(v *state.View, now time.Duration) {
 		}
 		return true
 	})
-	c.mixed.load() // zookeeper looks at the placeholders
+	c.mixed.load() // first, because zookeeper.Load needs the placeholders
 	c.zookeeper.Load()
 }
 
-// Request proposes what the coordinator owns, hands Kafka's requests to their group, and refuses everything else.
+// Request routes Kafka and ZooKeeper requests to their group, proposes offset and group deletion
+// commands, and rejects everything else.
 func (c *Coordinator) Request(v *state.View, r core.Request, now time.Duration) []core.Action {
 	c.begin(v, now)
 	if r.Kafka != nil {
@@ -115,7 +120,7 @@ func (c *Coordinator) Request(v *state.View, r core.Request, now time.Duration) 
 	return []core.Action{{Request: r.ID, Propose: r.Command}}
 }
 
-// Settled answers with the command's result.
+// Settled handles the result of a proposal.
 func (c *Coordinator) Settled(v *state.View, id core.RequestID, res *statepb.Result, now time.Duration) []core.Action {
 	c.begin(v, now)
 	if g, ok := c.Puts[id]; ok {
@@ -135,7 +140,7 @@ func (c *Coordinator) Settled(v *state.View, id core.RequestID, res *statepb.Res
 	return c.Actions()
 }
 
-// Committed takes a member's commit as a sign of life.
+// Committed treats a member's successful offset commit as a heartbeat.
 func (c *Coordinator) Committed(v *state.View, group, member string, res *statepb.Result, now time.Duration) []core.Action {
 	c.begin(v, now)
 	c.countLate(res)
@@ -145,7 +150,7 @@ func (c *Coordinator) Committed(v *state.View, group, member string, res *statep
 	return c.Actions()
 }
 
-// Changed has consumer groups follow their topics. What else a group waits for comes as a request, a result or the time.
+// Changed reacts to applied changes of ACLs, topics, groups and consumer znodes.
 func (c *Coordinator) Changed(v *state.View, changes []state.Change, now time.Duration) []core.Action {
 	c.begin(v, now)
 	c.noteACLChange()
@@ -155,7 +160,7 @@ func (c *Coordinator) Changed(v *state.View, changes []state.Change, now time.Du
 	return c.Actions()
 }
 
-// Cancel forgets a request; its command, once proposed, stands.
+// Cancel drops a request. A command that was already proposed is not undone.
 func (c *Coordinator) Cancel(v *state.View, r core.RequestID, now time.Duration) []core.Action {
 	c.begin(v, now)
 	if c.open[r] {
@@ -169,8 +174,8 @@ func (c *Coordinator) Cancel(v *state.View, r core.RequestID, now time.Duration)
 	return c.Actions()
 }
 
-// Deadline is the earliest moment at which something may be due, or the next beat; at the start of the term at once, so that the sessions of
-// members begin to run.
+// Deadline returns the earliest timer or the next tick. It is immediate at the start of a term, so
+// that session timers start.
 func (c *Coordinator) Deadline() (time.Duration, bool) {
 	if !c.loaded {
 		return 0, true
@@ -178,11 +183,11 @@ func (c *Coordinator) Deadline() (time.Duration, bool) {
 	return min(c.Next, c.Now+tickInterval), true
 }
 
-// Expire ends sessions, waits and empty groups whose time has come.
+// Expire runs the timers that are due.
 func (c *Coordinator) Expire(v *state.View, now time.Duration) []core.Action {
 	c.begin(v, now)
 	c.applyACLChanges()
-	if now < c.Next { // it is only the beat
+	if now < c.Next { // only a tick
 		return c.Actions()
 	}
 	c.expire()
@@ -192,7 +197,8 @@ func (c *Coordinator) Expire(v *state.View, now time.Duration) []core.Action {
 	return c.Actions()
 }
 
-// countLate counts what was committed by members that had lost the partition: it was answered, and not applied.
+// countLate counts offsets from members that had lost the partition. They were acknowledged but not
+// applied.
 func (c *Coordinator) countLate(res *statepb.Result) {
 	for _, p := range res.Parts {
 		if p.Code == statepb.Code_OFFSET_STALE {

@@ -62,7 +62,7 @@ func (c *Coordinator) describeMembers(out *kmsg.DescribeGroupsResponseGroup, sta
 	if row != nil {
 		out.ProtocolType, members = row.ProtocolType, row.Members
 	}
-	if g := c.All[out.Group]; g != nil && g.Rebalance != nil { // with those on the way in
+	if g := c.All[out.Group]; g != nil && g.Rebalance != nil { // include joining members
 		g.Row = row
 		out.ProtocolType, members = g.ProtocolType(), g.Everyone()
 	}
@@ -95,7 +95,7 @@ func (c *Coordinator) legacyMembers(out *kmsg.DescribeGroupsResponseGroup) {
 	owned := c.View.Claimed(out.Group)
 	c.View.Members(out.Group, func(member string, z *state.Znode) bool {
 		o := kmsg.NewDescribeGroupsResponseGroupMember()
-		o.MemberID, o.ClientID, o.ClientHost = member, member, "zookeeper" // by which tools of ours tell its kind
+		o.MemberID, o.ClientID, o.ClientHost = member, member, "zookeeper" // barnabas's tools recognize the member type by this host
 		if s, ok := c.View.Session(id.SessionID(z.Stat.EphemeralOwner)); ok && s.Host != "" {
 			o.ClientHost += "/" + s.Host
 		}
@@ -113,7 +113,7 @@ func (c *Coordinator) legacyMembers(out *kmsg.DescribeGroupsResponseGroup) {
 	})
 }
 
-// describeAsClassic shows a consumer group to tools that know no others: its members with what they may own.
+// describeAsClassic presents a consumer group in DescribeGroups, for tools that predate KIP-848.
 func (c *Coordinator) describeAsClassic(out *kmsg.DescribeGroupsResponseGroup) {
 	row, _ := c.View.Group(out.Group)
 	out.ProtocolType, out.Protocol = "consumer", row.Protocol
@@ -139,14 +139,14 @@ type kind int
 const (
 	kindNone     kind = iota
 	kindSimple        // offsets alone
-	kindClassic       // members came by JoinGroup
-	kindConsumer      // the coordinator assigns
-	kindStreams       // the coordinator assigns tasks
-	kindShare         // members share partitions
-	kindLegacy        // znode consumers are live
+	kindClassic       // classic protocol
+	kindConsumer      // KIP-848
+	kindStreams       // KIP-1071
+	kindShare         // KIP-932
+	kindLegacy        // only ZooKeeper-based consumers
 )
 
-// kind tells what a group is, and its state in Kafka's words.
+// kind returns a group's type and Kafka's name for its state.
 func (c *Coordinator) kind(name string) (kind, string) {
 	if g := c.All[name]; g != nil && (g.Rebalance != nil || len(g.Joins) > 0) {
 		g.Row, _ = c.View.Group(name)
@@ -177,7 +177,7 @@ func (c *Coordinator) kind(name string) (kind, string) {
 	case row.ByKafka():
 		return kindClassic, "Empty"
 	}
-	k := kindNone // directories alone are no group
+	k := kindNone // znodes without members or offsets are not a group
 	c.View.Offsets(name, func(string, *state.Offset) bool { k = kindSimple; return false })
 	if k == kindNone {
 		return k, "Dead"
@@ -221,7 +221,7 @@ func (c *Coordinator) list(r core.Request, req *kmsg.ListGroupsRequest) {
 		}
 		return true
 	})
-	for _, name := range c.Names() { // first members on their way in
+	for _, name := range c.Names() { // groups in their first rebalance have no row yet
 		if g := c.All[name]; g.Rebalance != nil {
 			if _, ok := c.View.Group(name); !ok {
 				add(name, g.ProtocolType(), g.State(), "classic")

@@ -82,8 +82,8 @@ func (c *Coordinator) describeConsumer(m *state.Member) kmsg.ConsumerGroupDescri
 	return o
 }
 
-// describeZooKeeper adds the znode consumers of a group to an answer of ConsumerGroupDescribe, as members by an older protocol. Their
-// epoch is the generation that they are shown.
+// describeZooKeeper adds ZooKeeper-based consumers to a ConsumerGroupDescribe response, as classic
+// members whose epoch is the published generation.
 func (c *Coordinator) describeZooKeeper(out *kmsg.ConsumerGroupDescribeResponseGroup) {
 	row, _ := c.View.Legacy(out.Group)
 	all := kmsg.NewDescribeGroupsResponseGroup()

@@ -50,13 +50,13 @@ func (c *Coordinator) describeStreams(r core.Request, req *kmsg.StreamsGroupDesc
 	c.Do(core.Action{Request: r.ID, Answer: resp})
 }
 
-// Codes that tell whether an answer has a description of the topology's nodes.
+// Values of TopologyDescriptionStatus.
 const (
 	noDescription  = 1
 	hasDescription = 3
 )
 
-// describeTopology shows a topology with the partitions of the topics that the cluster makes, once they are known.
+// describeTopology converts a topology, with its internal topics' partition counts if known.
 func (c *Coordinator) describeTopology(t *state.Topology) *kmsg.StreamsGroupDescribeResponseGroupTopology {
 	layout, problem := topology.Of(t, func(topic string) int32 {
 		if row, ok := c.View.Topic(topic); ok {
@@ -120,7 +120,8 @@ func (c *Coordinator) describeStreamsMember(group string, m *state.Member) kmsg.
 	return o
 }
 
-// describeTasks shows the members of a streams group to tools that know no such groups: with the partitions of the topics that they read.
+// describeTasks presents a streams group in DescribeGroups, with the input partitions of each
+// member's active tasks as its assignment.
 func (c *Coordinator) describeTasks(out *kmsg.DescribeGroupsResponseGroup) {
 	row, _ := c.View.Group(out.Group)
 	out.ProtocolType, out.Protocol = row.ProtocolType, row.Protocol

@@ -15,15 +15,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A group may change between Kafka's two protocols while it has members (KIP-848, online migration). The first ConsumerGroupHeartbeat makes a consumer
-// group of a classic one. Its classic members join, sync and send heartbeats as ever, but nobody of them leads: a JoinGroup says what the member still
-// owns and is answered at once, its SyncGroup brings what it may own now, and a Heartbeat's 27 calls it to join again when there is something to give
-// up or to take. When the last consumer member has gone, the group is a classic one again.
+// Online migration (KIP-848): the first ConsumerGroupHeartbeat converts a classic group to a
+// consumer group. Classic members keep their protocol, but none is the leader. JoinGroup reports
+// what a member still owns without waiting for the others, SyncGroup returns its current
+// assignment, and Heartbeat returns REBALANCE_IN_PROGRESS when it has partitions to revoke or
+// receive. The group converts back when the last consumer protocol member leaves.
 
-// migration does it.
+// migration implements consumer.Migration, and serves the classic members of consumer groups.
 type migration struct{ *Coordinator }
 
-// subscription is what a classic member tells under its protocols; all of them tell the same.
+// subscription decodes a classic member's metadata for protocol, or else for its first protocol:
+// all of them carry the same subscription.
 func subscription(m *state.Member, protocol string) (*kmsg.ConsumerMemberMetadata, error) {
 	raw := classic.Metadata(m, protocol)
 	if raw == nil && len(m.Protocols) > 0 {
@@ -43,7 +45,8 @@ func subscription(m *state.Member, protocol string) (*kmsg.ConsumerMemberMetadat
 	return &meta, nil
 }
 
-// RefuseUpgrade tells why a classic group with members cannot become a consumer group (GroupMetadataManager.validateOnlineUpgrade).
+// RefuseUpgrade returns why a non-empty classic group cannot become a consumer group
+// (GroupMetadataManager.validateOnlineUpgrade).
 func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 	no := func(why string) (*kerr.Error, string) {
 		return kerr.GroupIDNotFound, "Cannot upgrade classic group " + g.Name + " to consumer group because " + why + "."
@@ -69,8 +72,9 @@ func (c *migration) RefuseUpgrade(g *group.Group) (*kerr.Error, string) {
 	return nil, ""
 }
 
-// ownedAside tells which partition that a classic member reads has an owner by ZooKeeper as well, left behind by a tool or by a consumer that
-// is registered no more: the state would refuse to give the partition to the member, for ever. "" for none.
+// conflictingOwner describes an owner znode for a partition assigned to a classic member, or
+// returns "". Tools and unregistered consumers leave such znodes behind. After an upgrade, Apply
+// would reject that member's assignment indefinitely.
 func (c *migration) conflictingOwner(g *group.Group) (why string) {
 	if !c.View.HasOwners(g.Name) {
 		return ""
@@ -86,8 +90,8 @@ func (c *migration) conflictingOwner(g *group.Group) (why string) {
 	return why
 }
 
-// Upgrade makes a consumer group of a classic one. Its members keep what they were assigned until they have been heard; those that wait
-// in a rebalance are told to join again.
+// Upgrade converts a classic group to a consumer group. Members keep their assignments until they
+// report what they own. Parked joins and syncs fail, so that their members rejoin.
 func (c *migration) Upgrade(g *group.Group, because string) {
 	if len(g.Joins) > 0 || g.Rebalance != nil || len(g.Syncs) > 0 {
 		c.classic.RefuseAll(g, kerr.RebalanceInProgress)
@@ -111,8 +115,8 @@ func (c *migration) Upgrade(g *group.Group, because string) {
 	}
 }
 
-// convert is a classic member as a consumer group sees it. One without an assignment, in a generation that has none yet, may still hold
-// what it said that it owns.
+// convert builds a classic member's consumer group state. During a rebalance, a member without an
+// assignment may still hold the owned partitions of its subscription.
 func (c *migration) convert(m *state.Member, row *state.Group, stable bool, held map[state.TopicIDPartition]bool) *state.ConsumerMember {
 	meta, err := subscription(m, row.Protocol)
 	if err != nil { // checked by RefuseUpgrade
@@ -138,7 +142,7 @@ func (c *migration) convert(m *state.Member, row *state.Group, stable bool, held
 	return cm
 }
 
-// assigned is what a classic member's assignment says.
+// assigned decodes a classic member's assignment.
 func (c *migration) assigned(m *state.Member) state.PartitionSet {
 	var a kmsg.ConsumerMemberAssignment
 	if len(m.Assignment) == 0 || a.ReadFrom(m.Assignment) != nil {
@@ -157,7 +161,7 @@ func (c *migration) addNamed(b *state.PartitionSetBuilder, topic string, partiti
 	}
 }
 
-// owned is what a member's subscription says that it owns.
+// owned returns the owned partitions of a subscription.
 func (c *migration) owned(meta *kmsg.ConsumerMemberMetadata) state.PartitionSet {
 	var b state.PartitionSetBuilder
 	for _, t := range meta.OwnedPartitions {
@@ -172,7 +176,8 @@ func topicsOf(meta *kmsg.ConsumerMemberMetadata) []string {
 	return slices.Compact(topics)
 }
 
-// Downgrades reports whether the draft of a consumer group is to become a classic one: its members are classic ones only.
+// Downgrades reports whether a consumer group's draft has only classic members and may convert
+// back.
 func (c *migration) Downgrades(g *group.Group) bool {
 	row := &g.Draft.Row
 	if !row.Consumer || len(row.Members) == 0 || c.Others.Assigns(g.Name) || !c.Config.Migration.Downgrades() || len(row.Members) > c.Config.MaxSize ||
@@ -183,13 +188,14 @@ func (c *migration) Downgrades(g *group.Group) bool {
 	return ok
 }
 
-// Downgrade makes a classic group of a consumer group and begins a rebalance, by which a member becomes the leader.
+// Downgrade converts a consumer group to a classic group, and starts a rebalance.
 func (c *migration) Downgrade(g *group.Group, cause, text string) {
 	d := g.Draft
 	row := &d.Row
 	for i, m := range row.Members {
 		n := *m
-		// Nobody is told this assignment, for a rebalance begins: it is what the member may still be reading.
+		// This assignment is never sent, since a rebalance follows. It records what the member may
+		// still be consuming.
 		n.Consumer, n.Assignment = nil, c.assignment(m, slices.Concat(m.Consumer.Assigned, m.Consumer.Revoking))
 		row.Members[i] = &n
 		if s := g.Sessions[m.ID]; s != nil {
@@ -199,7 +205,7 @@ func (c *migration) Downgrade(g *group.Group, cause, text string) {
 	row.Consumer, row.Subscribed, row.ProtocolType = false, 0, "consumer"
 	row.Protocol, _ = classic.Vote(row.Members)
 	row.Leader = row.Members[0].ID
-	for _, t := range d.Replies { // they asked to be told of the plan that is not made
+	for _, t := range d.Replies { // they await an epoch that will not be computed
 		c.Refuse(t.Request, kerr.RebalanceInProgress, "")
 	}
 	d.NewEpoch, d.Replies, d.Gone, d.KindChanged = nil, nil, nil, true
@@ -208,7 +214,7 @@ func (c *migration) Downgrade(g *group.Group, cause, text string) {
 	c.classic.Prepare(g, cause, text+": the group reverted to the classic protocol")
 }
 
-// assignment tells a classic member partitions, in the version of its subscription.
+// assignment encodes partitions for a classic member, in its subscription's version.
 func (c *migration) assignment(m *state.Member, partitions state.PartitionSet) []byte {
 	a := kmsg.NewConsumerMemberAssignment()
 	if meta, err := subscription(m, ""); err == nil {
@@ -248,7 +254,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 		}
 	}
 	upgrades := !g.IsConsumer() && len(g.Members()) > 0
-	if upgrades { // before anybody else could: this member may be one of those that keep what they have
+	if upgrades { // first, because m may be an existing member that keeps its partitions
 		c.Upgrade(g, group.MemberText(m)+" joined")
 	}
 	old := g.Current().Member(m.ID)
@@ -300,7 +306,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	c.consumer.Tell(g, t)
 }
 
-// refuse tells why a classic member may not be in a consumer group.
+// refuse returns the error for a classic member that may not join a consumer group, or nil.
 func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := group.Milliseconds(m.SessionMs)
 	in := g.Current().Instance(m.Instance)
@@ -313,7 +319,8 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 	case req.ProtocolType != "consumer" || len(m.Protocols) == 0 || c.Config.Migration == core.MigrateNone:
 		return kerr.InconsistentGroupProtocol
 	case m.ID != "" && (m.Instance != "" && in == nil || !known && g.Sessions[m.ID] == nil):
-		// Kafka lets unknown ids in; but a member that was taken out may still read what it had, and must hear of it.
+		// Kafka accepts unknown IDs, but a removed member may still be consuming its old partitions
+		// and must learn that it lost them.
 		return kerr.UnknownMemberID
 	case m.ID != "" && m.Instance != "" && in.ID != m.ID:
 		return kerr.FencedInstanceID
@@ -338,7 +345,8 @@ func (c *migration) refuse(g *group.Group, m *state.Member, req *kmsg.JoinGroupR
 	return nil
 }
 
-// check finds a classic member of a consumer group as requests name it.
+// check looks up a classic member of a consumer group, and validates its instance ID and
+// generation.
 func check(row *state.Group, member string, instance *string, generation int32) (*state.Member, *kerr.Error) {
 	if e := classic.Check(row, member, instance); e != nil {
 		return nil, e
@@ -384,7 +392,7 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 	g.Draft.Requests = append(g.Draft.Requests, r)
 }
 
-// callBack begins the time that a member has to join again.
+// startRejoinTimer starts the member's rebalance timeout, unless it is already running.
 func (c *migration) startRejoinTimer(g *group.Group, m *state.Member) {
 	if s := g.Sessions[m.ID]; s != nil && s.JoinBy == core.Never {
 		s.JoinBy = c.At(c.Now + group.Milliseconds(m.RebalanceMs))

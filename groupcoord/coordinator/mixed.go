@@ -16,61 +16,62 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A group may have consumers by ZooKeeper and members by Kafka's protocols at once. The consumers compute their own assignment from the list of members
-// that they are shown. We add placeholders to that list. The partitions that fall to the placeholders go to the members by Kafka's protocols, and
-// the coordinator assigns them as in any consumer group.
+// A mixed group has both ZooKeeper-based consumers ("consumers" in this file) and Kafka-protocol
+// members ("members"). Consumers compute their own assignment from the published member list, to
+// which the coordinator adds placeholders. It assigns the placeholders' partitions to the members,
+// as in any consumer group.
 //
-// When who reads what changes, other partitions fall to the placeholders. That goes in three steps, and each follows from the state:
+// Partitions move between the two sides in three steps, each derived from the metadata:
 //
-//	give up   the coordinator assigns what the next list would leave (Partitions), so members give up the rest
-//	publish   consumers are shown the next list when no member has anything that it does not leave (GaveUp)
-//	receive   a member is given what the published list leaves, once no consumer owns it any more (Free)
+//	revoke   members' targets shrink to what the next list leaves them (Partitions)
+//	publish  the next list is published once members have revoked the rest (GaveUp)
+//	assign   members get what the published list leaves, once no consumer owns it (Free)
 //
-// That a partition has one holder does not rest on this: Apply refuses a claim of what a member has, and a put that gives what an owner znode or a
-// reservation keeps.
+// Exclusive ownership does not depend on these steps. Apply rejects a claim of a member's
+// partition, and an assignment of a partition with an owner znode or reservation.
 
-// plan is how a group is shared, computed from one state of it.
+// plan is the cached division of a mixed group's partitions.
 type plan struct {
 	key     planKey
 	readers map[string]int
-	view    *state.View // that it was last found to hold in, at that time, unless a draft was being made
+	view    *state.View // view and at: when last validated; nil if there was a draft
 	at      time.Duration
 
-	// why tells why no members by Kafka's protocols can be in the group; "": they can.
+	// why is the reason that the group cannot have Kafka-protocol members, or "".
 	why          string
-	idle         string            // why they get no partition of the topics that the consumers read; "": they get their part
+	idle         string            // why members get none of the consumers' partitions, or ""
 	assignors    predict.Assignors // that the consumers may use
 	placeholders []predict.Member
 	published    predict.Layout // as published
 	next         predict.Layout // as it would be published now
 }
 
-// planKey is equal while nothing has changed that a plan is computed from.
+// planKey summarizes a plan's inputs. The plan is recomputed when it changes.
 type planKey struct {
 	group   *state.Group
 	legacy  *state.Legacy
 	topics  uint64
-	parked  int    // that have waited for a while
-	granted int    // that were granted and tell how members compute
-	readers string // how many members by Kafka's protocols read each topic, those that are just joining included
+	parked  int    // long-parked claims
+	granted int    // granted claims that are evidence of the assignor
+	readers string // members per topic, including joining ones
 	off     bool
-	acls    id.Index // of rights, as last looked at
-	dirs    int32    // of owners
+	acls    id.Index // aclWatch.applied
+	dirs    int32    // children of the owners znode
 }
 
-// sharing is where members of several kinds share a group, in this term.
+// mixedGroups connects the two sides by implementing group.Others and zookeeper.Others.
 type mixedGroups struct {
 	*Coordinator
 	groups  map[string]*plan
-	asked   map[string]string // the placeholders that were asked for, by group
-	counted map[string]*plan  // by which zookeeper has counted claims, by group
+	asked   map[string]string // digest of the placeholders last requested, by group
+	counted map[string]*plan  // plan at the last Recount, by group
 }
 
 func newMixedGroups(of *Coordinator) *mixedGroups {
 	return &mixedGroups{Coordinator: of, groups: map[string]*plan{}, asked: map[string]string{}, counted: map[string]*plan{}}
 }
 
-// hasConsumers reports whether a group has consumers by ZooKeeper, live or still shown, or what they have left behind.
+// hasConsumers reports whether a group has live or still published consumers, or reservations.
 func (c *mixedGroups) hasConsumers(group string) bool {
 	if c.View.HasConsumers(group) {
 		return true
@@ -79,7 +80,7 @@ func (c *mixedGroups) hasConsumers(group string) bool {
 	return ok && (len(row.Reserved) > 0 || !row.Withdrawn && slices.ContainsFunc(row.Members, func(m *state.Shown) bool { return !m.Placeholder }))
 }
 
-// plan is the present one.
+// plan returns the group's plan, recomputing it if its inputs changed.
 func (c *mixedGroups) plan(group string) *plan {
 	m, g := c.groups[group], c.All[group]
 	settled := g == nil || g.Draft == nil
@@ -98,7 +99,7 @@ func (c *mixedGroups) plan(group string) *plan {
 	return m
 }
 
-// readers counts the members by Kafka's protocols by the topics that they read.
+// readers counts the Kafka-protocol members that subscribe to each topic.
 func (c *mixedGroups) readers(group string) map[string]int {
 	readers := map[string]int{}
 	if row, ok := c.View.Group(group); c.All[group] == nil && (!ok || len(row.Members) == 0) {
@@ -140,7 +141,7 @@ func (m *plan) compute(c *mixedGroups, group string) {
 	var raw []predict.Consumer
 	var nodes []*state.Znode
 	c.View.Members(group, func(memberID string, z *state.Znode) bool {
-		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // others are never shown
+		if reg, ok := c.zookeeper.Registration(group, memberID, z); ok { // invalid ones are never published
 			raw, nodes = append(raw, predict.Consumer{ID: memberID, Registration: reg}), append(nodes, z)
 		}
 		return true
@@ -162,7 +163,7 @@ func (m *plan) compute(c *mixedGroups, group string) {
 		err = m.computeNow(c, group, names)
 	}
 	if !shown || !slices.ContainsFunc(raw, func(r predict.Consumer) bool { return row.Shows(r.ID) != nil }) {
-		m.assignors = predict.AnyAssignor // of the next ones nobody has seen a claim
+		m.assignors = predict.AnyAssignor // all consumers are new, so earlier claims prove nothing
 	}
 	err = errors.Join(err, m.computeNext(c, group, raw, names, counts))
 	switch {
@@ -173,8 +174,10 @@ func (m *plan) compute(c *mixedGroups, group string) {
 	}
 }
 
-// seenBy tells which topics the filters of some registrations can mean: those that their writers may see. Placeholders must have no others, since a
-// consumer fails at a topic that it may not see. If no writer is known, they are taken to see what the group reads.
+// seenBy returns a predicate for the topics that the registrations' writers are authorized to see,
+// and that their filters can thus match. Placeholders must have no other topics, because a consumer
+// fails on a topic that it cannot see. If no writer is known, the topics that the group already
+// consumes are assumed.
 func (c *mixedGroups) seenBy(registrations []*state.Znode, group string, readers map[string]int) func(topic string) bool {
 	if c.Config.Sees == nil {
 		return func(string) bool { return true }
@@ -196,7 +199,7 @@ func (c *mixedGroups) seenBy(registrations []*state.Znode, group string, readers
 	}
 }
 
-// computeNow is for the list of members that is published. It also learns which assignor the consumers use.
+// computeNow computes the published member list's layout, and infers the consumers' assignor.
 func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	row := m.key.legacy
 	var all []predict.Consumer
@@ -222,7 +225,7 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	granted, waiting := c.zookeeper.Claims(group, row)
 	var fits bool
 	m.assignors, fits = m.assignors.Learn(members, counts, append(granted, waiting...))
-	if !fits && !row.Complete { // some of what was granted may come from the view before
+	if !fits && !row.Complete { // granted claims may stem from the previous generation
 		m.assignors, fits = predict.AssignorsOf(row).Learn(members, counts, waiting)
 	}
 	if !fits {
@@ -232,7 +235,7 @@ func (m *plan) computeNow(c *mixedGroups, group string, names []string) error {
 	return err
 }
 
-// computeNext is for the list that would be published now, with the placeholders that the other members need.
+// computeNext computes the placeholders and layout of the next member list.
 func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer, names []string, counts map[string][]int32) error {
 	members, err := predict.MembersOf(raw, names)
 	if err = cmp.Or(err, c.tooCostly(raw)); err != nil {
@@ -249,7 +252,8 @@ func (m *plan) computeNext(c *mixedGroups, group string, raw []predict.Consumer,
 	return nil
 }
 
-// tooCostly is predict.TooCostly, unless topics may be hidden: a refusal would tell of their names.
+// tooCostly is predict.TooCostly, but is skipped under ACLs, where an error could leak hidden topic
+// names.
 func (c *mixedGroups) tooCostly(members []predict.Consumer) error {
 	if c.Config.Sees != nil {
 		return nil
@@ -257,7 +261,7 @@ func (c *mixedGroups) tooCostly(members []predict.Consumer) error {
 	return predict.TooCostly(members)
 }
 
-// Partitions is group's.
+// Partitions implements group.Others.
 func (c *mixedGroups) Partitions(group string, t *state.Topic) []int32 {
 	all := state.AllPartitions(t.Partitions)
 	if !c.hasConsumers(group) {
@@ -267,7 +271,7 @@ func (c *mixedGroups) Partitions(group string, t *state.Topic) []int32 {
 	return slices.DeleteFunc(all, func(n int32) bool { return !m.next.Leaves(t.Name, n) })
 }
 
-// Free is group's.
+// Free implements group.Others.
 func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	topic := c.TopicName(t)
 	if !c.hasConsumers(group) && !c.View.HasOwners(group) {
@@ -280,8 +284,8 @@ func (c *mixedGroups) Free(group string, t id.TopicID, partition int32) bool {
 	return m.published.Leaves(topic, partition) && m.next.Leaves(topic, partition)
 }
 
-// Refusal is group's: why the first member by Kafka's protocols is not let into a group. Once there are some, it is the consumers by ZooKeeper that do not
-// fit.
+// Refusal implements group.Others. It applies only to the first member: after that, incompatible
+// consumers are rejected instead.
 func (c *mixedGroups) Refusal(group string) string {
 	if row, ok := c.View.Group(group); ok && len(row.Members) > 0 || !c.hasConsumers(group) {
 		return ""
@@ -289,7 +293,7 @@ func (c *mixedGroups) Refusal(group string) string {
 	return c.plan(group).why
 }
 
-// Assigns is group's.
+// Assigns implements group.Others.
 func (c *mixedGroups) Assigns(group string) bool {
 	if !c.hasConsumers(group) {
 		return false
@@ -298,10 +302,10 @@ func (c *mixedGroups) Assigns(group string) bool {
 	return ok && row.Consumer && len(row.Members) > 0 || c.plan(group).why == ""
 }
 
-// Share is zookeeper's.
+// Share implements zookeeper.Others.
 func (c *mixedGroups) Share(group string) bool { return c.asked[group] != "" }
 
-// Placeholders is zookeeper's.
+// Placeholders implements zookeeper.Others.
 func (c *mixedGroups) Placeholders(group string) []*statepb.Placeholder {
 	if !c.View.HasConsumers(group) {
 		return nil
@@ -316,11 +320,11 @@ func (c *mixedGroups) Placeholders(group string) []*statepb.Placeholder {
 	return out
 }
 
-// Assignors is zookeeper's.
+// Assignors implements zookeeper.Others.
 func (c *mixedGroups) Assignors(group string) int32 { return int32(c.plan(group).assignors) }
 
-// GaveUp is zookeeper's: the next list is published when members have given up what it does not leave. A busy one has its rebalance timeout for
-// that, as at Kafka, and is taken out then: old consumers that were told sooner would claim in vain, and give up.
+// GaveUp implements zookeeper.Others. As in Kafka, a slow member has its whole rebalance timeout to
+// revoke before it is removed. Publishing sooner would make consumers exhaust their claim attempts.
 func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
 	row, ok := c.View.Group(group)
 	if !ok || len(row.Members) == 0 {
@@ -329,10 +333,10 @@ func (c *mixedGroups) GaveUp(group string, until time.Duration) bool {
 	if row.Consumer {
 		return !c.keeps(row, &c.plan(group).next)
 	}
-	return c.Now >= until // nobody has taken over from its leader
+	return c.Now >= until // still a classic group, assigned by its leader
 }
 
-// keeps reports whether a member has a partition that a layout gives to consumers by ZooKeeper.
+// keeps reports whether a member still holds a partition that l gives to the consumers.
 func (c *mixedGroups) keeps(row *state.Group, l *predict.Layout) bool {
 	for _, m := range row.Members {
 		if m.Consumer == nil {
@@ -353,15 +357,15 @@ func (c *mixedGroups) keeps(row *state.Group, l *predict.Layout) bool {
 	return false
 }
 
-// FallsToPlaceholder is zookeeper's.
+// FallsToPlaceholder implements zookeeper.Others.
 func (c *mixedGroups) FallsToPlaceholder(group, topic string, partition int32) bool {
 	if row, _ := c.View.Legacy(group); !row.Placeholders() {
-		return false // asked for each partition: without placeholders there is nothing to compute
+		return false // fast path: this is called for every partition
 	}
 	return c.plan(group).published.FallsToPlaceholder(topic, partition)
 }
 
-// Refuse is zookeeper's.
+// Refuse implements zookeeper.Others.
 func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) string {
 	g, row := c.All[group], (*state.Group)(nil)
 	if row, _ = c.View.Group(group); (row == nil || len(row.Members) == 0) && (g == nil || !g.Joining()) {
@@ -380,7 +384,7 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 	}
 	g = c.Get(group)
 	switch {
-	case len(g.Members())+len(g.Joins) == 0: // consumer members are on their way in
+	case len(g.Members())+len(g.Joins) == 0: // consumer protocol members are joining
 		return ""
 	case g.IsConsumer():
 		if !c.View.GateOn(group, state.GateGenerations) {
@@ -396,7 +400,7 @@ func (c *mixedGroups) Refuse(group, memberID string, reg state.Registration) str
 	return ""
 }
 
-// load looks at every group at the start of the term.
+// load evaluates every group at the start of a term.
 func (c *mixedGroups) load() {
 	c.View.Groups(func(row *state.Group) bool {
 		c.turn(row.Name)
@@ -404,7 +408,7 @@ func (c *mixedGroups) load() {
 	})
 }
 
-// changed follows the state, after the protocols have.
+// changed handles applied changes. It must run after the protocols have seen them.
 func (c *mixedGroups) changed(changes []state.Change) {
 	touched, all := map[string]bool{}, false
 	for i := range changes {
@@ -431,7 +435,8 @@ func (c *mixedGroups) changed(changes []state.Change) {
 	}
 }
 
-// expire looks at groups whose members claim: after a while their claims tell how they compute.
+// expire re-evaluates groups with claims in progress, which become evidence of the assignor as they
+// age.
 func (c *mixedGroups) expire() {
 	for _, group := range slices.Sorted(maps.Keys(c.groups)) {
 		if c.zookeeper.Claiming(group) {
@@ -440,7 +445,7 @@ func (c *mixedGroups) expire() {
 	}
 }
 
-// turn looks at a group, and tells both sides when it is to be shared otherwise.
+// turn re-evaluates a group, and notifies both sides if its plan changed.
 func (c *mixedGroups) turn(group string) {
 	row, ok := c.View.Group(group)
 	if !ok || !c.hasConsumers(group) {
@@ -450,17 +455,17 @@ func (c *mixedGroups) turn(group string) {
 		delete(c.groups, group)
 		delete(c.asked, group)
 		delete(c.counted, group)
-		c.zookeeper.LookAgain(group) // whether generations are shown may rest on it
+		c.zookeeper.LookAgain(group) // the use of generations may depend on being mixed
 		if ok && row.Consumer && len(row.Members) > 0 {
 			c.Replan(group, "legacy", "the last ZooKeeper-based consumer left")
 		}
 		return
 	}
 	if shown, _ := c.View.Legacy(group); len(row.Members) == 0 && c.asked[group] == "" && !shown.Placeholders() {
-		return // of consumers by ZooKeeper alone: computed when somebody asks, not with each claim
+		return // not mixed: compute the plan on demand instead of for every claim
 	}
 	m := c.plan(group)
-	if c.counted[group] != m { // what no consumer needs to claim may have changed
+	if c.counted[group] != m { // the placeholders' partitions may have changed
 		c.counted[group] = m
 		c.zookeeper.Recount(group)
 	}
@@ -503,13 +508,13 @@ func textOf(m *plan, members int) string {
 	return fmt.Sprintf("Kafka-protocol members: %d, counted as %d consumer threads", members, len(placeholders))
 }
 
-// takeOver makes a group whose leader assigns one that the coordinator assigns, for a consumer by ZooKeeper has come.
+// takeOver converts a classic group to server-side assignment because a consumer has registered.
 func (c *mixedGroups) takeOver(group string) {
 	g := c.Get(group)
 	if c.Busy(g) {
-		return // it is looked at again when the put stands
+		return // retried once the put is applied
 	}
-	if e, why := c.migration.RefuseUpgrade(g); e != nil { // it was let in before the others came
+	if e, why := c.migration.RefuseUpgrade(g); e != nil { // the consumer was admitted before these members joined
 		c.ExplainRefusal(group, "a ZooKeeper-based consumer", why)
 		return
 	}

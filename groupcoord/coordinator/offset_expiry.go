@@ -12,31 +12,33 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Offsets expire as in Kafka since 2.1 (KIP-211; OffsetExpirationConditionImpl):
+// Offsets expire as in Kafka since 2.1 (KIP-211; OffsetExpirationConditionImpl).
 //
-//   - of a group without members of any kind, offsets.retention.minutes after the last member left or the offset was committed,
-//     whichever was later (Kafka takes the former alone, so that an offset that was reset into a group empty for long goes at once)
-//   - of a stable group of consumers, the same time after the commit, if no member subscribes to the topic
-//   - never while live znode consumers are in the group, nor when a znode or OffsetCommit v0 wrote the offset last: ZooKeeper
-//     forgets nothing, and those who use it count on that
-//   - a commit of v2 to v4 that named a retention has that in place of the broker's, from the commit on
+// In an empty group they expire offsets.retention.minutes after the last member left or the offset
+// was committed, whichever is later. Kafka uses only the former, so an offset reset in a long-empty
+// group expires immediately there. In a stable group, offsets of unsubscribed topics expire that
+// long after their commit. A retention given in OffsetCommit v2 to v4 replaces the broker's, and
+// counts from the commit.
 //
-// Time is the cluster clock: a wall clock that jumps expires nothing.
+// Offsets never expire while the group has ZooKeeper-based consumers, or if last written through a
+// znode or OffsetCommit v0: such clients rely on ZooKeeper keeping them.
+//
+// Ages use the cluster clock, so a wall clock jump expires nothing.
 
 const (
-	maxExpiring           = 64   // commands of one look
-	maxExpired            = 1000 // offsets of one command
+	maxExpiring           = 64   // proposals in flight
+	maxExpired            = 1000 // offsets per proposal
 	expiryBacklogInterval = time.Second
 	consumerType          = "consumer"
 )
 
-// expiry is when the coordinator looks for offsets to expire, and what it has proposed.
+// expiry holds the time of the next scan for expired offsets, and the proposals in flight.
 type expiry struct {
 	at   time.Duration
 	busy map[core.RequestID]string // group by proposal
 }
 
-// expireOffsets looks at every group when that is due.
+// expireOffsets scans all groups if a scan is due.
 func (c *Coordinator) expireOffsets() {
 	if c.Now >= c.expiry.at {
 		next := c.Config.OffsetsCheck
@@ -48,7 +50,7 @@ func (c *Coordinator) expireOffsets() {
 	c.At(c.expiry.at)
 }
 
-// expireSome proposes what has expired; more says that there is more of it.
+// expireSome proposes deleting expired offsets, and reports whether more remain.
 func (c *Coordinator) expireSome() (more bool) {
 	c.View.Groups(func(row *state.Group) bool {
 		items, rest := c.expired(row)
@@ -66,7 +68,7 @@ func (c *Coordinator) expireSome() (more bool) {
 	return more
 }
 
-// expired lists what of a group is past its time; more says that the list was cut.
+// expired lists up to maxExpired expired offsets of a group. more means that it hit the limit.
 func (c *Coordinator) expired(row *state.Group) (items []*statepb.ExpiredOffset, more bool) {
 	reads := func(string) bool { return false }
 	if row.EmptySinceMs == 0 || c.All[row.Name] != nil && c.All[row.Name].Joining() {
@@ -91,15 +93,16 @@ func (c *Coordinator) expired(row *state.Group) (items []*statepb.ExpiredOffset,
 	return items, more
 }
 
-// over reports whether of a group only the directory is left that held its offsets: their topics were deleted. One that a client made ephemeral,
-// or as a container, does not count: Apply would leave it, and it would be proposed for ever.
+// onlyOffsetsDirLeft reports whether a group is reduced to an empty offsets znode because its
+// topics were deleted. Ephemeral and container znodes do not count: Apply would keep them, and the
+// proposal would repeat forever.
 func (c *Coordinator) onlyOffsetsDirLeft(row *state.Group) bool {
 	dir, ok := c.View.Znode(state.GroupDir(row.Name) + "/offsets")
 	return ok && dir.Stat.Children == 0 && dir.Stat.EphemeralOwner == 0 && len(row.Members) == 0 &&
 		!c.View.HasConsumers(row.Name) && (c.All[row.Name] == nil || !c.All[row.Name].Joining())
 }
 
-// subscriptions are the topics that the members of a stable group of consumers read; ok is false when that cannot be told.
+// subscriptions returns the topics that a stable group consumes; ok is false if they are unknown.
 func subscriptions(row *state.Group) (topics map[string]bool, ok bool) {
 	if row.Streams != nil && row.State == state.GroupStable {
 		topics = map[string]bool{}
@@ -133,7 +136,7 @@ func subscriptions(row *state.Group) (topics map[string]bool, ok bool) {
 	return topics, true
 }
 
-// settledExpiry takes the result of a proposal of expireSome; false: it is none.
+// settledExpiry handles the result of an expireSome proposal. It returns false for other IDs.
 func (c *Coordinator) settledExpiry(id core.RequestID, res *statepb.Result) bool {
 	group, ok := c.expiry.busy[id]
 	if !ok {
@@ -146,6 +149,6 @@ func (c *Coordinator) settledExpiry(id core.RequestID, res *statepb.Result) bool
 	if res.Value > 0 {
 		c.Do(core.Action{Note: core.NewNote("removed expired offsets", "group", group, "offsets", res.Value)})
 	}
-	c.WatchUnused(c.Get(group)) // these may have been its last
+	c.WatchUnused(c.Get(group)) // the group may have no offsets left
 	return true
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// kafka hands a request to its group. What may change the group waits behind a put in flight.
+// kafka routes a Kafka request. Those that may change a group queue behind its put in flight.
 func (c *Coordinator) kafka(r core.Request) {
 	switch req := r.Kafka.Body.(type) {
 	case *kmsg.HeartbeatRequest:
@@ -57,12 +57,12 @@ func (c *Coordinator) kafka(r core.Request) {
 		c.describeStreams(r, req)
 	case *kmsg.ConsumerGroupDescribeRequest:
 		c.describeConsumers(r, req)
-	default: // nobody sends it: the node asks only what is above
+	default: // unreachable: nodes forward only the APIs above
 		c.Do(core.Action{Request: r.ID, Answer: r.Kafka.Body.ResponseKind()})
 	}
 }
 
-// change has a request carried out that may change its group.
+// change validates a request that may change its group, and dispatches or queues it.
 func (c *Coordinator) change(name string, r core.Request) {
 	if state.ValidGroupID(name) != "" || !utf8.ValidString(name) {
 		c.Fail(r, kerr.InvalidGroupID)
@@ -81,12 +81,12 @@ func (c *Coordinator) change(name string, r core.Request) {
 	c.step(g)
 }
 
-// readable reports whether the texts of a request are texts: a command with others cannot be written, and would keep those of the group's
-// other members from being written with it; and whether they are short enough for everybody who may ask who is in the group. The client's name
-// is made one.
+// validStrings reports whether a request's strings are valid UTF-8 and short enough for every
+// client that describes the group. An invalid string cannot be encoded in a command, and would also
+// block the updates of other members. The client ID is sanitized instead.
 func validStrings(k *core.KafkaRequest) bool {
 	k.ClientID = strings.ToValidUTF8(k.ClientID, "?")
-	texts := []string{k.Host, k.ClientID + "-" + k.Nonce} // which is a member's id
+	texts := []string{k.Host, k.ClientID + "-" + k.Nonce} // becomes the member ID
 	add := func(ss ...*string) {
 		for _, s := range ss {
 			if s != nil {
@@ -130,10 +130,10 @@ func validStrings(k *core.KafkaRequest) bool {
 	return !slices.ContainsFunc(texts, func(s string) bool { return len(s) > state.MaxText || !utf8.ValidString(s) })
 }
 
-// carryOut hands a request to the protocol that its group speaks now.
+// dispatch passes a request to its group's current protocol.
 func (c *Coordinator) dispatch(g *group.Group, r core.Request) {
 	asks := familyAsked(r.Kafka.Body)
-	if g.Draft != nil && familyOf(&g.Draft.Row) != asks { // a change is of one family: the request is judged when it stands
+	if g.Draft != nil && familyOf(&g.Draft.Row) != asks { // a draft has one family: wait until it is applied
 		g.Queue = append(g.Queue, r)
 		return
 	}
@@ -167,7 +167,7 @@ func (c *Coordinator) dispatch(g *group.Group, r core.Request) {
 	}
 }
 
-// family is a set of kinds of member that can share a group.
+// family is a set of protocols whose members can be in the same group.
 type family int
 
 const (
@@ -196,7 +196,8 @@ func familyAsked(req kmsg.Request) family {
 	return consumers
 }
 
-// refuseStranger refuses what members of other kinds ask of a streams group that has members, or of a share group, which stays one until it is deleted.
+// refuseWrongFamily rejects another protocol's request to a non-empty streams group or to a share
+// group, which keeps its type until it is deleted.
 func (c *Coordinator) refuseWrongFamily(g *group.Group, r core.Request) {
 	switch r.Kafka.Body.(type) {
 	case *kmsg.JoinGroupRequest:
@@ -212,7 +213,7 @@ func (c *Coordinator) refuseWrongFamily(g *group.Group, r core.Request) {
 	}
 }
 
-// admit carries out what was gathered.
+// admit dispatches the requests batched by Gather.
 func (c *Coordinator) admit(g *group.Group) {
 	waits := g.Gathered
 	g.Gathered, g.GatherUntil, g.Admitting = nil, core.Never, true
@@ -222,7 +223,7 @@ func (c *Coordinator) admit(g *group.Group) {
 	g.Admitting = false
 }
 
-// heartbeat is answered at once, whatever the group waits for.
+// heartbeat responds immediately, even while a put is in flight.
 func (c *Coordinator) heartbeat(r core.Request, req *kmsg.HeartbeatRequest) {
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	c.Do(core.Action{Request: r.ID, Answer: resp})
@@ -272,7 +273,8 @@ func (c *Coordinator) leave(g *group.Group, r core.Request, req *kmsg.LeaveGroup
 	g.Draft.Requests = append(g.Draft.Requests, r)
 }
 
-// leaver takes one member out; an operator names static ones by their instance alone (KIP-345).
+// removeMember handles one member of a LeaveGroup. Administrators may identify a static member by
+// its instance ID alone (KIP-345).
 func (c *Coordinator) removeMember(g *group.Group, member string, instance, reason *string) *kerr.Error {
 	if instance != nil && *instance != "" {
 		in := g.Current().Instance(*instance)
@@ -295,7 +297,8 @@ func (c *Coordinator) removeMember(g *group.Group, member string, instance, reas
 	return c.classic.Leave(g, member, reason)
 }
 
-// cancel forgets a request whose client is gone. A member that was waiting here must be heard from within its session timeout.
+// cancel drops a request whose client is gone. If it was parked, the member's session timer
+// restarts.
 func (c *Coordinator) cancel(r core.RequestID) {
 	for _, g := range c.All {
 		if c.cancelIn(g, r) {
@@ -313,7 +316,7 @@ func (c *Coordinator) cancelIn(g *group.Group, r core.RequestID) (found bool) {
 			break
 		}
 	}
-	for i := range g.Queue { // it may be parked as well, when it is to be carried out again
+	for i := range g.Queue { // a request queued for retry may also be parked
 		if g.Queue[i].ID == r {
 			g.Queue, found = append(g.Queue[:i:i], g.Queue[i+1:]...), true
 			break

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// load takes over a group at the start of the term: every session begins anew.
+// load takes over a group at the start of a term, and restarts its session timers.
 func (c *Coordinator) load(row *state.Group) {
 	g := c.Get(row.Name)
 	c.Adopt(g)
@@ -30,7 +30,7 @@ func (c *Coordinator) load(row *state.Group) {
 	c.WatchUnused(g)
 }
 
-// pardon gives all members the time back in which this process stood still.
+// extendSessions credits all members with the duration of a process stall.
 func (c *Coordinator) extendSessions(stood time.Duration) {
 	for _, g := range c.All {
 		for _, s := range g.Sessions {
@@ -39,7 +39,7 @@ func (c *Coordinator) extendSessions(stood time.Duration) {
 	}
 }
 
-// expire looks at every group; it is called about as often as the shortest session lasts.
+// expire runs every group's timers. It is called about once per shortest session timeout.
 func (c *Coordinator) expire() {
 	c.Next = c.acls.at
 	for _, name := range c.Names() {
@@ -47,13 +47,13 @@ func (c *Coordinator) expire() {
 	}
 }
 
-// resume goes on with a group that was busy, or whose time may have come.
+// resume processes a group's queued requests and due timers, unless it is busy.
 func (c *Coordinator) resume(g *group.Group) {
 	if c.Now >= g.RetryAt {
 		g.RetryAt = core.Never
 	}
 	if !c.Busy(g) {
-		if g.IsConsumer() && (g.Rebalance != nil || len(g.Joins) > 0) { // its way back to a classic group did not come about
+		if g.IsConsumer() && (g.Rebalance != nil || len(g.Joins) > 0) { // a downgrade was not applied
 			c.classic.RefuseAll(g, kerr.RebalanceInProgress)
 		}
 		if c.Now >= g.GatherUntil {
@@ -81,13 +81,14 @@ func (c *Coordinator) resume(g *group.Group) {
 	c.scheduleDeadlines(g)
 }
 
-// step is the end of every event of a group: it completes what is complete and proposes what changed.
+// step ends every event of a group: it computes a pending epoch, completes a rebalance if possible,
+// and proposes the draft. It also deletes unused groups.
 func (c *Coordinator) step(g *group.Group) {
 	if c.Busy(g) {
 		return
 	}
 	c.plan(g)
-	if (g.IsShare() || g.IsStreams()) && (g.Rebalance != nil || g.SyncBy != core.Never) { // classic members have left that behind
+	if (g.IsShare() || g.IsStreams()) && (g.Rebalance != nil || g.SyncBy != core.Never) { // left over from classic members
 		c.classic.RefuseAll(g, kerr.InconsistentGroupProtocol)
 		g.SyncBy = core.Never
 	}
@@ -120,7 +121,7 @@ func (c *Coordinator) step(g *group.Group) {
 	}
 }
 
-// plan makes the new epoch of a group that the coordinator assigns, if it is to have one.
+// plan computes a new epoch, if needed, for a group with server-side assignment.
 func (c *Coordinator) plan(g *group.Group) {
 	switch {
 	case g.IsShare():
@@ -139,17 +140,18 @@ func (c *Coordinator) plan(g *group.Group) {
 	}
 }
 
-// maxRetries is how often a put whose outcome is unknown is decided again before its requests fail.
+// maxRetries limits the retries of a put before its requests fail.
 const maxRetries = 20
 
-// settled goes on after a put: it stands, or it is decided again on what is true now.
+// settled handles a put's result. If the put was stale or its outcome is unknown, its requests are
+// processed again against the current metadata.
 func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 	p := g.Put
 	g = c.Get(g.Name)
 	g.Put = nil
-	tooLarge := res.Code == statepb.Code_TOO_LARGE // it would be again
+	tooLarge := res.Code == statepb.Code_TOO_LARGE // a retry would fail too
 	if r := p.Record; r != nil && p.Row.Coordinated() && res.Code != statepb.Code_OK {
-		if !tooLarge { // nobody else may ask for this plan again
+		if !tooLarge { // no queued request may trigger this epoch again
 			g.TopicsMoved = &group.Reason{Cause: r.Cause, Text: r.Text}
 		}
 		if g.Converging == r {
@@ -162,7 +164,7 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 		g.Retries = 0
 		c.putApplied(g, p)
 	case g.Retries < maxRetries && (res.Code == statepb.Code_STALE || res.Code == statepb.Code_STALE_TERM):
-		// Refused although the row is the one that was decided on: decided again at once, it would be refused again.
+		// If the row has not changed, an immediate retry would be rejected again.
 		same := g.Row != nil && g.Row.Version == p.Row.Version
 		if res.Code == statepb.Code_STALE_TERM || same {
 			g.Retries++
@@ -193,7 +195,8 @@ func (c *Coordinator) settled(g *group.Group, res *statepb.Result) {
 	c.resume(g)
 }
 
-// staysMember reports whether a request is a heartbeat of who is in the group already: it may have met a change that others asked for.
+// isMemberHeartbeat reports whether r is an existing member's heartbeat. It gets a retriable error,
+// because another member may have caused the put to fail.
 func isMemberHeartbeat(r core.Request) bool {
 	switch req := r.Kafka.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
@@ -206,12 +209,12 @@ func isMemberHeartbeat(r core.Request) bool {
 	return false
 }
 
-// stands answers those who waited for a put.
+// putApplied sends the responses that waited for a put.
 func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 	for _, a := range p.Answers {
 		c.Do(a)
 	}
-	if r := p.Record; r != nil && r != g.Converging { // one whose members are still coming to it is told later
+	if r := p.Record; r != nil && r != g.Converging { // an epoch still being reconciled is logged later
 		c.Do(core.Action{Note: group.RebalanceNote(g.Name, r), Count: group.RebalanceCount(g, r)})
 	}
 	if g.Row != nil {
@@ -220,9 +223,9 @@ func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 	}
 }
 
-// markAll sets the next deadline after a look at a whole group.
+// scheduleDeadlines registers all of a group's timers with the Turn.
 func (c *Coordinator) scheduleDeadlines(g *group.Group) {
-	if g.Put != nil || c.All[g.Name] == nil { // what is due is looked at when the put has settled
+	if g.Put != nil || c.All[g.Name] == nil { // settled reschedules after a put
 		return
 	}
 	if g.RetryAt != core.Never {
@@ -247,7 +250,7 @@ func (c *Coordinator) scheduleDeadlines(g *group.Group) {
 	}
 }
 
-// Replan gives a consumer group a new epoch and new targets, if what there is to give has changed.
+// Replan starts a new epoch if the group's assignable partitions have changed.
 func (c *Coordinator) Replan(name, cause, text string) {
 	g := c.Get(name)
 	g.TopicsMoved = &group.Reason{Cause: cause, Text: text}
@@ -255,7 +258,7 @@ func (c *Coordinator) Replan(name, cause, text string) {
 	c.scheduleDeadlines(g)
 }
 
-// topicsChanged has the consumer groups look at their topics that read one which has changed.
+// topicsChanged replans the groups that subscribe to a created, deleted or expanded topic.
 func (c *Coordinator) topicsChanged(changes []state.Change) {
 	text := ""
 	var topics []string
@@ -278,7 +281,7 @@ func (c *Coordinator) topicsChanged(changes []state.Change) {
 	for _, name := range c.Names() {
 		row, ok := c.View.Group(name)
 		reads := ok && (row.Consumer && consumer.ReadsAny(row, topics) || row.Streams != nil && streams.ReadsAny(row.Streams.Topology, topics) || row.Share && share.ReadsAny(row, topics))
-		if reads || c.All[name].Put != nil { // which may read it when it stands
+		if reads || c.All[name].Put != nil { // the put may add such a subscription
 			c.Replan(name, "topics", text)
 		}
 	}

@@ -8,13 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The versions of keys that all of Apache Kafka writes since 0.9.
+// The key versions that Apache Kafka has written since 0.9.
 const (
 	offsetKeyVersion = 1
 	groupKeyVersion  = 2
 )
 
-// Format is the version of the values: Kafka's of that time for both kinds.
+// Format is the schema version of both offset and group metadata values.
 type Format int16
 
 // Readers of Kafka 1.1 and older (its formatter, old Burrows) do not know Format3, which Kafka writes since 2.1.
@@ -44,7 +44,7 @@ func PartitionOf(group string, n int32) int32 {
 	return h % n
 }
 
-// key names what one record is about: a group's offset, or its metadata with topic "".
+// key identifies a committed offset or, if topic is "", a group's metadata.
 type key struct {
 	group, topic string
 	partition    int32
@@ -59,7 +59,7 @@ func (k key) encode() []byte {
 	return m.AppendTo(nil)
 }
 
-// decodeKey reads a key that this package may have written; false: another one's.
+// decodeKey parses a key. It returns false for types that this package does not write.
 func decodeKey(b []byte) (key, bool) {
 	if len(b) < 2 || b[0] != 0 {
 		return key{}, false
@@ -81,8 +81,8 @@ func decodeKey(b []byte) (key, bool) {
 	return key{}, false
 }
 
-// value is what the topic is to say about a key: nil for a tombstone. known is false while there is nothing to say yet: a group in
-// the midst of a rebalance is written when it is through, as by Kafka.
+// value returns a key's current value, or nil for a tombstone. known is false during a rebalance:
+// as in Kafka, a group is written when its rebalance completes.
 func value(v *state.View, k key, f Format) (b []byte, known bool) {
 	if k.topic != "" {
 		o, ok := v.Offset(k.group, k.topic, k.partition)
@@ -110,7 +110,8 @@ func offsetValue(o *state.Offset, f Format) []byte {
 	return m.AppendTo(nil)
 }
 
-// defaultRetentionMs is in the values of Format1, which have a time of expiry, in the place of the broker's retention: it is not acted on.
+// defaultRetentionMs stands in for the broker's retention in Format1's expiry timestamp, which
+// nothing acts on.
 const defaultRetentionMs = 7 * 24 * 3600 * 1000
 
 // GroupValue encodes the metadata record of a classic group, in any schema version from 0 to 3.

@@ -1,16 +1,16 @@
-// Package export writes __consumer_offsets: committed offsets and classic groups, byte for byte as Apache Kafka writes them, for
-// those who read that topic (Burrow and its like, kafka-console-consumer with a formatter). The metadata log is the truth and this is
-// a copy: nothing here reads it back but to find out what it lacks.
+// Package export writes committed offsets and classic groups to __consumer_offsets in Apache
+// Kafka's exact format, for tools such as Burrow. The metadata log is authoritative; the topic is
+// read back only to find differences.
 //
-// Each partition's leader writes it from the log that it follows. Changes are gathered for a moment, so a
-// key that changes often is written once with its newest value, as compaction would leave it. Every record carries the Raft index
-// that its batch covers. A new leader reads its partition, waits until its own view has reached that index, and writes what differs
-// from the view; so does every leader after a restored snapshot. A leader that was replaced cannot append, and a writer that fails
-// begins anew in this way, so a reader that keeps the last value of each key ends with the state.
+// Each broker's Exporter writes the partitions that it leads. Changes are batched, so only a key's
+// latest value is written, as after compaction. Every record carries the Raft index that it
+// reflects. After a leader change, snapshot restore or failed write, the leader reads its
+// partition, waits for its own view to reach that index, and writes the differences. A deposed
+// leader cannot append, so the last value of each key converges to the metadata.
 //
-// Without the topic nothing happens here. It is made when somebody first asks for it (package broker).
+// Nothing is exported until the topic exists. Package broker creates it on first request.
 //
-// Goroutines: Run is one; Applied and Reset may be called from any other, one after the other.
+// Run takes one goroutine. Applied and Reset may be called from others, but not concurrently.
 package export
 
 import (
@@ -38,9 +38,10 @@ type Batch struct {
 	Records   []Record
 }
 
-// Log is the topic's partitions as this broker has them; node fills it in.
+// Log gives access to the topic's local partitions. Package node implements it.
 type Log interface {
-	// Append writes batches to partitions that this broker leads and waits until they are committed. It answers by batch.
+	// Append writes to partitions that this broker leads, waits for the commit, and returns one
+	// error per batch.
 	Append(ctx context.Context, batches []Batch) []error
 	// Read calls fn for each record of a partition that this broker leads, oldest first, up to the high watermark. It fails
 	// while this broker may not answer for the partition.
@@ -54,7 +55,7 @@ type Config struct {
 	Logger *slog.Logger
 	// Format is the version of the values. Default Format3.
 	Format Format
-	// Linger is how long changes are gathered. Default 1 s: what lag monitors take as the smallest step.
+	// Linger is how long changes are batched. Default 1 s, the finest resolution of lag monitors.
 	Linger time.Duration
 	// Retry is the pause after a failure. Default 500 ms.
 	Retry time.Duration
@@ -95,13 +96,13 @@ func (c Config) validate() error {
 	return nil
 }
 
-// maxRetry is the longest pause after failures: a topic that lacks replicas in sync may be without them for hours.
+// maxRetry caps the back-off. A topic may lack in-sync replicas for hours.
 const maxRetry = 30 * time.Second
 
 // batchTarget is the size at which a batch is closed.
 const batchTarget = 256 << 10
 
-// Exporter is one broker's part of the topic.
+// Exporter writes the partitions that one broker leads.
 type Exporter struct {
 	cfg  Config
 	wake chan struct{} // buffered 1
@@ -110,17 +111,17 @@ type Exporter struct {
 	view   *state.View          // newest
 	parts  map[int32]*partition // those that this broker leads
 	dirty  map[key]struct{}     // keys of loaded partitions that have changed
-	awaits id.Index             // wake when the view is there; 0: nothing waits
+	awaits id.Index             // wake Run when the view reaches this index; 0 if unset
 }
 
 // partition is what Run knows of a partition that this broker leads. loaded is guarded by mu.
 type partition struct {
 	topic  id.TopicID
 	epoch  id.LeaderEpoch
-	loaded bool // the log holds what the view held once; changes since are in dirty
+	loaded bool // compared with a view; later changes are tracked in dirty
 }
 
-// New starts nothing.
+// New validates cfg and returns an Exporter, which is idle until Run.
 func New(cfg Config) (*Exporter, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -129,7 +130,7 @@ func New(cfg Config) (*Exporter, error) {
 	return &Exporter{cfg: cfg, wake: make(chan struct{}, 1), parts: map[int32]*partition{}, dirty: map[key]struct{}{}}, nil
 }
 
-// Applied takes in one applied entry: the view after it and its changes, in order. It does not block.
+// Applied records the changes of an applied entry, in log order. It does not block.
 func (e *Exporter) Applied(v *state.View, changes []state.Change) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -156,7 +157,7 @@ func (e *Exporter) Applied(v *state.View, changes []state.Change) {
 	}
 }
 
-// Reset takes in a view whose changes are not known: everything is compared.
+// Reset installs a view whose changes are unknown, so that every partition is compared again.
 func (e *Exporter) Reset(v *state.View) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -169,7 +170,8 @@ func (e *Exporter) Reset(v *state.View) {
 	e.poke()
 }
 
-// changed notes a key, if this broker writes its partition. What has not been loaded will be compared as a whole.
+// changed marks a key dirty if its partition is led here and loaded. Unloaded partitions are
+// compared in full.
 func (e *Exporter) changed(k key) {
 	if len(e.parts) == 0 {
 		return
@@ -228,7 +230,7 @@ func (e *Exporter) Run(ctx context.Context, v *state.View) {
 			continue
 		}
 		level := slog.LevelDebug
-		if again == e.cfg.Retry { // the first of several
+		if again == e.cfg.Retry { // first failure in a row
 			level = slog.LevelInfo
 		}
 		e.cfg.Logger.Log(ctx, level, "offset export failed; restarting it", "partitions", len(f), "again", again, "error", f[0])
@@ -251,7 +253,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// round writes what has changed, and what differs in partitions that are new here. It returns what failed and is to be tried again.
+// round writes the dirty keys and compares unloaded partitions. It returns the failures to retry.
 func (e *Exporter) round(ctx context.Context) (failures []error) {
 	e.mu.Lock()
 	v := e.view
@@ -291,7 +293,7 @@ func (e *Exporter) round(ctx context.Context) (failures []error) {
 // errBehind: the log is ahead of this node's view.
 var errBehind = errors.New("local metadata is older than the exported offsets")
 
-// compare reads a partition and writes what its log and the view do not have in common.
+// compare reads partition no of n, and adds to w the records that make it match the view.
 func (e *Exporter) compare(ctx context.Context, w *writer, no, n int32) error {
 	has := map[key]string{}
 	covered := id.Index(0)
@@ -336,7 +338,8 @@ func (e *Exporter) compare(ctx context.Context, w *writer, no, n int32) error {
 	return nil
 }
 
-// failed makes a partition be compared again. It returns false when nothing needs to be tried for that: an event will come.
+// failed marks a partition for another comparison. It returns false if no retry is needed because a
+// later event will trigger it.
 func (e *Exporter) failed(ctx context.Context, no int32, p *partition, err error) bool {
 	if ctx.Err() != nil {
 		return false
@@ -345,12 +348,12 @@ func (e *Exporter) failed(ctx context.Context, no int32, p *partition, err error
 	defer e.mu.Unlock()
 	p.loaded = false
 	if errors.Is(err, errBehind) {
-		return e.awaits <= e.view.Index() // it has come meanwhile
+		return e.awaits <= e.view.Index() // the view has caught up in the meantime
 	}
 	return e.parts[no] == p
 }
 
-// flush appends what was gathered and returns what failed and is to be tried again.
+// flush appends w's records, and returns the failures to retry.
 func (e *Exporter) flush(ctx context.Context, w *writer) (failures []error) {
 	var batches []Batch
 	for no, records := range w.byPartition {

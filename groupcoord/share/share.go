@@ -1,7 +1,10 @@
-// Package share is the protocol of share groups (KIP-932): ShareGroupHeartbeat. PURE.
+// Package share implements share group membership (KIP-932): ShareGroupHeartbeat. PURE.
 //
-// Members may have the same partitions, so nobody has to give one up before another gets it. A change of members or topics is a new epoch of the group and
-// of all its members, and each hears of it with its next heartbeat. Which of them gets which records is up to the partitions' leaders (sharepartition).
+// Members may share partitions, so there is no revocation. A change of members or topics bumps the
+// epoch of the group and all members at once, and each learns of it at its next heartbeat.
+// Partition leaders distribute the records (package sharepartition).
+//
+// Protocol keeps its state in group.Group, and runs on the coordinator's goroutine.
 package share
 
 import (
@@ -22,21 +25,22 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Protocol keeps share groups.
+// Protocol handles the requests and timers of share groups.
 type Protocol struct{ *group.Groups }
 
-// New is for a term that begins.
+// New returns the Protocol for a new term.
 func New(g *group.Groups) *Protocol { return &Protocol{g} }
 
 type heartbeat = kmsg.ShareGroupHeartbeatRequest
 
-// Epochs that a member sends.
+// Special member epochs in a heartbeat.
 const (
 	joins  = 0
 	leaves = -1
 )
 
-// Validate checks what needs no group (GroupCoordinatorService.throwIfShareGroupHeartbeatRequestIsInvalid).
+// Validate performs the checks that need no group state
+// (GroupCoordinatorService.throwIfShareGroupHeartbeatRequestIsInvalid).
 func Validate(req *heartbeat) (*kerr.Error, string) {
 	why := ""
 	switch {
@@ -111,7 +115,8 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	c.respond(g, t)
 }
 
-// another reports whether a group is of another kind, with or without members: it keeps its offsets until it is deleted, or they expire.
+// isOtherType reports whether the name belongs to a non-share group. An empty one counts, because
+// it keeps its offsets until they expire or it is deleted.
 func (c *Protocol) isOtherType(g *group.Group) bool {
 	cur := g.Current()
 	switch {
@@ -125,7 +130,7 @@ func (c *Protocol) isOtherType(g *group.Group) bool {
 	return offsets
 }
 
-// updated is the member as its heartbeat describes it.
+// updated returns a copy of old with the heartbeat applied.
 func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Member {
 	m, sm := &state.Member{ID: req.MemberID}, &state.ShareMember{}
 	if old != nil {
@@ -159,13 +164,13 @@ func (c *Protocol) remove(g *group.Group, m *state.Member, cause, text string) {
 	g.NewEpoch(cause, text)
 }
 
-// Expire takes out members whose time is over.
+// Expire removes members whose session has timed out.
 func (c *Protocol) Expire(g *group.Group) {
 	for _, id := range slices.Sorted(maps.Keys(g.Sessions)) {
 		s, m := g.Sessions[id], g.Current().Member(id)
 		switch {
 		case c.Now < s.Ends:
-		case m == nil: // its change did not come about
+		case m == nil: // the update that added it was not applied
 			delete(g.Sessions, id)
 		default:
 			c.remove(g, m, "session", fmt.Sprintf("%s sent no heartbeat for %s", group.MemberText(m), s.Timeout))
@@ -173,7 +178,7 @@ func (c *Protocol) Expire(g *group.Group) {
 	}
 }
 
-// Plan makes the draft's new epoch, then tells those who wait for it.
+// Plan computes the draft's new epoch, if one was requested, and builds the deferred responses.
 func (c *Protocol) Plan(g *group.Group) {
 	d := g.Draft
 	if d == nil || d.NewEpoch == nil {
@@ -194,7 +199,7 @@ func (c *Protocol) Plan(g *group.Group) {
 		}
 	}
 	c.Explain(g)
-	g.Converging = nil // it is in force at once
+	g.Converging = nil // there is nothing to reconcile
 	tell := d.Replies
 	d.Replies, d.NewEpoch = nil, nil
 	for _, t := range tell {
@@ -202,10 +207,10 @@ func (c *Protocol) Plan(g *group.Group) {
 	}
 }
 
-// assignor is the name of the one that there is, as Kafka calls it.
+// assignor is Kafka's name for the only supported assignor.
 const assignor = "simple"
 
-// seats are members in order of their ids, and the partitions of the topics that they read.
+// assignorInput returns the subscribed topics' partition counts, and the members sorted by ID.
 func (c *Protocol) assignorInput(members []*state.Member) (map[id.TopicID]int32, []assign.Member) {
 	partitions, seats := map[id.TopicID]int32{}, []assign.Member{}
 	for _, m := range members {
@@ -221,7 +226,7 @@ func (c *Protocol) assignorInput(members []*state.Member) (map[id.TopicID]int32,
 	return partitions, seats
 }
 
-// digest is equal for equal topics with as many partitions.
+// digest hashes topic IDs and partition counts.
 func digest(partitions map[id.TopicID]int32) uint64 {
 	h := fnv.New64a()
 	for _, t := range slices.SortedFunc(maps.Keys(partitions), state.CompareTopicIDs) {
@@ -230,7 +235,8 @@ func digest(partitions map[id.TopicID]int32) uint64 {
 	return h.Sum64()
 }
 
-// TopicsMoved looks whether a group's topics are still what it was assigned by.
+// TopicsMoved consumes g.TopicsMoved, and requests a new epoch if the group's topics changed since
+// its last assignment.
 func (c *Protocol) TopicsMoved(g *group.Group) {
 	p := g.TopicsMoved
 	g.TopicsMoved = nil
@@ -242,14 +248,14 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	}
 }
 
-// ReadsAny reports whether a member of a share group reads one of some topics, there or not.
+// ReadsAny reports whether a member subscribes to any of topics, which need not exist.
 func ReadsAny(row *state.Group, topics []string) bool {
 	return slices.ContainsFunc(row.Members, func(m *state.Member) bool {
 		return slices.ContainsFunc(topics, func(t string) bool { return slices.Contains(m.Share.Topics, t) })
 	})
 }
 
-// tell answers a member, at once when nothing has changed.
+// respond sends a heartbeat response, deferred until the draft is applied if there is one.
 func (c *Protocol) respond(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	if m == nil {
@@ -265,12 +271,12 @@ func (c *Protocol) respond(g *group.Group, t group.Reply) {
 	g.Draft.Requests = append(g.Draft.Requests, t.Request)
 }
 
-// answer names the member's partitions when it is not in the group's epoch, or when it says all of itself.
+// response includes the assignment if the member's epoch is old or it sent its subscription.
 func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat) *kmsg.ShareGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = &req.MemberID, g.Current().Generation
 	beat, session := c.Setting(g.Name, state.ShareHeartbeat, c.Config.ShareHeartbeat.Milliseconds()), int64(m.SessionMs)
-	if beat >= session { // each was checked when it was set; the other one may be from a broker's file
+	if beat >= session { // validated separately; one may come from the broker's configuration
 		beat = max(session/3, 1)
 	}
 	resp.HeartbeatIntervalMillis = int32(beat)
@@ -287,7 +293,7 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat) *km
 	return resp
 }
 
-// PutGroup proposes a draft of a share group: what changed, unless its kind did.
+// PutGroup proposes a draft, as a delta unless the group is new or changed its type.
 func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	row := &d.Row
 	if row.State = state.GroupStable; len(row.Members) == 0 {

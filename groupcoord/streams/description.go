@@ -11,14 +11,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The nodes of a topology are described for people (KIP-1331). A member is asked for them once; the coordinator does not read them.
+// A topology description (KIP-1331) lists the processing nodes for operators. The coordinator
+// requests it from one member and stores it uninterpreted.
 
 type description = kmsg.StreamsGroupTopologyDescriptionUpdateRequest
 
-// maxDescription is how long a description may be: with the group's members it is one entry of the log (1 MiB).
+// maxDescription is the size limit in bytes. A description shares a 1 MiB log entry with the
+// group's members.
 const maxDescription = 256 << 10
 
-// Describe keeps what a member tells of its topology.
+// Describe stores the topology description that a member sends.
 func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 	if !g.IsStreams() || g.Current().Member(req.MemberID) == nil {
 		c.Refuse(r, kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name))
@@ -45,7 +47,7 @@ func (c *Protocol) Describe(g *group.Group, r core.Request, req *description) {
 	d.Requests = append(d.Requests, r)
 }
 
-// Described is the description that a group has, nil if it has none.
+// Described returns a group's stored description, or nil.
 func Described(s *state.StreamsGroup) *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription {
 	var told description
 	if s.Description == nil || told.ReadFrom(s.Description) != nil {

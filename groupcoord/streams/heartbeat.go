@@ -1,9 +1,12 @@
-// Package streams is the protocol of Kafka Streams applications whose tasks the coordinator assigns (KIP-1071): StreamsGroupHeartbeat. PURE.
+// Package streams implements the Streams rebalance protocol (KIP-1071): StreamsGroupHeartbeat.
+// PURE.
 //
-// Each thread of an application is a member. The first one tells the topology: which topics the application reads and writes, and which of them the
-// cluster is to make. From then on it goes as in a consumer group, with tasks in place of partitions: a change of members or topics is a new epoch of the
-// group with new targets at once (plan.go), and members come to their target heartbeat by heartbeat (reconcile.go). While topics are missing, nobody
-// has a task, and the answers say why.
+// Each stream thread is a member, and the first one supplies the topology. The rest works as in a
+// consumer group, with tasks instead of partitions: a change of members or topics bumps the group
+// epoch and computes new targets (plan.go), on which members converge by heartbeats (reconcile.go).
+// While topics are missing no task is assigned, and responses carry the reason.
+//
+// Protocol keeps its state in group.Group, and runs on the coordinator's goroutine.
 package streams
 
 import (
@@ -20,15 +23,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Protocol keeps the groups of Streams applications.
+// Protocol handles the requests and timers of streams groups.
 type Protocol struct{ *group.Groups }
 
-// New is for a term that begins.
+// New returns the Protocol for a new term.
 func New(g *group.Groups) *Protocol { return &Protocol{g} }
 
 type heartbeat = kmsg.StreamsGroupHeartbeatRequest
 
-// Validate checks what needs no group (GroupCoordinatorService.throwIfStreamsGroupHeartbeatRequestIsInvalid).
+// Validate performs the checks that need no group state
+// (GroupCoordinatorService.throwIfStreamsGroupHeartbeatRequestIsInvalid).
 func Validate(req *heartbeat) (*kerr.Error, string) {
 	empty := func(s *string) bool { return s != nil && *s == "" }
 	why := ""
@@ -72,7 +76,7 @@ func Validate(req *heartbeat) (*kerr.Error, string) {
 	return kerr.InvalidRequest, why
 }
 
-// maxTags is how long a member's tags may be in all: Kafka Streams allows five of 50 characters.
+// maxTags limits a member's client tags, in bytes. Kafka Streams allows five of 50 characters.
 const maxTags = 1024
 
 func tagsSize(req *heartbeat) (size int) {
@@ -82,7 +86,7 @@ func tagsSize(req *heartbeat) (size int) {
 	return size
 }
 
-// Bounds of what a topology may say: the coordinator looks at all its topics at once.
+// Limits on a topology's bytes and topics, all of which the coordinator processes in one call.
 const (
 	maxTopology = 256 << 10
 	maxTopics   = 2000
@@ -121,7 +125,7 @@ func outside(indexes []int16, n int) bool {
 	return slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= n })
 }
 
-// Texts calls fn for all texts of a subtopology.
+// Texts calls fn for every string in a subtopology.
 func Texts(s *kmsg.StreamsGroupHeartbeatRequestTopologySubtopology, fn func(string)) {
 	fn(s.SubtopologyID)
 	for _, t := range slices.Concat(s.SourceTopics, s.RepartitionSinkTopics) {
@@ -200,7 +204,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 	c.respond(g, t)
 }
 
-// heard keeps what a member says, for as long as it is a member of this term.
+// recordHeartbeat renews the session, and keeps task offsets and a shutdown request in memory.
 func (c *Protocol) recordHeartbeat(g *group.Group, m *state.Member, k *core.KafkaRequest, req *heartbeat) {
 	if s := g.Sessions[m.ID]; s == nil || s.Pending {
 		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
@@ -220,8 +224,8 @@ func (c *Protocol) recordHeartbeat(g *group.Group, m *state.Member, k *core.Kafk
 	}
 }
 
-// known are the offsets of tasks that there are, each once. What a member says is kept as long as it lives, and looked at whenever the group is assigned:
-// it must not grow beyond the group's work.
+// validOffsets drops duplicates and offsets of nonexistent tasks. Offsets are kept for the whole
+// session and scanned at every assignment, so the task count must bound them.
 func (c *Protocol) validOffsets(g *group.Group, told []kmsg.TaskOffset) (out []kmsg.TaskOffset) {
 	if len(told) == 0 {
 		return nil
@@ -243,13 +247,13 @@ func (c *Protocol) validOffsets(g *group.Group, told []kmsg.TaskOffset) (out []k
 	return out
 }
 
-// refuse tells why a request does not fit the group.
+// refuse returns why the group cannot accept a heartbeat, or nil.
 func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr.Error, string) {
 	cur := g.Current()
 	switch {
 	case len(g.Members())+len(g.Joins) > 0 && !g.IsStreams():
 		return kerr.GroupIDNotFound, "Group " + g.Name + " is not a streams group."
-	case req.MemberEpoch != 0 && (cur == nil || cur.Streams == nil): // it was in the group before: it may join again
+	case req.MemberEpoch != 0 && (cur == nil || cur.Streams == nil): // a former member: this error makes it rejoin
 		return kerr.UnknownMemberID, fmt.Sprintf("Member %s is not a member of group %s.", state.Clip(req.MemberID), g.Name)
 	case req.MemberEpoch != 0 || cur.Member(req.MemberID) != nil || req.InstanceID != nil && cur.Instance(*req.InstanceID) != nil:
 		return nil, ""
@@ -263,7 +267,8 @@ func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr
 	return nil, ""
 }
 
-// findMember finds who sends a heartbeat: nil for a new member. A static member may take the place of one that said that it would come back.
+// findMember returns the sender of a heartbeat, or nil for a new member. A static member may
+// replace one that left temporarily.
 func (c *Protocol) findMember(g *group.Group, r core.Request, req *heartbeat) (*state.Member, *kerr.Error, string) {
 	old := g.Current().Member(req.MemberID)
 	if req.InstanceID != nil {
@@ -292,7 +297,8 @@ func (c *Protocol) findMember(g *group.Group, r core.Request, req *heartbeat) (*
 	return old, nil, ""
 }
 
-// topology is the group's; nil: the member has another one. A group without members takes any, where Kafka 4.4 wants it deleted first.
+// topology returns the group's topology, or nil if the member's conflicts with it. An empty group
+// accepts any topology, whereas Kafka 4.4 requires deleting the group first.
 func (c *Protocol) topology(g *group.Group, req *heartbeat) *state.Topology {
 	var is *state.Topology
 	if g.IsStreams() {
@@ -311,12 +317,12 @@ func (c *Protocol) topology(g *group.Group, req *heartbeat) *state.Topology {
 	return nil
 }
 
-// updated is the member as its heartbeat describes it.
+// updated returns a copy of old with the heartbeat applied.
 func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Member {
 	m, sm := &state.Member{}, &state.StreamsMember{}
 	if old != nil {
 		*m, *sm = *old, *old.Streams
-		if old.ID != req.MemberID { // it takes a static member's place, with all that this one held
+		if old.ID != req.MemberID { // replaces a static member, and inherits its assignment
 			sm.Epoch, sm.Previous = 0, 0
 		}
 	}
@@ -349,14 +355,14 @@ func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Mem
 	return m
 }
 
-// same compares what a heartbeat can change: another member, or one of another process, is assigned anew.
+// same compares the fields that a heartbeat can set. A difference causes a new epoch.
 func same(a, b *state.Member) bool {
 	x, y := a.Streams, b.Streams
 	return a.ID == b.ID && a.Client == b.Client && a.Host == b.Host && a.Instance == b.Instance && a.RebalanceMs == b.RebalanceMs && x.Rack == y.Rack &&
 		x.TopologyEpoch == y.TopologyEpoch && x.Process == y.Process && x.Host == y.Host && x.Port == y.Port && slices.Equal(x.Tags, y.Tags)
 }
 
-// leave takes a member out (-1), or lets a static one be away for a while (-2).
+// leave handles member epoch -1 (leave) and -2 (a static member leaves temporarily).
 func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 	m := g.Current().Member(req.MemberID)
 	if req.InstanceID != nil {
@@ -387,19 +393,19 @@ func (c *Protocol) leave(g *group.Group, r core.Request, req *heartbeat) {
 	g.Draft.Requests = append(g.Draft.Requests, r)
 }
 
-// Remove takes a member out.
+// Remove removes a member and requests a new epoch.
 func (c *Protocol) Remove(g *group.Group, m *state.Member, cause, text string) {
 	delete(g.Sessions, m.ID)
 	g.DropMember(m.ID)
 	g.NewEpoch(cause, text)
 }
 
-// Expire takes out members whose time is over, and assigns a new group once those who start together are there.
+// Expire removes timed-out members, and assigns tasks once the initial rebalance delay is over.
 func (c *Protocol) Expire(g *group.Group) {
 	for _, id := range slices.Sorted(maps.Keys(g.Sessions)) {
 		s, m := g.Sessions[id], g.Current().Member(id)
 		switch {
-		case m == nil || m.Streams == nil: // its change did not come about
+		case m == nil || m.Streams == nil: // the update that added it was not applied
 			if c.Now >= min(s.Ends, s.RevokeBy) {
 				delete(g.Sessions, id)
 			}

@@ -16,10 +16,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// assignor is the name of the one that there is, as Kafka calls it.
+// assignor is Kafka's name for the only supported assignor.
 const assignor = "sticky"
 
-// Plan makes the draft's new epoch, then tells those who wait for it. The first epoch of a group may have no tasks yet: more members may be coming.
+// Plan computes the draft's new epoch, if one was requested, and builds the deferred responses. No
+// tasks are assigned during the initial rebalance delay.
 func (c *Protocol) Plan(g *group.Group) {
 	d := g.Draft
 	if d == nil || d.NewEpoch == nil {
@@ -52,7 +53,7 @@ func (c *Protocol) assign(g *group.Group) {
 	row.Subscribed, s.Ready, s.Standbys = c.digest(s.Topology), problem == nil, c.standbys(g.Name)
 	if c.Now < g.AssignAt && len(row.Members) > 0 {
 		if s.Assigned == 0 {
-			s.Assigned = row.Generation - 1 // 1 in a new group, as at Kafka; no epoch that a member was told goes back
+			s.Assigned = row.Generation - 1 // 1 in a new group, as in Kafka; member epochs never decrease
 		}
 		return
 	}
@@ -71,7 +72,7 @@ func (c *Protocol) assign(g *group.Group) {
 	}
 }
 
-// workers are the members in order of their ids.
+// workers returns the assignor's input, sorted by member ID.
 func (c *Protocol) workers(g *group.Group) []assign.Worker {
 	var out []assign.Worker
 	for _, m := range g.Members() {
@@ -87,7 +88,7 @@ func (c *Protocol) workers(g *group.Group) []assign.Worker {
 	return out
 }
 
-// standbys is how many a task with state is to have.
+// standbys returns the configured number of standby replicas per stateful task.
 func (c *Protocol) standbys(group string) int32 {
 	return int32(c.Setting(group, state.StreamsStandbys, int64(c.Config.StreamsStandbys)))
 }
@@ -99,7 +100,7 @@ func (c *Protocol) partitions(topic string) int32 {
 	return 0
 }
 
-// digest is equal while the topics that a topology names are the same, with as many partitions.
+// digest hashes the IDs and partition counts of a topology's topics.
 func (c *Protocol) digest(t *state.Topology) uint64 {
 	h := fnv.New64a()
 	for _, name := range topology.Topics(t) {
@@ -110,7 +111,8 @@ func (c *Protocol) digest(t *state.Topology) uint64 {
 	return h.Sum64()
 }
 
-// TopicsMoved looks whether a group's topics are still what it was assigned by.
+// TopicsMoved consumes g.TopicsMoved, and requests a new epoch if the group's topics changed since
+// its last assignment.
 func (c *Protocol) TopicsMoved(g *group.Group) {
 	p := g.TopicsMoved
 	g.TopicsMoved = nil
@@ -119,12 +121,12 @@ func (c *Protocol) TopicsMoved(g *group.Group) {
 	}
 }
 
-// ReadsAny reports whether a topology names one of some topics.
+// ReadsAny reports whether a topology uses any of topics.
 func ReadsAny(t *state.Topology, topics []string) bool {
 	return slices.ContainsFunc(topology.Topics(t), func(name string) bool { return slices.Contains(topics, name) })
 }
 
-// PutGroup proposes a draft of a streams group: what changed, unless its kind did.
+// PutGroup proposes a draft, as a delta unless the group is new or changed its type.
 func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	row := &d.Row
 	if row.State = state.GroupStable; len(row.Members) == 0 {
@@ -142,7 +144,7 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	c.PutRow(g, d, state.StreamsLevel, cmd)
 }
 
-// topologyOf is a topology as the state keeps it.
+// topologyOf converts a request's topology to its stored form.
 func topologyOf(t *kmsg.StreamsGroupHeartbeatRequestTopology) *state.Topology {
 	out := &state.Topology{Epoch: t.Epoch}
 	topics := func(in []kmsg.TopicInfo) (out []state.AppTopic) {

@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// owned is what a member says that it works on; nil: it did not say.
+// owned returns the tasks that a member reports running, or nil if it omitted them.
 func owned(req *heartbeat) *state.Tasks {
 	if req.ActiveTasks == nil {
 		return nil
@@ -27,7 +27,7 @@ func owned(req *heartbeat) *state.Tasks {
 	return &state.Tasks{Active: set(req.ActiveTasks), Standby: set(req.StandbyTasks)}
 }
 
-// advance moves a member on towards its target, and keeps its clock.
+// advance reconciles a member and updates its revocation timer.
 func (c *Protocol) advance(g *group.Group, m *state.Member, has *state.Tasks) *state.Member {
 	if group.Reconciled(g.Current(), m) {
 		return m
@@ -48,7 +48,7 @@ func (c *Protocol) advance(g *group.Group, m *state.Member, has *state.Tasks) *s
 	return &n
 }
 
-// role is what a member does with a task.
+// role distinguishes active from standby tasks.
 type role bool
 
 const (
@@ -56,8 +56,9 @@ const (
 	standby role = false
 )
 
-// free tells which tasks a member may be given that it does not have: active ones that nobody else works on, and none that its process has already,
-// for both would use the same files.
+// free returns a predicate for the tasks that a member may receive. A task is active on one member
+// at most, and a process never holds it twice, because both copies would use the same state
+// directory.
 func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role) bool {
 	var worked, here map[state.Task]bool
 	return func(t state.Task, as role) bool {
@@ -82,8 +83,9 @@ func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role)
 	}
 }
 
-// moveIn is for a member that joins again from another process. It keeps only the tasks that this process does not have already. It works on nothing
-// yet, so it has nothing to revoke. was is its former member id.
+// changeProcess handles a member that rejoins from another process; was is its former ID. It keeps
+// only tasks that the new process does not already hold. It runs none yet, so it has nothing to
+// revoke.
 func (c *Protocol) changeProcess(g *group.Group, m *state.Member, was string) {
 	free, sm := c.free(g, &state.Member{ID: was, Streams: m.Streams}), m.Streams
 	kept := func(tasks state.TaskSet, as role) state.TaskSet {
@@ -93,10 +95,13 @@ func (c *Protocol) changeProcess(g *group.Group, m *state.Member, was string) {
 	sm.State, sm.Revoking = state.MemberUnreleased, state.Tasks{}
 }
 
-// reconcile moves a member one step towards its target (Kafka's CurrentAssignmentBuilder for streams): it is told to give up what it must, and only when it is
-// heard to have done so it is given what is free. A task whose state it has is different: it works on that one as soon as nobody else does, and what it
-// is to work on no more it goes on to follow. epoch is that of the targets. has is what the member says that it works on, nil when it did not say. The
-// member itself is returned when nothing changes.
+// reconcile moves a member one step toward its target (Kafka's CurrentAssignmentBuilder for
+// streams). It receives free tasks only after it has acknowledged its revocations. Role changes are
+// the exception: a standby is promoted as soon as the task is free, and a demoted task becomes a
+// standby immediately.
+//
+// epoch is the target assignment's. has is what the member reports running, or nil if omitted.
+// reconcile returns m itself if nothing changes.
 func reconcile(m *state.StreamsMember, epoch int32, has *state.Tasks, free func(state.Task, role) bool) *state.StreamsMember {
 	if m.State == state.MemberUnrevoked && worksOn(has, m.Revoking) {
 		return m
@@ -148,12 +153,12 @@ func reconcile(m *state.StreamsMember, epoch int32, has *state.Tasks, free func(
 		n.Previous, n.Epoch = m.Epoch, epoch
 	}
 	if n.State == m.State && n.Epoch == m.Epoch && m.Revoking.Empty() && n.Assigned.Equal(m.Assigned) {
-		return m // it waited, and goes on waiting
+		return m // still waiting for a release
 	}
 	return &n
 }
 
-// worksOn reports whether a member may still work on any of some tasks.
+// worksOn reports whether a member may still be running any of tasks.
 func worksOn(has *state.Tasks, tasks state.Tasks) bool {
 	if has == nil {
 		return !tasks.Empty()
@@ -164,7 +169,7 @@ func worksOn(has *state.Tasks, tasks state.Tasks) bool {
 	return some(has.Active, tasks.Active) || some(has.Standby, tasks.Standby)
 }
 
-// within reports whether all of some tasks are among others, in the same role.
+// within reports whether some is a subset of others, role by role.
 func within(some, others state.Tasks) bool {
 	all := func(a, b state.TaskSet) bool {
 		return !slices.ContainsFunc(a, func(t state.GivenTask) bool { return !b.Has(t.Task) })
@@ -172,9 +177,10 @@ func within(some, others state.Tasks) bool {
 	return all(some.Active, others.Active) && all(some.Standby, others.Standby)
 }
 
-// checkEpoch judges the epoch that a member comes with. It may be one behind, as long as it works on nothing that it was not given: the answer that told
-// it the present one may have been lost. has is nil when it does not say; a request that is repeated for it need not, for it has been told nothing
-// since. 0 joins again and has nothing.
+// checkEpoch returns why a heartbeat's member epoch is fenced, or "". Epoch 0 rejoins. The previous
+// epoch is accepted if the member runs only assigned tasks, since a response may have been lost. A
+// node's retry need not report the tasks (has is nil), because the member has received nothing
+// since.
 func checkEpoch(m *state.StreamsMember, epoch int32, has *state.Tasks, repeated bool) (why string) {
 	if has == nil && repeated {
 		has = &state.Tasks{}

@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// What Kafka 4.4 tells members of the offsets of their tasks: how often they shall tell them, and how far behind a copy of a task's state may be.
+// Kafka 4.4's values for how often members report task offsets, and how far a task's state may lag.
 const (
 	taskOffsetIntervalMs  = 60_000
 	acceptableRecoveryLag = 10_000
@@ -24,7 +24,8 @@ const (
 // describeAgain is how long a member has to describe the topology before another one is asked.
 const describeAgain = 30 * time.Second
 
-// tell moves a member on and answers it, at once when nothing has changed.
+// respond reconciles a member and sends its response, deferred until the draft is applied if there
+// is one.
 func (c *Protocol) respond(g *group.Group, t group.Reply) {
 	m := g.Current().Member(t.Member)
 	if m == nil {
@@ -43,25 +44,26 @@ func (c *Protocol) respond(g *group.Group, t group.Reply) {
 	g.Draft.Requests = append(g.Draft.Requests, t.Request)
 }
 
-// missed reports whether a member lacks tasks that it was given: the answer that named them may have been lost. One that still works on others is not
-// told again, as at Kafka. It is taken out when its rebalance timeout is over.
+// missed reports whether a member lacks assigned tasks, which suggests a lost response. As in
+// Kafka, the assignment is not resent to a member that still runs unassigned tasks; it is removed
+// after its rebalance timeout.
 func missed(m *state.StreamsMember, has *state.Tasks) bool {
 	return has != nil && !within(m.Assigned, *has) && within(state.Tasks{Active: has.Active}, m.Assigned)
 }
 
-// answer names the member's tasks when they are not what it was told last, or when it is to hear all.
+// response includes the member's tasks if they changed or full is set.
 func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, full bool) *kmsg.StreamsGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
 	resp.MemberID, resp.MemberEpoch = m.ID, m.Streams.Epoch
 	beat, session := c.Setting(g.Name, state.StreamsHeartbeat, c.Config.StreamsHeartbeat.Milliseconds()), int64(m.SessionMs)
-	if beat >= session { // each was checked when it was set; the other one may be from a broker's file
+	if beat >= session { // validated separately; one may come from the broker's configuration
 		beat = max(session/3, 1)
 	}
 	resp.HeartbeatIntervalMillis, resp.TaskOffsetIntervalMillis = int32(beat), taskOffsetIntervalMs
 	resp.AcceptableRecoveryLagLegacy, resp.AcceptableRecoveryLag = acceptableRecoveryLag, acceptableRecoveryLag
 	resp.Status = c.status(g, m)
 	if req.Version >= 1 && req.MemberEpoch > 0 && g.Current().Streams.Description == nil && c.Now >= g.DescribeAt {
-		resp.TopologyDescriptionRequired, g.DescribeAt = true, c.Now+describeAgain // one member does
+		resp.TopologyDescriptionRequired, g.DescribeAt = true, c.Now+describeAgain // ask only one member
 	}
 	if was := g.Row.Member(m.ID); full || was == nil || was.Streams == nil || !was.Streams.Assigned.Equal(m.Streams.Assigned) {
 		resp.ActiveTasks, resp.StandbyTasks = TaskIDs(m.Streams.Assigned.Active), TaskIDs(m.Streams.Assigned.Standby)
@@ -74,7 +76,7 @@ func (c *Protocol) response(g *group.Group, m *state.Member, req *heartbeat, ful
 	return resp
 }
 
-// status tells what keeps the application from working as it should.
+// status returns the conditions that keep the application from running normally.
 func (c *Protocol) status(g *group.Group, m *state.Member) []kmsg.StreamsGroupHeartbeatResponseStatus {
 	out := []kmsg.StreamsGroupHeartbeatResponseStatus{}
 	add := func(s topology.Status, text string) {
@@ -88,7 +90,7 @@ func (c *Protocol) status(g *group.Group, m *state.Member) []kmsg.StreamsGroupHe
 		add(topology.Delayed, "Assignment delayed due to the configured initial rebalance delay.")
 	}
 	if !row.Streams.Ready {
-		if _, p := topology.Of(row.Streams.Topology, c.partitions); p != nil { // nil: the topics have just come, and the next epoch is on its way
+		if _, p := topology.Of(row.Streams.Topology, c.partitions); p != nil { // nil if the topics were just created and a new epoch is pending
 			add(p.Status, p.Text)
 		}
 	}
@@ -98,7 +100,7 @@ func (c *Protocol) status(g *group.Group, m *state.Member) []kmsg.StreamsGroupHe
 	return out
 }
 
-// TaskIDs are tasks as Kafka's messages have them.
+// TaskIDs converts tasks to their wire form.
 func TaskIDs(tasks state.TaskSet) []kmsg.TaskIDs {
 	out := []kmsg.TaskIDs{}
 	for _, t := range tasks {
@@ -113,7 +115,8 @@ func TaskIDs(tasks state.TaskSet) []kmsg.TaskIDs {
 
 type endpoint = kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint
 
-// endpoints tells which instance answers queries about which partitions. Its epoch is made of what it says: another coordinator says the same.
+// endpoints returns the partitions that each interactive query endpoint serves. The epoch is a hash
+// of the result, so it is stable across failovers.
 func (c *Protocol) endpoints(g *group.Group) (epoch int32, out []endpoint) {
 	row := g.Current()
 	out = []endpoint{}
@@ -143,7 +146,7 @@ func (c *Protocol) endpoints(g *group.Group) (epoch int32, out []endpoint) {
 	return int32(h.Sum32()>>1 | 1), out
 }
 
-// read calls fn for each topic that some tasks read, with their partitions.
+// read calls fn with each input topic of tasks, and the partitions that they consume.
 func (c *Protocol) read(t *state.Topology, tasks state.TaskSet, fn func(topic string, partitions []int32)) {
 	for _, of := range TaskIDs(tasks) {
 		i := slices.IndexFunc(t.Subtopologies, func(s state.Subtopology) bool { return s.ID == of.SubtopologyID })

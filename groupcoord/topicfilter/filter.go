@@ -1,9 +1,12 @@
-// Package topicfilter tells which topics an expression means: KIP-848 subscriptions, and the lists of old consumers. What an expression may
-// cost is bounded, and each topic is matched once: a coordinator asks again and again, and all groups wait for it. Who brings an
-// expression has it matched before the coordinator is asked (Learn).
+// Package topicfilter matches topic names against regular expressions at bounded cost, for KIP-848
+// subscriptions and the filters of ZooKeeper-based consumers.
 //
-// The syntax is that of Go's regexp, which is RE2's. regexp itself has no bound: it takes time in proportion to the expression's size for each
-// character of each name.
+// The coordinator matches repeatedly while all groups wait, so Filters and their results are cached
+// process-wide, and callers fill the cache beforehand with Learn. A Filter is safe for concurrent
+// use; a Search is not.
+//
+// The syntax is RE2's. Package regexp cannot limit a match, whose cost is the expression's size
+// times the name's length, so this package runs the compiled program itself.
 package topicfilter
 
 import (
@@ -17,43 +20,44 @@ import (
 const (
 	// MaxSize is the longest expression, in bytes.
 	MaxSize = 32 << 10
-	// maxSteps is what the match of one name may cost, about 0.2 ms. An ordinary expression takes a few for each character, and a list of
-	// names some for each name.
+	// maxSteps is the budget for matching one name, about 0.2 ms. A typical expression takes a few
+	// steps per character, and an alternation a few per alternative.
 	maxSteps = 50_000
-	// maxKnown bounds what is remembered of all filters, in names, which take about unit bytes each; maxProgram bounds one filter's own size:
-	// a class such as \pL is a table of hundreds.
+	// maxKnown limits the cache of all filters, in names of about unit bytes each. maxProgram
+	// limits one compiled filter, in bytes: a class such as \pL has hundreds of ranges.
 	maxKnown        = 1 << 20
 	unit            = 64
 	maxProgram      = 2 << 20
 	instructionSize = 56
-	// maxWide bounds the classes that reach far into Unicode. The parser goes through them, letter by letter if case is ignored: 10 ms for each.
+	// maxWide limits the number of large Unicode classes. Case folding makes the parser visit each
+	// of their letters, which takes 10 ms per class.
 	maxWide = 8
 )
 
-// Filter is an expression that topics match as a whole. All may call it.
+// Filter is an expression that must match a whole topic name. It is safe for concurrent use.
 type Filter struct {
 	mu     sync.Mutex
 	prog   *syntax.Prog
 	known  map[string]bool
-	costly map[string]bool // those of known that took too much
+	costly map[string]bool // names in known that exceeded maxSteps
 	at     threads
 	next   threads
 }
 
-// filters are all that are in use, by their expression: what is known of one is known to all who have it.
+// filters caches filters by expression, so that all users share their results.
 var filters struct {
 	sync.Mutex
 	all   map[string]compiled
 	known int
 }
 
-// compiled is what an expression came to: its filter, or what is wrong with it.
+// compiled is a cached result of compile.
 type compiled struct {
 	filter *Filter
 	err    error
 }
 
-// Compile reads an expression.
+// Compile returns the shared Filter for an expression.
 func Compile(text string) (*Filter, error) {
 	if len(text) > MaxSize {
 		return nil, fmt.Errorf("it has %d bytes, at most %d are allowed", len(text), MaxSize)
@@ -64,7 +68,7 @@ func Compile(text string) (*Filter, error) {
 	if ok {
 		return c.filter, c.err
 	}
-	c.filter, c.err = compile(text) // which may take a while, and others do not wait for it
+	c.filter, c.err = compile(text) // may be slow, so it runs without the lock
 	filters.Lock()
 	defer filters.Unlock()
 	if first, ok := filters.all[text]; ok {
@@ -78,14 +82,14 @@ func Compile(text string) (*Filter, error) {
 	return c.filter, c.err
 }
 
-// wide finds a table of Unicode, or a range that ends beyond ASCII.
+// wide matches a Unicode class, or a range that ends beyond ASCII.
 var wide = regexp.MustCompile(`\\[pP]|-\\x\{|-[^\x00-\x7f]`)
 
 func compile(text string) (*Filter, error) {
 	if len(wide.FindAllStringIndex(text, maxWide+1)) > maxWide {
 		return nil, fmt.Errorf("it is too complex: it has more than %d Unicode classes or ranges", maxWide)
 	}
-	if _, err := syntax.Parse(text, syntax.Perl); err != nil { // by itself: "a)(b" is none
+	if _, err := syntax.Parse(text, syntax.Perl); err != nil { // unwrapped first, to reject "a)(b"
 		return nil, err
 	}
 	re, err := syntax.Parse(`\A(?:`+text+`)\z`, syntax.Perl)
@@ -106,7 +110,7 @@ func compile(text string) (*Filter, error) {
 	return f, nil
 }
 
-// places is about how many the program of an expression will have.
+// instructionCount estimates the length of an expression's compiled program.
 func instructionCount(re *syntax.Regexp) (n int) {
 	for _, sub := range re.Sub {
 		n += instructionCount(sub)
@@ -124,7 +128,7 @@ func instructionCount(re *syntax.Regexp) (n int) {
 	return n + 1
 }
 
-// size is about how much memory the program takes, and the places in it.
+// size estimates the bytes used by the program and its matching state.
 func (f *Filter) size() (n int) {
 	if f == nil {
 		return 0
@@ -135,17 +139,17 @@ func (f *Filter) size() (n int) {
 	return n
 }
 
-// Old is the expression that a list of an old consumer stands for, as kafka.consumer.TopicFilter reads it: quotes and blanks are dropped, and a
-// comma is an alternative.
+// Old converts a ZooKeeper-based consumer's filter to an expression, as kafka.consumer.TopicFilter
+// does: it drops spaces and outer quotes, and treats commas as alternation.
 func Old(list string) string {
 	s := strings.ReplaceAll(strings.ReplaceAll(strings.TrimSpace(list), ",", "|"), " ", "")
 	return strings.TrimRight(strings.TrimLeft(s, `"'`), `"'`)
 }
 
-// All is for a client who sees every topic.
+// All is the visibility predicate of a client that may see every topic.
 func All(string) bool { return true }
 
-// Check tells a client what is wrong with an expression, as far as it is known: it cannot be read, or it has an Err.
+// Check returns an expression's compile error, or else its Filter's Err.
 func Check(text string, sees func(topic string) bool) error {
 	f, err := Compile(text)
 	if err != nil {
@@ -154,7 +158,7 @@ func Check(text string, sees func(topic string) bool) error {
 	return f.Err(sees)
 }
 
-// Match reports whether the expression means a topic. One that takes too much to tell is not meant; see GaveUp.
+// Match reports whether a topic matches. It returns false if the budget runs out; see GaveUp.
 func (f *Filter) Match(topic string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -178,15 +182,15 @@ func (f *Filter) Match(topic string) bool {
 	return match
 }
 
-// GaveUp reports whether a topic that was asked for took too much.
+// GaveUp reports whether an earlier Match of topic ran out of budget.
 func (f *Filter) GaveUp(topic string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.costly[topic]
 }
 
-// Err tells a client that a topic which he sees took too much. Others do not count: an expression can be made to be costly just for names that begin
-// with certain letters.
+// Err returns an error if matching a topic visible to the client ran out of budget. Hidden topics
+// are ignored: an expression that is costly only for a certain prefix could probe their names.
 func (f *Filter) Err(sees func(topic string) bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -198,7 +202,7 @@ func (f *Filter) Err(sees func(topic string) bool) error {
 	return nil
 }
 
-// Learn matches topics ahead, until one takes too much.
+// Learn caches the results for topics, and stops at the first that exceeds the budget.
 func (f *Filter) Learn(topics func(yield func(name string) bool)) {
 	topics(func(name string) bool {
 		f.Match(name)
@@ -206,10 +210,10 @@ func (f *Filter) Learn(topics func(yield func(name string) bool)) {
 	})
 }
 
-// threads are the places in the program that a name may have led to, each once.
+// threads is the set of active NFA states, as instruction indexes.
 type threads struct {
 	pcs  []uint32
-	seen []uint32 // by place: the round in which it was added
+	seen []uint32 // per instruction: the round in which it was added
 	now  uint32
 }
 
@@ -221,7 +225,8 @@ func (t *threads) clear(n int) {
 	t.now++
 }
 
-// run follows all ways through the program at once, as Thompson has it. It gives up when it has no steps left: left is below 0 then.
+// run simulates the NFA (Thompson's algorithm), decrementing *left for each step. It gives up when
+// *left becomes negative.
 func (f *Filter) run(name string, left *int) (match bool) {
 	f.at.clear(len(f.prog.Inst))
 	runes := []rune(name)
@@ -250,7 +255,7 @@ func (f *Filter) run(name string, left *int) (match bool) {
 	return match && *left >= 0
 }
 
-// follow adds the places that are reached from one without reading; true: the end is one of them.
+// follow adds the epsilon closure of pc, and reports whether it contains the match state.
 func (f *Filter) follow(to *threads, pc uint32, here syntax.EmptyOp, left *int) (end bool) {
 	for stack := []uint32{pc}; len(stack) > 0 && *left >= 0; {
 		pc, stack = stack[len(stack)-1], stack[:len(stack)-1]

@@ -5,17 +5,17 @@ import (
 	"fmt"
 )
 
-// searchSteps is what all matches of a Search may cost together, some seconds: a hundred thousand ordinary names take a hundredth of it.
+// searchSteps is a Search's total budget, a few seconds. 100,000 typical names use 1% of it.
 const searchSteps = 1 << 30
 
-// Search is an expression for names that are no topics, such as transactional ids. They may be long and many, so nothing is remembered of them, and what
-// they cost says nothing about the same expression as a Filter. One goroutine uses it, once.
+// Search matches names other than topics, such as transactional IDs. They may be long and numerous,
+// so it caches nothing and shares no state with Filters. It serves one search on one goroutine.
 type Search struct {
 	filter *Filter
 	left   int
 }
 
-// NewSearch reads an expression.
+// NewSearch compiles an expression.
 func NewSearch(text string) (*Search, error) {
 	if len(text) > MaxSize {
 		return nil, fmt.Errorf("it has %d bytes, at most %d are allowed", len(text), MaxSize)
@@ -27,10 +27,10 @@ func NewSearch(text string) (*Search, error) {
 	return &Search{f, searchSteps}, nil
 }
 
-// Match reports whether the expression means a name. Once Err has an error it means none.
+// Match reports whether a name matches. It returns false once the budget is spent.
 func (s *Search) Match(name string) bool { return s.left >= 0 && s.filter.run(name, &s.left) }
 
-// Err tells that not all names could be matched.
+// Err returns an error if the budget ran out.
 func (s *Search) Err() error {
 	if s.left < 0 {
 		return errors.New("it is too complex to match against this many names")

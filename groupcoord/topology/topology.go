@@ -1,5 +1,6 @@
-// Package topology tells which topics a Kafka Streams application needs, and how many tasks it has. PURE: functions over a topology and the topics
-// that are there.
+// Package topology derives a Kafka Streams application's tasks and internal topics (a Layout) from
+// its topology and the existing topics, or the Problem that keeps it from running. It has no state.
+// PURE.
 package topology
 
 import (
@@ -12,10 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Layout is a topology over the topics that are there.
+// Layout is a topology resolved against the existing topics.
 type Layout struct {
 	Work []assign.Work
-	// Partitions are those of the topics that the cluster makes, there or not.
+	// Partitions holds the required partition count of each internal topic, existing or not.
 	Partitions map[string]int32
 }
 
@@ -36,16 +37,17 @@ const (
 type Problem struct {
 	Status Status
 	Text   string
-	Create []state.AppTopic // are missing, with their partitions decided
+	Create []state.AppTopic // missing internal topics, with their partition counts
 }
 
-// Partitions tells how many partitions a topic has; 0: it is not there.
+// Partitions returns a topic's partition count, or 0 if it does not exist.
 type Partitions func(topic string) int32
 
-// maxTasks bounds what one application has the coordinator assign, and every node keep.
+// maxTasks limits an application's tasks, which the coordinator assigns and every node stores.
 const maxTasks = 100_000
 
-// Of lays a topology out, or tells what is in the way.
+// Of resolves a topology. If only internal topics are missing or mis-sized, it returns both a
+// Layout and a Problem.
 func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 	d := &decision{t: t, there: there, external: make([][]string, len(t.Subtopologies)), count: map[string]int32{}, fixed: map[string]bool{}}
 	var missing []string
@@ -85,7 +87,7 @@ func Of(t *state.Topology, there Partitions) (*Layout, *Problem) {
 	return l, nil
 }
 
-// Topics are those that a topology names and that can change what it is laid out over.
+// Topics returns the sorted names of the topics that affect the result of Of.
 func Topics(t *state.Topology) []string {
 	var out []string
 	for i := range t.Subtopologies {
@@ -99,7 +101,7 @@ func Topics(t *state.Topology) []string {
 	return slices.Compact(out)
 }
 
-// external are the topics that a subtopology reads and that the cluster does not make, each once.
+// external returns a subtopology's distinct source topics, excluding repartition topics.
 func external(s *state.Subtopology) (out []string) {
 	seen := map[string]bool{}
 	for _, r := range s.Repartitions {
@@ -122,16 +124,16 @@ func set(names []string) map[string]bool {
 	return out
 }
 
-// decision is how many partitions the topics get that the cluster makes.
+// decision computes the partition counts of internal topics.
 type decision struct {
 	t        *state.Topology
 	there    Partitions
 	external [][]string // of each subtopology
 	count    map[string]int32
-	fixed    map[string]bool // the application says how many
+	fixed    map[string]bool // the topology specifies the count
 }
 
-// of is how many partitions a topic has or will have; 0: that is not decided yet.
+// of returns a topic's planned or actual partition count, or 0 if undecided.
 func (d *decision) of(topic string) int32 {
 	if n, ok := d.count[topic]; ok {
 		return n
@@ -139,7 +141,7 @@ func (d *decision) of(topic string) int32 {
 	return d.there(topic)
 }
 
-// most is the largest number of partitions of what a subtopology reads.
+// maxInputPartitions returns the largest partition count among a subtopology's inputs.
 func (d *decision) maxInputPartitions(subtopology int) (n int32) {
 	for _, topic := range d.external[subtopology] {
 		n = max(n, d.of(topic))
@@ -150,7 +152,8 @@ func (d *decision) maxInputPartitions(subtopology int) (n int32) {
 	return n
 }
 
-// repartitions decides for the topics between subtopologies: as many as the subtopology reads that writes them, and as those that they are joined with.
+// repartitions sizes each repartition topic like the largest input of the subtopology that writes
+// it, and then enforces copartitioning.
 func (d *decision) repartitions() (why string) {
 	open := map[string]bool{}
 	for i := range d.t.Subtopologies {
@@ -163,7 +166,7 @@ func (d *decision) repartitions() (why string) {
 		}
 	}
 	for len(open) > 0 {
-		if !d.propagate(open, true) && !d.propagate(open, false) { // round a loop, what is known of it counts
+		if !d.propagate(open, true) && !d.propagate(open, false) { // in a cycle, use the inputs known so far
 			return fmt.Sprintf("Cannot determine the number of partitions for topics %s.", strings.Join(slices.Sorted(maps.Keys(open)), ", "))
 		}
 	}
@@ -177,7 +180,8 @@ func (d *decision) repartitions() (why string) {
 	return ""
 }
 
-// follow decides for topics whose writers read what is decided: all of it, or some.
+// propagate sizes the open topics whose writer has a sized input or, if all is set, only sized
+// inputs. It reports whether it made progress.
 func (d *decision) propagate(open map[string]bool, all bool) (decided bool) {
 	for i := range d.t.Subtopologies {
 		s := &d.t.Subtopologies[i]
@@ -198,7 +202,8 @@ func (d *decision) propagate(open map[string]bool, all bool) (decided bool) {
 	return decided
 }
 
-// equal has topics that are joined with each other have equally many partitions: as many as those whose number is not ours to choose.
+// copartition gives topics the same partition count: that of the external and fixed ones, or else
+// the largest. It returns the reason if they conflict.
 func (d *decision) copartition(topics []string) (why string) {
 	var given, chosen int32
 	differ := false
@@ -231,7 +236,7 @@ func (d *decision) copartition(topics []string) (why string) {
 	return ""
 }
 
-// internal looks whether the topics that the cluster makes are there with as many partitions as they need.
+// internal checks that the internal topics exist with the required partition counts.
 func (d *decision) internal() *Problem {
 	need := map[string]state.AppTopic{}
 	for i := range d.t.Subtopologies {
