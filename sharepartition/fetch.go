@@ -62,8 +62,8 @@ type reading struct {
 
 // Bounds of what is read of a partition at once: members ask for some hundred records, and for much more bytes than these have.
 const (
-	leastRead = 64 << 10
-	mostRead  = 1 << 20
+	minReadBytes = 64 << 10
+	maxReadBytes = 1 << 20
 )
 
 // Fetch gives records to a member. It waits until there are some, until an item has an error, until MaxWait has passed, or until ctx ends. Results are by
@@ -72,20 +72,20 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	f := &fetch{FetchRequest: req, m: m, set: m.deps.Settings(req.Group), until: time.Now().Add(req.MaxWait)}
 	for {
 		last := !time.Now().Before(f.until)
-		if f.look(ctx, last) || last || ctx.Err() != nil {
+		if f.attempt(ctx, last) || last || ctx.Err() != nil {
 			return f.out
 		}
 	}
 }
 
 // look reads once, and waits for it if it may. It reports whether there is something to answer.
-func (f *fetch) look(ctx context.Context, last bool) (answer bool) {
+func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	waits, woken := context.WithCancel(ctx)
 	defer woken()
 	w := &waiter{woken}
 	readings, wait, failed := f.planAll(ctx, w)
-	defer leave(readings, w)
-	fr := partition.FetchRequest{Version: recordsVersion, MaxBytes: f.MaxBytes, MinBytes: min(f.MinBytes, leastRead/2), Isolation: f.set.Isolation, Memory: f.Memory}
+	defer removeWaiter(readings, w)
+	fr := partition.FetchRequest{Version: recordsVersion, MaxBytes: f.MaxBytes, MinBytes: min(f.MinBytes, minReadBytes/2), Isolation: f.set.Isolation, Memory: f.Memory}
 	for _, r := range readings {
 		if item := &f.Items[r.item]; r.from >= 0 {
 			fr.Items = append(fr.Items, partition.FetchItem{Topic: r.topic, TopicID: item.Topic, Partition: item.Partition, Offset: r.from, LeaderEpoch: -1, MaxBytes: min(item.MaxBytes, r.size)})
@@ -101,7 +101,7 @@ func (f *fetch) look(ctx context.Context, last bool) (answer bool) {
 	if len(fr.Items) > 0 {
 		results = f.m.deps.Log.Fetch(waits, &fr)
 	} else {
-		rest(waits, fr.MaxWait)
+		sleep(waits, fr.MaxWait)
 	}
 	if f.again = waits.Err() != nil; f.again { // the results are none
 		return failed
@@ -131,7 +131,7 @@ func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wai
 	take := func(p *planned) {
 		switch {
 		case errors.Is(p.err, ErrUnknownGroup): // a new member comes sooner than the news of its group
-			wait = min(wait, lookForGroup)
+			wait = min(wait, groupPollInterval)
 		case errors.Is(p.err, errFull): // it is told after the wait: clients ask again at once
 			f.out[p.item].Err = p.err
 		case p.err != nil:
@@ -148,7 +148,7 @@ func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wai
 			take(&p)
 		}
 	}
-	partition.InParallel(writing, mostWrites, func(p *planned) {
+	partition.InParallel(writing, maxParallelWrites, func(p *planned) {
 		for p.write != nil {
 			if err := p.write(ctx); err != nil {
 				*p = planned{reading: reading{item: p.item}, err: err}
@@ -165,9 +165,9 @@ func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wai
 }
 
 // mostWrites is how many writes of one fetch are under way at once.
-const mostWrites = 64
+const maxParallelWrites = 64
 
-func leave(readings []reading, w *waiter) {
+func removeWaiter(readings []reading, w *waiter) {
 	for _, r := range readings {
 		r.p.mu.Lock()
 		delete(r.p.waiters, w)
@@ -176,12 +176,12 @@ func leave(readings []reading, w *waiter) {
 }
 
 // lookForGroup is how often it is looked whether a group is there.
-const lookForGroup = 50 * time.Millisecond
+const groupPollInterval = 50 * time.Millisecond
 
 // recordsVersion is one of Fetch whose records are as stored.
 const recordsVersion = 12
 
-func rest(ctx context.Context, wait time.Duration) {
+func sleep(ctx context.Context, wait time.Duration) {
 	t := time.NewTimer(wait)
 	defer t.Stop()
 	select {
@@ -202,8 +202,8 @@ type planned struct {
 func (f *fetch) plan(item int, w *waiter) planned {
 	out := planned{reading: reading{item: item}}
 	p, err := f.m.lock(Key{f.Group, f.Items[item].Topic, f.Items[item].Partition})
-	if errors.Is(err, errBegins) {
-		out.write = func(ctx context.Context) error { return f.m.begin(ctx, p) }
+	if errors.Is(err, errUninitialized) {
+		out.write = func(ctx context.Context) error { return f.m.initialize(ctx, p) }
 		return out
 	}
 	if err != nil {
@@ -219,9 +219,9 @@ func (f *fetch) plan(item int, w *waiter) planned {
 		out.write = func(ctx context.Context) error { return f.m.save(ctx, p, records, owed) }
 		return out
 	}
-	out.reading = reading{item: item, p: p, records: records, from: -1, topic: p.name, size: mostRead}
+	out.reading = reading{item: item, p: p, records: records, from: -1, topic: p.name, size: maxReadBytes}
 	if p.size > 0 {
-		out.size = min(max(leastRead, (f.Want.Records+f.Want.Records/4)*p.size), mostRead)
+		out.size = min(max(minReadBytes, (f.Want.Records+f.Want.Records/4)*p.size), maxReadBytes)
 	}
 	if at, ok := records.Next(f.set.Limits); ok {
 		out.from = at
@@ -237,7 +237,7 @@ func (f *fetch) plan(item int, w *waiter) planned {
 // take gives the member what it may have of what was read.
 func (f *fetch) take(r *reading, res *partition.FetchResult, want inflight.Want) (out FetchResult) {
 	if errors.Is(res.Err, partition.ErrOffsetOutOfRange) {
-		return FetchResult{Err: f.m.moveIntoLog(r)}
+		return FetchResult{Err: f.m.clampToLog(r)}
 	}
 	if res.Err != nil || len(res.Records) == 0 || want.Records <= 0 {
 		return FetchResult{Err: res.Err}
@@ -268,7 +268,7 @@ func (f *fetch) take(r *reading, res *partition.FetchResult, want inflight.Want)
 func endsBefore(b inflight.Batch, at id.Offset) int { return cmp.Compare(b.Last, at) }
 
 // moveIntoLog has the group go on where the log is: it has lost what was to be read next.
-func (m *Manager) moveIntoLog(r *reading) error {
+func (m *Manager) clampToLog(r *reading) error {
 	t, ok := m.deps.Views.View().TopicByID(r.p.Topic)
 	if !ok {
 		return partition.ErrUnknownTopicID

@@ -104,7 +104,7 @@ func (p *sharePartition) wakeLocked() {
 }
 
 // errBegins: the group has not begun with the partition.
-var errBegins = errors.New("the share group has no state for the partition")
+var errUninitialized = errors.New("the share group has no state for the partition")
 
 // errFull: the metadata has no room for another row.
 var errFull = errors.New("failed to initialize the share partition")
@@ -113,10 +113,10 @@ var errFull = errors.New("failed to initialize the share partition")
 func (m *Manager) open(ctx context.Context, k Key) (*sharePartition, error) {
 	for {
 		p, err := m.lock(k)
-		if !errors.Is(err, errBegins) {
+		if !errors.Is(err, errUninitialized) {
 			return p, err
 		}
-		if err := m.begin(ctx, p); err != nil {
+		if err := m.initialize(ctx, p); err != nil {
 			return nil, err
 		}
 	}
@@ -142,7 +142,7 @@ func (m *Manager) lock(k Key) (*sharePartition, error) {
 			return p, nil
 		}
 		p.mu.Unlock()
-		if errors.Is(err, errBegins) {
+		if errors.Is(err, errUninitialized) {
 			return p, err
 		}
 		m.forget(p)
@@ -171,7 +171,7 @@ func (m *Manager) loadLocked(p *sharePartition) error {
 		if g, ok := v.Group(p.Group); !ok || !g.Share {
 			return ErrUnknownGroup
 		}
-		return errBegins
+		return errUninitialized
 	}
 	if p.records == nil || row.Began != p.began || part.LeaderEpoch != p.epoch { // what was refused in another epoch is not to come true in this one
 		records, err := inflight.Load(inflight.Saved{Start: row.Start, Records: row.Records, Done: row.Done})
@@ -185,16 +185,16 @@ func (m *Manager) loadLocked(p *sharePartition) error {
 }
 
 // begin makes the row of a group that is new to a partition. Where it begins is written before anything is read: else a new leader would begin at a later end.
-func (m *Manager) begin(ctx context.Context, p *sharePartition) (err error) {
+func (m *Manager) initialize(ctx context.Context, p *sharePartition) (err error) {
 	defer func() {
 		if err != nil {
 			m.forget(p)
 		}
 	}()
-	if err := p.write(ctx); err != nil {
+	if err := p.lockWrites(ctx); err != nil {
 		return err
 	}
-	defer p.written()
+	defer p.unlockWrites()
 	v := m.deps.Views.View()
 	if _, ok := v.SharePartition(p.Group, p.Topic, p.Partition); ok {
 		return nil // somebody else was faster
@@ -234,7 +234,7 @@ func (m *Manager) startAt(topic string, n int32, set Settings) (id.Offset, error
 }
 
 // write waits until nobody else writes the row.
-func (p *sharePartition) write(ctx context.Context) error {
+func (p *sharePartition) lockWrites(ctx context.Context) error {
 	select {
 	case p.writing <- struct{}{}:
 		return nil
@@ -243,14 +243,14 @@ func (p *sharePartition) write(ctx context.Context) error {
 	}
 }
 
-func (p *sharePartition) written() { <-p.writing }
+func (p *sharePartition) unlockWrites() { <-p.writing }
 
 // save returns when the row has some changes of the records. Who waits for a write has the next one carry all that has come meanwhile.
 func (m *Manager) save(ctx context.Context, p *sharePartition, records *inflight.Records, changes uint64) error {
-	if err := p.write(ctx); err != nil {
+	if err := p.lockWrites(ctx); err != nil {
 		return err
 	}
-	defer p.written()
+	defer p.unlockWrites()
 	p.mu.Lock()
 	if p.records != records {
 		p.mu.Unlock()
@@ -277,10 +277,10 @@ func (m *Manager) save(ctx context.Context, p *sharePartition, records *inflight
 }
 
 // proposeWithin bounds a write. When the cluster does not answer for so long, clients are told to ask again.
-const proposeWithin = 15 * time.Second
+const proposeTimeout = 15 * time.Second
 
 func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition) error {
-	ctx, cancel := context.WithTimeout(ctx, proposeWithin)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	cmd := &statepb.Command{Level: state.ShareLevel, Body: &statepb.Command_WriteSharePartition{WriteSharePartition: row}}
 	if why := m.deps.Full(m.deps.Views.View(), cmd); why != "" {

@@ -37,7 +37,7 @@ var (
 // Acknowledge carries out what a member says, all or nothing. given reports whether records came back that others may have.
 func (r *Records) Acknowledge(member string, said []Acknowledgement, l Limits, now time.Duration) (given bool, err error) {
 	for _, a := range said {
-		if err := r.has(member, a, now); err != nil {
+		if err := r.checkAcquired(member, a, now); err != nil {
 			return false, err
 		}
 	}
@@ -64,12 +64,12 @@ func (r *Records) Acknowledge(member string, said []Acknowledgement, l Limits, n
 	if changed {
 		r.changes++
 	}
-	r.settle()
+	r.coalesce()
 	return given, nil
 }
 
 // has checks that a member has what it speaks of. What is before the start is over: the log has lost it.
-func (r *Records) has(member string, a Acknowledgement, now time.Duration) error {
+func (r *Records) checkAcquired(member string, a Acknowledgement, now time.Duration) error {
 	if a.Last >= r.End() {
 		return fmt.Errorf("%w: offset %d", ErrNeverGiven, a.Last)
 	}

@@ -41,7 +41,7 @@ type run struct {
 
 func (x *run) count() int { return int(x.last - x.first + 1) }
 
-func (x *run) like(o *run) bool {
+func (x *run) sameState(o *run) bool {
 	return x.status == o.status && x.deliveries == o.deliveries && x.member == o.member && x.until == o.until
 }
 
@@ -80,7 +80,7 @@ func (r *Records) Changes() uint64 { return r.changes }
 func (r *Records) Owed() uint64 { return r.owed }
 
 // open is how many records members have had that the group is not done with.
-func (r *Records) open() (n int) {
+func (r *Records) inFlight() (n int) {
 	for i := range r.runs {
 		if r.runs[i].status != done {
 			n += r.runs[i].count()
@@ -101,7 +101,7 @@ func (r *Records) Next(l Limits) (at id.Offset, ok bool) {
 			return r.runs[i].first, true
 		}
 	}
-	return r.End(), r.open() < l.Locks
+	return r.End(), r.inFlight() < l.Locks
 }
 
 // Batch is what a leader has found in its log.
@@ -118,7 +118,7 @@ type Want struct {
 }
 
 // mostOfBatch is how many records of one batch are given at once. If every other one is accepted, what is saved of them still fits into a command.
-const mostOfBatch = 100_000
+const maxPerBatch = 100_000
 
 // Acquired are neighbours that were given to a member, and how often they have been delivered now.
 type Acquired struct {
@@ -145,15 +145,15 @@ func (r *Records) Acquire(member string, from id.Offset, found []Batch, w Want, 
 			at = b.Last + 1
 			continue
 		}
-		if left <= 0 || at >= r.End() && r.open() >= l.Locks {
+		if left <= 0 || at >= r.End() && r.inFlight() >= l.Locks {
 			break
 		}
-		most := mostOfBatch
+		most := maxPerBatch
 		if w.Exactly {
 			most = min(most, left)
 		}
-		last := r.firstOf(most, at, b.Last)
-		last = r.alone(at, last, l, len(got) == 0)
+		last := r.limitAvailable(most, at, b.Last)
+		last = r.isolateLastAttempt(at, last, l, len(got) == 0)
 		r.extend(last)
 		r.each(at, last, func(x *run) {
 			if x.status != available {
@@ -161,25 +161,25 @@ func (r *Records) Acquire(member string, from id.Offset, found []Batch, w Want, 
 			}
 			if x.deliveries >= l.Deliveries { // the limit is lower than it was
 				r.finish(x)
-				r.owes()
+				r.markOwed()
 				return
 			}
 			x.status, x.member, x.until = acquired, member, now+l.Lock
 			x.deliveries++
 			left -= x.count()
-			got = tell(got, x, w.Batch)
+			got = appendAcquired(got, x, w.Batch)
 		})
 		if last < b.Last {
 			break
 		}
 		at = last + 1
 	}
-	r.settle()
+	r.coalesce()
 	return got
 }
 
 // alone returns the last offset, at most last, up to which records may be delivered together from an offset on. first says that nothing is delivered with them.
-func (r *Records) alone(at, last id.Offset, l Limits, first bool) id.Offset {
+func (r *Records) isolateLastAttempt(at, last id.Offset, l Limits, first bool) id.Offset {
 	for i := range r.runs {
 		x := &r.runs[i]
 		switch {
@@ -196,7 +196,7 @@ func (r *Records) alone(at, last id.Offset, l Limits, first bool) id.Offset {
 }
 
 // firstOf returns the last offset, at most last, up to which at most n are available from an offset on.
-func (r *Records) firstOf(n int, at, last id.Offset) id.Offset {
+func (r *Records) limitAvailable(n int, at, last id.Offset) id.Offset {
 	for i := range r.runs {
 		x := &r.runs[i]
 		if x.status != available || x.last < at {
@@ -213,7 +213,7 @@ func (r *Records) firstOf(n int, at, last id.Offset) id.Offset {
 }
 
 // tell adds what was given to the list of it.
-func tell(got []Acquired, x *run, batch int) []Acquired {
+func appendAcquired(got []Acquired, x *run, batch int) []Acquired {
 	if n := len(got); n > 0 {
 		if p := &got[n-1]; p.Last+1 == x.first && p.Deliveries == x.deliveries && int(p.Last-p.First+1) < batch {
 			p.Last = x.last
@@ -239,28 +239,28 @@ func (r *Records) skip(first, last id.Offset) {
 	r.each(first, last, func(x *run) {
 		if x.status == available {
 			r.finish(x)
-			r.owes()
+			r.markOwed()
 		}
 	})
 }
 
 func (r *Records) finish(x *run) { *x = run{first: x.first, last: x.last, status: done} }
 
-func (r *Records) owes() {
+func (r *Records) markOwed() {
 	r.changes++
 	r.owed = r.changes
 }
 
 // each calls fn for the runs of some offsets, cut at both ends. fn may change their fate.
 func (r *Records) each(first, last id.Offset, fn func(*run)) {
-	from, to := r.cut(first), r.cut(last+1)
+	from, to := r.splitAt(first), r.splitAt(last+1)
 	for i := from; i < to; i++ {
 		fn(&r.runs[i])
 	}
 }
 
 // cut has a run begin at an offset, and returns its place.
-func (r *Records) cut(at id.Offset) int {
+func (r *Records) splitAt(at id.Offset) int {
 	i := sort.Search(len(r.runs), func(i int) bool { return r.runs[i].last >= at })
 	if i == len(r.runs) || r.runs[i].first >= at {
 		return i
@@ -272,13 +272,13 @@ func (r *Records) cut(at id.Offset) int {
 }
 
 // settle joins neighbours with the same fate, and moves the start past what the group is done with.
-func (r *Records) settle() {
+func (r *Records) coalesce() {
 	kept := r.runs[:0]
 	for _, x := range r.runs {
 		switch n := len(kept); {
 		case n == 0 && x.status == done:
 			r.start = x.last + 1
-		case n > 0 && kept[n-1].like(&x):
+		case n > 0 && kept[n-1].sameState(&x):
 			kept[n-1].last = x.last
 		default:
 			kept = append(kept, x)
@@ -326,8 +326,8 @@ func (r *Records) takeBack(l Limits, which func(*run) bool) (any bool) {
 		}
 	}
 	if any {
-		r.owes()
-		r.settle()
+		r.markOwed()
+		r.coalesce()
 	}
 	return any
 }
@@ -339,8 +339,8 @@ func (r *Records) LogStarts(at id.Offset) {
 	}
 	r.extend(at - 1)
 	r.each(r.start, at-1, r.finish)
-	r.owes()
-	r.settle()
+	r.markOwed()
+	r.coalesce()
 }
 
 // LogEnds says that the log has lost what it had from an offset on.
@@ -348,8 +348,8 @@ func (r *Records) LogEnds(at id.Offset) {
 	if at >= r.End() {
 		return
 	}
-	r.runs = r.runs[:r.cut(at)]
+	r.runs = r.runs[:r.splitAt(at)]
 	r.start = min(r.start, at)
-	r.owes()
-	r.settle()
+	r.markOwed()
+	r.coalesce()
 }

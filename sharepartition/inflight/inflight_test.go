@@ -118,7 +118,7 @@ func TestRecords(t *testing.T) {
 			r.Acquire("a", 0, batches(2), all, few, 0)
 			_, err := r.Acknowledge("a", append(each(Accept, 2, 3), each(Release, 4, 4)...), few, 0)
 			next, load := Load(r.Save())
-			return fmt.Sprint(err, load, next, next.open())
+			return fmt.Sprint(err, load, next, next.inFlight())
 		}, "<nil> <nil> from 0: 0-1 available0 2-3 done0 4-4 available1 3", "from 0: 0-1 acquired1a 2-3 done0 4-4 available1 5-9 acquired1a"},
 	} {
 		r := New(0)

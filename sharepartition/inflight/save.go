@@ -71,6 +71,6 @@ func Load(s Saved) (*Records, error) {
 		r.runs = append(r.runs, x)
 		at = x.last + 1
 	}
-	r.settle()
+	r.coalesce()
 	return r, nil
 }
