@@ -16,13 +16,14 @@ import (
 // FetchRequest is a member's ShareFetch.
 type FetchRequest struct {
 	Group, Member string
-	Items         []FetchItem // at an earlier place, more is given
+	Items         []FetchItem // earlier items are served first
 	Want          inflight.Want
 	MinBytes      int
 	MaxBytes      int
 	MaxWait       time.Duration
 	Memory        partition.Memory // what the records are read into
-	// Rests is asked after each wait. If it says so, the fetch ends, and the member acquires nothing. nil: it never rests.
+	// Rests, if not nil, is called after each wait. If it returns true, the fetch ends without
+	// acquiring records.
 	Rests func() bool
 }
 
@@ -33,10 +34,10 @@ type FetchItem struct {
 	MaxBytes  int
 }
 
-// FetchResult answers one item.
+// FetchResult is the result for one item.
 type FetchResult struct {
 	Err      error
-	Records  []byte // whole batches; of their records the member has those that were acquired
+	Records  []byte // whole batches, which may include records outside Acquired
 	Acquired []inflight.Acquired
 }
 
@@ -47,27 +48,28 @@ type fetch struct {
 	set   Settings
 	out   []FetchResult
 	until time.Time
-	again bool // it was woken: what is there is taken at once
+	again bool // woken: the next attempt does not wait
 }
 
-// reading is what is read of one item: from an offset on, for the records as they were.
+// reading is a planned log read for one item. It is void if p.records is replaced.
 type reading struct {
 	item    int
 	p       *sharePartition
 	records *inflight.Records
 	from    id.Offset
 	topic   string
-	size    int // about what the records take that the member wants
+	size    int // estimated bytes of the requested records
 }
 
-// Bounds of what is read of a partition at once: members ask for some hundred records, and for much more bytes than these have.
+// Bounds on one partition's read. Members typically ask for a few hundred records, with a far
+// larger byte limit than those need.
 const (
 	minReadBytes = 64 << 10
 	maxReadBytes = 1 << 20
 )
 
-// Fetch gives records to a member. It waits until there are some, until an item has an error, until MaxWait has passed, or until ctx ends. Results are by
-// item. Errors are those of package partition.
+// Fetch acquires records for a member. It waits until there are some, an item fails, MaxWait passes
+// or ctx ends. It returns one result per item, with the errors of package partition.
 func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	f := &fetch{FetchRequest: req, m: m, set: m.deps.Settings(req.Group), until: time.Now().Add(req.MaxWait)}
 	for {
@@ -78,7 +80,7 @@ func (m *Manager) Fetch(ctx context.Context, req *FetchRequest) []FetchResult {
 	}
 }
 
-// look reads once, and waits for it if it may. It reports whether there is something to answer.
+// attempt reads once, waiting if allowed, and reports whether a response is ready.
 func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	waits, woken := context.WithCancel(ctx)
 	defer woken()
@@ -103,7 +105,7 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	} else {
 		sleep(waits, fr.MaxWait)
 	}
-	if f.again = waits.Err() != nil; f.again { // the results are none
+	if f.again = waits.Err() != nil; f.again { // interrupted: discard the results
 		return failed
 	}
 	if f.Rests != nil && f.Rests() {
@@ -124,15 +126,16 @@ func (f *fetch) attempt(ctx context.Context, last bool) (answer bool) {
 	return answer || failed
 }
 
-// planAll tells what is to be read, and how soon another look may find more. w is woken when records come back. What has to be written first is written for
-// all items at once, and then shares entries of the metadata log.
+// planAll returns the reads to perform and the longest time to wait before planning again. It
+// registers w to be woken when records are released. Prerequisite state writes run concurrently, so
+// that they share metadata log entries.
 func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wait time.Duration, failed bool) {
 	f.out, wait = make([]FetchResult, len(f.Items)), time.Until(f.until)
 	take := func(p *planned) {
 		switch {
-		case errors.Is(p.err, ErrUnknownGroup): // a new member comes sooner than the news of its group
+		case errors.Is(p.err, ErrUnknownGroup): // a new member can arrive before this node has applied its group
 			wait = min(wait, groupPollInterval)
-		case errors.Is(p.err, errFull): // it is told after the wait: clients ask again at once
+		case errors.Is(p.err, errFull): // reported only after the wait, because clients retry immediately
 			f.out[p.item].Err = p.err
 		case p.err != nil:
 			f.out[p.item].Err, failed = p.err, true
@@ -164,7 +167,7 @@ func (f *fetch) planAll(ctx context.Context, w *waiter) (readings []reading, wai
 	return readings, wait, failed
 }
 
-// mostWrites is how many writes of one fetch are under way at once.
+// maxParallelWrites limits the concurrent state writes of one fetch.
 const maxParallelWrites = 64
 
 func removeWaiter(readings []reading, w *waiter) {
@@ -175,10 +178,10 @@ func removeWaiter(readings []reading, w *waiter) {
 	}
 }
 
-// lookForGroup is how often it is looked whether a group is there.
+// groupPollInterval is how often a fetch rechecks for an unknown group.
 const groupPollInterval = 50 * time.Millisecond
 
-// recordsVersion is one of Fetch whose records are as stored.
+// recordsVersion is a Fetch version that needs no down-conversion.
 const recordsVersion = 12
 
 func sleep(ctx context.Context, wait time.Duration) {
@@ -190,8 +193,8 @@ func sleep(ctx context.Context, wait time.Duration) {
 	}
 }
 
-// planned is an item's reading, from -1 while nothing can be given of it, and how soon a lock ends; or why there is none; or what is to be written before
-// it can be planned.
+// planned holds one of: an error, a write that must precede planning, or a reading with the time
+// until the next lock expires. reading.from is -1 if nothing can be acquired.
 type planned struct {
 	reading
 	next  time.Duration
@@ -215,7 +218,7 @@ func (f *fetch) plan(item int, w *waiter) planned {
 	if records.Expire(f.set.Limits, now) {
 		p.wakeLocked()
 	}
-	if owed := records.Owed(); owed > p.saved { // how often a record was delivered is written before it is delivered again
+	if owed := records.Owed(); owed > p.saved { // persist delivery counts before redelivering
 		out.write = func(ctx context.Context) error { return f.m.save(ctx, p, records, owed) }
 		return out
 	}
@@ -234,7 +237,7 @@ func (f *fetch) plan(item int, w *waiter) planned {
 	return out
 }
 
-// take gives the member what it may have of what was read.
+// take acquires records from a read's result, and returns the batches that contain them.
 func (f *fetch) take(r *reading, res *partition.FetchResult, want inflight.Want) (out FetchResult) {
 	if errors.Is(res.Err, partition.ErrOffsetOutOfRange) {
 		return FetchResult{Err: f.m.clampToLog(r)}
@@ -267,7 +270,7 @@ func (f *fetch) take(r *reading, res *partition.FetchResult, want inflight.Want)
 
 func endsBefore(b inflight.Batch, at id.Offset) int { return cmp.Compare(b.Last, at) }
 
-// moveIntoLog has the group go on where the log is: it has lost what was to be read next.
+// clampToLog moves the share partition back into the log's offset range after an out-of-range read.
 func (m *Manager) clampToLog(r *reading) error {
 	t, ok := m.deps.Views.View().TopicByID(r.p.Topic)
 	if !ok {
@@ -292,14 +295,15 @@ func (m *Manager) clampToLog(r *reading) error {
 	return nil
 }
 
-// batches tells what was read, and where each batch ends in it. Batches of transactions that were aborted are hidden, as a consumer hides them.
+// batches returns the batches of a read and the byte position at which each ends. Control, empty
+// and aborted batches are marked hidden.
 func batches(res *partition.FetchResult) (found []inflight.Batch, ends []int) {
 	begun := slices.Clone(res.Aborted)
 	slices.SortFunc(begun, func(a, b partition.AbortedTransaction) int { return cmp.Compare(a.First, b.First) })
 	aborted := map[int64]bool{}
 	for data := res.Records; len(data) > 0; {
 		b, rest, err := record.Next(data)
-		if err != nil { // cut off
+		if err != nil { // partial trailing batch
 			break
 		}
 		for len(begun) > 0 && begun[0].First <= b.LastOffset() {

@@ -1,10 +1,12 @@
-// Package sharepartition gives the records of the partitions that this broker leads to the members of share groups (KIP-932), and keeps what becomes of
-// them.
+// Package sharepartition delivers the records of the partitions that this broker leads to share
+// groups (KIP-932), and tracks their delivery state.
 //
-// Package inflight decides; a Manager drives it. It reads the log as a consumer does, and writes what has to outlive this leader into the metadata, a whole
-// partition at a time (WriteSharePartition). What comes while a write is under way is in the next one, whoever waits for it.
+// A Manager drives the state machine in package inflight. It reads the log like a consumer, and
+// persists each share partition's whole state as one metadata row (WriteSharePartition). A row has
+// one write in flight at most, and the next write covers all changes made meanwhile.
 //
-// Goroutines: none that outlive a call. What the end of a lock changes is seen by the next who looks, and who waits for records looks in time.
+// A Manager is safe for concurrent use, and no goroutine outlives a call. Acquisition locks expire
+// lazily; a waiting fetch wakes at the next expiry.
 package sharepartition
 
 import (
@@ -21,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/sharepartition/inflight"
 )
 
-// Deps are what a Manager asks; all are required.
+// Deps holds a Manager's dependencies. All are required.
 type Deps struct {
 	Self     id.BrokerID
 	Views    interface{ View() *state.View }
@@ -32,26 +34,26 @@ type Deps struct {
 		Fetch(ctx context.Context, req *partition.FetchRequest) []partition.FetchResult
 		ListOffset(topic string, n int32, ts int64, epoch id.LeaderEpoch, level partition.Isolation) (partition.TimedOffset, error)
 	}
-	// Settings are those of a group now.
+	// Settings returns a group's current configuration.
 	Settings func(group string) Settings
-	// Full is why the metadata has no room for a command; "" if it has.
+	// Full returns why the metadata has no space for a command, or "".
 	Full func(v *state.View, cmd *statepb.Command) string
 }
 
-// Settings are a group's.
+// Settings is a share group's configuration.
 type Settings struct {
 	inflight.Limits
 	Reset     Reset // where a new group begins
 	Isolation partition.Isolation
 }
 
-// Reset is share.auto.offset.reset: the log's start, its end, or what is at most so old.
+// Reset is share.auto.offset.reset: earliest, latest or by_duration.
 type Reset struct {
 	Earliest bool
-	Since    time.Duration // 0: the end
+	Since    time.Duration // 0 means latest
 }
 
-// Manager knows the share groups of the partitions that this broker leads. Any goroutine may call it.
+// Manager holds the share partitions that this broker leads. It is safe for concurrent use.
 type Manager struct {
 	deps  Deps
 	begun time.Time
@@ -60,14 +62,14 @@ type Manager struct {
 	parts map[Key]*sharePartition
 }
 
-// Key names a share group's part in a partition.
+// Key identifies a share partition.
 type Key struct {
 	Group     string
 	Topic     id.TopicID
 	Partition int32
 }
 
-// New starts nothing.
+// New returns a Manager. It starts no goroutines.
 func New(deps Deps) *Manager {
 	return &Manager{deps: deps, begun: time.Now(), parts: map[Key]*sharePartition{}}
 }
@@ -77,39 +79,37 @@ func (m *Manager) now() time.Duration { return time.Since(m.begun) }
 // ErrUnknownGroup: there is no such share group.
 var ErrUnknownGroup = errors.New("share group not found")
 
-// sharePartition is the memory of one. What is saved of it is the row of the metadata.
+// sharePartition is the in-memory state of one group on one partition.
 type sharePartition struct {
 	Key
-	writing chan struct{} // who writes the row has it
+	writing chan struct{} // semaphore held while writing the row
 
 	mu      sync.Mutex
 	name    string            // of the topic
-	records *inflight.Records // nil: the row is to be read
-	epoch   id.LeaderEpoch    // in which they were true last
-	began   uint64            // as the row had it
-	saved   uint64            // changes of records that the row has
-	size    int               // of a record in the log, as the last ones were; 0: not known
+	records *inflight.Records // nil until loaded from the row
+	epoch   id.LeaderEpoch    // leader epoch in which records was last valid
+	began   uint64            // the row's Began when loaded
+	saved   uint64            // records.Changes() as of the last persisted state
+	size    int               // average bytes per record in the last read; 0 if unknown
 	waiters map[*waiter]struct{}
-	gone    bool // the Manager has forgotten it
+	gone    bool // removed from Manager.parts
 }
 
 // waiter is a fetch that waits for records. woken ends its wait.
 type waiter struct{ woken context.CancelFunc }
 
-// wakeLocked has all look again who wait for records.
+// wakeLocked wakes all waiting fetches.
 func (p *sharePartition) wakeLocked() {
 	for w := range p.waiters {
 		w.woken()
 	}
 }
 
-// errBegins: the group has not begun with the partition.
 var errUninitialized = errors.New("the share group has no state for the partition")
 
-// errFull: the metadata has no room for another row.
 var errFull = errors.New("failed to initialize the share partition")
 
-// open returns a partition that this broker leads, locked, with its records as they are now. A group that comes first begins there.
+// open returns a share partition, locked and loaded, initializing it on first use.
 func (m *Manager) open(ctx context.Context, k Key) (*sharePartition, error) {
 	for {
 		p, err := m.lock(k)
@@ -122,7 +122,7 @@ func (m *Manager) open(ctx context.Context, k Key) (*sharePartition, error) {
 	}
 }
 
-// lock is open without waiting for the metadata log. With errBegins the partition is not locked, and is to begin first.
+// lock is open without initialization. With errUninitialized it returns the partition unlocked.
 func (m *Manager) lock(k Key) (*sharePartition, error) {
 	for {
 		m.mu.Lock()
@@ -150,7 +150,8 @@ func (m *Manager) lock(k Key) (*sharePartition, error) {
 	}
 }
 
-// loadLocked reads the row, unless what is in memory goes on from it. The view is read under the lock: an older one must not come after it.
+// loadLocked loads the row, unless the in-memory state is still based on it. It reads the view
+// under p.mu, so that an older view never follows a newer one.
 func (m *Manager) loadLocked(p *sharePartition) error {
 	v := m.deps.Views.View()
 	t, ok := v.TopicByID(p.Topic)
@@ -173,7 +174,7 @@ func (m *Manager) loadLocked(p *sharePartition) error {
 		}
 		return errUninitialized
 	}
-	if p.records == nil || row.Began != p.began || part.LeaderEpoch != p.epoch { // what was refused in another epoch is not to come true in this one
+	if p.records == nil || row.Began != p.began || part.LeaderEpoch != p.epoch { // discard changes whose write failed in an earlier epoch
 		records, err := inflight.Load(inflight.Saved{Start: row.Start, Records: row.Records, Done: row.Done})
 		if err != nil {
 			return fmt.Errorf("group %s in %s-%d: %w", p.Group, t.Name, p.Partition, err)
@@ -184,7 +185,8 @@ func (m *Manager) loadLocked(p *sharePartition) error {
 	return nil
 }
 
-// begin makes the row of a group that is new to a partition. Where it begins is written before anything is read: else a new leader would begin at a later end.
+// initialize creates a share partition's row. The start offset is persisted before any read, or
+// else a new leader would start at a later log end.
 func (m *Manager) initialize(ctx context.Context, p *sharePartition) (err error) {
 	defer func() {
 		if err != nil {
@@ -197,7 +199,7 @@ func (m *Manager) initialize(ctx context.Context, p *sharePartition) (err error)
 	defer p.unlockWrites()
 	v := m.deps.Views.View()
 	if _, ok := v.SharePartition(p.Group, p.Topic, p.Partition); ok {
-		return nil // somebody else was faster
+		return nil // initialized concurrently
 	}
 	t, ok := v.TopicByID(p.Topic)
 	if !ok {
@@ -209,7 +211,7 @@ func (m *Manager) initialize(ctx context.Context, p *sharePartition) (err error)
 	}
 	set := m.deps.Settings(p.Group)
 	if had, ok := v.ShareTopicHad(p.Group, p.Topic); ok && p.Partition >= had {
-		set.Reset = Reset{Earliest: true} // nothing was to be missed that came into a new partition
+		set.Reset = Reset{Earliest: true} // a partition added later is consumed from its start
 	}
 	start, err := m.startAt(t.Name, p.Partition, set)
 	if err != nil {
@@ -227,13 +229,13 @@ func (m *Manager) startAt(topic string, n int32, set Settings) (id.Offset, error
 		ts = time.Now().Add(-set.Reset.Since).UnixMilli()
 	}
 	found, err := m.deps.Log.ListOffset(topic, n, ts, -1, set.Isolation)
-	if err == nil && found.Offset < 0 { // nothing is so new
+	if err == nil && found.Offset < 0 { // no record is that recent
 		found, err = m.deps.Log.ListOffset(topic, n, partition.TimestampLatest, -1, set.Isolation)
 	}
 	return found.Offset, err
 }
 
-// write waits until nobody else writes the row.
+// lockWrites acquires the exclusive right to write the row.
 func (p *sharePartition) lockWrites(ctx context.Context) error {
 	select {
 	case p.writing <- struct{}{}:
@@ -245,7 +247,8 @@ func (p *sharePartition) lockWrites(ctx context.Context) error {
 
 func (p *sharePartition) unlockWrites() { <-p.writing }
 
-// save returns when the row has some changes of the records. Who waits for a write has the next one carry all that has come meanwhile.
+// save returns once the row covers records up to the given value of Changes. A write persists all
+// changes so far, so concurrent callers share it.
 func (m *Manager) save(ctx context.Context, p *sharePartition, records *inflight.Records, changes uint64) error {
 	if err := p.lockWrites(ctx); err != nil {
 		return err
@@ -276,7 +279,7 @@ func (m *Manager) save(ctx context.Context, p *sharePartition, records *inflight
 	return nil
 }
 
-// proposeWithin bounds a write. When the cluster does not answer for so long, clients are told to ask again.
+// proposeTimeout limits a state write. After it, clients get a retriable error.
 const proposeTimeout = 15 * time.Second
 
 func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition) error {
@@ -301,8 +304,9 @@ func (m *Manager) propose(ctx context.Context, row *statepb.WriteSharePartition)
 	return fmt.Errorf("%w: %s", partition.ErrNotLeader, res.Text)
 }
 
-// Acknowledge carries out what a member says of records that it was given, all or nothing, and returns when it will outlive this broker. Errors:
-// inflight.ErrNotAcquired, inflight.ErrNeverGiven, ErrUnknownGroup, and those of package partition.
+// Acknowledge applies a member's acknowledgements atomically, and returns once they are persisted.
+// Errors: inflight.ErrNotAcquired, inflight.ErrNeverGiven, ErrUnknownGroup, and those of package
+// partition.
 func (m *Manager) Acknowledge(ctx context.Context, k Key, member string, said []inflight.Acknowledgement) error {
 	p, err := m.open(ctx, k)
 	if err != nil {
@@ -316,13 +320,13 @@ func (m *Manager) Acknowledge(ctx context.Context, k Key, member string, said []
 		p.wakeLocked()
 	}
 	p.mu.Unlock()
-	if err != nil || saved >= changes { // what is said again may still have to be written
+	if err != nil || saved >= changes { // a retry that changed nothing may still need the write
 		return err
 	}
 	return m.save(ctx, p, records, changes)
 }
 
-// Release takes back what a member has of a partition, whose session has ended.
+// Release releases the records acquired by a member whose share session has ended.
 func (m *Manager) Release(k Key, member string) {
 	m.mu.Lock()
 	p := m.parts[k]
@@ -338,7 +342,7 @@ func (m *Manager) Release(k Key, member string) {
 	m.forget(p)
 }
 
-// Leave is told when a member gives a partition up.
+// Leave is called when a member stops fetching a partition. It frees the state if idle.
 func (m *Manager) Leave(k Key) {
 	m.mu.Lock()
 	p := m.parts[k]
@@ -348,7 +352,7 @@ func (m *Manager) Leave(k Key) {
 	}
 }
 
-// forget drops a partition of which memory has no more than its row.
+// forget drops a partition from memory unless it is in use or has state that its row lacks.
 func (m *Manager) forget(p *sharePartition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

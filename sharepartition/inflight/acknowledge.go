@@ -8,19 +8,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Verdict is what a member says of a record, as on the wire.
+// Verdict is an acknowledge type, with its wire value.
 type Verdict int8
 
 // The verdicts.
 const (
-	Gap     Verdict = iota // it was not there
-	Accept                 // it is processed
-	Release                // it is for somebody else, or for later
-	Reject                 // nobody can process it
-	Renew                  // it takes longer
+	Gap     Verdict = iota // no record at this offset
+	Accept                 // processed
+	Release                // deliver again
+	Reject                 // unprocessable: do not deliver again
+	Renew                  // extend the acquisition lock
 )
 
-// Acknowledgement is what a member says of neighbours: one verdict for all, or one for each.
+// Acknowledgement covers an inclusive offset range, with one verdict for all offsets or one for
+// each.
 type Acknowledgement struct {
 	First, Last id.Offset
 	Verdicts    []Verdict
@@ -28,13 +29,14 @@ type Acknowledgement struct {
 
 // Errors of Acknowledge.
 var (
-	// ErrNotAcquired refuses what a member says of records that it does not have, or has had for too long.
+	// ErrNotAcquired means that the member does not hold the record, or its lock has expired.
 	ErrNotAcquired = errors.New("the record is not acquired by this member")
-	// ErrNeverGiven refuses what a member says of records that nobody has had.
+	// ErrNeverGiven means that an offset is at or beyond End.
 	ErrNeverGiven = errors.New("the record has not been delivered to any member")
 )
 
-// Acknowledge carries out what a member says, all or nothing. given reports whether records came back that others may have.
+// Acknowledge applies all of a member's acknowledgements, or none. given reports whether records
+// became available again.
 func (r *Records) Acknowledge(member string, said []Acknowledgement, l Limits, now time.Duration) (given bool, err error) {
 	for _, a := range said {
 		if err := r.checkAcquired(member, a, now); err != nil {
@@ -68,7 +70,8 @@ func (r *Records) Acknowledge(member string, said []Acknowledgement, l Limits, n
 	return given, nil
 }
 
-// has checks that a member has what it speaks of. What is before the start is over: the log has lost it.
+// checkAcquired checks that a member holds the records in a. Offsets before Start are ignored,
+// since the log may have deleted them.
 func (r *Records) checkAcquired(member string, a Acknowledgement, now time.Duration) error {
 	if a.Last >= r.End() {
 		return fmt.Errorf("%w: offset %d", ErrNeverGiven, a.Last)
@@ -85,7 +88,8 @@ func (r *Records) checkAcquired(member string, a Acknowledgement, now time.Durat
 	return nil
 }
 
-// eachVerdict calls fn for the records from first on, as long as their verdict is the same.
+// eachVerdict calls fn for each run of a, starting at first. It splits runs where the verdict
+// changes.
 func (r *Records) eachVerdict(a Acknowledgement, first id.Offset, fn func(*run, Verdict)) {
 	if len(a.Verdicts) == 1 {
 		r.each(first, a.Last, func(x *run) { fn(x, a.Verdicts[0]) })

@@ -1,13 +1,13 @@
-// Package inflight knows what has become of the records of one partition in one share group (KIP-932): which a member has, until when, and which the
-// group is done with. PURE.
+// Package inflight is the delivery state machine of one share partition (KIP-932). PURE.
 //
-// A record that the group is not done with is available, or a member has it:
+// Records tracks each record as available, acquired or done (Kafka's acknowledged and archived):
 //
-//	available --Acquire--> acquired --accepted, rejected---------------> done
-//	    ^                     |
-//	    +--released, or its lock or its member's session has ended--+    done instead when it was delivered as often as it may be
+//	available -> acquired   Acquire
+//	acquired  -> done       accepted or rejected
+//	acquired  -> available  released, lock expired or session ended; done at the delivery limit
 //
-// What must outlive the leader is what Save returns. Who has what is not in it: the next leader gives those records again.
+// Save returns the state that must survive a leader change. It omits acquisitions, so the next
+// leader delivers those records again. Records is not safe for concurrent use.
 package inflight
 
 import (
@@ -30,13 +30,13 @@ const (
 	done
 )
 
-// run is of neighbours that have the same fate.
+// run is an inclusive range of offsets with identical state.
 type run struct {
 	first, last id.Offset
 	status      status
-	deliveries  int           // so far; 0 of those that are done
-	member      string        // who has them
-	until       time.Duration // when the lock ends
+	deliveries  int           // delivery count; 0 once done
+	member      string        // holder, while acquired
+	until       time.Duration // lock expiry
 }
 
 func (x *run) count() int { return int(x.last - x.first + 1) }
@@ -45,7 +45,8 @@ func (x *run) sameState(o *run) bool {
 	return x.status == o.status && x.deliveries == o.deliveries && x.member == o.member && x.until == o.until
 }
 
-// Records are those of a partition. The group is done with all before Start, and no member has had those from End on.
+// Records is a share partition's state. Offsets before Start are done, and those from End on have
+// never been delivered.
 type Records struct {
 	start         id.Offset
 	runs          []run // ascending, without holes; the first one is not done
@@ -54,18 +55,18 @@ type Records struct {
 
 // Limits are a group's settings.
 type Limits struct {
-	Locks      int           // records that the group is not done with and that members have had; the last batch may exceed it
-	Deliveries int           // of one record
-	Lock       time.Duration // for so long a member has a record
+	Locks      int           // maximum records delivered but not done; the last batch may exceed it
+	Deliveries int           // maximum delivery attempts per record
+	Lock       time.Duration // acquisition lock duration
 }
 
-// New is for a group that begins at an offset.
+// New returns an empty state that starts at an offset.
 func New(start id.Offset) *Records { return &Records{start: start} }
 
-// Start is the first offset that the group is not done with.
+// Start returns the share-partition start offset: the first that is not done.
 func (r *Records) Start() id.Offset { return r.start }
 
-// End is the first offset that no member has had.
+// End returns the offset after the last tracked record.
 func (r *Records) End() id.Offset {
 	if len(r.runs) == 0 {
 		return r.start
@@ -73,13 +74,14 @@ func (r *Records) End() id.Offset {
 	return r.runs[len(r.runs)-1].last + 1
 }
 
-// Changes counts what Save has to tell. Owed is the count at the last change that came by itself: nobody waits until it is saved.
+// Changes counts the changes that need saving.
 func (r *Records) Changes() uint64 { return r.changes }
 
-// Owed is described at Changes.
+// Owed returns the value of Changes after the last change that no acknowledgement will save, such
+// as a lock expiry.
 func (r *Records) Owed() uint64 { return r.owed }
 
-// open is how many records members have had that the group is not done with.
+// inFlight counts the tracked records that are not done.
 func (r *Records) inFlight() (n int) {
 	for i := range r.runs {
 		if r.runs[i].status != done {
@@ -89,12 +91,13 @@ func (r *Records) inFlight() (n int) {
 	return n
 }
 
-// Idle reports whether no member has a record.
+// Idle reports whether no record is acquired.
 func (r *Records) Idle() bool {
 	return !slices.ContainsFunc(r.runs, func(x run) bool { return x.status == acquired })
 }
 
-// Next is the first offset that a member may be given; ok is false while there are too many that the group is not done with.
+// Next returns the first offset that can be acquired. ok is false if none is available and l.Locks
+// is reached.
 func (r *Records) Next(l Limits) (at id.Offset, ok bool) {
 	for i := range r.runs {
 		if r.runs[i].status == available {
@@ -104,33 +107,35 @@ func (r *Records) Next(l Limits) (at id.Offset, ok bool) {
 	return r.End(), r.inFlight() < l.Locks
 }
 
-// Batch is what a leader has found in its log.
+// Batch is the offset range of a record batch in the log.
 type Batch struct {
 	First, Last id.Offset
-	Hidden      bool // it has nothing for members: a transaction's marker, or records of one that was aborted
+	Hidden      bool // not deliverable, such as a control or aborted batch
 }
 
 // Want is how much a member asks for.
 type Want struct {
-	Records int  // the last batch may exceed it,
-	Exactly bool // unless this is set
-	Batch   int  // neighbours are told together until they are so many
+	Records int  // the last batch may exceed it
+	Exactly bool // never exceed Records
+	Batch   int  // adjacent Acquired ranges are merged until they reach this size
 }
 
-// mostOfBatch is how many records of one batch are given at once. If every other one is accepted, what is saved of them still fits into a command.
+// maxPerBatch limits the records acquired from one batch at a time, so that the saved state fits in
+// a command even if every other record is accepted.
 const maxPerBatch = 100_000
 
-// Acquired are neighbours that were given to a member, and how often they have been delivered now.
+// Acquired is a range of acquired offsets. Deliveries includes this delivery.
 type Acquired struct {
 	First, Last id.Offset
 	Deliveries  int
 }
 
-// Acquire gives a member what is available of some batches. The last time that a record may be delivered, it is alone: one that ends its members must not take
-// others with it. from is where they were read from: offsets between them are not in the log any more, and
-// nobody will ever have them.
+// Acquire locks available records of found for a member. A record on its last delivery attempt is
+// split from its neighbors, so that a poison record does not use up their attempts. from is the
+// offset at which found was read; later offsets between the batches are no longer in the log and
+// are marked done.
 func (r *Records) Acquire(member string, from id.Offset, found []Batch, w Want, l Limits, now time.Duration) (got []Acquired) {
-	if from > r.End() { // they were read for what was here before
+	if from > r.End() { // the read was planned for an earlier state
 		return nil
 	}
 	left, at := w.Records, max(from, r.start)
@@ -159,7 +164,7 @@ func (r *Records) Acquire(member string, from id.Offset, found []Batch, w Want, 
 			if x.status != available {
 				return
 			}
-			if x.deliveries >= l.Deliveries { // the limit is lower than it was
+			if x.deliveries >= l.Deliveries { // the limit was lowered
 				r.finish(x)
 				r.markOwed()
 				return
@@ -178,7 +183,9 @@ func (r *Records) Acquire(member string, from id.Offset, found []Batch, w Want, 
 	return got
 }
 
-// alone returns the last offset, at most last, up to which records may be delivered together from an offset on. first says that nothing is delivered with them.
+// isolateLastAttempt returns the end of the prefix of [at, last] that may be delivered together. It
+// stops before a record on its last attempt, or right after it if nothing precedes it. first means
+// that nothing has been acquired yet.
 func (r *Records) isolateLastAttempt(at, last id.Offset, l Limits, first bool) id.Offset {
 	for i := range r.runs {
 		x := &r.runs[i]
@@ -195,7 +202,8 @@ func (r *Records) isolateLastAttempt(at, last id.Offset, l Limits, first bool) i
 	return last
 }
 
-// firstOf returns the last offset, at most last, up to which at most n are available from an offset on.
+// limitAvailable returns the end of the longest prefix of [at, last] with at most n available
+// records.
 func (r *Records) limitAvailable(n int, at, last id.Offset) id.Offset {
 	for i := range r.runs {
 		x := &r.runs[i]
@@ -212,7 +220,7 @@ func (r *Records) limitAvailable(n int, at, last id.Offset) id.Offset {
 	return min(last, max(r.End(), at)+id.Offset(n)-1)
 }
 
-// tell adds what was given to the list of it.
+// appendAcquired adds x to got, merging it into the last range if that is smaller than batch.
 func appendAcquired(got []Acquired, x *run, batch int) []Acquired {
 	if n := len(got); n > 0 {
 		if p := &got[n-1]; p.Last+1 == x.first && p.Deliveries == x.deliveries && int(p.Last-p.First+1) < batch {
@@ -223,14 +231,14 @@ func appendAcquired(got []Acquired, x *run, batch int) []Acquired {
 	return append(got, Acquired{x.first, x.last, x.deliveries})
 }
 
-// extend makes all up to an offset available that members have not had.
+// extend tracks the offsets from End to last as available.
 func (r *Records) extend(last id.Offset) {
 	if end := r.End(); last >= end {
 		r.runs = append(r.runs, run{first: end, last: last})
 	}
 }
 
-// skip is done with what is not there for members.
+// skip marks the available offsets in [first, last] done without delivering them.
 func (r *Records) skip(first, last id.Offset) {
 	if first > last {
 		return
@@ -251,7 +259,8 @@ func (r *Records) markOwed() {
 	r.owed = r.changes
 }
 
-// each calls fn for the runs of some offsets, cut at both ends. fn may change their fate.
+// each splits the runs at both ends of [first, last], and calls fn for those inside. fn may change
+// their state.
 func (r *Records) each(first, last id.Offset, fn func(*run)) {
 	from, to := r.splitAt(first), r.splitAt(last+1)
 	for i := from; i < to; i++ {
@@ -259,7 +268,7 @@ func (r *Records) each(first, last id.Offset, fn func(*run)) {
 	}
 }
 
-// cut has a run begin at an offset, and returns its place.
+// splitAt ensures a run boundary at an offset, and returns the index of the run after it.
 func (r *Records) splitAt(at id.Offset) int {
 	i := sort.Search(len(r.runs), func(i int) bool { return r.runs[i].last >= at })
 	if i == len(r.runs) || r.runs[i].first >= at {
@@ -271,7 +280,7 @@ func (r *Records) splitAt(at id.Offset) int {
 	return i + 1
 }
 
-// settle joins neighbours with the same fate, and moves the start past what the group is done with.
+// coalesce merges adjacent runs with equal state, and advances start past done records.
 func (r *Records) coalesce() {
 	kept := r.runs[:0]
 	for _, x := range r.runs {
@@ -288,7 +297,7 @@ func (r *Records) coalesce() {
 	r.runs = kept
 }
 
-// giveBack makes records available again that a member has, or is done with those that were delivered as often as they may be.
+// giveBack makes an acquired run available, or done if it has reached the delivery limit.
 func (r *Records) giveBack(x *run, most int) {
 	if x.deliveries >= most {
 		r.finish(x)
@@ -297,12 +306,12 @@ func (r *Records) giveBack(x *run, most int) {
 	x.status, x.member, x.until = available, "", 0
 }
 
-// Expire takes back what members have had for too long, and reports whether there was any.
+// Expire releases records whose lock has expired, and reports whether there were any.
 func (r *Records) Expire(l Limits, now time.Duration) (any bool) {
 	return r.takeBack(l, func(x *run) bool { return x.until <= now })
 }
 
-// Deadline is when the next lock ends.
+// Deadline returns the earliest lock expiry, or Never.
 func (r *Records) Deadline() time.Duration {
 	at := Never
 	for i := range r.runs {
@@ -313,7 +322,7 @@ func (r *Records) Deadline() time.Duration {
 	return at
 }
 
-// Release takes back what a member has whose session has ended, and reports whether it had any.
+// Release releases all of a member's records, and reports whether it had any.
 func (r *Records) Release(member string, l Limits) (any bool) {
 	return r.takeBack(l, func(x *run) bool { return x.member == member })
 }
@@ -332,7 +341,7 @@ func (r *Records) takeBack(l Limits, which func(*run) bool) (any bool) {
 	return any
 }
 
-// LogStarts says that the log begins at an offset: what was before it is gone.
+// LogStarts advances Start to the log start offset.
 func (r *Records) LogStarts(at id.Offset) {
 	if at <= r.start {
 		return
@@ -343,7 +352,7 @@ func (r *Records) LogStarts(at id.Offset) {
 	r.coalesce()
 }
 
-// LogEnds says that the log has lost what it had from an offset on.
+// LogEnds discards the state from an offset on, after the log was truncated there.
 func (r *Records) LogEnds(at id.Offset) {
 	if at >= r.End() {
 		return

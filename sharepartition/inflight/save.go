@@ -7,17 +7,18 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Saved is what outlives the leader. Records has, for each run from Start on, its length and its deliveries doubled, plus 1 if the group is done with
-// it, as varints. What a member has is written as if it had not been given yet. A run at the end of which nothing is known is left out.
+// Saved is the persistent state. Records holds two uvarints for each run from Start on: its length,
+// and then 1 if it is done or else twice its delivery count. Acquired records are saved as they
+// were before the acquisition. A trailing run without deliveries is omitted.
 type Saved struct {
 	Start   id.Offset
 	Records []byte
-	Done    int64 // how many of Records the group is done with
+	Done    int64 // number of done offsets in Records
 }
 
 var errSaved = errors.New("stored share partition state is corrupt")
 
-// Save returns what the next leader has to know.
+// Save encodes the state that the next leader needs.
 func (r *Records) Save() Saved {
 	s := Saved{Start: r.start}
 	var length, last uint64
