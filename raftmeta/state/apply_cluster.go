@@ -60,7 +60,7 @@ func (s *State) raiseLevel(c *statepb.RaiseLevel) *statepb.Result {
 	s.meta.Level = c.Level
 	if old < ZnodeQuotasLevel && c.Level >= ZnodeQuotasLevel {
 		s.addServersNode(s.zxid())
-		s.beginQuotas()
+		s.recountQuotas()
 	}
 	if _, ok := s.topics.get(OffsetsTopic); ok && !hasZnodes(OffsetsTopic, old) && hasZnodes(OffsetsTopic, c.Level) {
 		zx := s.zxid()
@@ -99,7 +99,7 @@ func endpoint(p *statepb.Endpoint) Endpoint {
 // registerBroker starts an incarnation. A repeat with the same nonce is answered with the first result.
 func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	_, all := s.brokers.collect("")
-	old, bid, code, why := brokerSlot(s.meta.Level, all, c)
+	old, bid, code, why := resolveBrokerID(s.meta.Level, all, c)
 	if code != statepb.Code_OK {
 		return s.refuse(code, "%s", why)
 	}
@@ -112,7 +112,7 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	if s.meta.Level >= SuccessionLevel && c.EndsBelow != 0 && old != nil && string(old.Directory) == c.DirectoryId && old.Nonce != c.Nonce && uint64(old.Epoch) >= c.EndsBelow {
 		return s.refuse(statepb.Code_STALE, "broker %d has registered since, at epoch %d", bid, old.Epoch) // that one may live
 	}
-	if why := sameDoor(all, c); why != "" && s.meta.Level >= AddressesLevel {
+	if why := addressConflict(all, c); why != "" && s.meta.Level >= AddressesLevel {
 		return s.refuse(statepb.Code_ADDRESS_TAKEN, "%s", why)
 	}
 	b := &Broker{
@@ -134,7 +134,7 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	if old != nil {
 		delete(s.sequences, uint64(old.Epoch))
 		if old.Liveness == Live {
-			s.handOver(bid, zx, true, c.KeepsLog && old.Directory == b.Directory)
+			s.failOverBroker(bid, zx, true, c.KeepsLog && old.Directory == b.Directory)
 		}
 		replaced := old.Directory != b.Directory
 		if replaced || !c.KeepsLog {
@@ -149,7 +149,7 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	s.sequences[uint64(b.Epoch)] = &sequence{broker: bid}
 	s.changed(Change{Kind: BrokerRegistered, ZXID: zx, Broker: bid})
 	s.showRegistered(old, b, zx)
-	s.takeBack(bid, zx, c.Alone)
+	s.electReturned(bid, zx, c.Alone)
 	return &statepb.Result{Zxid: int64(zx), Value: int64(bid), Epoch: uint64(b.Epoch)}
 }
 
@@ -192,7 +192,7 @@ func (s *State) showRegistered(old, b *Broker, zx id.ZXID) {
 
 // brokerSlot finds the id of a registration among all brokers, and who had it. An id goes to another directory only when the
 // one that had it is said to be lost: what it holds would be a stranger's after that.
-func brokerSlot(level uint32, all []*Broker, c *statepb.RegisterBroker) (old *Broker, bid id.BrokerID, refusal statepb.Code, why string) {
+func resolveBrokerID(level uint32, all []*Broker, c *statepb.RegisterBroker) (old *Broker, bid id.BrokerID, refusal statepb.Code, why string) {
 	if c.MinLevel > level || c.MaxLevel < level {
 		return nil, 0, statepb.Code_LEVEL, fmt.Sprintf("the cluster is at feature level %d, this build serves %d to %d", level, c.MinLevel, c.MaxLevel)
 	}
@@ -231,7 +231,7 @@ func (v *View) EndsBelow(dir id.DirectoryID) uint64 {
 }
 
 // sameDoor says which live broker tells clients the same address as a registration: they would find only one of the two there.
-func sameDoor(all []*Broker, c *statepb.RegisterBroker) string {
+func addressConflict(all []*Broker, c *statepb.RegisterBroker) string {
 	for _, b := range all {
 		if b.Liveness != Live || string(b.Directory) == c.DirectoryId || b.Cluster == endpoint(c.Cluster) {
 			continue // the same node, or one that has just ended there
@@ -269,7 +269,7 @@ func (s *State) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 	s.brokers.put(keyU32(uint32(b.ID)), &b)
 	delete(s.sequences, uint64(b.Epoch))
 	zx := s.zxid()
-	s.handOver(b.ID, zx, c.Proven || c.Left, false)
+	s.failOverBroker(b.ID, zx, c.Proven || c.Left, false)
 	s.changed(Change{Kind: BrokerFenced, ZXID: zx, Broker: b.ID})
 	if c.Left {
 		s.setBrokerVisible(&statepb.SetBrokerVisible{Broker: c.Broker, Epoch: c.Epoch})

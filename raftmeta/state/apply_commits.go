@@ -17,7 +17,7 @@ const offsetsLevel = 2
 // commitOffsets stores what a member or anybody else commits, if it may. An item of a topic that is gone, or is another one now, is
 // refused in its part; the others are stored.
 func (s *State) commitOffsets(c *statepb.CommitOffsets) *statepb.Result {
-	res := s.judgeCommit(c, false)
+	res := s.validateCommit(c, false)
 	if res.Code != statepb.Code_OK {
 		return res
 	}
@@ -54,7 +54,7 @@ func (s *State) offsetRow(c *statepb.CommitOffsets, it *statepb.OffsetItem) Offs
 }
 
 // judgeCommit refuses a commit as a whole, or says in parts which items it refuses; without parts all are taken.
-func (s *State) judgeCommit(c *statepb.CommitOffsets, transactional bool) *statepb.Result {
+func (s *State) validateCommit(c *statepb.CommitOffsets, transactional bool) *statepb.Result {
 	g, known := s.groups.get(c.Group)
 	if !known {
 		if why := ValidGroupID(c.Group); why != "" {
@@ -75,10 +75,10 @@ func (s *State) judgeCommit(c *statepb.CommitOffsets, transactional bool) *state
 	}
 	res := &statepb.Result{Parts: s.unknownTopics(c.Items)}
 	if mixed {
-		res.Parts = worse(res.Parts, s.mixedParts(g, c))
+		res.Parts = mergeRejections(res.Parts, s.checkMixedItems(g, c))
 	}
-	res.Parts = worse(res.Parts, s.lateParts(c))
-	res.Parts = worse(res.Parts, s.writtenSince(c))
+	res.Parts = mergeRejections(res.Parts, s.checkLateItems(c))
+	res.Parts = mergeRejections(res.Parts, s.writtenSince(c))
 	return res
 }
 
@@ -188,7 +188,7 @@ func (s *State) checkStreamsCommit(g *Group, c *statepb.CommitOffsets) *statepb.
 		return s.refuse(statepb.Code_STALE_EPOCH, "member %s of group %s is in epoch %d, not %d", c.Member, c.Group, m.Streams.Epoch, c.Generation)
 	}
 	for _, it := range c.Items {
-		if since, ok := m.Streams.worksOn(g.Streams.Topology, it.Topic, it.Partition); !ok || c.Generation < since {
+		if since, ok := m.Streams.taskEpoch(g.Streams.Topology, it.Topic, it.Partition); !ok || c.Generation < since {
 			return s.refuse(statepb.Code_STALE_EPOCH, "member %s of group %s was not given %s-%d by epoch %d", c.Member, c.Group, it.Topic, it.Partition, c.Generation)
 		}
 	}
@@ -213,7 +213,7 @@ func (s *State) isMixed(g *Group) bool {
 // A consumer by ZooKeeper names no member. What it commits of a partition that a member by Kafka's protocol has is refused, or, by
 // the znodes' face (v0), silently not applied once others have committed, since a refusal kills kafka-node. A member by Kafka's protocol was checked as such;
 // what a znode consumer owns is not its own to commit.
-func (s *State) mixedParts(g *Group, c *statepb.CommitOffsets) []*statepb.Result {
+func (s *State) checkMixedItems(g *Group, c *statepb.CommitOffsets) []*statepb.Result {
 	who := s.holders()
 	var parts []*statepb.Result
 	refuse := func(i int, r *statepb.Result) { parts = refusePart(parts, len(c.Items), i, r) }
@@ -243,7 +243,7 @@ func (s *State) mixedParts(g *Group, c *statepb.CommitOffsets) []*statepb.Result
 // lateParts judges a commit that names no member (old consumers never do) item by item. Who commits is known by client id and address
 // . It is late when the owner has shown who it is, by a commit from its session's address since it took the partition,
 // and this is somebody else, at another address. Behind a NAT, or with two addresses, nobody can tell, and all are taken. nil: all are taken.
-func (s *State) lateParts(c *statepb.CommitOffsets) []*statepb.Result {
+func (s *State) checkLateItems(c *statepb.CommitOffsets) []*statepb.Result {
 	if c.Member != "" || c.Instance != "" || c.Generation >= 0 {
 		return nil
 	}
@@ -332,7 +332,7 @@ func refusePart(parts []*statepb.Result, n, i int, why *statepb.Result) []*state
 }
 
 // worse joins two judgements of the same items.
-func worse(a, b []*statepb.Result) []*statepb.Result {
+func mergeRejections(a, b []*statepb.Result) []*statepb.Result {
 	if a == nil || b == nil {
 		return append(a, b...)
 	}

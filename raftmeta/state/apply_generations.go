@@ -41,8 +41,8 @@ func (s *State) publishGeneration(c *statepb.PublishGeneration) *statepb.Result 
 	}
 	g.Complete = len(g.Members) == 0
 	s.legacies.put(c.Group, g)
-	s.tellShown(old, g, zx)
-	s.explain(c.Group, generationRecord(s.wallMs, old, g, c.Rebalance))
+	s.notifyGeneration(old, g, zx)
+	s.recordRebalance(c.Group, generationRecord(s.wallMs, old, g, c.Rebalance))
 	return &statepb.Result{Zxid: int64(zx), Value: int64(g.Number)}
 }
 
@@ -64,7 +64,7 @@ func (s *State) showMembers(g, old *Legacy, c *statepb.PublishGeneration, zx id.
 	}
 	slices.SortFunc(g.Members, func(a, b *Shown) int { return cmp.Compare(a.ID, b.ID) })
 	g.Members = slices.CompactFunc(g.Members, func(a, b *Shown) bool { return a.ID == b.ID })
-	if old.Number > 0 && !old.Withdrawn && slices.EqualFunc(old.Members, g.Members, sameShown) && g.topicsTellAll(old, c.ListTells) {
+	if old.Number > 0 && !old.Withdrawn && slices.EqualFunc(old.Members, g.Members, sameShown) && g.topicWatchesNotifyAll(old, c.ListTells) {
 		return
 	}
 	if z, ok := s.znodes.get(znodeKey(dir)); ok {
@@ -85,7 +85,7 @@ func sameShown(a, b *Shown) bool {
 
 // topicsTellAll reports whether each member learns of the generation by a topic that it watches, or by the list of them. All are to claim anew,
 // those too that read none of the topics that have changed.
-func (g *Legacy) topicsTellAll(old *Legacy, listTells bool) bool {
+func (g *Legacy) topicWatchesNotifyAll(old *Legacy, listTells bool) bool {
 	listed := listTells && old.AllZxid != g.AllZxid
 	return !slices.ContainsFunc(g.Members, func(m *Shown) bool {
 		reg, _ := ParseRegistration(m.Node.Data)
@@ -142,7 +142,7 @@ func (s *State) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, 
 }
 
 // tellShown names the paths at which members see something else than before.
-func (s *State) tellShown(old, g *Legacy, zx id.ZXID) {
+func (s *State) notifyGeneration(old, g *Legacy, zx id.ZXID) {
 	tell := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
 	all := old.Number == 0 || old.Withdrawn || g.Withdrawn // what they saw was the raw tree, or will be
 	ids := GroupDir(g.Group) + "/ids"
@@ -191,7 +191,7 @@ func generationRecord(wallMs int64, old, g *Legacy, r *statepb.Rebalance) *Rebal
 				continue
 			}
 			if n++; other.Shows(m.ID) == nil {
-				alone = listed(alone, m.ID)
+				alone = appendBounded(alone, m.ID)
 			}
 		}
 		return n, alone
@@ -219,7 +219,7 @@ func (s *State) completeGeneration(c *statepb.CompleteGeneration) *statepb.Resul
 				h := *head
 				h.Rebalances = slices.Clone(head.Rebalances)
 				h.Rebalances[i] = &told
-				s.putRow(&h)
+				s.putGroupRow(&h)
 				break
 			}
 		}

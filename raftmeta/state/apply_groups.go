@@ -24,7 +24,7 @@ func (s *State) putGroup(c *statepb.PutGroup) *statepb.Result {
 	case ok && c.Generation < old.Generation, c.Generation <= 0:
 		return s.refuse(statepb.Code_INVALID, "generation %d of group %s would go back", c.Generation, c.Group)
 	}
-	if r := s.checkGiven(old, c); r != nil {
+	if r := s.checkNewAssignments(old, c); r != nil {
 		return r
 	}
 	all := members(old, c)
@@ -54,7 +54,7 @@ func (s *State) putGroup(c *statepb.PutGroup) *statepb.Result {
 		g.Rebalances = append(slices.Clone(keep), &Rebalance{WallMs: s.wallMs, Generation: r.Generation, Cause: r.Cause, Text: r.Text,
 			Before: r.Before, After: r.After, Joined: r.Joined, Left: r.Left, WaitedMs: r.WaitedMs, WaitedFor: r.WaitedFor})
 	}
-	s.putRow(g)
+	s.putGroupRow(g)
 	s.changed(Change{Kind: GroupChanged, Group: c.Group})
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
@@ -115,17 +115,17 @@ func lastRecord(records []*Rebalance, generation int32) int {
 }
 
 // moveGroup makes a group's head if there is none and moves its version.
-func (s *State) moveGroup(name string) {
+func (s *State) bumpGroupVersion(name string) {
 	g := Group{Name: name}
 	if old, ok := s.groups.get(name); ok {
 		g = *old
 	}
 	g.Version = uint64(s.index)
-	s.putRow(&g)
+	s.putGroupRow(&g)
 }
 
 // putRow puts a group's head. Every change of a group's members goes through here: it keeps the time since which the group is empty.
-func (s *State) putRow(g *Group) {
+func (s *State) putGroupRow(g *Group) {
 	switch ids, _ := s.znodes.get(znodeKey(GroupDir(g.Name) + "/ids")); {
 	case len(g.Members) > 0 || ids != nil && ids.Stat.Children > 0:
 		g.EmptySinceMs = 0
@@ -197,7 +197,7 @@ func (s *State) removeEmptyDir(path string, zx id.ZXID) {
 }
 
 // explain adds a record to a group's head.
-func (s *State) explain(group string, r *Rebalance) {
+func (s *State) recordRebalance(group string, r *Rebalance) {
 	old, ok := s.groups.get(group)
 	if !ok {
 		return
@@ -205,7 +205,7 @@ func (s *State) explain(group string, r *Rebalance) {
 	g := *old
 	g.Version = uint64(s.index)
 	g.Rebalances = append(slices.Clone(g.Rebalances[max(0, len(g.Rebalances)+1-MaxRebalances):]), r)
-	s.putRow(&g)
+	s.putGroupRow(&g)
 	s.changed(Change{Kind: GroupChanged, Group: group})
 }
 
@@ -220,13 +220,13 @@ func (s *State) explainRefusal(c *statepb.ExplainRefusal) *statepb.Result {
 	n := int32(len(g.Members))
 	g.Rebalances = append(slices.Clone(g.Rebalances[max(0, len(g.Rebalances)+1-MaxRebalances):]), &Rebalance{WallMs: s.wallMs,
 		Generation: r.GetGeneration(), Cause: r.GetCause(), Text: r.GetText(), Before: n, After: n, Kind: r.GetKind()})
-	s.putRow(&g)
+	s.putGroupRow(&g)
 	s.changed(Change{Kind: GroupChanged, Group: c.Group})
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
 // listed bounds the lists of an explanation: a hundred of them are kept, and ids are as long as clients make them.
-func listed(ids []string, id string) []string {
+func appendBounded(ids []string, id string) []string {
 	const most, longest = 50, 200
 	switch {
 	case len(ids) > most:

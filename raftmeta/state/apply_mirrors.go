@@ -98,7 +98,7 @@ func (s *State) abortTransactionsOn(topic id.TopicID) {
 	for _, old := range all {
 		if old.Phase == Ongoing && slices.ContainsFunc(old.Partitions, func(p TopicPartitions) bool { return p.TopicID == topic }) {
 			t := *old
-			s.finish(&t, false, true)
+			s.finishTransaction(&t, false, true)
 			s.putTransaction(&t)
 		}
 	}

@@ -8,15 +8,15 @@ func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 		return s.pipeline(session, c.Pipeline)
 	}
 	for _, part := range c.Parts {
-		if r := s.misjudged(part.Judged); r != nil {
+		if r := s.checkACLVersion(part.Judged); r != nil {
 			return r
 		}
 	}
-	undo := s.mark()
-	s.together = s.zxid()
-	res := &statepb.Result{Zxid: int64(s.together)}
+	undo := s.savepoint()
+	s.sharedZXID = s.zxid()
+	res := &statepb.Result{Zxid: int64(s.sharedZXID)}
 	for i, part := range c.Parts {
-		r := s.part(session, part)
+		r := s.multiOp(session, part)
 		if r.Code != statepb.Code_OK {
 			undo()
 			r.Value = int64(i)
@@ -28,23 +28,23 @@ func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 		undo()
 		return s.refuse(statepb.Code_STALE, "part %d of the transaction was taken to fail, and does not", len(c.Parts)-1)
 	}
-	s.together = 0
+	s.sharedZXID = 0
 	return res
 }
 
 // part carries out a part of a transaction. Others than these may change what mark does not keep.
-func (s *State) part(session int64, c *statepb.Command) *statepb.Result {
+func (s *State) multiOp(session int64, c *statepb.Command) *statepb.Result {
 	switch c.Body.(type) {
 	case *statepb.Command_CreateZnode, *statepb.Command_DeleteZnode, *statepb.Command_SetZnode, *statepb.Command_CheckZnode, *statepb.Command_ClaimOwner,
 		*statepb.Command_CreateTopic, *statepb.Command_DeleteTopic, *statepb.Command_CreatePartitions, *statepb.Command_SetConfig,
 		*statepb.Command_ReassignPartitions, *statepb.Command_ElectLeaders:
-		return s.body(c, session)
+		return s.applyBody(c, session)
 	}
 	return s.refuse(statepb.Code_INVALID, "a transaction of ZooKeeper's has no such part")
 }
 
 // mark returns what makes the state again what it is now. Who has sequences is not kept.
-func (s *State) mark() (undo func()) {
+func (s *State) savepoint() (undo func()) {
 	before := *s
 	var sum uint64
 	if s.sum != nil {
@@ -139,7 +139,7 @@ func (v *View) Rehearse() *Rehearsal {
 // Do carries out the body of a command for a session.
 func (r *Rehearsal) Do(session int64, c *statepb.Command) *statepb.Result {
 	s := r.s
-	res := s.body(c, session)
+	res := s.applyBody(c, session)
 	// Not frozen: the next command would copy the trees' nodes above its rows again.
 	s.view = &View{index: s.index, term: s.term, meta: s.meta, acls: s.acls, total: s.total, moving: s.moving, tables: s.tables}
 	return res

@@ -113,12 +113,12 @@ func (s *State) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
 	case stored:
 		z.Stat = old.Stat
 		s.touch(z, c.Path, zx)
-		s.count(c.Path, more)
+		s.addUsage(c.Path, more)
 	case committed:
 		z.Stat = Stat{Czxid: o.Czxid, Pzxid: o.Czxid, Mzxid: zx, Ctime: o.Ctime, Mtime: s.wallMs, Version: o.Version + 1}
 		s.deleteOffsetRow(p.Group, p.Topic, p.Partition)
 		s.znodes.put(znodeKey(c.Path), z)
-		s.count(c.Path, more)
+		s.addUsage(c.Path, more)
 		s.changed(Change{Kind: OffsetChanged, ZXID: zx, Group: p.Group, Topic: p.Topic, Partition: p.Partition})
 	default:
 		s.ensureDirs(p.Group, p.Topic, zx)
@@ -135,7 +135,7 @@ func (s *State) takeNonNumeric(group, topic string, partition int32) (Stat, bool
 		return Stat{}, false
 	}
 	s.znodes.del(znodeKey(path))
-	s.count(path, usage{-1, -int64(len(z.Data))})
+	s.addUsage(path, usage{-1, -int64(len(z.Data))})
 	return z.Stat, true
 }
 

@@ -81,7 +81,7 @@ func (s *State) claimed(session int64, c *statepb.ClaimOwner) {
 }
 
 // checkGiven is nil when nothing that a put newly gives to members is owned by, or reserved for, a znode consumer.
-func (s *State) checkGiven(old *Group, c *statepb.PutGroup) *statepb.Result {
+func (s *State) checkNewAssignments(old *Group, c *statepb.PutGroup) *statepb.Result {
 	if !c.Consumer || old == nil || !s.zooKeeperOwns(c.Group) {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 // changed, and after one with an unexpected outcome. The proposer plans the rest again, so no request overtakes another.
 func (s *State) pipeline(session int64, steps []*statepb.PipelineStep) *statepb.Result {
 	stale := slices.IndexFunc(steps, func(step *statepb.PipelineStep) bool {
-		return slices.ContainsFunc(step.Judged, func(j *statepb.Judged) bool { return s.misjudged(j) != nil })
+		return slices.ContainsFunc(step.Judged, func(j *statepb.Judged) bool { return s.checkACLVersion(j) != nil })
 	})
 	if stale >= 0 {
 		steps = steps[:stale]
@@ -32,7 +32,7 @@ func (s *State) pipeline(session int64, steps []*statepb.PipelineStep) *statepb.
 
 func (s *State) pipelineStep(session int64, c *statepb.Command) *statepb.Result {
 	if m := c.GetMulti(); Pipelinable(c) || m != nil && len(m.Pipeline) == 0 {
-		return s.body(c, session)
+		return s.applyBody(c, session)
 	}
 	return s.refuse(statepb.Code_INVALID, "this kind of command cannot be pipelined")
 }

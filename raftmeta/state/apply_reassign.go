@@ -82,7 +82,7 @@ func (s *State) completeReassignment(c *statepb.Reassigned) *statepb.Result {
 	zx := s.zxid()
 	s.putPartition(t, c.Partition, &p, zx)
 	for _, b := range old.Removing {
-		s.putInDir(b, t.ID, c.Partition, 0)
+		s.assignDir(b, t.ID, c.Partition, 0)
 	}
 	s.replicasChanged(t)
 	return &statepb.Result{Zxid: int64(zx), Epoch: uint64(p.Epoch)}

@@ -31,14 +31,14 @@ func (s *State) writeSharePartition(c *statepb.WriteSharePartition) *statepb.Res
 	if had {
 		row.Of = old.Of
 	} else {
-		row.Began, row.Of = uint64(s.index), s.shareTopicHas(c.Group, t)
+		row.Began, row.Of = uint64(s.index), s.initialSharePartitions(c.Group, t)
 	}
 	s.shares.put(key, row)
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
 // shareTopicHas is how many partitions a topic had when a share group began with it, which may be now.
-func (s *State) shareTopicHas(group string, t *Topic) int32 {
+func (s *State) initialSharePartitions(group string, t *Topic) int32 {
 	if had, ok := topicHad(s.shares.rows, group, t.ID); ok {
 		return had
 	}
@@ -55,7 +55,7 @@ func (s *State) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Result {
 	case ok && len(g.Members) > 0:
 		return s.refuse(statepb.Code_NOT_EMPTY, "group %s has members", c.Group)
 	case !ok:
-		s.putRow(&Group{Name: c.Group, Version: uint64(s.index), Generation: 1, ProtocolType: "share", Protocol: "simple", Share: true})
+		s.putGroupRow(&Group{Name: c.Group, Version: uint64(s.index), Generation: 1, ProtocolType: "share", Protocol: "simple", Share: true})
 		s.changed(Change{Kind: GroupChanged, Group: c.Group})
 	}
 	res := &statepb.Result{Zxid: int64(s.meta.ZXID)}
@@ -73,7 +73,7 @@ func (s *State) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Result {
 			if old, had := s.shares.get(key); had {
 				began = max(began, old.Began+1)
 			}
-			s.shares.put(key, &SharePartition{Topic: t.ID, Partition: o.Partition, Began: began, LeaderEpoch: -1, Start: id.Offset(o.Offset), Of: s.shareTopicHas(c.Group, t)})
+			s.shares.put(key, &SharePartition{Topic: t.ID, Partition: o.Partition, Began: began, LeaderEpoch: -1, Start: id.Offset(o.Offset), Of: s.initialSharePartitions(c.Group, t)})
 		}
 		res.Parts = append(res.Parts, part)
 	}

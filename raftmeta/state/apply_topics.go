@@ -75,7 +75,7 @@ func (s *State) createTopic(c *statepb.CreateTopic) *statepb.Result {
 		s.bumpParent("/brokers/topics", 1, zx)
 	}
 	s.changed(Change{Kind: TopicCreated, ZXID: zx, Topic: t.Name, TopicID: t.ID})
-	return &statepb.Result{Zxid: int64(zx), Stat: t.Stat.told(0)}
+	return &statepb.Result{Zxid: int64(zx), Stat: t.Stat.toProto(0)}
 }
 
 // checkTotal keeps the cluster within the number of partitions that the proposing broker's configuration allows.
@@ -162,7 +162,7 @@ func (s *State) removeTopic(t *Topic, delayMs int64) *statepb.Result {
 	s.topics.del(t.Name)
 	s.names.del(string(t.ID[:]))
 	s.dropMarkers(t.ID)
-	s.dropInDirs(t.ID)
+	s.dropTopicDirs(t.ID)
 	s.total -= int(t.Partitions)
 	s.rememberDeleted(t.ID, zx)
 	if hasZnodes(t.Name, s.meta.Level) {
@@ -221,7 +221,7 @@ func (s *State) createPartitions(c *statepb.CreatePartitions) *statepb.Result {
 	t.Stat.Mzxid, t.Stat.Mtime = zx, s.wallMs
 	s.addPartitions(&t, c.Assignments, zx)
 	s.changed(Change{Kind: TopicGrown, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: old.Partitions})
-	return &statepb.Result{Zxid: int64(zx), Value: int64(t.Partitions), Stat: t.Stat.told(0)}
+	return &statepb.Result{Zxid: int64(zx), Value: int64(t.Partitions), Stat: t.Stat.toProto(0)}
 }
 
 func (s *State) partition(topic string, p int32) (*Partition, bool) {
@@ -286,7 +286,7 @@ func (s *State) alterPartition(c *statepb.AlterPartition) *statepb.Result {
 		p.Unclean, p.Unsure, p.MetadataLost = false, false, false
 	}
 	if s.changeISR(t.Name, &p, isr); c.Alone {
-		p.goOnAlone()
+		p.clearEligible()
 	}
 	zx := s.zxid()
 	s.putPartition(t, c.Partition, &p, zx)
@@ -326,11 +326,11 @@ func (s *State) electLeader(e *statepb.Election) *statepb.Result {
 	}
 	if e.Unclean {
 		p.Unsure, p.MetadataLost = false, false // whoever is away is waited for no more
-		if p.goOnAlone(); !slices.Contains(p.ISR, id.BrokerID(e.Leader)) {
+		if p.clearEligible(); !slices.Contains(p.ISR, id.BrokerID(e.Leader)) {
 			p.ISR = []id.BrokerID{id.BrokerID(e.Leader)}
 		}
 	}
-	s.lead(&p, id.BrokerID(e.Leader), e.Resigned)
+	s.setLeader(&p, id.BrokerID(e.Leader), e.Resigned)
 	p.Unclean = p.Unclean || e.Unclean
 	s.putPartition(t, e.Partition, &p, s.zxid())
 	return &statepb.Result{Epoch: uint64(p.Epoch)}
@@ -338,7 +338,7 @@ func (s *State) electLeader(e *statepb.Election) *statepb.Result {
 
 // lead makes a broker the leader. resigned: the one before it has stopped for certain. That says nothing about the ones before
 // that, which it may not have waited out: a grace stays until a leader says that it has.
-func (s *State) lead(p *Partition, to id.BrokerID, resigned bool) {
+func (s *State) setLeader(p *Partition, to id.BrokerID, resigned bool) {
 	//plant:grace-forgotten p.GraceNeeded = false
 	if p.Leader != id.NoBroker && !resigned {
 		p.GraceNeeded = true
@@ -352,7 +352,7 @@ func (s *State) lead(p *Partition, to id.BrokerID, resigned bool) {
 // one that is eligible. The last of an ISR stays in it until an eligible one leads. returned: the broker is only restarted and
 // has its log; it stays in the ISRs (all brokers may restart at once, and those elected meanwhile may be dead too), and leads on,
 // at a new epoch, where nobody else of the ISR can.
-func (s *State) handOver(gone id.BrokerID, zx id.ZXID, proven, returned bool) {
+func (s *State) failOverBroker(gone id.BrokerID, zx id.ZXID, proven, returned bool) {
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		in := slices.Contains(old.ISR, gone)
 		leaves := in && len(old.ISR) > 1 && !returned
@@ -364,7 +364,7 @@ func (s *State) handOver(gone id.BrokerID, zx id.ZXID, proven, returned bool) {
 			s.changeISR(t.Name, &p, without(p.ISR, []id.BrokerID{gone}))
 		}
 		if p.Leader == gone {
-			s.lead(&p, s.nextLeader(&p, gone, !returned), proven)
+			s.setLeader(&p, s.nextLeader(&p, gone, !returned), proven)
 		}
 		s.putPartition(t, n, &p, zx)
 	})
@@ -386,12 +386,12 @@ func (s *State) nextLeader(p *Partition, not id.BrokerID, eligible bool) id.Brok
 
 // takeBack gives a broker that has registered the partitions that only wait for it. alone: it is to show what it has at once, so nobody else is eligible.
 // Else it would say so of each partition by a command, and thousands of them would wait for that.
-func (s *State) takeBack(b id.BrokerID, zx id.ZXID, alone bool) {
+func (s *State) electReturned(b id.BrokerID, zx id.ZXID, alone bool) {
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		if old.Leader == id.NoBroker && old.HasCommitted(b) {
 			p := *old
-			if s.lead(&p, b, true); alone && len(p.ISR) == 1 {
-				p.goOnAlone()
+			if s.setLeader(&p, b, true); alone && len(p.ISR) == 1 {
+				p.clearEligible()
 			}
 			s.putPartition(t, n, &p, zx)
 		}
@@ -441,7 +441,7 @@ func (s *State) setConfig(c *statepb.SetConfig) *statepb.Result {
 		}
 	}
 	written := s.writeConfig(c.Type, c.Name, c.Entries, c.Replace)
-	return &statepb.Result{Zxid: int64(s.meta.ZXID), Stat: written.Stat.told(0)}
+	return &statepb.Result{Zxid: int64(s.meta.ZXID), Stat: written.Stat.toProto(0)}
 }
 
 func (s *State) configurable(typ string) bool {

@@ -31,7 +31,7 @@ func (s *State) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Res
 	}
 	t := *old
 	if t.Phase == Ongoing {
-		s.finish(&t, false, true)
+		s.finishTransaction(&t, false, true)
 	}
 	if t.MarkersMissing() {
 		if old.Phase == Ongoing {
@@ -77,7 +77,7 @@ func (s *State) nextEpoch(t *Transaction) {
 }
 
 // producing returns the transactional id for a request of its producer, or why there is none.
-func (s *State) producing(id string, p ProducerEpoch) (*Transaction, *statepb.Result) {
+func (s *State) checkProducer(id string, p ProducerEpoch) (*Transaction, *statepb.Result) {
 	t, ok := s.transactions.get(id)
 	switch {
 	case !ok || t.Producer.ID != p.ID && t.Former != p:
@@ -90,7 +90,7 @@ func (s *State) producing(id string, p ProducerEpoch) (*Transaction, *statepb.Re
 
 // open returns a copy of the open transaction to write to; a new one if there is none.
 func (s *State) open(id string, p ProducerEpoch) (*Transaction, *statepb.Result) {
-	old, refused := s.producing(id, p)
+	old, refused := s.checkProducer(id, p)
 	if refused != nil {
 		return nil, refused
 	}
@@ -137,7 +137,7 @@ func (s *State) stageOffsets(c *statepb.StageOffsets) *statepb.Result {
 		return s.refuse(statepb.Code_TRANSACTION_STATE, "the transaction of %s is %s", c.Id, old)
 	}
 	o := c.Offsets
-	res := s.judgeCommit(o, true)
+	res := s.validateCommit(o, true)
 	if res.Code != statepb.Code_OK {
 		return res
 	}
@@ -181,7 +181,7 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	if c.Commit {
 		outcome = Committed
 	}
-	old, refused := s.producing(c.Id, p)
+	old, refused := s.checkProducer(c.Id, p)
 	if old != nil && refused != nil && c.NextEpoch && old.Former == p && old.Phase == outcome {
 		return &statepb.Result{Value: old.Producer.ID, Epoch: uint64(old.Producer.Epoch)} // the answer was lost
 	}
@@ -195,7 +195,7 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	t := *old
 	switch {
 	case t.Phase == Ongoing:
-		s.finish(&t, c.Commit, c.NextEpoch)
+		s.finishTransaction(&t, c.Commit, c.NextEpoch)
 		s.putTransaction(&t)
 	case c.NextEpoch && t.MarkersMissing():
 		return s.refuse(statepb.Code_MARKERS_MISSING, "the last transaction of %s is being ended", c.Id)
@@ -212,7 +212,7 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 }
 
 // finish decides an open transaction; the caller puts t, which nobody else has yet.
-func (s *State) finish(t *Transaction, commit, nextEpoch bool) {
+func (s *State) finishTransaction(t *Transaction, commit, nextEpoch bool) {
 	t.Phase, t.Marker = Aborted, t.Producer
 	if commit {
 		t.Phase = Committed
@@ -325,13 +325,13 @@ func (s *State) markersWritten(c *statepb.MarkersWritten) *statepb.Result {
 			continue // a repeat
 		}
 		written := partsRow(w.Partitions)
-		s.withoutMarkers(t, written.Has)
+		s.clearMarkers(t, written.Has)
 	}
 	return &statepb.Result{}
 }
 
 // withoutMarkers takes partitions off those that lack the marker of an ended transaction.
-func (s *State) withoutMarkers(old *Transaction, done func(TopicIDPartition) bool) {
+func (s *State) clearMarkers(old *Transaction, done func(TopicIDPartition) bool) {
 	t := *old
 	var left PartitionSetBuilder
 	old.Partitions.Each(func(p TopicIDPartition, _ int32) {
@@ -350,7 +350,7 @@ func (s *State) dropMarkers(topic id.TopicID) {
 	keys, _ := s.markers.collect(string(topic[:]))
 	for _, k := range keys {
 		if t, ok := s.transactions.get(k[len(topic)+4:]); ok {
-			s.withoutMarkers(t, func(p TopicIDPartition) bool { return p.Topic == topic })
+			s.clearMarkers(t, func(p TopicIDPartition) bool { return p.Topic == topic })
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (s *State) restorePartitions(t *Topic, rows []*Partition, zx id.ZXID) {
 		if len(live) > 0 {
 			s.changeISR(t.Name, &p, live)
 		}
-		s.lead(&p, s.nextLeader(&p, id.NoBroker, true), false) // the last leader may not have applied the deletion yet
+		s.setLeader(&p, s.nextLeader(&p, id.NoBroker, true), false) // the last leader may not have applied the deletion yet
 		s.putPartition(t, int32(n), &p, zx)
 	}
 }

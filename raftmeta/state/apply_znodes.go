@@ -98,7 +98,7 @@ func (s *State) addNode(path string, z *Znode, zx id.ZXID, owner int64) {
 	}
 	parent, _ := SplitPath(path)
 	s.bumpParent(parent, 1, zx)
-	s.count(path, usage{1, int64(len(z.Data))})
+	s.addUsage(path, usage{1, int64(len(z.Data))})
 	s.changed(Change{Kind: ZnodeCreated, ZXID: zx, Path: path})
 	s.noteGroup(path)
 	s.noteACL(path)
@@ -118,7 +118,7 @@ func (s *State) removeNode(path string, zx id.ZXID) {
 	}
 	parent, _ := SplitPath(path)
 	s.bumpParent(parent, -1, zx)
-	s.count(path, usage{-1, -int64(len(z.Data))})
+	s.addUsage(path, usage{-1, -int64(len(z.Data))})
 	s.changed(Change{Kind: ZnodeDeleted, ZXID: zx, Path: path, Session: z.Stat.Session()})
 	s.noteGroup(path)
 	s.noteACL(path)
@@ -163,7 +163,7 @@ func (s *State) noteGroup(path string) {
 	p := ParsePath(path)
 	switch p.Kind {
 	case PathMember, PathOwner:
-		s.moveGroup(p.Group)
+		s.bumpGroupVersion(p.Group)
 	case PathGroupDir:
 		if path != GroupDir(p.Group) {
 			return
@@ -174,7 +174,7 @@ func (s *State) noteGroup(path string) {
 			s.dropLegacy(p.Group)
 		}
 		if there && !had {
-			s.moveGroup(p.Group)
+			s.bumpGroupVersion(p.Group)
 		} else if !there && had && !g.ByKafka() {
 			s.groups.del(p.Group)
 		}
@@ -193,10 +193,10 @@ func HoldsRights(path string) bool {
 }
 
 // Stat as clients see it.
-func (z *Znode) stat() *statepb.Stat { return z.Stat.told(len(z.Data)) }
+func (z *Znode) stat() *statepb.Stat { return z.Stat.toProto(len(z.Data)) }
 
 // told is the Stat in a result. Topics and configurations have no length there: zkcompat/ztree makes their data.
-func (s *Stat) told(length int) *statepb.Stat {
+func (s *Stat) toProto(length int) *statepb.Stat {
 	return &statepb.Stat{
 		Czxid: int64(s.Czxid), Mzxid: int64(s.Mzxid), Pzxid: int64(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime,
 		Version: s.Version, Cversion: s.Cversion(), Aversion: s.Aversion, EphemeralOwner: int64(s.Session()),
@@ -217,7 +217,7 @@ func (z *Znode) Size() int {
 }
 
 // list tells a znode's access list from all others that there were and will be at its path; zero for no znode.
-func (z *Znode) list() (czxid int64, aversion int32) {
+func (z *Znode) aclVersion() (czxid int64, aversion int32) {
 	if z == nil {
 		return 0, 0
 	}
@@ -261,7 +261,7 @@ func (s *State) isOffset(path string) bool {
 }
 
 // projected refuses writes to nodes that only commands change.
-func (s *State) projected(path string) *statepb.Result {
+func (s *State) rejectRendered(path string) *statepb.Result {
 	switch ParsePath(path).Kind {
 	case PathBroker, PathTopic, PathConfig, PathController:
 		return s.refuse(statepb.Code_NO_AUTH, "%s is kept by barnabas: change it by its command", path)
@@ -281,7 +281,7 @@ func (s *State) createZnode(session int64, c *statepb.CreateZnode) *statepb.Resu
 	if c.Sequential {
 		path = fmt.Sprintf("%s%010d", c.Path, parent.Stat.Creates)
 	}
-	if r := s.projected(path); r != nil {
+	if r := s.rejectRendered(path); r != nil {
 		return r
 	}
 	if s.exists(path) {
@@ -300,7 +300,7 @@ func (s *State) createZnode(session int64, c *statepb.CreateZnode) *statepb.Resu
 		}
 	}
 	z := &Znode{Data: c.Data, Null: c.Null, ACL: fromACL(c.Acl), Writer: s.writer(session, c.Principal)}
-	s.describe(p, z, session)
+	s.classifyZnode(p, z, session)
 	owner := int64(0)
 	switch {
 	case c.Ephemeral && session == 0:
@@ -317,7 +317,7 @@ func (s *State) createZnode(session int64, c *statepb.CreateZnode) *statepb.Resu
 	}
 	zx := s.zxid()
 	s.addNode(path, z, zx, owner)
-	s.beginUsage(path)
+	s.initUsage(path)
 	return &statepb.Result{Zxid: int64(zx), Path: path, Stat: z.stat()}
 }
 
@@ -347,7 +347,7 @@ func (s *State) deleteZnode(session int64, c *statepb.DeleteZnode) *statepb.Resu
 	if p := ParsePath(c.Path); p.Kind == PathOffset && !s.isNonNumeric(c.Path) {
 		return s.deleteOffsetZnode(p, c.Version)
 	}
-	if r := s.projected(c.Path); r != nil {
+	if r := s.rejectRendered(c.Path); r != nil {
 		return r
 	}
 	z, ok := s.znodes.get(znodeKey(c.Path))
@@ -380,7 +380,7 @@ func (s *State) setZnode(session int64, c *statepb.SetZnode) *statepb.Result {
 	if p.Kind == PathOffset {
 		return s.setOffsetZnode(session, p, c)
 	}
-	if r := s.projected(c.Path); r != nil {
+	if r := s.rejectRendered(c.Path); r != nil {
 		return r
 	}
 	old, ok := s.znodes.get(znodeKey(c.Path))
@@ -398,10 +398,10 @@ func (s *State) setZnode(session int64, c *statepb.SetZnode) *statepb.Result {
 	z := *old
 	z.Data, z.Null = c.Data, c.Null
 	z.Writer = s.writer(session, c.Principal)
-	s.describe(p, &z, z.Stat.EphemeralOwner)
+	s.classifyZnode(p, &z, z.Stat.EphemeralOwner)
 	zx := s.zxid()
 	s.touch(&z, c.Path, zx)
-	s.count(c.Path, usage{0, int64(len(z.Data) - len(old.Data))})
+	s.addUsage(c.Path, usage{0, int64(len(z.Data) - len(old.Data))})
 	return &statepb.Result{Zxid: int64(zx), Stat: z.stat()}
 }
 

@@ -19,16 +19,16 @@ const (
 )
 
 // commandRoom is what AppendCommand leaves for fields that the caller appends.
-const commandRoom = 40
+const envelopeOverhead = 40
 
 // AppendCommand is proto.MarshalAppend.
 func AppendCommand(b []byte, c *statepb.Command) ([]byte, error) {
 	o := c.GetCommitOffsets()
-	if o == nil || c.Origin != nil || c.Judged != nil || newerFields(c) || newerFields(o) || !texts(o) || slices.ContainsFunc(o.Items, newerItem) {
-		b = slices.Grow(b, proto.Size(c)+commandRoom)
+	if o == nil || c.Origin != nil || c.Judged != nil || newerFields(c) || newerFields(o) || !validUTF8(o) || slices.ContainsFunc(o.Items, newerItem) {
+		b = slices.Grow(b, proto.Size(c)+envelopeOverhead)
 		return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, c)
 	}
-	e := enc{b: slices.Grow(b, 64+64*len(o.Items)+commandRoom)} // of most
+	e := enc{b: slices.Grow(b, 64+64*len(o.Items)+envelopeOverhead)} // of most
 	e.u64(1, uint64(c.Version))
 	e.u64(2, uint64(c.Level))
 	e.u64(3, c.BrokerEpoch)
@@ -44,7 +44,7 @@ func newerFields(m proto.Message) bool { return len(m.ProtoReflect().GetUnknown(
 func newerItem(it *statepb.OffsetItem) bool { return it == nil || newerFields(it) }
 
 // texts reports whether all strings are UTF-8, as protobuf wants them.
-func texts(o *statepb.CommitOffsets) bool {
+func validUTF8(o *statepb.CommitOffsets) bool {
 	for _, it := range o.Items {
 		if !utf8.ValidString(it.GetTopic()) || !utf8.ValidString(it.GetMetadata()) {
 			return false

@@ -70,7 +70,7 @@ func claimPartition(name string) (partition int32, pykafka bool) {
 }
 
 // describe sets what a member's or an owner's row says beside the raw text.
-func (s *State) describe(p Path, z *Znode, session int64) {
+func (s *State) classifyZnode(p Path, z *Znode, session int64) {
 	switch p.Kind {
 	case PathMember:
 		z.Dialect = registrationDialect(z.Data)

@@ -36,13 +36,13 @@ func (l *LogDir) decode(d *dec) {
 }
 
 // inDirs are the directories of a broker's replicas, for a chunk of a topic's partitions.
-type inDirs struct {
+type dirAssignments struct {
 	of []int32 // by partition: the number in Broker.Dirs; the last is not 0
 }
 
-func (r *inDirs) encode(e *enc) { ints(e, 1, r.of) }
+func (r *dirAssignments) encode(e *enc) { ints(e, 1, r.of) }
 
-func (r *inDirs) decode(d *dec) {
+func (r *dirAssignments) decode(d *dec) {
 	for d.next() {
 		if d.num != 1 {
 			d.unknown()
@@ -52,7 +52,7 @@ func (r *inDirs) decode(d *dec) {
 	}
 }
 
-func inDirsKey(b id.BrokerID, t id.TopicID, p int32) string {
+func dirAssignmentsKey(b id.BrokerID, t id.TopicID, p int32) string {
 	return keyU32(uint32(b)) + string(t[:]) + keyU32(uint32(p/partitionChunk))
 }
 
@@ -79,7 +79,7 @@ func (s *State) assignReplicasToDirs(c *statepb.AssignReplicasToDirs) *statepb.R
 		for _, ps := range r.Partitions {
 			for _, n := range ps.Partitions { // one that was deleted, or reassigned, since it was told is left out
 				if _, p, r2 := s.partitionByID(ps.TopicId, n); r2 == nil && slices.Contains(p.Replicas, b.ID) {
-					s.putInDir(b.ID, id.TopicID(ps.TopicId), n, r.Dir)
+					s.assignDir(b.ID, id.TopicID(ps.TopicId), n, r.Dir)
 				}
 			}
 		}
@@ -88,10 +88,10 @@ func (s *State) assignReplicasToDirs(c *statepb.AssignReplicasToDirs) *statepb.R
 }
 
 // putInDir notes where a replica lies.
-func (s *State) putInDir(b id.BrokerID, t id.TopicID, p, dir int32) {
-	key := inDirsKey(b, t, p)
-	r := &inDirs{}
-	if old, ok := s.inDirs.get(key); ok {
+func (s *State) assignDir(b id.BrokerID, t id.TopicID, p, dir int32) {
+	key := dirAssignmentsKey(b, t, p)
+	r := &dirAssignments{}
+	if old, ok := s.dirs.get(key); ok {
 		r.of = old.of
 	}
 	i := int(p % partitionChunk)
@@ -104,40 +104,40 @@ func (s *State) putInDir(b id.BrokerID, t id.TopicID, p, dir int32) {
 		r.of = r.of[:len(r.of)-1]
 	}
 	if len(r.of) == 0 {
-		s.inDirs.del(key)
+		s.dirs.del(key)
 		return
 	}
-	s.inDirs.put(key, r)
+	s.dirs.put(key, r)
 }
 
 // forgetDirs is for a broker whose directories are others than before.
 func (s *State) forgetDirs(b id.BrokerID) {
-	keys, _ := s.inDirs.collect(keyU32(uint32(b)))
+	keys, _ := s.dirs.collect(keyU32(uint32(b)))
 	for _, k := range keys {
-		s.inDirs.del(k)
+		s.dirs.del(k)
 	}
 }
 
 // dropInDirs is for a topic that is deleted.
-func (s *State) dropInDirs(t id.TopicID) {
-	if s.inDirs.size() == 0 {
+func (s *State) dropTopicDirs(t id.TopicID) {
+	if s.dirs.size() == 0 {
 		return
 	}
 	_, brokers := s.brokers.collect("")
 	for _, b := range brokers {
-		keys, _ := s.inDirs.collect(keyU32(uint32(b.ID)) + string(t[:]))
+		keys, _ := s.dirs.collect(keyU32(uint32(b.ID)) + string(t[:]))
 		for _, k := range keys {
-			s.inDirs.del(k)
+			s.dirs.del(k)
 		}
 	}
 }
 
 // DirOf is the directory that a broker's replica lies in, as its number in Broker.Dirs.
 func (v *View) DirOf(b id.BrokerID, t id.TopicID, p int32) int {
-	if v.inDirs.size() == 0 {
+	if v.dirs.size() == 0 {
 		return 0
 	}
-	if r, ok := v.inDirs.get(inDirsKey(b, t, p)); ok && int(p%partitionChunk) < len(r.of) {
+	if r, ok := v.dirs.get(dirAssignmentsKey(b, t, p)); ok && int(p%partitionChunk) < len(r.of) {
 		return int(r.of[p%partitionChunk])
 	}
 	return 0

@@ -113,7 +113,7 @@ func TestReplicasInDirs(t *testing.T) {
 	if b, _ := f.s.View().Broker(2); b.Dirs != nil {
 		t.Errorf("the directories of the one that was replaced: %v", b.Dirs)
 	}
-	if keys, _ := f.s.inDirs.collect(""); len(keys) > 0 {
+	if keys, _ := f.s.dirs.collect(""); len(keys) > 0 {
 		t.Errorf("rows that nobody reads: %q", keys)
 	}
 }

@@ -19,14 +19,14 @@ func (s *State) changeISR(topic string, p *Partition, isr []id.BrokerID) {
 	left := without(p.ISR, isr)
 	p.ISR = isr
 	if s.meta.Level < EligibleLevel || len(isr) >= s.minISR(topic, p) {
-		p.goOnAlone()
+		p.clearEligible()
 		return
 	}
 	p.Eligible, p.LastKnown = append(without(p.Eligible, isr), left...), without(p.LastKnown, isr)
 }
 
 // goOnAlone: what happens from here on is only on the ISR.
-func (p *Partition) goOnAlone() { p.Eligible, p.LastKnown = nil, nil }
+func (p *Partition) clearEligible() { p.Eligible, p.LastKnown = nil, nil }
 
 // MinISR is how many replicas the leader of a partition needs in the ISR to commit anything, by what is known of its configuration.
 func (v *View) MinISR(topic string, p *Partition) int { return v.minISR(topic, p) }
@@ -81,7 +81,7 @@ func (s *State) forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool) {
 			p.LastKnown = append(without(p.LastKnown, gone), b)
 		}
 		if p.Leader == b {
-			s.lead(&p, s.nextLeader(&p, b, true), true)
+			s.setLeader(&p, s.nextLeader(&p, b, true), true)
 		}
 		s.putPartition(t, n, &p, zx)
 	})

@@ -181,7 +181,7 @@ func (v *View) GivesUp(group, host, topic string, partition int32) bool {
 		return false
 	}
 	h := v.Holding(group, topic, partition)
-	if h.Session() == 0 || !h.Owner.gives() || h.Owner.Stat.Czxid > g.Zxid {
+	if h.Session() == 0 || !h.Owner.releasesEagerly() || h.Owner.Stat.Czxid > g.Zxid {
 		return false
 	}
 	owner, ok := v.Session(h.Session())
@@ -264,7 +264,7 @@ func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32)
 	h := v.Holding(group, topic, partition)
 	if h.Owner != nil {
 		by = h.Session()
-		return by, h.Owner.gives() && by != 0 && by != s && h.Owner.Stat.Czxid <= g.Zxid
+		return by, h.Owner.releasesEagerly() && by != 0 && by != s && h.Owner.Stat.Czxid <= g.Zxid
 	}
 	if member, _ := v.MemberOf(s, group); h.Reserved != nil && h.Reserved.Member != member {
 		return 0, true
@@ -275,4 +275,6 @@ func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32)
 
 // gives reports whether the owner releases all that it has before it claims again. pykafka and wvanbergen do not: they read offsets
 // after they have claimed, and pykafka keeps what stays its own.
-func (z *Znode) gives() bool { return z.Dialect == DialectJVM || z.Dialect == DialectKafkaNode }
+func (z *Znode) releasesEagerly() bool {
+	return z.Dialect == DialectJVM || z.Dialect == DialectKafkaNode
+}

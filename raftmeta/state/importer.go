@@ -33,7 +33,7 @@ func NewImporter(h ImportHeader) *Importer {
 	s.meta.ZXID, s.meta.WallMs, s.meta.ControllerEpoch, s.meta.NextProducer = h.SourceZXID, h.WallMs, h.ControllerEpoch, h.NextProducerID
 	s.bootstrap(&statepb.Bootstrap{ClusterId: h.ClusterID, Level: MaxLevel})
 	s.term = h.Term
-	s.together = s.zxid()
+	s.sharedZXID = s.zxid()
 	return &Importer{s: s, stats: map[string]Stat{}}
 }
 
@@ -106,7 +106,7 @@ func (im *Importer) AddGroup(g Group) {
 		row.bytes = row.size()
 		g.Members[i] = &row
 	}
-	im.s.putRow(&g)
+	im.s.putGroupRow(&g)
 }
 
 // GroupOffset is an offset with its group and topic.
@@ -162,8 +162,8 @@ func (im *Importer) Finish() *State {
 			z.Stat = stat
 		}
 	}
-	s.beginQuotas()
-	s.together, s.changes = 0, nil
+	s.recountQuotas()
+	s.sharedZXID, s.changes = 0, nil
 	s.view = s.freeze()
 	return s
 }

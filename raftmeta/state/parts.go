@@ -46,7 +46,7 @@ func Cut(id uint64, encoded []byte) (parts []*statepb.Command) {
 }
 
 // takePart keeps a part, or carries the command out with the last one. Parts that others follow are forgotten.
-func (s *State) takePart(p *statepb.Part) *statepb.Result {
+func (s *State) applyPart(p *statepb.Part) *statepb.Result {
 	if p.Number == 0 {
 		s.forgetParts()
 	}

@@ -240,7 +240,7 @@ func checkCounts(t *rapid.T, s *State) {
 		})
 		return true
 	})
-	_, placed := s.inDirs.collect("")
+	_, placed := s.dirs.collect("")
 	for _, r := range placed {
 		there -= len(slices.DeleteFunc(slices.Clone(r.of), func(dir int32) bool { return dir == 0 }))
 		if len(r.of) == 0 || r.of[len(r.of)-1] == 0 {

@@ -16,23 +16,25 @@ import (
 // Metadata may be lost more than once, and put back from the same backup each time, on a node that has seen nothing of the recoveries before. The clock
 // tells them apart: each number is at least the seconds since 2026, and nothing is counted faster than that. Where a clock is behind, the numbers leap from the highest that are known.
 const (
-	leap     = 8192 // of epochs and terms
-	perEpoch = 20   // bits: what is counted by entries or clients grows by less than so many in a second
+	leap         = 8192 // of epochs and terms
+	counterShift = 20   // bits: what is counted by entries or clients grows by less than so many in a second
 
-	IndexLeap = leap << perEpoch // at least, of the log, and so of broker epochs
+	IndexLeap = leap << counterShift // at least, of the log, and so of broker epochs
 )
 
 // fresh is where a recovered state goes on to count, in seconds.
-type fresh int64
+type counterBase int64
 
 // freshAt is after every recovery that an index or the time tells of.
-func freshAt(known id.Index, now time.Time) fresh {
+func newCounterBase(known id.Index, now time.Time) counterBase {
 	seconds := now.Unix() - time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
-	return fresh(max(int64(known>>perEpoch)+leap+1, min(seconds, math.MaxInt32/2))) // a clock that is decades ahead must not use the epochs up
+	return counterBase(max(int64(known>>counterShift)+leap+1, min(seconds, math.MaxInt32/2))) // a clock that is decades ahead must not use the epochs up
 }
 
-func (f fresh) epoch(old int32) int32  { return max(old+leap, int32(f)) }
-func (f fresh) number(old int64) int64 { return max(old+leap<<perEpoch, int64(f)<<perEpoch) }
+func (f counterBase) epoch(old int32) int32 { return max(old+leap, int32(f)) }
+func (f counterBase) number(old int64) int64 {
+	return max(old+leap<<counterShift, int64(f)<<counterShift)
+}
 
 // Recoveries are the indexes at which a state has gone on after a loss, the oldest first.
 type Recoveries []id.Index
@@ -81,9 +83,9 @@ func (s *State) Outdated() {
 // Resume readies the state for a cluster that goes on after later entries were lost. after and term are the last index and term that are known to
 // have been used here. All brokers have to register again; the ISRs stay as they were known last, and the first leaders compare their logs.
 func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
-	next := freshAt(max(s.index, after), now)
+	next := newCounterBase(max(s.index, after), now)
 	// Two nodes may be recovered in the same second. Raft would take their states for the same if both had one index and term.
-	apart := id.Index(now.Nanosecond() % (1 << perEpoch / 2))
+	apart := id.Index(now.Nanosecond() % (1 << counterShift / 2))
 	s.index, s.term, s.changes = id.Index(next.number(0))+apart, max(max(s.term, term)+leap, id.Term(next)), nil
 	zx := s.zxid()
 	if s.meta.Level >= RecoveriesLevel {
@@ -104,7 +106,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 		p.MetadataLost = p.Unsure
 		p.LeaderEpoch = id.LeaderEpoch(next.epoch(int32(p.LeaderEpoch)))
 		p.Epoch = id.PartitionEpoch(next.epoch(int32(p.Epoch)))
-		p.goOnAlone() // the ISR may have done so since
+		p.clearEligible() // the ISR may have done so since
 	}
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		p := *old
@@ -115,7 +117,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	s.writeConfig("brokers", AllBrokers, []*statepb.ConfigEntry{{Name: RetentionPaused, Value: "true"}}, false)
 	s.view.Groups(func(old *Group) bool {
 		if old.Generation > 0 {
-			s.putRow(old.leapt(next.epoch(old.Generation) - old.Generation))
+			s.putGroupRow(old.advanceEpochs(next.epoch(old.Generation) - old.Generation))
 		}
 		return true
 	})
@@ -123,7 +125,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	s.view.Transactions(func(old *Transaction) bool {
 		t := *old
 		if t.Phase == Ongoing {
-			s.finish(&t, false, true)
+			s.finishTransaction(&t, false, true)
 		} else if t.MarkersMissing() && t.hadOwnEpoch() {
 			t.Marker = t.Former // the next transaction may be open in the logs, with the next epoch
 		}
@@ -142,7 +144,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 }
 
 // leapt is the group in a generation that no member knows, by generations later. Its members are as far behind it as they were.
-func (g *Group) leapt(by int32) *Group {
+func (g *Group) advanceEpochs(by int32) *Group {
 	next := *g
 	next.Generation += by
 	next.Members = make([]*Member, len(g.Members))
@@ -150,18 +152,18 @@ func (g *Group) leapt(by int32) *Group {
 		m := *old
 		if old.Consumer != nil {
 			part := *old.Consumer
-			m.Consumer, part.Epoch, part.Previous = &part, leaptEpoch(part.Epoch, by), leaptEpoch(part.Previous, by)
+			m.Consumer, part.Epoch, part.Previous = &part, advanceEpoch(part.Epoch, by), advanceEpoch(part.Previous, by)
 		}
 		if old.Streams != nil {
 			part := *old.Streams
-			m.Streams, part.Epoch, part.Previous = &part, leaptEpoch(part.Epoch, by), leaptEpoch(part.Previous, by)
+			m.Streams, part.Epoch, part.Previous = &part, advanceEpoch(part.Epoch, by), advanceEpoch(part.Previous, by)
 		}
 		next.Members[i] = &m
 	}
 	return &next
 }
 
-func leaptEpoch(epoch, by int32) int32 {
+func advanceEpoch(epoch, by int32) int32 {
 	if epoch < 0 { // StaticLeft
 		return epoch
 	}

@@ -185,7 +185,7 @@ func (v *View) Full(c *statepb.Command, most int) string {
 		return ""
 	}
 	beyond := v.ClientBytes() - most
-	full := beyond+repeated(c) > 0 && v.Grows(c)
+	full := beyond+groupNameBytes(c) > 0 && v.Grows(c)
 	switch b := c.Body.(type) {
 	case *statepb.Command_AddToTransaction:
 		t := v.transactionOrNew(b.AddToTransaction.Id)
@@ -209,7 +209,7 @@ func (v *View) Full(c *statepb.Command, most int) string {
 }
 
 // repeated is what a group's name may take in all rows of a command. That could be more than all metadata may have.
-func repeated(c *statepb.Command) int {
+func groupNameBytes(c *statepb.Command) int {
 	o, s := c.GetCommitOffsets(), c.GetSetShareOffsets()
 	return len(o.GetGroup())*len(o.GetItems()) + len(s.GetGroup())*len(s.GetOffsets())
 }

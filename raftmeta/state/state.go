@@ -212,7 +212,7 @@ type State struct {
 	changes []Change
 	view    *View
 
-	together id.ZXID // of the transaction that is being carried out, or 0
+	sharedZXID id.ZXID // of the transaction that is being carried out, or 0
 }
 
 // New returns the empty state, before the first entry.
@@ -343,20 +343,20 @@ func (s *State) command(c *statepb.Command) *statepb.Result {
 // withoutRowStats is a result as builds below KeptStatLevel make it: those that are kept are a part of the state. r is not changed.
 func withoutRowStats(c *statepb.Command, r *statepb.Result) *statepb.Result {
 	parts := c.GetMulti().GetParts()
-	if r.Code != statepb.Code_OK || !tellsRowStat(c) && !slices.ContainsFunc(parts, tellsRowStat) {
+	if r.Code != statepb.Code_OK || !returnsRowStat(c) && !slices.ContainsFunc(parts, returnsRowStat) {
 		return r
 	}
 	r = proto.Clone(r).(*statepb.Result)
 	r.Stat = nil
 	for i, part := range parts {
-		if tellsRowStat(part) {
+		if returnsRowStat(part) {
 			r.Parts[i].Stat = nil
 		}
 	}
 	return r
 }
 
-func tellsRowStat(c *statepb.Command) bool {
+func returnsRowStat(c *statepb.Command) bool {
 	return c.GetCreateTopic() != nil || c.GetCreatePartitions() != nil || c.GetSetConfig() != nil
 }
 
@@ -376,28 +376,28 @@ func (s *State) settle(c *statepb.Command) *statepb.Result {
 			return s.refuse(statepb.Code_SESSION_MOVED, "session %#x was attached again", o.Session)
 		}
 	}
-	if r := s.misjudged(c.Judged); r != nil {
+	if r := s.checkACLVersion(c.Judged); r != nil {
 		return r
 	}
-	r := s.body(c, c.GetOrigin().GetSession())
+	r := s.applyBody(c, c.GetOrigin().GetSession())
 	r.Index = uint64(s.index)
 	return r
 }
 
 // misjudged is nil when the access list that a command was judged by is still the same.
-func (s *State) misjudged(j *statepb.Judged) *statepb.Result {
+func (s *State) checkACLVersion(j *statepb.Judged) *statepb.Result {
 	if j == nil {
 		return nil
 	}
 	z, _ := s.znodes.get(znodeKey(j.Path))
-	if czxid, aversion := z.list(); j.Czxid != czxid || j.Aversion != aversion {
+	if czxid, aversion := z.aclVersion(); j.Czxid != czxid || j.Aversion != aversion {
 		return s.refuse(statepb.Code_STALE, "%s has another access list than the one that the command was judged by", j.Path)
 	}
 	return nil
 }
 
 // body dispatches for a session, 0: nobody's. A kind that is not here was written by a newer build at a level that this one lacks: crash.
-func (s *State) body(c *statepb.Command, session int64) *statepb.Result {
+func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	if b, ok := c.Body.(*statepb.Command_Bootstrap); ok {
 		return s.bootstrap(b.Bootstrap)
 	}
@@ -531,7 +531,7 @@ func (s *State) body(c *statepb.Command, session int64) *statepb.Result {
 	case *statepb.Command_TrackMirrorAcls:
 		return s.trackMirrorACLs(b.TrackMirrorAcls)
 	case *statepb.Command_Part:
-		return s.takePart(b.Part)
+		return s.applyPart(b.Part)
 	case *statepb.Command_AwaitOffsets:
 		return s.refuse(statepb.Code_INVALID, "a question to the coordinator is no command")
 	}
@@ -543,8 +543,8 @@ func (s *State) body(c *statepb.Command, session int64) *statepb.Result {
 
 // zxid starts one change that ZooKeeper clients can see.
 func (s *State) zxid() id.ZXID {
-	if s.together != 0 {
-		return s.together
+	if s.sharedZXID != 0 {
+		return s.sharedZXID
 	}
 	s.meta.ZXID = max(s.meta.ZXID+1, id.ZXID(s.term)<<32)
 	return s.meta.ZXID

@@ -90,7 +90,7 @@ type StreamsMember struct {
 }
 
 // worksOn returns the epoch in which a member was given the task that reads a partition; ok is false when it does not have it.
-func (m *StreamsMember) worksOn(t *Topology, topic string, partition int32) (since int32, ok bool) {
+func (m *StreamsMember) taskEpoch(t *Topology, topic string, partition int32) (since int32, ok bool) {
 	for i := range t.Subtopologies {
 		if s := &t.Subtopologies[i]; s.reads(topic) {
 			task := Task{s.ID, partition}

@@ -32,9 +32,9 @@ type tables struct {
 
 	shares table[SharePartition, *SharePartition] // by sharePartitionKey
 
-	parts   table[part, *part]     // by keyU32(number): of the command that is on its way
-	deleted table[marker, *marker] // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
-	inDirs  table[inDirs, *inDirs] // by inDirsKey: replicas that do not lie in the first directory of their broker
+	parts   table[part, *part]                     // by keyU32(number): of the command that is on its way
+	deleted table[marker, *marker]                 // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
+	dirs    table[dirAssignments, *dirAssignments] // by inDirsKey: replicas that do not lie in the first directory of their broker
 
 	restorable table[DeletedTopic, *DeletedTopic] // by DeletedTopic.key
 
@@ -46,17 +46,17 @@ type tables struct {
 // registered is a table with its number in snapshots and in the state hash.
 type registered struct {
 	id byte
-	in place
+	in persistence
 	anyTable
 }
 
-type place uint8
+type persistence uint8
 
 const (
-	stored  place = iota // in each snapshot
-	ifAny                // only when it has rows: older builds refuse sections that they do not know, even empty ones
-	derived              // in no snapshot: State.derive makes it from other tables
-	private              // derived, and not in the state hash either: older builds make the same state without it
+	stored  persistence = iota // in each snapshot
+	ifAny                      // only when it has rows: older builds refuse sections that they do not know, even empty ones
+	derived                    // in no snapshot: State.derive makes it from other tables
+	private                    // derived, and not in the state hash either: older builds make the same state without it
 )
 
 // all lists the tables by number, which is their order in snapshots. Numbers are only ever appended. What is added now
@@ -81,7 +81,7 @@ func (t *tables) all() []registered {
 		{18, ifAny, &t.shares},
 		{19, ifAny, &t.parts},
 		{20, ifAny, &t.deleted},
-		{21, ifAny, &t.inDirs},
+		{21, ifAny, &t.dirs},
 		{22, private, &t.claims},
 		{23, ifAny, &t.mirrors},
 		{24, ifAny, &t.restorable},

@@ -364,7 +364,7 @@ func TestMemoryOfTransactionalIDs(t *testing.T) {
 			t.Fatal(r)
 		}
 		row, _ := s.transactions.get(p.id)
-		s.withoutMarkers(row, func(TopicIDPartition) bool { return true })
+		s.clearMarkers(row, func(TopicIDPartition) bool { return true })
 		s.view, s.changes = s.freeze(), nil
 	}
 	took := heap() - before

@@ -75,10 +75,10 @@ func (v *View) RefusesBroker(c *statepb.RegisterBroker) string {
 	}
 	var all []*Broker
 	v.Brokers(func(b *Broker) bool { all = append(all, b); return true })
-	if _, _, code, why := brokerSlot(v.meta.Level, all, c); code != statepb.Code_OK {
+	if _, _, code, why := resolveBrokerID(v.meta.Level, all, c); code != statepb.Code_OK {
 		return why
 	}
-	return sameDoor(all, c)
+	return addressConflict(all, c)
 }
 
 // LiveBrokers returns the live brokers in ascending id.
@@ -229,7 +229,7 @@ func (v *View) ZnodeBytes() int { return v.znodes.weight }
 // Judged names the access list that a znode has now: a command that says that it was judged by it is refused once there is another.
 func (v *View) Judged(path string) *statepb.Judged {
 	z, _ := v.Znode(path)
-	czxid, aversion := z.list()
+	czxid, aversion := z.aclVersion()
 	return &statepb.Judged{Path: path, Czxid: czxid, Aversion: aversion}
 }
 

@@ -48,7 +48,7 @@ func (s *State) quotaOf(path string) (limited string) {
 }
 
 // count adds to the quota that is nearest above a path, if there is any.
-func (s *State) count(path string, more usage) {
+func (s *State) addUsage(path string, more usage) {
 	if s.meta.Level < ZnodeQuotasLevel || more == (usage{}) {
 		return
 	}
@@ -103,12 +103,12 @@ func hardLimit(data []byte, name string) (int64, bool) {
 }
 
 // beginQuotas counts for the quotas that were made when not all nodes could.
-func (s *State) beginQuotas() { s.usage("/", s.keepUsage) }
+func (s *State) recountQuotas() { s.usage("/", s.storeUsage) }
 
 // beginUsage counts what there is, when a tool has made the node for it. All nodes do that before the next entry, so who proposes it bounds how often.
-func (s *State) beginUsage(path string) {
+func (s *State) initUsage(path string) {
 	if of, ok := CountedBy(path); ok && s.meta.Level >= ZnodeQuotasLevel {
-		s.keepUsage(of, s.usage(of, nil))
+		s.storeUsage(of, s.usage(of, nil))
 	}
 }
 
@@ -120,7 +120,7 @@ func CountedBy(path string) (of string, ok bool) {
 }
 
 // keepUsage writes what a quota has counted, if there is a node for it.
-func (s *State) keepUsage(of string, u usage) {
+func (s *State) storeUsage(of string, u usage) {
 	key := znodeKey(quotasDir + of + usageNode)
 	if z, ok := s.znodes.get(key); ok {
 		next := *z
