@@ -203,7 +203,7 @@ func (c *testCluster) elect(gone string) {
 		}
 	}
 	misses := func() bool {
-		f := next.face()
+		f := next.raftStatus()
 		return f.state == raft.Follower && (f.leader == "" || f.leader == id.DirectoryID(gone))
 	}
 	for !next.inst.Load().transport.TimeoutNowIf(misses) && misses() { // a machine that stands still for 20 ms does not ask at all

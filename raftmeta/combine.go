@@ -22,9 +22,9 @@ const (
 	// An entry costs each node as much as ten commands or more, in system calls and wake-ups. So after one of entryShared commands the next
 	// waits for those whose commands it had, whose next ones are to share it: see gather. It waits for no more than entryFilled commands, and
 	// not longer than twice what the entry took, or gatherMost.
-	entryShared = 16
-	entryFilled = 64
-	gatherMost  = 4 * time.Millisecond
+	lingerMinCommands = 16
+	lingerMaxCommands = 64
+	maxLinger         = 4 * time.Millisecond
 )
 
 // chunk is what goes into one entry together: some commands of one sequence, or one command without a sequence.
@@ -35,36 +35,36 @@ type chunk struct {
 	// sequences, whose results come from the local state.
 	done func([]state.Settled, error)
 	// here: nobody waits at another node until it shows this, so the next entry may tell followers that this one is committed.
-	here bool
+	localOnly bool
 }
 
 // combiner makes entries of what waits on the leader, one at a time: what comes meanwhile shares the next. It runs on every node; on a
 // follower it refuses what reaches it.
 type combiner struct {
-	apply  func(data []byte) (outcome, error) // returns when the entry has been applied, or with raft
-	pushed func(outcome)                      // before the chunks are answered, for an answer may name the entry
-	clock  func() (boot time.Duration, wall time.Time)
-	term   func() uint64 // of this node's leadership, 0 when it is not the leader
+	apply        func(data []byte) (outcome, error) // returns when the entry has been applied, or with raft
+	notifyCommit func(outcome)                      // before the chunks are answered, for an answer may name the entry
+	clock        func() (boot time.Duration, wall time.Time)
+	term         func() uint64 // of this node's leadership, 0 when it is not the leader
 
 	wake chan struct{}
 
-	mu     sync.Mutex
-	queue  []chunk
-	bytes  int           // of what is in queue
-	count  int           // commands in it
-	enough int           // wake is for so many, or a full entry
-	room   chan struct{} // closed and replaced when the queue was drained
-	closed bool          // run has ended
+	mu      sync.Mutex
+	queue   []chunk
+	bytes   int           // of what is in queue
+	count   int           // commands in it
+	enough  int           // wake is for so many, or a full entry
+	drained chan struct{} // closed and replaced when the queue was drained
+	closed  bool          // run has ended
 
 	// run's goroutine only
-	stampTerm uint64
-	stampBoot time.Duration
-	owed      time.Duration // steps whose entries failed
-	untold    outcome       // of the last entry, while followers have not been told that it is committed
+	stampTerm   uint64
+	stampBoot   time.Duration
+	owed        time.Duration // steps whose entries failed
+	unannounced outcome       // of the last entry, while followers have not been told that it is committed
 }
 
 func newCombiner() *combiner {
-	return &combiner{wake: make(chan struct{}, 1), room: make(chan struct{})}
+	return &combiner{wake: make(chan struct{}, 1), drained: make(chan struct{})}
 }
 
 // submit queues a chunk. It waits for room; an error means that nothing was queued.
@@ -93,7 +93,7 @@ func (c *combiner) offer(k chunk, limit int) (room chan struct{}, err error) {
 		return nil, ErrStopped
 	}
 	if c.bytes > 0 && c.bytes+len(k.data) > limit {
-		return c.room, nil
+		return c.drained, nil
 	}
 	c.queue = append(c.queue, k)
 	c.bytes += len(k.data)
@@ -126,8 +126,8 @@ func (c *combiner) take() (ks []chunk, size int) {
 	}
 	c.bytes -= size
 	if n > 0 {
-		close(c.room)
-		c.room = make(chan struct{})
+		close(c.drained)
+		c.drained = make(chan struct{})
 	}
 	return ks, size
 }
@@ -140,12 +140,12 @@ func (c *combiner) run(stop <-chan struct{}, tick time.Duration) {
 	for {
 		ks, size, ok := c.next(stop, t.C, &busy)
 		if !ok {
-			c.refuse(ErrStopped)
+			c.failAll(ErrStopped)
 			return
 		}
 		begun := time.Now()
-		if count := c.propose(ks, size); count >= entryShared || c.untold.index > 0 {
-			c.gather(stop, count, time.Since(begun))
+		if count := c.propose(ks, size); count >= lingerMinCommands || c.unannounced.index > 0 {
+			c.linger(stop, count, time.Since(begun))
 		}
 	}
 }
@@ -155,11 +155,11 @@ func (c *combiner) run(stop <-chan struct{}, tick time.Duration) {
 // proposers are answered earlier for it where processors are short. If they do not come back it has cost no more than twice what the entry took.
 //
 // After a smaller entry it waits for one command, if followers have not been told of the entry: the next one tells them then.
-func (c *combiner) gather(stop <-chan struct{}, count int, took time.Duration) {
+func (c *combiner) linger(stop <-chan struct{}, count int, took time.Duration) {
 	c.mu.Lock()
 	c.enough = 1
-	if count >= entryShared {
-		c.enough = min((count+c.count)*7/8, entryFilled)
+	if count >= lingerMinCommands {
+		c.enough = min((count+c.count)*7/8, lingerMaxCommands)
 	}
 	select {
 	case <-c.wake: // of what is in the queue
@@ -168,7 +168,7 @@ func (c *combiner) gather(stop <-chan struct{}, count int, took time.Duration) {
 	done := c.enoughLocked()
 	c.mu.Unlock()
 	if !done {
-		limit := time.NewTimer(min(2*took, gatherMost))
+		limit := time.NewTimer(min(2*took, maxLinger))
 		defer limit.Stop()
 		select {
 		case <-c.wake:
@@ -185,10 +185,10 @@ func (c *combiner) gather(stop <-chan struct{}, count int, took time.Duration) {
 func (c *combiner) next(stop <-chan struct{}, tick <-chan time.Time, busy *bool) ([]chunk, int, bool) {
 	for {
 		ks, size := c.take()
-		if len(ks) == 0 && c.untold.index > 0 {
-			c.pushed(c.untold)
+		if len(ks) == 0 && c.unannounced.index > 0 {
+			c.notifyCommit(c.unannounced)
 		}
-		c.untold = outcome{}
+		c.unannounced = outcome{}
 		if len(ks) > 0 {
 			*busy = true
 			return ks, size, true
@@ -211,7 +211,7 @@ var tickChunk = appendCommand(nil, mustMarshal(&statepb.Command{
 }), 0)
 
 // refuse ends the queue.
-func (c *combiner) refuse(err error) {
+func (c *combiner) failAll(err error) {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
@@ -220,11 +220,11 @@ func (c *combiner) refuse(err error) {
 		if len(ks) == 0 {
 			return
 		}
-		answer(ks, outcome{}, err)
+		completeChunks(ks, outcome{}, err)
 	}
 }
 
-func answer(ks []chunk, o outcome, err error) {
+func completeChunks(ks []chunk, o outcome, err error) {
 	at := 0
 	for _, k := range ks {
 		switch {
@@ -242,7 +242,7 @@ func answer(ks []chunk, o outcome, err error) {
 func (c *combiner) propose(ks []chunk, size int) (count int) {
 	term := c.term()
 	if term == 0 {
-		answer(ks, outcome{}, ErrNotLeader)
+		completeChunks(ks, outcome{}, ErrNotLeader)
 		return 0
 	}
 	boot, wall := c.clock()
@@ -258,12 +258,12 @@ func (c *combiner) propose(ks []chunk, size int) (count int) {
 	switch {
 	case err != nil:
 		c.owed += step // the next entry adds it
-	case slices.ContainsFunc(ks, func(k chunk) bool { return !k.here }):
-		c.pushed(o)
+	case slices.ContainsFunc(ks, func(k chunk) bool { return !k.localOnly }):
+		c.notifyCommit(o)
 	default:
-		c.untold = o
+		c.unannounced = o
 	}
-	answer(ks, o, proposalError(err))
+	completeChunks(ks, o, proposalError(err))
 	return count
 }
 

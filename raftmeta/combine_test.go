@@ -17,7 +17,7 @@ import (
 )
 
 // One entry is under way, and what comes meanwhile goes together.
-func TestWhatWaitsSharesAnEntry(t *testing.T) {
+func TestQueuedCommandsShareAnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCombiner()
 		var sizes []int
@@ -27,7 +27,7 @@ func TestWhatWaitsSharesAnEntry(t *testing.T) {
 			<-end
 			return outcome{index: 1}, nil
 		}
-		c.pushed = func(outcome) {}
+		c.notifyCommit = func(outcome) {}
 		c.clock = func() (time.Duration, time.Time) { return 0, time.Time{} }
 		c.term = func() uint64 { return 1 }
 		stop := make(chan struct{})
@@ -60,7 +60,7 @@ func TestEntryGathersProposers(t *testing.T) {
 		{"too few come back", 40, 10, 32, 4 * time.Millisecond, 42},
 		{"enough wait already", 16, 112, 0, 0, 112},
 		{"more than fill an entry", 100, 63, 1, time.Millisecond, 64},
-		{"an entry that is shared by few", entryShared - 1, 1, 0, 0, 1},
+		{"an entry that is shared by few", lingerMinCommands - 1, 1, 0, 0, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -73,7 +73,7 @@ func TestEntryGathersProposers(t *testing.T) {
 					time.Sleep(2 * time.Millisecond)
 					return outcome{index: 1}, nil
 				}
-				c.pushed = func(outcome) {}
+				c.notifyCommit = func(outcome) {}
 				c.clock = func() (time.Duration, time.Time) { return 0, time.Time{} }
 				c.term = func() uint64 { return 1 }
 				stop := make(chan struct{})
@@ -87,7 +87,7 @@ func TestEntryGathersProposers(t *testing.T) {
 				for range tc.during {
 					must(t, c.submit(t.Context(), nil, chunk{data: tickChunk, count: 1}))
 				}
-				if tc.first >= entryShared {
+				if tc.first >= lingerMinCommands {
 					time.Sleep(3 * time.Millisecond)
 				}
 				for range tc.now {
@@ -108,7 +108,7 @@ func TestEntryGathersProposers(t *testing.T) {
 
 // Followers are told that an entry is committed at once, unless nobody at another node waits for it: then the next entry tells them, or, if none comes
 // soon, they are told after all.
-func TestFollowersAreTold(t *testing.T) {
+func TestFollowersAreNotifiedOfCommits(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		here bool          // nobody at another node waits
@@ -132,7 +132,7 @@ func TestFollowersAreTold(t *testing.T) {
 					return outcome{index: entries, settled: make([]state.Settled, 1)}, nil
 				}
 				var told []uint64
-				c.pushed = func(o outcome) {
+				c.notifyCommit = func(o outcome) {
 					if told = append(told, o.index); time.Since(ended) != tc.told {
 						t.Errorf("told of entry %d after %v, want %v", o.index, time.Since(ended), tc.told)
 					}
@@ -144,7 +144,7 @@ func TestFollowersAreTold(t *testing.T) {
 				wg.Go(func() { c.run(stop, time.Hour) })
 				defer wg.Wait()
 				defer close(stop)
-				k := chunk{data: tickChunk, count: 1, here: tc.here}
+				k := chunk{data: tickChunk, count: 1, localOnly: tc.here}
 				must(t, c.submit(t.Context(), nil, k))
 				if tc.next > 0 {
 					time.Sleep(2*time.Millisecond + tc.next)
@@ -328,13 +328,13 @@ func proposeAll(t *testing.T, l *testNode, tooLarge error) {
 }
 
 // Followers are told of an entry before its chunks are answered, for an answer may name it.
-func TestPushedBeforeAnswered(t *testing.T) {
+func TestCommitNotificationPrecedesResults(t *testing.T) {
 	c := newCombiner()
 	c.apply = func([]byte) (outcome, error) { return outcome{index: 1, settled: make([]state.Settled, 1)}, nil }
 	c.clock = func() (time.Duration, time.Time) { return 0, time.Time{} }
 	c.term = func() uint64 { return 1 }
 	var order []string
-	c.pushed = func(outcome) { order = append(order, "pushed") }
+	c.notifyCommit = func(outcome) { order = append(order, "pushed") }
 	c.propose([]chunk{{count: 1, done: func([]state.Settled, error) { order = append(order, "answered") }}}, 0)
 	if !slices.Equal(order, []string{"pushed", "answered"}) {
 		t.Error(order)

@@ -132,7 +132,7 @@ func (c *damagedCluster) until(what string, f func() bool) {
 		}
 		if time.Now().After(end) {
 			for _, n := range c.up() {
-				c.note("%s: %v, phase %d, hole %q, leader %v", n.id, n.face(), n.recovery.permissions().Phase, n.Hole(), n.Leader())
+				c.note("%s: %v, phase %d, hole %q, leader %v", n.id, n.raftStatus(), n.recovery.permissions().Phase, n.Hole(), n.Leader())
 			}
 			c.t.Fatalf("never: %s; %s", what, strings.Join(c.told, "\n"))
 		}

@@ -37,7 +37,7 @@ func TestSnapshotsWaitForTwiceTheirSize(t *testing.T) {
 	must(t, n.snapshot())
 	m, err := n.stores.Snapshots.List()
 	must(t, err)
-	if got, want := n.limit.Load(), 2*m[0].Size; got != want || m[0].Size < 200<<10 {
+	if got, want := n.snapshotThreshold.Load(), 2*m[0].Size; got != want || m[0].Size < 200<<10 {
 		t.Errorf("the next snapshot is due after %d bytes of log; the last one has %d", got, m[0].Size)
 	}
 }
@@ -63,14 +63,14 @@ func TestCutOffVoterRaisesNoTerm(t *testing.T) {
 func TestNoVoteNoPromises(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	n := c.leader()
-	f := n.face()
+	f := n.raftStatus()
 	ask := candidacy{term: f.term, lastTerm: f.lastTerm, lastIndex: f.lastIndex, dead: "d"}
-	if n.promised(t.Context(), ask) {
+	if n.collectPromises(t.Context(), ask) {
 		t.Error("a leader got promises to take its own place")
 	}
 	stranger := &Node{cfg: Config{ID: id.DirectoryID("o")}}
 	stranger.inst.Store(n.inst.Load())
-	if stranger.promised(t.Context(), ask) {
+	if stranger.collectPromises(t.Context(), ask) {
 		t.Error("a node without a vote got promises")
 	}
 }

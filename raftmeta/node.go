@@ -28,14 +28,14 @@ type Node struct {
 	fsm     *fsm
 	inst    atomic.Pointer[instance]
 
-	ctx     context.Context // ends with Stop
-	cancel  context.CancelFunc
-	stopped <-chan struct{}
-	wg      sync.WaitGroup
-	reopenC chan struct{} // 1
-	full    chan struct{} // 1: time for a snapshot
-	limit   atomic.Int64  // bytes of log that make a snapshot
-	parts   sync.Mutex    // held while those of one command go into the log
+	ctx               context.Context // ends with Stop
+	cancel            context.CancelFunc
+	stopped           <-chan struct{}
+	wg                sync.WaitGroup
+	reopenC           chan struct{} // 1
+	snapshotDue       chan struct{} // 1: time for a snapshot
+	snapshotThreshold atomic.Int64  // bytes of log that make a snapshot
+	parts             sync.Mutex    // held while those of one command go into the log
 
 	mu          sync.Mutex
 	started     bool
@@ -52,12 +52,12 @@ type Node struct {
 	former   []Member    // see FormerMembers
 	opened   atomic.Bool // stores and raft are there
 	prover   prover
-	voter    voterMemory
+	voter    confirmations
 	promises promises
 
 	withdrawn atomic.Bool
 
-	succeeding bool // guarded by mu: succeed runs
+	electing bool // guarded by mu: succeed runs
 }
 
 // New checks the configuration. It starts nothing and opens nothing.
@@ -68,15 +68,15 @@ func New(cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, fsm: newFSM(cfg.TrackHash), comb: newCombiner(),
-		reopenC: make(chan struct{}, 1), full: make(chan struct{}, 1), sequenceSet: make(chan struct{}),
+		reopenC: make(chan struct{}, 1), snapshotDue: make(chan struct{}, 1), sequenceSet: make(chan struct{}),
 		change: make(chan struct{}), failed: make(chan struct{}),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.stopped = n.ctx.Done()
 	n.recovery = newRecoveryDriver(n)
-	n.limit.Store(cfg.SnapshotBytes)
+	n.snapshotThreshold.Store(cfg.SnapshotBytes)
 	n.fsm.onSettled, n.fsm.onRestore, n.fsm.onBroken, n.fsm.onNewer = n.onSettled, n.onRestore, n.requestReopen, n.fail
-	n.comb.apply, n.comb.pushed, n.comb.term = n.applyEntry, n.pushCommit, n.leaderTerm
+	n.comb.apply, n.comb.notifyCommit, n.comb.term = n.applyEntry, n.pushCommit, n.leaderTerm
 	n.comb.clock = func() (time.Duration, time.Time) { return cfg.Clock.Boot(), cfg.Clock.Now() }
 	n.voter.proofs = lease.NewProofs(cfg.Clock.Boot())
 	return n, nil
@@ -235,9 +235,9 @@ func (n *Node) WaitIndex(ctx context.Context, index id.Index) error {
 }
 
 func (n *Node) onSettled(st *state.State, settled []state.Settled) {
-	if n.fsm.bytes.Load() >= n.limit.Load() {
+	if n.fsm.bytes.Load() >= n.snapshotThreshold.Load() {
 		select {
-		case n.full <- struct{}{}:
+		case n.snapshotDue <- struct{}{}:
 		default:
 		}
 	}

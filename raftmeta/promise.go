@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	promiseRound   = 100 * time.Millisecond // all promises of a round come within
-	promiseHolds   = time.Second            // and bind a voter for so long
-	promiseStagger = 20 * time.Millisecond  // between the first rounds of two voters
-	promiseAgain   = 10 * time.Millisecond  // a refused round is repeated after one to two of these
-	deathHolds     = 5 * time.Second        // a proof of death that has led to nothing is forgotten after
+	promiseRound         = 100 * time.Millisecond // all promises of a round come within
+	promiseTTL           = time.Second            // and bind a voter for so long
+	promiseStagger       = 20 * time.Millisecond  // between the first rounds of two voters
+	promiseRetry         = 10 * time.Millisecond  // a refused round is repeated after one to two of these
+	earlyElectionTimeout = 5 * time.Second        // a proof of death that has led to nothing is forgotten after
 )
 
 // candidacy is what an asker says of itself.
@@ -44,23 +44,23 @@ func decodeCandidacy(p []byte) (c candidacy, err error) {
 }
 
 // raftFace is what a voter says of itself when asked for a promise.
-type raftFace struct {
+type raftStatus struct {
 	state               raft.RaftState
 	term                uint64
 	leader              id.DirectoryID
 	lastTerm, lastIndex uint64
 }
 
-func (n *Node) face() raftFace {
+func (n *Node) raftStatus() raftStatus {
 	r := n.inst.Load().r
 	_, leader := r.LeaderWithID()
 	// Stats is the only way to the term of the last entry; it is asked only after a death.
 	lastTerm, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
-	return raftFace{r.State(), r.CurrentTerm(), id.DirectoryID(leader), lastTerm, r.LastIndex()}
+	return raftStatus{r.State(), r.CurrentTerm(), id.DirectoryID(leader), lastTerm, r.LastIndex()}
 }
 
 // misses says that the voter is a follower of the term that knows no leader but the dead one.
-func (f raftFace) misses(c candidacy) bool {
+func (f raftStatus) lacksLeader(c candidacy) bool {
 	return f.state == raft.Follower && f.term == c.term && (f.leader == "" || f.leader == c.dead)
 }
 
@@ -73,14 +73,14 @@ type promises struct {
 
 // promise gives one if the asker may become the leader in place of the dead one as far as this voter knows, its log is not
 // behind, and nobody else has one. It is a hint to avoid split votes; safety never rests on it.
-func (p *promises) promise(from id.DirectoryID, c candidacy, f raftFace, now time.Time) bool {
+func (p *promises) promise(from id.DirectoryID, c candidacy, f raftStatus, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	longer := f.lastTerm > c.lastTerm || f.lastTerm == c.lastTerm && f.lastIndex > c.lastIndex
-	if !f.misses(c) || longer || p.to != from && now.Before(p.until) {
+	if !f.lacksLeader(c) || longer || p.to != from && now.Before(p.until) {
 		return false
 	}
-	p.to, p.until = from, now.Add(promiseHolds)
+	p.to, p.until = from, now.Add(promiseTTL)
 	return true
 }
 
@@ -98,7 +98,7 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 	if err != nil {
 		return nil, err
 	}
-	if i := n.inst.Load(); i == nil || !n.recovery.active() || !n.promises.promise(from, c, n.face(), time.Now()) {
+	if i := n.inst.Load(); i == nil || !n.recovery.active() || !n.promises.promise(from, c, n.raftStatus(), time.Now()) {
 		return []byte{0}, nil
 	}
 	return []byte{1}, nil
@@ -111,23 +111,23 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 func (n *Node) LeaderIsDead(dead id.DirectoryID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.started || n.ended || n.succeeding {
+	if !n.started || n.ended || n.electing {
 		return
 	}
-	n.succeeding = true
+	n.electing = true
 	n.wg.Go(func() {
-		n.succeed(dead)
+		n.runEarlyElection(dead)
 		n.mu.Lock()
-		n.succeeding = false
+		n.electing = false
 		n.mu.Unlock()
 	})
 }
 
 // succeed asks until this node or another leads.
-func (n *Node) succeed(dead id.DirectoryID) {
-	ctx, cancel := context.WithTimeout(n.ctx, deathHolds)
+func (n *Node) runEarlyElection(dead id.DirectoryID) {
+	ctx, cancel := context.WithTimeout(n.ctx, earlyElectionTimeout)
 	defer cancel()
-	f := n.face()
+	f := n.raftStatus()
 	c := candidacy{term: f.term, dead: dead}
 	var fired time.Time
 	pause := n.rank(dead) * promiseStagger // so that they seldom ask at the same time
@@ -137,13 +137,13 @@ func (n *Node) succeed(dead id.DirectoryID) {
 			return
 		case <-time.After(pause):
 		}
-		pause = promiseAgain + rand.N(promiseAgain)
-		if f = n.face(); !f.misses(c) {
+		pause = promiseRetry + rand.N(promiseRetry)
+		if f = n.raftStatus(); !f.lacksLeader(c) {
 			return
 		}
 		c.lastTerm, c.lastIndex = f.lastTerm, f.lastIndex
-		if time.Since(fired) >= promiseHolds && n.promised(ctx, c) {
-			if n.inst.Load().transport.TimeoutNowIf(func() bool { return n.face().misses(c) }) {
+		if time.Since(fired) >= promiseTTL && n.collectPromises(ctx, c) {
+			if n.inst.Load().transport.TimeoutNowIf(func() bool { return n.raftStatus().lacksLeader(c) }) {
 				n.cfg.Logger.Info("starting an early election: the Raft leader refuses connections", "dead", dead, "term", c.term)
 				fired = time.Now()
 			}
@@ -162,7 +162,7 @@ func (n *Node) rank(dead id.DirectoryID) (k time.Duration) {
 }
 
 // promised asks all voters, this one included; true when a quorum promised in time.
-func (n *Node) promised(ctx context.Context, c candidacy) bool {
+func (n *Node) collectPromises(ctx context.Context, c candidacy) bool {
 	ctx, cancel := context.WithTimeout(ctx, promiseRound)
 	defer cancel()
 	members := n.Members()
@@ -175,7 +175,7 @@ func (n *Node) promised(ctx context.Context, c candidacy) bool {
 		voters++
 		mine = mine || m.ID == n.cfg.ID
 	}
-	if !mine || !n.recovery.active() || !n.promises.promise(n.cfg.ID, c, n.face(), time.Now()) {
+	if !mine || !n.recovery.active() || !n.promises.promise(n.cfg.ID, c, n.raftStatus(), time.Now()) {
 		return false
 	}
 	asked := 0

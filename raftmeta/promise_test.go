@@ -12,22 +12,22 @@ import (
 func TestPromiseRules(t *testing.T) {
 	now := time.Unix(1000, 0)
 	ask := candidacy{term: 5, lastTerm: 5, lastIndex: 100, dead: "L"}
-	follower := raftFace{state: raft.Follower, term: 5, leader: "L", lastTerm: 5, lastIndex: 100}
-	with := func(f func(*raftFace)) raftFace { x := follower; f(&x); return x }
+	follower := raftStatus{state: raft.Follower, term: 5, leader: "L", lastTerm: 5, lastIndex: 100}
+	with := func(f func(*raftStatus)) raftStatus { x := follower; f(&x); return x }
 	for name, c := range map[string]struct {
-		face raftFace
+		face raftStatus
 		want bool
 	}{
 		"knows the dead leader": {follower, true},
-		"knows no leader":       {with(func(f *raftFace) { f.leader = "" }), true},
-		"knows another leader":  {with(func(f *raftFace) { f.leader = "X" }), false},
-		"leads":                 {with(func(f *raftFace) { f.state = raft.Leader }), false},
-		"is a candidate":        {with(func(f *raftFace) { f.state = raft.Candidate }), false},
-		"is in a later term":    {with(func(f *raftFace) { f.term = 6 }), false},
-		"is in an earlier term": {with(func(f *raftFace) { f.term = 4 }), false},
-		"has a longer log":      {with(func(f *raftFace) { f.lastIndex = 101 }), false},
-		"has a later log":       {with(func(f *raftFace) { f.lastTerm, f.lastIndex = 6, 1 }), false},
-		"has a shorter log":     {with(func(f *raftFace) { f.lastIndex = 99 }), true},
+		"knows no leader":       {with(func(f *raftStatus) { f.leader = "" }), true},
+		"knows another leader":  {with(func(f *raftStatus) { f.leader = "X" }), false},
+		"leads":                 {with(func(f *raftStatus) { f.state = raft.Leader }), false},
+		"is a candidate":        {with(func(f *raftStatus) { f.state = raft.Candidate }), false},
+		"is in a later term":    {with(func(f *raftStatus) { f.term = 6 }), false},
+		"is in an earlier term": {with(func(f *raftStatus) { f.term = 4 }), false},
+		"has a longer log":      {with(func(f *raftStatus) { f.lastIndex = 101 }), false},
+		"has a later log":       {with(func(f *raftStatus) { f.lastTerm, f.lastIndex = 6, 1 }), false},
+		"has a shorter log":     {with(func(f *raftStatus) { f.lastIndex = 99 }), true},
 	} {
 		if got := new(promises).promise("A", ask, c.face, now); got != c.want {
 			t.Errorf("a voter that %s promises: %v", name, got)
@@ -49,7 +49,7 @@ func TestPromiseRules(t *testing.T) {
 func TestPromiseRelease(t *testing.T) {
 	now := time.Unix(1000, 0)
 	ask := candidacy{term: 5, dead: "L"}
-	follower := raftFace{state: raft.Follower, term: 5}
+	follower := raftStatus{state: raft.Follower, term: 5}
 	var p promises
 	p.promise("A", ask, follower, now)
 	p.release("B") // not its own
@@ -112,7 +112,7 @@ func TestFailoverByPromises(t *testing.T) {
 	eventually(t, "nobody asks any more", func() bool {
 		for _, n := range c.up() {
 			n.mu.Lock()
-			busy := n.succeeding
+			busy := n.electing
 			n.mu.Unlock()
 			if busy {
 				return false

@@ -97,7 +97,7 @@ func (n *Node) ProposeInTerm(ctx context.Context, term id.Term, c *statepb.Comma
 	if err != nil {
 		return nil, err
 	}
-	r, err := n.proposeHere(ctx, appendUint(raw, fieldTerm, uint64(term)))
+	r, err := n.proposeLocally(ctx, appendUint(raw, fieldTerm, uint64(term)))
 	if err == nil && r.Code == statepb.Code_STALE_TERM {
 		return nil, ErrNotLeader
 	}
@@ -117,7 +117,7 @@ func (n *Node) ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(f
 	from := 0
 	send := func(to int) {
 		if first := from; first < to {
-			k := chunk{data: data, count: to - first, here: !slices.ContainsFunc(cs[first:to], notHere), done: func(rs []state.Settled, err error) { done(first, to, rs, err) }}
+			k := chunk{data: data, count: to - first, localOnly: !slices.ContainsFunc(cs[first:to], awaitedRemotely), done: func(rs []state.Settled, err error) { done(first, to, rs, err) }}
 			if _, err := n.comb.offer(k, math.MaxInt); err != nil {
 				done(first, to, nil, err)
 			}
@@ -126,7 +126,7 @@ func (n *Node) ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(f
 	}
 	for i, c := range cs {
 		raw, err := encodeCommand(c, commandMax)
-		if err != nil || len(raw)+commandRoom > entryMax {
+		if err != nil || len(raw)+envelopeOverhead > entryMax {
 			send(i)
 			if pieces := state.Divide(c); err == nil && len(pieces) > 1 {
 				n.proposePieces(term, pieces, func(rs []state.Settled, err error) { done(i, i+1, rs, err) })
@@ -148,7 +148,7 @@ func (n *Node) ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(f
 }
 
 // notHere reports whether somebody at another node may wait for a command of the coordinator. Kafka's clients commit offsets at its own broker.
-func notHere(c *statepb.Command) bool {
+func awaitedRemotely(c *statepb.Command) bool {
 	return c.GetCommitOffsets().GetFrom() != statepb.OffsetOrigin_ORIGIN_KAFKA
 }
 
@@ -204,7 +204,7 @@ func (n *Node) proposeParts(term id.Term, raw []byte, done func([]state.Settled,
 }
 
 // proposeHere puts one encoded command without a sequence into an entry of this leader.
-func (n *Node) proposeHere(ctx context.Context, raw []byte) (*statepb.Result, error) {
+func (n *Node) proposeLocally(ctx context.Context, raw []byte) (*statepb.Result, error) {
 	type answer struct {
 		res *statepb.Result
 		err error
@@ -283,13 +283,13 @@ func (n *Node) callLeader(ctx context.Context, lead Leader, changed <-chan struc
 
 func (n *Node) rawTo(ctx context.Context, lead Leader, leaderChanged <-chan struct{}, raw []byte) (*statepb.Result, error) {
 	if lead.ID == n.cfg.ID {
-		return n.proposeHere(ctx, raw)
+		return n.proposeLocally(ctx, raw)
 	}
 	b, err := n.callLeader(ctx, lead, leaderChanged, rawTimeout, MethodRaw, raw)
 	switch {
 	case err != nil:
 		return nil, err
-	case len(b) == 0 || b[0] != answerTaken:
+	case len(b) == 0 || b[0] != statusAccepted:
 		return nil, ErrNotLeader
 	}
 	r := new(statepb.Result)
@@ -301,7 +301,7 @@ func (n *Node) rawTo(ctx context.Context, lead Leader, leaderChanged <-chan stru
 
 func (n *Node) handleRaw(ctx context.Context, _ id.DirectoryID, p []byte) ([]byte, error) {
 	if n.leaderTerm() == 0 {
-		return []byte{answerNotLeader}, nil
+		return []byte{statusNotLeader}, nil
 	}
 	if len(p) > entryMax {
 		return nil, ErrTooLarge
@@ -309,14 +309,14 @@ func (n *Node) handleRaw(ctx context.Context, _ id.DirectoryID, p []byte) ([]byt
 	if err := checkCommand(p, 0, 0); err != nil {
 		return nil, err
 	}
-	r, err := n.proposeHere(ctx, p)
+	r, err := n.proposeLocally(ctx, p)
 	if errors.Is(err, ErrNotLeader) {
-		return []byte{answerNotLeader}, nil
+		return []byte{statusNotLeader}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return append([]byte{answerTaken}, mustMarshal(r)...), nil
+	return append([]byte{statusAccepted}, mustMarshal(r)...), nil
 }
 
 // runSequence sends the sequence's commands to whoever leads, in order, one batch under way at a time, and again when the leader
@@ -387,7 +387,7 @@ func (n *Node) forward(lead Leader, leaderChanged <-chan struct{}, b batch) erro
 	if err != nil {
 		return err
 	}
-	if len(r) != 1 || r[0] != answerTaken {
+	if len(r) != 1 || r[0] != statusAccepted {
 		return ErrNotLeader
 	}
 	return nil
@@ -395,7 +395,7 @@ func (n *Node) forward(lead Leader, leaderChanged <-chan struct{}, b batch) erro
 
 func (n *Node) handleForward(ctx context.Context, _ id.DirectoryID, p []byte) ([]byte, error) {
 	if n.leaderTerm() == 0 {
-		return []byte{answerNotLeader}, nil
+		return []byte{statusNotLeader}, nil
 	}
 	b, err := decodeBatch(p)
 	if err != nil {
@@ -404,7 +404,7 @@ func (n *Node) handleForward(ctx context.Context, _ id.DirectoryID, p []byte) ([
 	if err := n.comb.submit(ctx, n.stopped, chunk{data: b.chunk, count: int(b.last - b.first + 1)}); err != nil {
 		return nil, err
 	}
-	return []byte{answerTaken}, nil
+	return []byte{statusAccepted}, nil
 }
 
 // applyEntry is the combiner's way through raft.

@@ -27,13 +27,13 @@ type Proof struct {
 }
 
 // voterMemory is what a voter remembers of the proofs it took part in.
-type voterMemory struct {
+type confirmations struct {
 	mu     sync.Mutex
 	proofs lease.Proofs
 }
 
 // confirm records that term was confirmed at now, and returns the time since an earlier term was.
-func (v *voterMemory) confirm(term uint64, now time.Duration) time.Duration {
+func (v *confirmations) confirm(term uint64, now time.Duration) time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.proofs.Confirm(id.Term(term), now)

@@ -35,7 +35,7 @@ func (r *Remains) open(dir string, log *slog.Logger) (_ *Remains, err error) {
 		return nil, err
 	}
 	r.members = r.stores.Log.Configuration().Servers
-	if r.state, err = fold(vfs.OS(), r.stores, r.hashed); err != nil {
+	if r.state, err = replayLog(vfs.OS(), r.stores, r.hashed); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
@@ -49,7 +49,7 @@ func (n *Node) Stored() (*state.View, error) {
 	if lost := n.stores.State.Load().Lost; lost != "" {
 		return nil, fmt.Errorf("raftmeta: a part of the log is lost: %s", lost)
 	}
-	st, err := fold(n.cfg.FS, n.stores, nil)
+	st, err := replayLog(n.cfg.FS, n.stores, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (n *Node) Stored() (*state.View, error) {
 }
 
 // fold applies the log to the snapshot. The last entries may not have been committed; a leader with this log would have committed them too.
-func fold(fs vfs.FS, s *storage.Stores, hashed func(id.Index, id.Term, uint64)) (st *state.State, err error) {
+func replayLog(fs vfs.FS, s *storage.Stores, hashed func(id.Index, id.Term, uint64)) (st *state.State, err error) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:

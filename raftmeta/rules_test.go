@@ -124,7 +124,7 @@ func TestAddedVoters(t *testing.T) {
 }
 
 func TestVoterMemory(t *testing.T) {
-	v := voterMemory{proofs: lease.NewProofs(100 * time.Second)}
+	v := confirmations{proofs: lease.NewProofs(100 * time.Second)}
 	at := func(term uint64, now time.Duration, want time.Duration) {
 		t.Helper()
 		if got := v.confirm(term, now*time.Second); got != want*time.Second {
@@ -149,7 +149,7 @@ func TestClockStamps(t *testing.T) {
 	fail := false
 	c.term = func() uint64 { return term }
 	c.clock = func() (time.Duration, time.Time) { return boot, wall }
-	c.pushed = func(outcome) {}
+	c.notifyCommit = func(outcome) {}
 	c.apply = func(b []byte) (outcome, error) {
 		if fail {
 			return outcome{}, raft.ErrLeadershipLost

@@ -17,10 +17,10 @@ const (
 	entryMax    = 1 << 20   // and no command may be larger than this
 	commandMax  = 128 << 20 // but the leader's own, which go in parts
 	// sequenceWindow bounds the commands of a sequence without a known result. Apply keeps state.MaxUnseenResults of them.
-	sequenceWindow = 4096
-	commandRoom    = 64       // for the fields of a command's envelope that are appended to it
-	requestRoom    = 32 << 10 // beyond entryMax: the largest write of a ZooKeeper client gets its session, and its access list in full
-	gapPause       = 10 * time.Millisecond
+	sequenceWindow   = 4096
+	envelopeOverhead = 64       // for the fields of a command's envelope that are appended to it
+	requestOverhead  = 32 << 10 // beyond entryMax: the largest write of a ZooKeeper client gets its session, and its access list in full
+	gapPause         = 10 * time.Millisecond
 )
 
 const (
@@ -48,23 +48,23 @@ type proposal struct {
 // sequence is the queue of one node incarnation: numbered without gaps, sent in order, settled by the local state.
 type sequence struct {
 	id    uint64        // broker epoch
-	room  chan struct{} // sequenceWindow slots
+	slots chan struct{} // sequenceWindow slots
 	wake  chan struct{} // 1: something to send
 	ended chan struct{} // closed when the incarnation was fenced
 
-	mu      sync.Mutex
-	end     error
-	pending []*proposal // pending[0].seq is the lowest number without a known result
-	next    uint64      // number of the next command
-	sent    uint64      // numbers below were handed to a leader
-	seen    uint64      // results up to here are known here; told to Apply
-	told    uint64
-	gapAt   time.Time
+	mu       sync.Mutex
+	end      error
+	pending  []*proposal // pending[0].seq is the lowest number without a known result
+	next     uint64      // number of the next command
+	sent     uint64      // numbers below were handed to a leader
+	seen     uint64      // results up to here are known here; told to Apply
+	seenSent uint64
+	gapAt    time.Time
 }
 
 func newSequence(id uint64, last uint64) *sequence {
-	return &sequence{id: id, room: make(chan struct{}, sequenceWindow), wake: make(chan struct{}, 1), ended: make(chan struct{}),
-		next: last + 1, sent: last + 1, seen: last, told: last}
+	return &sequence{id: id, slots: make(chan struct{}, sequenceWindow), wake: make(chan struct{}, 1), ended: make(chan struct{}),
+		next: last + 1, sent: last + 1, seen: last, seenSent: last}
 }
 
 func (l *sequence) kick() {
@@ -76,12 +76,12 @@ func (l *sequence) kick() {
 
 // propose numbers a command and waits for its result.
 func (l *sequence) propose(ctx context.Context, stopped <-chan struct{}, c *statepb.Command) (*statepb.Result, error) {
-	raw, err := encodeCommand(c, entryMax+requestRoom)
+	raw, err := encodeCommand(c, entryMax+requestOverhead)
 	if err != nil {
 		return nil, err
 	}
 	select {
-	case l.room <- struct{}{}:
+	case l.slots <- struct{}{}:
 	case <-l.ended:
 		return nil, ErrFenced
 	case <-ctx.Done():
@@ -91,7 +91,7 @@ func (l *sequence) propose(ctx context.Context, stopped <-chan struct{}, c *stat
 	}
 	p := &proposal{done: make(chan struct{})}
 	if err := l.enqueue(raw, p); err != nil {
-		<-l.room
+		<-l.slots
 		return nil, err
 	}
 	l.kick()
@@ -139,7 +139,7 @@ func encodeCommand(c *statepb.Command, most int) ([]byte, error) {
 	if c.Seen != 0 {
 		b = appendUint(b, fieldSeen, 0)
 	}
-	if len(b)+commandRoom > most {
+	if len(b)+envelopeOverhead > most {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(b), most)
 	}
 	return b, nil
@@ -182,7 +182,7 @@ func (l *sequence) result(seq uint64, r *statepb.Result) {
 	l.mu.Unlock()
 	p.res = r
 	close(p.done)
-	<-l.room
+	<-l.slots
 }
 
 // restored looks up what happened while a snapshot skipped entries.
@@ -229,7 +229,7 @@ func (l *sequence) finish(err error) {
 	for _, p := range pending {
 		p.err = err
 		close(p.done)
-		<-l.room
+		<-l.slots
 	}
 	close(l.ended)
 }
@@ -240,7 +240,7 @@ func (l *sequence) rewind() {
 	if len(l.pending) > 0 {
 		l.sent = l.pending[0].seq
 	}
-	l.told = 0 // it may have been lost too, and Apply refuses when it keeps too many results
+	l.seenSent = 0 // it may have been lost too, and Apply refuses when it keeps too many results
 	l.mu.Unlock()
 	l.kick()
 }
@@ -279,8 +279,8 @@ func (l *sequence) batch() (b batch) {
 			break
 		}
 		seen := uint64(0)
-		if p.seq == b.first && l.seen > l.told { // once a batch is enough
-			seen, l.told = l.seen, l.seen
+		if p.seq == b.first && l.seen > l.seenSent { // once a batch is enough
+			seen, l.seenSent = l.seen, l.seen
 		}
 		b.chunk = appendCommand(b.chunk, p.raw, seen)
 		b.last = p.seq

@@ -17,9 +17,9 @@ var ErrSnapshotCorrupt = storage.ErrSnapshotCorrupt
 
 // replaceSnapshot requests a snapshot regardless of the log's size, after one was found corrupt.
 func (n *Node) replaceSnapshot() {
-	n.limit.Store(0)
+	n.snapshotThreshold.Store(0)
 	select {
-	case n.full <- struct{}{}:
+	case n.snapshotDue <- struct{}{}:
 	default:
 	}
 }
@@ -28,7 +28,7 @@ func (n *Node) replaceSnapshot() {
 // TrailingBytes of log behind.
 func (n *Node) runSnapshots() {
 	var again <-chan time.Time
-	full := n.full
+	full := n.snapshotDue
 	for {
 		select {
 		case <-n.stopped:
@@ -36,9 +36,9 @@ func (n *Node) runSnapshots() {
 		case <-full:
 		case <-again:
 		}
-		full, again = n.full, nil
+		full, again = n.snapshotDue, nil
 		// Stagger the voters by a fifth of the limit each, so that they do not snapshot together.
-		if n.fsm.bytes.Load() < n.limit.Load()+n.limit.Load()/5*int64(n.rank("")) {
+		if n.fsm.bytes.Load() < n.snapshotThreshold.Load()+n.snapshotThreshold.Load()/5*int64(n.rank("")) {
 			continue
 		}
 		if err := n.snapshot(); err != nil {
@@ -64,7 +64,7 @@ func (n *Node) snapshot() error {
 	if err := i.transport.SetTrailingLogs(trailingEntries(n.cfg.TrailingBytes, bytes, entries)); err != nil {
 		return fmt.Errorf("raftmeta: trailing logs: %w", err)
 	}
-	missing := n.limit.Load() == 0 // see replaceSnapshot
+	missing := n.snapshotThreshold.Load() == 0 // see replaceSnapshot
 	if err := i.r.Snapshot().Error(); err != nil && (missing || !errors.Is(err, raft.ErrNothingNewToSnapshot)) {
 		return fmt.Errorf("raftmeta: snapshot: %w", err)
 	}
@@ -73,7 +73,7 @@ func (n *Node) snapshot() error {
 		return err
 	}
 	if len(metas) > 0 {
-		n.limit.Store(max(n.cfg.SnapshotBytes, 2*metas[0].Size))
+		n.snapshotThreshold.Store(max(n.cfg.SnapshotBytes, 2*metas[0].Size))
 	}
 	return nil
 }

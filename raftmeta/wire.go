@@ -15,8 +15,8 @@ import (
 
 // Answers of MethodForward and MethodRaw begin with one of these.
 const (
-	answerTaken byte = iota
-	answerNotLeader
+	statusAccepted byte = iota
+	statusNotLeader
 )
 
 var errBadRequest = errors.New("raftmeta: malformed request")

@@ -86,22 +86,22 @@ type Controller struct {
 
 	applyTimeout time.Duration // see SetTimeouts
 
-	brokers  map[id.BrokerID]*broker
-	headless map[id.TopicPartition]bool // without a leader when last seen
-	moves    []move                     // requested
-	changing map[id.TopicPartition]bool // reassigned when last seen
-	spread   time.Duration              // when leaderships are looked at next
-	sessions sessions
-	notices  notices
+	brokers       map[id.BrokerID]*broker
+	leaderless    map[id.TopicPartition]bool // without a leader when last seen
+	moves         []move                     // requested
+	reassigning   map[id.TopicPartition]bool // reassigned when last seen
+	nextRebalance time.Duration              // when leaderships are looked at next
+	sessions      sessions
+	notices       notices
 
 	lookForUnused time.Duration // when unused znodes are looked for next
 	nextUnused    string        // where that look begins
 
 	transactions transactions
 
-	nextID uint64
-	flying map[uint64]flight
-	held   map[id.BrokerID][]func(id.Index) // holds whose commands' outcome is unknown
+	nextID  uint64
+	pending map[uint64]pendingCommand
+	held    map[id.BrokerID][]func(id.Index) // holds whose commands' outcome is unknown
 }
 
 // broker is what a row does not say.
@@ -110,12 +110,12 @@ type broker struct {
 	dead        bool // proof that this incarnation runs no more
 	left        bool // it said goodbye
 	absentSince time.Duration
-	flying      bool // a command about it is on its way
+	pending     bool // a command about it is on its way
 
 	heard        time.Duration // when its last report came that counted; 0: none in this term
 	applied      id.Index      // the highest that it has reported
 	waitingSince time.Duration // its first report of applied while there was more to apply; 0: none
-	standsStill  bool          // as of its last report
+	stalled      bool          // as of its last report
 }
 
 // reported takes in how far the broker has applied a log that ends at newest.
@@ -126,7 +126,7 @@ func (m *broker) reported(applied, newest id.Index, now, timeout time.Duration) 
 	if m.applied < newest && m.waitingSince == 0 {
 		m.waitingSince = now
 	}
-	m.standsStill = m.waitingSince != 0 && now-m.waitingSince >= max(StandsStillAfter, timeout)
+	m.stalled = m.waitingSince != 0 && now-m.waitingSince >= max(StandsStillAfter, timeout)
 }
 
 type move struct {
@@ -135,7 +135,7 @@ type move struct {
 }
 
 // flight is a command on its way.
-type flight struct {
+type pendingCommand struct {
 	broker   id.BrokerID // NoBroker: none
 	holds    map[id.BrokerID]func(id.Index)
 	parts    []id.TopicPartition
@@ -152,9 +152,9 @@ func New(v *state.View, now, youngest time.Duration, barrier id.Index) *Controll
 		TransactionalIDExpiry: 7 * 24 * time.Hour,
 
 		view: v, applied: now, book: lease.NewBook(now, youngest, barrier), lastRun: now,
-		brokers: map[id.BrokerID]*broker{}, headless: map[id.TopicPartition]bool{}, changing: map[id.TopicPartition]bool{}, sessions: newSessions(),
+		brokers: map[id.BrokerID]*broker{}, leaderless: map[id.TopicPartition]bool{}, reassigning: map[id.TopicPartition]bool{}, sessions: newSessions(),
 		notices: newNotices(v, now), lookForUnused: now + LookForUnused, transactions: newTransactions(v, now),
-		flying: map[uint64]flight{}, held: map[id.BrokerID][]func(id.Index){},
+		pending: map[uint64]pendingCommand{}, held: map[id.BrokerID][]func(id.Index){},
 	}
 	v.Brokers(func(b *state.Broker) bool {
 		c.brokers[b.ID] = &broker{epoch: b.Epoch, absentSince: now}
@@ -182,15 +182,15 @@ func (c *Controller) SetTimeouts(session, apply time.Duration) {
 
 func (c *Controller) seen(tp id.TopicPartition, p *state.Partition) {
 	if p.Leader == id.NoBroker {
-		c.headless[tp] = true
+		c.leaderless[tp] = true
 	}
 	if p.Reassigned() {
-		c.changing[tp] = true
+		c.reassigning[tp] = true
 	}
 }
 
 // listen notices that this process was stopped.
-func (c *Controller) listen(now time.Duration) {
+func (c *Controller) detectPause(now time.Duration) {
 	if now-c.lastRun > lease.Settle {
 		c.book.Restart(now)
 		c.sessions.restart(now)
@@ -204,16 +204,16 @@ func (c *Controller) listen(now time.Duration) {
 // Heard takes in a report that came at now. It is false when the incarnation is not the live one, or its metadata stands still:
 // then the report counts for nothing, and the broker registers again once it has learned why.
 func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index, touched []id.SessionID, now time.Duration) bool {
-	c.listen(now)
+	c.detectPause(now)
 	if row, ok := c.view.Broker(b); !ok || row.Epoch != epoch || row.Liveness != state.Live {
 		return false
 	}
 	if m := c.brokers[b]; m != nil {
-		if m.reported(applied, c.view.Index(), now, c.applyTimeout); m.standsStill {
+		if m.reported(applied, c.view.Index(), now, c.applyTimeout); m.stalled {
 			return false
 		}
 		if last := max(m.heard, m.absentSince); now-last > Quiet {
-			c.reportsGoOn(b, last, now)
+			c.reportsResumed(b, last, now)
 		}
 		m.heard = now
 	}
@@ -292,11 +292,11 @@ func (c *Controller) Move(tp id.TopicPartition, to id.BrokerID) error {
 }
 
 func (c *Controller) electable(p *state.Partition, b id.BrokerID) bool {
-	return slices.Contains(p.ISR, b) && c.stays(b)
+	return slices.Contains(p.ISR, b) && c.available(b)
 }
 
 // stays: a broker is live, and nothing says that it will not be for long.
-func (c *Controller) stays(b id.BrokerID) bool {
+func (c *Controller) available(b id.BrokerID) bool {
 	m := c.brokers[b]
 	return c.live(b) && m != nil && !m.dead && !m.left
 }
@@ -381,11 +381,11 @@ func (c *Controller) Deaf(now time.Duration) bool {
 
 // Decide returns the commands that are due at now and when to ask again at the latest.
 func (c *Controller) Decide(now time.Duration) (out []Decision, next time.Duration) {
-	c.listen(now)
+	c.detectPause(now)
 	next = now + DecideEvery
 	at := func(t time.Duration) { next = min(next, max(t, now)) }
 	out = c.decideBrokers(out, now, at)
-	c.spreadLeaders(now, at)
+	c.rebalanceLeaders(now, at)
 	out = c.decideLeaders(out)
 	out = c.decideReassignments(out)
 	out = c.decideSessions(out, now, at)
@@ -409,7 +409,7 @@ func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(ti
 	})
 	c.view.Brokers(func(b *state.Broker) bool {
 		m := c.brokers[b.ID]
-		if m == nil || m.epoch != b.Epoch || m.flying {
+		if m == nil || m.epoch != b.Epoch || m.pending {
 			return true
 		}
 		switch {
@@ -419,9 +419,9 @@ func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(ti
 			case f == nil:
 				at(c.book.SilentAt(b.ID))
 			case f.Proven || !deaf:
-				m.flying = true
-				out = append(out, c.take(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: f}},
-					flight{broker: b.ID, holds: c.hold(b.ID)}))
+				m.pending = true
+				out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_FenceBroker{FenceBroker: f}},
+					pendingCommand{broker: b.ID, holds: c.hold(b.ID)}))
 			}
 		case b.Visible && shown > 1:
 			if b.Liveness != state.Left && now < m.absentSince+HideAfter {
@@ -429,9 +429,9 @@ func (c *Controller) decideBrokers(out []Decision, now time.Duration, at func(ti
 				return true
 			}
 			shown--
-			m.flying = true
-			out = append(out, c.take(&statepb.Command{Body: &statepb.Command_SetBrokerVisible{SetBrokerVisible: &statepb.SetBrokerVisible{
-				Broker: int32(b.ID), Epoch: uint64(b.Epoch)}}}, flight{broker: b.ID}))
+			m.pending = true
+			out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_SetBrokerVisible{SetBrokerVisible: &statepb.SetBrokerVisible{
+				Broker: int32(b.ID), Epoch: uint64(b.Epoch)}}}, pendingCommand{broker: b.ID}))
 		}
 		return true
 	})
@@ -449,7 +449,7 @@ func fence(b *state.Broker, m *broker, book *lease.Book, now time.Duration) *sta
 	//plant:early-fence condition book.Silent(b.ID, now+lease.FenceAfter/2)
 	case book.Silent(b.ID, now):
 		f.Reason = "its lease expired without a heartbeat"
-		if m.standsStill {
+		if m.stalled {
 			f.Reason = fmt.Sprintf("its metadata is stalled at entry %d: check its log and its disk", m.applied)
 		}
 	default:
@@ -471,7 +471,7 @@ func (c *Controller) hold(bs ...id.BrokerID) map[id.BrokerID]func(id.Index) {
 // decideLeaders elects for partitions without a leader, and carries out moves.
 func (c *Controller) decideLeaders(out []Decision) []Decision {
 	var all []*statepb.Election
-	f := flight{broker: id.NoBroker}
+	f := pendingCommand{broker: id.NoBroker}
 	var losers []id.BrokerID
 	elect := func(tp id.TopicPartition, p *state.Partition, to id.BrokerID, unclean bool) {
 		t, ok := c.view.Topic(tp.Topic)
@@ -482,21 +482,21 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 		f.parts = append(f.parts, tp)
 		losers = append(losers, p.Leader)
 	}
-	for _, tp := range inOrder(c.headless) {
+	for _, tp := range inOrder(c.leaderless) {
 		p, ok := c.view.Partition(tp.Topic, tp.Partition)
 		if !ok || p.Leader != id.NoBroker {
-			delete(c.headless, tp)
+			delete(c.leaderless, tp)
 			continue
 		}
 		i, unclean := slices.IndexFunc(p.Replicas, func(b id.BrokerID) bool { return c.electable(p, b) }), false
 		if i < 0 {
-			i = slices.IndexFunc(p.Replicas, func(b id.BrokerID) bool { return p.HasCommitted(b) && c.stays(b) })
+			i = slices.IndexFunc(p.Replicas, func(b id.BrokerID) bool { return p.HasCommitted(b) && c.available(b) })
 		}
 		if i < 0 && c.view.UncleanElection(tp.Topic, c.Unclean) && !(p.Unsure && slices.ContainsFunc(p.Replicas, c.view.Awaited)) {
-			i, unclean = slices.IndexFunc(p.Replicas, c.stays), true
+			i, unclean = slices.IndexFunc(p.Replicas, c.available), true
 		}
 		if i >= 0 && len(all) < maxElect {
-			delete(c.headless, tp) // Settled brings it back if it has to
+			delete(c.leaderless, tp) // Settled brings it back if it has to
 			elect(tp, p, p.Replicas[i], unclean)
 		}
 	}
@@ -514,7 +514,7 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 		return out
 	}
 	f.holds = c.hold(losers...)
-	return append(out, c.take(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: all}}}, f))
+	return append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_ElectLeaders{ElectLeaders: &statepb.ElectLeaders{Elections: all}}}, f))
 }
 
 func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {
@@ -542,7 +542,7 @@ func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced boo
 	if ended || replaced {
 		until = now
 	}
-	c.sessions.at(b, func(r *session) {
+	c.sessions.onBroker(b, func(r *session) {
 		if r.unreported(m.heard, until); ended {
 			r.broker = id.NoBroker
 		}
@@ -551,8 +551,8 @@ func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced boo
 }
 
 // reportsGoOn takes in a report after a pause. It does not name a session whose connection has ended, and that was heard more than a third of its timeout ago.
-func (c *Controller) reportsGoOn(b id.BrokerID, lastReport, now time.Duration) {
-	c.sessions.at(b, func(r *session) {
+func (c *Controller) reportsResumed(b id.BrokerID, lastReport, now time.Duration) {
+	c.sessions.onBroker(b, func(r *session) {
 		if now-lastReport > r.timeout/3 {
 			r.unreported(lastReport, now)
 		}
@@ -573,32 +573,32 @@ func (c *Controller) decideSessions(out []Decision, now time.Duration, at func(t
 	for len(due) > 0 {
 		n := min(len(due), maxExpire)
 		e := &statepb.ExpireSessions{}
-		f := flight{broker: id.NoBroker}
+		f := pendingCommand{broker: id.NoBroker}
 		for _, s := range due[:n] {
 			e.Sessions = append(e.Sessions, &statepb.CloseSession{Session: int64(s.id), AttachEpoch: s.attach})
 			f.sessions = append(f.sessions, s.id)
 		}
 		due = due[n:]
-		out = append(out, c.take(&statepb.Command{Body: &statepb.Command_ExpireSessions{ExpireSessions: e}}, f))
+		out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_ExpireSessions{ExpireSessions: e}}, f))
 	}
 	return out
 }
 
-func (c *Controller) take(cmd *statepb.Command, f flight) Decision {
+func (c *Controller) newDecision(cmd *statepb.Command, f pendingCommand) Decision {
 	c.nextID++
 	cmd.Version, cmd.Level = state.CommandVersion, max(cmd.Level, state.MinLevel)
-	c.flying[c.nextID] = f
+	c.pending[c.nextID] = f
 	return Decision{c.nextID, cmd}
 }
 
 // Settled takes in what a decision came to; res is nil when that is unknown. Applied has seen the entry before, when there
 // is one.
 func (c *Controller) Settled(decision uint64, res *statepb.Result, now time.Duration) {
-	f, ok := c.flying[decision]
+	f, ok := c.pending[decision]
 	if !ok {
 		return
 	}
-	delete(c.flying, decision)
+	delete(c.pending, decision)
 	for b, done := range f.holds {
 		// Entries of one term are in the order of their proposals: once a later command about the broker is in, an
 		// earlier one is in as well, or never will be.
@@ -611,7 +611,7 @@ func (c *Controller) Settled(decision uint64, res *statepb.Result, now time.Dura
 		}
 	}
 	if m := c.brokers[f.broker]; m != nil {
-		m.flying = false
+		m.pending = false
 	}
 	for _, tp := range f.parts {
 		if p, ok := c.view.Partition(tp.Topic, tp.Partition); ok {
@@ -619,7 +619,7 @@ func (c *Controller) Settled(decision uint64, res *statepb.Result, now time.Dura
 		}
 	}
 	for _, s := range f.sessions {
-		c.sessions.again(s, res != nil, now)
+		c.sessions.expirySettled(s, res != nil, now)
 	}
 	if _, there := c.view.Znode(f.notice); f.notice != "" && there {
 		c.notices.put(f.notice, now)

@@ -817,7 +817,7 @@ func TestReassignmentIsCompleted(t *testing.T) {
 	}
 	alter(1, 2, 3, 4)
 	f.run(second, 1, 2, 3, 4)
-	if p := row(); p.Leader != 3 || !slices.Equal(p.Replicas, []id.BrokerID{3, 4}) || !slices.Equal(p.ISR, []id.BrokerID{3, 4}) || f.c.changing[tp] {
+	if p := row(); p.Leader != 3 || !slices.Equal(p.Replicas, []id.BrokerID{3, 4}) || !slices.Equal(p.ISR, []id.BrokerID{3, 4}) || f.c.reassigning[tp] {
 		t.Fatalf("the new leader has waited: %+v", p)
 	}
 }

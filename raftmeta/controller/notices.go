@@ -68,8 +68,8 @@ func (n *notices) due(now time.Duration) (paths []string) {
 // decideNotices deletes old notices. One whose outcome is unknown is tried again when it would be due again.
 func (c *Controller) decideNotices(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
 	for _, path := range c.notices.due(now) {
-		out = append(out, c.take(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: -1}}},
-			flight{broker: id.NoBroker, notice: path}))
+		out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: -1}}},
+			pendingCommand{broker: id.NoBroker, notice: path}))
 	}
 	if len(c.notices.seen) > 0 {
 		at(c.notices.next)

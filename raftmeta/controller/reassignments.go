@@ -20,7 +20,7 @@ type handOver struct {
 
 // handOvers are at most that many partitions whose leader is to go now.
 func (c *Controller) handOvers(most int) (all []handOver) {
-	for _, tp := range inOrder(c.changing) {
+	for _, tp := range inOrder(c.reassigning) {
 		p, ok := c.view.Partition(tp.Topic, tp.Partition)
 		if len(all) >= most {
 			break
@@ -29,7 +29,7 @@ func (c *Controller) handOvers(most int) (all []handOver) {
 			continue
 		}
 		if i := slices.IndexFunc(p.Target(), func(b id.BrokerID) bool { return c.electable(p, b) }); i >= 0 {
-			delete(c.changing, tp) // Settled brings it back
+			delete(c.reassigning, tp) // Settled brings it back
 			all = append(all, handOver{tp, p, p.Target()[i]})
 		}
 	}
@@ -39,16 +39,16 @@ func (c *Controller) handOvers(most int) (all []handOver) {
 // decideReassignments completes those whose new replicas are in sync, and led by one of them.
 func (c *Controller) decideReassignments(out []Decision) []Decision {
 	var done []*statepb.Reassigned
-	f := flight{broker: id.NoBroker}
-	for _, tp := range inOrder(c.changing) {
+	f := pendingCommand{broker: id.NoBroker}
+	for _, tp := range inOrder(c.reassigning) {
 		t, ok := c.view.Topic(tp.Topic)
 		p, ok2 := c.view.Partition(tp.Topic, tp.Partition)
 		if !ok || !ok2 || !p.Reassigned() {
-			delete(c.changing, tp)
+			delete(c.reassigning, tp)
 			continue
 		}
 		if len(done) < maxElect && p.Ready() && slices.Contains(p.Target(), p.Leader) && !p.GraceNeeded {
-			delete(c.changing, tp)
+			delete(c.reassigning, tp)
 			done = append(done, &statepb.Reassigned{TopicId: slices.Clone(t.ID[:]), Partition: tp.Partition, PartitionEpoch: int32(p.Epoch)})
 			f.parts = append(f.parts, tp)
 		}
@@ -56,6 +56,6 @@ func (c *Controller) decideReassignments(out []Decision) []Decision {
 	if len(done) == 0 {
 		return out
 	}
-	return append(out, c.take(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_CompleteReassignments{
+	return append(out, c.newDecision(&statepb.Command{Level: state.ReassignLevel, Body: &statepb.Command_CompleteReassignments{
 		CompleteReassignments: &statepb.CompleteReassignments{Reassigned: done}}}, f))
 }

@@ -17,13 +17,13 @@ type sessions struct {
 }
 
 type session struct {
-	id       id.SessionID
-	touched  time.Duration
-	perhaps  time.Duration // its broker may have heard it until then, and not have reported that
-	timeout  time.Duration
-	attach   uint64
-	broker   id.BrokerID // where its connection is; NoBroker when that process has ended
-	expiring bool        // a command is on its way
+	id           id.SessionID
+	touched      time.Duration
+	maybeTouched time.Duration // its broker may have heard it until then, and not have reported that
+	timeout      time.Duration
+	attach       uint64
+	broker       id.BrokerID // where its connection is; NoBroker when that process has ended
+	expiring     bool        // a command is on its way
 }
 
 func newSessions() sessions { return sessions{rows: map[id.SessionID]*session{}} }
@@ -37,7 +37,7 @@ func (s *sessions) put(row *state.Session, now time.Duration) {
 	}
 	//plant:former-silence if r.timeout == 0 { now -= time.Duration(row.TimeoutMs) * time.Millisecond * 4 / 5 }
 	r.touched, r.timeout, r.attach, r.broker = now, time.Duration(row.TimeoutMs)*time.Millisecond, row.AttachEpoch, row.Broker
-	r.perhaps = 0
+	r.maybeTouched = 0
 	s.next = 0
 }
 
@@ -53,14 +53,14 @@ func (s *sessions) touch(i id.SessionID, now time.Duration) {
 // Nor after the timeout was over: else a broker that is lost again and again would keep a dead client's session for ever.
 func (r *session) unreported(lastReport, until time.Duration) {
 	last := max(lastReport, r.touched) + lease.AnswersFor // it may have been attached since, or the term have begun
-	r.perhaps = max(r.perhaps, min(last, until, r.touched+r.timeout))
+	r.maybeTouched = max(r.maybeTouched, min(last, until, r.touched+r.timeout))
 }
 
 // heard is when its client may have been heard last.
-func (r *session) heard() time.Duration { return max(r.touched, r.perhaps) }
+func (r *session) lastActive() time.Duration { return max(r.touched, r.maybeTouched) }
 
 // at calls fn for the sessions whose connection is at a broker.
-func (s *sessions) at(b id.BrokerID, fn func(*session)) {
+func (s *sessions) onBroker(b id.BrokerID, fn func(*session)) {
 	for _, r := range s.rows {
 		if r.broker == b {
 			fn(r)
@@ -71,7 +71,7 @@ func (s *sessions) at(b id.BrokerID, fn func(*session)) {
 // silence is for how long nothing has been heard of a session; 0 for one that is not there.
 func (s *sessions) silence(i id.SessionID, now time.Duration) time.Duration {
 	if r := s.rows[i]; r != nil {
-		return max(now-r.heard(), 0)
+		return max(now-r.lastActive(), 0)
 	}
 	return 0
 }
@@ -86,7 +86,7 @@ func (s *sessions) restart(now time.Duration) {
 
 // again takes in that an expiry is not on its way any more. One that was decided and did not end the session met a client
 // that came back.
-func (s *sessions) again(i id.SessionID, decided bool, now time.Duration) {
+func (s *sessions) expirySettled(i id.SessionID, decided bool, now time.Duration) {
 	if r := s.rows[i]; r != nil {
 		r.expiring = false
 		if decided {
@@ -107,7 +107,7 @@ func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (d
 		return nil, s.next
 	}
 	for _, r := range s.rows {
-		end := r.heard() + r.timeout
+		end := r.lastActive() + r.timeout
 		if now >= end && overdue(r.broker) {
 			end = now + lease.ReportEvery/2
 		}

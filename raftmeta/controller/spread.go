@@ -14,19 +14,19 @@ type Spread struct {
 }
 
 // spreadLeaders asks for the moves of a check, when one is due.
-func (c *Controller) spreadLeaders(now time.Duration, at func(time.Duration)) {
+func (c *Controller) rebalanceLeaders(now time.Duration, at func(time.Duration)) {
 	if c.Spread.Every == 0 {
 		return
 	}
-	if c.spread == 0 {
-		c.spread = now + c.Spread.Every
+	if c.nextRebalance == 0 {
+		c.nextRebalance = now + c.Spread.Every
 	}
-	if now < c.spread {
-		at(c.spread)
+	if now < c.nextRebalance {
+		at(c.nextRebalance)
 		return
 	}
-	c.spread = now + c.Spread.Every
-	at(c.spread)
+	c.nextRebalance = now + c.Spread.Every
+	at(c.nextRebalance)
 	all, away := map[id.BrokerID]int{}, map[id.BrokerID][]move{}
 	c.view.Topics(func(t *state.Topic) bool {
 		c.view.Partitions(t.Name, func(n int32, p *state.Partition) bool {

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	maxEnded     = 256         // transactions that are aborted in one turn
+	maxAborts    = 256         // transactions that are aborted in one turn
 	maxForgotten = 64 << 10    // bytes of ids in one command
 	forgetEvery  = time.Minute // how often ids that nobody uses are looked for
 )
@@ -61,14 +61,14 @@ func (c *Controller) decideTransactions(out []Decision, now time.Duration, at fu
 			}
 		}
 		slices.Sort(late)
-		if len(late) > maxEnded {
-			late, t.due = late[:maxEnded], clock
+		if len(late) > maxAborts {
+			late, t.due = late[:maxAborts], clock
 		}
 		for _, name := range late {
 			row, _ := c.view.Transaction(name)
 			t.open[name] = false
-			out = append(out, c.take(row.Abort(),
-				flight{broker: id.NoBroker, transaction: name}))
+			out = append(out, c.newDecision(row.Abort(),
+				pendingCommand{broker: id.NoBroker, transaction: name}))
 		}
 	}
 	if len(t.open) > 0 {
@@ -93,6 +93,6 @@ func (c *Controller) forgetTransactionalIDs(out []Decision, clock int64) []Decis
 	if len(cmd.Ids) == 0 {
 		return out
 	}
-	return append(out, c.take(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_ForgetTransactionalIds{ForgetTransactionalIds: cmd}},
-		flight{broker: id.NoBroker}))
+	return append(out, c.newDecision(&statepb.Command{Level: state.TransactionsLevel, Body: &statepb.Command_ForgetTransactionalIds{ForgetTransactionalIds: cmd}},
+		pendingCommand{broker: id.NoBroker}))
 }

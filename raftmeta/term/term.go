@@ -100,7 +100,7 @@ func (d *Driver[S]) Run(ctx context.Context, t *Term[S]) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ctx.Err() == nil {
-		timer.Reset(t.turn())
+		timer.Reset(t.runOnce())
 		select {
 		case <-ctx.Done():
 		case <-t.wake:
@@ -171,7 +171,7 @@ func (t *Term[S]) Do(fn func(s S, now time.Duration)) bool {
 		return false
 	default:
 	}
-	now := t.take()
+	now := t.runPosted()
 	fn(t.service, now)
 	if before := t.due; t.decide(now) < before { // else Run need not wake: this is called for each report of a broker
 		t.poke()
@@ -193,10 +193,10 @@ func (t *Term[S]) poke() {
 }
 
 // turn does all that there is to do, and returns how long there is nothing more.
-func (t *Term[S]) turn() time.Duration {
+func (t *Term[S]) runOnce() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := t.take() // before what is due: who was heard from in time has not expired
+	now := t.runPosted() // before what is due: who was heard from in time has not expired
 	return min(max(t.decide(now)-now, time.Millisecond), time.Hour)
 }
 
@@ -208,7 +208,7 @@ func (t *Term[S]) decide(now time.Duration) time.Duration {
 }
 
 // take makes the calls that were posted.
-func (t *Term[S]) take() (now time.Duration) {
+func (t *Term[S]) runPosted() (now time.Duration) {
 	now = t.cfg.Clock.Boot() // a system call: once a turn is enough
 	t.in.Lock()
 	calls := t.in.calls
