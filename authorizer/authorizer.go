@@ -17,11 +17,11 @@ type Authorizer struct {
 	acl.Policy
 	log   *slog.Logger
 	lines loglimit.Limit[string]
-	known atomic.Pointer[knownRules]
+	cache atomic.Pointer[cachedRules]
 }
 
 // knownRules are the lists as they were at an entry of the metadata log.
-type knownRules struct {
+type cachedRules struct {
 	at    id.Index
 	rules *acl.Rules
 }
@@ -31,13 +31,13 @@ func New(p acl.Policy, log *slog.Logger) *Authorizer { return &Authorizer{Policy
 
 // Rules are the lists as a view has them.
 func (a *Authorizer) Rules(v *state.View) *acl.Rules {
-	if k := a.known.Load(); k != nil && k.at == v.ACLs() {
+	if k := a.cache.Load(); k != nil && k.at == v.ACLs() {
 		return k.rules
 	}
-	k := &knownRules{v.ACLs(), acl.FromZnodes(v)}
+	k := &cachedRules{v.ACLs(), acl.FromZnodes(v)}
 	for _, f := range k.rules.Faults {
 		a.lines.Log(a.log, slog.LevelError, f, time.Now(), "an ACL cannot be parsed and denies all access to its resource; rewrite it", "znode", f)
 	}
-	a.known.Store(k)
+	a.cache.Store(k)
 	return k.rules
 }

@@ -58,7 +58,7 @@ type Entry struct {
 const ClusterName = "kafka-cluster"
 
 const (
-	every    = "*"
+	wildcard = "*"
 	everyone = "User:*"
 )
 
@@ -83,12 +83,12 @@ func NewRules(lists map[Pattern][]Entry) *Rules {
 }
 
 // about calls fn for each list that is for a resource, until it returns false.
-func (r *Rules) about(typ kmsg.ACLResourceType, name string, fn func([]Entry) bool) {
+func (r *Rules) eachMatching(typ kmsg.ACLResourceType, name string, fn func([]Entry) bool) {
 	look := func(p Pattern) bool {
 		entries, ok := r.lists[p]
 		return !ok || fn(entries)
 	}
-	if !look(Pattern{Type: typ, Name: name}) || name != every && !look(Pattern{Type: typ, Name: every}) {
+	if !look(Pattern{Type: typ, Name: name}) || name != wildcard && !look(Pattern{Type: typ, Name: wildcard}) {
 		return
 	}
 	for _, n := range r.lengths {
@@ -107,8 +107,8 @@ type Policy struct {
 // Client is who asks.
 type Client struct{ Principal, Host string }
 
-func (e *Entry) means(c Client) bool {
-	return (e.Principal == c.Principal || e.Principal == everyone) && (e.Host == c.Host || e.Host == every || sameIPv6(e.Host, c.Host))
+func (e *Entry) matchesClient(c Client) bool {
+	return (e.Principal == c.Principal || e.Principal == everyone) && (e.Host == c.Host || e.Host == wildcard || sameIPv6(e.Host, c.Host))
 }
 
 // sameIPv6 says that two texts are one address. Java writes 0:0:0:0:0:0:0:1 where Go writes ::1.
@@ -147,10 +147,10 @@ func (p *Policy) Allowed(r *Rules, c Client, op kmsg.ACLOperation, typ kmsg.ACLR
 		return true
 	}
 	listed, allowed, denied := false, false, false
-	r.about(typ, name, func(entries []Entry) bool {
+	r.eachMatching(typ, name, func(entries []Entry) bool {
 		listed = true
 		for i := range entries {
-			if e := &entries[i]; e.covers(op) && e.means(c) {
+			if e := &entries[i]; e.covers(op) && e.matchesClient(c) {
 				allowed, denied = allowed || e.Allow, denied || !e.Allow
 			}
 		}
@@ -166,19 +166,19 @@ func (p *Policy) AllowedSomewhere(r *Rules, c Client, op kmsg.ACLOperation, typ 
 		return true
 	}
 	denied := func(pattern Pattern) bool {
-		return slices.ContainsFunc(r.lists[pattern], func(e Entry) bool { return !e.Allow && e.covers(op) && e.means(c) })
+		return slices.ContainsFunc(r.lists[pattern], func(e Entry) bool { return !e.Allow && e.covers(op) && e.matchesClient(c) })
 	}
-	if denied(Pattern{Type: typ, Name: every}) {
+	if denied(Pattern{Type: typ, Name: wildcard}) {
 		return false
 	}
 	if p.Open {
 		return true
 	}
 	for pattern, entries := range r.lists {
-		if pattern.Type != typ || !slices.ContainsFunc(entries, func(e Entry) bool { return e.Allow && e.covers(op) && e.means(c) }) {
+		if pattern.Type != typ || !slices.ContainsFunc(entries, func(e Entry) bool { return e.Allow && e.covers(op) && e.matchesClient(c) }) {
 			continue
 		}
-		if pattern.Name == every && !pattern.Prefixed {
+		if pattern.Name == wildcard && !pattern.Prefixed {
 			return true
 		}
 		over := !pattern.Prefixed && denied(pattern)

@@ -147,7 +147,7 @@ func TestAddressesCountHoweverTheyAreWritten(t *testing.T) {
 		{"2001:db8:0:0:0:0:0:2", "2001:db8::1", false}, {"no:address", "nor:this", false}, {"::1", "127.0.0.1", false},
 	} {
 		r := NewRules(map[Pattern][]Entry{{Type: Topic, Name: "t"}: {
-			{Principal: everyone, Host: every, Operation: All, Allow: true}, {Principal: everyone, Host: c.listed, Operation: All}}})
+			{Principal: everyone, Host: wildcard, Operation: All, Allow: true}, {Principal: everyone, Host: c.listed, Operation: All}}})
 		if denied := !new(Policy).Allowed(r, Client{Principal: "User:ann", Host: c.client}, Read, Topic, "t"); denied != c.same {
 			t.Errorf("a list denies %s, and %s is denied: %t", c.listed, c.client, denied)
 		}

@@ -41,17 +41,17 @@ func (e Entry) Permission() kmsg.ACLPermissionType {
 	return kmsg.ACLPermissionTypeDeny
 }
 
-func (f *Filter) choosesList(p Pattern) bool {
+func (f *Filter) matchesPattern(p Pattern) bool {
 	if f.Type != kmsg.ACLResourceTypeAny && f.Type != p.Type {
 		return false
 	}
 	if f.Kind == kmsg.ACLResourcePatternTypeMatch { // all lists that decide about the name
-		return f.Name == nil || p.Name == *f.Name || !p.Prefixed && p.Name == every || p.Prefixed && strings.HasPrefix(*f.Name, p.Name)
+		return f.Name == nil || p.Name == *f.Name || !p.Prefixed && p.Name == wildcard || p.Prefixed && strings.HasPrefix(*f.Name, p.Name)
 	}
 	return (f.Kind == kmsg.ACLResourcePatternTypeAny || f.Kind == p.Kind()) && (f.Name == nil || *f.Name == p.Name)
 }
 
-func (f *Filter) chooses(e Entry) bool {
+func (f *Filter) matchesEntry(e Entry) bool {
 	return (f.Principal == nil || *f.Principal == e.Principal) && (f.Host == nil || *f.Host == e.Host) &&
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == e.Operation) && (f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == e.Permission())
 }
@@ -65,12 +65,12 @@ type List struct {
 // Chosen returns what a filter chooses, in order of type and name.
 func (r *Rules) Chosen(f *Filter) (out []List) {
 	for p, entries := range r.lists {
-		if !f.choosesList(p) {
+		if !f.matchesPattern(p) {
 			continue
 		}
 		l := List{Pattern: p}
 		for _, e := range entries {
-			if f.chooses(e) {
+			if f.matchesEntry(e) {
 				l.Entries = append(l.Entries, e)
 			}
 		}

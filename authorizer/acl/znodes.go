@@ -58,11 +58,11 @@ func FromZnodes(v *state.View) *Rules {
 	for typ := range typeNames {
 		for _, prefixed := range []bool{false, true} {
 			root := Pattern{Type: typ, Prefixed: prefixed}.Path()
-			read(v, strings.TrimSuffix(root, "/"), func(path string, data []byte) {
+			walkZnodes(v, strings.TrimSuffix(root, "/"), func(path string, data []byte) {
 				entries, err := Decode(data)
 				if err != nil {
 					faults = append(faults, fmt.Sprintf("%s: %v", path, err))
-					entries = []Entry{{Principal: everyone, Host: every, Operation: All}}
+					entries = []Entry{{Principal: everyone, Host: wildcard, Operation: All}}
 				}
 				lists[Pattern{Type: typ, Name: path[len(root):], Prefixed: prefixed}] = entries
 			})
@@ -74,26 +74,26 @@ func FromZnodes(v *state.View) *Rules {
 }
 
 // read calls fn for each znode with data below a path. Names of groups may have slashes, which make them children of children.
-func read(v *state.View, dir string, fn func(path string, data []byte)) {
+func walkZnodes(v *state.View, dir string, fn func(path string, data []byte)) {
 	v.ZnodeChildren(dir, func(name string, z *state.Znode) bool {
 		path := dir + "/" + name
 		if len(z.Data) > 0 {
 			fn(path, z.Data)
 		}
 		if z.Stat.Children > 0 {
-			read(v, path, fn)
+			walkZnodes(v, path, fn)
 		}
 		return true
 	})
 }
 
 // list and line are a znode's JSON.
-type list struct {
-	Version int    `json:"version"`
-	ACLs    []line `json:"acls"`
+type aclJSON struct {
+	Version int         `json:"version"`
+	ACLs    []entryJSON `json:"acls"`
 }
 
-type line struct {
+type entryJSON struct {
 	Principal  string `json:"principal"`
 	Permission string `json:"permissionType"`
 	Operation  string `json:"operation"`
@@ -102,9 +102,9 @@ type line struct {
 
 // Encode writes a znode's data.
 func Encode(entries []Entry) []byte {
-	l := list{Version: 1, ACLs: []line{}}
+	l := aclJSON{Version: 1, ACLs: []entryJSON{}}
 	for _, e := range entries {
-		out := line{Principal: e.Principal, Permission: "Deny", Operation: operationNames[e.Operation], Host: e.Host}
+		out := entryJSON{Principal: e.Principal, Permission: "Deny", Operation: operationNames[e.Operation], Host: e.Host}
 		if e.Allow {
 			out.Permission = "Allow"
 		}
@@ -122,7 +122,7 @@ func Decode(data []byte) ([]Entry, error) {
 	if len(data) == 0 {
 		return nil, nil
 	}
-	var l list
+	var l aclJSON
 	if err := json.Unmarshal(data, &l); err != nil {
 		return nil, err
 	}
