@@ -9,8 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// roots are the znodes that clients expect before anything else happened (docs/design/znodes.md "What old clients need"): directories with null data,
-// and the Stats of singletons whose data ztree projects. They cannot be deleted.
+// roots are the znodes that clients expect in a new cluster (docs/design/znodes.md "What old
+// clients need"): directories with null data, and singletons whose data ztree renders. They cannot
+// be deleted.
 var roots = []string{
 	"/zookeeper", "/zookeeper/quota", "/consumers", "/brokers", "/brokers/ids", "/brokers/topics", "/brokers/seqid", "/cluster",
 	"/cluster/id", "/config", "/config/changes", "/config/clients", "/config/users", "/config/brokers", "/config/topics",
@@ -18,7 +19,7 @@ var roots = []string{
 	"/controller_epoch",
 }
 
-// IsRoot reports whether a path is one of the nodes that exist from the start and stay.
+// IsRoot reports whether path is a built-in znode, which clients cannot delete.
 func IsRoot(path string) bool {
 	return path == "/" || path == "/controller" || slices.Contains(roots, path)
 }
@@ -70,13 +71,14 @@ func (s *State) raiseLevel(c *statepb.RaiseLevel) *statepb.Result {
 	return &statepb.Result{}
 }
 
-// termStarted puts the new Raft leader's broker in /controller, as a new node each time: its watchers see it go and come.
+// termStarted records the new Raft leader as the controller. It recreates /controller, so watchers
+// see a delete and a create.
 func (s *State) termStarted(c *statepb.TermStarted) *statepb.Result {
 	b := id.BrokerID(c.Broker)
 	if s.meta.ControllerTerm == s.term {
 		return &statepb.Result{Value: int64(s.meta.ControllerEpoch)}
 	}
-	s.forgetParts() // nobody brings the rest
+	s.forgetParts() // the previous leader cannot finish its multi-part command
 	if _, ok := s.znodes.get(znodeKey("/controller")); ok {
 		s.removeNode("/controller", s.zxid())
 	}
@@ -96,7 +98,7 @@ func endpoint(p *statepb.Endpoint) Endpoint {
 	return Endpoint{Listener: p.GetListener(), Host: p.GetHost(), Port: p.GetPort()}
 }
 
-// registerBroker starts an incarnation. A repeat with the same nonce is answered with the first result.
+// registerBroker starts a new broker epoch. A retry with the same nonce returns the same epoch.
 func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	_, all := s.brokers.collect("")
 	old, bid, code, why := resolveBrokerID(s.meta.Level, all, c)
@@ -110,7 +112,7 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 		return &statepb.Result{Value: int64(bid), Epoch: uint64(old.Epoch)}
 	}
 	if s.meta.Level >= SuccessionLevel && c.EndsBelow != 0 && old != nil && string(old.Directory) == c.DirectoryId && old.Nonce != c.Nonce && uint64(old.Epoch) >= c.EndsBelow {
-		return s.refuse(statepb.Code_STALE, "broker %d has registered since, at epoch %d", bid, old.Epoch) // that one may live
+		return s.refuse(statepb.Code_STALE, "broker %d has registered since, at epoch %d", bid, old.Epoch) // the newer process may be alive
 	}
 	if why := addressConflict(all, c); why != "" && s.meta.Level >= AddressesLevel {
 		return s.refuse(statepb.Code_ADDRESS_TAKEN, "%s", why)
@@ -153,7 +155,8 @@ func (s *State) registerBroker(c *statepb.RegisterBroker) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx), Value: int64(bid), Epoch: uint64(b.Epoch)}
 }
 
-// newBrokerEpoch is the index of this entry. But an entry may have several registrations, and so their epochs may be ahead of the log.
+// newBrokerEpoch returns this entry's index, or more if needed for uniqueness: one entry can hold
+// several registrations, so epochs can run ahead of the log.
 func (s *State) newBrokerEpoch(all []*Broker) id.BrokerEpoch {
 	epoch := id.BrokerEpoch(s.index)
 	if s.meta.Level < RisingEpochsLevel {
@@ -168,8 +171,8 @@ func (s *State) newBrokerEpoch(all []*Broker) id.BrokerEpoch {
 	return epoch
 }
 
-// showRegistered puts a new incarnation into /brokers/ids. One that is back before its znode went keeps it as it was: old
-// clients rebalance on every change there.
+// showRegistered stores b and lists it in /brokers/ids. An unchanged broker whose znode still
+// exists keeps it, since ZooKeeper-based consumers rebalance on every change there.
 func (s *State) showRegistered(old, b *Broker, zx id.ZXID) {
 	if b.ControllerOnly {
 		s.brokers.put(keyU32(uint32(b.ID)), b)
@@ -190,8 +193,8 @@ func (s *State) showRegistered(old, b *Broker, zx id.ZXID) {
 	s.changed(Change{Kind: BrokerShown, ZXID: zx, Broker: b.ID})
 }
 
-// brokerSlot finds the id of a registration among all brokers, and who had it. An id goes to another directory only when the
-// one that had it is said to be lost: what it holds would be a stranger's after that.
+// resolveBrokerID returns the ID for a registration and the row that last had it. An ID moves to
+// another data directory only if the old one was declared lost, since that orphans its data.
 func resolveBrokerID(level uint32, all []*Broker, c *statepb.RegisterBroker) (old *Broker, bid id.BrokerID, refusal statepb.Code, why string) {
 	if c.MinLevel > level || c.MaxLevel < level {
 		return nil, 0, statepb.Code_LEVEL, fmt.Sprintf("the cluster is at feature level %d, this build serves %d to %d", level, c.MinLevel, c.MaxLevel)
@@ -222,7 +225,8 @@ func resolveBrokerID(level uint32, all []*Broker, c *statepb.RegisterBroker) (ol
 	return taken[bid], bid, statepb.Code_OK, ""
 }
 
-// EndsBelow is RegisterBroker.ends_below for the next incarnation of a directory.
+// EndsBelow returns RegisterBroker.ends_below for a directory's next registration, which may then
+// replace only lower broker epochs.
 func (v *View) EndsBelow(dir id.DirectoryID) uint64 {
 	if b, ok := v.BrokerByDirectory(dir); ok {
 		return uint64(b.Epoch) + 1
@@ -230,11 +234,12 @@ func (v *View) EndsBelow(dir id.DirectoryID) uint64 {
 	return 1
 }
 
-// sameDoor says which live broker tells clients the same address as a registration: they would find only one of the two there.
+// addressConflict describes a live broker that advertises the same address as c, or returns "".
+// Clients could reach only one of the two.
 func addressConflict(all []*Broker, c *statepb.RegisterBroker) string {
 	for _, b := range all {
 		if b.Liveness != Live || string(b.Directory) == c.DirectoryId || b.Cluster == endpoint(c.Cluster) {
-			continue // the same node, or one that has just ended there
+			continue // not live, the same node, or its predecessor at that address
 		}
 		for _, theirs := range b.Endpoints {
 			for _, e := range c.Endpoints {
@@ -252,7 +257,8 @@ func (s *State) liveBroker(b id.BrokerID) bool {
 	return ok && r.Liveness == Live
 }
 
-// fenceBroker ends an incarnation: its sequence, its leaderships and its places in ISRs go in the same entry.
+// fenceBroker ends a broker epoch. It atomically drops the broker's command sequence, moves its
+// leaderships and shrinks the ISRs.
 func (s *State) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 	old, ok := s.brokers.get(keyU32(uint32(c.Broker)))
 	if !ok {
@@ -277,7 +283,8 @@ func (s *State) fenceBroker(c *statepb.FenceBroker) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx)}
 }
 
-// unregisterBroker keeps the row: partitions may have their last in-sync replica there, and its directory may still come back.
+// unregisterBroker keeps the row: partitions may have their last in-sync replica there, and its
+// directory may still come back.
 func (s *State) unregisterBroker(c *statepb.UnregisterBroker) *statepb.Result {
 	old, ok := s.brokers.get(keyU32(uint32(c.Broker)))
 	if !ok || old.Liveness == Live || old.Liveness == Unregistered {
@@ -294,7 +301,8 @@ func (s *State) unregisterBroker(c *statepb.UnregisterBroker) *statepb.Result {
 	return &statepb.Result{}
 }
 
-// setBrokerVisible hides or shows a broker's znode. The last one never goes: old clients misbehave on an empty list.
+// setBrokerVisible removes or adds a broker's znode. The last one is never removed, since old
+// clients misbehave on an empty list.
 func (s *State) setBrokerVisible(c *statepb.SetBrokerVisible) *statepb.Result {
 	old, ok := s.brokers.get(keyU32(uint32(c.Broker)))
 	if !ok || uint64(old.Epoch) != c.Epoch {

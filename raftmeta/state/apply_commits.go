@@ -3,19 +3,21 @@ package state
 import (
 	"strings"
 
-	// Which commits of offsets are taken. Who may commit depends on who has the partition: docs/design/offsets.md.
+	// Which commits of offsets are taken. Who may commit depends on who has the partition:
+	// docs/design/offsets.md.
 
 	"github.com/barnabas-mq/barnabas/internal/id"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// offsetsLevel is the one from which on a refused item leaves the others of its commit alone, and a topic's directory goes with its last
-// offset. Older builds lose the items before a refused one, or store them as another topic's. Every node must do as they do while one of
-// them may be there.
+// offsetsLevel is the feature level from which a rejected item does not affect the rest of its
+// commit, and a topic's offset directory is deleted with its last offset. Older builds lose the
+// items before a rejected one, or store them under another topic. Below this level every node must
+// reproduce that, or states would diverge.
 const offsetsLevel = 2
 
-// commitOffsets stores what a member or anybody else commits, if it may. An item of a topic that is gone, or is another one now, is
-// refused in its part; the others are stored.
+// commitOffsets validates and stores a commit. Items can fail individually, for example if their
+// topic was deleted or recreated.
 func (s *State) commitOffsets(c *statepb.CommitOffsets) *statepb.Result {
 	res := s.validateCommit(c, false)
 	if res.Code != statepb.Code_OK {
@@ -26,7 +28,7 @@ func (s *State) commitOffsets(c *statepb.CommitOffsets) *statepb.Result {
 	var run []*Offset
 	for i, it := range c.Items {
 		if res.Parts == nil || res.Parts[i].Code == statepb.Code_OK {
-			row := s.offsetRow(c, it) // each by itself: one that stays would keep all others of its commit in memory
+			row := s.offsetRow(c, it) // allocated separately, so that one row does not pin the whole commit
 			run = append(run, &row)
 		} else if s.meta.Level < offsetsLevel {
 			continue
@@ -53,7 +55,8 @@ func (s *State) offsetRow(c *statepb.CommitOffsets, it *statepb.OffsetItem) Offs
 	}
 }
 
-// judgeCommit refuses a commit as a whole, or says in parts which items it refuses; without parts all are taken.
+// validateCommit rejects a whole commit through Code, or single items through Parts. Nil Parts
+// accepts all items.
 func (s *State) validateCommit(c *statepb.CommitOffsets, transactional bool) *statepb.Result {
 	g, known := s.groups.get(c.Group)
 	if !known {
@@ -82,17 +85,20 @@ func (s *State) validateCommit(c *statepb.CommitOffsets, transactional bool) *st
 	return res
 }
 
-// checkCommit is Kafka's ClassicGroup.validateOffsetCommit: nil lets the commit in. A commit without member and generation
-// comes from a consumer that assigns partitions itself, or a tool: it is refused while classic members live. OffsetCommit v0
-// (origin znode) is not refused, since that kills kafka-node, but not applied either (docs/design/offsets.md "Who may commit"); a tool's write of
-// the znode itself does not come this way. In a transaction a producer before KIP-447 names no member: its epoch fences it.
+// checkCommit is Kafka's ClassicGroup.validateOffsetCommit, and returns nil to accept.
+//
+// A commit without member and generation comes from a tool or a consumer with manual assignment,
+// and is rejected while the group has classic members. OffsetCommit v0 (ORIGIN_ZNODE) is dropped
+// silently instead, because an error crashes kafka-node (docs/design/offsets.md "Who may commit").
+// Direct znode writes do not pass through here. Transactional producers before KIP-447 name no
+// member and are fenced by their epoch.
 func (s *State) checkCommit(g *Group, mixed, transactional bool, c *statepb.CommitOffsets) *statepb.Result {
 	simple := c.Generation < 0 && c.Member == "" && c.Instance == ""
 	if transactional && simple && !mixed {
 		return nil
 	}
 	if mixed && simple {
-		return nil // judged item by item: mixedParts
+		return nil // see checkMixedItems
 	}
 	if c.From == statepb.OffsetOrigin_ORIGIN_ZNODE {
 		if g != nil && len(g.Members) > 0 {
@@ -133,8 +139,8 @@ func (s *State) checkCommit(g *Group, mixed, transactional bool, c *statepb.Comm
 	return nil
 }
 
-// checkConsumerCommit is Kafka's ConsumerGroup.validateOffsetCommit. A member may be behind its epoch as long as it had the
-// partition in the epoch that it names: what it says of a partition that nobody else was given is still true.
+// checkConsumerCommit is Kafka's ConsumerGroup.validateOffsetCommit. A stale member epoch is
+// accepted for partitions that the member has held continuously since that epoch.
 func (s *State) checkConsumerCommit(g *Group, c *statepb.CommitOffsets) *statepb.Result {
 	if c.Generation < 0 && len(g.Members) == 0 {
 		return nil
@@ -171,7 +177,8 @@ func (s *State) checkConsumerCommit(g *Group, c *statepb.CommitOffsets) *statepb
 	return nil
 }
 
-// checkStreamsCommit is Kafka's StreamsGroup.validateOffsetCommit: as in a consumer group, a member may be behind its epoch with what it worked on then.
+// checkStreamsCommit is Kafka's StreamsGroup.validateOffsetCommit. A stale member epoch is accepted
+// for tasks that the member has held since that epoch.
 func (s *State) checkStreamsCommit(g *Group, c *statepb.CommitOffsets) *statepb.Result {
 	if c.Generation < 0 && len(g.Members) == 0 {
 		return nil
@@ -195,7 +202,8 @@ func (s *State) checkStreamsCommit(g *Group, c *statepb.CommitOffsets) *statepb.
 	return nil
 }
 
-// isMixed reports whether a group has members of both kinds, those whose session expired while they owned something included.
+// isMixed reports whether a consumer group has both Kafka-protocol members and ZooKeeper-based
+// members or reservations.
 func (s *State) isMixed(g *Group) bool {
 	if !g.Consumer || len(g.Members) == 0 {
 		return false
@@ -207,12 +215,13 @@ func (s *State) isMixed(g *Group) bool {
 	return ok && ids.Stat.Children > 0
 }
 
-// mixedParts judges a commit to a mixed group item by item, by the kind of the partition's owner; nil: all
-// are taken.
+// checkMixedItems validates each item of a commit to a mixed group against the partition's owner.
+// It returns nil if all are accepted.
 //
-// A consumer by ZooKeeper names no member. What it commits of a partition that a member by Kafka's protocol has is refused, or, by
-// the znodes' face (v0), silently not applied once others have committed, since a refusal kills kafka-node. A member by Kafka's protocol was checked as such;
-// what a znode consumer owns is not its own to commit.
+// ZooKeeper-based consumers name no member. Their commit of a Kafka-protocol member's partition is
+// rejected. With OffsetCommit v0 it is instead dropped silently, and only once another client has
+// committed, because an error crashes kafka-node. Conversely, a Kafka-protocol member may not
+// commit a partition that a ZooKeeper-based consumer owns.
 func (s *State) checkMixedItems(g *Group, c *statepb.CommitOffsets) []*statepb.Result {
 	who := s.holders()
 	var parts []*statepb.Result
@@ -240,9 +249,12 @@ func (s *State) checkMixedItems(g *Group, c *statepb.CommitOffsets) []*statepb.R
 	return parts
 }
 
-// lateParts judges a commit that names no member (old consumers never do) item by item. Who commits is known by client id and address
-// . It is late when the owner has shown who it is, by a commit from its session's address since it took the partition,
-// and this is somebody else, at another address. Behind a NAT, or with two addresses, nobody can tell, and all are taken. nil: all are taken.
+// checkLateItems rejects commits by a partition's former owner, or returns nil.
+//
+// ZooKeeper-based consumers name no member, so they are identified by client ID and address. An
+// item is late if the current owner has committed from its session's address since its claim, and
+// this commit comes from another client and address. Clients behind a NAT or with two addresses
+// cannot be told apart, so their commits are accepted.
 func (s *State) checkLateItems(c *statepb.CommitOffsets) []*statepb.Result {
 	if c.Member != "" || c.Instance != "" || c.Generation >= 0 {
 		return nil
@@ -271,8 +283,8 @@ func (s *State) checkLateItems(c *statepb.CommitOffsets) []*statepb.Result {
 	return parts
 }
 
-// lateWrite reports whether a member's write of an offset znode comes after others have committed the partition that it lost. A
-// session that is no member is a tool or an operator and always wins.
+// lateWrite reports whether a member writes the offset znode of a partition that it has lost and
+// that another client has since committed. Writes of non-members, such as tools, always apply.
 func (s *State) lateWrite(session int64, member string, p Path) (*Offset, bool) {
 	if member == "" || !s.gateOn(p.Group, GateCommit) {
 		return nil, false
@@ -286,11 +298,10 @@ func (s *State) lateWrite(session int64, member string, p Path) (*Offset, bool) 
 	return o, ok && z != nil && z.Stat.EphemeralOwner != session && o.By != member && o.Mzxid > z.Stat.Czxid && s.protectsOffset(p.Group, z)
 }
 
-// hostOf is the address in who committed by Kafka's protocol: client id@address.
+// hostOf returns the address in an Offset.By of the form clientID@address.
 func hostOf(by string) string { return by[strings.LastIndexByte(by, '@')+1:] }
 
-// unknownTopics gives each item a part if one of them is of a topic that is gone or was made again; nil: all are as the committer
-// saw them.
+// unknownTopics rejects the items whose topic was deleted or recreated, or returns nil.
 func (s *State) unknownTopics(items []*statepb.OffsetItem) (parts []*statepb.Result) {
 	for i, it := range items {
 		if len(it.TopicId) == 0 {
@@ -304,7 +315,8 @@ func (s *State) unknownTopics(items []*statepb.OffsetItem) (parts []*statepb.Res
 	return parts
 }
 
-// writtenSince judges a repeated commit: an offset that was written after its committer asked first is as the repeat wants it, or newer.
+// writtenSince rejects the items of a retried commit that were written after the first attempt. The
+// stored offset is then either the same or newer.
 func (s *State) writtenSince(c *statepb.CommitOffsets) (parts []*statepb.Result) {
 	if c.NotSince == 0 {
 		return nil
@@ -319,7 +331,7 @@ func (s *State) writtenSince(c *statepb.CommitOffsets) (parts []*statepb.Result)
 	return parts
 }
 
-// refusePart refuses one of the n parts of a commit, which are nil as long as all are taken.
+// refusePart rejects item i of n, allocating parts at the first rejection.
 func refusePart(parts []*statepb.Result, n, i int, why *statepb.Result) []*statepb.Result {
 	if parts == nil {
 		parts = make([]*statepb.Result, n)
@@ -331,7 +343,7 @@ func refusePart(parts []*statepb.Result, n, i int, why *statepb.Result) []*state
 	return parts
 }
 
-// worse joins two judgements of the same items.
+// mergeRejections merges two sets of per-item results, keeping each item's first rejection.
 func mergeRejections(a, b []*statepb.Result) []*statepb.Result {
 	if a == nil || b == nil {
 		return append(a, b...)

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// placeholderOwner is the ephemeral owner that placeholders show: no session's, and no broker's.
+// placeholderOwner is the ephemeral owner of placeholder registrations. No session or broker has
+// it.
 const placeholderOwner = brokerOwner | 1<<40
 
 // memberOf is View.MemberOf while the entry is being applied.
@@ -19,7 +20,8 @@ func (s *State) memberOf(session int64, group string) (memberID string, ok bool)
 	return memberOf(s.ephemerals.rows, session, group)
 }
 
-// publishGeneration makes what the coordinator chose from the raw tree the view of a group's members.
+// publishGeneration freezes the registrations and topics that a group's ZooKeeper-based members
+// see, so that all compute their assignments from the same input.
 func (s *State) publishGeneration(c *statepb.PublishGeneration) *statepb.Result {
 	old, ok := s.legacies.get(c.Group)
 	if !ok {
@@ -73,7 +75,8 @@ func (s *State) showMembers(g, old *Legacy, c *statepb.PublishGeneration, zx id.
 	g.IDs.Pzxid, g.IDs.Children = zx, int32(len(g.Members))
 }
 
-// sameShown reports whether a registration means what it meant: members watch who is there, not what each of them reads.
+// sameShown reports whether two registrations have the same ID and subscription. Members watch only
+// the list of IDs, so a changed subscription must be signalled as a change of that list.
 func sameShown(a, b *Shown) bool {
 	if a.ID != b.ID || a.Node.Stat.Mzxid == b.Node.Stat.Mzxid {
 		return a.ID == b.ID
@@ -83,8 +86,8 @@ func sameShown(a, b *Shown) bool {
 	return was.Key() == is.Key()
 }
 
-// topicsTellAll reports whether each member learns of the generation by a topic that it watches, or by the list of them. All are to claim anew,
-// those too that read none of the topics that have changed.
+// topicWatchesNotifyAll reports whether a watch on a topic or on the topic list fires for every
+// member. All members must rebalance, including those that read none of the changed topics.
 func (g *Legacy) topicWatchesNotifyAll(old *Legacy, listTells bool) bool {
 	listed := listTells && old.AllZxid != g.AllZxid
 	return !slices.ContainsFunc(g.Members, func(m *Shown) bool {
@@ -131,7 +134,8 @@ func (s *State) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, 
 	}
 	_, all := s.topics.collect("")
 	for _, t := range all {
-		// Consumers of 0.8.1 cannot exclude internal topics from a filter, so a group sees one only if a member names it.
+		// Consumers of 0.8.1 cannot exclude internal topics from a filter, so a group sees one only
+		// if a member names it.
 		if !InternalTopic(t.Name) || hasZnodes(t.Name, s.meta.Level) && slices.Contains(c.Topics, t.Name) {
 			g.All = append(g.All, t.Name)
 		}
@@ -141,10 +145,10 @@ func (s *State) showTopics(g *Legacy, c *statepb.PublishGeneration, zx id.ZXID, 
 	}
 }
 
-// tellShown names the paths at which members see something else than before.
+// notifyGeneration emits GenerationShown for each path whose content changes for members.
 func (s *State) notifyGeneration(old, g *Legacy, zx id.ZXID) {
 	tell := func(path string) { s.changed(Change{Kind: GenerationShown, ZXID: zx, Group: g.Group, Path: path}) }
-	all := old.Number == 0 || old.Withdrawn || g.Withdrawn // what they saw was the raw tree, or will be
+	all := old.Number == 0 || old.Withdrawn || g.Withdrawn // switching from or to the live tree
 	ids := GroupDir(g.Group) + "/ids"
 	if all || old.IDs.Pzxid != g.IDs.Pzxid {
 		tell(ids)
@@ -178,10 +182,11 @@ func (s *State) notifyGeneration(old, g *Legacy, zx id.ZXID) {
 	}
 }
 
-// KindLegacy is the kind of a rebalance of znode members.
+// KindLegacy is the Rebalance.Kind for ZooKeeper-based members.
 const KindLegacy = "legacy"
 
-// generationRecord explains a generation. Placeholders stand for members whose own rebalances are told: they are not counted.
+// generationRecord builds a generation's history record. It omits placeholders, since
+// Kafka-protocol members have their own records.
 func generationRecord(wallMs int64, old, g *Legacy, r *statepb.Rebalance) *Rebalance {
 	out := &Rebalance{WallMs: wallMs, Kind: KindLegacy, Generation: g.Number, Cause: r.GetCause(), Text: r.GetText(),
 		WaitedMs: r.GetWaitedMs(), WaitedFor: r.GetWaitedFor(), Holds: r.GetHolds()}
@@ -228,7 +233,7 @@ func (s *State) completeGeneration(c *statepb.CompleteGeneration) *statepb.Resul
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// dropLegacy forgets a group that is gone.
+// dropLegacy removes a deleted group's generation and fetch fences.
 func (s *State) dropLegacy(group string) {
 	s.legacies.del(group)
 	s.liftFences(func(f *Fence) bool { return f.Group == group })

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// putGroup puts the coordinator's decision in place of a group's classic part, if the group is as the coordinator saw it.
+// putGroup replaces a group's Kafka-protocol state, compare-and-set on the group's version.
 func (s *State) putGroup(c *statepb.PutGroup) *statepb.Result {
 	if why := ValidGroupID(c.Group); why != "" {
 		return s.refuse(statepb.Code_INVALID, "%s", why)
@@ -47,7 +47,7 @@ func (s *State) putGroup(c *statepb.PutGroup) *statepb.Result {
 		g.Rebalances, g.EmptySinceMs = old.Rebalances, old.EmptySinceMs
 	}
 	if r := c.Rebalance; r != nil {
-		if i := lastRecord(g.Rebalances, r.Generation); g.Coordinated() && i >= 0 { // told to its end
+		if i := lastRecord(g.Rebalances, r.Generation); g.Coordinated() && i >= 0 { // the new record supersedes it
 			g.Rebalances = slices.Delete(slices.Clone(g.Rebalances), i, i+1)
 		}
 		keep := g.Rebalances[max(0, len(g.Rebalances)+1-MaxRebalances):]
@@ -59,8 +59,8 @@ func (s *State) putGroup(c *statepb.PutGroup) *statepb.Result {
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// members are those of a group after a PutGroup: all that it names, or the old ones with those that changed. A change of a member
-// that stays keeps its place.
+// members returns the member list after a full or delta PutGroup. Updated members keep their
+// position.
 func members(old *Group, c *statepb.PutGroup) []*Member {
 	var out []*Member
 	if c.Delta && old != nil {
@@ -84,7 +84,7 @@ func members(old *Group, c *statepb.PutGroup) []*Member {
 	return out
 }
 
-// memberRow is a member as a command has it; old is the one in its place, nil if there is none.
+// memberRow converts a command's member to a row. old is the row that it replaces, or nil.
 func memberRow(old *Member, m *statepb.GroupMember) *Member {
 	row := &Member{ID: m.Id, Instance: m.Instance, Client: m.Client, Host: m.Host, SessionMs: m.SessionMs, RebalanceMs: m.RebalanceMs,
 		Assignment: m.Assignment, Consumer: consumerRow(m.Consumer), Streams: streamsMemberRow(m.Streams), Share: shareMemberRow(m.Share), Principal: m.Principal}
@@ -101,7 +101,8 @@ func memberRow(old *Member, m *statepb.GroupMember) *Member {
 	return row
 }
 
-// lastRecord finds what was told of a generation of members that are no znodes, -1 if nothing was.
+// lastRecord returns the index of the latest Kafka-protocol rebalance record if it is for
+// generation, and otherwise -1.
 func lastRecord(records []*Rebalance, generation int32) int {
 	for i := len(records) - 1; i >= 0; i-- {
 		if records[i].Kind != KindLegacy && records[i].Cause != "refused" {
@@ -114,7 +115,7 @@ func lastRecord(records []*Rebalance, generation int32) int {
 	return -1
 }
 
-// moveGroup makes a group's head if there is none and moves its version.
+// bumpGroupVersion advances a group's version, creating its row if needed.
 func (s *State) bumpGroupVersion(name string) {
 	g := Group{Name: name}
 	if old, ok := s.groups.get(name); ok {
@@ -124,7 +125,7 @@ func (s *State) bumpGroupVersion(name string) {
 	s.putGroupRow(&g)
 }
 
-// putRow puts a group's head. Every change of a group's members goes through here: it keeps the time since which the group is empty.
+// putGroupRow stores a group and maintains EmptySinceMs. Every membership change must use it.
 func (s *State) putGroupRow(g *Group) {
 	switch ids, _ := s.znodes.get(znodeKey(GroupDir(g.Name) + "/ids")); {
 	case len(g.Members) > 0 || ids != nil && ids.Stat.Children > 0:
@@ -135,8 +136,8 @@ func (s *State) putGroupRow(g *Group) {
 	s.groups.put(g.Name, g)
 }
 
-// hasClassicMembers reports whether a path is a directory or an offset of a group with members that are no znodes: a delete of
-// the whole group by an old tool would hit them.
+// hasClassicMembers reports whether p is a directory or offset of a group with Kafka-protocol
+// members. Old tools cannot see those members, and would delete the group from under them.
 func (s *State) hasClassicMembers(p Path) bool {
 	if p.Kind != PathGroupDir && p.Kind != PathOffset {
 		return false
@@ -163,7 +164,7 @@ func (s *State) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 	for _, k := range shares {
 		s.shares.del(k)
 	}
-	if !c.OnlyUnused { // then nobody asked for it, and a transaction may bring its first offset
+	if !c.OnlyUnused { // automatic cleanup must keep a pending first offset
 		s.forgetStaged(c.Group, "", -1)
 	}
 	s.changed(Change{Kind: GroupChanged, Group: c.Group})
@@ -179,13 +180,13 @@ func (s *State) deleteGroup(c *statepb.DeleteGroup) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx)}
 }
 
-// removeTree removes a node with all that is below it, as Kafka's tools do with a group's directory; the offsets have gone before.
+// removeTree deletes a znode recursively. Offsets below it must already be deleted.
 func (s *State) removeTree(path string, zx id.ZXID) {
 	children, _ := s.znodes.collect(keyName(path))
 	for _, k := range children {
 		s.removeTree(path+"/"+k[len(path)+1:], zx)
 	}
-	if _, ok := s.znodes.get(znodeKey(path)); ok { // with the last offset of a topic its directory goes
+	if _, ok := s.znodes.get(znodeKey(path)); ok { // may have been deleted with its last offset
 		s.removeNode(path, zx)
 	}
 }
@@ -196,7 +197,7 @@ func (s *State) removeEmptyDir(path string, zx id.ZXID) {
 	}
 }
 
-// explain adds a record to a group's head.
+// recordRebalance appends to a group's rebalance history.
 func (s *State) recordRebalance(group string, r *Rebalance) {
 	old, ok := s.groups.get(group)
 	if !ok {
@@ -209,7 +210,7 @@ func (s *State) recordRebalance(group string, r *Rebalance) {
 	s.changed(Change{Kind: GroupChanged, Group: group})
 }
 
-// explainRefusal keeps why a member was not let in.
+// explainRefusal records a rejected join in the group's history.
 func (s *State) explainRefusal(c *statepb.ExplainRefusal) *statepb.Result {
 	old, ok := s.groups.get(c.Group)
 	if !ok {
@@ -225,7 +226,8 @@ func (s *State) explainRefusal(c *statepb.ExplainRefusal) *statepb.Result {
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// listed bounds the lists of an explanation: a hundred of them are kept, and ids are as long as clients make them.
+// appendBounded appends an ID to a history record's list, limiting its length and the list's.
+// Clients choose the IDs, and each group keeps MaxRebalances records.
 func appendBounded(ids []string, id string) []string {
 	const most, longest = 50, 200
 	switch {
@@ -239,7 +241,8 @@ func appendBounded(ids []string, id string) []string {
 	return append(ids, id)
 }
 
-// MaxText is the longest text of which clients of every age can be told, in bytes: the older versions of Kafka's protocol have 16 bits for its length.
+// MaxText is the longest string in bytes that all Kafka protocol versions can encode. Older ones
+// use an int16 length.
 const MaxText = 1<<15 - 1
 
 // ValidGroupID reports why a group id cannot be stored, or "". Kafka takes any text.

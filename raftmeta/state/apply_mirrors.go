@@ -9,9 +9,11 @@ import (
 )
 
 const (
-	// PromotionEpochMargin keeps the leader epochs of a promoted topic apart from those that its former source may still reach.
+	// PromotionEpochMargin keeps the leader epochs of a promoted topic apart from those that its
+	// former source may still reach.
 	PromotionEpochMargin = 1000
-	// PromotionProducerMargin skips the producer ids that a source has issued but that appear in no mirrored batch.
+	// PromotionProducerMargin skips the producer ids that a source has issued but that appear in no
+	// mirrored batch.
 	PromotionProducerMargin = 1 << 20
 	// A source cannot raise the counters so far that they overflow.
 	maxMirroredEpoch      = math.MaxInt32 - 1<<24
@@ -92,7 +94,8 @@ func (s *State) mirrorTopic(c *statepb.MirrorTopic) *statepb.Result {
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// abortTransactionsOn aborts the local transactions that include a topic. They write no markers to it: the source's log decides.
+// abortTransactionsOn aborts the local transactions that include a topic. They write no markers to
+// it: the source's log decides.
 func (s *State) abortTransactionsOn(topic id.TopicID) {
 	_, all := s.transactions.collect("")
 	for _, old := range all {

@@ -2,7 +2,7 @@ package state
 
 import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 
-// multi carries out all parts of a transaction with one zxid, or none.
+// multi applies a ZooKeeper multi atomically, with one zxid.
 func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 	if len(c.Pipeline) > 0 && s.meta.Level >= Release02Level {
 		return s.pipeline(session, c.Pipeline)
@@ -32,7 +32,8 @@ func (s *State) multi(session int64, c *statepb.Multi) *statepb.Result {
 	return res
 }
 
-// part carries out a part of a transaction. Others than these may change what mark does not keep.
+// multiOp applies one operation of a multi. Other command types could change state that savepoint
+// does not restore.
 func (s *State) multiOp(session int64, c *statepb.Command) *statepb.Result {
 	switch c.Body.(type) {
 	case *statepb.Command_CreateZnode, *statepb.Command_DeleteZnode, *statepb.Command_SetZnode, *statepb.Command_CheckZnode, *statepb.Command_ClaimOwner,
@@ -43,7 +44,7 @@ func (s *State) multiOp(session int64, c *statepb.Command) *statepb.Result {
 	return s.refuse(statepb.Code_INVALID, "a transaction of ZooKeeper's has no such part")
 }
 
-// mark returns what makes the state again what it is now. Who has sequences is not kept.
+// savepoint returns a function that rolls the state back to this point, except for sequences.
 func (s *State) savepoint() (undo func()) {
 	before := *s
 	var sum uint64
@@ -61,7 +62,7 @@ func (s *State) savepoint() (undo func()) {
 	}
 }
 
-// checkZnode is the part of a transaction that only wants a node to be there, at some version.
+// checkZnode is the check operation of a multi.
 func (s *State) checkZnode(c *statepb.CheckZnode) *statepb.Result {
 	if why := ValidPath(c.Path); why != "" {
 		return s.refuse(statepb.Code_INVALID, "%q: %s", c.Path, why)
@@ -76,7 +77,7 @@ func (s *State) checkZnode(c *statepb.CheckZnode) *statepb.Result {
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// version is that of a node, whichever row it is shown from.
+// version returns the data version of a stored or rendered znode.
 func (s *State) version(path string) (int32, bool) {
 	if z, ok := s.znodes.get(znodeKey(path)); ok {
 		return z.Stat.Version, true
@@ -101,7 +102,7 @@ func (s *State) version(path string) (int32, bool) {
 	return 0, false
 }
 
-// topicVersion is that of /brokers/topics/<topic>, or of a node below it.
+// topicVersion returns the version of /brokers/topics/<topic> or a znode below it.
 func (s *State) topicVersion(p Path) (int32, bool) {
 	t, ok := s.topics.get(p.Topic)
 	switch {
@@ -122,10 +123,11 @@ func (s *State) topicVersion(p Path) (int32, bool) {
 	return 0, true
 }
 
-// Rehearsal is a state of its own that begins as a View: it shows what commands would come to. Not safe for concurrent use.
+// Rehearsal is a private copy of a View, for dry runs of commands. It is not safe for concurrent
+// use.
 type Rehearsal struct{ s *State }
 
-// Rehearse begins with the view as it is.
+// Rehearse starts a dry run from v.
 func (v *View) Rehearse() *Rehearsal {
 	s := &State{index: v.index, term: v.term, meta: v.meta, wallMs: v.meta.WallMs, acls: v.acls, total: v.total, moving: v.moving, tables: v.tables, view: v}
 	s.written = s.tables.all()
@@ -136,14 +138,15 @@ func (v *View) Rehearse() *Rehearsal {
 	return &Rehearsal{s}
 }
 
-// Do carries out the body of a command for a session.
+// Do applies a command's body on behalf of a session.
 func (r *Rehearsal) Do(session int64, c *statepb.Command) *statepb.Result {
 	s := r.s
 	res := s.applyBody(c, session)
-	// Not frozen: the next command would copy the trees' nodes above its rows again.
+	// Skip freeze, which would make the next command copy B-tree nodes again.
 	s.view = &View{index: s.index, term: s.term, meta: s.meta, acls: s.acls, total: s.total, moving: s.moving, tables: s.tables}
 	return res
 }
 
-// View is what the commands so far have made of the state, until the next Do. Its ACLs tell nothing: the lists may be others than those of the log at that entry.
+// View returns the dry run's state, valid until the next Do. Its ACLs index must not be used as a
+// cache key, since the ACLs may differ from the log's at that index.
 func (r *Rehearsal) View() *View { return r.s.view }

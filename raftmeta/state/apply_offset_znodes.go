@@ -9,8 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The znode /consumers/<group>/offsets/<topic>/<partition> is in one of two tables. While its data is a decimal number it is a committed offset. With any
-// other data (from Release02Level on) it is a stored znode, and the group has no offset for the partition. Its Stat carries over between the two.
+// The znode /consumers/<group>/offsets/<topic>/<partition> is in one of two tables. While its data
+// is a decimal number it is a committed offset. With any other data (from Release02Level on) it is
+// a stored znode, and the group has no offset for the partition. Its Stat carries over between the
+// two.
 
 // maxOffsetDigits bounds the data that counts as a number, including its sign and leading zeros.
 const maxOffsetDigits = 64
@@ -63,13 +65,13 @@ func (s *State) setOffsetZnode(session int64, p Path, c *statepb.SetZnode) *stat
 	return s.writeOffsetZnode(session, p, c)
 }
 
-// committer is how offsets name the consumer that has a session; "" is a tool.
+// committer returns the Offset.By of a session's consumer, or "" if the session is not a member.
 func (s *State) committer(session int64, group string) string {
 	member, _ := s.memberOf(session, group)
 	if s.meta.Level < CommitterLevel {
 		return member
 	}
-	return strings.Clone(ClientKey(member)) // it is a part of a key, which may be long
+	return strings.Clone(ClientKey(member)) // do not pin the key that member is sliced from
 }
 
 // writeOffsetZnode creates or overwrites the znode. The caller has checked the version.
@@ -92,7 +94,8 @@ func (s *State) writeOffsetZnode(session int64, p Path, c *statepb.SetZnode) *st
 	return &statepb.Result{Zxid: int64(zx), Path: c.Path, Stat: offsetStat(o)}
 }
 
-// writeNonNumeric stores data that is not a number. That deletes the committed offset, so it is refused when a delete would be.
+// writeNonNumeric stores data that is not a number. That deletes the committed offset, so it is
+// refused when a delete would be.
 func (s *State) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
 	z, more := &Znode{Data: c.Data, Null: c.Null}, usage{1, int64(len(c.Data))}
 	old, stored := s.znodes.get(znodeKey(c.Path))
@@ -127,7 +130,8 @@ func (s *State) writeNonNumeric(p Path, c *statepb.SetZnode) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx), Path: c.Path, Stat: z.stat()}
 }
 
-// takeNonNumeric removes the stored znode that a first commit replaces, and returns its Stat. To clients the znode stays, so there is no event.
+// takeNonNumeric removes the stored znode that a first commit replaces, and returns its Stat. To
+// clients the znode stays, so there is no event.
 func (s *State) takeNonNumeric(group, topic string, partition int32) (Stat, bool) {
 	path := GroupDir(group) + "/offsets/" + topic + "/" + strconv.Itoa(int(partition))
 	z, ok := s.znodes.get(znodeKey(path))

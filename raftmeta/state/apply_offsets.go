@@ -15,7 +15,7 @@ func (c *offsets) find(p int32) (int, bool) {
 	return slices.BinarySearchFunc(c.rows, p, func(o *Offset, p int32) int { return int(o.Partition) - int(p) })
 }
 
-// putOffset stores an offset and tells the faces: a new znode, or new data of one.
+// putOffset stores an offset and emits OffsetCreated or OffsetChanged.
 func (s *State) putOffset(g, topic string, o *Offset, zx id.ZXID) {
 	s.putOffsets(g, topic, []*Offset{o}, zx)
 }
@@ -37,7 +37,7 @@ func (s *State) putOffsets(g, topic string, news []*Offset, zx id.ZXID) {
 			old := c.rows[i]
 			o.Czxid, o.Ctime, o.Version = old.Czxid, old.Ctime, old.Version+1
 			if o.By == old.By {
-				o.By, o.Since = old.By, old.Since // the same string, not another of the same content
+				o.By, o.Since = old.By, old.Since // share the string's memory
 			}
 			if o.Metadata == old.Metadata {
 				o.Metadata = old.Metadata
@@ -104,17 +104,17 @@ func (s *State) dropOffsets(g, topic string, zx id.ZXID) {
 	}
 }
 
-// ensureDirs makes the directories above a group's offsets: every group with an offset shows /consumers/<g>/offsets.
+// ensureDirs creates /consumers/<g>/offsets/<topic> and its ancestors as persistent znodes.
 func (s *State) ensureDirs(g, topic string, zx id.ZXID) {
 	leaf := GroupDir(g) + "/offsets/" + topic
-	if z, ok := s.znodes.get(znodeKey(leaf)); ok && z.Stat.EphemeralOwner == 0 { // and so are its parents
+	if z, ok := s.znodes.get(znodeKey(leaf)); ok && z.Stat.EphemeralOwner == 0 { // its ancestors are persistent too
 		return
 	}
 	for _, path := range []string{GroupDir(g), GroupDir(g) + "/offsets", leaf} {
 		z, ok := s.znodes.get(znodeKey(path))
 		if !ok {
 			s.addNode(path, &Znode{Null: true}, zx, 0)
-		} else if o := z.Stat.EphemeralOwner; o != 0 { // somebody's odd directory: it must not go from above its children with a session
+		} else if o := z.Stat.EphemeralOwner; o != 0 { // a session's end must not delete a directory with children
 			kept := *z
 			kept.Stat.EphemeralOwner = 0
 			s.znodes.put(znodeKey(path), &kept)
@@ -123,8 +123,9 @@ func (s *State) ensureDirs(g, topic string, zx id.ZXID) {
 	}
 }
 
-// expireOffsets removes offsets that the coordinator found to be past their time, if no member came and they were not committed
-// since. Directories that only commits have made go with the last offset, and a group that had nothing else.
+// expireOffsets deletes offsets that the coordinator found expired, unless the group has changed or
+// they were committed again. It also deletes the directories that this leaves empty, and a group
+// that had nothing else.
 func (s *State) expireOffsets(c *statepb.ExpireOffsets) *statepb.Result {
 	g, ok := s.groups.get(c.Group)
 	if !ok || g.Version != c.GroupVersion {

@@ -10,7 +10,7 @@ import (
 
 // These checks give a partition at most one holder, whatever the coordinator planned: see Holding.
 
-// claimOwner makes an owner znode if nobody has it: at most one owner per name at every index.
+// claimOwner creates an owner znode unless the partition is held.
 func (s *State) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.Result {
 	if g, ok := s.groups.get(c.Group); c.GroupVersion != 0 && (!ok || g.Version != c.GroupVersion) {
 		return s.refuse(statepb.Code_STALE, "group %s has changed", c.Group)
@@ -31,7 +31,7 @@ func (s *State) claimOwner(session int64, c *statepb.ClaimOwner) *statepb.Result
 	return res
 }
 
-// checkHolder is nil when no member of another kind has a partition that a znode consumer claims.
+// checkHolder rejects a claim of a partition that a Kafka-protocol member holds or may hold.
 func (s *State) checkHolder(c *statepb.ClaimOwner) *statepb.Result {
 	partition, _ := claimPartition(c.Name)
 	switch m, byLeader := s.holders().member(c.Group, OwnersTopic(c.Topic), partition); {
@@ -70,7 +70,7 @@ func (s *State) checkClaim(session int64, c *statepb.ClaimOwner) *statepb.Result
 	return nil
 }
 
-// claimed ends what stood between a partition and its owner.
+// claimed drops the partition's reservation and the new owner's fetch fences after a claim.
 func (s *State) claimed(session int64, c *statepb.ClaimOwner) {
 	partition, _ := claimPartition(c.Name)
 	s.unreserve(c.Group, func(r *Reservation) bool { return r.Topic == c.Topic && r.Partition == partition })
@@ -80,7 +80,8 @@ func (s *State) claimed(session int64, c *statepb.ClaimOwner) {
 	})
 }
 
-// checkGiven is nil when nothing that a put newly gives to members is owned by, or reserved for, a znode consumer.
+// checkNewAssignments rejects a PutGroup that newly assigns a partition owned by, or reserved for,
+// a ZooKeeper-based consumer.
 func (s *State) checkNewAssignments(old *Group, c *statepb.PutGroup) *statepb.Result {
 	if !c.Consumer || old == nil || !s.zooKeeperOwns(c.Group) {
 		return nil
@@ -113,8 +114,9 @@ func (s *State) zooKeeperOwns(group string) bool {
 	return ok && owners.Stat.Children > 0
 }
 
-// guardDelete is nil when a session may delete an owner znode: its own, one that tools clean up, one of a former session of the same
-// consumer. Members of old libraries delete blindly what they once had; NONODE is success to them.
+// guardDelete keeps a member from deleting another member's owner znode. Tools may delete it, as
+// may a later session of the same consumer. Old libraries blindly delete claims that they once
+// held, and treat NONODE as success.
 func (s *State) guardDelete(session int64, p Path, z *Znode) *statepb.Result {
 	owner := z.Stat.Session()
 	if p.Kind != PathOwner || session == 0 || owner == 0 || int64(owner) == session || !s.gateOn(p.Group, GateDelete) {
@@ -139,13 +141,13 @@ func (s *State) protectsOffset(group string, owner *Znode) bool {
 	return s.meta.Level < Release03Level || owner.Dialect != DialectPykafka && s.gatesApply(owner.Stat.EphemeralOwner, group)
 }
 
-// owned is what a session has in groups: found before its nodes go.
+// owned lists a session's partitions in one group, collected before its ephemerals are deleted.
 type owned struct {
 	group   string
 	reserve []*Reservation
 }
 
-// ownedBy lists the partitions that a session which expires owns as a member of groups whose gate is on.
+// ownedBy lists an expiring session's partitions in groups with GateReservation on.
 func (s *State) ownedBy(ses *Session) []owned {
 	var all []owned
 	keys, _ := s.ephemerals.collect(ephemeralKey(int64(ses.ID), "/consumers/"))
@@ -182,7 +184,7 @@ func (s *State) reserve(all []owned) {
 	}
 }
 
-// unreserve drops reservations; what is left of a group that has nothing else goes too.
+// unreserve drops the matching reservations, and the Legacy row if that leaves it empty.
 func (s *State) unreserve(group string, drop func(*Reservation) bool) {
 	old, ok := s.legacies.get(group)
 	if !ok || !slices.ContainsFunc(old.Reserved, drop) {

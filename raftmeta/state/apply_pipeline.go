@@ -6,11 +6,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// pipeline applies a prefix of a session's pipelined requests and returns one result for each. Unlike the parts of a transaction, every request has its own
-// zxid and may fail alone.
+// pipeline applies a prefix of a session's pipelined requests and returns one result for each.
+// Unlike the parts of a transaction, every request has its own zxid and may fail alone.
 //
-// The proposer authorized each request in the state that it expected the earlier ones to leave. The prefix therefore ends before a request whose ACLs have
-// changed, and after one with an unexpected outcome. The proposer plans the rest again, so no request overtakes another.
+// The proposer authorized each request in the state that it expected the earlier ones to leave. The
+// prefix therefore ends before a request whose ACLs have changed, and after one with an unexpected
+// outcome. The proposer plans the rest again, so no request overtakes another.
 func (s *State) pipeline(session int64, steps []*statepb.PipelineStep) *statepb.Result {
 	stale := slices.IndexFunc(steps, func(step *statepb.PipelineStep) bool {
 		return slices.ContainsFunc(step.Judged, func(j *statepb.Judged) bool { return s.checkACLVersion(j) != nil })

@@ -7,10 +7,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ReassignedPath is the znode that is there while partitions are reassigned. Tools of Kafka 0.8 to 2.x begin a reassignment by making it.
+// ReassignedPath exists while any reassignment is in progress. The tools of Kafka 0.8 to 2.x start
+// a reassignment by creating it.
 const ReassignedPath = "/admin/reassign_partitions"
 
-// reassignPartitions begins to give partitions other replicas. The controller completes it (raftmeta/controller/reassignments.go).
+// reassignPartitions starts or cancels reassignments. The controller completes them
+// (raftmeta/controller/reassignments.go).
 func (s *State) reassignPartitions(c *statepb.ReassignPartitions) *statepb.Result {
 	res := &statepb.Result{}
 	told := ""
@@ -52,8 +54,8 @@ func (s *State) reassign(c *statepb.Reassignment) (*Topic, *statepb.Result) {
 	return t, &statepb.Result{Zxid: int64(zx), Epoch: uint64(p.Epoch)}
 }
 
-// completeReassignments takes away the replicas that are too many. The leader has waited out every earlier one: who is not in the row is not
-// waited for (docs/design/reassignment.md).
+// completeReassignments drops the Removing replicas. The leader must have waited out its
+// predecessors' leases, since only listed replicas are waited for (docs/design/reassignment.md).
 func (s *State) completeReassignments(c *statepb.CompleteReassignments) *statepb.Result {
 	res := &statepb.Result{}
 	for _, r := range c.Reassigned {
@@ -78,7 +80,7 @@ func (s *State) completeReassignment(c *statepb.Reassigned) *statepb.Result {
 	p.Replicas = slices.Clone(old.Target())
 	p.ISR, p.Eligible, p.LastKnown = without(old.ISR, old.Removing), without(old.Eligible, old.Removing), without(old.LastKnown, old.Removing)
 	p.Adding, p.Removing = nil, nil
-	p.LeaderEpoch++ // who goes, and comes back at once, must not pass for in sync by what it fetched before
+	p.LeaderEpoch++ // a re-added replica must not count as in sync by its earlier fetches
 	zx := s.zxid()
 	s.putPartition(t, c.Partition, &p, zx)
 	for _, b := range old.Removing {
@@ -88,14 +90,14 @@ func (s *State) completeReassignment(c *statepb.Reassigned) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx), Epoch: uint64(p.Epoch)}
 }
 
-// Ready says of a partition that is reassigned whether those that are to go may: all new replicas that stay are in sync, and there are as many copies
-// in sync without the others as with them, or as many as there shall be.
+// Ready reports whether a reassignment may drop the old replicas: all new replicas are in sync, and
+// the ISR would either not shrink or still have the target size.
 func (p *Partition) Ready() bool {
 	staying := without(p.ISR, p.Removing)
 	return len(without(p.Arriving(), staying)) == 0 && len(staying) >= min(len(p.Target()), len(p.ISR))
 }
 
-// partitionByID finds a partition, or says what is wrong.
+// partitionByID returns a partition or a rejection.
 func (s *State) partitionByID(topic []byte, n int32) (*Topic, *Partition, *statepb.Result) {
 	if len(topic) != 16 {
 		return nil, nil, s.refuse(statepb.Code_INVALID, "a topic id of %d bytes", len(topic))
@@ -111,7 +113,7 @@ func (s *State) partitionByID(topic []byte, n int32) (*Topic, *Partition, *state
 	return t, p, nil
 }
 
-// replicasChanged gives the topic's znode, which lists the replicas, another version.
+// replicasChanged bumps the version of the topic's znode, which lists the replicas.
 func (s *State) replicasChanged(old *Topic) {
 	now, _ := s.topics.get(old.Name)
 	t := *now
@@ -123,7 +125,7 @@ func (s *State) replicasChanged(old *Topic) {
 	s.changed(Change{Kind: TopicGrown, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: t.Partitions})
 }
 
-// countReassigned keeps the znode there as long as a partition is reassigned.
+// countReassigned counts reassignments in progress, and creates or deletes ReassignedPath.
 func (s *State) countReassigned(was, is bool, zx id.ZXID) {
 	if was == is {
 		return
@@ -133,7 +135,7 @@ func (s *State) countReassigned(was, is bool, zx id.ZXID) {
 	} else {
 		s.moving--
 	}
-	z, shown := s.znodes.get(znodeKey(ReassignedPath)) // clients can make and delete it too, and others below it
+	z, shown := s.znodes.get(znodeKey(ReassignedPath)) // clients can also create it, delete it or add children
 	switch {
 	case s.moving > 0 && !shown && is:
 		s.addNode(ReassignedPath, &Znode{}, zx, 0)

@@ -5,8 +5,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// writeSharePartition stores what the leader of a partition says of a share group. What a leader knew before another was elected is refused, so that
-// the next one may begin with the row as it is at its election.
+// writeSharePartition stores a partition leader's share group state. Writes from an earlier leader
+// epoch are rejected, so a new leader can start from the row as of its election.
 func (s *State) writeSharePartition(c *statepb.WriteSharePartition) *statepb.Result {
 	g, ok := s.groups.get(c.Group)
 	if !ok || !g.Share {
@@ -37,7 +37,8 @@ func (s *State) writeSharePartition(c *statepb.WriteSharePartition) *statepb.Res
 	return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 }
 
-// shareTopicHas is how many partitions a topic had when a share group began with it, which may be now.
+// initialSharePartitions returns a topic's partition count when the share group first read it,
+// which may be now.
 func (s *State) initialSharePartitions(group string, t *Topic) int32 {
 	if had, ok := topicHad(s.shares.rows, group, t.ID); ok {
 		return had
@@ -45,8 +46,8 @@ func (s *State) initialSharePartitions(group string, t *Topic) int32 {
 	return t.Partitions
 }
 
-// setShareOffsets changes where a share group goes on. It has no members, so nobody has any of its records. A group that is told where to begin is there from
-// then on.
+// setShareOffsets resets a share group's start offsets, creating the group if needed. The group
+// must be empty, so no records are acquired.
 func (s *State) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Result {
 	g, ok := s.groups.get(c.Group)
 	switch {
@@ -80,7 +81,7 @@ func (s *State) setShareOffsets(c *statepb.SetShareOffsets) *statepb.Result {
 	return res
 }
 
-// dropShares forgets how far a share group is in a topic.
+// dropShares deletes a share group's state for a topic.
 func (s *State) dropShares(group string, t id.TopicID) {
 	keys, _ := s.shares.collect(shareTopicKey(group, t))
 	for _, k := range keys {

@@ -8,12 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// MaxPartitions bounds a topic; more would only hurt.
+// MaxPartitions is the maximum number of partitions in a topic.
 const MaxPartitions = 100_000
 
 const maxTopicName = 249
 
-// ValidTopicName reports why Kafka would refuse a topic name (org.apache.kafka.common.internals.Topic), or "".
+// ValidTopicName reports why Kafka would refuse a topic name
+// (org.apache.kafka.common.internals.Topic), or "".
 func ValidTopicName(name string) string {
 	switch {
 	case name == "":
@@ -31,13 +32,15 @@ func ValidTopicName(name string) string {
 	return ""
 }
 
-// OffsetsTopic is the topic that shows committed offsets and classic groups to readers of Kafka's own topic of that name.
+// OffsetsTopic is the topic that shows committed offsets and classic groups to readers of Kafka's
+// own topic of that name.
 const OffsetsTopic = "__consumer_offsets"
 
 // InternalTopic reports whether a topic is written by the cluster alone.
 func InternalTopic(name string) bool { return name == OffsetsTopic }
 
-// HasZnodes reports whether a topic of that name appears in /brokers/topics. Internal topics do from Release02Level on.
+// HasZnodes reports whether a topic of that name appears in /brokers/topics. Internal topics do
+// from Release02Level on.
 func (v *View) HasZnodes(topic string) bool { return hasZnodes(topic, v.meta.Level) }
 
 func hasZnodes(topic string, level uint32) bool {
@@ -78,7 +81,8 @@ func (s *State) createTopic(c *statepb.CreateTopic) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx), Stat: t.Stat.toProto(0)}
 }
 
-// checkTotal keeps the cluster within the number of partitions that the proposing broker's configuration allows.
+// checkTotal keeps the cluster within the number of partitions that the proposing broker's
+// configuration allows.
 func (s *State) checkTotal(topic string, more int, most int32) *statepb.Result {
 	if most == 0 || s.total+more <= int(most) {
 		return nil
@@ -123,7 +127,7 @@ func (s *State) addPartitions(t *Topic, as []*statepb.Assignment, zx id.ZXID) {
 			}
 		}
 		if len(p.ISR) == 0 {
-			p.ISR = p.Replicas // an empty log: whoever comes first may lead
+			p.ISR = p.Replicas // the log is empty, so any replica may lead
 		}
 		key := partitionsKey(t.Name, t.Partitions)
 		c := &partitions{}
@@ -180,7 +184,7 @@ func (s *State) removeTopic(t *Topic, delayMs int64) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx)}
 }
 
-// rememberDeleted is for brokers that are away, and may hear of the deletion only by a snapshot.
+// rememberDeleted keeps a tombstone for offline brokers, which may catch up from a snapshot.
 func (s *State) rememberDeleted(t id.TopicID, zx id.ZXID) {
 	if s.meta.Level < DeletedLevel {
 		return
@@ -245,8 +249,8 @@ func (s *State) putPartition(t *Topic, n int32, p *Partition, zx id.ZXID) {
 	s.changed(Change{Kind: PartitionChanged, ZXID: zx, Topic: t.Name, TopicID: t.ID, Partition: n})
 }
 
-// alterPartition is a leader's change of its ISR, compare-and-set on both epochs (KIP-497); stale members are refused
-// by their broker epoch (KIP-903).
+// alterPartition is a leader's change of its ISR, compare-and-set on both epochs (KIP-497); stale
+// members are refused by their broker epoch (KIP-903).
 func (s *State) alterPartition(c *statepb.AlterPartition) *statepb.Result {
 	t, old, r := s.partitionByID(c.TopicId, c.Partition)
 	if r != nil {
@@ -322,10 +326,10 @@ func (s *State) electLeader(e *statepb.Election) *statepb.Result {
 		for _, m := range e.Isr {
 			p.ISR = append(p.ISR, id.BrokerID(m))
 		}
-		p.Eligible = without(p.Eligible, p.ISR) // and who leaves the ISR like this is not: its disk is why
+		p.Eligible = without(p.Eligible, p.ISR) // replicas dropped here have bad disks and are not eligible
 	}
 	if e.Unclean {
-		p.Unsure, p.MetadataLost = false, false // whoever is away is waited for no more
+		p.Unsure, p.MetadataLost = false, false // stop waiting for offline replicas
 		if p.clearEligible(); !slices.Contains(p.ISR, id.BrokerID(e.Leader)) {
 			p.ISR = []id.BrokerID{id.BrokerID(e.Leader)}
 		}
@@ -336,8 +340,9 @@ func (s *State) electLeader(e *statepb.Election) *statepb.Result {
 	return &statepb.Result{Epoch: uint64(p.Epoch)}
 }
 
-// lead makes a broker the leader. resigned: the one before it has stopped for certain. That says nothing about the ones before
-// that, which it may not have waited out: a grace stays until a leader says that it has.
+// setLeader starts a new leader epoch. resigned means that the previous leader has certainly
+// stopped serving. Its own predecessors may not have, so GraceNeeded stays set until a leader
+// reports that it has waited out their leases.
 func (s *State) setLeader(p *Partition, to id.BrokerID, resigned bool) {
 	//plant:grace-forgotten p.GraceNeeded = false
 	if p.Leader != id.NoBroker && !resigned {
@@ -348,10 +353,12 @@ func (s *State) setLeader(p *Partition, to id.BrokerID, resigned bool) {
 	p.LeaderEpoch++
 }
 
-// handOver takes a broker that is gone out of every ISR and moves what it led to the first live replica of the ISR, else to
-// one that is eligible. The last of an ISR stays in it until an eligible one leads. returned: the broker is only restarted and
-// has its log; it stays in the ISRs (all brokers may restart at once, and those elected meanwhile may be dead too), and leads on,
-// at a new epoch, where nobody else of the ISR can.
+// failOverBroker removes a broker from all ISRs and moves its leaderships to the first live ISR
+// member, or else to an eligible replica. The last ISR member stays until an eligible one leads.
+//
+// returned means that the broker restarted with its logs intact. It then stays in the ISRs, since
+// all brokers may be restarting and the new leaders may be dead too. It leads again, in a new
+// epoch, where no other ISR member can.
 func (s *State) failOverBroker(gone id.BrokerID, zx id.ZXID, proven, returned bool) {
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		in := slices.Contains(old.ISR, gone)
@@ -384,8 +391,9 @@ func (s *State) nextLeader(p *Partition, not id.BrokerID, eligible bool) id.Brok
 	return id.NoBroker
 }
 
-// takeBack gives a broker that has registered the partitions that only wait for it. alone: it is to show what it has at once, so nobody else is eligible.
-// Else it would say so of each partition by a command, and thousands of them would wait for that.
+// electReturned makes a newly registered broker the leader of the leaderless partitions whose
+// committed records it has. alone clears their eligible replicas, so that it can expose its whole
+// log at once instead of proposing a command for each of possibly thousands of partitions.
 func (s *State) electReturned(b id.BrokerID, zx id.ZXID, alone bool) {
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		if old.Leader == id.NoBroker && old.HasCommitted(b) {
@@ -436,7 +444,7 @@ func (s *State) setConfig(c *statepb.SetConfig) *statepb.Result {
 		return &statepb.Result{Zxid: int64(s.meta.ZXID)}
 	}
 	if user, _, ok := strings.Cut(c.Name, "/"); ok && c.Type == UserClientConfigs {
-		if _, ok := s.configs.get(keyNames("users", user)); !ok { // the znode above
+		if _, ok := s.configs.get(keyNames("users", user)); !ok { // the parent znode
 			s.writeConfig("users", user, nil, false)
 		}
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// What becomes of transactions: docs/design/transactions.md. The outcome, the offsets and the next epoch are decided in one entry; leaders
-// of the partitions write their markers afterwards.
+// One entry decides a transaction's outcome, its offsets and the producer's next epoch. Partition
+// leaders write the markers afterwards. See docs/design/transactions.md.
 
-// maxTransactionalID is of what a client may make up.
+// maxTransactionalID is the maximum length of a transactional ID in bytes.
 const maxTransactionalID = math.MaxInt16
 
 func (s *State) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Result {
@@ -41,10 +41,10 @@ func (s *State) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Res
 	}
 	t.TimeoutMs = c.TimeoutMs
 	switch asker {
-	case t.Former: // its epoch was raised for this very request, or when its transaction was ended
+	case t.Former: // already bumped by an earlier attempt, or when its transaction ended
 	case t.Producer:
 		s.nextEpoch(&t)
-	default: // a new process: who had the id before cannot come back by its epoch
+	default: // a new producer instance: the previous one must not resume
 		s.nextEpoch(&t)
 		t.Former = ProducerEpoch{ID: -1}
 	}
@@ -52,7 +52,7 @@ func (s *State) initTransactionalID(c *statepb.InitTransactionalId) *statepb.Res
 	return s.putProducer(&t)
 }
 
-// putProducer keeps a producer and answers with it.
+// putProducer stores t and returns its producer ID and epoch.
 func (s *State) putProducer(t *Transaction) *statepb.Result {
 	s.putTransaction(t)
 	return &statepb.Result{Value: t.Producer.ID, Epoch: uint64(t.Producer.Epoch)}
@@ -68,7 +68,8 @@ func (s *State) newProducerID() int64 {
 	return s.allocateProducerIDs(&statepb.AllocateProducerIds{Count: 1}).Value
 }
 
-// nextEpoch raises a producer's epoch. The last one is kept for a marker that has to fence it.
+// nextEpoch bumps the producer epoch, or allocates a new ID when epochs run out. The highest epoch
+// is reserved for a fencing marker.
 func (s *State) nextEpoch(t *Transaction) {
 	t.Former = t.Producer
 	if t.Producer.Epoch++; t.Producer.Epoch == math.MaxInt16 {
@@ -76,7 +77,7 @@ func (s *State) nextEpoch(t *Transaction) {
 	}
 }
 
-// producing returns the transactional id for a request of its producer, or why there is none.
+// checkProducer looks up a transactional ID and verifies the producer's ID and epoch.
 func (s *State) checkProducer(id string, p ProducerEpoch) (*Transaction, *statepb.Result) {
 	t, ok := s.transactions.get(id)
 	switch {
@@ -88,7 +89,7 @@ func (s *State) checkProducer(id string, p ProducerEpoch) (*Transaction, *statep
 	return t, nil
 }
 
-// open returns a copy of the open transaction to write to; a new one if there is none.
+// open returns a writable copy of the ongoing transaction, beginning one if needed.
 func (s *State) open(id string, p ProducerEpoch) (*Transaction, *statepb.Result) {
 	old, refused := s.checkProducer(id, p)
 	if refused != nil {
@@ -127,7 +128,7 @@ func (s *State) addToTransaction(c *statepb.AddToTransaction) *statepb.Result {
 	return &statepb.Result{}
 }
 
-// stageOffsets judges a commit as it would be judged without a transaction. What it takes, the outcome decides.
+// stageOffsets validates a transactional offset commit and keeps it pending until the outcome.
 func (s *State) stageOffsets(c *statepb.StageOffsets) *statepb.Result {
 	t, refused := s.open(c.Id, ProducerEpoch{c.Producer, int16(c.Epoch)})
 	if refused != nil {
@@ -154,7 +155,7 @@ func (s *State) stageOffsets(c *statepb.StageOffsets) *statepb.Result {
 		if t, ok := s.topics.get(it.Topic); ok {
 			row.topicID = t.ID
 		}
-		row.offset.Mzxid = s.meta.ZXID // a commit without a transaction that comes later stays
+		row.offset.Mzxid = s.meta.ZXID // a later non-transactional commit wins
 		at, had := slices.BinarySearchFunc(next.rows, row, compareStaged)
 		if had {
 			next.rows[at] = row
@@ -183,7 +184,7 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	}
 	old, refused := s.checkProducer(c.Id, p)
 	if old != nil && refused != nil && c.NextEpoch && old.Former == p && old.Phase == outcome {
-		return &statepb.Result{Value: old.Producer.ID, Epoch: uint64(old.Producer.Epoch)} // the answer was lost
+		return &statepb.Result{Value: old.Producer.ID, Epoch: uint64(old.Producer.Epoch)} // a retry
 	}
 	//plant:fenced-end skip if old != nil
 	if refused != nil {
@@ -199,9 +200,9 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 		s.putTransaction(&t)
 	case c.NextEpoch && t.MarkersMissing():
 		return s.refuse(statepb.Code_MARKERS_MISSING, "the last transaction of %s is being ended", c.Id)
-	case t.Phase == outcome && !c.NextEpoch: // the answer was lost
+	case t.Phase == outcome && !c.NextEpoch: // a retry
 		return &statepb.Result{Value: t.Producer.ID, Epoch: uint64(t.Producer.Epoch)}
-	case c.NextEpoch && !c.Commit: // nothing was written: there is nothing to abort but what may be on its way
+	case c.NextEpoch && !c.Commit: // nothing was written, but fence requests in flight
 		s.nextEpoch(&t)
 		t.Phase = Aborted
 		s.putTransaction(&t)
@@ -211,7 +212,8 @@ func (s *State) endTransaction(c *statepb.EndTransaction) *statepb.Result {
 	return &statepb.Result{Value: t.Producer.ID, Epoch: uint64(t.Producer.Epoch)}
 }
 
-// finish decides an open transaction; the caller puts t, which nobody else has yet.
+// finishTransaction commits or aborts an ongoing transaction. t must be a private copy, which the
+// caller stores.
 func (s *State) finishTransaction(t *Transaction, commit, nextEpoch bool) {
 	t.Phase, t.Marker = Aborted, t.Producer
 	if commit {
@@ -224,7 +226,7 @@ func (s *State) finishTransaction(t *Transaction, commit, nextEpoch bool) {
 		t.Marker.Epoch++
 		s.nextEpoch(t)
 	} else if s.meta.Level >= FormerLevel {
-		t.Former = ProducerEpoch{ID: -1} // the producer has used its epoch, so it will not ask for it again
+		t.Former = ProducerEpoch{ID: -1} // the producer has used its current epoch, so no retry can follow
 	}
 	for _, g := range t.Groups {
 		s.settleStaged(g, t.ID, commit)
@@ -244,7 +246,7 @@ func (s *State) finishTransaction(t *Transaction, commit, nextEpoch bool) {
 	t.Partitions = due.Set()
 }
 
-// settleStaged commits or forgets what a transaction has for a group.
+// settleStaged commits or discards a transaction's pending offsets for a group.
 func (s *State) settleStaged(group, transactionalID string, commit bool) {
 	key := keyName(group) + transactionalID
 	row, ok := s.staged.get(key)
@@ -276,7 +278,8 @@ func (s *State) settleStaged(group, transactionalID string, commit bool) {
 	}
 }
 
-// keepNewer sees to it that offsets of other transactions still count if they were sent after those that are committed at zx.
+// keepNewer ensures that the offsets committed at zx do not supersede pending offsets that other
+// transactions sent later.
 func (s *State) keepNewer(group string, committed []stagedOffset, zx id.ZXID) {
 	keys, all := s.staged.collect(keyName(group))
 	for i, other := range all {
@@ -295,8 +298,8 @@ func (s *State) keepNewer(group string, committed []stagedOffset, zx id.ZXID) {
 	}
 }
 
-// forgetStaged takes a group's offsets from the transactions that would commit them: who deletes an offset means those on their way too. partition -1 is
-// all of a topic, and no topic all of the group.
+// forgetStaged discards pending offsets, so that a later commit does not undo a deletion. Partition
+// -1 matches all partitions, and an empty topic all topics.
 func (s *State) forgetStaged(group, topic string, partition int32) {
 	keys, all := s.staged.collect(keyName(group))
 	for i, k := range keys {
@@ -322,7 +325,7 @@ func (s *State) markersWritten(c *statepb.MarkersWritten) *statepb.Result {
 	for _, w := range c.Transactions {
 		t, ok := s.transactions.get(w.Id)
 		if !ok || !t.MarkersMissing() || t.Marker != (ProducerEpoch{w.Producer, int16(w.Epoch)}) || w.Began != 0 && w.Began != uint64(t.Began) {
-			continue // a repeat
+			continue // duplicate
 		}
 		written := partsRow(w.Partitions)
 		s.clearMarkers(t, written.Has)
@@ -330,7 +333,7 @@ func (s *State) markersWritten(c *statepb.MarkersWritten) *statepb.Result {
 	return &statepb.Result{}
 }
 
-// withoutMarkers takes partitions off those that lack the marker of an ended transaction.
+// clearMarkers removes the partitions that match done from those awaiting the transaction's marker.
 func (s *State) clearMarkers(old *Transaction, done func(TopicIDPartition) bool) {
 	t := *old
 	var left PartitionSetBuilder
@@ -345,7 +348,7 @@ func (s *State) clearMarkers(old *Transaction, done func(TopicIDPartition) bool)
 	s.putTransaction(&t)
 }
 
-// dropMarkers forgets the markers that partitions of a deleted topic lack. Open transactions learn of it when they end.
+// dropMarkers cancels a deleted topic's pending markers. Open transactions skip it when they end.
 func (s *State) dropMarkers(topic id.TopicID) {
 	keys, _ := s.markers.collect(string(topic[:]))
 	for _, k := range keys {

@@ -47,7 +47,8 @@ func (s *State) attachSession(c *statepb.AttachSession) *statepb.Result {
 	return &statepb.Result{Zxid: int64(s.meta.ZXID), Value: int64(ses.TimeoutMs), Epoch: ses.AttachEpoch}
 }
 
-// closeSession ends a session and all its nodes. When it expired, the partitions that it owned are reserved.
+// closeSession deletes a session and its ephemerals. Below Release03Level, expiry also reserves the
+// partitions that it owned.
 func (s *State) closeSession(c *statepb.CloseSession, expired bool) *statepb.Result {
 	ses, ok := s.sessions.get(keyU64(uint64(c.Session)))
 	switch {
@@ -124,7 +125,8 @@ func (s *State) removeNode(path string, zx id.ZXID) {
 	s.noteACL(path)
 }
 
-// bumpParent counts a child that came (+1) or went (-1) of a stored directory; the child itself may be any row.
+// bumpParent updates a stored znode's Stat for a created (+1) or deleted (-1) child, which may be
+// stored or rendered.
 func (s *State) bumpParent(path string, by int32, zx id.ZXID) {
 	old, ok := s.znodes.get(znodeKey(path))
 	if !ok {
@@ -150,15 +152,15 @@ func (s *State) touch(z *Znode, path string, zx id.ZXID) {
 	s.noteACL(path)
 }
 
-// noteWritten begins a time to live.
+// noteWritten restarts a znode's TTL.
 func (s *State) noteWritten(z *Znode) {
 	if z.Stat.timeToLive() > 0 {
 		z.WrittenMs = s.meta.ClockMs
 	}
 }
 
-// noteGroup keeps the group's head in step with its znodes: it is there as long as /consumers/<group> or its classic part is,
-// and its version moves with members and owners.
+// noteGroup keeps a Group row consistent with its znodes. The row exists while the group has a
+// directory or Kafka-protocol state, and its version changes with members and owners.
 func (s *State) noteGroup(path string) {
 	p := ParsePath(path)
 	switch p.Kind {
@@ -187,15 +189,15 @@ func (s *State) noteACL(path string) {
 	}
 }
 
-// HoldsRights says whether a node is where Kafka keeps its access control lists.
+// HoldsRights reports whether path is in one of the subtrees that store Kafka ACLs.
 func HoldsRights(path string) bool {
 	return strings.HasPrefix(path, "/kafka-acl/") || strings.HasPrefix(path, "/kafka-acl-extended/")
 }
 
-// Stat as clients see it.
 func (z *Znode) stat() *statepb.Stat { return z.Stat.toProto(len(z.Data)) }
 
-// told is the Stat in a result. Topics and configurations have no length there: zkcompat/ztree makes their data.
+// toProto converts s for a Result. length is 0 for topics and configurations, whose data
+// zkcompat/ztree renders.
 func (s *Stat) toProto(length int) *statepb.Stat {
 	return &statepb.Stat{
 		Czxid: int64(s.Czxid), Mzxid: int64(s.Mzxid), Pzxid: int64(s.Pzxid), Ctime: s.Ctime, Mtime: s.Mtime,
@@ -204,7 +206,7 @@ func (s *Stat) toProto(length int) *statepb.Stat {
 	}
 }
 
-// Size is about what it takes of memory, without its name.
+// Size estimates the znode's memory in bytes, excluding its name.
 func (z *Znode) Size() int {
 	size := 200 + len(z.Data)
 	for _, a := range z.ACL {
@@ -216,7 +218,7 @@ func (z *Znode) Size() int {
 	return size
 }
 
-// list tells a znode's access list from all others that there were and will be at its path; zero for no znode.
+// aclVersion identifies a znode's ACL, even across recreation of the path. It is zero for nil.
 func (z *Znode) aclVersion() (czxid int64, aversion int32) {
 	if z == nil {
 		return 0, 0
@@ -260,7 +262,7 @@ func (s *State) isOffset(path string) bool {
 	return ok
 }
 
-// projected refuses writes to nodes that only commands change.
+// rejectRendered rejects direct writes to znodes that are rendered from other metadata.
 func (s *State) rejectRendered(path string) *statepb.Result {
 	switch ParsePath(path).Kind {
 	case PathBroker, PathTopic, PathConfig, PathController:
@@ -272,7 +274,7 @@ func (s *State) rejectRendered(path string) *statepb.Result {
 func (s *State) createZnode(session int64, c *statepb.CreateZnode) *statepb.Result {
 	path := c.Path
 	if c.Sequential {
-		path += "0" // what stands there is valid whatever the number will be
+		path += "0" // any digit validates like the real suffix
 	}
 	parent, refusal := s.checkParent(path)
 	if refusal != nil {
@@ -321,7 +323,7 @@ func (s *State) createZnode(session int64, c *statepb.CreateZnode) *statepb.Resu
 	return &statepb.Result{Zxid: int64(zx), Path: path, Stat: z.stat()}
 }
 
-// writer is nil for a command that names nobody.
+// writer returns the identity of a command's client, or nil without a principal.
 func (s *State) writer(session int64, principal string) *Writer {
 	if principal == "" {
 		return nil
@@ -387,7 +389,7 @@ func (s *State) setZnode(session int64, c *statepb.SetZnode) *statepb.Result {
 	if !ok {
 		return s.refuse(statepb.Code_NO_NODE, "%s does not exist", c.Path)
 	}
-	if c.Quota { // ZooKeeper looks at the version after it
+	if c.Quota { // before the version check, as in ZooKeeper
 		if r := s.overQuota(c.Path, usage{0, int64(len(c.Data) - len(old.Data))}); r != nil {
 			return r
 		}
@@ -424,7 +426,8 @@ func (s *State) setACL(c *statepb.SetAcl) *statepb.Result {
 	return &statepb.Result{Zxid: int64(zx), Stat: z.stat()}
 }
 
-// raiseCounter has sequential names go on from where they were at another ZooKeeper. It is never lowered: a name would come again.
+// raiseCounter continues sequential names from another ZooKeeper's counter. It never lowers the
+// counter, which would reuse names.
 func (s *State) raiseCounter(c *statepb.RaiseCounter) *statepb.Result {
 	if why := ValidPath(c.Path); why != "" {
 		return s.refuse(statepb.Code_INVALID, "%q: %s", c.Path, why)

@@ -8,8 +8,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The row encoding: protobuf wire format written by hand, fields in ascending order, zero values left out. It is the
-// form of a row in a snapshot and under the state hash, so equal rows have equal bytes in every build.
+// The row encoding: protobuf wire format written by hand, fields in ascending order, zero values
+// left out. It is the form of a row in a snapshot and under the state hash, so equal rows have
+// equal bytes in every build.
 
 var errRow = errors.New("state: malformed row")
 

@@ -10,15 +10,16 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Commits of offsets are most of what a busy log holds, and decoding one by reflection took a quarter of its Apply. So they are written
-// and read by hand here; whatever is not a plain commit goes the usual way, and so does everything that is wrong.
+// Offset commits dominate a busy log, and decoding them by reflection took a quarter of Apply's
+// time. This file is a fast path for them. Other commands and malformed input use the protobuf
+// library.
 
 const (
 	fieldTerm          = 6  // of Command: 1 to 6 are the numbers of the envelope
 	fieldCommitOffsets = 61 // of Command
 )
 
-// commandRoom is what AppendCommand leaves for fields that the caller appends.
+// envelopeOverhead is the spare capacity that AppendCommand leaves for the caller's fields.
 const envelopeOverhead = 40
 
 // AppendCommand is proto.MarshalAppend.
@@ -28,7 +29,7 @@ func AppendCommand(b []byte, c *statepb.Command) ([]byte, error) {
 		b = slices.Grow(b, proto.Size(c)+envelopeOverhead)
 		return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, c)
 	}
-	e := enc{b: slices.Grow(b, 64+64*len(o.Items)+envelopeOverhead)} // of most
+	e := enc{b: slices.Grow(b, 64+64*len(o.Items)+envelopeOverhead)} // enough for most commits
 	e.u64(1, uint64(c.Version))
 	e.u64(2, uint64(c.Level))
 	e.u64(3, c.BrokerEpoch)
@@ -43,7 +44,7 @@ func newerFields(m proto.Message) bool { return len(m.ProtoReflect().GetUnknown(
 
 func newerItem(it *statepb.OffsetItem) bool { return it == nil || newerFields(it) }
 
-// texts reports whether all strings are UTF-8, as protobuf wants them.
+// validUTF8 reports whether all strings are valid UTF-8, as protobuf requires.
 func validUTF8(o *statepb.CommitOffsets) bool {
 	for _, it := range o.Items {
 		if !utf8.ValidString(it.GetTopic()) || !utf8.ValidString(it.GetMetadata()) {
@@ -75,7 +76,7 @@ func encodeCommit(e *enc, o *statepb.CommitOffsets) {
 	e.u64(9, uint64(o.NotSince))
 }
 
-// unmarshalEntry is proto.Unmarshal into an empty Entry. Topic ids of commits are parts of b.
+// unmarshalEntry is proto.Unmarshal into an empty Entry. Topic IDs in commits alias b.
 func unmarshalEntry(b []byte, entry *statepb.Entry) error {
 	d := dec{b: b}
 	for d.next() {
@@ -109,7 +110,7 @@ func unmarshalCommand(b []byte) (*statepb.Command, error) {
 	return c, proto.Unmarshal(b, c)
 }
 
-// commitCommand is a command that commits, with its first offset.
+// commitCommand holds a commit and its first item in one allocation.
 type commitCommand struct {
 	command statepb.Command
 	body    statepb.Command_CommitOffsets
@@ -118,7 +119,7 @@ type commitCommand struct {
 	item    statepb.OffsetItem
 }
 
-// decodeCommit returns nil for what it does not read.
+// decodeCommit returns nil if the fast path cannot decode b.
 func decodeCommit(b []byte) *statepb.Command {
 	var c *commitCommand
 	var envelope [fieldTerm + 1]uint64
@@ -209,7 +210,7 @@ func decodeItem(b []byte, it *statepb.OffsetItem) bool {
 	return d.err == nil
 }
 
-// text is a string as protobuf wants it: UTF-8, even if a later field takes its place.
+// text reads a string. Like protobuf, it requires UTF-8 even if a later value overrides the field.
 func (d *dec) text() string {
 	s := d.str()
 	if !utf8.ValidString(s) {

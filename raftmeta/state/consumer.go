@@ -5,26 +5,26 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ConsumerMember is what a member of a consumer group (KIP-848) is told and has told: the coordinator assigns. A member that came
-// by JoinGroup has it too while its group is of that kind.
+// ConsumerMember is the subscription and assignment of a consumer group member (KIP-848). Classic
+// members of such a group have one too.
 type ConsumerMember struct {
 	Epoch    int32 // StaticLeft: a static member that will come back
-	Previous int32 // epoch before: the answer that told the present one may have been lost
+	Previous int32 // previous epoch, in case the response with Epoch was lost
 	State    MemberState
 	Topics   []string // subscribed, ascending
 	Regex    string   // RE2, of whole names
 	Assignor string   // preferred; "": any
 	Rack     string
 
-	// Assigned is what the member was told to own, Revoking what it was told to give up and has not been heard to have given up: both
-	// are held. Target is where it shall come to.
+	// Assigned is the current assignment, and Revoking awaits the member's acknowledgement of
+	// revocation. The member holds both. Target is the target assignment.
 	Assigned, Revoking, Target PartitionSet
 }
 
-// StaticLeft is the epoch of a static member that is away for a while.
+// StaticLeft is the epoch of a static member that has left temporarily.
 const StaticLeft = -2
 
-// MemberState is what a consumer member has to do before it is at its target.
+// MemberState is a member's progress in reconciling with its target assignment.
 type MemberState uint8
 
 // States as in Kafka's MemberState.

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Dialect is which family of old clients wrote a registration or a claim. They differ in what they store and in how they assign
-// (docs/design/old-consumers.md "At a glance").
+// Dialect identifies the ZooKeeper-based client library that wrote a registration or claim.
+// Libraries differ in data format and assignment (docs/design/old-consumers.md "At a glance").
 type Dialect uint8
 
 // Dialects of group members in znodes. Unknown is also a kafka-node member before its setData.
@@ -23,7 +23,8 @@ func (d Dialect) String() string {
 	return [...]string{"unknown", "jvm", "kafka-node", "pykafka", "wvanbergen"}[d]
 }
 
-// Family is who computes the same partitions from the same input. Readers of one family cannot even read what another one registers.
+// Family names the libraries that compute the same assignment from the same input. Different
+// families cannot parse each other's registrations.
 func (d Dialect) Family() string {
 	switch d {
 	case DialectPykafka, DialectWvanbergen:
@@ -32,7 +33,7 @@ func (d Dialect) Family() string {
 	return "jvm"
 }
 
-// registrationDialect reads it off the raw registration.
+// registrationDialect infers the client library from a registration's data.
 func registrationDialect(raw []byte) Dialect {
 	if len(raw) == 0 {
 		return DialectUnknown
@@ -56,7 +57,8 @@ func registrationDialect(raw []byte) Dialect {
 	return DialectJVM
 }
 
-// claimPartition reads the partition off an owner's literal name: "7", or pykafka's "<leader>-7"; -1 for anything else.
+// claimPartition reads the partition off an owner's literal name: "7", or pykafka's "<leader>-7";
+// -1 for anything else.
 func claimPartition(name string) (partition int32, pykafka bool) {
 	if p, ok := ParsePartition(name); ok {
 		return p, false
@@ -69,7 +71,7 @@ func claimPartition(name string) (partition int32, pykafka bool) {
 	return p, ok
 }
 
-// describe sets what a member's or an owner's row says beside the raw text.
+// classifyZnode sets the Dialect and Partition of a member or owner znode.
 func (s *State) classifyZnode(p Path, z *Znode, session int64) {
 	switch p.Kind {
 	case PathMember:
@@ -84,7 +86,7 @@ func (s *State) classifyZnode(p Path, z *Znode, session int64) {
 	}
 }
 
-// sessionDialect is that of the member which a session registered in a group.
+// sessionDialect returns the dialect of a session's registration in a group.
 func (s *State) sessionDialect(group string, session int64) Dialect {
 	if session == 0 {
 		return DialectUnknown

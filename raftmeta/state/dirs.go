@@ -7,14 +7,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A broker with several log.dirs tells which of them its replicas lie in, and which are lost (docs/design/damaged-disks.md "Several directories"). What
-// is not told lies in the first, so brokers with one directory write nothing. It is not in the partition's row: what is decided on the epoch
-// of that one must not be refused because a log has moved from disk to disk.
+// A broker with several log.dirs reports where its replicas are and which directories are offline
+// (docs/design/damaged-disks.md "Several directories"). The default is the first directory, so
+// brokers with only one write nothing. Assignments are kept outside the Partition row, so that a
+// move between disks does not bump the partition epoch and invalidate pending commands.
 
 // LogDir is one of a broker's log.dirs.
 type LogDir struct {
 	Path string
-	Lost bool // and the replicas in it, until it works again
+	Lost bool // offline, with all its replicas
 }
 
 func (l *LogDir) encode(e *enc) {
@@ -35,9 +36,9 @@ func (l *LogDir) decode(d *dec) {
 	}
 }
 
-// inDirs are the directories of a broker's replicas, for a chunk of a topic's partitions.
+// dirAssignments holds the log directories of a broker's replicas for one chunk of partitions.
 type dirAssignments struct {
-	of []int32 // by partition: the number in Broker.Dirs; the last is not 0
+	of []int32 // index into Broker.Dirs by partition, without trailing zeros
 }
 
 func (r *dirAssignments) encode(e *enc) { ints(e, 1, r.of) }
@@ -77,7 +78,7 @@ func (s *State) assignReplicasToDirs(c *statepb.AssignReplicasToDirs) *statepb.R
 	s.brokers.put(keyU32(uint32(b.ID)), &b)
 	for _, r := range c.Replicas {
 		for _, ps := range r.Partitions {
-			for _, n := range ps.Partitions { // one that was deleted, or reassigned, since it was told is left out
+			for _, n := range ps.Partitions { // skip those deleted or reassigned meanwhile
 				if _, p, r2 := s.partitionByID(ps.TopicId, n); r2 == nil && slices.Contains(p.Replicas, b.ID) {
 					s.assignDir(b.ID, id.TopicID(ps.TopicId), n, r.Dir)
 				}
@@ -87,7 +88,7 @@ func (s *State) assignReplicasToDirs(c *statepb.AssignReplicasToDirs) *statepb.R
 	return &statepb.Result{}
 }
 
-// putInDir notes where a replica lies.
+// assignDir records a replica's log directory.
 func (s *State) assignDir(b id.BrokerID, t id.TopicID, p, dir int32) {
 	key := dirAssignmentsKey(b, t, p)
 	r := &dirAssignments{}
@@ -110,7 +111,7 @@ func (s *State) assignDir(b id.BrokerID, t id.TopicID, p, dir int32) {
 	s.dirs.put(key, r)
 }
 
-// forgetDirs is for a broker whose directories are others than before.
+// forgetDirs drops a broker's assignments after its log.dirs changed.
 func (s *State) forgetDirs(b id.BrokerID) {
 	keys, _ := s.dirs.collect(keyU32(uint32(b)))
 	for _, k := range keys {
@@ -118,7 +119,7 @@ func (s *State) forgetDirs(b id.BrokerID) {
 	}
 }
 
-// dropInDirs is for a topic that is deleted.
+// dropTopicDirs drops a deleted topic's assignments.
 func (s *State) dropTopicDirs(t id.TopicID) {
 	if s.dirs.size() == 0 {
 		return
@@ -132,7 +133,7 @@ func (s *State) dropTopicDirs(t id.TopicID) {
 	}
 }
 
-// DirOf is the directory that a broker's replica lies in, as its number in Broker.Dirs.
+// DirOf returns the index in Broker.Dirs of a replica's log directory.
 func (v *View) DirOf(b id.BrokerID, t id.TopicID, p int32) int {
 	if v.dirs.size() == 0 {
 		return 0
@@ -143,7 +144,7 @@ func (v *View) DirOf(b id.BrokerID, t id.TopicID, p int32) int {
 	return 0
 }
 
-// InLostDir says whether a broker's replica lies in a directory that is lost.
+// InLostDir reports whether a replica's log directory is offline.
 func (v *View) InLostDir(b *Broker, t id.TopicID, p int32) bool {
 	return slices.ContainsFunc(b.Dirs, func(d LogDir) bool { return d.Lost }) && b.Dirs[v.DirOf(b.ID, t, p)].Lost
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Divide makes several small commands of one that writes or deletes offsets, each for itself. They come to the same when they follow one another. A large
-// command in parts waits for its last one: later commits would overtake it, and then be replaced by older ones. nil: this command cannot be divided.
+// Divide splits an offset commit or deletion into independent commands with the same combined
+// effect, and returns nil for other commands. Cut is unsuitable for offsets: a multi-part command
+// applies with its last part, so it would overwrite later commits that overtook it.
 func Divide(c *statepb.Command) []*statepb.Command {
 	var pieces []*statepb.Command
 	add := func() *statepb.Command {
@@ -31,7 +32,7 @@ func Divide(c *statepb.Command) []*statepb.Command {
 		}
 	case *statepb.Command_SetShareOffsets:
 		o := b.SetShareOffsets
-		forget := o.Forget // with the first
+		forget := o.Forget // only in the first piece
 		for items := range runs(o.Offsets) {
 			add().Body = &statepb.Command_SetShareOffsets{SetShareOffsets: &statepb.SetShareOffsets{Group: o.Group, Offsets: items, Forget: forget}}
 			forget = nil
@@ -40,7 +41,7 @@ func Divide(c *statepb.Command) []*statepb.Command {
 	return pieces
 }
 
-// runs cuts a list into pieces of about partSize.
+// runs splits items into slices of about partSize bytes.
 func runs[T proto.Message](items []T) func(func([]T) bool) {
 	return func(yield func([]T) bool) {
 		for len(items) > 0 {
@@ -56,14 +57,15 @@ func runs[T proto.Message](items []T) func(func([]T) bool) {
 	}
 }
 
-// Joined is what a divided command came to: a part for each offset, unless all pieces came to the same.
+// Joined merges the results of a divided command. It has a part per offset unless all pieces had
+// the same outcome.
 func Joined(pieces []*statepb.Command, came []Settled) *statepb.Result {
 	last, alike := came[len(came)-1].Result, true
 	var parts []*statepb.Result
 	for i, s := range came {
 		r := s.Result
 		if r.Code == statepb.Code_STALE_TERM || r.Code != statepb.Code_OK && pieces[i].GetCommitOffsets() == nil {
-			return r // who asked decides again
+			return r // the proposer decides again
 		}
 		if alike = alike && r.Parts == nil && r.Code == last.Code; r.Parts != nil {
 			parts = append(parts, r.Parts...)

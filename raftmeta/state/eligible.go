@@ -8,13 +8,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A replica that leaves the ISR is eligible to lead while fewer than min.insync.replicas are left in it (KIP-966). Nothing is committed meanwhile, so it
-// has every committed record. When nobody of the ISR lives, an eligible replica leads.
+// Eligible leader replicas (KIP-966): a replica that leaves the ISR stays electable while the ISR
+// is below min.insync.replicas. Nothing is committed meanwhile, so it has every committed record.
+// It is elected if no ISR member is live.
 //
-// That does not rest on the minimum that is known here. The leader goes by its own, and may change it at any time. So it counts eligible replicas like the
-// ISR: it commits, shows and deletes nothing that one of them lacks, until it has said that it goes on alone (AlterPartition.alone). Then none is eligible any more.
+// Safety does not depend on the minimum known here, since the leader uses its own and may change it
+// at any time. The leader treats eligible replicas like ISR members: it commits, exposes and
+// deletes nothing that one of them lacks, until it has cleared the set with AlterPartition.alone.
 
-// changeISR gives a partition another ISR. Who leaves it is eligible, if so few are left.
+// changeISR sets the ISR. Removed replicas become eligible if it is below the minimum.
 func (s *State) changeISR(topic string, p *Partition, isr []id.BrokerID) {
 	left := without(p.ISR, isr)
 	p.ISR = isr
@@ -25,10 +27,11 @@ func (s *State) changeISR(topic string, p *Partition, isr []id.BrokerID) {
 	p.Eligible, p.LastKnown = append(without(p.Eligible, isr), left...), without(p.LastKnown, isr)
 }
 
-// goOnAlone: what happens from here on is only on the ISR.
+// clearEligible records that from now on only the ISR is known to have all committed records.
 func (p *Partition) clearEligible() { p.Eligible, p.LastKnown = nil, nil }
 
-// MinISR is how many replicas the leader of a partition needs in the ISR to commit anything, by what is known of its configuration.
+// MinISR returns a partition's effective min.insync.replicas, as far as the metadata knows its
+// leader's configuration.
 func (v *View) MinISR(topic string, p *Partition) int { return v.minISR(topic, p) }
 
 func (t *tables) minISR(topic string, p *Partition) int {
@@ -44,7 +47,8 @@ func (t *tables) minISR(topic string, p *Partition) int {
 	return p.MinISR(0)
 }
 
-// promote makes an eligible replica the only one in sync. The others are eligible in its place: they have every committed record too.
+// promote makes an eligible replica the only ISR member. The former members become eligible, since
+// they too have every committed record.
 func (p *Partition) promote(b id.BrokerID) {
 	if slices.Contains(p.Eligible, b) {
 		isr := []id.BrokerID{b}
@@ -52,10 +56,12 @@ func (p *Partition) promote(b id.BrokerID) {
 	}
 }
 
-// forgetReplica takes a broker out of where it may lack committed records by now: out of the ISRs and the eligible replicas, if its disk did not keep all
-// that it had acknowledged, or its data directory is another one (replaced). When it was the last of an ISR, an eligible replica takes its place there. With
-// none it stays, unless it is replaced: then the partition has no leader until an operator decides. Whoever of the two leads next may have fewer records than another
-// replica, and compares its log with theirs.
+// forgetReplica removes a broker from the ISRs and eligible sets, because it lost acknowledged
+// writes or has a new data directory (replaced).
+//
+// If it was the last ISR member, an eligible replica takes its place. Failing that it stays, unless
+// replaced, which leaves the partition leaderless until an operator intervenes. After lost writes
+// the next leader may have a shorter log than other replicas, so it compares logs first.
 func (s *State) forgetReplica(b id.BrokerID, zx id.ZXID, replaced bool) {
 	//plant:empty-disk return
 	s.forgetDeletedReplicas(b, replaced)

@@ -1,7 +1,7 @@
 package state
 
-// SecurityProtocol returns PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. For a broker that registered below Release02Level it goes by the listener's name, and
-// returns "" for a custom name.
+// SecurityProtocol returns PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. For a broker that registered
+// below Release02Level it goes by the listener's name, and returns "" for a custom name.
 func (p *Endpoint) SecurityProtocol() string {
 	if p.Protocol != "" {
 		return p.Protocol
@@ -13,7 +13,8 @@ func (p *Endpoint) SecurityProtocol() string {
 	return ""
 }
 
-// PlaintextEndpoint returns the address that ZooKeeper-based consumers connect to: as in Kafka, the first advertised listener whose protocol is PLAINTEXT.
+// PlaintextEndpoint returns the address that ZooKeeper-based consumers connect to: as in Kafka, the
+// first advertised listener whose protocol is PLAINTEXT.
 func (b *Broker) PlaintextEndpoint() (Endpoint, bool) {
 	for _, p := range b.Endpoints {
 		if p.SecurityProtocol() == "PLAINTEXT" {

@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Fence cuts one connection at one broker off from a partition.
+// Fence blocks one connection at one broker from fetching a partition.
 type Fence struct {
 	Broker    id.BrokerID
 	Epoch     id.BrokerEpoch
@@ -56,7 +56,7 @@ func (f *Fence) decode(d *dec) {
 	}
 }
 
-// Fence returns what cuts a connection at a broker off from a partition; nil: nothing does.
+// Fence returns the fence on a connection and partition, or nil.
 func (v *View) Fence(b id.BrokerID, e id.BrokerEpoch, conn uint64, topic string, partition int32) *Fence {
 	if v.fences.size() == 0 {
 		return nil
@@ -73,8 +73,8 @@ func (v *View) AnyFence() bool { return v.fences.size() > 0 }
 // Fences calls fn for each fence until it returns false.
 func (v *View) Fences(fn func(*Fence) bool) { walk(v.fences.rows, "", fn) }
 
-// ClientKey is a client id as each offset has it, and the registry of fetches, which all brokers report five times a second: a long one is cut, and told
-// from others by its digest.
+// ClientKey bounds a client ID to 128 bytes by replacing its tail with a digest. The key is stored
+// with every offset and in the fetch registry, which brokers report five times a second.
 func ClientKey(clientID string) string {
 	const most = 128
 	if len(clientID) <= most {

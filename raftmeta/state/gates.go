@@ -2,28 +2,28 @@ package state
 
 import "strings"
 
-// Gate names one of the ways in which a group's znode members are treated otherwise than by a plain ZooKeeper.
+// Gate names a safeguard for ZooKeeper-based consumers that deviates from plain ZooKeeper behavior.
 type Gate string
 
 // The gates. Each can be switched off for a group by GatesOff.
 const (
 	GateGenerations Gate = "barrier"     // generations: held joins, merged events, one view for all
-	GateClaim       Gate = "claim"       // creates of owners wait for the release
+	GateClaim       Gate = "claim"       // a claim waits until the previous owner releases the partition
 	GateOffset      Gate = "offset"      // members' reads of offsets wait for the release
 	GateReservation Gate = "reservation" // below Release03Level, an expired session's partitions take one more entry to become free
 	GateDelete      Gate = "delete"      // owners are deleted by their own sessions and by tools only
 	GateGaveUp      Gate = "ghost"       // sessions of members that gave up are expired
-	GateDialect     Gate = "dialect"     // members that cannot agree are refused
+	GateDialect     Gate = "dialect"     // members with incompatible client libraries are rejected
 	GateCommit      Gate = "commit"      // late commits of members that lost a partition are not applied
 	GateFence       Gate = "fence"       // the first fetches of a member that wakes after its session expired are delayed
 	GateWithhold    Gate = "pause"       // fetches with the group's client ID are delayed while the owner releases its partitions
 	GateLoad        Gate = "load"        // sessions that spin are slowed down
 )
 
-// Gates are all of them.
+// Gates lists all gates.
 var Gates = []Gate{GateGenerations, GateClaim, GateOffset, GateReservation, GateDelete, GateGaveUp, GateDialect, GateCommit, GateFence, GateWithhold, GateLoad}
 
-// GatesOff is the configuration key of a group (entity type groups) with the gates that are off, separated by commas; "all" is all.
+// GatesOff is the group configuration key that lists disabled gates, comma-separated, or "all".
 const GatesOff = "legacy.gates.off"
 
 // GateOn reports whether a gate is on for a group.
@@ -50,7 +50,8 @@ func gateOn(c *Config, g Gate) bool {
 	return true
 }
 
-// Configuration keys of consumer groups (org.apache.kafka.coordinator.group.GroupConfig), in milliseconds; without one the broker's holds.
+// Group configuration keys (org.apache.kafka.coordinator.group.GroupConfig), which override the
+// broker's defaults.
 const (
 	GroupHeartbeat = "consumer.heartbeat.interval.ms"
 	GroupSession   = "consumer.session.timeout.ms"

@@ -2,13 +2,14 @@ package state
 
 import "strings"
 
-// Group is a group's head: its classic part (members that came by JoinGroup, their generation and assignment) and the
-// version of all of it. Znode members and owners are the Znodes below /consumers/<name>; offsets are rows of their own.
+// Group holds a group's Kafka-protocol members, generation and assignment, and a version that
+// covers members of every kind. ZooKeeper-based members and owners are Znodes below
+// /consumers/<name>, and offsets are separate rows.
 type Group struct {
 	Name    string
-	Version uint64 // Raft index of the last change of members or owners of any kind: what a coordinator decides on
+	Version uint64 // Raft index of the last change of members or owners, for compare-and-set
 
-	Generation   int32 // of the classic part; 0: there never was one
+	Generation   int32 // 0 if the group never had Kafka-protocol members
 	State        GroupState
 	ProtocolType string // "consumer", "connect", ...: of the last members
 	Protocol     string // that all members chose; "" without members
@@ -16,30 +17,33 @@ type Group struct {
 	Members      []*Member
 	Rebalances   []*Rebalance // the last ones, oldest first
 
-	// Consumer: the coordinator assigns (KIP-848). Generation is then the group's epoch, Protocol the assignor, State GroupEmpty or
-	// GroupStable, and each member has its Consumer part, also those that came by JoinGroup.
+	// Consumer marks a KIP-848 group. Generation is then the group epoch, Protocol the assignor,
+	// and State GroupEmpty or GroupStable. Member.Consumer is set even for classic members.
 	Consumer bool
-	// Subscribed is a digest of the topics that the members of a consumer group read, as they were when it was assigned.
+	// Subscribed is a digest of the topics that the members of a consumer group read, as they were
+	// when it was assigned.
 	Subscribed uint64
-	// Streams is set in a streams group (KIP-1071): the coordinator assigns tasks. Generation and State are as in a consumer group, and each member
-	// has its Streams part. Subscribed is of the topics that the topology names.
+	// Streams is set in a streams group (KIP-1071): the coordinator assigns tasks. Generation and
+	// State are as in a consumer group, and each member has its Streams part. Subscribed is of the
+	// topics that the topology names.
 	Streams *StreamsGroup
 
-	// Share: a share group (KIP-932), also without members. The coordinator assigns: Generation is the epoch of the group and of all its members, State
-	// as in a consumer group, and each member has its Share part. Subscribed is as in a consumer group.
+	// Share marks a share group (KIP-932), even an empty one. Generation is the epoch of the group
+	// and all members, and Member.Share is set. State and Subscribed are as in a consumer group.
 	Share bool
 
-	// EmptySinceMs is the cluster clock when the last member of any kind left, at least 1; 0 while there are members.
+	// EmptySinceMs is the cluster clock when the last member of any kind left, at least 1; 0 while
+	// there are members.
 	EmptySinceMs int64
 }
 
 // Coordinated reports whether the coordinator assigns the group.
 func (g *Group) Coordinated() bool { return g.Consumer || g.Streams != nil || g.Share }
 
-// ByKafka reports whether the group has, or had, members by any of Kafka's protocols.
+// ByKafka reports whether the group has ever had Kafka-protocol members.
 func (g *Group) ByKafka() bool { return g.Generation > 0 }
 
-// Member returns a classic member by its id, nil if there is none.
+// Member returns a Kafka-protocol member by ID, or nil.
 func (g *Group) Member(memberID string) *Member {
 	if g == nil {
 		return nil
@@ -65,11 +69,12 @@ func (g *Group) Instance(instance string) *Member {
 	return nil
 }
 
-// GroupState is how far a generation is.
+// GroupState is the replicated rebalance state of a group.
 type GroupState uint8
 
-// A rebalance that has begun is memory of the coordinator, and the generation stays in force, unless members have been taken out:
-// then GroupPreparing makes sure that the next coordinator goes on with it.
+// The start of a rebalance normally exists only in the coordinator's memory, and the generation
+// stays valid. If members were removed, GroupPreparing is stored so that the next coordinator
+// continues the rebalance.
 const (
 	GroupEmpty GroupState = iota
 	GroupCompleting
@@ -77,7 +82,7 @@ const (
 	GroupPreparing
 )
 
-// Member is a member of a group that is no znode.
+// Member is a Kafka-protocol group member.
 type Member struct {
 	ID          string
 	Instance    string // group.instance.id; "": dynamic
@@ -90,22 +95,22 @@ type Member struct {
 	Consumer    *ConsumerMember // in a consumer group
 	Streams     *StreamsMember  // in a streams group
 	Share       *ShareMember    // in a share group
-	Principal   string          // of who reads by an expression: it means only topics that he may see
+	Principal   string          // limits a regex subscription to authorized topics
 
-	bytes int // size, of a row of the state: it is asked for with each change of the group
+	bytes int // cached size(), needed on every change of the group
 }
 
-// GroupProtocol is one way of assigning that a member knows, with what it tells the leader about itself.
+// GroupProtocol is a protocol name and its metadata from JoinGroup.
 type GroupProtocol struct {
 	Name     string
 	Metadata []byte // opaque
 }
 
-// Rebalance explains how a generation came about.
+// Rebalance is an entry in a group's rebalance history.
 type Rebalance struct {
-	WallMs        int64 // only shown
+	WallMs        int64 // for display only
 	Generation    int32
-	Cause         string // one of few words
+	Cause         string // a keyword from a small set
 	Text          string // with member, client and address
 	Before, After int32  // members
 	Joined, Left  []string
@@ -115,10 +120,10 @@ type Rebalance struct {
 	Holds         []string // requests that were held for it
 }
 
-// Clip bounds what clients put into the state's explanations.
+// Clip shortens client-supplied text for history records and error messages.
 func Clip[T string | []byte](s T) string { return clip(s, 200) }
 
-// clip makes a short text of any bytes. A command or a result with other than UTF-8 cannot be encoded.
+// clip truncates s to most bytes of valid UTF-8, which protobuf requires of strings.
 func clip[T string | []byte](s T, most int) string {
 	if len(s) > most {
 		return strings.ToValidUTF8(string(s[:most]), "") + "..."

@@ -9,13 +9,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Holding is who has a partition of a group. It is read off the rows that say so, so nothing is stored twice:
+// Holding describes who holds a partition in a group. It is derived from other rows, not stored.
+// Member is the Kafka-protocol member that is assigned the partition or still revoking it. Owner is
+// a ZooKeeper-based consumer's owner znode (a claim). Reserved keeps the partition for such a
+// consumer after its session expired.
 //
-//	Member    was told to own it, or to give it up and has not yet (Group.Members)
-//	Owner     is the owner znode of a consumer by ZooKeeper
-//	Reserved  keeps it for a consumer by ZooKeeper whose session expired (Legacy.Reserved)
-//
-// Apply refuses a claim of what a member has, and a put that gives a member what an owner or a reservation keeps.
+// Apply rejects a claim of a member's partition, and the assignment of a claimed or reserved one.
 type Holding struct {
 	Member   *Member
 	ByLeader bool // the group's leader assigns: its members may have any partition
@@ -46,7 +45,8 @@ func (v *View) Holding(group, topic string, partition int32) (h Holding) {
 	return h
 }
 
-// consumerOf is the registered consumer that an owner znode names, as <id> or <id>-<thread>; else that of its session; else what it says.
+// consumerOf returns the registered consumer that an owner znode names as <id> or <id>-<thread>. It
+// falls back to the session's consumer, and then to the znode's data.
 func (v *View) consumerOf(group string, owner *Znode) string {
 	says := string(owner.Data)
 	for _, consumer := range []string{says, says[:max(0, strings.LastIndexByte(says, '-'))]} {
@@ -58,7 +58,8 @@ func (v *View) consumerOf(group string, owner *Znode) string {
 	return cmp.Or(consumer, says)
 }
 
-// Claimed returns the partitions that the consumers by ZooKeeper of a group have: by consumer and topic, ascending.
+// Claimed returns the sorted partitions of a group's ZooKeeper-based consumers, by consumer and
+// topic.
 func (v *View) Claimed(group string) map[string]map[string][]int32 {
 	claimed := map[string]map[string][]int32{}
 	v.GroupOwners(group, func(dir, name string, z *Znode) {
@@ -70,7 +71,7 @@ func (v *View) Claimed(group string) map[string]map[string][]int32 {
 		if claimed[consumer] == nil {
 			claimed[consumer] = map[string][]int32{}
 		}
-		if at, twice := slices.BinarySearch(claimed[consumer][topic], partition); !twice { // pykafka has a name for it under each leader
+		if at, twice := slices.BinarySearch(claimed[consumer][topic], partition); !twice { // pykafka claims it once per leader
 			claimed[consumer][topic] = slices.Insert(claimed[consumer][topic], at, partition)
 		}
 	})
@@ -89,10 +90,11 @@ func (v *View) HasOwners(group string) bool {
 	return ok && z.Stat.Children > 0
 }
 
-// ByMember reports whether a member by JoinGroup or ConsumerGroupHeartbeat has the partition, or may have it.
+// ByMember reports whether a member by JoinGroup or ConsumerGroupHeartbeat has the partition, or
+// may have it.
 func (h Holding) ByMember() bool { return h.Member != nil || h.ByLeader }
 
-// Session is that of the owner, 0 when it has none.
+// Session returns the owner's session, or 0.
 func (h Holding) Session() id.SessionID {
 	if h.Owner == nil {
 		return 0
@@ -100,8 +102,8 @@ func (h Holding) Session() id.SessionID {
 	return h.Owner.Stat.Session()
 }
 
-// Holder returns the member of a consumer group that has a partition, nil if none has. (In other groups the leader assigns, and nobody else
-// knows what.)
+// Holder returns the consumer group member that holds a partition, or nil. The assignments of
+// classic groups are opaque.
 func (g *Group) Holder(t id.TopicID, partition int32) *Member {
 	for _, m := range g.Members {
 		if m.Consumer != nil && m.Consumer.Held(t, partition) {
@@ -111,7 +113,7 @@ func (g *Group) Holder(t id.TopicID, partition int32) *Member {
 	return nil
 }
 
-// holders are the rows that say who has what: a View's, or those of the entry that is being applied.
+// holders looks up partition ownership in the tables of either a View or a State.
 type holders struct {
 	groups  *tree[*Group]
 	topics  *tree[*Topic]
@@ -123,7 +125,8 @@ func (s *State) holders() holders {
 	return holders{s.groups.rows, s.topics.rows, s.brokers.rows, s.znodes.rows}
 }
 
-// member returns the member by Kafka's protocols that has a partition; byLeader is set when only the group's members can tell.
+// member returns the Kafka-protocol member that holds a partition. byLeader means that the
+// assignment is not known here, so any member may hold it.
 func (r holders) member(group, topic string, partition int32) (m *Member, byLeader bool) {
 	g, ok := r.groups.Get(group)
 	if !ok || len(g.Members) == 0 {
@@ -141,8 +144,8 @@ func (r holders) owner(group, dir string, partition int32) (found *Znode) {
 	return found
 }
 
-// owners calls fn for the owner znodes of a partition below the directory of a topic until it returns false. Their name is the partition's number,
-// or that with a broker's id before it: pykafka's name for it moves with the leadership.
+// owners calls fn for each owner znode of a partition in a topic's directory, until fn returns
+// false. Names are <partition> or, for pykafka, <leader>-<partition>.
 func (r holders) owners(group, dir string, partition int32, fn func(name string, z *Znode) bool) {
 	path, number := GroupDir(group)+"/owners/"+dir, strconv.Itoa(int(partition))
 	if d, ok := r.znodes.Get(znodeKey(path)); !ok || d.Stat.Children == 0 {
@@ -157,8 +160,8 @@ func (r holders) owners(group, dir string, partition int32, fn func(name string,
 	}
 }
 
-// zooKeeperOwner is whose a partition is by a znode, or whom it is reserved for; "" for nobody. Dialects that call the znode otherwise
-// than the partition are not let into a group with other members.
+// zooKeeperOwner returns the ZooKeeper-based consumer that owns or has reserved a partition, or "".
+// It ignores other owner names, since libraries that use them cannot join mixed groups.
 func (s *State) zooKeeperOwner(group, topic string, partition int32) string {
 	if z, ok := s.znodes.get(znodeKey(GroupDir(group) + "/owners/" + topic + "/" + strconv.Itoa(int(partition)))); ok {
 		return Clip(z.Data)
@@ -170,8 +173,9 @@ func (s *State) zooKeeperOwner(group, topic string, partition int32) string {
 	return ""
 }
 
-// GivesUp reports whether a partition still has the owner that it had before the generation that is being claimed: all members have been
-// told to release what they have. The owner is one of a host: others there may have a client id like the group's name.
+// GivesUp reports whether a consumer on host is about to release a partition: a rebalance is in
+// progress and its claim predates it. The host must match because unrelated clients may use the
+// group's name as their client ID.
 func (v *View) GivesUp(group, host, topic string, partition int32) bool {
 	if v.legacies.size() == 0 {
 		return false
@@ -188,7 +192,8 @@ func (v *View) GivesUp(group, host, topic string, partition int32) bool {
 	return ok && owner.Host == host
 }
 
-// claimKey puts the owner znodes that a host has of a partition side by side, whatever their groups are; false for other znodes, and for owners without a session.
+// claimKey returns an owner znode's key in the index by host and partition, across groups. It
+// returns false for other znodes and for owners without a session.
 func (s *State) claimKey(path string, z *Znode) (string, bool) {
 	if z.Stat.Session() == 0 || !strings.HasPrefix(path, "/consumers/") {
 		return "", false
@@ -206,7 +211,7 @@ func claimsOf(host, topic string, partition int32) string {
 	return keyName(host) + keyName(topic) + keyU32(uint32(partition))
 }
 
-// moveClaims follows a session, whose row names its new host already.
+// moveClaims reindexes a session's claims after its stored row changed host.
 func (s *State) moveClaims(ses *Session, from string) {
 	prefix := keyU64(uint64(ses.ID))
 	walkKeys(s.ephemerals.rows, prefix+"/consumers/", func(k string, _ *marker) bool {
@@ -243,9 +248,9 @@ func (v *View) ClaimsFrom(host, topic string, partition int32, fn func(group str
 	})
 }
 
-// OffsetAwaited reports whether a member's read of an offset is to wait: another session owns the partition since before the
-// present generation and is about to give it up, or it is reserved for another consumer whose session expired, or a transaction
-// decides about the offset.
+// OffsetAwaited reports whether a member's offset read must wait: the previous generation's owner
+// has yet to release the partition, it is reserved for another consumer, or a transaction has a
+// pending offset for it.
 func (v *View) OffsetAwaited(s id.SessionID, group, topic string, partition int32) bool {
 	if v.Generation(s, group) == nil {
 		return false
@@ -254,8 +259,9 @@ func (v *View) OffsetAwaited(s id.SessionID, group, topic string, partition int3
 	return waits
 }
 
-// OffsetWaits tells for whose session the read of an offset waits, 0 for one that expired and for a transaction. s is the reader's session, 0 when its member
-// is not known: then nothing is awaited once the generation is complete.
+// OffsetWaits reports whether an offset read must wait, and for which session (0 for a reservation
+// or transaction). s is the reader's session, or 0 if unknown. An unknown reader waits only while
+// the generation is incomplete.
 func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32) (by id.SessionID, waits bool) {
 	g, ok := v.Legacy(group)
 	if !ok || g.Number == 0 || g.Withdrawn || s == 0 && g.Complete || !v.GateOn(group, GateOffset) {
@@ -273,8 +279,9 @@ func (v *View) OffsetWaits(s id.SessionID, group, topic string, partition int32)
 	return 0, staged && !h.ByMember()
 }
 
-// gives reports whether the owner releases all that it has before it claims again. pykafka and wvanbergen do not: they read offsets
-// after they have claimed, and pykafka keeps what stays its own.
+// releasesEagerly reports whether the owner releases all partitions before it claims again. pykafka
+// and wvanbergen do not: they read offsets after claiming, and pykafka keeps partitions that stay
+// assigned to it.
 func (z *Znode) releasesEagerly() bool {
 	return z.Dialect == DialectJVM || z.Dialect == DialectKafkaNode
 }

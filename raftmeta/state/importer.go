@@ -19,8 +19,9 @@ type ImportHeader struct {
 	WallMs          int64
 }
 
-// Importer builds the first state of a cluster that replaces Kafka and ZooKeeper. Call its methods in the order of this file.
-// The cluster clock starts at zero, so every retention period and timeout starts again.
+// Importer builds the first state of a cluster that replaces Kafka and ZooKeeper. Call its methods
+// in the order of this file. The cluster clock starts at zero, so every retention period and
+// timeout starts again.
 type Importer struct {
 	s     *State
 	stats map[string]Stat // of the source; applied last, because adding a child changes its parent
@@ -43,7 +44,8 @@ func (im *Importer) AddBroker(b Broker) {
 	im.s.brokers.put(keyU32(uint32(b.ID)), &b)
 }
 
-// AddTopic adds a topic with the Replicas, ISR and LeaderEpoch of each partition. The first member of an ISR that registers becomes the leader.
+// AddTopic adds a topic with the Replicas, ISR and LeaderEpoch of each partition. The first member
+// of an ISR that registers becomes the leader.
 func (im *Importer) AddTopic(name string, topicID id.TopicID, partitions []Partition) error {
 	s := im.s
 	c := &statepb.CreateTopic{Name: name, TopicId: topicID[:]}
@@ -76,7 +78,8 @@ func (im *Importer) AddConfig(typ, name string, values map[string]string) error 
 	return nil
 }
 
-// AddZnode adds a persistent znode after its parent, with its Data, Null, ACL and Stat. An offset znode becomes a committed offset.
+// AddZnode adds a persistent znode after its parent, with its Data, Null, ACL and Stat. An offset
+// znode becomes a committed offset.
 func (im *Importer) AddZnode(path string, z Znode, container bool, ttlMs int64) error {
 	s := im.s
 	s.changes = s.changes[:0]
@@ -124,7 +127,8 @@ func (im *Importer) AddOffset(o GroupOffset) {
 	im.s.changes = im.s.changes[:0]
 }
 
-// AddTransaction adds a transactional id with its ID, Producer, TimeoutMs, Phase, BeganWall and Partitions. pending are the offsets of an open transaction.
+// AddTransaction adds a transactional id with its ID, Producer, TimeoutMs, Phase, BeganWall and
+// Partitions. pending are the offsets of an open transaction.
 func (im *Importer) AddTransaction(t Transaction, pending []GroupOffset) {
 	s := im.s
 	t.Former, t.Marker, t.Began = ProducerEpoch{ID: -1}, t.Producer, s.index

@@ -8,15 +8,16 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Legacy is what the coordinator decided about the znode members of a group: the generation that they are shown in place of
-// the raw tree, and the partitions that are reserved for members whose session expired.
+// Legacy is the coordinator's state for a group's ZooKeeper-based members. It holds the current
+// generation, a frozen copy of registrations and topics that members see instead of the live tree,
+// and the partitions reserved for expired sessions.
 type Legacy struct {
 	Group     string
 	Number    int32    // of the generation; 0: there never was one
 	Index     uint64   // of the entry that published it
 	Zxid      id.ZXID  // of that change: a claim with a later Czxid was made in this generation
-	Withdrawn bool     // members are shown the raw tree
-	Complete  bool     // joins of the next one are let in
+	Withdrawn bool     // members see the live tree
+	Complete  bool     // the rebalance has finished, so new joins are admitted
 	IDs       Stat     // of /consumers/<group>/ids as members see it
 	Members   []*Shown // ascending by id
 	Topics    []ShownTopic
@@ -24,17 +25,17 @@ type Legacy struct {
 	All       []string // ascending
 	AllZxid   id.ZXID  // when All last changed
 	Reserved  []*Reservation
-	Strategy  int32 // by which of them the members may share partitions out, as far as the coordinator knows; its own numbers
+	Strategy  int32 // possible assignment strategies, in the coordinator's encoding
 }
 
 // Shown is a registration as members see it.
 type Shown struct {
 	ID          string
-	Placeholder bool  // made by the coordinator for members that are no znodes
+	Placeholder bool  // stands in for Kafka-protocol members
 	Node        Znode // raw registration and Stat, as they were
 }
 
-// ShownTopic is how much of a topic members see. Without an id the topic was not there, and is not shown.
+// ShownTopic is a topic as of a generation. A zero ID means that it did not exist and is hidden.
 type ShownTopic struct {
 	Name       string
 	ID         id.TopicID
@@ -55,7 +56,7 @@ type Reservation struct {
 	Claimed   id.ZXID // when its owner had claimed it
 }
 
-// Generation is the number of what is published, 0 when nothing ever was.
+// Generation returns the last published generation, or 0.
 func (g *Legacy) Generation() int32 {
 	if g == nil {
 		return 0
@@ -75,7 +76,7 @@ func (g *Legacy) Shows(memberID string) *Shown {
 	return g.Members[i]
 }
 
-// Topic returns how much of a topic is shown; ok is false when the generation does not speak of it.
+// Topic returns a topic as members see it, or false if the generation does not cover it.
 func (g *Legacy) Topic(name string) (t ShownTopic, ok bool) {
 	if g == nil {
 		return ShownTopic{}, false
@@ -87,12 +88,12 @@ func (g *Legacy) Topic(name string) (t ShownTopic, ok bool) {
 	return g.Topics[i], true
 }
 
-// Placeholders reports whether some of the members shown stand for members that are no znodes.
+// Placeholders reports whether the generation has stand-ins for Kafka-protocol members.
 func (g *Legacy) Placeholders() bool {
 	return g != nil && slices.ContainsFunc(g.Members, func(m *Shown) bool { return m.Placeholder })
 }
 
-// Reservation returns who a partition is reserved for, nil for nobody.
+// Reservation returns a partition's reservation, or nil.
 func (g *Legacy) Reservation(topic string, partition int32) *Reservation {
 	if g == nil {
 		return nil
@@ -242,7 +243,7 @@ func (r *Reservation) decode(d *dec) {
 	}
 }
 
-// Legacy returns what was decided about a group's znode members.
+// Legacy returns the state of a group's ZooKeeper-based members.
 func (v *View) Legacy(group string) (*Legacy, bool) { return v.legacies.get(group) }
 
 // MemberOf returns the consumer id that a session is registered with in a group.
@@ -291,8 +292,8 @@ func (v *View) GroupsOf(s id.SessionID, fn func(group string) bool) {
 	})
 }
 
-// Generation returns the generation that a session is shown as a member of a group, nil when it sees the raw tree.
-// Members of unknown client libraries always see the raw tree.
+// Generation returns the generation that a session sees in a group, or nil if it sees the live
+// tree, as members with unknown client libraries do.
 func (v *View) Generation(s id.SessionID, group string) *Legacy {
 	if v.legacies.size() == 0 || s == 0 {
 		return nil

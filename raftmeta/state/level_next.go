@@ -4,7 +4,8 @@ package state
 
 import "github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 
-// MaxLevel is the newest feature level that this build can serve. The last one exists for tests of rolling upgrades.
+// MaxLevel is the newest feature level that this build can serve. The last one exists for tests of
+// rolling upgrades.
 const MaxLevel = newestLevel + 1
 
 func (s *State) nextLevel(c *statepb.Command) *statepb.Result {

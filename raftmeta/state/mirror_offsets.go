@@ -6,11 +6,13 @@ import (
 )
 
 const (
-	// mirrorCommitter is Offset.By of a mirrored offset. No client has this name: it has no '@' and is no znode name.
+	// mirrorCommitter is Offset.By of a mirrored offset. No client has this name: it has no '@' and
+	// is no znode name.
 	mirrorCommitter = "barnabas/mirror"
 	// localCommitMs is how long a local commit shows that a consumer without group membership is active.
 	localCommitMs = 5 * 60_000
-	// mirrorRefreshMs is the age at which an unchanged offset is stored again, so that it does not expire before the source's does.
+	// mirrorRefreshMs is the age at which an unchanged offset is stored again, so that it does not
+	// expire before the source's does.
 	mirrorRefreshMs = 60 * 60_000
 )
 
@@ -43,7 +45,8 @@ func (t *tables) mirroredOffsetChanges(c *statepb.MirrorOffsets, nowMs int64) (i
 	return items
 }
 
-// replacesOffset lets a mirror move its own offsets in both directions, but never rewind progress that was made here.
+// replacesOffset lets a mirror move its own offsets in both directions, but never rewind progress
+// that was made here.
 func (t *tables) replacesOffset(c *statepb.MirrorOffsets, topic *Topic, item *statepb.OffsetItem, nowMs int64) bool {
 	offset := id.Offset(item.Offset)
 	if c.Share {
@@ -78,7 +81,8 @@ func (s *State) mirrorOffsets(c *statepb.MirrorOffsets) *statepb.Result {
 	return s.setShareOffsets(set)
 }
 
-// rewindOffsets moves inactive groups back to where a log was truncated. They would otherwise skip the records that replace its tail.
+// rewindOffsets moves inactive groups back to where a log was truncated. They would otherwise skip
+// the records that replace its tail.
 func (s *State) rewindOffsets(t *Topic, partition int32, end int64) {
 	_, groups := s.groups.collect("")
 	for _, g := range groups {

@@ -7,14 +7,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// PartitionSet is a set of partitions by topic, ascending; no topic is empty. Nobody writes to one: a PartitionSetBuilder makes another.
+// PartitionSet is an immutable, sorted set of partitions, grouped by topic. No topic is empty. Use
+// PartitionSetBuilder to make one.
 type PartitionSet []TopicPartitions
 
 // TopicPartitions are partitions of one topic.
 type TopicPartitions struct {
 	TopicID    id.TopicID
 	Partitions []int32 // ascending
-	Epochs     []int32 // of the member when it was given each; nil: not kept (targets)
+	Epochs     []int32 // member epoch at which each was assigned; nil in targets
 }
 
 // TopicIDPartition names a partition by its topic's id.
@@ -31,7 +32,7 @@ type PartitionSetBuilder struct {
 	of map[id.TopicID]map[int32]int32 // epochs by partition; -1: none
 }
 
-// Put adds a partition that was given in an epoch.
+// Put adds a partition with its assignment epoch.
 func (b *PartitionSetBuilder) Put(t id.TopicID, n, epoch int32) {
 	if b.of == nil {
 		b.of = map[id.TopicID]map[int32]int32{}
@@ -70,7 +71,7 @@ func (b *PartitionSetBuilder) Set() PartitionSet {
 	return out
 }
 
-// Each calls fn for every partition, with the epoch in which it was given, or -1.
+// Each calls fn for every partition, with its assignment epoch or -1.
 func (ps PartitionSet) Each(fn func(p TopicIDPartition, epoch int32)) {
 	for i := range ps {
 		for j, n := range ps[i].Partitions {
@@ -83,7 +84,7 @@ func (ps PartitionSet) Each(fn func(p TopicIDPartition, epoch int32)) {
 	}
 }
 
-// Given returns the epoch in which a partition was given; ok is false when it is not in the set.
+// Given returns a partition's assignment epoch, or false if it is not in the set.
 func (ps PartitionSet) Given(p TopicIDPartition) (epoch int32, ok bool) {
 	for i := range ps {
 		if ps[i].TopicID != p.Topic {
@@ -119,7 +120,7 @@ func (ps PartitionSet) Sorted() PartitionSet {
 	return b.Set()
 }
 
-// In is the same partitions, each given in an epoch.
+// In returns a copy with every assignment epoch set to epoch.
 func (ps PartitionSet) In(epoch int32) PartitionSet {
 	var b PartitionSetBuilder
 	ps.Each(func(p TopicIDPartition, _ int32) { b.Put(p.Topic, p.Partition, epoch) })

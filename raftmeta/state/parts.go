@@ -4,13 +4,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A command of the leader's own that is too large for one entry goes in parts. Apply keeps them until it has the last, and then carries the
-// command out, so all of it becomes true at once.
+// The Raft leader splits its own oversized commands across entries. Apply buffers the parts and
+// executes the command atomically with the last one.
 
-// partSize is what an entry has of such a command: small enough that heartbeats of Raft and other commands need not wait long.
+// partSize is the bytes per entry, small enough not to delay Raft heartbeats and other commands.
 const partSize = 256 << 10
 
-// part is one that waits for the others of its command.
+// part is a buffered fragment of a command.
 type part struct {
 	command uint64
 	data    []byte
@@ -34,7 +34,7 @@ func (p *part) decode(d *dec) {
 	}
 }
 
-// Cut makes parts of an encoded Command. id is another one for each command.
+// Cut splits an encoded Command into parts. id must be unique per command.
 func Cut(id uint64, encoded []byte) (parts []*statepb.Command) {
 	for n := uint32(0); n == 0 || len(encoded) > 0; n++ {
 		size := min(len(encoded), partSize)
@@ -45,7 +45,8 @@ func Cut(id uint64, encoded []byte) (parts []*statepb.Command) {
 	return parts
 }
 
-// takePart keeps a part, or carries the command out with the last one. Parts that others follow are forgotten.
+// applyPart buffers a part, and executes the command at the last one. A first part discards any
+// incomplete command.
 func (s *State) applyPart(p *statepb.Part) *statepb.Result {
 	if p.Number == 0 {
 		s.forgetParts()

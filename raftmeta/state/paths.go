@@ -44,16 +44,15 @@ func ValidPath(path string) string {
 	return ""
 }
 
-// illegal reports whether no path may have a character.
+// illegal reports whether ZooKeeper forbids r in paths.
 func illegal(r rune) bool {
 	return r <= 0x1f || r >= 0x7f && r <= 0x9f || r >= 0xd800 && r <= 0xf8ff || r >= 0xfff0 && r <= 0xffff
 }
 
-// groupsDir is above the directories of groups.
 const groupsDir = "/consumers/"
 
-// GroupDir is the directory of a group. An id that cannot be the name of a znode (team/app) has the name "%" and the id with percent signs in
-// place of what is not allowed (%team%2Fapp); so has one that begins with "%" itself. All others are names as they are.
+// GroupDir returns a group's znode path. An ID that is not a valid znode name, or starts with "%",
+// is percent-encoded and prefixed with "%": team/app becomes %team%2Fapp.
 func GroupDir(group string) string {
 	if plainName(group) {
 		return groupsDir + group
@@ -85,7 +84,7 @@ func plainName(group string) bool {
 	return group != "." && group != ".."
 }
 
-// GroupNamed is the group whose directory has a name; ok is false when no group's has.
+// GroupNamed returns the group ID for a name in /consumers, or false if GroupDir cannot produce it.
 func GroupNamed(name string) (group string, ok bool) {
 	rest, escaped := strings.CutPrefix(name, "%")
 	if !escaped {
@@ -104,13 +103,13 @@ func GroupNamed(name string) (group string, ok bool) {
 		b = append(b, c)
 	}
 	group = string(b)
-	return group, ValidGroupID(group) == "" && GroupDir(group) == groupsDir+name // it has one name only
+	return group, ValidGroupID(group) == "" && GroupDir(group) == groupsDir+name // only the canonical encoding
 }
 
 // PathKind says which row of the state a path belongs to.
 type PathKind uint8
 
-// Free paths are stored as they are; the others are rows of their own, or projections that only commands change.
+// Free paths are ordinary znodes. The others belong to groups or are rendered from other metadata.
 const (
 	Free           PathKind = iota
 	PathMember              // /consumers/<group>/ids/<id>
@@ -123,7 +122,7 @@ const (
 	PathController          // /controller, /controller_epoch, /cluster/id, /latest_producer_id_block
 )
 
-// Path is a path taken apart.
+// Path is a parsed znode path.
 type Path struct {
 	Kind             PathKind
 	Group, Topic     string
@@ -134,7 +133,7 @@ type Path struct {
 	PartitionIsValid bool
 }
 
-// ParsePath takes a valid path apart.
+// ParsePath classifies a valid path.
 func ParsePath(path string) Path {
 	p := Path{Partition: -1}
 	parts := strings.Split(strings.TrimPrefix(path, "/"), "/")
@@ -161,13 +160,13 @@ func ParsePath(path string) Path {
 
 // Types of configured entities that are not a directory below /config.
 const (
-	GroupConfigs      = "groups"         // of consumer groups: old clients do not know them
-	UserClientConfigs = "user-clients"   // of a user's clients; named <user>/<client>, and shown below the user
-	IPConfigs         = "ips"            // of clients' addresses: old clients do not know them
-	ClientMetrics     = "client-metrics" // subscriptions to what clients measure: old clients do not know them
+	GroupConfigs      = "groups"         // no znode
+	UserClientConfigs = "user-clients"   // named <user>/<client>; its znode is below the user's
+	IPConfigs         = "ips"            // no znode
+	ClientMetrics     = "client-metrics" // client metrics subscriptions; no znode
 )
 
-// ConfigName is how a user, a client or an address is named as a configured entity: as Kafka names its znode.
+// ConfigName escapes a user, client ID or address as Kafka does for configuration znodes.
 func ConfigName(name string) string {
 	return strings.NewReplacer("+", "%20", "~", "%7E").Replace(url.QueryEscape(name))
 }
@@ -177,7 +176,7 @@ func ConfigType(t string) bool {
 	return t == "topics" || t == "clients" || t == "users" || t == "brokers"
 }
 
-// ConfigPath is where an entity's configuration is shown; empty: nowhere.
+// ConfigPath returns the znode of an entity's configuration, or "" if it has none.
 func ConfigPath(typ, name string) string {
 	if user, client, ok := strings.Cut(name, "/"); ok && typ == UserClientConfigs {
 		return "/config/users/" + user + "/clients/" + client

@@ -2,14 +2,14 @@ package state
 
 import "github.com/barnabas-mq/barnabas/internal/id"
 
-// Position is how far a group of any kind is in a partition.
+// Position is a group's progress in a partition, for any group type.
 type Position struct {
 	id.TopicPartition
-	At   id.Offset // that it reads next
-	Done int64     // of later ones, which a share group has had already
+	At   id.Offset // next offset to read
+	Done int64     // records after At that a share group has completed
 }
 
-// Behind is how many records the group has not read, if the partition ends there.
+// Behind returns the group's lag, given the partition's end offset.
 func (p Position) Behind(end id.Offset) int64 { return max(int64(end-p.At)-p.Done, 0) }
 
 // Positions calls fn for each partition in which a group has an offset. The partition may be gone.

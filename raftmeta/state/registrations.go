@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Registration is what a member's datum means.
+// Registration is the parsed data of /consumers/<group>/ids/<id>.
 type Registration struct {
 	Dialect Dialect
 	Pattern string // white_list or black_list: Topics has one entry, the expression; "static" otherwise
@@ -22,7 +22,7 @@ type Subscription struct {
 	Threads int32
 }
 
-// Key is equal for registrations that mean the same: each registering anew writes another timestamp.
+// Key is equal for equivalent registrations. The raw data differs each time by its timestamp.
 func (r *Registration) Key() string {
 	var b strings.Builder
 	b.WriteString(r.Dialect.String() + " " + r.Pattern)
@@ -32,8 +32,8 @@ func (r *Registration) Key() string {
 	return b.String()
 }
 
-// ParseRegistration reads a member's datum as the readers of its own kind do; ok is false for what some old reader cannot bear: such a
-// datum fails the rebalances of a whole group.
+// ParseRegistration parses a registration as its own client library would. It returns false for
+// data that old clients cannot parse, which would fail the whole group's rebalances.
 func ParseRegistration(raw []byte) (reg Registration, ok bool) {
 	if len(raw) == 0 {
 		return reg, false
@@ -50,7 +50,8 @@ func ParseRegistration(raw []byte) (reg Registration, ok bool) {
 		Topics  map[string]int32 `json:"subscription"`
 	}
 	if json.Unmarshal(raw, &doc) != nil {
-		// 0.8.1 writes expressions without escapes (`\.`); later readers double the backslashes when they cannot read it.
+		// 0.8.1 writes expressions without escapes (`\.`); later readers double the backslashes
+		// when they cannot read it.
 		if json.Unmarshal(bytes.ReplaceAll(raw, []byte(`\`), []byte(`\\`)), &doc) != nil {
 			return reg, false
 		}

@@ -10,22 +10,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// After the last entries of the log were lost for good, the numbers that they gave out are still in the hands of clients and in the logs of
-// replicas. So a state that goes on without them counts from further on.
+// When the log's tail is permanently lost, clients and replica logs still hold the epochs and IDs
+// that it issued, so a recovered state skips ahead.
 //
-// Metadata may be lost more than once, and put back from the same backup each time, on a node that has seen nothing of the recoveries before. The clock
-// tells them apart: each number is at least the seconds since 2026, and nothing is counted faster than that. Where a clock is behind, the numbers leap from the highest that are known.
+// The same backup may be restored repeatedly, on nodes that know nothing of earlier recoveries. The
+// wall clock separates them: each counter restarts at no less than the seconds since 2026 (scaled
+// by counterShift for fast counters), and none grows faster than that. If the clock is behind,
+// counters jump from their highest known values.
 const (
-	leap         = 8192 // of epochs and terms
-	counterShift = 20   // bits: what is counted by entries or clients grows by less than so many in a second
+	leap         = 8192 // minimum jump of epochs and terms
+	counterShift = 20   // indexes and IDs grow by less than 1<<counterShift per second
 
-	IndexLeap = leap << counterShift // at least, of the log, and so of broker epochs
+	IndexLeap = leap << counterShift // minimum jump of the log index, and so of broker epochs
 )
 
-// fresh is where a recovered state goes on to count, in seconds.
+// counterBase is the point from which a recovered state's counters continue, in seconds.
 type counterBase int64
 
-// freshAt is after every recovery that an index or the time tells of.
+// newCounterBase returns a base beyond any recovery implied by the known index or the time.
 func newCounterBase(known id.Index, now time.Time) counterBase {
 	seconds := now.Unix() - time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
 	return counterBase(max(int64(known>>counterShift)+leap+1, min(seconds, math.MaxInt32/2))) // a clock that is decades ahead must not use the epochs up
@@ -36,25 +38,26 @@ func (f counterBase) number(old int64) int64 {
 	return max(old+leap<<counterShift, int64(f)<<counterShift)
 }
 
-// Recoveries are the indexes at which a state has gone on after a loss, the oldest first.
+// Recoveries lists the log indexes at which a state resumed after metadata loss, oldest first.
 type Recoveries []id.Index
 
-// Recoveries are those that this state has gone through since RecoveriesLevel.
+// Recoveries returns the recoveries recorded since RecoveriesLevel.
 func (v *View) Recoveries() Recoveries { return v.meta.Recoveries }
 
-// Overtaken reports whether the other state is of a later recovery, which knew nothing of this one's last.
+// Overtaken reports whether by has a later recovery and lacks r's last one.
 func (r Recoveries) Overtaken(by Recoveries) bool {
 	return len(r) > 0 && len(by) > 0 && slices.Max(by) > slices.Max(r) && !slices.Contains(by, slices.Max(r))
 }
 
-// Rivals reports whether each of two states has gone through a recovery that the other knows nothing of.
+// Rivals reports whether two recovery histories have diverged.
 func (r Recoveries) Rivals(other Recoveries) bool { return r.Overtaken(other) || other.Overtaken(r) }
 
-// Leapt reports whether metadata was lost between two leader epochs of a partition. Half a leap shows it: elections after the last backup may have raised
-// the first epoch.
+// Leapt reports whether metadata was lost between two leader epochs of a partition. Half a leap
+// shows it: elections after the last backup may have raised the first epoch.
 func Leapt(from, to id.LeaderEpoch) bool { return to-from >= leap/2 }
 
-// Awaited reports whether a broker has not registered since metadata was lost. Its disk may have what no other has, until an operator unregisters it.
+// Awaited reports whether a broker has not registered since metadata was lost. Its disk may have
+// what no other has, until an operator unregisters it.
 func (v *View) Awaited(b id.BrokerID) bool {
 	row, ok := v.Broker(b)
 	return ok && row.Liveness != Unregistered && v.index >= id.Index(row.Epoch)+IndexLeap
@@ -66,8 +69,9 @@ func (v *View) Away(b id.BrokerID) bool {
 	return ok && row.Liveness != Live && row.Liveness != Unregistered
 }
 
-// Outdated says before Resume that the cluster has run on after this state, as after a backup. Markers that are missing here were most likely written.
-// A second one would commit a later transaction of the same epoch, so what is open in that epoch is aborted.
+// Outdated must precede Resume if the cluster ran on after this state, as with a backup. Pending
+// markers were then probably written, and a second commit marker would commit a later transaction
+// of the same producer epoch. They are therefore turned into aborts.
 func (s *State) Outdated() {
 	s.view.Transactions(func(old *Transaction) bool {
 		if old.MarkersMissing() && !old.hadOwnEpoch() {
@@ -80,11 +84,13 @@ func (s *State) Outdated() {
 	s.view = s.freeze()
 }
 
-// Resume readies the state for a cluster that goes on after later entries were lost. after and term are the last index and term that are known to
-// have been used here. All brokers have to register again; the ISRs stay as they were known last, and the first leaders compare their logs.
+// Resume prepares the state for use after later entries were lost. after and term are the highest
+// index and term known to have been used. All brokers must register again. ISRs keep their last
+// known members, and the first leaders compare logs.
 func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	next := newCounterBase(max(s.index, after), now)
-	// Two nodes may be recovered in the same second. Raft would take their states for the same if both had one index and term.
+	// Two nodes may be recovered in the same second. Raft would take their states for the same if
+	// both had one index and term.
 	apart := id.Index(now.Nanosecond() % (1 << counterShift / 2))
 	s.index, s.term, s.changes = id.Index(next.number(0))+apart, max(max(s.term, term)+leap, id.Term(next)), nil
 	zx := s.zxid()
@@ -93,7 +99,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	}
 	s.meta.NextProducer = next.number(s.meta.NextProducer)
 	s.meta.NextSession = next.number(s.meta.NextSession)
-	s.meta.ControllerEpoch = next.epoch(s.meta.ControllerEpoch) // logs refuse markers of a controller before the last one that they know
+	s.meta.ControllerEpoch = next.epoch(s.meta.ControllerEpoch) // logs reject markers with an older coordinator epoch
 	clear(s.sequences)
 	for _, b := range s.view.LiveBrokers() {
 		fenced := *b
@@ -106,7 +112,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 		p.MetadataLost = p.Unsure
 		p.LeaderEpoch = id.LeaderEpoch(next.epoch(int32(p.LeaderEpoch)))
 		p.Epoch = id.PartitionEpoch(next.epoch(int32(p.Epoch)))
-		p.clearEligible() // the ISR may have done so since
+		p.clearEligible() // the ISR may have committed more since
 	}
 	s.eachPartition(func(t *Topic, n int32, old *Partition) {
 		p := *old
@@ -121,7 +127,8 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 		}
 		return true
 	})
-	// Producers get new ids, for their epochs cannot leap. Partition leaders end what an old id has open in their logs.
+	// Producer epochs are too small to jump, so producers get new IDs. Partition leaders end the
+	// old IDs' open transactions.
 	s.view.Transactions(func(old *Transaction) bool {
 		t := *old
 		if t.Phase == Ongoing {
@@ -133,7 +140,7 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 		s.putTransaction(&t)
 		return true
 	})
-	// A session may have lost what it was told that it has: a lock, or a partition. Its client hears that it is over, and begins anew.
+	// A session may have lost an acknowledged lock or claim, so its client must start a new one.
 	s.view.Sessions(func(old *Session) bool {
 		s.closeSession(&statepb.CloseSession{Session: int64(old.ID), AttachEpoch: old.AttachEpoch}, false)
 		return true
@@ -143,7 +150,8 @@ func (s *State) Resume(after id.Index, term id.Term, now time.Time) *Snapshot {
 	return s.Snapshot()
 }
 
-// leapt is the group in a generation that no member knows, by generations later. Its members are as far behind it as they were.
+// advanceEpochs returns a copy of g with its generation and all member epochs raised equally, to
+// values that no client has seen.
 func (g *Group) advanceEpochs(by int32) *Group {
 	next := *g
 	next.Generation += by

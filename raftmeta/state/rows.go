@@ -6,19 +6,22 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Rows are immutable once they are in a View: Apply clones, changes the clone and puts it. Readers never write to one.
+// Rows are immutable once they are in a View: Apply clones, changes the clone and puts it. Readers
+// never write to one.
 
-// Stat is what ZooKeeper keeps of a node (org.apache.zookeeper.data.StatPersisted), with children counted here.
+// Stat is what ZooKeeper keeps of a node (org.apache.zookeeper.data.StatPersisted), with children
+// counted here.
 type Stat struct {
 	Czxid, Mzxid, Pzxid id.ZXID
-	Ctime, Mtime        int64 // wall clock, ms; only shown
+	Ctime, Mtime        int64 // wall clock in ms, for display only
 	Version, Aversion   int32
 	Creates             int32 // children ever created: the next sequence number
 	Children            int32
 	EphemeralOwner      int64
 }
 
-// Cversion is the child version that clients see: two per create less the children there are (DataNode.copyStat).
+// Cversion is the child version that clients see: two per create less the children there are
+// (DataNode.copyStat).
 func (s *Stat) Cversion() int32 { return 2*s.Creates - s.Children }
 
 func (s *Stat) encode(e *enc) {
@@ -69,23 +72,23 @@ type ACL struct {
 	Scheme, ID string
 }
 
-// Znode is a stored node: a free one, a directory, a member or owner of a group (whose raw text is the datum), or the
-// Stat of a projected node whose data comes from elsewhere (ztree).
+// Znode is a stored znode: an ordinary one, a group's directory, member or owner, or just the Stat
+// of a znode whose data ztree renders.
 type Znode struct {
 	Data []byte
-	Null bool  // no data, which readers tell from empty data
+	Null bool  // null data, as distinct from empty
 	ACL  []ACL // nil: world:anyone, all
 	Stat Stat
-	// Of members and owners of groups: who writes like this, and the partition that an owner's name means (-1: none).
+	// Dialect is set for member and owner znodes. Partition is parsed from an owner's name, or -1.
 	Dialect   Dialect
 	Partition int32
-	// WrittenMs is when the data of a node with a time to live were written, by the cluster clock.
+	// WrittenMs is the cluster time of a TTL znode's last write.
 	WrittenMs int64
-	// Writer is known of a registration with a topic filter, from WriterLevel on.
+	// Writer is set for a registration with a topic filter, from WriterLevel.
 	Writer *Writer
 }
 
-// Writer is the client that gave a node its data, as Kafka's access control lists know him.
+// Writer identifies the client that wrote a znode, for Kafka ACL checks.
 type Writer struct{ Principal, Host string }
 
 func (w *Writer) encode(e *enc) {
@@ -196,11 +199,11 @@ func (p *Endpoint) decode(d *dec) {
 	}
 }
 
-// Liveness is what the cluster holds of a broker.
+// Liveness is a broker's registration state.
 type Liveness uint8
 
-// A broker is Live from its registration, Fenced when its lease ended or it died, Left when it said goodbye, and Unregistered when somebody said
-// that it does not come back.
+// A broker is Live once registered, Fenced after it died or its lease expired, Left after a
+// controlled shutdown, and Unregistered once declared permanently gone.
 const (
 	Live Liveness = iota + 1
 	Fenced
@@ -208,11 +211,11 @@ const (
 	Unregistered
 )
 
-// Broker is a broker id and the incarnation that has it.
+// Broker is the latest registration of a broker ID.
 type Broker struct {
 	ID                        id.BrokerID
 	Directory                 id.DirectoryID
-	Nonce                     string // of the incarnation
+	Nonce                     string // deduplicates retries of the registration
 	Epoch                     id.BrokerEpoch
 	Liveness                  Liveness
 	Visible                   bool // has a znode in /brokers/ids
@@ -312,7 +315,7 @@ func (b *Broker) decode(d *dec) {
 	}
 }
 
-// Topic is a topic's head; its partitions are rows of their own in chunks.
+// Topic is a topic's row. Its partitions are stored separately, in chunks.
 type Topic struct {
 	Name       string
 	ID         id.TopicID
@@ -363,27 +366,29 @@ func (t *Topic) decode(d *dec) {
 	}
 }
 
-// Partition is who has a partition. Its slices are never written to.
+// Partition is a partition's replica assignment, leader and ISR. Its slices are immutable.
 type Partition struct {
-	Replicas        []id.BrokerID // preferred leader first; those that are to go last
-	Adding          []id.BrokerID // of a reassignment: those that were none before it, also if they are to go again
-	Removing        []id.BrokerID // and those that go when it is complete
+	Replicas        []id.BrokerID // preferred leader first, Removing last
+	Adding          []id.BrokerID // added by the reassignment; may overlap Removing
+	Removing        []id.BrokerID // dropped when the reassignment completes
 	ISR             []id.BrokerID
 	Eligible        []id.BrokerID // replicas out of the ISR that have every committed record too (eligible.go)
-	LastKnown       []id.BrokerID // those that had, until their disks lost something
+	LastKnown       []id.BrokerID // formerly in sync or eligible, until they lost data
 	Leader          id.BrokerID   // NoBroker: none
 	LeaderEpoch     id.LeaderEpoch
 	Epoch           id.PartitionEpoch // of this row: every change adds one; also the version of its state znode
 	ControllerEpoch int32
-	// GraceNeeded: the leader before this one was not provably dead when this one was elected, so this one answers
-	// consumers only after that one's lease and fetch leases have surely ended (docs/design/leases.md "The new partition leader").
+	// GraceNeeded means that an earlier leader may still be running, so this one must wait out its
+	// leases before serving consumers (docs/design/leases.md "The new partition leader").
 	GraceNeeded bool
-	// Unclean: the last leader was elected whatever its log lacks, and has not begun. Whoever leads next compares its log with the others' as it would have.
+	// Unclean means that an uncleanly elected leader has not begun serving. It, or its successor,
+	// first compares logs with the other replicas.
 	Unclean bool
-	// Unsure: nobody knows who has the longest log, since metadata was lost, or the last of the ISR came back without all that it had acknowledged. The next
-	// leader compares its log with those of all replicas.
+	// Unsure means that the longest log is unknown, because metadata was lost or the last ISR
+	// member lost acknowledged writes. The next leader compares logs with all replicas.
 	Unsure bool
-	// MetadataLost: it was lost, and no leader has begun since. Then a replica that is away may have the longest log too.
+	// MetadataLost means that no leader has begun serving since a metadata recovery, so an offline
+	// replica may have the longest log.
 	MetadataLost bool
 	// UncleanEpoch is the latest leader epoch that was Unclean or Unsure. Committed records of earlier
 	// epochs may be missing from the leader's log. It is 0 below Release03Level.
@@ -423,14 +428,15 @@ func (p *Partition) encode(e *enc) {
 	e.i64(30, int64(p.UncleanEpoch))
 }
 
-// Reassigned says whether the partition is getting other replicas.
+// Reassigned reports whether a reassignment is in progress.
 func (p *Partition) Reassigned() bool { return len(p.Adding)+len(p.Removing) > 0 }
 
-// Copies are how many replicas min.insync.replicas is compared with: while the partition is reassigned, those from before. So what one
-// number allowed to be acknowledged is never judged by a larger one.
+// Copies returns the replication factor that caps min.insync.replicas. It excludes Adding, so a
+// reassignment does not raise the minimum for records already acknowledged.
 func (p *Partition) Copies() int { return len(p.Replicas) - len(p.Adding) }
 
-// MinISR is how many replicas must have a record before it counts as committed, by a min.insync.replicas; 0: it is not set.
+// MinISR returns the effective min.insync.replicas. If configured is 0, it is half the replication
+// factor, rounded up.
 func (p *Partition) MinISR(configured int) int {
 	if configured == 0 {
 		configured = (p.Copies() + 1) / 2
@@ -443,10 +449,10 @@ func (p *Partition) HasCommitted(b id.BrokerID) bool {
 	return slices.Contains(p.ISR, b) || slices.Contains(p.Eligible, b)
 }
 
-// Arriving are the new replicas that are to stay.
+// Arriving returns the added replicas that are in the target.
 func (p *Partition) Arriving() []id.BrokerID { return without(p.Adding, p.Removing) }
 
-// Target are the replicas that stay.
+// Target returns the replica list after any reassignment.
 func (p *Partition) Target() []id.BrokerID { return p.Replicas[:len(p.Replicas)-len(p.Removing)] }
 
 func (p *Partition) decode(d *dec) {
@@ -628,7 +634,7 @@ type Offset struct {
 	RetentionMs  int64          // -1: the broker's
 	Origin       OffsetOrigin
 	Metadata     string
-	By           string // who committed last, for people and for the rule of lost partitions
+	By           string // last committer, for display and to detect late commits
 	Since        uint64 // Raft index at which By began to commit this partition
 	Czxid, Mzxid id.ZXID
 	Ctime, Mtime int64
@@ -730,19 +736,19 @@ func (*marker) decode(d *dec) {
 	}
 }
 
-// meta is the one row of what the whole cluster shares.
+// meta is the singleton row of cluster-wide values.
 type meta struct {
 	ClusterID       string
 	Level           uint32
 	ZXID            id.ZXID
 	ClockMs         int64 // cluster time, from the bootstrap
-	WallMs          int64 // of the last entry; only shown
+	WallMs          int64 // of the last entry
 	NextProducer    int64
 	NextSession     int64
 	ControllerEpoch int32
 	Controller      id.BrokerID
 	ControllerTerm  id.Term
-	Note            string // of the next level
+	Note            string // set only by upgrade tests; see level_next.go
 	Recoveries      Recoveries
 }
 

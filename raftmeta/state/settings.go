@@ -7,10 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// AllBrokers is the entity of type brokers whose settings every broker has.
+// AllBrokers is the entity name of the cluster-wide dynamic broker configuration.
 const AllBrokers = "<default>"
 
-// brokerSettings are what topics' and groups' settings are called in a broker's configuration, where it has a default for them.
+// brokerSettings maps topic and group configuration keys to the broker keys of their defaults.
 var brokerSettings = map[string]string{
 	"cleanup.policy":                      "log.cleanup.policy",
 	"compression.gzip.level":              "compression.gzip.level",
@@ -59,19 +59,20 @@ var brokerSettings = map[string]string{
 	ShareLocks:                            "group.share.partition.max.record.locks",
 }
 
-// BrokerSetting is what a topic's or a group's setting is called in a broker's configuration; empty: it has none there.
+// BrokerSetting returns the broker key that supplies a topic or group key's default, or "".
 func BrokerSetting(name string) string { return brokerSettings[name] }
 
-// SecretSetting says whether a broker's setting holds a password or a private key, for all listeners or for one.
+// SecretSetting says whether a broker's setting holds a password or a private key, for all
+// listeners or for one.
 func SecretSetting(name string) bool {
 	last := name[strings.LastIndexByte(name, '.')+1:]
 	return last == "password" || last == "passphrase" || last == "secret" || last == "key" || strings.HasSuffix(name, ".jaas.config")
 }
 
-// VoterCount is the setting of all brokers that says how many nodes vote; further ones follow the metadata log without a vote.
+// VoterCount is the cluster-wide key for the number of Raft voters. Other nodes are non-voters.
 const VoterCount = "barnabas.voter.count"
 
-// Voters is what VoterCount says: 3 or 5. By a znode anything may have been written.
+// Voters returns VoterCount clamped to 3 or 5, since a znode write can store any value.
 func (v *View) Voters() int {
 	if v.BrokerSettings(id.NoBroker).Number(VoterCount, 3) >= 5 {
 		return 5
@@ -79,13 +80,14 @@ func (v *View) Voters() int {
 	return 3
 }
 
-// TopicSettings are the settings of a topic that were made while brokers run. What it does not have is in the broker's configuration file.
+// TopicSettings is a topic's dynamic configuration, including dynamic broker defaults. Callers fall
+// back to the broker's configuration file.
 type TopicSettings struct {
 	topic   *Config
 	brokers BrokerSettings
 }
 
-// TopicSettings returns the settings of a topic as they are at a broker; NoBroker: at any.
+// TopicSettings returns a topic's settings on a broker. NoBroker omits per-broker defaults.
 func (v *View) TopicSettings(topic string, at id.BrokerID) TopicSettings {
 	return v.topicSettings(topic, at)
 }
@@ -96,7 +98,7 @@ func (t *tables) topicSettings(topic string, at id.BrokerID) (s TopicSettings) {
 	return s
 }
 
-// Get returns a setting by its name at topics.
+// Get looks up a topic-level key.
 func (s *TopicSettings) Get(name string) (string, bool) {
 	if s.topic != nil {
 		if value, ok := s.topic.Get(name); ok {
@@ -106,10 +108,10 @@ func (s *TopicSettings) Get(name string) (string, bool) {
 	return s.brokers.Get(brokerSettings[name])
 }
 
-// BrokerSettings are a broker's own settings that were made while brokers run: those of one broker, and those of all.
+// BrokerSettings is a broker's dynamic configuration: per-broker first, then cluster-wide.
 type BrokerSettings [2]*Config
 
-// BrokerSettings returns those of a broker; NoBroker: those of all.
+// BrokerSettings returns a broker's settings, or only the cluster-wide ones for NoBroker.
 func (v *View) BrokerSettings(at id.BrokerID) BrokerSettings { return v.brokerSettings(at) }
 
 func (t *tables) brokerSettings(at id.BrokerID) (s BrokerSettings) {
@@ -120,7 +122,7 @@ func (t *tables) brokerSettings(at id.BrokerID) (s BrokerSettings) {
 	return s
 }
 
-// Get returns a setting as it was given.
+// Get returns a setting's raw value.
 func (s BrokerSettings) Get(name string) (string, bool) {
 	for _, c := range s {
 		if c != nil {
@@ -132,7 +134,7 @@ func (s BrokerSettings) Get(name string) (string, bool) {
 	return "", false
 }
 
-// Number returns a setting that is a number, or what the broker's configuration file says.
+// Number returns a numeric setting, or file if it is unset or invalid.
 func (s BrokerSettings) Number(name string, file float64) float64 {
 	if text, ok := s.Get(name); ok {
 		if n, err := strconv.ParseFloat(text, 64); err == nil {

@@ -5,7 +5,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ShareMember is what a member of a share group (KIP-932) has told and is told. Its epoch is the group's.
+// ShareMember is the subscription and assignment of a share group member (KIP-932). Its epoch is
+// the group's.
 type ShareMember struct {
 	Topics   []string // subscribed, ascending
 	Rack     string
@@ -44,17 +45,18 @@ func shareMemberRow(m *statepb.ShareMember) *ShareMember {
 	return &ShareMember{Topics: m.Topics, Rack: m.Rack, Assigned: partsRow(m.Assigned)}
 }
 
-// SharePartition is how far a share group is in a partition, as the partition's leader wrote it last. Which member has which records is in the
-// leader's memory alone: the next leader gives them again.
+// SharePartition is a share group's progress in a partition, as last written by the partition
+// leader. Acquisitions exist only in the leader's memory, so the next leader redelivers them.
 type SharePartition struct {
 	Topic       id.TopicID
 	Partition   int32
-	Began       uint64         // grows when the group is told to go on elsewhere
-	LeaderEpoch id.LeaderEpoch // of the leader that wrote it; -1: nobody has since it was told where to go on
-	Start       id.Offset      // the first that the group is not done with
-	Records     []byte         // what has become of those from Start on (sharepartition/inflight)
-	Done        int64          // how many of these it is done with
-	// Of is how many partitions the topic had when the group began with it. Later ones are read from their beginning.
+	Began       uint64         // state epoch; rises with each offset reset
+	LeaderEpoch id.LeaderEpoch // of the last writer; -1 after a reset
+	Start       id.Offset      // share-partition start offset
+	Records     []byte         // delivery states from Start, encoded by sharepartition/inflight
+	Done        int64          // completed records in Records
+	// Of is the topic's partition count when the group first read it. Partitions added later are
+	// read from the beginning.
 	Of int32
 }
 
@@ -100,17 +102,18 @@ func sharePartitionKey(group string, t id.TopicID, partition int32) string {
 	return shareTopicKey(group, t) + keyU32(uint32(partition))
 }
 
-// SharePartition returns how far a share group is in a partition.
+// SharePartition returns a share group's progress in a partition.
 func (v *View) SharePartition(group string, t id.TopicID, partition int32) (*SharePartition, bool) {
 	return v.shares.get(sharePartitionKey(group, t, partition))
 }
 
-// SharePartitions calls fn for each partition that a share group has begun with, by topic id and partition, until it returns false.
+// SharePartitions calls fn for each of a group's share partitions, in key order, until it returns
+// false.
 func (v *View) SharePartitions(group string, fn func(*SharePartition) bool) {
 	walk(v.shares.rows, keyName(group), fn)
 }
 
-// ShareTopicHad is how many partitions a topic had when a share group began with it; ok is false before that.
+// ShareTopicHad returns SharePartition.Of for a topic, or false if the group has not read it.
 func (v *View) ShareTopicHad(group string, t id.TopicID) (partitions int32, ok bool) {
 	return topicHad(v.shares.rows, group, t)
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// What clients make of metadata lies in the memory of every node: committed offsets, groups, transactional ids, settings, znodes. So it is weighed. The figures are
-// about what a row takes, with what a tree of rows needs beside it.
+// Every node holds all client-created metadata in memory: offsets, groups, transactional IDs,
+// configurations and znodes. This file estimates its size in bytes, including B-tree overhead, to
+// enforce max.metadata.bytes.
 
 const rowSize = 200
 
@@ -20,7 +21,7 @@ func (c *offsets) size() (n int) {
 	return n
 }
 
-// size has the group's name for each offset, as it may be when they are committed.
+// size counts the group's name for each offset, the worst case once they are committed.
 func (s *staged) size(key string) int {
 	n, group := len(key), strings.IndexByte(key, 0)
 	for i := range s.rows {
@@ -44,13 +45,15 @@ func (t *Transaction) size() int {
 	return n
 }
 
-// partitionSize is mostly that of the marker which will be due: a transaction ends without asking for room.
+// partitionSize reserves space for the pending marker, since ending a transaction is never rejected
+// for size.
 func (t *Transaction) partitionSize() int { return rowSize/2 + len(t.ID) }
 
-// shownTopicSize is mostly what the group coordinator remembers of the topic: that it is read, and what is not claimed.
+// shownTopicSize mostly covers the coordinator's record of subscribers and unclaimed partitions.
 const shownTopicSize = 280
 
-// FilterSize is what a generation may weigh more because a member has a topic filter: it has all names, and the topics that are meant.
+// FilterSize returns the most that a topic filter can add to a generation's size: the list of all
+// topics, plus each matching topic.
 func (v *View) FilterSize() (n int) {
 	v.Topics(func(t *Topic) bool {
 		n += sizeOfTexts([]string{t.Name}) + shownTopicSize + len(t.Name)
@@ -77,7 +80,7 @@ func (p *SharePartition) size() int { return rowSize + len(p.Records) }
 
 func (c *Config) size() int { return rowSize + 2*len(c.Name) + sizeOfEntries(c.Entries) }
 
-// Told is how many bytes a member's client tells of itself.
+// Told returns the size in bytes of the member's client-supplied fields.
 func (m *Member) Told() int {
 	n := len(m.ID) + len(m.Instance) + len(m.Client) + len(m.Host)
 	for _, p := range m.Protocols {
@@ -162,7 +165,7 @@ func sizeOfEntries(entries []KV) (n int) {
 	return n
 }
 
-// weighTables has the tables count what they hold.
+// weighTables installs the tables' size functions.
 func (s *State) weighTables() {
 	s.znodes.weigh = func(key string, z *Znode) int { return len(key) + z.Size() }
 	s.offsets.weigh = func(key string, c *offsets) int { return len(key) + c.size() }
@@ -174,12 +177,12 @@ func (s *State) weighTables() {
 	s.shares.weigh = func(key string, p *SharePartition) int { return len(key) + p.size() }
 }
 
-// ClientBytes is about what offsets, groups, transactional ids and settings take of memory.
+// ClientBytes estimates the memory used by offsets, groups, transactional IDs and configurations.
 func (v *View) ClientBytes() int {
 	return v.offsets.weight + v.staged.weight + v.groups.weight + v.legacies.weight + v.transactions.weight + v.configs.weight + v.shares.weight
 }
 
-// Full is why there is no room for a client's command when ClientBytes may be most (0: any number); "" if there is, or if it needs none.
+// Full returns why c must be rejected under a ClientBytes limit of most, or "". 0 means no limit.
 func (v *View) Full(c *statepb.Command, most int) string {
 	if c == nil || most == 0 {
 		return ""
@@ -208,17 +211,19 @@ func (v *View) Full(c *statepb.Command, most int) string {
 	return v.fullText(most)
 }
 
-// repeated is what a group's name may take in all rows of a command. That could be more than all metadata may have.
+// groupNameBytes returns the size of the group's name over all of c's rows, which alone could
+// exceed the limit.
 func groupNameBytes(c *statepb.Command) int {
 	o, s := c.GetCommitOffsets(), c.GetSetShareOffsets()
 	return len(o.GetGroup())*len(o.GetItems()) + len(s.GetGroup())*len(s.GetOffsets())
 }
 
-// usualTransaction is the weight of one with some hundred partitions and offsets.
+// usualTransaction is the size of a transaction with a few hundred partitions and offsets.
 const usualTransaction = 64 << 10
 
-// fullForTransaction reports whether a transaction cannot grow by n bytes. Producers that run must go on when others have filled the metadata, and what
-// a transaction takes is free again when it ends. So there may be a half more than max.metadata.bytes, and with usual transactions twice as much.
+// fullForTransaction reports whether t may not grow by n bytes. Running producers must survive
+// other clients filling the metadata, and a transaction frees its space when it ends. So the limit
+// is 1.5 times max.metadata.bytes, or 2 times for transactions up to usualTransaction.
 func (v *View) fullForTransaction(t *Transaction, n, most int) bool {
 	beyond := v.ClientBytes() + n - most
 	if n <= 0 || beyond <= most/2 {
@@ -270,11 +275,11 @@ func (v *View) growsByStaged(t *Transaction, c *statepb.CommitOffsets) (n int) {
 	return n
 }
 
-// FullForMembers is Full for a member of a group that tells more of itself. Members may take a quarter more than max.metadata.bytes: what others
-// have filled must not keep a consumer that was restarted from its group.
+// FullForMembers is Full for a member that joins or grows. Members may exceed max.metadata.bytes by
+// a quarter, so that a restarted consumer can rejoin when others have filled the metadata.
 func (v *View) FullForMembers(most int) string { return v.FullForMembersBeside(0, most) }
 
-// FullForMembersBeside is FullForMembers when some bytes are promised, and not weighed yet.
+// FullForMembersBeside is FullForMembers with promised bytes that are admitted but not yet applied.
 func (v *View) FullForMembersBeside(promised, most int) string {
 	if most == 0 || v.ClientBytes()+promised <= most+most/4 {
 		return ""
@@ -282,18 +287,18 @@ func (v *View) FullForMembersBeside(promised, most int) string {
 	return v.fullText(most)
 }
 
-// FullForHistory reports whether there is no room for more that explains a group to people. It may take a half more than max.metadata.bytes: the refusal
-// of a member is still explained.
+// FullForHistory reports whether rebalance history may no longer grow. It may exceed
+// max.metadata.bytes by half, so that a member's rejection is still recorded.
 func (v *View) FullForHistory(most int) bool { return most > 0 && v.ClientBytes()-most > most/2 }
 
 func (v *View) fullText(most int) string {
 	return fmt.Sprintf("offsets, groups, transactional ids and settings take %d bytes of memory, and max.metadata.bytes is %d: delete some, or raise it on the brokers", v.ClientBytes(), most)
 }
 
-// Grows reports whether a command adds to ClientBytes for good, and does not only replace what is there.
+// Grows reports whether c permanently increases ClientBytes.
 func (v *View) Grows(c *statepb.Command) bool { return v.grows(c) > 0 }
 
-// grows is about how many bytes it adds.
+// grows estimates the bytes that c adds.
 func (v *View) grows(c *statepb.Command) int {
 	switch b := c.Body.(type) {
 	case *statepb.Command_CommitOffsets:
@@ -331,7 +336,7 @@ func (v *View) grows(c *statepb.Command) int {
 func (v *View) growsByOffsets(c *statepb.CommitOffsets) (n int) {
 	for _, it := range c.GetItems() {
 		if old, ok := v.Offset(c.Group, it.Topic, it.Partition); ok {
-			n += max(len(it.Metadata)-len(old.Metadata), 0) // who commits changes with each address, and is short
+			n += max(len(it.Metadata)-len(old.Metadata), 0) // ignore By, which is short and varies with the address
 		} else {
 			n += rowSize + len(it.Metadata) + len(c.By)
 		}

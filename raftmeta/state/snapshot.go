@@ -28,25 +28,25 @@ import (
 const (
 	snapshotMagic  = "barnabas-state\n"
 	snapshotFormat = 1
-	maxRowBytes    = 1 << 40 // more than can have been written: clients decide how large kept results and staged offsets are
+	maxRowBytes    = 1 << 40 // effectively unlimited: clients control the size of results and pending offsets
 )
 
 // ErrSnapshot is wrapped by every error about a snapshot's content.
 var ErrSnapshot = errors.New("state snapshot")
 
-// Snapshot is the state after one entry, ready to be written while Apply goes on.
+// Snapshot is the state after one entry. It can be written concurrently with Apply.
 type Snapshot struct {
 	view      *View
 	sequences map[uint64]sequence
 }
 
-// Index and Term name the last entry in the snapshot.
+// Index returns the index of the last entry in the snapshot.
 func (n *Snapshot) Index() id.Index { return n.view.index }
 
 // Term is the term of the entry at Index.
 func (n *Snapshot) Term() id.Term { return n.view.term }
 
-// Snapshot takes the state as it is; it costs a copy of the sequences' result lists only.
+// Snapshot captures the current state, copying only the sequences' result lists.
 func (s *State) Snapshot() *Snapshot {
 	n := &Snapshot{view: s.view, sequences: map[uint64]sequence{}}
 	for k, l := range s.sequences {
@@ -202,8 +202,8 @@ func (t *table[T, R]) readRows(r *snapReader) error {
 	})
 }
 
-// Restore reads a snapshot into a new State. track turns the state hash on. Every fault of the bytes is an error that
-// wraps ErrSnapshot; nothing is half restored.
+// Restore reads a snapshot into a new State. track enables the state hash. Malformed input returns
+// an error that wraps ErrSnapshot, and never a partial state.
 func Restore(in io.Reader, track bool) (*State, error) {
 	r := &snapReader{r: bufio.NewReaderSize(in, 1<<16), sum: sha256.New()}
 	s := New()

@@ -1,9 +1,18 @@
-// Package state is the metadata of a cluster as a fold over the Raft log.
+// Package state is the cluster's metadata state machine: brokers, topics, configurations, ZooKeeper
+// sessions and znodes, groups, offsets, transactions and mirrors.
 //
-// State = fold(Apply, log): Apply reads no clock, no random source and no map order, so equal indexes mean equal states
-// on every node, replayed or restored. One goroutine owns a State (raftmeta's FSM); everybody else reads the View that
-// Apply returns, which never changes. Domain refusals are Results; an entry that this build does not understand, or that
-// breaks an invariant, panics: a node must stop rather than guess.
+// State stores immutable rows in copy-on-write tables. Apply executes the commands of one Raft
+// entry and returns a View, the Changes and a Result per command. Each broker epoch numbers its
+// commands in a sequence, so that retries apply once. Time is the cluster clock, which leaders
+// advance in each entry. A group can have Kafka-protocol members (Group) and ZooKeeper-based ones
+// (Legacy), which claim partitions by creating owner znodes.
+//
+// Apply depends on no clock, randomness or map order, so equal indexes mean equal states on every
+// node, whether replayed or restored. Any change of behavior therefore needs a feature level. An
+// invalid command yields a Result with an error code. An entry that this build does not understand,
+// or that breaks an invariant, panics: a node must stop rather than diverge.
+//
+// One goroutine, raftmeta's FSM, owns a State. A View is immutable and safe for concurrent use.
 package state
 
 import (
@@ -20,98 +29,108 @@ import (
 const (
 	// MinLevel and MaxLevel (level.go) are the feature levels that this build can serve.
 	MinLevel = 1
-	// TransactionsLevel is the one from which on there are transactions.
+	// TransactionsLevel enables transactions.
 	TransactionsLevel = 2
-	// StreamsLevel is the one from which on there are streams groups.
+	// StreamsLevel enables streams groups.
 	StreamsLevel = 2
-	// ShareLevel is the one from which on there are share groups.
+	// ShareLevel enables share groups.
 	ShareLevel = 2
-	// UnregisterLevel is the one from which on brokers can be unregistered.
+	// UnregisterLevel enables unregistering brokers.
 	UnregisterLevel = 2
-	// QuotasLevel is the one from which on a user's clients, and addresses, have quotas.
+	// QuotasLevel enables quotas per user and client ID, and per IP address.
 	QuotasLevel = 2
-	// ClientMetricsLevel is the one from which on there are subscriptions to clients' metrics.
+	// ClientMetricsLevel enables client metrics subscriptions.
 	ClientMetricsLevel = 2
-	// JudgedLevel is the one from which on writes name the access list of a znode that they were judged by.
+	// JudgedLevel makes znode writes name the ACL version that authorized them.
 	JudgedLevel = 2
-	// ReassignLevel is the one from which on partitions get other replicas.
+	// ReassignLevel enables partition reassignment.
 	ReassignLevel = 2
-	// PrincipalsLevel is the one from which on members have a principal.
+	// PrincipalsLevel stores the principals of group members.
 	PrincipalsLevel = 2
-	// MultiLevel is the one from which on ZooKeeper clients have transactions.
+	// MultiLevel enables ZooKeeper's multi.
 	MultiLevel = 2
-	// TransientLevel is the one from which on there are containers, and nodes with a time to live.
+	// TransientLevel enables container and TTL znodes.
 	TransientLevel = 2
-	// ZnodeQuotasLevel is the one from which on /zookeeper/quota counts, and there is ServersPath.
+	// ZnodeQuotasLevel enables usage tracking in /zookeeper/quota, and adds ServersPath.
 	ZnodeQuotasLevel = 2
-	// EligibleLevel is the one from which on there are eligible leader replicas.
+	// EligibleLevel enables eligible leader replicas.
 	EligibleLevel = 2
-	// PartsLevel is the one from which on a command may be larger than an entry.
+	// PartsLevel enables commands that span several entries.
 	PartsLevel = 2
-	// BegunLevel is the one from which on a leader that was elected uncleanly says when it has begun.
+	// BegunLevel makes an uncleanly elected leader report when it begins serving.
 	BegunLevel = 2
-	// UnsureLevel is the one from which on partitions remember that nobody knows who has the longest log.
+	// UnsureLevel enables Partition.Unsure.
 	UnsureLevel = 2
-	// DeletedLevel is the one from which on the metadata remembers which topics were deleted.
+	// DeletedLevel keeps tombstones of deleted topics.
 	DeletedLevel = 2
-	// FetchSessionsLevel is the one from which on clients have fetch sessions.
+	// FetchSessionsLevel enables fetch sessions for clients.
 	FetchSessionsLevel = 2
-	// NearbyLevel is the one from which on consumers read from followers in their rack.
+	// NearbyLevel enables fetching from a follower in the consumer's rack.
 	NearbyLevel = 2
-	// AddressesLevel is the one from which on no two live brokers tell clients the same address.
+	// AddressesLevel forbids two live brokers to advertise the same address.
 	AddressesLevel = 2
-	// CounterLevel is the one from which on the counter of sequential nodes can be raised.
+	// CounterLevel enables raising the counter of sequential znodes.
 	CounterLevel = 2
-	// DirsLevel is the one from which on the metadata knows which directory a replica lies in.
+	// DirsLevel tracks the log directory of each replica.
 	DirsLevel = 2
 	// SuccessionLevel refuses a registration that a later one has overtaken.
 	SuccessionLevel = 3
-	// StagedOrderLevel keeps the offsets of transactions in the order of their sending, and refuses those that come after the end.
+	// StagedOrderLevel orders transactional offsets by when they were sent, and rejects those sent
+	// after the transaction ended.
 	StagedOrderLevel = 3
 	// FormerLevel forgets a producer's former epoch when a transaction ends in the present one.
 	FormerLevel = 3
-	// DismissLevel takes unregistered nodes out of the Raft configuration: a leader of an older build would not take them in again.
+	// DismissLevel removes unregistered nodes from the Raft configuration. A leader on an older
+	// build would not re-add them.
 	DismissLevel = 3
-	// RecoveriesLevel is the one from which on the metadata remembers each `cluster recover` that it has gone through.
+	// RecoveriesLevel records each `cluster recover`.
 	RecoveriesLevel = 4
-	// KeptStatLevel keeps the Stat of a topic or configuration with the result of its write, and so in snapshots.
+	// KeptStatLevel keeps the Stat of a topic or configuration with the result of its write, and so
+	// in snapshots.
 	KeptStatLevel = 4
-	// TopicVersionLevel checks the version that a write of a topic's znode names when the write is applied, not only when it is planned.
+	// TopicVersionLevel checks a topic znode's expected version at apply time, not only when the
+	// write is planned.
 	TopicVersionLevel = 4
-	// SessionVerifierLevel has verifiers of the passwords of ZooKeeper sessions in the log: nodes of an older build would compare them with the passwords.
+	// SessionVerifierLevel stores verifiers instead of ZooKeeper session passwords. Older builds
+	// would compare them with the passwords.
 	SessionVerifierLevel = 4
-	// SessionAgeLevel has reports say how long ago a ZooKeeper session was heard.
+	// SessionAgeLevel adds the age of ZooKeeper session activity to broker heartbeats.
 	SessionAgeLevel = 4
-	// ProvedTokenLevel has join tokens that nodes prove without showing them: a voter of an older build could not check that.
+	// ProvedTokenLevel lets nodes prove that they have a join token without sending it. Voters on
+	// older builds cannot verify that.
 	ProvedTokenLevel = 4
-	// CommitterLevel has an offset name a consumer by ZooKeeper by the ClientKey of its id.
+	// CommitterLevel stores the ClientKey of a ZooKeeper-based consumer's ID in Offset.By.
 	CommitterLevel = 4
-	// WriterLevel has a registration with a topic filter say who wrote it.
+	// WriterLevel enables Znode.Writer.
 	WriterLevel = 4
 	// RisingEpochsLevel gives each registration a broker epoch above all earlier ones.
 	RisingEpochsLevel = 5
-	// Release02Level enables every change of the metadata and of stored formats that version 0.1.0 cannot read.
+	// Release02Level enables every change of the metadata and of stored formats that version 0.1.0
+	// cannot read.
 	Release02Level = 6
-	// Release03Level enables every change of the metadata and of stored formats that version 0.2.0 cannot read.
+	// Release03Level enables every change of the metadata and of stored formats that version 0.2.0
+	// cannot read.
 	Release03Level = 7
 	newestLevel    = Release03Level
 	// CommandVersion is the version of every body's encoding.
 	CommandVersion = 1
-	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many commands in flight.
+	// MaxUnseenResults bounds the kept results of a sequence: a proposer has at most as many
+	// commands in flight.
 	MaxUnseenResults = 8192
 	// maxRefusal bounds the text of a refusal. It may quote a client, and is kept with the results.
 	maxRefusal = 2000
 	// maxDeleted is how many deleted topics are remembered.
 	maxDeleted = 10_000
-	// maxClockStepMs bounds how far one entry moves the cluster clock: leaders add time at least every 10 s.
+	// maxClockStepMs bounds how far one entry moves the cluster clock: leaders add time at least
+	// every 10 s.
 	maxClockStepMs = 60_000
 	// brokerOwner is the reserved range of ephemeral owners of broker znodes; session ids never reach it.
 	brokerOwner  = int64(0x7b) << 56
 	firstSession = int64(1) << 56
 )
 
-// Newer is what Apply panics with when an entry was written by a newer build than this one: the node must stop, without
-// having applied it, and be started with that build. Any other panic is a fault of ours.
+// Newer is Apply's panic value for an entry written by a newer build. The node must stop without
+// applying it, and be upgraded. Any other panic is a bug.
 type Newer struct{ Why string }
 
 func (n *Newer) Error() string { return n.Why + ": run a newer build of barnabas on this node" }
@@ -121,7 +140,7 @@ func newer(format string, args ...any) *Newer { return &Newer{Why: fmt.Sprintf(f
 // ErrTooLarge refuses a command that does not fit into the log.
 var ErrTooLarge = errors.New("the command is too large for the metadata log")
 
-// Change says that one thing in the state is different after a command; in order of the commands.
+// Change describes one effect of a command. Changes are reported in command order.
 type Change struct {
 	Kind      ChangeKind
 	ZXID      id.ZXID
@@ -147,15 +166,15 @@ const (
 	ZnodeData
 	TopicCreated
 	TopicDeleted
-	TopicGrown       // more partitions, from Partition on, or other replicas of some
+	TopicGrown       // partitions added from Partition on, or replicas changed
 	PartitionChanged // leader, ISR or epoch
 	ConfigCreated
 	ConfigDeleted
 	ConfigData
 	BrokerRegistered
 	BrokerFenced
-	BrokerShown  // its znode appeared
-	BrokerHidden // its znode went
+	BrokerShown  // its znode was created
+	BrokerHidden // its znode was deleted
 	BrokerUnregistered
 	SessionCreated
 	SessionAttached
@@ -165,14 +184,14 @@ const (
 	OffsetDeleted
 	ControllerChanged
 	GroupChanged       // classic members, generation or assignment; also the group's end
-	GenerationShown    // members of Group see something else at Path
+	GenerationShown    // Path changed as Group's members see it
 	TransactionChanged // the transactional id Name
-	OffsetDecided      // no transaction decides about the offset any more
+	OffsetDecided      // a pending transactional offset was committed or discarded
 	MarkerDue          // the transaction of Name has ended: the partition's leader writes its marker
 	MirrorChanged      // the mirror Name was created, altered or deleted
 )
 
-// Settled is what one command of an entry came to.
+// Settled is the result of one command.
 type Settled struct {
 	BrokerEpoch, Seq uint64 // 0: not in a sequence
 	Result           *statepb.Result
@@ -192,7 +211,7 @@ type sequence struct {
 	results []*statepb.Result // of seen+1..last
 }
 
-// State is the fold. Not safe for concurrent use.
+// State is the mutable state machine. It is not safe for concurrent use.
 type State struct {
 	index     id.Index
 	term      id.Term
@@ -200,19 +219,19 @@ type State struct {
 	sequences map[uint64]*sequence
 
 	tables
-	written []registered // tables
+	written []registered // tables.all()
 	next    tables       // of the next View
-	shown   []registered // next
+	shown   []registered // next.all()
 
 	total   int      // partitions of all topics
-	moving  int      // those that are being reassigned
+	moving  int      // partitions being reassigned
 	acls    id.Index // see View.ACLs; a restored state begins with its own index
 	sum     *uint64
 	wallMs  int64
 	changes []Change
 	view    *View
 
-	sharedZXID id.ZXID // of the transaction that is being carried out, or 0
+	sharedZXID id.ZXID // shared by all changes of the current multi or import, or 0
 }
 
 // New returns the empty state, before the first entry.
@@ -228,7 +247,8 @@ func New() *State {
 	return s
 }
 
-// TrackHash starts the incremental state hash. Call it on a new State only; it costs a hash per changed row.
+// TrackHash starts the incremental state hash. Call it on a new State only; it costs a hash per
+// changed row.
 func (s *State) TrackHash() {
 	s.sum = new(uint64)
 	for _, t := range s.written {
@@ -253,9 +273,9 @@ func (s *State) Hash() uint64 {
 // View returns the state after the last entry.
 func (s *State) View() *View { return s.view }
 
-// SequenceResult returns the kept result of a sequence's command; used by a proposer after a restore has skipped entries.
-// settled is false while the command has not been applied; a nil result with settled means that it was already seen,
-// and ended that the sequence is gone.
+// SequenceResult returns a command's retained result, for a proposer that skipped its entry by
+// restoring a snapshot. settled means that it was applied, and r is then nil if the proposer has
+// already acknowledged it. ended means that the sequence no longer exists.
 func (s *State) SequenceResult(sequenceID, seq uint64) (r *statepb.Result, settled, ended bool) {
 	l, ok := s.sequences[sequenceID]
 	switch {
@@ -278,8 +298,8 @@ func (s *State) SequenceLast(sequenceID uint64) (last uint64, ok bool) {
 	return l.last, true
 }
 
-// Apply folds one Raft entry in. data is a statepb.Entry; index must be above every earlier one. It panics on an entry
-// that it cannot decode or does not know: never guess.
+// Apply applies one Raft entry. data is a statepb.Entry, and index must exceed all earlier ones. It
+// panics on an entry that it cannot decode or does not understand.
 func (s *State) Apply(index id.Index, term id.Term, data []byte) Applied {
 	if index <= s.index {
 		panic(fmt.Sprintf("state: entry %d after %d", index, s.index))
@@ -288,7 +308,7 @@ func (s *State) Apply(index id.Index, term id.Term, data []byte) Applied {
 	if err := unmarshalEntry(data, &entry); err != nil {
 		panic(fmt.Sprintf("state: entry %d (term %d) is not an Entry: %v", index, term, err))
 	}
-	s.index, s.term, s.changes = index, term, make([]Change, 0, len(entry.Commands)) // most make one
+	s.index, s.term, s.changes = index, term, make([]Change, 0, len(entry.Commands)) // usually one change per command
 	s.meta.ClockMs += int64(min(entry.ClockStepMs, maxClockStepMs))
 	s.wallMs, s.meta.WallMs = entry.WallMs, entry.WallMs
 	s.expireDeletedTopics()
@@ -307,7 +327,8 @@ func (s *State) freeze() *View {
 	return &View{index: s.index, term: s.term, meta: s.meta, acls: s.acls, total: s.total, moving: s.moving, tables: s.next}
 }
 
-// command runs one command by the rules of its envelope: version, sequence, term, level, origin, in that order.
+// command checks the envelope (version, sequence, term, level, origin, in that order) and applies
+// c.
 func (s *State) command(c *statepb.Command) *statepb.Result {
 	if c.Version != CommandVersion {
 		panic(newer("entry %d has a command of version %d, this build knows %d", s.index, c.Version, CommandVersion))
@@ -340,7 +361,8 @@ func (s *State) command(c *statepb.Command) *statepb.Result {
 	return r
 }
 
-// withoutRowStats is a result as builds below KeptStatLevel make it: those that are kept are a part of the state. r is not changed.
+// withoutRowStats returns r as builds below KeptStatLevel produce it, without modifying r. Retained
+// results are replicated state, so they must match.
 func withoutRowStats(c *statepb.Command, r *statepb.Result) *statepb.Result {
 	parts := c.GetMulti().GetParts()
 	if r.Code != statepb.Code_OK || !returnsRowStat(c) && !slices.ContainsFunc(parts, returnsRowStat) {
@@ -384,7 +406,7 @@ func (s *State) settle(c *statepb.Command) *statepb.Result {
 	return r
 }
 
-// misjudged is nil when the access list that a command was judged by is still the same.
+// checkACLVersion rejects a command if the znode ACL that authorized it has changed.
 func (s *State) checkACLVersion(j *statepb.Judged) *statepb.Result {
 	if j == nil {
 		return nil
@@ -396,7 +418,8 @@ func (s *State) checkACLVersion(j *statepb.Judged) *statepb.Result {
 	return nil
 }
 
-// body dispatches for a session, 0: nobody's. A kind that is not here was written by a newer build at a level that this one lacks: crash.
+// applyBody dispatches a command on behalf of a session, or 0 for none. An unknown type comes from
+// a newer build, and panics.
 func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	if b, ok := c.Body.(*statepb.Command_Bootstrap); ok {
 		return s.bootstrap(b.Bootstrap)
@@ -541,7 +564,7 @@ func (s *State) applyBody(c *statepb.Command, session int64) *statepb.Result {
 	panic(newer("entry %d (term %d) has a command that this build does not know (it serves feature levels %d to %d)", s.index, s.term, MinLevel, MaxLevel))
 }
 
-// zxid starts one change that ZooKeeper clients can see.
+// zxid allocates the zxid of a change that ZooKeeper clients can see.
 func (s *State) zxid() id.ZXID {
 	if s.sharedZXID != 0 {
 		return s.sharedZXID
@@ -556,7 +579,7 @@ func (s *State) refuse(code statepb.Code, format string, args ...any) *statepb.R
 	return &statepb.Result{Code: code, Index: uint64(s.index), Text: clip(fmt.Sprintf(format, args...), maxRefusal)}
 }
 
-// forget drops results that the proposer knows.
+// forget drops the results that the proposer has acknowledged.
 func (l *sequence) forget(seen uint64) {
 	if seen > l.last {
 		seen = l.last
@@ -565,7 +588,7 @@ func (l *sequence) forget(seen uint64) {
 		return
 	}
 	n := seen - l.seen
-	clear(l.results[:n]) // what is forgotten is not kept alive by the array; append moves the rest when it grows
+	clear(l.results[:n]) // the backing array must not pin them
 	l.results = l.results[n:]
 	l.seen = seen
 }

@@ -9,24 +9,25 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// StreamsGroup is what a group of a Kafka Streams application (KIP-1071) has beside its members. The coordinator assigns tasks to them:
-// Generation of the group is its epoch, and each member has its Streams part.
+// StreamsGroup is the group-level state of a streams group (KIP-1071). Group.Generation is the
+// group epoch, and every Member has Streams set.
 type StreamsGroup struct {
-	Topology *Topology // as the first member told it
-	Assigned int32     // the epoch that the members' targets are of: below the group's, they are to be assigned anew
-	Ready    bool      // the topology's topics are there as it needs them
-	Standbys int32     // that were wanted of each task when it was assigned
+	Topology *Topology // as sent by the first member
+	Assigned int32     // epoch of the target assignment; stale if below the group epoch
+	Ready    bool      // the required topics exist and match the topology
+	Standbys int32     // standby replicas configured at the last assignment
 
-	Description []byte // of the topology's nodes, for people: as a client told it; nil: none has
+	Description []byte // client-supplied topology description for display, or nil
 }
 
-// Topology is what a Streams application does, as far as the coordinator has to know it.
+// Topology is the part of a Streams topology that the coordinator needs.
 type Topology struct {
 	Epoch         int32
 	Subtopologies []Subtopology // ascending by id
 }
 
-// Subtopology is a part of a topology that shares no state with others. It has a task for each partition of its topics.
+// Subtopology is a part of a topology that shares no state with others. It has a task for each
+// partition of its topics.
 type Subtopology struct {
 	ID            string
 	Sources       []string   // topics that it reads
@@ -36,15 +37,15 @@ type Subtopology struct {
 	Copartitioned [][]string // topics that must have equally many partitions
 }
 
-// AppTopic is one that the cluster makes for an application.
+// AppTopic is an internal topic that the cluster creates for a Streams application.
 type AppTopic struct {
 	Name        string
-	Partitions  int32 // 0: as many as those that are written into it
+	Partitions  int32 // 0: derived from the upstream topics
 	Replication int16 // 0 or less: the default
 	Configs     []KV
 }
 
-// Reads are the topics that a subtopology reads.
+// Reads returns the subtopology's source and repartition source topics.
 func (s *Subtopology) Reads() []string {
 	out := slices.Clone(s.Sources)
 	is := make(map[string]bool, len(out))
@@ -64,7 +65,7 @@ func (s *Subtopology) reads(topic string) bool {
 	return slices.Contains(s.Sources, topic) || slices.ContainsFunc(s.Repartitions, func(t AppTopic) bool { return t.Name == topic })
 }
 
-// Equal compares all that a topology says.
+// Equal compares all fields.
 func (t *Topology) Equal(o *Topology) bool {
 	var a, b enc
 	t.encode(&a)
@@ -72,24 +73,25 @@ func (t *Topology) Equal(o *Topology) bool {
 	return slices.Equal(a.b, b.b)
 }
 
-// StreamsMember is what a member of a streams group has told and is told.
+// StreamsMember is the metadata and assignment of a streams group member.
 type StreamsMember struct {
 	Epoch         int32 // StaticLeft: a static member that will come back
-	Previous      int32 // epoch before: the answer that told the present one may have been lost
+	Previous      int32 // previous epoch, in case the response with Epoch was lost
 	State         MemberState
 	TopologyEpoch int32
 	Process       string // the instance of the application that the member is a thread of
 	Rack          string
-	Host          string // where the instance answers queries; "": nowhere
+	Host          string // interactive query endpoint, or ""
 	Port          uint16
 	Tags          []KV
 
-	// Assigned is what the member was told to work on, Revoking what it was told to give up and has not been heard to have given up: both
-	// are held. Target is where it shall come to.
+	// Assigned is the current assignment, and Revoking awaits the member's acknowledgement of
+	// revocation. The member holds both. Target is the target assignment.
 	Assigned, Revoking, Target Tasks
 }
 
-// worksOn returns the epoch in which a member was given the task that reads a partition; ok is false when it does not have it.
+// taskEpoch returns the assignment epoch of the active task that reads a partition, or false if the
+// member does not hold it.
 func (m *StreamsMember) taskEpoch(t *Topology, topic string, partition int32) (since int32, ok bool) {
 	for i := range t.Subtopologies {
 		if s := &t.Subtopologies[i]; s.reads(topic) {
@@ -114,16 +116,16 @@ func CompareTasks(a, b Task) int {
 	return cmp.Or(cmp.Compare(a.Subtopology, b.Subtopology), cmp.Compare(a.Partition, b.Partition))
 }
 
-// GivenTask is a task and the epoch in which a member was given it; 0: not kept (targets).
+// GivenTask is a task with its assignment epoch, which is 0 in targets.
 type GivenTask struct {
 	Task
 	Since int32
 }
 
-// TaskSet is ascending. Nobody writes to one that others may have.
+// TaskSet is a sorted set of tasks. It must not be modified once shared.
 type TaskSet []GivenTask
 
-// Given returns the epoch in which a task was given; ok is false when it is not in the set.
+// Given returns a task's assignment epoch, or false if it is not in the set.
 func (s TaskSet) Given(t Task) (since int32, ok bool) {
 	i, ok := slices.BinarySearchFunc(s, t, func(g GivenTask, t Task) int { return CompareTasks(g.Task, t) })
 	if !ok {
@@ -143,7 +145,7 @@ func (s TaskSet) Equal(o TaskSet) bool {
 	return slices.EqualFunc(s, o, func(a, b GivenTask) bool { return a.Task == b.Task })
 }
 
-// NewTaskSet is a set of tasks in any order, each given in an epoch.
+// NewTaskSet returns a set of tasks with assignment epoch since.
 func NewTaskSet(since int32, tasks ...Task) TaskSet {
 	var s TaskSet
 	for _, t := range tasks {
@@ -152,22 +154,22 @@ func NewTaskSet(since int32, tasks ...Task) TaskSet {
 	return s.Sorted()
 }
 
-// Sorted puts the tasks into their order; of one that is there twice the first stays.
+// Sorted sorts s in place and keeps the first of any duplicates.
 func (s TaskSet) Sorted() TaskSet {
 	slices.SortStableFunc(s, func(a, b GivenTask) int { return CompareTasks(a.Task, b.Task) })
 	return slices.CompactFunc(s, func(a, b GivenTask) bool { return a.Task == b.Task })
 }
 
-// Tasks are those of a member, by what it does with them.
+// Tasks holds a member's tasks by role.
 type Tasks struct {
 	Active  TaskSet
-	Standby TaskSet // it only keeps up with their state
+	Standby TaskSet
 }
 
 // Equal compares the tasks, not the epochs.
 func (t Tasks) Equal(o Tasks) bool { return t.Active.Equal(o.Active) && t.Standby.Equal(o.Standby) }
 
-// Empty reports whether there is none.
+// Empty reports whether there are no tasks.
 func (t Tasks) Empty() bool { return len(t.Active)+len(t.Standby) == 0 }
 
 func (g *StreamsGroup) encode(e *enc) {

@@ -15,15 +15,15 @@ type row[T any] interface {
 	decode(*dec)
 }
 
-// tree holds rows in the order of their keys. Rows have no Copy or IsoCopy method, which btree would call for each row of a node
-// that it copies.
+// tree holds rows in the order of their keys. Rows have no Copy or IsoCopy method, which btree
+// would call for each row of a node that it copies.
 type tree[R any] = btree.Map[string, R]
 
-// treeDegree is half of the most children of a tree's node. An entry copies the nodes above what it changes: larger nodes make an
-// entry of one change dearer, smaller ones an entry of many.
+// treeDegree is half a B-tree node's maximum fan-out. An entry copies the path to each changed row,
+// so large nodes slow entries with one change and small nodes slow entries with many.
 const treeDegree = 16
 
-// table is one tree. Apply writes those of the State; those of a View never change.
+// table is a copy-on-write B-tree of rows. A State's tables are mutable, and a View's are not.
 type table[T any, R row[T]] struct {
 	rows    *tree[R]
 	id      byte
@@ -34,7 +34,7 @@ type table[T any, R row[T]] struct {
 	weight int                       // of all rows
 }
 
-// anyTable is a table whatever its rows are.
+// anyTable is a table of any row type.
 type anyTable interface {
 	open(id byte)
 	hashInto(sum *uint64)
@@ -51,7 +51,7 @@ func (t *table[T, R]) hashInto(sum *uint64) { t.sum = sum }
 
 func (t *table[T, R]) size() int { return t.rows.Len() }
 
-// show gives a View's table the rows as they are. That tree never changes again.
+// show publishes an immutable copy of the rows to a View's table.
 func (t *table[T, R]) show(in anyTable) {
 	if t.changed {
 		in := in.(*table[T, R])
@@ -60,7 +60,8 @@ func (t *table[T, R]) show(in anyTable) {
 	}
 }
 
-// fork goes on with a tree of its own: the one before stays as it is, and may be read or forked meanwhile.
+// fork switches t to a private copy of its tree. The original is not written, so it may be read or
+// forked concurrently.
 func (t *table[T, R]) fork() {
 	before := *t.rows
 	t.rows = before.Copy()
@@ -97,7 +98,8 @@ func (t *table[T, R]) del(key string) bool {
 	return had
 }
 
-// collect returns the keys and rows below a prefix, so that the caller may change the table while it goes through them.
+// collect returns the keys and rows below a prefix, so that the caller may change the table while
+// it goes through them.
 func (t *table[T, R]) collect(prefix string) (keys []string, rows []R) {
 	walkKeys(t.rows, prefix, func(k string, r R) bool {
 		keys, rows = append(keys, k), append(rows, r)
@@ -106,7 +108,8 @@ func (t *table[T, R]) collect(prefix string) (keys []string, rows []R) {
 	return keys, rows
 }
 
-// walkKeys calls fn for each row whose key begins with prefix, in order, until it returns false. fn must not write to the tree.
+// walkKeys calls fn for each row whose key begins with prefix, in order, until it returns false. fn
+// must not write to the tree.
 func walkKeys[R any](t *tree[R], prefix string, fn func(key string, r R) bool) {
 	t.Ascend(prefix, func(k string, r R) bool { return strings.HasPrefix(k, prefix) && fn(k, r) })
 }
@@ -116,7 +119,8 @@ func walk[R any](t *tree[R], prefix string, fn func(R) bool) {
 	walkKeys(t, prefix, func(_ string, r R) bool { return fn(r) })
 }
 
-// rowHash is one row's share of the state hash; shares are added up, so the order of changes does not matter.
+// rowHash is one row's share of the state hash; shares are added up, so the order of changes does
+// not matter.
 func rowHash(table byte, key string, encode func(*enc)) uint64 {
 	e := enc{b: binary.AppendUvarint([]byte{table}, uint64(len(key)))}
 	e.b = append(e.b, key...)
@@ -143,17 +147,17 @@ func keyName(name string) string { return name + "\x00" }
 
 func keyNames(a, b string) string { return a + "\x00" + b + "\x00" }
 
-// partitionsKey is of the chunk that a partition is in.
+// partitionsKey returns the key of the chunk that holds partition p.
 func partitionsKey(topic string, p int32) string {
 	return topic + "\x00" + keyU32(uint32(p/partitionChunk))
 }
 
-// offsetsKey is of the chunk that a partition's offset is in.
+// offsetsKey returns the key of the chunk that holds partition p's offset.
 func offsetsKey(group, topic string, p int32) string {
 	return group + "\x00" + topic + "\x00" + keyU32(uint32(p/offsetChunk))
 }
 
-// znodeKey puts a node's children side by side: parent, 0, name.
+// znodeKey returns parent, NUL, name, so that siblings are adjacent.
 func znodeKey(path string) string {
 	if path == "/" {
 		return "\x00"
@@ -162,7 +166,7 @@ func znodeKey(path string) string {
 	return parent + "\x00" + name
 }
 
-// znodePath is the path of a znodeKey; false for what is none.
+// znodePath is the inverse of znodeKey. It returns false for a malformed key.
 func znodePath(key string) (path string, ok bool) {
 	parent, name, ok := strings.Cut(key, "\x00")
 	return strings.TrimSuffix(parent, "/") + "/" + name, ok

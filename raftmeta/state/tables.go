@@ -2,7 +2,7 @@ package state
 
 import "fmt"
 
-// Numbers of what is no table, but is in snapshots and the state hash like one.
+// Section numbers, in snapshots and the state hash, of the state that is not in a table.
 const (
 	tMeta = iota + 1
 	tSequences
@@ -10,8 +10,8 @@ const (
 
 // tables are the rows of the state: those that Apply writes, or those that a View shows.
 //
-// To add a table, give its row type encode and decode, and add a field here and its line in all. Then views, snapshots
-// and the state hash have it.
+// To add a table, give its row type encode and decode, and add a field here and its line in all.
+// Then views, snapshots and the state hash have it.
 type tables struct {
 	brokers    table[Broker, *Broker]         // by keyU32(id)
 	topics     table[Topic, *Topic]           // by name
@@ -28,13 +28,13 @@ type tables struct {
 
 	transactions table[Transaction, *Transaction] // by transactional id
 	staged       table[staged, *staged]           // by keyName(group) and transactional id
-	markers      table[marker, *marker]           // by markerKey: those that are missing
+	markers      table[marker, *marker]           // by markerKey: transaction markers yet to be written
 
 	shares table[SharePartition, *SharePartition] // by sharePartitionKey
 
-	parts   table[part, *part]                     // by keyU32(number): of the command that is on its way
+	parts   table[part, *part]                     // by keyU32(number): the incomplete multi-part command
 	deleted table[marker, *marker]                 // by keyU64(zxid of the deletion) and topic id: the last topics that were deleted
-	dirs    table[dirAssignments, *dirAssignments] // by inDirsKey: replicas that do not lie in the first directory of their broker
+	dirs    table[dirAssignments, *dirAssignments] // by dirAssignmentsKey: replicas outside their broker's first log directory
 
 	restorable table[DeletedTopic, *DeletedTopic] // by DeletedTopic.key
 
@@ -59,8 +59,8 @@ const (
 	private                    // derived, and not in the state hash either: older builds make the same state without it
 )
 
-// all lists the tables by number, which is their order in snapshots. Numbers are only ever appended. What is added now
-// is ifAny, derived or private.
+// all lists the tables in snapshot order. Numbers are append-only, and a new table must be ifAny,
+// derived or private.
 func (t *tables) all() []registered {
 	return []registered{
 		{3, stored, &t.brokers},

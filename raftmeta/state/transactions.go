@@ -5,10 +5,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// TransactionPhase is where the last transaction of a transactional id is.
+// TransactionPhase is the state of a transactional ID's latest transaction.
 type TransactionPhase uint8
 
-// Committed and Aborted are outcomes: they stand whether or not the markers are written.
+// Committed and Aborted are final, whether or not the markers have been written.
 const (
 	NoTransaction TransactionPhase = iota
 	Ongoing
@@ -33,7 +33,7 @@ func (t *Transaction) String() string {
 	return "Empty"
 }
 
-// ProducerEpoch is a producer in one of its epochs.
+// ProducerEpoch is a producer ID and epoch.
 type ProducerEpoch struct {
 	ID    int64
 	Epoch int16
@@ -54,21 +54,22 @@ func (p *ProducerEpoch) decode(d *dec) {
 	}
 }
 
-// Transaction is a transactional id: who has it, and its last transaction.
+// Transaction is the state of a transactional ID: its producer and its latest transaction.
 type Transaction struct {
 	ID       string
 	Producer ProducerEpoch
-	// Former is the producer before the last change of its epoch: its request may be a repeat, whose answer was lost.
+	// Former is Producer before the last epoch bump, kept to recognize retries.
 	Former    ProducerEpoch
 	TimeoutMs int32
 	Phase     TransactionPhase
 	Began     id.Index // the entry that opened the transaction
 	BeganMs   int64    // cluster clock
-	BeganWall int64    // only shown
+	BeganWall int64    // for display only
 	UsedMs    int64    // cluster clock of the last change
-	// Partitions are those of an open transaction, and of one that has ended those that lack its marker.
+	// Partitions lists the partitions of an ongoing transaction or, once it has ended, those that
+	// still lack its marker.
 	Partitions PartitionSet
-	// Groups have offsets that wait for the outcome.
+	// Groups lists the groups with pending offsets.
 	Groups []string
 	// Marker is the producer that the markers name.
 	Marker ProducerEpoch
@@ -76,10 +77,12 @@ type Transaction struct {
 	Decided id.Index
 }
 
-// MarkersMissing says that the transaction has ended and the next one cannot begin yet.
+// MarkersMissing reports whether the transaction has ended with markers still to be written, which
+// blocks the next one.
 func (t *Transaction) MarkersMissing() bool { return t.Phase > Ongoing && len(t.Partitions) > 0 }
 
-// hadOwnEpoch says of a transaction whose markers are missing that its end raised the epoch. Its records are those of Former.
+// hadOwnEpoch reports whether ending the transaction bumped the epoch, so that its records carry
+// Former. It is valid only while MarkersMissing.
 func (t *Transaction) hadOwnEpoch() bool { return t.Former.ID == t.Marker.ID }
 
 // Takes reports whether a producer may write to a partition in the open transaction.
@@ -150,7 +153,7 @@ func (t *Transaction) decode(d *dec) {
 	}
 }
 
-// stagedOffset waits for the outcome of a transaction.
+// stagedOffset is a pending transactional offset commit.
 type stagedOffset struct {
 	topic   string
 	topicID id.TopicID
@@ -192,7 +195,7 @@ func (s *staged) decode(d *dec) {
 	}
 }
 
-// markerKey is of a marker that a partition lacks.
+// markerKey returns the key of a pending transaction marker.
 func markerKey(tp TopicIDPartition, transactionalID string) string {
 	return string(tp.Topic[:]) + keyU32(uint32(tp.Partition)) + transactionalID
 }
@@ -203,7 +206,8 @@ func (v *View) Transaction(id string) (*Transaction, bool) { return v.transactio
 // Transactions calls fn for each transactional id in ascending order until it returns false.
 func (v *View) Transactions(fn func(*Transaction) bool) { walk(v.transactions.rows, "", fn) }
 
-// MarkersDue calls fn for each transaction that has ended and whose marker a partition lacks, until it returns false.
+// MarkersDue calls fn for each transaction that has ended and whose marker a partition lacks, until
+// it returns false.
 func (v *View) MarkersDue(tp TopicIDPartition, fn func(*Transaction) bool) {
 	prefix := markerKey(tp, "")
 	walkKeys(v.markers.rows, prefix, func(k string, _ *marker) bool {
@@ -212,7 +216,7 @@ func (v *View) MarkersDue(tp TopicIDPartition, fn func(*Transaction) bool) {
 	})
 }
 
-// StagedOffsets calls fn for each offset of a group that a transaction's outcome decides about, until it returns false.
+// StagedOffsets calls fn for each pending transactional offset of a group, until it returns false.
 func (v *View) StagedOffsets(group string, fn func(topic string, partition int32, t *Transaction) bool) {
 	walkKeys(v.staged.rows, keyName(group), func(k string, s *staged) bool {
 		t, ok := v.transactions.get(k[len(group)+1:])
@@ -225,7 +229,7 @@ func (v *View) StagedOffsets(group string, fn func(topic string, partition int32
 	})
 }
 
-// OffsetStaged returns the transaction whose outcome decides about a group's offset of a partition.
+// OffsetStaged returns a transaction with a pending offset for the group and partition.
 func (v *View) OffsetStaged(group, topic string, partition int32) (by *Transaction, ok bool) {
 	v.StagedOffsets(group, func(in string, n int32, t *Transaction) bool {
 		if in == topic && n == partition {

@@ -7,8 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Containers and nodes with a time to live are removed when nobody has a use for them any more. The ephemeral owner of their Stat says what they are, as in
-// ZooKeeper (org.apache.zookeeper.server.EphemeralType); the table of ephemeral nodes has them too.
+// Container and TTL znodes are deleted once unused. As in ZooKeeper, Stat.EphemeralOwner encodes
+// their type (org.apache.zookeeper.server.EphemeralType). The ephemerals table indexes them too.
 
 const (
 	containerOwner = int64(math.MinInt64)
@@ -17,10 +17,10 @@ const (
 	MaxTTL = 1<<40 - 1
 )
 
-// Session is the owner of an ephemeral node, 0 for all other nodes: what clients are told.
+// Session returns the ephemeral owner that clients see, which is 0 for container and TTL znodes.
 func (s *Stat) Session() id.SessionID { return id.SessionID(max(s.EphemeralOwner, 0)) }
 
-// timeToLive is 0 for a node that has none.
+// timeToLive returns the TTL in milliseconds, or 0.
 func (s *Stat) timeToLive() int64 {
 	if s.EphemeralOwner < timedOwner || s.EphemeralOwner >= 0 {
 		return 0
@@ -28,7 +28,7 @@ func (s *Stat) timeToLive() int64 {
 	return s.EphemeralOwner - timedOwner
 }
 
-// unused tells whether a container, or a node with a time to live, may go at a moment of the cluster clock.
+// unused reports whether a container or TTL znode may be deleted at a cluster time.
 func (z *Znode) unused(clockMs int64) bool {
 	switch ttl := z.Stat.timeToLive(); {
 	case z.Stat.Children > 0:
@@ -40,8 +40,8 @@ func (z *Znode) unused(clockMs int64) bool {
 	}
 }
 
-// UnusedZnodes returns the containers and nodes with a time to live that may go at a moment of the cluster clock, at most so many. from is "", or the next that an
-// earlier call returned; next is "" at the end.
+// UnusedZnodes returns up to most container and TTL znodes that may be deleted at a cluster time.
+// from is "" or the cursor next of an earlier call, which is "" at the end.
 func (v *View) UnusedZnodes(clockMs int64, from string, most int) (paths []string, next string) {
 	v.ephemerals.rows.Ascend(max(from, keyU64(1<<63)), func(key string, _ *marker) bool {
 		if len(paths) == most {

@@ -7,8 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// View is the whole state as it was after one Raft entry. It never changes; any goroutine may read it for as long as it
-// likes. Rows that it returns must not be written to.
+// View is an immutable snapshot of the state after one Raft entry. It is safe for concurrent use
+// and may be kept indefinitely. Callers must not modify its rows.
 type View struct {
 	index id.Index
 	term  id.Term
@@ -20,7 +20,7 @@ type View struct {
 	tables
 }
 
-// Index is the last Raft entry that the view shows, Term that entry's term.
+// Index returns the index of the last applied entry.
 func (v *View) Index() id.Index { return v.index }
 
 // Term is the term of the entry at Index.
@@ -41,7 +41,7 @@ func (v *View) Level() uint32 { return v.meta.Level }
 // ClusterID is "" until the bootstrap.
 func (v *View) ClusterID() string { return v.meta.ClusterID }
 
-// Controller is the broker on the Raft leader, and the epoch of that (as in /controller and /controller_epoch).
+// Controller returns the Raft leader's broker ID and the controller epoch.
 func (v *View) Controller() (id.BrokerID, int32) { return v.meta.Controller, v.meta.ControllerEpoch }
 
 // ControllerTerm is the Raft term in which Controller took over.
@@ -93,7 +93,7 @@ func (v *View) LiveBrokers() []*Broker {
 	return live
 }
 
-// RegisteredBrokers are those that live, and those that may come back.
+// RegisteredBrokers returns all brokers, live or not, that have not been unregistered.
 func (v *View) RegisteredBrokers() []*Broker {
 	var all []*Broker
 	v.Brokers(func(b *Broker) bool {
@@ -114,8 +114,8 @@ func (v *View) TopicByID(t id.TopicID) (*Topic, bool) { return v.names.get(strin
 // Topics calls fn for each topic in ascending name until it returns false.
 func (v *View) Topics(fn func(*Topic) bool) { walk(v.topics.rows, "", fn) }
 
-// Deleted returns the topics that are known to have been deleted: the last ones. A topic that is neither there nor here may have been lost with
-// the metadata.
+// Deleted returns the IDs of the most recently deleted topics. A topic that neither exists nor is
+// listed may have been lost in a metadata recovery.
 func (v *View) Deleted() map[id.TopicID]bool {
 	all := make(map[id.TopicID]bool, v.deleted.size())
 	walkKeys(v.deleted.rows, "", func(key string, _ *marker) bool {
@@ -131,7 +131,7 @@ func (v *View) Partition(topic string, p int32) (*Partition, bool) {
 }
 
 func partitionIn(t *tree[*partitions], topic string, p int32) (*Partition, bool) {
-	if p < 0 || len(topic) > maxTopicName { // a key of what a client makes up is not worth its memory
+	if p < 0 || len(topic) > maxTopicName { // avoid allocating a key for an oversized name
 		return nil, false
 	}
 	c, ok := t.Get(partitionsKey(topic, p))
@@ -158,7 +158,7 @@ func (v *View) Partitions(topic string, fn func(int32, *Partition) bool) {
 // Config returns the dynamic configuration of an entity of a type (topics, brokers, clients, users).
 func (v *View) Config(typ, name string) (*Config, bool) { return v.configs.get(keyNames(typ, name)) }
 
-// UncleanElection is a topic's unclean.leader.election.enable: whether a replica may lead without having all committed records, when no other lives.
+// UncleanElection returns a topic's unclean.leader.election.enable.
 func (v *View) UncleanElection(topic string, byDefault bool) bool {
 	set := v.TopicSettings(topic, id.NoBroker)
 	if on, ok := set.Get("unclean.leader.election.enable"); ok {
@@ -170,15 +170,16 @@ func (v *View) UncleanElection(topic string, byDefault bool) bool {
 // Configs calls fn for each configured entity of a type in ascending name until it returns false.
 func (v *View) Configs(typ string, fn func(*Config) bool) { walk(v.configs.rows, keyName(typ), fn) }
 
-// UserClients calls fn for each client of a user that has a configuration of its own, until it returns false.
+// UserClients calls fn for each client of a user that has a configuration of its own, until it
+// returns false.
 func (v *View) UserClients(user string, fn func(client string, c *Config) bool) {
 	walk(v.configs.rows, keyName(UserClientConfigs)+user+"/", func(c *Config) bool { return fn(c.Name[len(user)+1:], c) })
 }
 
-// ConfigsVersion is what all configurations are at once: while it is the same, so are they.
+// ConfigsVersion is a comparable token. Equal tokens imply equal dynamic configurations.
 type ConfigsVersion struct{ rows *tree[*Config] }
 
-// ConfigsVersion returns that of this view.
+// ConfigsVersion returns the token for v's configurations.
 func (v *View) ConfigsVersion() ConfigsVersion { return ConfigsVersion{v.configs.rows} }
 
 // Session returns a live session.
@@ -197,7 +198,7 @@ func (v *View) Ephemerals(s id.SessionID) []string {
 	return paths
 }
 
-// EphemeralCount is how many nodes end with a session.
+// EphemeralCount returns the number of ephemeral znodes.
 func (v *View) EphemeralCount() (n int) {
 	v.ephemerals.rows.Scan(func(key string, _ *marker) bool {
 		if key >= keyU64(1<<63) { // containers, and nodes with a time to live, are last
@@ -209,24 +210,25 @@ func (v *View) EphemeralCount() (n int) {
 	return n
 }
 
-// SessionCount is how many sessions live.
+// SessionCount returns the number of live sessions.
 func (v *View) SessionCount() int { return v.sessions.size() }
 
-// Nodes is how many nodes ZooKeeper clients see, stored or shown from other rows.
+// Nodes returns the approximate number of znodes, stored or rendered.
 func (v *View) Nodes() int {
 	n := v.znodes.size() + v.brokers.size() + v.configs.size() + 2*v.topics.size() + 2*v.total
 	v.offsets.rows.Scan(func(_ string, c *offsets) bool { n += len(c.rows); return true })
 	return n
 }
 
-// Znode returns a stored node: free nodes, directories, members, owners, and the Stat rows of singletons. Brokers,
-// topics, configs and offsets are not here: ztree puts the whole tree together.
+// Znode returns a stored znode. Those of brokers, topics, configurations and offsets are rendered
+// by ztree instead.
 func (v *View) Znode(path string) (*Znode, bool) { return v.znodes.get(znodeKey(path)) }
 
-// ZnodeBytes is about what all stored nodes take of memory.
+// ZnodeBytes estimates the memory used by stored znodes.
 func (v *View) ZnodeBytes() int { return v.znodes.weight }
 
-// Judged names the access list that a znode has now: a command that says that it was judged by it is refused once there is another.
+// Judged returns a znode's current ACL version. Apply rejects a command that carries it if the ACL
+// has changed since.
 func (v *View) Judged(path string) *statepb.Judged {
 	z, _ := v.Znode(path)
 	czxid, aversion := z.aclVersion()
@@ -239,10 +241,10 @@ func (v *View) ZnodeChildren(path string, fn func(name string, z *Znode) bool) {
 	walkKeys(v.znodes.rows, prefix, func(k string, z *Znode) bool { return fn(k[len(prefix):], z) })
 }
 
-// ACLs is the last entry that changed a znode of Kafka's access control lists: while it is the same, so are they.
+// ACLs returns the index of the last change to Kafka's ACL znodes, for use as a cache key.
 func (v *View) ACLs() id.Index { return v.acls }
 
-// Group returns a group's head.
+// Group returns a group by ID.
 func (v *View) Group(g string) (*Group, bool) { return v.groups.get(g) }
 
 // Groups calls fn for each group in ascending name until it returns false.
@@ -253,7 +255,7 @@ func (v *View) Members(g string, fn func(memberID string, z *Znode) bool) {
 	v.ZnodeChildren(GroupDir(g)+"/ids", fn)
 }
 
-// HasConsumers reports whether consumers by ZooKeeper are registered in a group.
+// HasConsumers reports whether a group has ZooKeeper-based members.
 func (v *View) HasConsumers(g string) bool {
 	found := false
 	v.Members(g, func(string, *Znode) bool { found = true; return false })
@@ -298,7 +300,8 @@ func offsetIn(t *tree[*offsets], g, topic string, p int32) (*Offset, bool) {
 	return c.rows[i], true
 }
 
-// TopicOffsets calls fn for each committed offset of a group and topic in ascending partition until it returns false.
+// TopicOffsets calls fn for each committed offset of a group and topic in ascending partition until
+// it returns false.
 func (v *View) TopicOffsets(g, topic string, fn func(*Offset) bool) {
 	walk(v.offsets.rows, keyNames(g, topic), func(c *offsets) bool {
 		for _, o := range c.rows {

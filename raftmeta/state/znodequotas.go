@@ -9,9 +9,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// ZooKeeper's quotas: below /zookeeper/quota, a tool writes how many nodes and bytes there may be below a path, and reads how many there are. A write says whether
-// hard limits count for it, by its broker's configuration (zookeeper.enforceQuota). The figures are the data of the node that the tool makes for them. They change
-// without a change of the node, as in ZooKeeper.
+// ZooKeeper quotas: below /zookeeper/quota, tools write a subtree's limits to zookeeper_limits and
+// read its usage from zookeeper_stats. As in ZooKeeper, usage updates do not change that znode's
+// Stat. Each write command states whether hard limits apply, according to its broker's
+// zookeeper.enforceQuota.
 
 const (
 	quotasDir = "/zookeeper/quota"
@@ -19,7 +20,7 @@ const (
 	usageNode = "/zookeeper_stats"
 )
 
-// usage is what a quota counts: a path, and all that is stored below it.
+// usage is the znode count and data size of a subtree.
 type usage struct{ nodes, bytes int64 }
 
 func (u usage) data() []byte { return fmt.Appendf(nil, "count=%d,bytes=%d", u.nodes, u.bytes) }
@@ -32,7 +33,7 @@ func parseUsage(data []byte) (u usage, ok bool) {
 	return u, errs == [2]error{}
 }
 
-// quotaOf is the path above another, or itself, that has the nearest quota; empty: none has.
+// quotaOf returns path or its nearest ancestor that has a quota, or "".
 func (s *State) quotaOf(path string) (limited string) {
 	at := ""
 	for name := range strings.SplitSeq(path[1:], "/") { // from the top, and no deeper than there are quotas
@@ -47,7 +48,7 @@ func (s *State) quotaOf(path string) (limited string) {
 	return limited
 }
 
-// count adds to the quota that is nearest above a path, if there is any.
+// addUsage charges more to the nearest quota at or above path, if any.
 func (s *State) addUsage(path string, more usage) {
 	if s.meta.Level < ZnodeQuotasLevel || more == (usage{}) {
 		return
@@ -68,7 +69,7 @@ func (s *State) addUsage(path string, more usage) {
 	}
 }
 
-// overQuota refuses what would exceed a hard limit of the nearest quota. The soft ones are only shown.
+// overQuota rejects a write that would exceed the nearest hard limit. Soft limits are not enforced.
 func (s *State) overQuota(path string, more usage) *statepb.Result {
 	limited := s.quotaOf(path)
 	if limited == "" {
@@ -91,7 +92,8 @@ func (s *State) overQuota(path string, more usage) *statepb.Result {
 	return nil
 }
 
-// hardLimit reads one of the limits that a tool has written, as count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=3: -1 is none.
+// hardLimit reads one of the limits that a tool has written, as
+// count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=3: -1 is none.
 func hardLimit(data []byte, name string) (int64, bool) {
 	for field := range strings.FieldsFuncSeq(string(data), func(r rune) bool { return r == ',' || r == ';' }) {
 		if value, ok := strings.CutPrefix(field, name+"="); ok {
@@ -102,24 +104,25 @@ func hardLimit(data []byte, name string) (int64, bool) {
 	return 0, false
 }
 
-// beginQuotas counts for the quotas that were made when not all nodes could.
+// recountQuotas computes the usage of quotas that were imported or predate ZnodeQuotasLevel.
 func (s *State) recountQuotas() { s.usage("/", s.storeUsage) }
 
-// beginUsage counts what there is, when a tool has made the node for it. All nodes do that before the next entry, so who proposes it bounds how often.
+// initUsage counts a subtree when its zookeeper_stats znode is created. The scan blocks Apply on
+// every node, so the proposer must rate-limit it.
 func (s *State) initUsage(path string) {
 	if of, ok := CountedBy(path); ok && s.meta.Level >= ZnodeQuotasLevel {
 		s.storeUsage(of, s.usage(of, nil))
 	}
 }
 
-// CountedBy is the path whose nodes are counted when a node is made.
+// CountedBy returns the subtree that is scanned if path is created as a zookeeper_stats znode.
 func CountedBy(path string) (of string, ok bool) {
 	of, isUsage := strings.CutSuffix(path, usageNode)
 	of, isQuota := strings.CutPrefix(of, quotasDir)
 	return of, isUsage && isQuota && strings.HasPrefix(of, "/")
 }
 
-// keepUsage writes what a quota has counted, if there is a node for it.
+// storeUsage writes a subtree's zookeeper_stats znode, if it exists.
 func (s *State) storeUsage(of string, u usage) {
 	key := znodeKey(quotasDir + of + usageNode)
 	if z, ok := s.znodes.get(key); ok {
@@ -129,7 +132,7 @@ func (s *State) storeUsage(of string, u usage) {
 	}
 }
 
-// usage counts a path and all below it. each is told of every node, after those below it.
+// usage measures a subtree. each, if not nil, is called for every znode in post-order.
 func (s *State) usage(path string, each func(of string, u usage)) (u usage) {
 	z, ok := s.znodes.get(znodeKey(path))
 	if !ok {
@@ -149,7 +152,7 @@ func (s *State) usage(path string, each func(of string, u usage)) (u usage) {
 	return u
 }
 
-// ServersPath is the node in which a ZooKeeper of several servers names them. Here it is empty, as at a server alone.
+// ServersPath lists a ZooKeeper ensemble's servers. It is empty here, as on a standalone server.
 const ServersPath = "/zookeeper/config"
 
 func (s *State) addServersNode(zx id.ZXID) {
