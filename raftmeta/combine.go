@@ -15,34 +15,35 @@ import (
 )
 
 const (
-	queueMaxBytes = 8 << 20          // commands waiting for an entry; beyond it submitters wait
+	queueMaxBytes = 8 << 20          // submitters block beyond this
 	enqueueLimit  = 2 * time.Second  // how long an entry may wait for raft's main loop
-	maxClockStep  = 20 * time.Second // a leader that slept longer adds no more than this
+	maxClockStep  = 20 * time.Second // most that one entry advances the cluster clock
 
-	// An entry costs each node as much as ten commands or more, in system calls and wake-ups. So after one of entryShared commands the next
-	// waits for those whose commands it had, whose next ones are to share it: see gather. It waits for no more than entryFilled commands, and
-	// not longer than twice what the entry took, or gatherMost.
+	// An entry costs each node at least as much as ten commands, in system calls and wake-ups. So
+	// after an entry of lingerMinCommands or more, the combiner waits for up to lingerMaxCommands,
+	// for at most twice that entry's latency or maxLinger. See linger.
 	lingerMinCommands = 16
 	lingerMaxCommands = 64
 	maxLinger         = 4 * time.Millisecond
 )
 
-// chunk is what goes into one entry together: some commands of one sequence, or one command without a sequence.
+// chunk is a run of commands that must go into the same entry.
 type chunk struct {
 	data  []byte // elements of Entry.commands
 	count int
-	// done is told the results, one for each command, or the error; once, by the combiner's goroutine, so it must not block. Nil for
-	// sequences, whose results come from the local state.
+	// done receives one result per command, or an error. The combiner's goroutine calls it once, so
+	// it must not block. It is nil for sequences, which read results from the local state.
 	done func([]state.Settled, error)
-	// here: nobody waits at another node until it shows this, so the next entry may tell followers that this one is committed.
+	// localOnly means that no other node waits for these commands, so followers may learn of the
+	// commit from the next entry.
 	localOnly bool
 }
 
-// combiner makes entries of what waits on the leader, one at a time: what comes meanwhile shares the next. It runs on every node; on a
-// follower it refuses what reaches it.
+// combiner batches queued commands into Raft entries. One entry is in flight at a time, and
+// commands that arrive meanwhile share the next. On a follower it fails them with ErrNotLeader.
 type combiner struct {
-	apply        func(data []byte) (outcome, error) // returns when the entry has been applied, or with raft
-	notifyCommit func(outcome)                      // before the chunks are answered, for an answer may name the entry
+	apply        func(data []byte) (outcome, error) // blocks until the entry is applied or Raft stops
+	notifyCommit func(outcome)                      // precedes the results, which may name the entry
 	clock        func() (boot time.Duration, wall time.Time)
 	term         func() uint64 // of this node's leadership, 0 when it is not the leader
 
@@ -50,24 +51,24 @@ type combiner struct {
 
 	mu      sync.Mutex
 	queue   []chunk
-	bytes   int           // of what is in queue
-	count   int           // commands in it
-	enough  int           // wake is for so many, or a full entry
+	bytes   int           // queued bytes
+	count   int           // queued commands
+	enough  int           // signal wake at this count, or at a full entry
 	drained chan struct{} // closed and replaced when the queue was drained
 	closed  bool          // run has ended
 
 	// run's goroutine only
 	stampTerm   uint64
 	stampBoot   time.Duration
-	owed        time.Duration // steps whose entries failed
-	unannounced outcome       // of the last entry, while followers have not been told that it is committed
+	owed        time.Duration // clock steps of failed entries
+	unannounced outcome       // the last entry, until followers are notified of its commit
 }
 
 func newCombiner() *combiner {
 	return &combiner{wake: make(chan struct{}, 1), drained: make(chan struct{})}
 }
 
-// submit queues a chunk. It waits for room; an error means that nothing was queued.
+// submit queues a chunk, blocking while the queue is full. After an error nothing was queued.
 func (c *combiner) submit(ctx context.Context, stopped <-chan struct{}, k chunk) error {
 	for {
 		room, err := c.offer(k, queueMaxBytes)
@@ -84,8 +85,8 @@ func (c *combiner) submit(ctx context.Context, stopped <-chan struct{}, k chunk)
 	}
 }
 
-// offer queues a chunk if the queue has room up to limit, and ends with a nil channel when it did or never will (the error says so);
-// else the channel is closed when there is room.
+// offer queues a chunk unless the queue would exceed limit bytes, in which case it returns a
+// channel that is closed when space is freed.
 func (c *combiner) offer(k chunk, limit int) (room chan struct{}, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +133,7 @@ func (c *combiner) take() (ks []chunk, size int) {
 	return ks, size
 }
 
-// run makes entries until stop; tick is how often an idle leader moves the clock.
+// run proposes entries until stop. An idle leader advances the cluster clock every tick.
 func (c *combiner) run(stop <-chan struct{}, tick time.Duration) {
 	t := time.NewTicker(tick)
 	defer t.Stop()
@@ -150,11 +151,12 @@ func (c *combiner) run(stop <-chan struct{}, tick time.Duration) {
 	}
 }
 
-// gather waits, when an entry of many commands has ended, until most of those who had a command in it or wait already have one in the
-// queue. Of 64 proposers that go on as soon as they are answered it makes one entry of nearly all in place of two or three, and the
-// proposers are answered earlier for it where processors are short. If they do not come back it has cost no more than twice what the entry took.
+// linger delays the next entry after a large one, until most of its proposers have queued another
+// command. 64 closed-loop proposers then share one entry instead of two or three, which lowers
+// latency when CPU is scarce. The delay is at most twice the previous entry's latency.
 //
-// After a smaller entry it waits for one command, if followers have not been told of the entry: the next one tells them then.
+// After a small entry whose commit followers do not know yet, it waits for a single command, whose
+// entry carries the commit index.
 func (c *combiner) linger(stop <-chan struct{}, count int, took time.Duration) {
 	c.mu.Lock()
 	c.enough = 1
@@ -162,7 +164,7 @@ func (c *combiner) linger(stop <-chan struct{}, count int, took time.Duration) {
 		c.enough = min((count+c.count)*7/8, lingerMaxCommands)
 	}
 	select {
-	case <-c.wake: // of what is in the queue
+	case <-c.wake: // drop a stale signal
 	default:
 	}
 	done := c.enoughLocked()
@@ -210,7 +212,7 @@ var tickChunk = appendCommand(nil, mustMarshal(&statepb.Command{
 	Version: 1, Body: &statepb.Command_Tick{Tick: &statepb.Tick{}},
 }), 0)
 
-// refuse ends the queue.
+// failAll closes the queue and fails everything in it.
 func (c *combiner) failAll(err error) {
 	c.mu.Lock()
 	c.closed = true
@@ -238,7 +240,8 @@ func completeChunks(ks []chunk, o outcome, err error) {
 	}
 }
 
-// propose takes an entry through raft and answers its chunks. It returns how many commands the entry had, 0 when this node does not lead.
+// propose commits one entry and completes its chunks. It returns the number of commands, or 0 if
+// this node is not the leader.
 func (c *combiner) propose(ks []chunk, size int) (count int) {
 	term := c.term()
 	if term == 0 {
@@ -267,8 +270,8 @@ func (c *combiner) propose(ks []chunk, size int) (count int) {
 	return count
 }
 
-// step is what the cluster clock moves by: whole milliseconds since this leader's last entry, and nothing in its first. A
-// jump beyond maxClockStep is dropped, not caught up.
+// step returns how far the next entry advances the cluster clock: the whole milliseconds since this
+// leader's previous entry, or 0 for its first. Time beyond maxClockStep is dropped.
 func (c *combiner) step(term uint64, boot time.Duration) time.Duration {
 	owed := c.owed
 	c.owed = 0
@@ -281,7 +284,8 @@ func (c *combiner) step(term uint64, boot time.Duration) time.Duration {
 	return min(passed.Truncate(time.Millisecond), maxClockStep)
 }
 
-// proposalError says whether a failed entry may still come true.
+// proposalError maps a Raft error to ErrNotLeader if the entry was certainly not appended, and
+// otherwise to ErrUnknown.
 func proposalError(err error) error {
 	switch {
 	case err == nil:

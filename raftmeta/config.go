@@ -17,22 +17,22 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Methods of the RPC between nodes; the answers are those of Node.Handlers.
+// Inter-node RPC methods, served by Node.Handlers.
 const (
-	MethodForward = "raft.forward" // a batch of a sequence; the answer says only whether the leader took it
-	MethodRaw     = "raft.raw"     // one command without a sequence; the answer is its Result
-	MethodProve   = "raft.prove"   // is your term still mine
-	MethodPromise = "raft.promise" // let me follow a dead leader
-	MethodRecall  = "raft.recall"  // what do you remember of me
+	MethodForward = "raft.forward" // forwards sequenced commands; returns only whether they were queued
+	MethodRaw     = "raft.raw"     // forwards one unsequenced command; returns its Result
+	MethodProve   = "raft.prove"   // asks a voter to confirm the leader's term
+	MethodPromise = "raft.promise" // asks a voter to back an early election
+	MethodRecall  = "raft.recall"  // exchanges recovery reports
 )
 
-// Peers calls a method of another node by its directory id; for example cluster.Cluster with cluster.ToDirectory. An
-// error says nothing about whether the other side has acted.
+// Peers sends RPCs to other nodes by directory ID. A call that failed may still have taken effect.
 type Peers interface {
 	Call(ctx context.Context, to id.DirectoryID, method string, payload []byte) ([]byte, error)
 }
 
-// Handler answers one method; from is the directory id of the caller as its connection proved it.
+// Handler serves one RPC method. from is the caller's directory ID, as established by its
+// connection.
 type Handler func(ctx context.Context, from id.DirectoryID, payload []byte) ([]byte, error)
 
 // Server is a member of the Raft configuration.
@@ -41,42 +41,45 @@ type Server struct {
 	Addr string // cluster address, host:port
 }
 
-// Config is what a Node needs.
+// Config configures a Node.
 type Config struct {
 	Dir string         // directory of this node's Raft state; made if missing
 	ID  id.DirectoryID // of this data directory
 
-	// Bootstrap are the first voters. Used only by a node without any Raft state; every node named must be given the same
-	// list. Empty: the node waits for Bootstrap or for a leader that takes it in.
+	// Bootstrap lists the initial voters, and must be the same on all of them. A node with Raft
+	// state ignores it. If empty, the node waits for Node.Bootstrap or for a leader to add it.
 	Bootstrap []Server
 
 	Stream raft.StreamLayer           // of the cluster port; closed by Stop
 	Addrs  raft.ServerAddressProvider // current addresses by id; nil: those of the configuration
 	Peers  Peers
 
-	FS     vfs.FS      // default the machine's
-	Clock  clock.Clock // default the machine's
+	FS     vfs.FS      // default vfs.OS()
+	Clock  clock.Clock // default clock.System
 	Logger *slog.Logger
 
 	// TrackHash keeps the state hash (View is unaffected); for tests.
 	TrackHash bool
 
-	// HeartbeatTimeout is how long a follower waits for the leader, and a rejected candidate before it retries.
-	// Default 800 ms; Lease 500 ms (hashicorp/raft's leader lease).
+	// HeartbeatTimeout is how long a follower waits for the leader, and a rejected candidate before
+	// it retries. Default 800 ms; Lease 500 ms (hashicorp/raft's leader lease).
 	HeartbeatTimeout, Lease time.Duration
 	// ElectionTimeout is how long a candidate that has not been rejected waits for votes. Default 30 s.
 	ElectionTimeout time.Duration
-	// ResendAfter is when a sequence repeats commands that nothing was heard of. Default 1 s.
+	// ResendAfter is how long forwarded commands wait for a result before a resend. Default 1 s.
 	ResendAfter time.Duration
 	// TickEvery is how often an idle leader moves the cluster clock; at most 10 s. Default 5 s.
 	TickEvery time.Duration
-	// SnapshotBytes is the least size of the log since the last snapshot that makes a new one; it also grows with the state:
-	// max(SnapshotBytes, 2 x the last snapshot). Default 4 MiB, which bounds the replay at startup. TrailingBytes of log stay behind,
-	// up to 50,000 entries. Default half of SnapshotBytes, and at least 32 MiB unless SnapshotBytes is below its default.
+	// SnapshotBytes is the log growth that triggers a snapshot, or twice the last snapshot's size
+	// if that is more. The default of 4 MiB bounds the replay at startup.
+	//
+	// TrailingBytes of log, up to 50,000 entries, are retained behind a snapshot. The default is
+	// half of SnapshotBytes, and at least 32 MiB unless SnapshotBytes is below its default.
 	SnapshotBytes, TrailingBytes int64
 	// SegmentBytes is the size of a file of the log. Default 16 MiB, and less on a small disk.
 	SegmentBytes int
-	// Disk tells how large the disk is that holds a name, and how much of it is free; -1 if it is not known. Default platform.DiskUsage.
+	// Disk returns the total and free bytes of the file system that holds a path, or -1 if unknown.
+	// Default platform.DiskUsage.
 	Disk func(name string) (total, free int64)
 }
 
@@ -106,7 +109,7 @@ func (c Config) withDefaults() Config {
 	}
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = storage.DefaultSegmentBytes
-		if total, _ := c.Disk(platform.MountPoint(c.Dir)); total > 0 { // two files fit into the twentieth that records leave free
+		if total, _ := c.Disk(platform.MountPoint(c.Dir)); total > 0 { // two segments fit into the 5% that partitions leave free
 			c.SegmentBytes = int(min(storage.DefaultSegmentBytes, max(total/40, 1<<20)))
 		}
 	}
@@ -152,10 +155,11 @@ var (
 	ErrUnknown = errors.New("raftmeta: the outcome is unknown")
 	// ErrNotLeader says that this node is not the leader (of that term); nothing was proposed.
 	ErrNotLeader = errors.New("raftmeta: not the leader of that term")
-	// ErrFenced says that this incarnation was fenced: register again and start a new sequence. The command was not and will
-	// not be applied, unless the error is ErrUnknown too.
+	// ErrFenced says that this incarnation was fenced: register again and start a new sequence. The
+	// command was not and will not be applied, unless the error is ErrUnknown too.
 	ErrFenced = errors.New("raftmeta: the broker was fenced and must register again")
-	// ErrNotRegistered says that the sequence was not started before the context ended; nothing was proposed.
+	// ErrNotRegistered says that the sequence was not started before the context ended; nothing was
+	// proposed.
 	ErrNotRegistered = errors.New("raftmeta: the broker is not registered yet")
 	// ErrTooLarge refuses a command that fits into no entry.
 	ErrTooLarge = state.ErrTooLarge

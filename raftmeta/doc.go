@@ -1,20 +1,24 @@
-// Package raftmeta runs the metadata log: one hashicorp/raft node, what feeds it and what follows from it.
+// Package raftmeta runs the replicated metadata log on hashicorp/raft. Node is the running log, and
+// Remains opens the log of a stopped node for disaster recovery.
 //
-// A command goes Propose -> sequence -> leader -> one Raft entry shared by all waiting commands -> fsm on every node ->
-// subscribers -> the waiter on the node that proposed it. So a reply always stands on the local state.
+// Propose numbers a command in this broker epoch's sequence, much like an idempotent producer, and
+// forwards it to the leader. The leader's combiner batches waiting commands into one Raft entry. On
+// every node, fsm applies the entry, notifies subscribers and then releases the proposer, so
+// callers read their own writes.
 //
 // Invariants:
-//   - State changes only in fsm.Apply and fsm.Restore, both called by raft's one FSM goroutine.
-//   - A command of a sequence is applied once, in order; its result is known only from the local state.
-//   - What decides on the leader (WhileLeading) runs only in a term whose barrier has been applied here, and its commands only enter that term.
+//   - State changes only in fsm.Apply and fsm.Restore, on Raft's FSM goroutine.
+//   - Sequenced commands apply exactly once, in order. Results come from the local state.
+//   - A WhileLeading function runs only after its term's barrier is applied locally, and its
+//     commands take effect only in that term.
 //   - The state never moves backwards while the process runs, even if Raft is reopened.
 //
 // The boundary to the library is in three internal packages: storage (durability and checksums),
-// transport (messages, deadlines and election timers) and recovery (when a node may follow, vote and
-// campaign). instance.go wires them together. docs/design/raft.md lists their guards and tests.
+// transport (messages, deadlines and election timers) and recovery (when a node may follow, vote
+// and campaign). instance.go wires them together. docs/design/raft.md lists their guards and tests.
 //
-// Fail-over: by raft's timers in about 2 s; with a proof of the leader's death (LeaderIsDead) by promises in tens of
-// milliseconds (promise.go).
+// Failover takes about 2 s by Raft's timers, or tens of milliseconds if the leader's process is
+// known to have exited (see Node.LeaderIsDead).
 //
-// Goroutines: Node.Start starts them, Node.Stop waits for all of them. raft's own end with the instance.
+// Node is safe for concurrent use. Start starts its goroutines, and Stop waits for them.
 package raftmeta

@@ -15,22 +15,23 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Update is what a subscriber is told: one applied entry, or, with Reset, that entries were skipped by a restored snapshot:
-// then View is the whole new state and Changes is nil.
+// Update notifies a subscriber of one applied entry. If Reset is set, a snapshot replaced the state
+// instead, and Changes is nil.
 type Update struct {
 	View    *state.View
 	Changes []state.Change
 	Reset   bool
 }
 
-// fsm drives the pure state. Apply, Snapshot and Restore are called by raft's FSM goroutine alone, which owns st.
+// fsm drives the pure state. Apply, Snapshot and Restore are called by raft's FSM goroutine alone,
+// which owns st.
 type fsm struct {
 	track     bool
-	onSettled func(*state.State, []state.Settled) // the sequence's results of an entry
+	onSettled func(*state.State, []state.Settled) // receives each entry's command results
 	onRestore func(*state.State)
-	onNewer   func(error) // an entry of a newer build: the node must stop
-	newer     bool        // since then nothing is applied
-	onBroken  func()      // a restore failed: raft goes on as if nothing had been installed, so it must be opened again
+	onNewer   func(error) // an entry needs a newer build: stop the node
+	newer     bool        // onNewer was called; nothing more is applied
+	onBroken  func()      // a restore failed, which Raft ignores: reopen it
 
 	st     *state.State
 	broken error // a snapshot could not be restored: no older one is tried in its place
@@ -67,15 +68,15 @@ func newFSM(track bool) *fsm {
 	return f
 }
 
-// outcome is what Apply answers to the combiner on the leader.
+// outcome is Apply's response, which the leader's combiner receives.
 type outcome struct {
 	index   uint64
 	term    uint64
 	settled []state.Settled
 }
 
-// Apply implements raft.FSM. The order is what zkcompat stands on: subscribers have their events before the new view can
-// be read, and waiters go on after both.
+// Apply implements raft.FSM. It notifies subscribers, then publishes the view, then releases
+// waiters. zkcompat relies on this order to send watch events before replies.
 func (f *fsm) Apply(l *raft.Log) any {
 	if f.position = id.Index(l.Index); f.newer || f.position <= f.view.Load().Index() {
 		return outcome{index: l.Index, term: l.Term}
@@ -83,7 +84,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
-		case *state.Newer: // a log line and an exit tell more than a stack
+		case *state.Newer: // a logged error is more useful than a stack trace
 			f.newer = true
 			f.onNewer(fmt.Errorf("raftmeta: %w", r))
 		default:

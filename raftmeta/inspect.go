@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/internal/storage"
 )
 
-// Inspect calls fn for each entry of the log of a node that does not run which state.State.Apply is to have. dir is its Config.Dir.
+// Inspect calls fn for each command entry in a stopped node's log. dir is the node's Config.Dir.
 func Inspect(dir string, fn func(index, term uint64, data []byte) error) error {
 	return storage.ReadLog(dir, func(e *raft.Log) error {
 		if e.Type != raft.LogCommand {
@@ -19,7 +19,7 @@ func Inspect(dir string, fn func(index, term uint64, data []byte) error) error {
 	})
 }
 
-// Hashes calls fn with the state hash after each entry that follows the snapshot of a node that does not run.
+// Hashes replays a stopped node's log from its snapshot, and calls fn with each entry's state hash.
 func Hashes(dir string, fn func(id.Index, id.Term, uint64)) error {
 	r, err := (&Remains{hashed: fn}).open(dir, slog.New(slog.DiscardHandler))
 	if err != nil {

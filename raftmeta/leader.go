@@ -23,7 +23,7 @@ type Leader struct {
 	Term id.Term
 }
 
-// Leader returns the leader as this node knows it; it may be out of date by as long as a network cut lasts.
+// Leader returns the last known leader, which may be stale throughout a network partition.
 func (n *Node) Leader() Leader {
 	l, _ := n.leaderChange()
 	return l
@@ -38,7 +38,7 @@ func (n *Node) leaderChange() (Leader, <-chan struct{}) {
 	return n.lead, n.change
 }
 
-// refreshLeader reads what raft knows. One goroutine of the instance calls it at every change.
+// refreshLeader updates the cached leader. The instance's observer calls it on every change.
 func (n *Node) refreshLeader() {
 	r := n.inst.Load().r
 	_, rid := r.LeaderWithID()
@@ -55,7 +55,8 @@ func (n *Node) refreshLeader() {
 	}
 }
 
-// leaderTerm is the term in which this node leads, 0 when it does not. A node that was deposed may not know it yet.
+// leaderTerm is the term in which this node leads, 0 when it does not. A node that was deposed may
+// not know it yet.
 func (n *Node) leaderTerm() uint64 {
 	i := n.inst.Load()
 	if i == nil {
@@ -68,9 +69,10 @@ func (n *Node) leaderTerm() uint64 {
 	return term
 }
 
-// WhileLeading has fn run in every term that this node leads, from when a barrier of that term has been applied here (so View
-// holds everything that earlier leaders committed) until the term ends for this node: then ctx is cancelled, and fn must
-// return soon, for the next term waits for it. Call before Start.
+// WhileLeading registers fn to run in every term that this node leads. fn starts once the term's
+// barrier is applied locally, so View includes everything that earlier leaders committed. ctx is
+// cancelled when leadership ends, and fn must then return promptly, since the next term waits for
+// it. WhileLeading must be called before Start.
 func (n *Node) WhileLeading(fn func(ctx context.Context, term id.Term)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -80,7 +82,7 @@ func (n *Node) WhileLeading(fn func(ctx context.Context, term id.Term)) {
 	n.leading = append(n.leading, fn)
 }
 
-// runTerms starts and ends what runs while this node leads.
+// runTerms starts and stops the WhileLeading functions as leadership changes.
 func (n *Node) runTerms() {
 	var term uint64
 	cancel, done := func() {}, make(chan struct{})
@@ -128,8 +130,8 @@ func (n *Node) runTerm(ctx context.Context, term uint64) {
 	wg.Wait()
 }
 
-// await waits for the future of an entry, until raft has ended or is about to: what then waits for its FSM raft 1.7.3 leaves without an
-// answer.
+// await waits for an entry's future or for shutdown. At shutdown, raft 1.7.3 never completes
+// futures that are queued for the FSM.
 func (n *Node) await(i *instance, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -148,7 +150,8 @@ func (n *Node) await(i *instance, f raft.Future) error {
 // TransferLeadership, this works while Raft's main loop is blocked on the disk.
 func (n *Node) Withdraw(withdrawn bool) { n.withdrawn.Store(withdrawn) }
 
-// TransferLeadership hands the leadership to another voter, if this node leads; nil means that it no longer does.
+// TransferLeadership hands the leadership to another voter, if this node leads; nil means that it
+// no longer does.
 func (n *Node) TransferLeadership(ctx context.Context) error {
 	if n.leaderTerm() == 0 {
 		return nil
@@ -161,7 +164,7 @@ func (n *Node) TransferTo(ctx context.Context, s Server) error {
 	return n.member(ctx, n.inst.Load().r.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr)), "transfer leadership to "+string(s.ID))
 }
 
-// wait waits for a future of raft, which has a time limit of its own or ends with raft.
+// wait waits for a future or for ctx. The future must time out by itself or end with Raft.
 func wait(ctx context.Context, f raft.Future, what string) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
@@ -182,7 +185,8 @@ type Member struct {
 	Voter bool
 }
 
-// Members is the newest Raft configuration that this node knows; it may not be committed yet. nil before Start and after Stop.
+// Members is the newest Raft configuration that this node knows; it may not be committed yet. nil
+// before Start and after Stop.
 func (n *Node) Members() []Member {
 	i := n.inst.Load()
 	if i == nil {
@@ -204,7 +208,8 @@ func (n *Node) AddVoter(ctx context.Context, s Server) error {
 	return n.member(ctx, n.inst.Load().r.AddVoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout), "add voter "+string(s.ID))
 }
 
-// AddNonvoter makes the server a follower without a vote, or gives a member (whose vote it keeps) a new address; on the leader only.
+// AddNonvoter adds a non-voter, or updates a member's address without demoting it; on the leader
+// only.
 func (n *Node) AddNonvoter(ctx context.Context, s Server) error {
 	return n.member(ctx, n.inst.Load().r.AddNonvoter(raft.ServerID(s.ID), raft.ServerAddress(s.Addr), 0, memberTimeout), "add follower "+string(s.ID))
 }
@@ -214,7 +219,7 @@ func (n *Node) RemoveServer(ctx context.Context, d id.DirectoryID) error {
 	return n.member(ctx, n.inst.Load().r.RemoveServer(raft.ServerID(d), 0, memberTimeout), "remove "+string(d))
 }
 
-// DemoteVoter takes a member's vote; on the leader only.
+// DemoteVoter makes a voter a non-voter; on the leader only.
 func (n *Node) DemoteVoter(ctx context.Context, d id.DirectoryID) error {
 	return n.member(ctx, n.inst.Load().r.DemoteVoter(raft.ServerID(d), 0, memberTimeout), "demote voter "+string(d))
 }
@@ -227,7 +232,7 @@ func (n *Node) member(ctx context.Context, f raft.Future, what string) error {
 	return err
 }
 
-// Handlers are the methods that this node answers to its peers; register each of them.
+// Handlers returns the RPC handlers by method. The caller must register all of them.
 func (n *Node) Handlers() map[string]Handler {
 	return map[string]Handler{
 		MethodForward: n.handleForward,

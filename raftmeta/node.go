@@ -18,8 +18,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Node is this node's part in the metadata log. New, then WhileLeading and Subscribe, then Start; Stop ends it.
-// All methods may be called from any goroutine.
+// Node is the local replica of the metadata log. Call New, then WhileLeading and Subscribe, then
+// Start, and finally Stop. It is safe for concurrent use.
 type Node struct {
 	cfg     Config
 	stores  *storage.Stores
@@ -32,10 +32,10 @@ type Node struct {
 	cancel            context.CancelFunc
 	stopped           <-chan struct{}
 	wg                sync.WaitGroup
-	reopenC           chan struct{} // 1
-	snapshotDue       chan struct{} // 1: time for a snapshot
-	snapshotThreshold atomic.Int64  // bytes of log that make a snapshot
-	parts             sync.Mutex    // held while those of one command go into the log
+	reopenC           chan struct{} // capacity 1
+	snapshotDue       chan struct{} // capacity 1
+	snapshotThreshold atomic.Int64  // log growth in bytes that triggers a snapshot
+	parts             sync.Mutex    // serializes multi-part commands
 
 	mu          sync.Mutex
 	started     bool
@@ -50,14 +50,14 @@ type Node struct {
 
 	recovery *recoveryDriver
 	former   []Member    // see FormerMembers
-	opened   atomic.Bool // stores and raft are there
+	opened   atomic.Bool // the stores and Raft are open
 	prover   prover
 	voter    confirmations
 	promises promises
 
 	withdrawn atomic.Bool
 
-	electing bool // guarded by mu: succeed runs
+	electing bool // guarded by mu: runEarlyElection is running
 }
 
 // New checks the configuration. It starts nothing and opens nothing.
@@ -112,7 +112,7 @@ func (n *Node) Start() (err error) {
 	return nil
 }
 
-// fail records why the node can not go on. The process should stop.
+// fail records the first fatal error. The process should then stop.
 func (n *Node) fail(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -123,7 +123,7 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// ErrStartAgain as the reason of Failed: nothing is lost, but the log on disk must be opened again, which takes a new Node.
+// ErrStartAgain is returned by Err when a new Node must reopen the log. No data is lost.
 var ErrStartAgain = errors.New("the metadata log must be reopened after its disk was full")
 
 // onWriteError stops the node after a failed log write, unless the disk is only full. If that made
@@ -143,10 +143,11 @@ func (n *Node) onWriteError(err error) {
 	n.fail(err)
 }
 
-// needsFree is for a new file of the log, and as much again for all else.
+// needsFree returns the free bytes needed to resume: one segment, and as much again for other
+// files.
 func (n *Node) needsFree() int64 { return 2 * int64(n.cfg.SegmentBytes) }
 
-// Full says what the metadata log waits for, if it could not be written for want of room; else it is empty.
+// Full describes the space needed if a full disk blocks the metadata log, and is otherwise empty.
 func (n *Node) Full() string {
 	if !n.opened.Load() || !n.stores.Full() {
 		return ""
@@ -155,18 +156,18 @@ func (n *Node) Full() string {
 	return fmt.Sprintf("the metadata log's disk is full: %d MiB free at %s, %d MiB needed to resume", free>>20, n.cfg.Dir, n.needsFree()>>20)
 }
 
-// Failed is closed when the node can not go on; Err says why.
+// Failed returns a channel that is closed on a fatal error; see Err.
 func (n *Node) Failed() <-chan struct{} { return n.failed }
 
-// Err is the reason of Failed, nil before.
+// Err returns the fatal error, if any.
 func (n *Node) Err() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.err
 }
 
-// Stop ends everything and waits for it. Proposals still waiting return ErrUnknown. A node that leads and wants a quick
-// successor calls TransferLeadership before.
+// Stop shuts the node down and waits for its goroutines. Pending proposals return ErrUnknown. For a
+// fast failover, call TransferLeadership first.
 func (n *Node) Stop() error {
 	n.mu.Lock()
 	started, again := n.started, n.ended
@@ -188,8 +189,8 @@ func configuration(servers []Server) (c raft.Configuration) {
 	return c
 }
 
-// Bootstrap makes this node, which must have no Raft state, the first of a cluster (`cluster init`). Every server named
-// must be bootstrapped with the same list, or be empty.
+// Bootstrap makes this node, which must have no Raft state, the first of a cluster (`cluster
+// init`). Every server named must be bootstrapped with the same list, or be empty.
 func (n *Node) Bootstrap(servers []Server) error {
 	if err := n.inst.Load().r.BootstrapCluster(configuration(servers)).Error(); err != nil {
 		return fmt.Errorf("raftmeta: bootstrap: %w", err)
@@ -210,7 +211,7 @@ func (n *Node) HasState() (bool, error) {
 	return has, nil
 }
 
-// View is the newest applied state. It never changes.
+// View returns an immutable snapshot of the latest applied state.
 func (n *Node) View() *state.View { return n.fsm.view.Load() }
 
 // Hash is the state hash and its index; needs Config.TrackHash.
@@ -222,9 +223,9 @@ func (n *Node) Hash() (id.Index, uint64) {
 	return h.index, h.hash
 }
 
-// Subscribe calls fn for every entry applied from the returned view on, in order, before the new view can be read and
-// before any proposer of that entry goes on. fn runs in the goroutine that applies: it must not block, and must not call
-// Subscribe, its cancel function or WaitIndex. When cancel returns, fn is not running and will not be called again.
+// Subscribe calls fn, in order, for every entry after the returned view, before View shows the
+// entry and before its proposers return. fn runs on the FSM goroutine: it must not block or call
+// Subscribe, cancel or WaitIndex. Once cancel returns, fn is not running and is not called again.
 func (n *Node) Subscribe(fn func(Update)) (view *state.View, cancel func()) {
 	return n.fsm.subscribe(fn)
 }

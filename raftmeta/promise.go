@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	promiseRound         = 100 * time.Millisecond // all promises of a round come within
-	promiseTTL           = time.Second            // and bind a voter for so long
+	promiseRound         = 100 * time.Millisecond // timeout of one round of promise requests
+	promiseTTL           = time.Second            // how long a promise binds a voter
 	promiseStagger       = 20 * time.Millisecond  // between the first rounds of two voters
-	promiseRetry         = 10 * time.Millisecond  // a refused round is repeated after one to two of these
-	earlyElectionTimeout = 5 * time.Second        // a proof of death that has led to nothing is forgotten after
+	promiseRetry         = 10 * time.Millisecond  // a failed round is retried after 1 to 2 times this
+	earlyElectionTimeout = 5 * time.Second        // then the election is left to Raft's timers
 )
 
-// candidacy is what an asker says of itself.
+// candidacy is the request of MethodPromise.
 type candidacy struct {
 	term                uint64 // of the dead leader
-	lastTerm, lastIndex uint64 // of the asker's log
+	lastTerm, lastIndex uint64 // of the candidate's log
 	dead                id.DirectoryID
 }
 
@@ -43,7 +43,7 @@ func decodeCandidacy(p []byte) (c candidacy, err error) {
 	return candidacy{binary.BigEndian.Uint64(p), binary.BigEndian.Uint64(p[8:]), binary.BigEndian.Uint64(p[16:]), id.DirectoryID(p[24:])}, nil
 }
 
-// raftFace is what a voter says of itself when asked for a promise.
+// raftStatus is the local Raft state against which a candidacy is checked.
 type raftStatus struct {
 	state               raft.RaftState
 	term                uint64
@@ -54,25 +54,26 @@ type raftStatus struct {
 func (n *Node) raftStatus() raftStatus {
 	r := n.inst.Load().r
 	_, leader := r.LeaderWithID()
-	// Stats is the only way to the term of the last entry; it is asked only after a death.
+	// Only Stats exposes the last entry's term. This runs only during a failover.
 	lastTerm, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64)
 	return raftStatus{r.State(), r.CurrentTerm(), id.DirectoryID(leader), lastTerm, r.LastIndex()}
 }
 
-// misses says that the voter is a follower of the term that knows no leader but the dead one.
+// lacksLeader reports whether the voter follows in c's term and knows no leader but the dead one.
 func (f raftStatus) lacksLeader(c candidacy) bool {
 	return f.state == raft.Follower && f.term == c.term && (f.leader == "" || f.leader == c.dead)
 }
 
-// promises is a voter's memory of whom it let go first.
+// promises records which candidate this voter backs in an early election.
 type promises struct {
 	mu    sync.Mutex
 	to    id.DirectoryID
 	until time.Time
 }
 
-// promise gives one if the asker may become the leader in place of the dead one as far as this voter knows, its log is not
-// behind, and nobody else has one. It is a hint to avoid split votes; safety never rests on it.
+// promise backs a candidate if this voter also lacks a leader, the candidate's log is up to date,
+// and no other candidate holds a promise. Promises only avoid split votes; safety does not depend
+// on them.
 func (p *promises) promise(from id.DirectoryID, c candidacy, f raftStatus, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +85,7 @@ func (p *promises) promise(from id.DirectoryID, c candidacy, f raftStatus, now t
 	return true
 }
 
-// release takes back what a node promised itself: its round failed, and another's may succeed now.
+// release withdraws a node's promise to itself after a failed round, so that another can succeed.
 func (p *promises) release(self id.DirectoryID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -104,10 +105,10 @@ func (n *Node) handlePromise(_ context.Context, from id.DirectoryID, p []byte) (
 	return []byte{1}, nil
 }
 
-// LeaderIsDead tells this node of a proof that the process of that directory has ended: its port refuses connections, it
-// said goodbye, or a newer incarnation has registered. If it was the leader and this node is a voter, the node stands for
-// election at once, once a quorum of voters has promised not to: two at once, or one with a shorter log, would cost
-// seconds. It does not wait, and changes nothing when the leader is another one.
+// LeaderIsDead reports that a node's process has exited: its port refuses connections, it announced
+// its shutdown, or it has registered again. If it was the leader, this voter campaigns as soon as a
+// quorum has promised not to, since a split vote or a candidate with a stale log would cost
+// seconds. The call does not block, and has no effect if another node leads.
 func (n *Node) LeaderIsDead(dead id.DirectoryID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -123,7 +124,7 @@ func (n *Node) LeaderIsDead(dead id.DirectoryID) {
 	})
 }
 
-// succeed asks until this node or another leads.
+// runEarlyElection requests promises until an election starts or earlyElectionTimeout passes.
 func (n *Node) runEarlyElection(dead id.DirectoryID) {
 	ctx, cancel := context.WithTimeout(n.ctx, earlyElectionTimeout)
 	defer cancel()
@@ -161,7 +162,7 @@ func (n *Node) rank(dead id.DirectoryID) (k time.Duration) {
 	return k
 }
 
-// promised asks all voters, this one included; true when a quorum promised in time.
+// collectPromises reports whether a quorum of voters, including this one, promised in time.
 func (n *Node) collectPromises(ctx context.Context, c candidacy) bool {
 	ctx, cancel := context.WithTimeout(ctx, promiseRound)
 	defer cancel()

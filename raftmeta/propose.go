@@ -26,8 +26,8 @@ const (
 	forwardPause   = 20 * time.Millisecond
 )
 
-// StartSequence begins the sequence of this incarnation; epoch is the broker epoch of its registration (Result.Epoch of
-// RegisterBroker). An earlier sequence ends. Proposals made before wait for it.
+// StartSequence starts numbering commands under a broker epoch (Result.Epoch of RegisterBroker),
+// and ends the previous sequence. Propose blocks until the first call.
 func (n *Node) StartSequence(epoch id.BrokerEpoch) error {
 	n.mu.Lock()
 	if n.ended || !n.started {
@@ -47,7 +47,8 @@ func (n *Node) StartSequence(epoch id.BrokerEpoch) error {
 	return nil
 }
 
-// Fenced is closed when the present sequence's incarnation has been fenced; nil before the first StartSequence.
+// Fenced returns a channel that is closed when the current broker epoch is fenced, or nil before
+// the first StartSequence.
 func (n *Node) Fenced() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -57,10 +58,12 @@ func (n *Node) Fenced() <-chan struct{} {
 	return n.sequence.ended
 }
 
-// Propose takes one command through this node's sequence into the log and returns what it came to, once it is applied here.
-// A refusal is a Result with a Code, not an error. Errors: ErrUnknown when ctx ends first (the command may still be
-// applied), ErrFenced, ErrNotRegistered, ErrTooLarge, ErrStopped. Version, sequence, seq and seen are set by the sequence; c is not
-// written to.
+// Propose commits a command through this node's sequence and returns its result once it is applied
+// locally. A rejection is a Result with a Code, not an error. The version, broker epoch, seq and
+// seen fields are overridden in the encoding; c is not modified.
+//
+// Errors: ErrUnknown if ctx ends first (the command may still be applied), ErrFenced,
+// ErrNotRegistered, ErrTooLarge, ErrStopped.
 func (n *Node) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	l, err := n.currentSequence(ctx)
 	if err != nil {
@@ -87,8 +90,9 @@ func (n *Node) currentSequence(ctx context.Context) (*sequence, error) {
 	}
 }
 
-// ProposeInTerm proposes what the leader itself decided: on the leader of that term only, never forwarded. Errors: ErrNotLeader when it
-// was not and will not be applied, ErrUnknown otherwise; and ErrTooLarge, ErrStopped.
+// ProposeInTerm proposes a command only if this node leads in term, and never forwards it. After
+// ErrNotLeader the command will never be applied; after ErrUnknown it may be. Other errors are
+// ErrTooLarge and ErrStopped.
 func (n *Node) ProposeInTerm(ctx context.Context, term id.Term, c *statepb.Command) (*statepb.Result, error) {
 	if n.leaderTerm() != uint64(term) {
 		return nil, ErrNotLeader
@@ -104,10 +108,13 @@ func (n *Node) ProposeInTerm(ctx context.Context, term id.Term, c *statepb.Comma
 	return r, err
 }
 
-// ProposeAllInTerm is ProposeInTerm for many commands of one moment, and does not wait: they go into the log in order and share
-// entries. Later ones may overtake a command that is too large for an entry, unless state.Divide can cut it up. done is told, once for
-// each command and for runs of them, what cs[from:to] came to: rs has a result for each, or err is one of ProposeInTerm's; a command of another
-// term comes to Code_STALE_TERM. It is called by whom others wait for, or before ProposeAllInTerm returns, so it must not block. Who calls bounds how many commands are under way.
+// ProposeAllInTerm is an asynchronous, batched ProposeInTerm. Commands enter the log in order,
+// except that later ones may overtake an oversized command that state.Divide cannot split.
+//
+// done is called for ranges cs[from:to] that cover each command once, with a result per command or
+// an error of ProposeInTerm. A command that lands in another term gets Code_STALE_TERM. done must
+// not block: it may run on the combiner's goroutine or within this call. The caller must bound the
+// number of commands in flight.
 func (n *Node) ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error)) {
 	if n.leaderTerm() != uint64(term) {
 		done(0, len(cs), nil, ErrNotLeader)
@@ -147,12 +154,13 @@ func (n *Node) ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(f
 	send(len(cs))
 }
 
-// notHere reports whether somebody at another node may wait for a command of the coordinator. Kafka's clients commit offsets at its own broker.
+// awaitedRemotely reports whether another node may be waiting for c. That excludes only offset
+// commits of Kafka clients, which connect to the coordinator's own broker.
 func awaitedRemotely(c *statepb.Command) bool {
 	return c.GetCommitOffsets().GetFrom() != statepb.OffsetOrigin_ORIGIN_KAFKA
 }
 
-// proposePieces is ProposeAllInTerm for what state.Divide has made of one command.
+// proposePieces proposes the output of state.Divide and merges the results.
 func (n *Node) proposePieces(term id.Term, pieces []*statepb.Command, done func([]state.Settled, error)) {
 	var mu sync.Mutex
 	var lost error
@@ -176,7 +184,8 @@ func (n *Node) proposePieces(term id.Term, pieces []*statepb.Command, done func(
 	})
 }
 
-// proposeParts is ProposeAllInTerm for an encoded command that is too large for one entry. An error means that done is not called.
+// proposeParts is ProposeAllInTerm for an encoded command that is too large for one entry. An error
+// means that done is not called.
 func (n *Node) proposeParts(term id.Term, raw []byte, done func([]state.Settled, error)) error {
 	if level := n.View().Level(); level < state.PartsLevel {
 		return fmt.Errorf("%w: %d bytes, at most %d at feature level %d: run `barnabas cluster level` after upgrading all brokers", ErrTooLarge, len(raw), entryMax, level)
@@ -191,19 +200,19 @@ func (n *Node) proposeParts(term id.Term, raw []byte, done func([]state.Settled,
 		defer n.parts.Unlock()
 		parts := state.Cut(rand.Uint64(), raw)
 		last := len(parts) - 1
-		for _, c := range parts[:last] { // each waits for the one before it, so that other commands go in between
+		for _, c := range parts[:last] { // one at a time, so that other commands can interleave
 			if _, err := n.ProposeInTerm(n.ctx, term, c); err != nil {
 				done(nil, err)
 				return
 			}
 		}
-		// The last one is answered by the combiner, so nobody is told of a later entry before.
+		// The combiner completes the last part, so its result precedes those of later entries.
 		n.ProposeAllInTerm(term, parts[last:], func(_, _ int, rs []state.Settled, err error) { done(rs, err) })
 	})
 	return nil
 }
 
-// proposeHere puts one encoded command without a sequence into an entry of this leader.
+// proposeLocally queues one encoded, unsequenced command on this leader and waits for its result.
 func (n *Node) proposeLocally(ctx context.Context, raw []byte) (*statepb.Result, error) {
 	type answer struct {
 		res *statepb.Result
@@ -230,9 +239,9 @@ func (n *Node) proposeLocally(ctx context.Context, raw []byte) (*statepb.Result,
 	}
 }
 
-// ProposeRaw proposes a command that has no sequence, through whoever leads, again and again until it is known to be applied:
-// only for commands that Apply recognises when repeated (RegisterBroker by its nonce, Bootstrap, FenceBroker by epoch).
-// It returns after local apply. Errors: ErrUnknown when ctx ends first, ErrTooLarge, ErrStopped.
+// ProposeRaw sends an unsequenced command to the leader, retries until it is committed, and returns
+// after the local apply. The command must be idempotent, like RegisterBroker (by nonce), Bootstrap
+// or FenceBroker (by epoch). Errors: ErrUnknown if ctx ends first, ErrTooLarge, ErrStopped.
 func (n *Node) ProposeRaw(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
 	raw, err := encodeCommand(c, entryMax)
 	if err != nil {
@@ -319,8 +328,8 @@ func (n *Node) handleRaw(ctx context.Context, _ id.DirectoryID, p []byte) ([]byt
 	return append([]byte{statusAccepted}, mustMarshal(r)...), nil
 }
 
-// runSequence sends the sequence's commands to whoever leads, in order, one batch under way at a time, and again when the leader
-// has changed, numbers are missing or nothing was heard of them.
+// runSequence forwards the sequence's commands to the leader in order, one batch at a time. It
+// resends after a leader change, a sequence gap or a timeout.
 func (n *Node) runSequence(l *sequence) {
 	heard := time.NewTimer(n.cfg.ResendAfter) // runs while commands wait for results
 	defer heard.Stop()
@@ -407,7 +416,7 @@ func (n *Node) handleForward(ctx context.Context, _ id.DirectoryID, p []byte) ([
 	return []byte{statusAccepted}, nil
 }
 
-// applyEntry is the combiner's way through raft.
+// applyEntry commits an entry through Raft and waits until it is applied.
 func (n *Node) applyEntry(data []byte) (outcome, error) {
 	i := n.inst.Load()
 	f := i.r.Apply(data, enqueueLimit)

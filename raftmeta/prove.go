@@ -17,16 +17,15 @@ import (
 // proveTimeout bounds one round; a caller waits for at most two.
 const proveTimeout = 500 * time.Millisecond
 
-// Proof says that at some moment after Prove was called no later term than Term had a leader.
+// Proof shows that, at some moment after Prove was called, no term later than Term had a leader.
 type Proof struct {
 	Term id.Term
-	// SinceOlder is the shortest time since a voter of the quorum last confirmed an *earlier* term, by the voter's boot clock:
-	// no lease given by an earlier leader can have been proven later than that. A voter that was started since counts
-	// from its start.
+	// SinceOlder is the shortest time since any voter of the quorum confirmed an earlier term or
+	// restarted, by its boot clock. Every lease from an earlier leader is at least this old.
 	SinceOlder time.Duration
 }
 
-// voterMemory is what a voter remembers of the proofs it took part in.
+// confirmations records when this voter last confirmed a term.
 type confirmations struct {
 	mu     sync.Mutex
 	proofs lease.Proofs
@@ -39,7 +38,7 @@ func (v *confirmations) confirm(term uint64, now time.Duration) time.Duration {
 	return v.proofs.Confirm(id.Term(term), now)
 }
 
-// prover runs proof rounds, one at a time; all who wait when a round begins share it.
+// prover runs one leadership check at a time, shared by all callers waiting when it begins.
 type prover struct {
 	mu   sync.Mutex
 	next *round
@@ -94,9 +93,9 @@ func (p *prover) run(n *Node) {
 	}
 }
 
-// Prove asks the voters, this node among them, whether their term is still the one in which this node leads. The round
-// begins after the call and is shared by all who wait. It is what raft's VerifyLeader is not: that one counts non-voters.
-// Errors: ErrNotLeader, ErrNoProof, ErrStopped, ctx's.
+// Prove confirms with a quorum of voters that this node still leads, as in Raft's ReadIndex. The
+// round starts after the call and is shared by concurrent callers. raft.VerifyLeader is unsuitable
+// because it counts non-voters. Errors: ErrNotLeader, ErrNoProof, ErrStopped, or that of ctx.
 func (n *Node) Prove(ctx context.Context) (Proof, error) {
 	r := n.prover.join()
 	select {
@@ -171,8 +170,8 @@ func (n *Node) askVoter(ctx context.Context, to id.DirectoryID, req []byte) vote
 	return vote{since: time.Duration(binary.BigEndian.Uint64(b))}
 }
 
-// Vote confirms this node's own term, as a proof round would ask it to, and returns it; 0 when it is just changing. It is
-// for ProveWith on the leader, and proves nothing by itself.
+// Vote confirms and returns this node's current term, or 0 if it cannot. This is not an election
+// vote: it is piggybacked on a request, for the leader to pass to ProveWith.
 func (n *Node) Vote() id.Term {
 	i := n.inst.Load()
 	if i == nil {
@@ -185,9 +184,8 @@ func (n *Node) Vote() id.Term {
 	return id.Term(term)
 }
 
-// ProveWith is Prove for a request that came with a vote: what Vote returned on the node voter while the request was made.
-// Where two voters are a quorum, that vote and this node's own are a proof without a round (lease.Carried). Otherwise it is
-// Prove.
+// ProveWith is Prove for a request that carries the result of voter's Vote. If that voter and the
+// leader form a quorum, no round trip is needed (see lease.Carried).
 func (n *Node) ProveWith(ctx context.Context, voter id.DirectoryID, voted id.Term) (id.Term, error) {
 	if n.withdrawn.Load() {
 		return 0, ErrNotLeader
@@ -201,7 +199,7 @@ func (n *Node) ProveWith(ctx context.Context, voter id.DirectoryID, voted id.Ter
 	return p.Term, err
 }
 
-// votersOf returns those of the newest configuration; nil when raft has ended.
+// votersOf returns the voters of the latest configuration, or nil after shutdown.
 func votersOf(r *raft.Raft) (ds []id.DirectoryID) {
 	f := r.GetConfiguration()
 	if f.Error() != nil {
@@ -215,8 +213,8 @@ func votersOf(r *raft.Raft) (ds []id.DirectoryID) {
 	return ds
 }
 
-// confirm records that the instance is in a term, and returns the time since an earlier one was confirmed; false when it is
-// in another. It is written down before the term is read again: whoever confirms a later term after that finds it.
+// confirm records that the instance is in term, and returns the time since it confirmed an earlier
+// one. It rechecks the term after recording, so any confirmation of a later term sees the record.
 func (n *Node) confirm(i *instance, term uint64) (sinceOlder time.Duration, ok bool) {
 	if term == 0 || i.r.CurrentTerm() != term || !n.recovery.active() {
 		return 0, false
@@ -225,7 +223,8 @@ func (n *Node) confirm(i *instance, term uint64) (sinceOlder time.Duration, ok b
 	return since, i.r.CurrentTerm() == term
 }
 
-// handleProve confirms a term that is still this voter's: 8 bytes of nanoseconds, or nothing when it is not.
+// handleProve serves MethodProve. The response is SinceOlder as 8 bytes of nanoseconds, or empty if
+// this voter cannot confirm the term.
 func (n *Node) handleProve(_ context.Context, _ id.DirectoryID, p []byte) ([]byte, error) {
 	if len(p) != 8 {
 		return nil, fmt.Errorf("%w: proof of %d bytes", errBadRequest, len(p))

@@ -17,7 +17,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Remains is the metadata log of a node that does not run, for a cluster whose other voters are lost for good.
+// Remains is a stopped node's metadata log, opened to recover from a permanent loss of quorum.
 type Remains struct {
 	stores  *storage.Stores
 	state   *state.State
@@ -25,7 +25,7 @@ type Remains struct {
 	hashed  func(id.Index, id.Term, uint64) // gets the state hash after each entry; may be nil
 }
 
-// OpenRemains reads the log in dir, a node's Config.Dir. What is damaged in it is left out.
+// OpenRemains reads the log in dir, a node's Config.Dir, omitting corrupt parts.
 func OpenRemains(dir string, log *slog.Logger) (*Remains, error) {
 	return new(Remains).open(dir, log)
 }
@@ -41,7 +41,8 @@ func (r *Remains) open(dir string, log *slog.Logger) (_ *Remains, err error) {
 	return r, nil
 }
 
-// Stored is the state by all that this node has on its disk. After a start, View has only the snapshot until a leader says what is committed.
+// Stored replays the entire local log, committed or not. In contrast, View shows only the snapshot
+// after a restart, until a leader sends the commit index.
 func (n *Node) Stored() (*state.View, error) {
 	if !n.opened.Load() {
 		return nil, ErrNotStarted
@@ -56,7 +57,8 @@ func (n *Node) Stored() (*state.View, error) {
 	return st.View(), nil
 }
 
-// fold applies the log to the snapshot. The last entries may not have been committed; a leader with this log would have committed them too.
+// replayLog applies the log to the snapshot. The tail may be uncommitted, but a leader with this
+// log would have committed it.
 func replayLog(fs vfs.FS, s *storage.Stores, hashed func(id.Index, id.Term, uint64)) (st *state.State, err error) {
 	defer func() {
 		switch p := recover().(type) {
@@ -100,7 +102,7 @@ func restore(fs vfs.FS, name string, hashed bool) (*state.State, []raft.Server, 
 	return st, body.Servers(), errors.Join(err, body.Close())
 }
 
-// TakeBackup has Recover go on with a backup in place of what the log says.
+// TakeBackup loads a backup file, which Recover then uses instead of the log.
 func (r *Remains) TakeBackup(file string) error {
 	st, members, err := restore(vfs.OS(), file, false)
 	if err != nil {
@@ -114,13 +116,13 @@ func (r *Remains) TakeBackup(file string) error {
 	return nil
 }
 
-// View is what Recover goes on with.
+// View returns the state from which Recover resumes.
 func (r *Remains) View() *state.View { return r.state.View() }
 
 // Snapshot returns the state behind View.
 func (r *Remains) Snapshot() *state.Snapshot { return r.state.Snapshot() }
 
-// Voters are the nodes that voted last.
+// Voters returns the voters of the last known configuration.
 func (r *Remains) Voters() (ids []id.DirectoryID) {
 	for _, m := range r.members {
 		if m.Suffrage == raft.Voter {
@@ -130,7 +132,8 @@ func (r *Remains) Voters() (ids []id.DirectoryID) {
 	return ids
 }
 
-// Recover makes a node the only voter. The others stay members, and follow it if they come back. After an error it can be repeated.
+// Recover makes self the only voter. The other members become non-voters, and follow it if they
+// return. It may be retried after an error.
 func (r *Remains) Recover(self Server) error { return r.recoverAt(self, time.Now()) }
 
 func (r *Remains) recoverAt(self Server, now time.Time) error {
@@ -144,7 +147,8 @@ func (r *Remains) recoverAt(self Server, now time.Time) error {
 	had := uint64(r.state.View().Index())
 	next := r.state.Resume(id.Index(end.Index), id.Term(max(end.Term, r.stores.State.Load().Term)), now)
 	term := uint64(next.Term())
-	// What the others remember of this node counts no more. Without the snapshot that follows this changes nothing.
+	// A new generation invalidates the peers' records of this node. This has no effect until the
+	// snapshot below is written.
 	err := errors.Join(r.stores.Peers.Reset(), r.stores.State.Update(func(p *storage.Record) {
 		p.Lost, p.EntriesLost, p.Generation, p.Term = "", false, p.Generation+1, term
 		p.Recovered, p.Discard, p.Overtaken = had+1, false, ""
@@ -155,13 +159,14 @@ func (r *Remains) recoverAt(self Server, now time.Time) error {
 	return replaceLog(r.stores, next, alone)
 }
 
-// Close lets another process have the log.
+// Close releases the log.
 func (r *Remains) Close() error { return r.stores.Close() }
 
-// backupWait is how long a backup waits for a leader, who says what the newest state is.
+// backupWait is how long Backup waits to commit a no-op, which brings the local state up to date.
 const backupWait = 10 * time.Second
 
-// Backup writes the state as it is now into w, as a file for TakeBackup. Without a leader this node may not know the state: there is no backup then.
+// Backup writes the current state to w, in the format that TakeBackup reads. It fails without a
+// leader, since the local state might be stale.
 func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	if !n.opened.Load() {
 		return ErrNotStarted

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	entryTarget = 64 << 10  // an entry takes further commands up to here
-	entryMax    = 1 << 20   // and no command may be larger than this
-	commandMax  = 128 << 20 // but the leader's own, which go in parts
-	// sequenceWindow bounds the commands of a sequence without a known result. Apply keeps state.MaxUnseenResults of them.
+	entryTarget = 64 << 10  // commands are batched up to this many bytes
+	entryMax    = 1 << 20   // size limit of a command
+	commandMax  = 128 << 20 // size limit of a leader's multi-part command
+	// sequenceWindow bounds the commands of a sequence without a known result. Apply keeps
+	// state.MaxUnseenResults of them.
 	sequenceWindow   = 4096
-	envelopeOverhead = 64       // for the fields of a command's envelope that are appended to it
-	requestOverhead  = 32 << 10 // beyond entryMax: the largest write of a ZooKeeper client gets its session, and its access list in full
+	envelopeOverhead = 64       // bytes for the appended envelope fields
+	requestOverhead  = 32 << 10 // beyond entryMax, for the session and expanded ACL of a maximal znode write
 	gapPause         = 10 * time.Millisecond
 )
 
@@ -36,7 +37,7 @@ const (
 	fieldTerm        protowire.Number = 6
 )
 
-// proposal is one command of the sequence from its number to its result.
+// proposal is a numbered command that awaits its result.
 type proposal struct {
 	seq  uint64
 	raw  []byte          // the Command, encoded without seen
@@ -45,19 +46,20 @@ type proposal struct {
 	err  error           // the sequence ended
 }
 
-// sequence is the queue of one node incarnation: numbered without gaps, sent in order, settled by the local state.
+// sequence queues the commands of one broker epoch. They are numbered without gaps, sent in order
+// and completed when applied locally. The state machine deduplicates resends by number.
 type sequence struct {
 	id    uint64        // broker epoch
 	slots chan struct{} // sequenceWindow slots
-	wake  chan struct{} // 1: something to send
-	ended chan struct{} // closed when the incarnation was fenced
+	wake  chan struct{} // capacity 1; there are commands to send
+	ended chan struct{} // closed when the broker epoch is fenced
 
 	mu       sync.Mutex
 	end      error
 	pending  []*proposal // pending[0].seq is the lowest number without a known result
 	next     uint64      // number of the next command
 	sent     uint64      // numbers below were handed to a leader
-	seen     uint64      // results up to here are known here; told to Apply
+	seen     uint64      // results up to here were received; Apply may drop them
 	seenSent uint64
 	gapAt    time.Time
 }
@@ -112,8 +114,8 @@ func (l *sequence) propose(ctx context.Context, stopped <-chan struct{}, c *stat
 	return nil, fmt.Errorf("%w: the node is stopping", ErrUnknown)
 }
 
-// enqueue numbers the command. What the caller set of sequence, seq, seen and version is overruled: in the encoding the last
-// value of a field counts, so the caller's Command is not written to and may be shared.
+// enqueue numbers the command by appending to its encoding. In protobuf a field's last value wins,
+// so the caller's Command is not modified and may be shared.
 func (l *sequence) enqueue(raw []byte, p *proposal) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,7 +129,8 @@ func (l *sequence) enqueue(raw []byte, p *proposal) error {
 	return nil
 }
 
-// encodeCommand is the Command with this build's version and without seen. most is for how large it may be in the log.
+// encodeCommand encodes c with this build's version and seen cleared. most is the size limit in
+// bytes, including the envelope.
 func encodeCommand(c *statepb.Command, most int) ([]byte, error) {
 	b, err := state.AppendCommand(nil, c)
 	if err != nil {
@@ -149,14 +152,14 @@ func appendUint(b []byte, field protowire.Number, v uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), v)
 }
 
-// settle takes the results of one applied entry that belong to this sequence. gap says that numbers are missing.
+// settle completes this sequence's proposals from an applied entry, and reports a sequence gap.
 func (l *sequence) settle(settled []state.Settled) (gap bool) {
 	for _, s := range settled {
 		if s.BrokerEpoch != l.id {
 			continue
 		}
 		switch s.Result.Code {
-		case statepb.Code_OUT_OF_ORDER_SEQUENCE: // nothing happened; only a number of ours that has no result yet matters
+		case statepb.Code_OUT_OF_ORDER_SEQUENCE: // not applied
 			gap = true
 		case statepb.Code_STALE_BROKER_EPOCH:
 			l.finish(ErrFenced)
@@ -167,11 +170,11 @@ func (l *sequence) settle(settled []state.Settled) (gap bool) {
 	return gap
 }
 
-// result completes a number. Results come in order, so an earlier one still pending does not exist.
+// result completes proposal seq. Results arrive in order, so only the oldest can match.
 func (l *sequence) result(seq uint64, r *statepb.Result) {
 	l.mu.Lock()
 	if len(l.pending) == 0 || l.pending[0].seq != seq {
-		l.mu.Unlock() // a repeat
+		l.mu.Unlock() // duplicate
 		return
 	}
 	p := l.pending[0]
@@ -185,7 +188,7 @@ func (l *sequence) result(seq uint64, r *statepb.Result) {
 	<-l.slots
 }
 
-// restored looks up what happened while a snapshot skipped entries.
+// restored completes the proposals whose entries a restored snapshot covers.
 func (l *sequence) restored(st *state.State) {
 	for {
 		l.mu.Lock()
@@ -234,18 +237,18 @@ func (l *sequence) finish(err error) {
 	close(l.ended)
 }
 
-// rewind makes everything without a result be sent again.
+// rewind schedules all pending commands to be resent.
 func (l *sequence) rewind() {
 	l.mu.Lock()
 	if len(l.pending) > 0 {
 		l.sent = l.pending[0].seq
 	}
-	l.seenSent = 0 // it may have been lost too, and Apply refuses when it keeps too many results
+	l.seenSent = 0 // resend seen too: Apply rejects commands while it retains too many results
 	l.mu.Unlock()
 	l.kick()
 }
 
-// gap rewinds after Apply missed a number, once for a burst of refused batches.
+// gap rewinds after a sequence gap, only once per burst of rejected batches.
 func (l *sequence) gap() {
 	l.mu.Lock()
 	again := time.Since(l.gapAt) < gapPause
@@ -258,7 +261,7 @@ func (l *sequence) gap() {
 	}
 }
 
-// batch is the next commands to send, encoded as a piece of an Entry; empty when there are none. accepted moves past it.
+// batch is a run of consecutive commands, encoded as elements of Entry.commands.
 type batch struct {
 	sequence    uint64
 	first, last uint64

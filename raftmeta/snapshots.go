@@ -24,8 +24,7 @@ func (n *Node) replaceSnapshot() {
 	}
 }
 
-// runSnapshots takes a snapshot when the log since the last one has outgrown it, and leaves
-// TrailingBytes of log behind.
+// runSnapshots takes a snapshot whenever the log has grown by snapshotThreshold.
 func (n *Node) runSnapshots() {
 	var again <-chan time.Time
 	full := n.snapshotDue
@@ -43,7 +42,7 @@ func (n *Node) runSnapshots() {
 		}
 		if err := n.snapshot(); err != nil {
 			n.cfg.Logger.Warn("failed to take a snapshot; retrying", "error", err)
-			full, again = nil, time.After(snapshotRetry) // every further entry signals n.full
+			full, again = nil, time.After(snapshotRetry) // every further entry signals n.snapshotDue
 		}
 	}
 }

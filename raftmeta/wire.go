@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Answers of MethodForward and MethodRaw begin with one of these.
+// The first byte of a MethodForward or MethodRaw response.
 const (
 	statusAccepted byte = iota
 	statusNotLeader
@@ -37,8 +37,8 @@ func encodeBatch(b batch) []byte {
 	return append(out, b.chunk...)
 }
 
-// decodeBatch checks what a peer sent before it can reach the log: an entry that Apply does not understand stops every
-// node. Bodies are checked by kind only; they come from the same code that decodes them.
+// decodeBatch validates a peer's batch before it reaches the log, since an entry that Apply cannot
+// decode stops every node. Only the type of each body is checked: peers encode with the same code.
 func decodeBatch(p []byte) (b batch, err error) {
 	if len(p) < 24 {
 		return b, fmt.Errorf("%w: batch of %d bytes", errBadRequest, len(p))
@@ -76,7 +76,7 @@ var knownBodies = func() map[protowire.Number]bool {
 	return m
 }()
 
-// checkCommand reads the envelope of an encoded Command.
+// checkCommand validates the envelope of an encoded Command.
 func checkCommand(b []byte, sequence, seq uint64) error {
 	var version, gotEpoch, gotSeq uint64
 	body := false

@@ -1,25 +1,29 @@
-// Package controller holds the decisions of the Raft leader about brokers, leaderships and sessions: PURE. A Controller is
-// one term's memory; its driver (node/control) feeds it reports, proofs of death, requests, applied entries and the time, and
-// proposes what Decide returns. Nothing but Apply changes the state: each command names the row version that it was decided
-// on, and is decided again when Apply finds another.
+// Package controller makes the Raft leader's decisions about brokers, partition leaders, sessions
+// and timeouts. PURE.
 //
-// Rules (docs/design/leases.md says why):
-//   - A live broker is fenced with proof of its death at once, otherwise when its lease has surely ended (internal/lease: Book).
-//     FenceBroker takes its leaderships and its places in ISRs in the same entry.
-//   - The reports of a broker whose metadata stands still count for nothing after StandsStillAfter. So its lease ends.
-//   - A fenced broker's znode in /brokers/ids goes after HideAfter of absence, or with a goodbye; the last one stays.
-//   - A partition without a leader gets the first live replica of its ISR. If none lives, an eligible one; else any live one where unclean.leader.election.enable
-//     is on: it looks for the longest log before it begins (partition/internal/replica/compare.go).
-//   - A session expires when no broker has reported a touch for its timeout, by this leader's clock, which counts from the
-//     term's begin at the earliest. A wall clock is never read.
-//   - A container without children, and a node whose time to live is over, go when the leader looks next, once a minute.
-//   - A tool's notice of a changed configuration (/config/changes) goes after KeepNotices.
-//   - A transaction that takes longer than its producer allowed is aborted, and the producer is fenced. A transactional id that nobody used for
-//     TransactionalIDExpiry goes.
-//   - A leader that was stopped itself has heard nobody and blames nobody: all clocks start again.
-//   - Nor does one that others do not reach, though they let it lead: see Deaf.
+// A Controller lasts one term. Its driver (node/control) feeds it broker heartbeats (reports),
+// probe results, requests, applied entries and the time, and proposes what Decide returns. Only
+// Apply changes metadata: a command names the row version on which it was based, and is decided
+// again if that has changed. docs/design/leases.md explains the following rules.
 //
-// Not safe for concurrent use. Every now is this machine's CLOCK_BOOTTIME.
+// A broker is fenced immediately if its process is known to be dead, and otherwise once its lease
+// has certainly expired (lease.Book). The same entry removes it as leader and from ISRs. Heartbeats
+// are ignored if the broker's metadata has stalled for StandsStillAfter. Its znode in /brokers/ids
+// is removed HideAfter later, or at once after a controlled shutdown, unless it is the last one.
+//
+// A leaderless partition gets the first live ISR member, or else an eligible replica, or else, with
+// unclean.leader.election.enable, any live replica. An unclean leader looks for the longest log
+// before it serves (partition/internal/replica/compare.go).
+//
+// A ZooKeeper session expires when no broker has reported activity for its timeout, counted from
+// the start of the term at the earliest. Empty containers and expired TTL znodes are deleted once a
+// minute, and notifications in /config/changes after KeepNotices. A transaction that times out is
+// aborted and its producer fenced. Idle transactional IDs expire after TransactionalIDExpiry.
+//
+// Missing heartbeats prove nothing if the leader itself was paused, which restarts the timeouts, or
+// is unreachable (see Controller.Deaf).
+//
+// A Controller is not safe for concurrent use. Every now is the local CLOCK_BOOTTIME.
 package controller
 
 import (
@@ -37,17 +41,20 @@ import (
 )
 
 const (
-	// HideAfter is how long a fenced broker keeps its znode: old clients rebalance on every change of /brokers/ids.
+	// HideAfter is how long a fenced broker keeps its znode: old clients rebalance on every change
+	// of /brokers/ids.
 	HideAfter = 6 * time.Second
-	// StandsStillAfter is how long a broker that is behind the log may apply nothing. It leaves time to take in a snapshot.
+	// StandsStillAfter is how long a lagging broker may apply no entry before it counts as stalled.
+	// It allows for installing a snapshot.
 	StandsStillAfter = 10 * time.Second
-	// Quiet is how long a live broker may be silent before it is worth asking whether its port refuses connections: two reports,
-	// less what they come after the beat on which Decide is called.
+	// Quiet is how long a live broker may be silent before its port is probed: two heartbeat
+	// intervals, less the delay of heartbeats after the tick on which Decide runs.
 	Quiet = 2*lease.ReportEvery - lease.ReportEvery/10
-	// deafBefore is how long before it could be fenced a voter counts as silent for Deaf, so that it does not matter who was heard last.
+	// deafBefore is how long before its fencing deadline Deaf counts a voter as silent, so that the
+	// order of the last heartbeats does not matter.
 	deafBefore = lease.FenceAfter / 2
-	// DecideEvery is the longest time between two calls of Decide; after a longer gap than lease.Settle the controller
-	// takes it that it was stopped.
+	// DecideEvery is the longest interval between calls of Decide. A gap longer than lease.Settle
+	// is treated as a process pause.
 	DecideEvery = lease.ReportEvery
 
 	never = time.Duration(math.MaxInt64)
@@ -62,15 +69,16 @@ var (
 	ErrNotReady = errors.New("the broker cannot lead the partition now")
 )
 
-// Decision is a command to propose in this term. The driver calls Settled with its ID when the outcome is known.
+// Decision is a command to propose in this term. The driver calls Settled with its ID when the
+// outcome is known.
 type Decision struct {
 	ID      uint64
 	Command *statepb.Command
 }
 
-// Controller is the memory of one term.
+// Controller holds the leader's unreplicated state for one term.
 type Controller struct {
-	// Unclean is unclean.leader.election.enable of topics that do not say. It may be set before the first Decide.
+	// Unclean is the default of unclean.leader.election.enable. Set it before the first Decide.
 	Unclean bool
 	// TransactionalIDExpiry is transactional.id.expiration.ms. It may be set before the first Decide.
 	TransactionalIDExpiry time.Duration
@@ -80,7 +88,7 @@ type Controller struct {
 	Voters []id.BrokerID
 
 	view    *state.View
-	applied time.Duration // when view came
+	applied time.Duration // when view was applied
 	book    *lease.Book
 	lastRun time.Duration
 
@@ -89,36 +97,36 @@ type Controller struct {
 	brokers       map[id.BrokerID]*broker
 	leaderless    map[id.TopicPartition]bool // without a leader when last seen
 	moves         []move                     // requested
-	reassigning   map[id.TopicPartition]bool // reassigned when last seen
-	nextRebalance time.Duration              // when leaderships are looked at next
+	reassigning   map[id.TopicPartition]bool // being reassigned when last seen
+	nextRebalance time.Duration              // next leader imbalance check
 	sessions      sessions
 	notices       notices
 
-	lookForUnused time.Duration // when unused znodes are looked for next
-	nextUnused    string        // where that look begins
+	lookForUnused time.Duration // next scan for container and TTL znodes
+	nextUnused    string        // path at which that scan resumes
 
 	transactions transactions
 
 	nextID  uint64
 	pending map[uint64]pendingCommand
-	held    map[id.BrokerID][]func(id.Index) // holds whose commands' outcome is unknown
+	held    map[id.BrokerID][]func(id.Index) // lease holds of commands with an unknown outcome
 }
 
-// broker is what a row does not say.
+// broker is the unreplicated liveness state of one broker epoch.
 type broker struct {
 	epoch       id.BrokerEpoch
-	dead        bool // proof that this incarnation runs no more
-	left        bool // it said goodbye
+	dead        bool // its process is known to have exited
+	left        bool // it completed a controlled shutdown
 	absentSince time.Duration
-	pending     bool // a command about it is on its way
+	pending     bool // a command about it is pending
 
-	heard        time.Duration // when its last report came that counted; 0: none in this term
+	heard        time.Duration // last accepted heartbeat; 0 if none in this term
 	applied      id.Index      // the highest that it has reported
-	waitingSince time.Duration // its first report of applied while there was more to apply; 0: none
+	waitingSince time.Duration // first heartbeat that lagged at this index; 0 if none
 	stalled      bool          // as of its last report
 }
 
-// reported takes in how far the broker has applied a log that ends at newest.
+// reported records the broker's applied index and detects a stall. newest is the leader's index.
 func (m *broker) reported(applied, newest id.Index, now, timeout time.Duration) {
 	if applied > m.applied {
 		m.applied, m.waitingSince = applied, 0
@@ -134,7 +142,7 @@ type move struct {
 	to id.BrokerID
 }
 
-// flight is a command on its way.
+// pendingCommand lists what to update when a proposed command completes.
 type pendingCommand struct {
 	broker   id.BrokerID // NoBroker: none
 	holds    map[id.BrokerID]func(id.Index)
@@ -145,8 +153,9 @@ type pendingCommand struct {
 	transaction string
 }
 
-// New begins a term's memory after the barrier of the term has been applied. youngest is the age of the youngest proof of
-// an earlier term, from a proof round of this term whose last answer came at now; barrier is an index of this term.
+// New returns the controller for a term whose barrier has been applied. youngest is
+// Proof.SinceOlder of a leadership check that completed at now, and barrier is an index in this
+// term.
 func New(v *state.View, now, youngest time.Duration, barrier id.Index) *Controller {
 	c := &Controller{
 		TransactionalIDExpiry: 7 * 24 * time.Hour,
@@ -174,8 +183,8 @@ func New(v *state.View, now, youngest time.Duration, barrier id.Index) *Controll
 	return c
 }
 
-// SetTimeouts extends how long a broker may send no report (at least lease.FenceAfter) and how long it may apply no entry while it
-// is behind (at least StandsStillAfter).
+// SetTimeouts extends how long a broker may send no report (at least lease.FenceAfter) and how long
+// it may apply no entry while it is behind (at least StandsStillAfter).
 func (c *Controller) SetTimeouts(session, apply time.Duration) {
 	c.book.SessionTimeout, c.applyTimeout = session, apply
 }
@@ -189,7 +198,7 @@ func (c *Controller) seen(tp id.TopicPartition, p *state.Partition) {
 	}
 }
 
-// listen notices that this process was stopped.
+// detectPause restarts the timeouts if this process was paused.
 func (c *Controller) detectPause(now time.Duration) {
 	if now-c.lastRun > lease.Settle {
 		c.book.Restart(now)
@@ -201,8 +210,8 @@ func (c *Controller) detectPause(now time.Duration) {
 	c.lastRun = max(c.lastRun, now)
 }
 
-// Heard takes in a report that came at now. It is false when the incarnation is not the live one, or its metadata stands still:
-// then the report counts for nothing, and the broker registers again once it has learned why.
+// Heard records a heartbeat. It ignores it and returns false if the epoch is not live or the
+// broker's metadata is stalled. The broker registers again once it learns that it was fenced.
 func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index, touched []id.SessionID, now time.Duration) bool {
 	c.detectPause(now)
 	if row, ok := c.view.Broker(b); !ok || row.Epoch != epoch || row.Liveness != state.Live {
@@ -224,19 +233,20 @@ func (c *Controller) Heard(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index
 	return true
 }
 
-// HeardEarlier takes in the sessions that a report names with how long ago they were heard. Heard has taken the report.
+// HeardEarlier records older session activity, by age, from a heartbeat that Heard accepted.
 func (c *Controller) HeardEarlier(ages map[id.SessionID]time.Duration, now time.Duration) {
 	for s, age := range ages {
 		c.sessions.touch(s, now-age)
 	}
 }
 
-// Silence is for how long, at now, no broker has reported a touch of a session; 0 for one that does not live.
+// Silence returns the time since a session's last possible activity, or 0 if it does not exist.
 func (c *Controller) Silence(s id.SessionID, now time.Duration) time.Duration {
 	return c.sessions.silence(s, now)
 }
 
-// MayGrant says whether the answer to a report may carry a lease. The driver has proved its leadership since Heard.
+// MayGrant reports whether a heartbeat response may grant a lease. The driver must have confirmed
+// its leadership since Heard.
 func (c *Controller) MayGrant(b id.BrokerID, epoch id.BrokerEpoch, applied id.Index) bool {
 	row, ok := c.view.Broker(b)
 	if !ok || row.Epoch != epoch || row.Liveness != state.Live {
@@ -246,8 +256,8 @@ func (c *Controller) MayGrant(b id.BrokerID, epoch id.BrokerEpoch, applied id.In
 	return m != nil && m.epoch == epoch && !m.dead && !m.left && c.book.MayGrant(b, applied)
 }
 
-// Dead takes in proof that an incarnation is dead (its port refuses connections); false when that is no news. Older
-// incarnations are dead anyway.
+// Dead records that a broker's port refuses connections. It returns false if that was known or the
+// epoch is not current.
 func (c *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) bool {
 	m := c.brokers[b]
 	if m == nil || m.epoch != epoch || m.dead {
@@ -257,8 +267,8 @@ func (c *Controller) Dead(b id.BrokerID, epoch id.BrokerEpoch) bool {
 	return true
 }
 
-// Goodbye takes in that an incarnation serves nothing any more. It is false when that incarnation is not live: then there is
-// nothing to wait for.
+// Goodbye records that a broker has stopped serving in a controlled shutdown. It returns false if
+// the epoch is not live, so there is no fencing to wait for.
 func (c *Controller) Goodbye(b id.BrokerID, epoch id.BrokerEpoch) bool {
 	row, ok := c.view.Broker(b)
 	m := c.brokers[b]
@@ -269,8 +279,8 @@ func (c *Controller) Goodbye(b id.BrokerID, epoch id.BrokerEpoch) bool {
 	return true
 }
 
-// Move asks that a partition be led by a replica of its ISR, or by the first of its replicas (the preferred leader) when
-// to is id.NoBroker. Nil when it is accepted, or has that leader already. Errors: ErrUnknown, ErrNotReady.
+// Move requests the election of an ISR member, or of the preferred leader if to is id.NoBroker. It
+// returns nil if the request is queued or already satisfied, else ErrUnknown or ErrNotReady.
 func (c *Controller) Move(tp id.TopicPartition, to id.BrokerID) error {
 	p, ok := c.view.Partition(tp.Topic, tp.Partition)
 	if !ok {
@@ -295,7 +305,7 @@ func (c *Controller) electable(p *state.Partition, b id.BrokerID) bool {
 	return slices.Contains(p.ISR, b) && c.available(b)
 }
 
-// stays: a broker is live, and nothing says that it will not be for long.
+// available reports whether a broker is live and not known to be dead or shut down.
 func (c *Controller) available(b id.BrokerID) bool {
 	m := c.brokers[b]
 	return c.live(b) && m != nil && !m.dead && !m.left
@@ -306,7 +316,7 @@ func (c *Controller) live(b id.BrokerID) bool {
 	return ok && row.Liveness == state.Live
 }
 
-// Applied takes in an entry: each, in order, but for those that New's view already held.
+// Applied must be called for each entry in order. It ignores those already in New's view.
 func (c *Controller) Applied(v *state.View, changes []state.Change, now time.Duration) {
 	if v.Index() <= c.view.Index() {
 		return
@@ -367,8 +377,8 @@ func (c *Controller) Quiet(now time.Duration) []id.BrokerID {
 	return quiet
 }
 
-// Deaf says that too few voters have reported of late to let this broker lead. Since it does lead, others live that do not reach it: their
-// silence proves nothing.
+// Deaf reports whether at least half the voters have stopped sending heartbeats. Since this node
+// still leads, some of them must be alive but unable to reach it, so silence proves nothing.
 func (c *Controller) Deaf(now time.Duration) bool {
 	silent := 0
 	for _, b := range c.Voters {
@@ -496,7 +506,7 @@ func (c *Controller) decideLeaders(out []Decision) []Decision {
 			i, unclean = slices.IndexFunc(p.Replicas, c.available), true
 		}
 		if i >= 0 && len(all) < maxElect {
-			delete(c.leaderless, tp) // Settled brings it back if it has to
+			delete(c.leaderless, tp) // Settled re-adds it if needed
 			elect(tp, p, p.Replicas[i], unclean)
 		}
 	}
@@ -531,8 +541,8 @@ func inOrder(set map[id.TopicPartition]bool) []id.TopicPartition {
 	return tps
 }
 
-// reportsEnded takes in that an incarnation reports no more. What it heard of its sessions since its last report is lost.
-// replaced: the next incarnation has registered. One that is only cut off has answered for a moment more.
+// reportsEnded extends the sessions of a fenced or re-registered (replaced) broker, since activity
+// after its last heartbeat is lost. A partitioned broker may have kept responding briefly.
 func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced bool) {
 	m := c.brokers[b]
 	if m == nil {
@@ -550,7 +560,8 @@ func (c *Controller) reportsEnded(b id.BrokerID, now time.Duration, replaced boo
 	m.heard = 0
 }
 
-// reportsGoOn takes in a report after a pause. It does not name a session whose connection has ended, and that was heard more than a third of its timeout ago.
+// reportsResumed extends a broker's sessions after a gap in its heartbeats. A heartbeat omits
+// disconnected sessions that were last active more than a third of their timeout ago.
 func (c *Controller) reportsResumed(b id.BrokerID, lastReport, now time.Duration) {
 	c.sessions.onBroker(b, func(r *session) {
 		if now-lastReport > r.timeout/3 {
@@ -560,7 +571,7 @@ func (c *Controller) reportsResumed(b id.BrokerID, lastReport, now time.Duration
 }
 
 func (c *Controller) decideSessions(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
-	if c.Deaf(now) { // of sessions too
+	if c.Deaf(now) { // session activity is missing too
 		return out
 	}
 	due, next := c.sessions.expired(now, func(b id.BrokerID) bool {
@@ -591,8 +602,8 @@ func (c *Controller) newDecision(cmd *statepb.Command, f pendingCommand) Decisio
 	return Decision{c.nextID, cmd}
 }
 
-// Settled takes in what a decision came to; res is nil when that is unknown. Applied has seen the entry before, when there
-// is one.
+// Settled records a decision's result, which is nil if unknown. If the command was applied, Applied
+// must have seen its entry first.
 func (c *Controller) Settled(decision uint64, res *statepb.Result, now time.Duration) {
 	f, ok := c.pending[decision]
 	if !ok {
@@ -600,8 +611,8 @@ func (c *Controller) Settled(decision uint64, res *statepb.Result, now time.Dura
 	}
 	delete(c.pending, decision)
 	for b, done := range f.holds {
-		// Entries of one term are in the order of their proposals: once a later command about the broker is in, an
-		// earlier one is in as well, or never will be.
+		// A term's entries are in proposal order, so once a later command about the broker is
+		// applied, an earlier one has been applied or never will be.
 		c.held[b] = append(c.held[b], done)
 		if res != nil {
 			for _, end := range c.held[b] {

@@ -10,18 +10,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// KeepNotices is how long a tool's notice of a changed configuration is kept. By then every broker of Kafka's would have read it;
-// here nobody does, since the change itself is the command (ZkNodeChangeNotificationListener.changeExpirationMs).
+// KeepNotices is the retention of configuration change notifications, as in Kafka's
+// ZkNodeChangeNotificationListener.changeExpirationMs. Brokers here do not read them, since the
+// change itself is a command.
 const KeepNotices = 15 * time.Minute
 
 const (
 	noticeDir    = "/config/changes"
 	noticePrefix = noticeDir + "/config_change_"
 
-	maxNotices = 64 // deleted in one turn
+	maxNotices = 64 // deletions per call of Decide
 )
 
-// notices is when each notice was first seen in this term, by path.
+// notices records, by path, when each change notification was first seen in this term.
 type notices struct {
 	seen map[string]time.Duration
 	next time.Duration // nothing is due before
@@ -43,7 +44,7 @@ func (n *notices) put(path string, now time.Duration) {
 	}
 }
 
-// due takes out the oldest notices that have been there long enough, at most maxNotices of them.
+// due removes and returns up to maxNotices expired notifications, oldest first.
 func (n *notices) due(now time.Duration) (paths []string) {
 	if now < n.next || len(n.seen) == 0 {
 		return nil
@@ -53,7 +54,7 @@ func (n *notices) due(now time.Duration) (paths []string) {
 			paths = append(paths, path)
 		}
 	}
-	slices.Sort(paths) // their numbers have ten digits: this is their age
+	slices.Sort(paths) // zero-padded sequence numbers sort by age
 	paths = paths[:min(len(paths), maxNotices)]
 	for _, path := range paths {
 		delete(n.seen, path)
@@ -65,7 +66,7 @@ func (n *notices) due(now time.Duration) (paths []string) {
 	return paths
 }
 
-// decideNotices deletes old notices. One whose outcome is unknown is tried again when it would be due again.
+// decideNotices deletes expired notifications. A failed deletion is retried after KeepNotices.
 func (c *Controller) decideNotices(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
 	for _, path := range c.notices.due(now) {
 		out = append(out, c.newDecision(&statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: -1}}},

@@ -8,17 +8,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A reassignment ends in two steps, once the new replicas are in sync. A leader that is to go is replaced first. The replicas that are too many go
-// when the new leader has waited out the old one, for it waits only for brokers in the row.
+// Once the new replicas are in sync, a reassignment completes in two steps. First, a leader outside
+// the target is replaced. The old replicas are removed only after the new leader has waited out the
+// old one's lease, because it waits only for brokers in the replica list.
 
-// handOver is a partition whose leader is to go, with the next one.
+// handOver moves a partition's leadership to a target replica.
 type handOver struct {
 	tp  id.TopicPartition
 	row *state.Partition
 	to  id.BrokerID
 }
 
-// handOvers are at most that many partitions whose leader is to go now.
+// handOvers returns up to most leader changes that reassignments are ready for.
 func (c *Controller) handOvers(most int) (all []handOver) {
 	for _, tp := range inOrder(c.reassigning) {
 		p, ok := c.view.Partition(tp.Topic, tp.Partition)
@@ -36,7 +37,8 @@ func (c *Controller) handOvers(most int) (all []handOver) {
 	return all
 }
 
-// decideReassignments completes those whose new replicas are in sync, and led by one of them.
+// decideReassignments completes reassignments whose target replicas are in sync and include the
+// leader.
 func (c *Controller) decideReassignments(out []Decision) []Decision {
 	var done []*statepb.Reassigned
 	f := pendingCommand{broker: id.NoBroker}

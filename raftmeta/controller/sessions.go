@@ -10,7 +10,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// sessions is when each ZooKeeper session was last heard of.
+// sessions tracks the last activity of each ZooKeeper session.
 type sessions struct {
 	rows map[id.SessionID]*session
 	next time.Duration // no session expires before; 0: unknown
@@ -19,16 +19,16 @@ type sessions struct {
 type session struct {
 	id           id.SessionID
 	touched      time.Duration
-	maybeTouched time.Duration // its broker may have heard it until then, and not have reported that
+	maybeTouched time.Duration // latest activity that its broker may have failed to report
 	timeout      time.Duration
 	attach       uint64
 	broker       id.BrokerID // where its connection is; NoBroker when that process has ended
-	expiring     bool        // a command is on its way
+	expiring     bool        // an expiry command is pending
 }
 
 func newSessions() sessions { return sessions{rows: map[id.SessionID]*session{}} }
 
-// put takes in a session that was created, attached or found at the begin of a term: it counts as touched.
+// put starts the timeout of a session that was created, attached or found at the start of a term.
 func (s *sessions) put(row *state.Session, now time.Duration) {
 	r := s.rows[row.ID]
 	if r == nil {
@@ -49,17 +49,18 @@ func (s *sessions) touch(i id.SessionID, now time.Duration) {
 	}
 }
 
-// unreported takes in that a broker may have answered the session's client for lease.AnswersFor after its last report, though not after until.
-// Nor after the timeout was over: else a broker that is lost again and again would keep a dead client's session for ever.
+// unreported assumes that the broker served the client for lease.AnswersFor after lastReport, but
+// not after until. The extension is capped at one timeout, or a flapping broker would keep a dead
+// client's session alive forever.
 func (r *session) unreported(lastReport, until time.Duration) {
 	last := max(lastReport, r.touched) + lease.AnswersFor // it may have been attached since, or the term have begun
 	r.maybeTouched = max(r.maybeTouched, min(last, until, r.touched+r.timeout))
 }
 
-// heard is when its client may have been heard last.
+// lastActive returns the latest time at which the client may have been active.
 func (r *session) lastActive() time.Duration { return max(r.touched, r.maybeTouched) }
 
-// at calls fn for the sessions whose connection is at a broker.
+// onBroker calls fn for each session connected to b.
 func (s *sessions) onBroker(b id.BrokerID, fn func(*session)) {
 	for _, r := range s.rows {
 		if r.broker == b {
@@ -68,7 +69,7 @@ func (s *sessions) onBroker(b id.BrokerID, fn func(*session)) {
 	}
 }
 
-// silence is for how long nothing has been heard of a session; 0 for one that is not there.
+// silence returns the time since lastActive, or 0 for an unknown session.
 func (s *sessions) silence(i id.SessionID, now time.Duration) time.Duration {
 	if r := s.rows[i]; r != nil {
 		return max(now-r.lastActive(), 0)
@@ -84,8 +85,8 @@ func (s *sessions) restart(now time.Duration) {
 	s.next = 0
 }
 
-// again takes in that an expiry is not on its way any more. One that was decided and did not end the session met a client
-// that came back.
+// expirySettled clears a pending expiry. If the command was applied (decided) and the session
+// survived, its client has reconnected.
 func (s *sessions) expirySettled(i id.SessionID, decided bool, now time.Duration) {
 	if r := s.rows[i]; r != nil {
 		r.expiring = false
@@ -96,9 +97,9 @@ func (s *sessions) expirySettled(i id.SessionID, decided bool, now time.Duration
 	}
 }
 
-// expired returns the sessions whose time is up, in the order of their ids, and when to look again; 0 if there are none.
-// Touches only move deadlines later, so nothing is looked at before the earliest one known.
-// A session waits while a report of its broker is overdue: either that comes, or the broker is fenced.
+// expired returns the timed-out sessions in ID order, and the next deadline or 0. Activity only
+// postpones deadlines, so no scan is needed before the earliest. Expiry is deferred while the
+// broker's heartbeat is overdue, until it arrives or the broker is fenced.
 func (s *sessions) expired(now time.Duration, overdue func(id.BrokerID) bool) (due []*session, next time.Duration) {
 	if len(s.rows) == 0 {
 		return nil, 0

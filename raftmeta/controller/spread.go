@@ -7,13 +7,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Spread says when leaderships go back to the preferred leaders by themselves: after restarts they lie where somebody happened to live.
+// Spread configures automatic preferred leader election, which rebalances leaders after restarts.
 type Spread struct {
 	Every   time.Duration // leader.imbalance.check.interval.seconds; 0: never (auto.leader.rebalance.enable=false)
-	Percent int           // leader.imbalance.per.broker.percentage: so many of a broker's partitions may be led by others
+	Percent int           // leader.imbalance.per.broker.percentage
 }
 
-// spreadLeaders asks for the moves of a check, when one is due.
+// rebalanceLeaders queues preferred leader elections when an imbalance check is due.
 func (c *Controller) rebalanceLeaders(now time.Duration, at func(time.Duration)) {
 	if c.Spread.Every == 0 {
 		return
@@ -39,7 +39,7 @@ func (c *Controller) rebalanceLeaders(now time.Duration, at func(time.Duration))
 		})
 		return true
 	})
-	c.view.Brokers(func(b *state.Broker) bool { // in their order
+	c.view.Brokers(func(b *state.Broker) bool { // deterministic order
 		if 100*len(away[b.ID]) > c.Spread.Percent*all[b.ID] {
 			c.moves = append(c.moves, away[b.ID]...)
 		}

@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	maxAborts    = 256         // transactions that are aborted in one turn
+	maxAborts    = 256         // aborts per call of Decide
 	maxForgotten = 64 << 10    // bytes of ids in one command
-	forgetEvery  = time.Minute // how often ids that nobody uses are looked for
+	forgetEvery  = time.Minute // interval of the scan for idle transactional IDs
 )
 
-// transactions are the open ones, by transactional id. Their times are of the cluster's clock, which goes on from leader to leader.
+// transactions tracks open transactions by transactional ID. Deadlines use the cluster clock, which
+// continues across leader changes.
 type transactions struct {
-	open   map[string]bool // false: a command about it is on its way
+	open   map[string]bool // false while an abort is pending
 	due    int64           // nothing times out before; cluster clock
-	forget time.Duration   // when to look for ids that nobody uses
+	forget time.Duration   // next scan for idle transactional IDs
 }
 
 func newTransactions(v *state.View, now time.Duration) transactions {
@@ -43,8 +44,8 @@ func (t *transactions) changed(v *state.View, name string) {
 
 func timesOut(t *state.Transaction) int64 { return t.BeganMs + int64(t.TimeoutMs) }
 
-// decideTransactions aborts transactions that took longer than their producer allowed. The producer is fenced: it may be dead, and what it still sends
-// must not begin another.
+// decideTransactions aborts timed-out transactions and expires idle IDs. An abort fences the
+// producer, so that its late requests cannot begin another transaction.
 func (c *Controller) decideTransactions(out []Decision, now time.Duration, at func(time.Duration)) []Decision {
 	t, clock := &c.transactions, c.clock(now)
 	if len(t.open) > 0 && clock >= t.due {

@@ -8,12 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// LookForUnused is how often containers, and nodes with a time to live, are looked through, as in ZooKeeper (znode.container.checkIntervalMs).
+// LookForUnused is the scan interval for container and TTL znodes, ZooKeeper's
+// znode.container.checkIntervalMs.
 const LookForUnused = time.Minute
 
 const maxUnused = 1000 // in one command
 
-// decideUnused removes the containers and nodes with a time to live that nobody needs. Whether that is so yet, Apply looks again.
+// decideUnused deletes empty containers and expired TTL znodes. Apply rechecks the condition.
 func (c *Controller) decideUnused(out []Decision, now time.Duration) []Decision {
 	if now < c.lookForUnused {
 		return out

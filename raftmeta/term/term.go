@@ -1,7 +1,9 @@
-// Package term runs the services of the Raft leader, such as the controller and the group coordinator. A service decides during one
-// term, from the entries that are applied, what it is asked, and the time. What it decides becomes commands of that term.
+// Package term runs services that exist only on the Raft leader, such as the controller and the
+// group coordinator. A Driver creates a Service and a Term for each term that this node leads. The
+// service sees every applied entry in order, and its commands take effect only in that term.
 //
-// Goroutines: Run has none of its own. It calls the service in the goroutine that called it, and Do in that of its caller.
+// Calls into a service are serialized. The package starts no goroutines: Run and Do call the
+// service on their callers' goroutines.
 package term
 
 import (
@@ -18,20 +20,22 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Never is a time that does not come.
+// Never is an infinite deadline.
 const Never = time.Duration(math.MaxInt64)
 
-// Service decides in one term. Its methods, and the functions given to Post, Do and Propose, are called one at a time. Every now is
-// the clock's Boot.
+// Service is the leader's logic for one term. Its methods and the callbacks of Post, Do and Propose
+// never run concurrently. Every now is a reading of Clock.Boot.
 type Service interface {
-	// Applied takes in an entry: each, in order, from the view on that the service began with.
+	// Applied receives, in order, each entry after the service's initial view.
 	Applied(v *state.View, changes []state.Change, now time.Duration)
-	// Due does what is due. It is called after everything that happened, and at the latest at the time that it returned.
+	// Due runs pending work. It is called after each batch of events, and by the time it last
+	// returned.
 	Due(now time.Duration) (next time.Duration)
 }
 
-// Proposer proposes commands of the leader's own: only in that term, never forwarded; and in order, but for large ones, which others overtake. It
-// does not wait. done is told once of each command, in runs, what cs[from:to] came to; an error means that the outcome is unknown, or that the term has ended.
+// Proposer proposes commands asynchronously within one term; see raftmeta.Node.ProposeAllInTerm.
+// Order is kept except for oversized commands. done covers each command once, in ranges
+// cs[from:to]. An error means that the outcome is unknown or that the term has ended.
 type Proposer interface {
 	ProposeAllInTerm(term id.Term, cs []*statepb.Command, done func(from, to int, rs []state.Settled, err error))
 }
@@ -70,18 +74,19 @@ type Term[S Service] struct {
 		calls  []func(S, time.Duration)
 	}
 
-	mu       sync.Mutex // whoever calls the service has it
+	mu       sync.Mutex // held during calls into the service
 	service  S
 	index    id.Index      // of the last entry that the service has seen
 	due      time.Duration // when Run calls it next
 	proposed []*statepb.Command
-	settled  []func(*statepb.Result, time.Duration) // of proposed
+	settled  []func(*statepb.Result, time.Duration) // parallel to proposed
 }
 
-// New starts nothing.
+// New returns an idle Driver.
 func New[S Service](cfg Config) *Driver[S] { return &Driver[S]{cfg: cfg} }
 
-// Begin makes the service of a term whose barrier has been applied. start gets the newest view. Run has to follow.
+// Begin creates a term's service by calling start with the latest view. The term's barrier must
+// have been applied, and the caller must call Run next.
 func (d *Driver[S]) Begin(n id.Term, start func(t *Term[S], v *state.View, now time.Duration) S) *Term[S] {
 	t := &Term[S]{Number: n, cfg: &d.cfg, wake: make(chan struct{}, 1), ended: make(chan struct{})}
 	d.mu.Lock() // Applied waits, so no entry falls between the view and the term
@@ -95,7 +100,7 @@ func (d *Driver[S]) Begin(n id.Term, start func(t *Term[S], v *state.View, now t
 	return t
 }
 
-// Run has the service decide until the term, ctx, has ended.
+// Run drives the service until ctx is cancelled, which ends the term.
 func (d *Driver[S]) Run(ctx context.Context, t *Term[S]) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -110,7 +115,7 @@ func (d *Driver[S]) Run(ctx context.Context, t *Term[S]) {
 	d.end(t)
 }
 
-// end is one step: who asks the service learns everything that was applied, or that the term has ended.
+// end closes the term atomically, so a caller sees either all applied entries or an ended term.
 func (d *Driver[S]) end(t *Term[S]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -130,7 +135,8 @@ func (d *Driver[S]) Term() *Term[S] {
 	return d.term
 }
 
-// Applied feeds an applied entry to the service. The node calls it for each, in order, whether or not it leads. It does not wait.
+// Applied feeds an applied entry to the service. The node calls it for each, in order, whether or
+// not it leads. It does not wait.
 func (d *Driver[S]) Applied(v *state.View, changes []state.Change) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -145,11 +151,11 @@ func (d *Driver[S]) Applied(v *state.View, changes []state.Change) {
 	}
 }
 
-// Ended is closed when the service is called no more.
+// Ended returns a channel that is closed after the last call into the service.
 func (t *Term[S]) Ended() <-chan struct{} { return t.ended }
 
-// Post has fn called after everything that was posted or applied before, and does not wait for it. It is false when the term has
-// ended. A function that was posted may still never be called: who waits for it has to wait for Ended too.
+// Post queues fn behind all earlier posts and entries, or returns false if the term has ended.
+// Queued functions are dropped when the term ends, so a waiter must also select on Ended.
 func (t *Term[S]) Post(fn func(s S, now time.Duration)) bool {
 	t.in.Lock()
 	open := !t.in.closed
@@ -161,8 +167,8 @@ func (t *Term[S]) Post(fn func(s S, now time.Duration)) bool {
 	return open
 }
 
-// Do calls fn after everything that was posted or applied before, and returns when it has. It is false, and fn was not called, when the
-// term has ended. The service must not call it.
+// Do calls fn synchronously after all earlier posts and entries, or returns false if the term has
+// ended. The service itself must not call Do.
 func (t *Term[S]) Do(fn func(s S, now time.Duration)) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -173,14 +179,14 @@ func (t *Term[S]) Do(fn func(s S, now time.Duration)) bool {
 	}
 	now := t.runPosted()
 	fn(t.service, now)
-	if before := t.due; t.decide(now) < before { // else Run need not wake: this is called for each report of a broker
+	if before := t.due; t.decide(now) < before { // avoid waking Run for every broker heartbeat
 		t.poke()
 	}
 	return true
 }
 
-// Propose proposes a command together with the others of this turn, so that they share an entry. Only the service calls it. settled is
-// told what the command came to, after the entry was applied: nil when the outcome is unknown, or the term has ended.
+// Propose adds a command to the current batch. Only the service may call it. settled receives the
+// result after the entry is applied, or nil if the outcome is unknown or the term has ended.
 func (t *Term[S]) Propose(c *statepb.Command, settled func(res *statepb.Result, now time.Duration)) {
 	t.proposed, t.settled = append(t.proposed, c), append(t.settled, settled)
 }
@@ -192,24 +198,24 @@ func (t *Term[S]) poke() {
 	}
 }
 
-// turn does all that there is to do, and returns how long there is nothing more.
+// runOnce runs all pending work and returns how long to sleep.
 func (t *Term[S]) runOnce() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := t.runPosted() // before what is due: who was heard from in time has not expired
+	now := t.runPosted() // first, so that a queued heartbeat prevents an expiry
 	return min(max(t.decide(now)-now, time.Millisecond), time.Hour)
 }
 
-// decide has the service do what is due, and returns when there is more.
+// decide calls Due, proposes the batch and returns the next deadline.
 func (t *Term[S]) decide(now time.Duration) time.Duration {
 	t.due = t.service.Due(now)
 	t.propose()
 	return t.due
 }
 
-// take makes the calls that were posted.
+// runPosted calls the queued functions.
 func (t *Term[S]) runPosted() (now time.Duration) {
-	now = t.cfg.Clock.Boot() // a system call: once a turn is enough
+	now = t.cfg.Clock.Boot() // a system call, so read once per batch
 	t.in.Lock()
 	calls := t.in.calls
 	t.in.calls = nil
