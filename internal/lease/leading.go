@@ -7,24 +7,23 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Member is a member of a partition's ISR: a broker and the incarnation that the leader's metadata names for it.
+// Member is an ISR member, with its broker epoch according to the leader's metadata.
 type Member struct {
 	Broker id.BrokerID
 	Epoch  id.BrokerEpoch
 }
 
-// Following is what one replica of a partition remembers, for as long as its process lives, about the leaders that it has
-// followed.
+// Following records, for the life of the process, when a replica last extended each leader's lease.
 type Following struct {
 	since   time.Duration
 	replied map[id.BrokerID]time.Duration
 }
 
-// NewFollowing is for a process whose port has taken connections since that time, or longer.
+// NewFollowing returns the record for a process whose port was accepting connections by since.
 func NewFollowing(since time.Duration) Following { return Following{since: since} }
 
-// Sent notes, before it leaves, a fetch to that leader that repeats a stamp; received is when the reply with that stamp came
-// to this process. (A fetch without a stamp proves nothing to the leader and need not be noted.)
+// Sent must be called before sending a fetch that echoes a leader's timestamp. received is when the
+// response with that timestamp arrived. Fetches without a timestamp extend no lease.
 func (f *Following) Sent(leader id.BrokerID, received time.Duration) {
 	if f.replied == nil {
 		f.replied = map[id.BrokerID]time.Duration{}
@@ -32,22 +31,22 @@ func (f *Following) Sent(leader id.BrokerID, received time.Duration) {
 	f.replied[leader] = max(f.replied[leader], received)
 }
 
-// TakeoverFrom says what a replica that has just become leader knows about those before it.
+// TakeoverFrom describes the possible predecessors of a newly elected leader.
 type TakeoverFrom struct {
-	// Grace: the row says that an earlier leader may still be answering (state.Partition.GraceNeeded).
+	// Grace means that an earlier leader may still be serving (state.Partition.GraceNeeded).
 	Grace bool
 	// Others are the partition's other replicas.
 	Others []id.BrokerID
-	// Live are those of them that are not fenced at the index of this election: if one of them led until now (a planned move),
-	// its broker lease may have been granted until now.
+	// Live lists the Others that were not fenced at the election. After a planned move, the old
+	// leader's broker lease may have been renewed until now.
 	Live []id.BrokerID
 }
 
-// Leading is the serving right of one partition leader at one leader epoch. It covers answers to consumers, the advance
-// of the high watermark, and proposals of a larger ISR. An answer's data is read first and the right asked afterwards,
-// immediately before the answer is sent: then the data was valid at a moment within the request.
+// Leading is a partition leader's lease for one leader epoch. It guards responses to consumers,
+// high watermark advances and ISR expansions. Read the data first and check the lease just before
+// responding: the data was then valid at some moment during the request.
 type Leading struct {
-	waits    map[id.BrokerID]time.Duration // until when an earlier leader may be answering
+	waits    map[id.BrokerID]time.Duration // until when each earlier leader may be serving
 	fetchers map[id.BrokerID]*fetcher
 }
 
@@ -57,12 +56,12 @@ type fetcher struct {
 	stamp   time.Duration
 }
 
-// NewLeading begins a leadership at now.
+// NewLeading starts a leader epoch at now.
 //
-// An earlier leader that is not gone may answer until Duration after the last stamp that this replica repeated to it. The
-// replica had that stamp from a reply, so TakeOver after the last reply is enough, whatever it sent after that; one that
-// was not fenced may besides hold a broker lease granted until now. It may also have proof that the replica's former incarnation
-// is dead. But that is from before this one, and counts no longer than a fetch.
+// An earlier leader may serve until Duration after the last timestamp that this replica echoed.
+// That timestamp came in a response, so it suffices to wait TakeOver from the response's arrival.
+// An unfenced leader may also hold a broker lease granted until now. Any evidence it has that this
+// replica's previous process died predates this process, and lasts no longer than a fetch.
 func NewLeading(past *Following, from TakeoverFrom, now time.Duration) *Leading {
 	l := &Leading{waits: map[id.BrokerID]time.Duration{}, fetchers: map[id.BrokerID]*fetcher{}}
 	//plant:no-grace condition true
@@ -78,12 +77,11 @@ func NewLeading(past *Following, from TakeoverFrom, now time.Duration) *Leading 
 	return l
 }
 
-// Gone notes that a broker surely does not lead by an older row: its process is provably dead (its port refuses connections,
-// it said goodbye, a new incarnation has registered), or it has resigned (it fetches from here at this leader epoch).
+// Gone records that b cannot be serving an older leader epoch: its port refuses connections, it
+// shut down, it registered again, or it fetches from this leader in this epoch.
 func (l *Leading) Gone(b id.BrokerID) { delete(l.waits, b) }
 
-// ServesFrom returns the time until which the leader must not answer for the sake of earlier ones; 0 if there are none to
-// wait for.
+// ServesFrom returns when all earlier leaders' leases have expired, or 0 if there are none.
 func (l *Leading) ServesFrom() time.Duration {
 	var from time.Duration
 	for _, t := range l.waits {
@@ -92,7 +90,7 @@ func (l *Leading) ServesFrom() time.Duration {
 	return from
 }
 
-// Waits returns the brokers that ServesFrom waits for: whether they are dead is worth a probe.
+// Waits returns the brokers that ServesFrom waits for, which the caller may probe.
 func (l *Leading) Waits() []id.BrokerID {
 	var bs []id.BrokerID
 	for b := range l.waits {
@@ -102,12 +100,12 @@ func (l *Leading) Waits() []id.BrokerID {
 	return bs
 }
 
-// Fetched notes a follower's fetch at this leader epoch. stamp is the leader's Boot time at which it sent the last reply
-// of this leadership that the follower received (the reply carries it, the follower repeats it in its next fetch); stamped is
-// false in its first fetch, which proves nothing.
+// Fetched records a follower's fetch in this leader epoch. stamp is the leader's Boot time of the
+// last response that the follower received, echoed in the fetch. stamped is false in the first
+// fetch, which extends no lease.
 //
-// The stamp is what makes the count safe: the follower sent the fetch after it received that reply, hence after the
-// stamp, however long the fetch lay in a socket while one of the two was stopped. The arrival proves no such thing.
+// The lease counts from stamp because the fetch was certainly sent after it. Counting from arrival
+// would be unsafe: a fetch can wait in a socket while either process is paused.
 func (l *Leading) Fetched(m Member, stamp time.Duration, stamped bool, now time.Duration) {
 	l.Gone(m.Broker)
 	f := l.fetchers[m.Broker]
@@ -116,7 +114,7 @@ func (l *Leading) Fetched(m Member, stamp time.Duration, stamped bool, now time.
 		f = &fetcher{epoch: m.Epoch}
 		l.fetchers[m.Broker] = f
 	case f.epoch > m.Epoch:
-		return // from a dead incarnation
+		return // stale broker epoch
 	}
 	//plant:fetch-receipt stamp, stamped = now, true
 	if stamped && stamp <= now && (!f.stamped || stamp > f.stamp) {
@@ -124,9 +122,9 @@ func (l *Leading) Fetched(m Member, stamp time.Duration, stamped bool, now time.
 	}
 }
 
-// MayServe says whether the leader may answer at now, and until when this holds if nothing more happens. broker is its
-// broker's lease; others are the other members of the ISR as the leader must count it: a replica that it asked to add
-// from the moment of asking, one that it asked to remove until the answer.
+// MayServe reports whether the leader may serve at now, and until when. It needs either the
+// broker's lease or recent fetches from all others, the rest of the maximal ISR, which includes
+// replicas whose addition or removal is pending.
 func (l *Leading) MayServe(now time.Duration, broker Lease, others []Member) (until time.Duration, may bool) {
 	if len(l.waits) > 0 && now < l.ServesFrom() {
 		return 0, false

@@ -1,10 +1,15 @@
-// Package lease holds the rules that decide who may answer for whom (docs/design/leases.md), as
-// values without clocks, locks or goroutines: cluster and node/control feed the broker's and the Raft leader's side, partition
-// the partition leader's side, and a model drives exactly this code through pauses, cuts and restarts.
+// Package lease implements the lease rules that keep a deposed leader from serving
+// (docs/design/leases.md). Lease is a broker's lease, renewed by heartbeats (reports). Book is the
+// Raft leader's record of those leases, and Proofs and Voting keep it valid across terms and
+// membership changes. Leading and Following cover partition leaders, and Session covers ZooKeeper
+// sessions.
 //
-// Every time here is a reading of its own machine's CLOCK_BOOTTIME (clock.Clock.Boot), which counts suspend; times of
-// two machines are never compared. Clocks may differ in rate by a percent: who acts after another's lease waits longer than
-// the lease lasts.
+// Every time is a reading of the local CLOCK_BOOTTIME (clock.Clock.Boot), which includes suspend.
+// Times from different machines are never compared. Clock rates may differ by one percent, so a
+// successor always waits longer than the lease lasts.
+//
+// The types use no clocks, locks or goroutines; callers serialize access. A model test drives this
+// code through pauses, network partitions and restarts.
 package lease
 
 import (
@@ -15,14 +20,17 @@ import (
 )
 
 const (
-	// Duration is how long a broker lease lasts, counted from the sending of an answered report; and how long a follower's
-	// fetch allows its partition leader to answer, counted from the sending of the reply that the fetch acknowledges.
+	// Duration is the length of a lease. A broker lease counts from the sending of an acknowledged
+	// heartbeat, and a partition leader's from the sending of the response that a fetch
+	// acknowledges.
 	Duration = 1500 * time.Millisecond
-	// ReportEvery is the pause between a broker's reports.
+	// ReportEvery is the broker heartbeat interval.
 	ReportEvery = 200 * time.Millisecond
-	// FenceAfter is how long the Raft leader hears nothing from a broker before it takes the broker's lease as ended.
+	// FenceAfter is the time without heartbeats after which the Raft leader treats a lease as
+	// expired.
 	FenceAfter = 2 * time.Second
-	// Settle is how long a new Raft leader listens before it calls a broker silent: two reports, with room for a slow one.
+	// Settle is the minimum wait before a new Raft leader fences a silent broker: two heartbeats
+	// and a margin.
 	Settle = 500 * time.Millisecond
 	// TakeOver is how long a new partition leader waits after the last reply from an older one.
 	TakeOver = Duration + 50*time.Millisecond
@@ -34,7 +42,7 @@ type Lease struct {
 	sent    time.Duration
 }
 
-// Answered notes that the report sent at that time was answered and the lease granted. Answers may come out of order.
+// Answered records a lease granted for the heartbeat sent at sent. Responses may be out of order.
 func (l *Lease) Answered(sent time.Duration) {
 	if !l.granted || sent > l.sent {
 		l.granted, l.sent = true, sent
@@ -47,28 +55,29 @@ func (l Lease) Held(now time.Duration) (until time.Duration, held bool) {
 	return until, l.granted && now < until
 }
 
-// Votes says whether a report may carry a vote (Carried): only if the last one, sent at that time, was answered. A voter that
-// went on voting for a frozen leader would make the next one wait for leases that were never given.
+// Votes reports whether the next heartbeat may confirm the term (see Carried), which requires that
+// the previous one, sent at last, was acknowledged. Confirming a frozen leader's term would make
+// its successor wait for leases that were never granted.
 func (l Lease) Votes(last time.Duration) bool { return l.granted && l.sent == last }
 
-// LastSent returns when the youngest answered report was sent; false before the first.
+// LastSent returns when the latest acknowledged heartbeat was sent, or false if there is none.
 func (l Lease) LastSent() (time.Duration, bool) { return l.sent, l.granted }
 
-// Proofs is a voter's memory of the terms that it confirmed, for proof rounds and in reports (Carried). It lives as long as the
-// process: one that starts takes it that it confirmed an older term just before.
+// Proofs records when a voter confirmed terms, in leadership checks or heartbeats (see Carried). It
+// is not persisted, so a process assumes that it confirmed an older term just before starting.
 type Proofs struct {
 	since time.Duration // start of the process
 	term  id.Term       // last confirmed
-	at    time.Duration // when
+	at    time.Duration // when term was last confirmed
 	older time.Duration // when a term before that was last confirmed; 0: not since the start
 }
 
-// NewProofs is the memory of a voter process that starts at now.
+// NewProofs returns the record for a process that starts at now.
 func NewProofs(now time.Duration) Proofs { return Proofs{since: now} }
 
-// Confirm notes that the voter confirmed a term at now, and returns how long ago it last confirmed an older one. The caller
-// has found the voter in that term before the call and looks again after it: a confirmation that is overtaken by another
-// term does not count, but is in the memory before anybody can confirm the later term.
+// Confirm records a confirmation of term, and returns the time since an older term was confirmed.
+// The caller must check the voter's term before and after the call, and discard the confirmation if
+// it changed. A valid confirmation is thus recorded before any of a later term.
 func (p *Proofs) Confirm(term id.Term, now time.Duration) (sinceOlder time.Duration) {
 	if term > p.term {
 		if p.term != 0 {
@@ -80,54 +89,57 @@ func (p *Proofs) Confirm(term id.Term, now time.Duration) (sinceOlder time.Durat
 	return max(now-max(p.older, p.since), 0)
 }
 
-// Carried says whether the vote that came with a report is, together with the leader's own confirmation of its term, the
-// proof of leadership that the answer needs, so that no voter need be asked. voted is the term that the sender confirmed
-// after the moment from which its lease counts, 0 for none; leads is the leader's term, and voters are the members of the Raft
-// configuration that vote. With up to three the sender and the leader are a quorum; both were in the term when the sender
-// voted, so no later one had a leader then, and every later leader asks one of the two how long ago that was.
+// Carried reports whether the term confirmation in a heartbeat, plus the leader's own, proves
+// leadership without a round trip. voted is the term that the sender confirmed after its lease
+// began to count, or 0, and leads is the leader's term.
+//
+// With up to three voters, sender and leader are a quorum. Both were in the term when the sender
+// confirmed it, so no later term had a leader, and every later leader learns the lease's age from
+// one of them.
 func Carried[T comparable](voted, leads id.Term, sender, leader T, voters []T) bool {
 	return voted != 0 && voted == leads && sender != leader && len(voters) <= 3 &&
 		slices.Contains(voters, sender) && slices.Contains(voters, leader)
 }
 
-// Voting is when the Raft leader of one term may change who votes. Any quorum of the voters before a change has a member in common with any after it,
-// but not with one after the next change. So a new leader, which asks one quorum for the youngest lease, would not hear of leases that another
-// has confirmed: these must have ended before the next change.
+// Voting spaces out voter changes within a term. Quorums intersect across one change but not across
+// two, so a new leader could miss leases confirmed by an older quorum. Those leases must expire
+// before the next change.
 type Voting struct {
 	changed time.Duration
 	free    bool // no lease rests on another quorum
 }
 
-// NewVoting begins a term at now; the leader before may just have changed the voters. A sole voter is in each quorum before and after.
+// NewVoting starts a term, assuming that the previous leader has just changed the voters. A sole
+// voter need not wait, since it is in every quorum before and after.
 func NewVoting(now time.Duration, voters int) Voting { return Voting{changed: now, free: voters == 1} }
 
-// MayChange says whether one voter may come or go at now.
+// MayChange reports whether one voter may be added or removed at now.
 func (v Voting) MayChange(now time.Duration) bool { return v.free || now-v.changed >= FenceAfter }
 
-// Changed notes that one came or went at now.
+// Changed records a voter change.
 func (v *Voting) Changed(now time.Duration) { *v = Voting{changed: now} }
 
-// Book is what the Raft leader of one term knows about the brokers' leases. It begins with the term and ends with it.
+// Book is the Raft leader's record of broker leases during one term.
 type Book struct {
 	// SessionTimeout replaces FenceAfter if it is longer.
 	SessionTimeout time.Duration
 
-	started time.Duration // when this leader could hear reports
+	started time.Duration // since when this leader can receive heartbeats
 	floor   time.Duration // no lease of an earlier leader comes from a report sent after this
 	barrier id.Index      // a broker that has not applied this may not know elections of earlier terms
 	entries map[id.BrokerID]*entry
 }
 
 type entry struct {
-	heard   time.Duration // 0: not heard in this term
+	heard   time.Duration // last heartbeat; 0 if none in this term
 	applied id.Index
 	need    id.Index // no lease before the broker has applied this
 	holds   int      // commands under way that take leadership from the broker
 }
 
-// NewBook begins a term's book. now is when the leader began to listen, youngest the age of the youngest proof that a
-// quorum of voters (this one included) answered in earlier terms, each taken at the moment its reply came; barrier is the
-// index of the first entry of the term.
+// NewBook starts a term's record. now is when the leader began accepting heartbeats. youngest is
+// the age of the latest confirmation of an earlier term within a quorum that includes this node, as
+// of each voter's response. barrier is the term's first index.
 func NewBook(now, youngest time.Duration, barrier id.Index) *Book {
 	//plant:former-leases youngest = FenceAfter
 	return &Book{started: now, floor: now - youngest, barrier: barrier, entries: map[id.BrokerID]*entry{}}
@@ -142,23 +154,24 @@ func (b *Book) entry(broker id.BrokerID) *entry {
 	return e
 }
 
-// Heard notes a report that arrived at now from the current incarnation of a broker. applied is the index up to which the
-// broker's partitions follow the state.
+// Heard records a heartbeat from a broker's current epoch. applied is the metadata index that the
+// broker's partitions have acted on.
 func (b *Book) Heard(broker id.BrokerID, applied id.Index, now time.Duration) {
 	e := b.entry(broker)
 	e.heard, e.applied = max(e.heard, now), max(e.applied, applied)
 }
 
-// MayGrant says whether the answer to a report may carry a lease: only to a broker that knows every election that took
-// a partition from it, and while no such command is under way. The caller has proved its leadership since the report came.
+// MayGrant reports whether a heartbeat response may grant a lease: the broker must have applied
+// every election that deposed it, and none may be pending. The caller must have confirmed its
+// leadership since the heartbeat arrived.
 func (b *Book) MayGrant(broker id.BrokerID, applied id.Index) bool {
 	e := b.entry(broker)
 	//plant:lease-replaced return e.holds == 0
 	return e.holds == 0 && applied >= e.need
 }
 
-// Hold stops leases of a broker before a command that takes leadership from it (or fences it) is proposed. The returned
-// function ends the hold: with the index at which the command was applied, or 0 when it surely never will be.
+// Hold suspends lease grants before a command that deposes or fences the broker is proposed. Call
+// done with the command's index, or with 0 if it will certainly never be applied.
 func (b *Book) Hold(broker id.BrokerID) (done func(applied id.Index)) {
 	e := b.entry(broker)
 	e.holds++
@@ -179,7 +192,7 @@ func (b *Book) Need(broker id.BrokerID, index id.Index) {
 	e.need = max(e.need, index)
 }
 
-// SilentAt returns when a broker's lease has surely ended if nothing more is heard from it: the time to fence it.
+// SilentAt returns when a broker that sends no further heartbeat may safely be fenced.
 func (b *Book) SilentAt(broker id.BrokerID) time.Duration {
 	heard := b.floor
 	if e := b.entries[broker]; e != nil && e.heard > 0 {
@@ -200,14 +213,14 @@ func (b *Book) Applied(broker id.BrokerID) (id.Index, bool) {
 	return e.applied, true
 }
 
-// Registered notes that a registration of the broker was applied at now: it is as good as a report, from an incarnation that
-// has reported no index yet.
+// Registered records a broker's registration, which counts as a heartbeat with applied index 0.
 func (b *Book) Registered(broker id.BrokerID, now time.Duration) {
 	e := b.entry(broker)
 	e.heard, e.applied = max(e.heard, now), 0
 }
 
-// HeardFrom returns when a broker was last heard in this term; the earliest possible time before the first.
+// HeardFrom returns the time of a broker's last heartbeat in this term or, if there is none, the
+// latest time from which an earlier leader's lease can count.
 func (b *Book) HeardFrom(broker id.BrokerID) time.Duration {
 	if e := b.entries[broker]; e != nil && e.heard > 0 {
 		return e.heard
@@ -215,5 +228,5 @@ func (b *Book) HeardFrom(broker id.BrokerID) time.Duration {
 	return b.floor
 }
 
-// Restart notes that this leader was stopped until now: it could hear nobody, and gives everybody time to report.
+// Restart gives all brokers Settle to send a heartbeat, after this leader was paused until now.
 func (b *Book) Restart(now time.Duration) { b.started = max(b.started, now) }

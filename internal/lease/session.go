@@ -2,27 +2,30 @@ package lease
 
 import "time"
 
-// AnswersFor is how long a broker answers ZooKeeper clients, counted from the sending of an answered report. Later answers wait for the next one.
-// The sessions of a lost broker get this much more time. It must exceed the 0.6 s between the Raft leader's reports to itself.
+// AnswersFor is how long a broker responds to ZooKeeper clients after sending an acknowledged
+// heartbeat. Later responses wait for the next one. A lost broker's sessions are extended by this
+// much. It must exceed the 0.6 s between the Raft leader's heartbeats to itself.
 const AnswersFor = 800 * time.Millisecond
 
-// Session is what a broker knows of a ZooKeeper session that is connected to it: the Raft leader does not expire it before a certain time.
+// Session is a broker's lower bound on when the Raft leader can expire a ZooKeeper session.
 type Session struct {
 	timeout time.Duration
 	until   time.Duration
 }
 
-// NewSession is for a session that the Raft leader has taken. asked is when the broker asked for that.
+// NewSession starts tracking a session that the Raft leader accepted, in a request sent at asked.
 func NewSession(timeout, asked time.Duration) Session {
 	return Session{timeout: timeout, until: asked + timeout}
 }
 
-// Reported takes in the answer to a report that named the session. A late one proves nothing: the expiry may be on its way.
+// Reported records the response to a heartbeat that named the session. A late response is ignored,
+// since the expiry may already be proposed.
 func (s *Session) Reported(sent, now time.Duration) {
 	if now < s.until {
 		s.until = max(s.until, sent+s.timeout)
 	}
 }
 
-// Lasts says whether the session is sure to live until its client's next ping, which comes after a third of the timeout.
+// Lasts says whether the session is sure to live until its client's next ping, which comes after a
+// third of the timeout.
 func (s *Session) Lasts(now time.Duration) bool { return now+s.timeout/3 <= s.until }
