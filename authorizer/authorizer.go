@@ -1,4 +1,6 @@
-// Package authorizer decides what clients may do. The Kafka port and the ZooKeeper port ask the same one.
+// Package authorizer provides the ACL authorizer that all ports share, and maps certificates to
+// principals. Authorizer caches the parsed ACLs by the metadata index of their last change, so its
+// rules always match the caller's view. It is safe for concurrent use.
 package authorizer
 
 import (
@@ -12,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Authorizer has what the configuration says, and the access control lists of the metadata.
+// Authorizer combines the configured policy with the ACLs in the metadata.
 type Authorizer struct {
 	acl.Policy
 	log   *slog.Logger
@@ -20,16 +22,16 @@ type Authorizer struct {
 	cache atomic.Pointer[cachedRules]
 }
 
-// knownRules are the lists as they were at an entry of the metadata log.
+// cachedRules holds the parsed ACLs as of a metadata index.
 type cachedRules struct {
 	at    id.Index
 	rules *acl.Rules
 }
 
-// New returns an authorizer that knows no lists yet.
+// New returns an Authorizer with an empty cache.
 func New(p acl.Policy, log *slog.Logger) *Authorizer { return &Authorizer{Policy: p, log: log} }
 
-// Rules are the lists as a view has them.
+// Rules returns the ACLs in v.
 func (a *Authorizer) Rules(v *state.View) *acl.Rules {
 	if k := a.cache.Load(); k != nil && k.at == v.ACLs() {
 		return k.rules

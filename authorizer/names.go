@@ -10,13 +10,14 @@ import (
 	"unicode/utf8"
 )
 
-// Anonymous is the principal of clients that have shown no name.
+// Anonymous is the principal of unauthenticated clients.
 const Anonymous = "User:ANONYMOUS"
 
-// NameRule makes a name of the distinguished name in a certificate; false: it has none for that one.
+// NameRule maps a distinguished name to a principal name, or returns false if no rule matches.
 type NameRule func(distinguished string) (string, bool)
 
-// Certified is the name of a client that has shown a certificate. A rule of nil takes the distinguished name as it is.
+// Certified returns the principal name for a client certificate. A nil rule keeps the distinguished
+// name.
 func Certified(shown *x509.Certificate, rule NameRule) (string, error) {
 	name := DistinguishedName(shown.RawSubject)
 	if rule == nil {
@@ -29,13 +30,14 @@ func Certified(shown *x509.Certificate, rule NameRule) (string, error) {
 	return short, nil
 }
 
-// nameKeywords are the parts of a distinguished name that have a word in RFC 2253; Java writes the others as their numbers.
+// nameKeywords maps attribute OIDs to RFC 2253 keywords. Java prints other attributes as OIDs.
 var nameKeywords = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
 }
 
-// DistinguishedName writes the subject of a certificate as Java does, character by character: lists name clients so.
+// DistinguishedName formats a DER-encoded subject exactly as Java does, since ACLs match that
+// string.
 func DistinguishedName(subject []byte) string {
 	var parts []asn1.RawValue
 	if _, err := asn1.Unmarshal(subject, &parts); err != nil {

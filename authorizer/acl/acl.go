@@ -1,7 +1,9 @@
-// Package acl decides what a client may do, by access control lists as Kafka has them (KIP-11, KIP-290).
+// Package acl evaluates Kafka ACLs (KIP-11, KIP-290). Rules maps each resource Pattern to its
+// entries, and Policy checks a Client against them. A deny overrides any allow, and an unparsable
+// ACL denies access to all but super users. Rules is immutable and safe for concurrent use.
 //
-// The lists are znodes, where ZooKeeper's Kafka kept them and its tools still look: /kafka-acl has those for one name or for all ("*"),
-// /kafka-acl-extended/prefixed those for names that begin in some way.
+// ACLs are stored in the znodes that ZooKeeper-based Kafka and its tools use: /kafka-acl for
+// literal patterns, and /kafka-acl-extended/prefixed for prefixed ones.
 package acl
 
 import (
@@ -12,17 +14,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Operation is what somebody does with a resource.
+// Operation is a Kafka ACL operation.
 type Operation = kmsg.ACLOperation
 
-// Types of resources and operations, as they are in requests.
+// Resource types and operations, with their wire values.
 const (
 	Topic           = kmsg.ACLResourceTypeTopic
 	Group           = kmsg.ACLResourceTypeGroup
 	Cluster         = kmsg.ACLResourceTypeCluster
 	TransactionalID = kmsg.ACLResourceTypeTransactionalId
-	DelegationToken = kmsg.ACLResourceTypeDelegationToken // by its id
-	User            = kmsg.ACLResourceTypeUser            // by his principal: whose tokens somebody else makes or sees
+	DelegationToken = kmsg.ACLResourceTypeDelegationToken // named by token ID
+	User            = kmsg.ACLResourceTypeUser            // named by the principal that owns the tokens
 
 	All             = kmsg.ACLOperationAll
 	Read            = kmsg.ACLOperationRead
@@ -39,17 +41,17 @@ const (
 	DescribeTokens  = kmsg.ACLOperationDescribeTokens
 )
 
-// Pattern is what a list is for.
+// Pattern selects the resources to which an ACL applies.
 type Pattern struct {
 	Type     kmsg.ACLResourceType
-	Name     string // "*" of a literal pattern is every name
-	Prefixed bool   // every name that begins so
+	Name     string // a literal "*" matches every name
+	Prefixed bool   // Name is a prefix
 }
 
-// Entry is one line of a list.
+// Entry is an access control entry.
 type Entry struct {
 	Principal string // such as User:alice; User:* is everybody
-	Host      string // an address; * is every one
+	Host      string // an IP address, or * for any
 	Operation kmsg.ACLOperation
 	Allow     bool // or deny
 }
@@ -62,14 +64,14 @@ const (
 	everyone = "User:*"
 )
 
-// Rules are all lists as they were at one time. They do not change.
+// Rules is an immutable snapshot of all ACLs.
 type Rules struct {
 	lists   map[Pattern][]Entry
-	lengths []int    // of the names of prefixed patterns, each once
-	Faults  []string // znodes that cannot be read: they deny everything that they are for
+	lengths []int    // distinct name lengths of the prefixed patterns
+	Faults  []string // unparsable znodes, which deny all access to their resources
 }
 
-// NewRules makes rules of lists. An empty list is none.
+// NewRules takes ownership of lists and drops the empty ones.
 func NewRules(lists map[Pattern][]Entry) *Rules {
 	r := &Rules{lists: lists}
 	for p, entries := range lists {
@@ -82,7 +84,8 @@ func NewRules(lists map[Pattern][]Entry) *Rules {
 	return r
 }
 
-// about calls fn for each list that is for a resource, until it returns false.
+// eachMatching calls fn with the entries of each pattern that matches a resource, until fn returns
+// false.
 func (r *Rules) eachMatching(typ kmsg.ACLResourceType, name string, fn func([]Entry) bool) {
 	look := func(p Pattern) bool {
 		entries, ok := r.lists[p]
@@ -98,20 +101,20 @@ func (r *Rules) eachMatching(typ kmsg.ACLResourceType, name string, fn func([]En
 	}
 }
 
-// Policy is what the lists do not say.
+// Policy holds the authorization settings from the broker's configuration.
 type Policy struct {
 	SuperUsers []string // principals that may do everything
-	Open       bool     // what no list is for everybody may do
+	Open       bool     // allow.everyone.if.no.acl.found
 }
 
-// Client is who asks.
+// Client identifies the sender of a request.
 type Client struct{ Principal, Host string }
 
 func (e *Entry) matchesClient(c Client) bool {
 	return (e.Principal == c.Principal || e.Principal == everyone) && (e.Host == c.Host || e.Host == wildcard || sameIPv6(e.Host, c.Host))
 }
 
-// sameIPv6 says that two texts are one address. Java writes 0:0:0:0:0:0:0:1 where Go writes ::1.
+// sameIPv6 reports whether a and b are the same address. Java writes ::1 as 0:0:0:0:0:0:0:1.
 func sameIPv6(a, b string) bool {
 	if !strings.Contains(a, ":") || !strings.Contains(b, ":") {
 		return false
@@ -121,7 +124,8 @@ func sameIPv6(a, b string) bool {
 	return err == nil && x == y
 }
 
-// covers says whether an entry speaks of an operation. Who is allowed to use something may also see it; who is denied to may still do that.
+// covers reports whether the entry applies to op. Only allow entries imply Describe or
+// DescribeConfigs.
 func (e *Entry) covers(op kmsg.ACLOperation) bool {
 	if e.Operation == op || e.Operation == All {
 		return true
@@ -141,7 +145,7 @@ func (e *Entry) covers(op kmsg.ACLOperation) bool {
 	return false
 }
 
-// Allowed decides. One entry that denies outweighs all that allow.
+// Allowed reports whether c may perform op on a resource. A deny overrides any allow.
 func (p *Policy) Allowed(r *Rules, c Client, op kmsg.ACLOperation, typ kmsg.ACLResourceType, name string) bool {
 	if p.Super(c) {
 		return true
@@ -159,8 +163,8 @@ func (p *Policy) Allowed(r *Rules, c Client, op kmsg.ACLOperation, typ kmsg.ACLR
 	return !denied && (allowed || !listed && p.Open)
 }
 
-// AllowedSomewhere says whether there may be a resource of a type on which a client may do something: an idempotent producer needs no more than one
-// topic to write to (KIP-679).
+// AllowedSomewhere reports whether c may perform op on at least one possible resource of a type. An
+// idempotent producer only needs Write on some topic (KIP-679).
 func (p *Policy) AllowedSomewhere(r *Rules, c Client, op kmsg.ACLOperation, typ kmsg.ACLResourceType) bool {
 	if p.Super(c) {
 		return true
@@ -192,14 +196,15 @@ func (p *Policy) AllowedSomewhere(r *Rules, c Client, op kmsg.ACLOperation, typ 
 	return false
 }
 
-// Need is a right to do something. Without a name it is for any resource of the type; the zero Need is to be a super user.
+// Need is a required permission. An empty Name means any resource of the type, and the zero Need
+// requires a super user.
 type Need struct {
 	Operation kmsg.ACLOperation
 	Type      kmsg.ACLResourceType
 	Name      string
 }
 
-// OnCluster is a need for the cluster.
+// OnCluster returns the Need for op on the cluster resource.
 func OnCluster(op kmsg.ACLOperation) Need { return Need{op, Cluster, ClusterName} }
 
 func (n Need) String() string {
@@ -209,10 +214,10 @@ func (n Need) String() string {
 	return strings.TrimRight(operationNames[n.Operation]+" on "+typeNames[n.Type]+" "+n.Name, " ")
 }
 
-// Super says whether a client may do everything.
+// Super reports whether c is a super user.
 func (p *Policy) Super(c Client) bool { return slices.Contains(p.SuperUsers, c.Principal) }
 
-// Has says whether a client has a right.
+// Has reports whether c has permission n.
 func (p *Policy) Has(r *Rules, c Client, n Need) bool {
 	switch {
 	case n == Need{}:

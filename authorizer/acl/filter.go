@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Filter chooses entries, as DescribeAcls and DeleteAcls do. Nil and "any" choose all.
+// Filter selects entries for DescribeAcls and DeleteAcls. Nil and ANY fields match everything.
 type Filter struct {
 	Type       kmsg.ACLResourceType
 	Name       *string
@@ -18,14 +18,14 @@ type Filter struct {
 	Permission kmsg.ACLPermissionType
 }
 
-// Valid says that every part of a filter is known.
+// Valid reports whether all enum fields have known values.
 func (f *Filter) Valid() bool {
 	return (f.Type == kmsg.ACLResourceTypeAny || typeNames[f.Type] != "") && (f.Operation == kmsg.ACLOperationAny || operationNames[f.Operation] != "") &&
 		f.Kind >= kmsg.ACLResourcePatternTypeAny && f.Kind <= kmsg.ACLResourcePatternTypePrefixed &&
 		f.Permission >= kmsg.ACLPermissionTypeAny && f.Permission <= kmsg.ACLPermissionTypeAllow
 }
 
-// Kind is the pattern's, as it is in requests.
+// Kind returns the pattern type's wire value.
 func (p Pattern) Kind() kmsg.ACLResourcePatternType {
 	if p.Prefixed {
 		return kmsg.ACLResourcePatternTypePrefixed
@@ -33,7 +33,7 @@ func (p Pattern) Kind() kmsg.ACLResourcePatternType {
 	return kmsg.ACLResourcePatternTypeLiteral
 }
 
-// Permission is the entry's, as it is in requests.
+// Permission returns the permission type's wire value.
 func (e Entry) Permission() kmsg.ACLPermissionType {
 	if e.Allow {
 		return kmsg.ACLPermissionTypeAllow
@@ -45,7 +45,7 @@ func (f *Filter) matchesPattern(p Pattern) bool {
 	if f.Type != kmsg.ACLResourceTypeAny && f.Type != p.Type {
 		return false
 	}
-	if f.Kind == kmsg.ACLResourcePatternTypeMatch { // all lists that decide about the name
+	if f.Kind == kmsg.ACLResourcePatternTypeMatch { // all patterns that apply to the name
 		return f.Name == nil || p.Name == *f.Name || !p.Prefixed && p.Name == wildcard || p.Prefixed && strings.HasPrefix(*f.Name, p.Name)
 	}
 	return (f.Kind == kmsg.ACLResourcePatternTypeAny || f.Kind == p.Kind()) && (f.Name == nil || *f.Name == p.Name)
@@ -56,13 +56,13 @@ func (f *Filter) matchesEntry(e Entry) bool {
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == e.Operation) && (f.Permission == kmsg.ACLPermissionTypeAny || f.Permission == e.Permission())
 }
 
-// List is a list with the entries of it that a filter chose.
+// List is a pattern with those of its entries that match a filter.
 type List struct {
 	Pattern
 	Entries []Entry
 }
 
-// Chosen returns what a filter chooses, in order of type and name.
+// Chosen returns the entries that match f, sorted by znode path.
 func (r *Rules) Chosen(f *Filter) (out []List) {
 	for p, entries := range r.lists {
 		if !f.matchesPattern(p) {

@@ -10,13 +10,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Where the lists are, by what their patterns are.
+// Root znodes by pattern type.
 const (
 	literalRoot  = "/kafka-acl"
 	prefixedRoot = "/kafka-acl-extended/prefixed"
 )
 
-// typeNames and operationNames are what things are called in znodes.
+// The names of resource types and operations in znodes.
 var (
 	typeNames = map[kmsg.ACLResourceType]string{
 		Topic: "Topic", Group: "Group", Cluster: "Cluster",
@@ -37,12 +37,12 @@ func init() {
 	}
 }
 
-// Known says that there can be lists for a type, and entries for an operation.
+// Known reports whether typ and op are valid in an ACL.
 func Known(typ kmsg.ACLResourceType, op kmsg.ACLOperation) bool {
 	return typeNames[typ] != "" && operationNames[op] != ""
 }
 
-// Path is the znode of a list.
+// Path returns the znode that stores the pattern's entries.
 func (p Pattern) Path() string {
 	root := literalRoot
 	if p.Prefixed {
@@ -51,7 +51,7 @@ func (p Pattern) Path() string {
 	return root + "/" + typeNames[p.Type] + "/" + p.Name
 }
 
-// FromZnodes takes the lists out of the metadata.
+// FromZnodes parses all ACLs in v.
 func FromZnodes(v *state.View) *Rules {
 	lists := map[Pattern][]Entry{}
 	var faults []string
@@ -73,7 +73,8 @@ func FromZnodes(v *state.View) *Rules {
 	return r
 }
 
-// read calls fn for each znode with data below a path. Names of groups may have slashes, which make them children of children.
+// walkZnodes calls fn for each non-empty znode below dir. It recurses because group names may
+// contain slashes.
 func walkZnodes(v *state.View, dir string, fn func(path string, data []byte)) {
 	v.ZnodeChildren(dir, func(name string, z *state.Znode) bool {
 		path := dir + "/" + name
@@ -87,7 +88,7 @@ func walkZnodes(v *state.View, dir string, fn func(path string, data []byte)) {
 	})
 }
 
-// list and line are a znode's JSON.
+// aclJSON is the content of an ACL znode.
 type aclJSON struct {
 	Version int         `json:"version"`
 	ACLs    []entryJSON `json:"acls"`
@@ -117,7 +118,7 @@ func Encode(entries []Entry) []byte {
 	return data
 }
 
-// Decode reads a znode's data. One line that is not understood spoils the list: it may be one that denies.
+// Decode parses a znode's data. Any unknown entry fails the whole list, since it might be a deny.
 func Decode(data []byte) ([]Entry, error) {
 	if len(data) == 0 {
 		return nil, nil
