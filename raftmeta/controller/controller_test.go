@@ -232,7 +232,7 @@ func TestBrokerWhoseMetadataStandsStillIsFenced(t *testing.T) {
 }
 
 // Nobody got entries from a leader that was stopped.
-func TestStoppedLeaderBlamesNobodyForBeingBehind(t *testing.T) {
+func TestPausedLeaderRestartsStallTimeouts(t *testing.T) {
 	f := newFixture(t, 2)
 	f.begin(0)
 	behind := f.v.Index() - 1
@@ -303,7 +303,7 @@ func TestNewTermWaitsForFormerLeases(t *testing.T) {
 	}
 }
 
-func TestStoppedLeaderBlamesNobody(t *testing.T) {
+func TestPausedLeaderRestartsTimeouts(t *testing.T) {
 	f := newFixture(t, 3)
 	s := f.session(4 * second)
 	f.begin(0)
@@ -321,7 +321,7 @@ func TestStoppedLeaderBlamesNobody(t *testing.T) {
 	}
 }
 
-func TestGrantsNeedTheInformed(t *testing.T) {
+func TestLeasesNeedCurrentMetadata(t *testing.T) {
 	f := newFixture(t, 3)
 	f.topic("t", 2, 1, 3)
 	f.begin(0)
@@ -397,7 +397,7 @@ func TestMoves(t *testing.T) {
 	}
 }
 
-func TestHeadlessPartitionWaitsForItsISR(t *testing.T) {
+func TestLeaderlessPartitionWaitsForItsISR(t *testing.T) {
 	f := newFixture(t, 3)
 	f.topic("t", 2, 3)
 	f.begin(0)

@@ -11,7 +11,7 @@ import (
 
 // What old tools write below /config/changes is read by nobody, and goes after a quarter of an hour, as Kafka's controller sees to.
 // What else is there stays, and a new leader begins to count anew.
-func TestOldNoticesGo(t *testing.T) {
+func TestConfigNotificationsExpire(t *testing.T) {
 	f := newFixture(t, 1)
 	write := func(path string, sequential bool) {
 		t.Helper()

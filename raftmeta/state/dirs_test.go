@@ -119,7 +119,7 @@ func TestReplicasInDirs(t *testing.T) {
 }
 
 // Below the level of the command the state is what the earlier build makes.
-func TestDirsAreOfTheirLevel(t *testing.T) {
+func TestDirsNeedTheirLevel(t *testing.T) {
 	f := foundedAt(t, DirsLevel-1)
 	f.broker(1, "n")
 	f.want(pb.Code_LEVEL, f.inDirs(1, 0, nil, "/a", "/b"))

@@ -120,7 +120,7 @@ func TestUnfinishedMulti(t *testing.T) {
 }
 
 // The lists that parts were judged by are those before the transaction, whatever it makes of them.
-func TestMultiIsJudgedByTheListsBefore(t *testing.T) {
+func TestMultiChecksACLVersionsFirst(t *testing.T) {
 	f := newFold(t)
 	f.ok(create("/a", ""))
 	v := f.s.View()

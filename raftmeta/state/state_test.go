@@ -494,7 +494,7 @@ func TestLevels(t *testing.T) {
 }
 
 // A command that was judged by an access list is refused once there is another one at its path, and changes nothing then.
-func TestCommandsJudgedByAList(t *testing.T) {
+func TestCommandsCheckTheirACLVersion(t *testing.T) {
 	f := newFold(t)
 	judged := func(j *pb.Judged) *pb.Command {
 		c := set("/a", "x", -1)
@@ -540,7 +540,7 @@ func TestUnknownCommandsCrash(t *testing.T) {
 	}
 }
 
-func TestSnapshotRefusesDamage(t *testing.T) {
+func TestCorruptSnapshotIsRejected(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
 	f.ok(mkTopic("t", 1, []int32{1}))
@@ -795,7 +795,7 @@ func TestSnapshotsKeepTheirForm(t *testing.T) {
 }
 
 // The cluster's partitions are counted over all topics, whatever came and went, and over a snapshot.
-func TestMostPartitions(t *testing.T) {
+func TestPartitionLimit(t *testing.T) {
 	f := newFold(t)
 	f.broker(1, "a")
 	topic := func(name string, n byte, most int32, partitions int) *pb.Command {
