@@ -12,7 +12,7 @@ import (
 )
 
 // longest is how many certificates are looked at. Java refuses longer chains.
-const longest = 10
+const maxChainLength = 10
 
 // Roots are the authorities that are trusted.
 type Roots struct {
@@ -35,13 +35,13 @@ func pool(certs []*x509.Certificate) *x509.CertPool {
 
 // Verify checks the first certificate. The others may lead from it to an authority, in any order. The errors are those of crypto/x509.
 func (r Roots) Verify(shown []*x509.Certificate, at time.Time, usage x509.ExtKeyUsage) error {
-	between := r.vouched(shown[1:min(len(shown), longest)])
+	between := r.trustedIntermediates(shown[1:min(len(shown), maxChainLength)])
 	_, err := shown[0].Verify(x509.VerifyOptions{Roots: r.Pool, Intermediates: pool(between), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage}})
 	return err
 }
 
 // vouched are those that an authority has signed, or one that is vouched for.
-func (r Roots) vouched(shown []*x509.Certificate) []*x509.Certificate {
+func (r Roots) trustedIntermediates(shown []*x509.Certificate) []*x509.Certificate {
 	known := slices.Clone(r.all)
 	for i := 0; i < len(known); i++ {
 		for _, c := range shown {

@@ -28,13 +28,13 @@ import (
 
 const (
 	// muteFor is how long a connection may be silent from its beginning on (Config.Mute), and idleFor later (Config.Idle), before it may have to give way.
-	muteFor = 2 * time.Second
-	idleFor = time.Minute
+	defaultMute = 2 * time.Second
+	defaultIdle = time.Minute
 	// look is how often it is looked for a place while there is none.
-	look = 100 * time.Millisecond
+	pollInterval = 100 * time.Millisecond
 	// hurryFor is how long an address is hurried. Meanwhile its connections may be silent for hurryStep times the places of their listener.
-	hurryFor  = 10 * time.Second
-	hurryStep = 10 * time.Millisecond
+	penaltyDuration     = 10 * time.Second
+	penaltyGracePerSlot = 10 * time.Millisecond
 )
 
 // Config says how many connections there may be.
@@ -60,8 +60,8 @@ type Config struct {
 
 // Limit counts the connections of any number of listeners. All may call it.
 type Limit struct {
-	cfg   Config
-	lines loglimit.Limit[refusal]
+	cfg      Config
+	logLimit loglimit.Limit[logKey]
 
 	mu        sync.Mutex
 	all       map[*conn]struct{}
@@ -73,7 +73,7 @@ type Limit struct {
 }
 
 // refusal is the kind of a line.
-type refusal struct {
+type logKey struct {
 	at  *listener
 	ip  netip.Addr
 	why string
@@ -81,7 +81,7 @@ type refusal struct {
 
 // New returns a limit without connections.
 func New(cfg Config) *Limit {
-	cfg.Mute, cfg.Idle = cmp.Or(cfg.Mute, muteFor), cmp.Or(cfg.Idle, idleFor)
+	cfg.Mute, cfg.Idle = cmp.Or(cfg.Mute, defaultMute), cmp.Or(cfg.Idle, defaultIdle)
 	return &Limit{cfg: cfg, all: map[*conn]struct{}{}, byIP: map[netip.Addr]int{}}
 }
 
@@ -92,73 +92,73 @@ func (l *Limit) Listener(ln net.Listener) net.Listener { return l.BoundedListene
 func (l *Limit) BoundedListener(ln net.Listener, most int) net.Listener {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	bounded := &listener{Listener: ln, socket: ln, limit: l, most: most, closed: make(chan struct{})}
+	bounded := &listener{Listener: ln, socket: ln, limit: l, maxConns: most, closed: make(chan struct{})}
 	l.listeners = append(l.listeners, bounded)
 	return bounded
 }
 
 type listener struct {
 	net.Listener
-	limit  *Limit
-	most   int
-	once   sync.Once
-	closed chan struct{}
+	limit    *Limit
+	maxConns int
+	once     sync.Once
+	closed   chan struct{}
 
 	// guarded by limit.mu
-	socket net.Listener // replaces Listener after a suspension; nil during one
-	has    int          // connections
-	looked time.Time    // when all were last asked for an idle one
-	silent silence
+	socket       net.Listener // replaces Listener after a suspension; nil during one
+	count        int          // connections
+	lastIdleScan time.Time    // when all were last asked for an idle one
+	silent       silentStreak
 }
 
 // silence is the address whose connections were the last to give way without a word.
-type silence struct {
-	ip      netip.Addr
-	inRow   int       // how many did, after all the time that they may take
-	last    time.Time // when
-	hurried time.Time // until when
+type silentStreak struct {
+	ip         netip.Addr
+	inRow      int       // how many did, after all the time that they may take
+	last       time.Time // when
+	penaltyEnd time.Time // until when
 }
 
 // silentLocked returns a connection that has said nothing yet, and has to give its place to one of this listener; nil if none has.
 func (ln *listener) silentLocked(now time.Time) *conn {
-	l, s, places := ln.limit, &ln.silent, ln.placesLocked()
-	if short := time.Duration(places) * hurryStep; now.Before(s.hurried) && short < l.cfg.Mute {
+	l, s, places := ln.limit, &ln.silent, ln.slotsLocked()
+	if short := time.Duration(places) * penaltyGracePerSlot; now.Before(s.penaltyEnd) && short < l.cfg.Mute {
 		if c := l.muteLocked(now, short, func(c *conn) bool { return c.from == ln && c.ip == s.ip }); c != nil {
 			return c
 		}
 	}
-	c := l.muteLocked(now, l.cfg.Mute, ln.gainsLocked)
-	if c == nil || !l.cfg.Wait || now.Before(s.hurried) {
+	c := l.muteLocked(now, l.cfg.Mute, ln.gainsSlotLocked)
+	if c == nil || !l.cfg.Wait || now.Before(s.penaltyEnd) {
 		return c
 	}
 	if c.ip != s.ip || now.Sub(s.last) > 2*l.cfg.Mute {
-		*s = silence{ip: c.ip}
+		*s = silentStreak{ip: c.ip}
 	}
 	if s.inRow, s.last = s.inRow+1, now; s.inRow >= 2*places { // those of the first round may have lain there for long
-		*s = silence{ip: c.ip, hurried: now.Add(hurryFor)}
+		*s = silentStreak{ip: c.ip, penaltyEnd: now.Add(penaltyDuration)}
 	}
 	return c
 }
 
 // keptLocked is how many places are for this listener alone.
-func (ln *listener) keptLocked() int {
-	return min(ln.most, ln.limit.cfg.Max/(2*len(ln.limit.listeners)))
+func (ln *listener) reservedLocked() int {
+	return min(ln.maxConns, ln.limit.cfg.Max/(2*len(ln.limit.listeners)))
 }
 
 // placesLocked is how many connections it may have now.
-func (ln *listener) placesLocked() int {
+func (ln *listener) slotsLocked() int {
 	left := ln.limit.cfg.Max
 	for _, other := range ln.limit.listeners {
 		if other != ln {
-			left -= max(other.has, other.keptLocked())
+			left -= max(other.count, other.reservedLocked())
 		}
 	}
-	return min(left, ln.most)
+	return min(left, ln.maxConns)
 }
 
 // gainsLocked says whether the place of a connection would be free for this listener.
-func (ln *listener) gainsLocked(c *conn) bool {
-	return c.from == ln || ln.has < ln.most && c.from.has > c.from.keptLocked()
+func (ln *listener) gainsSlotLocked(c *conn) bool {
+	return c.from == ln || ln.count < ln.maxConns && c.from.count > c.from.reservedLocked()
 }
 
 func (ln *listener) Close() error {
@@ -194,15 +194,15 @@ func (l *Limit) admit(nc net.Conn, from *listener) *conn {
 		case !full:
 			return c
 		case most >= 0:
-			l.say(from, c.ip, "address", now, "connection refused: per-address connection limit reached", "max", most)
+			l.warn(from, c.ip, "address", now, "connection refused: per-address connection limit reached", "max", most)
 			return nil
 		case !l.cfg.Wait:
-			l.say(from, c.ip, "all", now, "connection refused: connection limit reached", "max", from.places())
+			l.warn(from, c.ip, "all", now, "connection refused: connection limit reached", "max", from.slots())
 			return nil
 		}
-		l.say(from, netip.Addr{}, "wait", now, "new connections are waiting: connection limit reached", "max", from.places())
+		l.warn(from, netip.Addr{}, "wait", now, "new connections are waiting: connection limit reached", "max", from.slots())
 		select {
-		case <-time.After(look):
+		case <-time.After(pollInterval):
 		case <-from.closed:
 			return nil
 		}
@@ -216,14 +216,14 @@ func (l *Limit) Set(all, perIP int, ips map[netip.Addr]int) {
 	l.cfg.Max, l.cfg.PerIP, l.setIPs = all, perIP, ips
 }
 
-func (ln *listener) places() int {
+func (ln *listener) slots() int {
 	ln.limit.mu.Lock()
 	defer ln.limit.mu.Unlock()
-	return max(ln.placesLocked(), 0)
+	return max(ln.slotsLocked(), 0)
 }
 
-func (l *Limit) say(at *listener, ip netip.Addr, why string, now time.Time, what string, args ...any) {
-	l.lines.Log(l.cfg.Log, slog.LevelWarn, refusal{at, ip, why}, now, l.cfg.Clients+": "+what, append(args, "address", ip, "at", at.Addr())...)
+func (l *Limit) warn(at *listener, ip netip.Addr, why string, now time.Time, what string, args ...any) {
+	l.logLimit.Log(l.cfg.Log, slog.LevelWarn, logKey{at, ip, why}, now, l.cfg.Clients+": "+what, append(args, "address", ip, "at", at.Addr())...)
 }
 
 // enter takes a place, if need be that of another. full: there is none; most is the limit of the address, if that is why, or -1.
@@ -240,22 +240,22 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	if l.cfg.Few > 0 {
 		most = min(most, max(l.cfg.Few, l.cfg.Max-len(l.all)))
 	}
-	if l.byIP[c.ip] >= most && !l.endLocked(l.muteLocked(now, l.cfg.Mute, func(other *conn) bool { return other.ip == c.ip })) {
+	if l.byIP[c.ip] >= most && !l.evictLocked(l.muteLocked(now, l.cfg.Mute, func(other *conn) bool { return other.ip == c.ip })) {
 		return true, most
 	}
-	if ln := c.from; ln.has >= ln.placesLocked() && !l.endLocked(ln.silentLocked(now)) && !l.endLocked(l.idleLocked(now, ln)) {
+	if ln := c.from; ln.count >= ln.slotsLocked() && !l.evictLocked(ln.silentLocked(now)) && !l.evictLocked(l.idleLocked(now, ln)) {
 		return true, -1
 	}
-	c.heard.Store(now.UnixNano())
+	c.lastRequest.Store(now.UnixNano())
 	l.all[c] = struct{}{}
 	l.byIP[c.ip]++
-	c.from.has++
+	c.from.count++
 	c.mute = l.mute.PushBack(c)
 	return false, -1
 }
 
 // endLocked takes a connection's place from it; false for nil.
-func (l *Limit) endLocked(c *conn) bool {
+func (l *Limit) evictLocked(c *conn) bool {
 	if c == nil {
 		return false
 	}
@@ -268,7 +268,7 @@ func (l *Limit) endLocked(c *conn) bool {
 func (l *Limit) muteLocked(now time.Time, enough time.Duration, some func(*conn) bool) *conn {
 	for e := l.mute.Front(); e != nil; e = e.Next() {
 		c := e.Value.(*conn)
-		if now.Sub(time.Unix(0, c.heard.Load())) < enough {
+		if now.Sub(time.Unix(0, c.lastRequest.Load())) < enough {
 			break
 		}
 		if some(c) {
@@ -280,14 +280,14 @@ func (l *Limit) muteLocked(now time.Time, enough time.Duration, some func(*conn)
 
 // idleLocked returns the connection to which nothing has been owed for longest, if that is long enough, of those whose place a listener may have.
 func (l *Limit) idleLocked(now time.Time, ln *listener) *conn {
-	if now.Sub(ln.looked) < look {
+	if now.Sub(ln.lastIdleScan) < pollInterval {
 		return nil
 	}
-	ln.looked = now
+	ln.lastIdleScan = now
 	var idlest *conn
 	since := now.Add(-l.cfg.Idle).UnixNano()
 	for c := range l.all {
-		if told := c.told.Load(); told >= c.heard.Load() && told <= since && ln.gainsLocked(c) {
+		if told := c.lastWrite.Load(); told >= c.lastRequest.Load() && told <= since && ln.gainsSlotLocked(c) {
 			idlest, since = c, told
 		}
 	}
@@ -305,7 +305,7 @@ func (l *Limit) leaveLocked(c *conn) {
 		return
 	}
 	delete(l.all, c)
-	c.from.has--
+	c.from.count--
 	if l.byIP[c.ip]--; l.byIP[c.ip] == 0 {
 		delete(l.byIP, c.ip)
 	}
@@ -322,13 +322,13 @@ func (l *Limit) spokeLocked(c *conn) {
 // conn is a connection with a place.
 type conn struct {
 	net.Conn
-	limit *Limit
-	from  *listener
-	ip    netip.Addr
-	spoke atomic.Bool
-	heard atomic.Int64  // when it was opened or last said something, ns
-	told  atomic.Int64  // when it was last told something
-	mute  *list.Element // guarded by limit.mu
+	limit       *Limit
+	from        *listener
+	ip          netip.Addr
+	spoke       atomic.Bool
+	lastRequest atomic.Int64  // when it was opened or last said something, ns
+	lastWrite   atomic.Int64  // when it was last told something
+	mute        *list.Element // guarded by limit.mu
 }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -341,7 +341,7 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // Asked notes that the client has said something.
 func (c *conn) Asked() {
-	c.heard.Store(time.Now().UnixNano())
+	c.lastRequest.Store(time.Now().UnixNano())
 	if !c.spoke.Swap(true) {
 		c.limit.mu.Lock()
 		c.limit.spokeLocked(c)
@@ -352,7 +352,7 @@ func (c *conn) Asked() {
 func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if n > 0 {
-		c.told.Store(time.Now().UnixNano())
+		c.lastWrite.Store(time.Now().UnixNano())
 	}
 	return n, err
 }
@@ -361,7 +361,7 @@ func (c *conn) Write(b []byte) (int, error) {
 func (c *conn) WriteBuffers(b *net.Buffers) (int64, error) {
 	n, err := b.WriteTo(c.Conn)
 	if n > 0 {
-		c.told.Store(time.Now().UnixNano())
+		c.lastWrite.Store(time.Now().UnixNano())
 	}
 	return n, err
 }

@@ -119,7 +119,7 @@ func TestSilentOnesGiveWay(t *testing.T) {
 		if b.served(late) {
 			t.Error("served although all places are taken by those who have just come")
 		}
-		time.Sleep(15 * muteFor)
+		time.Sleep(15 * defaultMute)
 		if !b.served(late) || !b.served(talker) {
 			t.Error("silent connections keep a client out")
 		}
@@ -149,7 +149,7 @@ func TestQueueOfSilentOnes(t *testing.T) {
 		if _, err := late.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
-		if waited := time.Since(begun); waited > 50*(mute+look) {
+		if waited := time.Since(begun); waited > 50*(mute+pollInterval) {
 			t.Errorf("served after %v", waited)
 		}
 		_ = b.ln.Close()
@@ -177,7 +177,7 @@ func TestIdleOnesGiveWay(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		_ = waits.SetDeadline(time.Time{})
 		_, _ = waits.Write([]byte("x")) // and it does not take the answer: it is still owed
-		time.Sleep(idleFor + look)
+		time.Sleep(defaultIdle + pollInterval)
 		if c := b.dial("10.0.0.2"); !b.served(c) || !closed(idle) {
 			t.Error("an idle connection keeps a client out")
 		}
@@ -216,14 +216,14 @@ func TestLimitsByAddress(t *testing.T) {
 		b.count(7)
 		b.dial("10.0.0.7")
 		b.dial("10.0.0.7")
-		time.Sleep(muteFor)
+		time.Sleep(defaultMute)
 		if third := b.dial("10.0.0.7"); !b.served(third) { // in the place of a silent one
 			t.Error("an address is kept out by its own silent connections")
 		} else {
 			open = append(open, third)
 		}
 		b.count(9)
-		time.Sleep(muteFor)
+		time.Sleep(defaultMute)
 		if fourth := b.dial("10.0.0.7"); !b.served(fourth) {
 			t.Error("an address is kept out by its own silent connections")
 		} else {
@@ -264,13 +264,13 @@ func TestHalfRequestsGiveWay(t *testing.T) {
 		if enter() == nil || enter() != nil {
 			t.Fatal("not one place")
 		}
-		time.Sleep(muteFor)
+		time.Sleep(defaultMute)
 		c := enter()
 		if c == nil {
 			t.Fatal("a byte keeps the place")
 		}
 		c.Asked()
-		time.Sleep(muteFor)
+		time.Sleep(defaultMute)
 		if enter() != nil {
 			t.Error("who has asked loses its place")
 		}
@@ -359,7 +359,7 @@ func TestNobodyGivesWayInVain(t *testing.T) {
 			other.served(idle)
 			time.Sleep(time.Second)
 			all := open.crowd()
-			time.Sleep(2 * idleFor)
+			time.Sleep(2 * defaultIdle)
 			late := open.dial("10.0.0.1")
 			if !open.served(late) || closed(silent) || closed(idle) {
 				t.Errorf("bound %d: no idle one of its own listener has given way", most)
@@ -389,7 +389,7 @@ func TestOneAddressDoesNotHoldUpTheLine(t *testing.T) {
 			if _, err := late.Write([]byte("x")); err != nil {
 				t.Fatal(err)
 			}
-			if waited := time.Since(begun); waited > 4*muteFor {
+			if waited := time.Since(begun); waited > 4*defaultMute {
 				t.Errorf("%s is served after %v", ip, waited)
 			}
 		})
@@ -414,7 +414,7 @@ func TestSlowClientsOfOneAddressKeepTheirPlaces(t *testing.T) {
 				wg.Go(func() {
 					defer c.Close()
 					<-placed
-					time.Sleep(muteFor / 2)
+					time.Sleep(defaultMute / 2)
 					if !b.served(c) {
 						t.Errorf("after %d silent ones, client %d has lost its place", silent, i)
 					}

@@ -56,7 +56,7 @@ func (ln *listener) acceptNext() (net.Conn, error) {
 	for {
 		socket, err := ln.bind()
 		if err != nil {
-			ln.limit.say(ln, netip.Addr{}, "bind", time.Now(), "cannot reopen the port; retrying", "error", err)
+			ln.limit.warn(ln, netip.Addr{}, "bind", time.Now(), "cannot reopen the port; retrying", "error", err)
 		}
 		if socket != nil {
 			if nc, err := socket.Accept(); err == nil || ln.isBound() {
@@ -66,7 +66,7 @@ func (ln *listener) acceptNext() (net.Conn, error) {
 		select {
 		case <-ln.closed:
 			return nil, net.ErrClosed
-		case <-time.After(look):
+		case <-time.After(pollInterval):
 		}
 	}
 }

@@ -29,31 +29,31 @@ const (
 	// skew is by how much a client's clock may differ, as everywhere with Kerberos.
 	skew = 5 * time.Minute
 	// plain is the security layer that is offered after the login: none, as Kafka and ZooKeeper do.
-	plain = 1
+	noSecurityLayer = 1
 	// byAcceptor marks what the server has wrapped.
 	byAcceptor = 1
 )
 
 // What is in a token (RFC 4121).
 var (
-	isTicket = []byte{1, 0}
-	isProof  = []byte{2, 0}
+	tokenAPReq = []byte{1, 0}
+	tokenAPRep = []byte{2, 0}
 )
 
 // Login is the login of one client. It first shows its ticket; then both agree on the security layer.
 type Login struct {
-	a      *Acceptor
-	from   string                       // the client's address
-	next   func([]byte) ([]byte, error) // takes what the client says next; nil: it has logged in
-	client Client
-	key    types.EncryptionKey // by which both sign what they say after the ticket
-	number uint64              // of what the server says
+	a        *Acceptor
+	from     string                       // the client's address
+	next     func([]byte) ([]byte, error) // takes what the client says next; nil: it has logged in
+	client   Client
+	key      types.EncryptionKey // by which both sign what they say after the ticket
+	sequence uint64              // of what the server says
 }
 
 // Login begins one, of a client at host:port.
 func (a *Acceptor) Login(from string) *Login {
 	l := &Login{a: a, from: from}
-	l.next = l.ticket
+	l.next = l.verifyTicket
 	return l
 }
 
@@ -71,10 +71,10 @@ func (l *Login) Step(token []byte) (answer []byte, who Client, err error) {
 }
 
 // ticket judges a ticket, and the proof that it is the client's own.
-func (l *Login) ticket(token []byte) ([]byte, error) {
+func (l *Login) verifyTicket(token []byte) ([]byte, error) {
 	var mechanism asn1.ObjectIdentifier
 	rest, err := asn1.UnmarshalWithParams(token, &mechanism, "application,explicit,tag:0")
-	message, is := bytes.CutPrefix(rest, isTicket)
+	message, is := bytes.CutPrefix(rest, tokenAPReq)
 	if err != nil || !is || !mechanism.Equal(gssapi.OIDKRB5.OID()) {
 		return nil, errors.New("the GSSAPI token contains no Kerberos ticket")
 	}
@@ -90,7 +90,7 @@ func (l *Login) ticket(token []byte) ([]byte, error) {
 	if ok, err := shown.Verify(keys, skew, from, &l.a.service); err != nil || !ok {
 		return nil, fmt.Errorf("invalid Kerberos ticket: %.300v", err)
 	}
-	if !taken.first(shown.EncryptedAuthenticator.Cipher, now) {
+	if !replayCache.first(shown.EncryptedAuthenticator.Cipher, now) {
 		return nil, errors.New("replayed Kerberos authenticator")
 	}
 	ticket, own := shown.Ticket.DecryptedEncPart, shown.Authenticator
@@ -103,33 +103,33 @@ func (l *Login) ticket(token []byte) ([]byte, error) {
 	if weak(shown.Ticket.EncPart.EType) || weak(ticket.Key.KeyType) || weak(l.key.KeyType) {
 		return nil, errors.New("the ticket uses RC4 or DES, which are not supported: configure the KDC to issue AES keys")
 	}
-	l.number = uint64(uint32(own.SeqNumber))
+	l.sequence = uint64(uint32(own.SeqNumber))
 	if !types.IsFlagSet(&shown.APOptions, flags.APOptionMutualRequired) {
-		return l.offer(nil)
+		return l.offerLayers(nil)
 	}
-	l.next = l.offer
-	return l.proof(ticket.Key, own)
+	l.next = l.offerLayers
+	return l.apRep(ticket.Key, own)
 }
 
 // weak says whether a kind of key is one of the old ones that gokrb5 still takes.
 func weak(kind int32) bool { return kind == etypeID.RC4_HMAC || kind == etypeID.DES3_CBC_SHA1_KD }
 
 // proof shows that the server could read the ticket.
-func (l *Login) proof(key types.EncryptionKey, said types.Authenticator) ([]byte, error) {
-	part, err1 := asn1.Marshal(messages.EncAPRepPart{CTime: said.CTime, Cusec: said.Cusec, SequenceNumber: int64(l.number)})
+func (l *Login) apRep(key types.EncryptionKey, said types.Authenticator) ([]byte, error) {
+	part, err1 := asn1.Marshal(messages.EncAPRepPart{CTime: said.CTime, Cusec: said.Cusec, SequenceNumber: int64(l.sequence)})
 	secret, err2 := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncAPRepPart), key, keyusage.AP_REP_ENCPART, 0)
 	reply, err3 := asn1.Marshal(messages.APRep{PVNO: iana.PVNO, MsgType: msgtype.KRB_AP_REP, EncPart: secret})
 	mechanism, err4 := asn1.Marshal(gssapi.OIDKRB5.OID())
-	return asn1tools.AddASNAppTag(slices.Concat(mechanism, isProof, asn1tools.AddASNAppTag(reply, asnAppTag.APREP)), 0), errors.Join(err1, err2, err3, err4)
+	return asn1tools.AddASNAppTag(slices.Concat(mechanism, tokenAPRep, asn1tools.AddASNAppTag(reply, asnAppTag.APREP)), 0), errors.Join(err1, err2, err3, err4)
 }
 
 // offer says which security layers there are, when the client has nothing more to say of its ticket.
-func (l *Login) offer(token []byte) ([]byte, error) {
+func (l *Login) offerLayers(token []byte) ([]byte, error) {
 	if len(token) > 0 {
 		return nil, errors.New("unexpected GSSAPI token after the ticket was accepted")
 	}
-	l.next = l.choice
-	w := gssapi.WrapToken{Flags: byAcceptor, SndSeqNum: l.number, Payload: []byte{plain, 0, 0, 0}}
+	l.next = l.acceptLayer
+	w := gssapi.WrapToken{Flags: byAcceptor, SndSeqNum: l.sequence, Payload: []byte{noSecurityLayer, 0, 0, 0}}
 	if err := w.SetCheckSum(l.key, keyusage.GSSAPI_ACCEPTOR_SEAL); err != nil {
 		return nil, err
 	}
@@ -138,15 +138,15 @@ func (l *Login) offer(token []byte) ([]byte, error) {
 }
 
 // choice takes the layer that the client wants. Whom it asks to be is not listened to, as in Kafka: it is who its ticket names.
-func (l *Login) choice(token []byte) ([]byte, error) {
+func (l *Login) acceptLayer(token []byte) ([]byte, error) {
 	var w gssapi.WrapToken
-	if err := w.Unmarshal(unturned(token), false); err != nil {
+	if err := w.Unmarshal(unrotate(token), false); err != nil {
 		return nil, errors.New("the client did not select a security layer")
 	}
 	if ok, _ := w.Verify(l.key, keyusage.GSSAPI_INITIATOR_SEAL); !ok { // the error has the right signature in it
 		return nil, errors.New("the security layer selection is not signed with the session key")
 	}
-	if len(w.Payload) < 4 || w.Payload[0] != plain {
+	if len(w.Payload) < 4 || w.Payload[0] != noSecurityLayer {
 		return nil, errors.New("GSSAPI integrity and confidentiality layers are not supported: use SASL_SSL with sasl.qop=auth")
 	}
 	l.next = nil
@@ -154,7 +154,7 @@ func (l *Login) choice(token []byte) ([]byte, error) {
 }
 
 // unturned is a wrapped token whose parts are in their usual order. Windows turns them.
-func unturned(token []byte) []byte {
+func unrotate(token []byte) []byte {
 	if len(token) <= gssapi.HdrLen {
 		return token
 	}

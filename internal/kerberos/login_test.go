@@ -126,7 +126,7 @@ func (c client) shows(t testing.TB) (token []byte, own types.Authenticator, sess
 	must(t, err)
 	mechanism, err := asn1.Marshal(gssapi.OIDKRB5.OID())
 	must(t, err)
-	return asn1tools.AddASNAppTag(slices.Concat(mechanism, isTicket, message), 0), own, session
+	return asn1tools.AddASNAppTag(slices.Concat(mechanism, tokenAPReq, message), 0), own, session
 }
 
 // logIn goes all the way.
@@ -176,7 +176,7 @@ func (c client) proven(t *testing.T, token []byte, own types.Authenticator, sess
 	rest, err := asn1.UnmarshalWithParams(token, &mechanism, "application,explicit,tag:0")
 	must(t, err)
 	var reply messages.APRep
-	must(t, reply.Unmarshal(bytes.TrimPrefix(rest, isProof)))
+	must(t, reply.Unmarshal(bytes.TrimPrefix(rest, tokenAPRep)))
 	plain, err := crypto.DecryptEncPart(reply.EncPart, session, keyusage.AP_REP_ENCPART)
 	must(t, err)
 	var part messages.EncAPRepPart
@@ -289,7 +289,7 @@ func FuzzLogin(f *testing.F) {
 			t.Fatalf("%x is taken for %+v", first, who)
 		}
 		l.key = types.EncryptionKey{KeyType: aes256, KeyValue: make([]byte, 32)}
-		l.next = l.choice
+		l.next = l.acceptLayer
 		if _, who, err := l.Step(second); err == nil {
 			t.Fatalf("%x is taken for %+v", second, who)
 		}

@@ -14,13 +14,13 @@ type Names []nameRule
 
 // nameRule is DEFAULT, or RULE:[parts:form](pattern)s/from/to/g/L.
 type nameRule struct {
-	text    string
-	parts   int                     // of the principals that it is for
-	form    string                  // $0 stands for the realm, $1 and $2 for the parts; empty: the rule is DEFAULT
-	only    *javaregexp.Replacement // what the form has to look like; nil: anything
-	change  *javaregexp.Replacement // nil: none
-	all     bool                    // changes all that it finds
-	letters func(string) string     // changes them; nil: does not
+	text       string
+	parts      int                     // of the principals that it is for
+	format     string                  // $0 stands for the realm, $1 and $2 for the parts; empty: the rule is DEFAULT
+	match      *javaregexp.Replacement // what the form has to look like; nil: anything
+	change     *javaregexp.Replacement // nil: none
+	all        bool                    // changes all that it finds
+	changeCase func(string) string     // changes them; nil: does not
 }
 
 var (
@@ -35,15 +35,15 @@ func ParseNames(rules []string) (out Names, err error) {
 		if m == nil {
 			return nil, fmt.Errorf("%q is not a valid rule: write DEFAULT, or a rule such as RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
 		}
-		r := nameRule{text: text, form: m[2], all: m[7] != "", letters: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[8]]}
+		r := nameRule{text: text, format: m[2], all: m[7] != "", changeCase: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[8]]}
 		r.parts, _ = strconv.Atoi(m[1]) // nobody has so many that they are no number
-		for _, p := range parameter.FindAllString(r.form, -1) {
+		for _, p := range parameter.FindAllString(r.format, -1) {
 			if n, err := strconv.Atoi(p[1:]); err != nil || n > r.parts {
 				return nil, fmt.Errorf("%q: %s is not the realm ($0) or one of the %d components", text, p, r.parts)
 			}
 		}
 		if m[3] != "" {
-			if r.only, err = javaregexp.Compile(m[3], ""); err != nil {
+			if r.match, err = javaregexp.Compile(m[3], ""); err != nil {
 				return nil, err
 			}
 		}
@@ -67,8 +67,8 @@ func (rules Names) user(parts []string, realm, own string) (string, error) {
 		if name == "" || strings.ContainsAny(name, "/@") {
 			return "", fmt.Errorf("%s yields %q for %s; a user name must not be empty or contain / or @", r.text, name, principal(parts, realm))
 		}
-		if r.letters != nil {
-			name = r.letters(name)
+		if r.changeCase != nil {
+			name = r.changeCase(name)
 		}
 		return name, nil
 	}
@@ -76,20 +76,20 @@ func (rules Names) user(parts []string, realm, own string) (string, error) {
 }
 
 func (r nameRule) apply(parts []string, realm, own string) (name string, fits bool) {
-	if r.form == "" {
+	if r.format == "" {
 		return parts[0], realm == own
 	}
 	if len(parts) != r.parts {
 		return "", false
 	}
-	name = parameter.ReplaceAllStringFunc(r.form, func(p string) string {
+	name = parameter.ReplaceAllStringFunc(r.format, func(p string) string {
 		if n, _ := strconv.Atoi(p[1:]); n > 0 {
 			return parts[n-1]
 		}
 		return realm
 	})
 	switch {
-	case r.only != nil && !r.only.Matches(name):
+	case r.match != nil && !r.match.Matches(name):
 		return "", false
 	case r.change == nil:
 	case r.all:

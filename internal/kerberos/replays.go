@@ -7,7 +7,7 @@ import (
 )
 
 // taken has what clients of any port have shown beside their tickets. Who shows it again has heard it.
-var taken replays
+var replayCache replays
 
 type replays struct {
 	mu             sync.Mutex

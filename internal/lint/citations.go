@@ -11,18 +11,18 @@ import (
 
 var (
 	// page is a Markdown page in a text, perhaps with the heading that is cited there: as in a link, or in quotes after it.
-	page = regexp.MustCompile(`([\w./-]*\w\.md)\b(?:#([\w-]+)|,? "([^"]+)")?`)
+	pageRef = regexp.MustCompile(`([\w./-]*\w\.md)\b(?:#([\w-]+)|,? "([^"]+)")?`)
 	// place is a file or folder that a page names: `folder/file.go`, `folder/*.go`.
-	place = regexp.MustCompile("`([a-z]+(?:/[\\w.*-]+)+)`")
+	pathRef = regexp.MustCompile("`([a-z]+(?:/[\\w.*-]+)+)`")
 	// aside is what cites nothing: an address on the web, and the text of a link before its target.
-	aside = regexp.MustCompile(`\w+://\S+|\[[^\]]*\]\(`)
-	mark  = regexp.MustCompile(`[^\w\- ]`)
+	nonCitation = regexp.MustCompile(`\w+://\S+|\[[^\]]*\]\(`)
+	punctuation = regexp.MustCompile(`[^\w\- ]`)
 	// proof is a test that a page names for what it says.
-	proof = regexp.MustCompile("`(Test\\w+)`")
+	testRef = regexp.MustCompile("`(Test\\w+)`")
 )
 
 // cites are the endings of files that people write.
-var cites = []string{".go", ".md", ".proto", ".txt", ".sh", ".java", ".py", ".js", ".yml"}
+var checkedExtensions = []string{".go", ".md", ".proto", ".txt", ".sh", ".java", ".py", ".js", ".yml"}
 
 // Citations returns each page that a file cites and that is not there, or has no such heading; and each file, folder or test of this
 // repository that a page names and that is gone.
@@ -35,7 +35,7 @@ func Citations(root fs.FS) ([]Fault, error) {
 			return err
 		case d.IsDir() && name != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "node_modules" || name == "internal/lint"):
 			return fs.SkipDir // the tests of this package plant faults
-		case d.IsDir() || !slices.Contains(cites, path.Ext(name)):
+		case d.IsDir() || !slices.Contains(checkedExtensions, path.Ext(name)):
 			return nil
 		}
 		text, err := fs.ReadFile(root, name)
@@ -50,11 +50,11 @@ func Citations(root fs.FS) ([]Fault, error) {
 			if !strings.Contains(line, ".md") && path.Ext(name) != ".md" {
 				continue // most, and expressions are slow
 			}
-			for _, what := range missing(root, name, aside.ReplaceAllString(line, " ")) {
+			for _, what := range missing(root, name, nonCitation.ReplaceAllString(line, " ")) {
 				faults = append(faults, Fault{Where: fmt.Sprintf("%s:%d", name, i+1), What: what})
 			}
 			if path.Ext(name) == ".md" {
-				for _, m := range proof.FindAllStringSubmatch(line, -1) {
+				for _, m := range testRef.FindAllStringSubmatch(line, -1) {
 					proofs = append(proofs, Fault{Where: fmt.Sprintf("%s:%d", name, i+1), What: m[1]})
 				}
 			}
@@ -78,7 +78,7 @@ func missing(root fs.FS, name, line string) (faults []string) {
 	if strings.HasSuffix(name, "reference_test.go") { // it may generate a page, whose links are relative to that page
 		base = "docs/reference"
 	}
-	for _, m := range page.FindAllStringSubmatch(line, -1) {
+	for _, m := range pageRef.FindAllStringSubmatch(line, -1) {
 		text, err := fs.ReadFile(root, path.Join(base, m[1])) // as links do
 		if err != nil {
 			text, err = fs.ReadFile(root, path.Clean(m[1]))
@@ -94,7 +94,7 @@ func missing(root fs.FS, name, line string) (faults []string) {
 	if path.Ext(name) != ".md" {
 		return faults
 	}
-	for _, m := range place.FindAllStringSubmatch(line, -1) {
+	for _, m := range pathRef.FindAllStringSubmatch(line, -1) {
 		folder, _, _ := strings.Cut(m[1], "/")
 		if _, err := fs.Stat(root, folder); err != nil {
 			continue // it is no place of ours
@@ -108,5 +108,5 @@ func missing(root fs.FS, name, line string) (faults []string) {
 
 // anchor is a heading as links name it.
 func anchor(heading string) string {
-	return strings.ReplaceAll(strings.ToLower(mark.ReplaceAllString(heading, "")), " ", "-")
+	return strings.ReplaceAll(strings.ToLower(punctuation.ReplaceAllString(heading, "")), " ", "-")
 }

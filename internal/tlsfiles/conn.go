@@ -8,9 +8,9 @@ import (
 
 // mostUnsaid is how much a client may send that is for TLS alone, before it says something through it. Go's TLS would keep 256 KiB of anybody's
 // certificates, in the handshake and after it, and take twice that for them. Java's keeps 32 KiB.
-const mostUnsaid = 64 << 10
+const maxHandshakeBytes = 64 << 10
 
-var errUnsaid = fmt.Errorf("tls: the client sends more than %d KiB of handshake", mostUnsaid>>10)
+var errHandshakeTooLarge = fmt.Errorf("tls: the client sends more than %d KiB of handshake", maxHandshakeBytes>>10)
 
 // Conn is a client's connection with TLS. One goroutine reads it.
 type Conn struct {
@@ -27,7 +27,7 @@ func Accept(nc net.Conn, c *tls.Config) Conn {
 func (c Conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.below.unsaid = 0
+		c.below.overhead = 0
 	}
 	return n, err
 }
@@ -35,14 +35,14 @@ func (c Conn) Read(b []byte) (int, error) {
 // counted is what TLS reads from.
 type counted struct {
 	net.Conn
-	unsaid int // bytes since TLS last gave something out
+	overhead int // bytes since TLS last gave something out
 }
 
 func (c *counted) Read(b []byte) (int, error) {
-	if c.unsaid >= mostUnsaid {
-		return 0, errUnsaid
+	if c.overhead >= maxHandshakeBytes {
+		return 0, errHandshakeTooLarge
 	}
 	n, err := c.Conn.Read(b)
-	c.unsaid += n
+	c.overhead += n
 	return n, err
 }

@@ -18,9 +18,9 @@ func TestHandshakesAreBounded(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer ln.Close()
-	const said = 10 * mostUnsaid
+	const said = 10 * maxHandshakeBytes
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
-		for size, want := range map[int]error{mostUnsaid / 2: nil, 3 * mostUnsaid: errUnsaid} {
+		for size, want := range map[int]error{maxHandshakeBytes / 2: nil, 3 * maxHandshakeBytes: errHandshakeTooLarge} {
 			own := showing(key, cert)
 			for len(own.Certificate)*len(cert.Raw) < size {
 				own.Certificate = append(own.Certificate, cert.Raw)

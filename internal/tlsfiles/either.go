@@ -26,47 +26,47 @@ func (l either) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &eitherConn{Conn: nc, of: l}, nil
+	return &eitherConn{Conn: nc, listener: l}, nil
 }
 
 // eitherConn looks at the first byte when it is read.
 type eitherConn struct {
 	net.Conn
-	of   either
-	once sync.Once
-	said net.Conn
-	err  error
+	listener either
+	once     sync.Once
+	stream   net.Conn
+	err      error
 }
 
 const handshakeRecord = 22
 
-func (c *eitherConn) look() {
-	begun := &begunConn{Conn: c.Conn}
-	c.said = begun
+func (c *eitherConn) detect() {
+	begun := &peekedConn{Conn: c.Conn}
+	c.stream = begun
 	if _, c.err = c.Conn.Read(begun.first[:]); c.err != nil || begun.first[0] != handshakeRecord {
 		return
 	}
-	secure := Accept(begun, c.of.secure)
-	c.said, c.err = secure, secure.Handshake()
-	if c.err != nil && c.of.failed != nil {
-		c.of.failed(c.RemoteAddr(), c.err)
+	secure := Accept(begun, c.listener.secure)
+	c.stream, c.err = secure, secure.Handshake()
+	if c.err != nil && c.listener.failed != nil {
+		c.listener.failed(c.RemoteAddr(), c.err)
 	}
 }
 
 func (c *eitherConn) Read(b []byte) (int, error) {
-	c.once.Do(c.look)
+	c.once.Do(c.detect)
 	if c.err != nil {
 		return 0, c.err
 	}
-	return c.said.Read(b)
+	return c.stream.Read(b)
 }
 
 func (c *eitherConn) Write(b []byte) (int, error) {
-	c.once.Do(c.look)
+	c.once.Do(c.detect)
 	if c.err != nil {
 		return 0, c.err
 	}
-	return c.said.Write(b)
+	return c.stream.Write(b)
 }
 
 // Asked is that of the connection below, if it has one of a limited number of places.
@@ -78,20 +78,20 @@ func (c *eitherConn) Asked() {
 
 // ConnectionState is empty until something was read, and for a client without TLS.
 func (c *eitherConn) ConnectionState() tls.ConnectionState {
-	if secure, ok := c.said.(Conn); ok {
+	if secure, ok := c.stream.(Conn); ok {
 		return secure.ConnectionState()
 	}
 	return tls.ConnectionState{}
 }
 
 // begunConn gives back the byte that was read.
-type begunConn struct {
+type peekedConn struct {
 	net.Conn
 	first [1]byte
 	given bool
 }
 
-func (c *begunConn) Read(b []byte) (int, error) {
+func (c *peekedConn) Read(b []byte) (int, error) {
 	if !c.given && len(b) > 0 {
 		c.given = true
 		return copy(b, c.first[:]), nil

@@ -14,7 +14,7 @@ type NameRules []nameRule
 // nameRule is RULE:pattern/replacement/[LU], or DEFAULT, which has no pattern.
 type nameRule struct {
 	*javaregexp.Replacement
-	letters func(string) string // changes them; nil: does not
+	changeCase func(string) string // changes them; nil: does not
 }
 
 // oneRule is a rule in a list that commas separate. A slash in a pattern or replacement has a backslash before it.
@@ -31,7 +31,7 @@ func ParseNameRules(text string) (rules NameRules, err error) {
 			return nil, fmt.Errorf("%q is not a valid rule: write DEFAULT, or RULE:pattern/replacement/ with an optional L or U", rest)
 		}
 		rest = strings.TrimSpace(rest[len(m[0]):])
-		r := nameRule{letters: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[3]]}
+		r := nameRule{changeCase: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[3]]}
 		if strings.Contains(m[0], "RULE:") {
 			if r.Replacement, err = javaregexp.Compile(m[1], m[2]); err != nil {
 				return nil, err
@@ -50,8 +50,8 @@ func (rules NameRules) Name(distinguished string) (string, bool) {
 			return distinguished, true
 		case r.Matches(distinguished):
 			name := r.All(distinguished)
-			if r.letters != nil {
-				name = r.letters(name)
+			if r.changeCase != nil {
+				name = r.changeCase(name)
 			}
 			return name, true
 		}

@@ -29,11 +29,11 @@ type Store struct {
 }
 
 // inOneLine finds blocks of PEM; in a properties file their lines may be one.
-var inOneLine = regexp.MustCompile(`\s*(-----BEGIN [A-Z0-9 ]+-----)\s*([^-]+?)\s*(-----END [A-Z0-9 ]+-----)\s*`)
+var pemBlock = regexp.MustCompile(`\s*(-----BEGIN [A-Z0-9 ]+-----)\s*([^-]+?)\s*(-----END [A-Z0-9 ]+-----)\s*`)
 
 func (s Store) read() (data []byte, typ string, err error) {
 	if s.PEM != "" {
-		return []byte(inOneLine.ReplaceAllString(s.PEM, "$1\n$2\n$3\n")), "PEM", nil
+		return []byte(pemBlock.ReplaceAllString(s.PEM, "$1\n$2\n$3\n")), "PEM", nil
 	}
 	if s.Location == "" {
 		return nil, "", errors.New("location is missing")

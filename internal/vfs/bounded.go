@@ -14,7 +14,7 @@ import (
 // syncs it next is told. The one difference: what is open may be closed when its name goes, so that a file that was removed, or
 // replaced, cannot be read for certain any more, and what has its name now may be read in its place.
 func Bounded(fsys FS, most int) FS {
-	b := &bounded{FS: fsys, most: max(most, 1)}
+	b := &bounded{FS: fsys, limit: max(most, 1)}
 	b.freed.L = &b.mu
 	return b
 }
@@ -22,7 +22,7 @@ func Bounded(fsys FS, most int) FS {
 // bounded keeps count. mu may be taken by who holds the lock of a file, not the other way round.
 type bounded struct {
 	FS
-	most int
+	limit int
 
 	mu    sync.Mutex
 	freed sync.Cond
@@ -35,24 +35,24 @@ type bounded struct {
 type boundedFile struct {
 	b      *bounded
 	name   string
-	again  func(string) (File, error) // opens it again
+	reopen func(string) (File, error) // opens it again
 	at     int                        // its place in b.idle, -1: not there; guarded by b.mu
 	recent atomic.Bool                // used since the search came by
 	wrote  atomic.Uint64              // writes that have ended
 	synced atomic.Uint64              // those that a sync has made durable
 
-	mu     sync.RWMutex
-	inner  File // nil: not open now
-	closed bool
-	lost   error // a sync that failed unseen
+	mu      sync.RWMutex
+	inner   File // nil: not open now
+	closed  bool
+	syncErr error // a sync that failed unseen
 }
 
 // with does what needs one more open file, when there is a place for it; the place is kept if it succeeds. The process may run out of
 // files before b does: then it makes do with fewer.
-func (b *bounded) with(open func() error) error {
+func (b *bounded) withSlot(open func() error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for most := b.most; ; most = b.used {
+	for most := b.limit; ; most = b.used {
 		for b.used >= most {
 			if !b.closeOneLocked() {
 				b.freed.Wait()
@@ -88,7 +88,7 @@ func (b *bounded) closeOneLocked() bool {
 	b.removeLocked(f)
 	b.mu.Unlock()
 	f.mu.Lock()
-	f.shut()
+	f.evict()
 	f.mu.Unlock()
 	b.mu.Lock()
 	b.used--
@@ -127,11 +127,11 @@ func (b *bounded) removeLocked(f *boundedFile) {
 }
 
 func (b *bounded) file(name string, open, again func(string) (File, error)) (File, error) {
-	f := &boundedFile{b: b, name: name, again: again, at: -1}
+	f := &boundedFile{b: b, name: name, reopen: again, at: -1}
 	if err := f.open(open); err != nil {
 		return nil, err
 	}
-	f.rest()
+	f.markEvictable()
 	return f, nil
 }
 
@@ -145,7 +145,7 @@ func OpenLater(fsys FS, name string) File {
 	if !ok {
 		b = Bounded(fsys, 1<<30).(*bounded)
 	}
-	return &boundedFile{b: b, name: name, again: b.FS.OpenRW, at: -1}
+	return &boundedFile{b: b, name: name, reopen: b.FS.OpenRW, at: -1}
 }
 
 func (b *bounded) ReadDir(name string) (names []string, err error) {
@@ -159,7 +159,7 @@ func (b *bounded) SyncDir(name string) error {
 
 // dir does what opens a directory and closes it again.
 func (b *bounded) dir(do func() error) error {
-	err := b.with(do)
+	err := b.withSlot(do)
 	if err == nil {
 		b.mu.Lock()
 		b.used--
@@ -171,14 +171,14 @@ func (b *bounded) dir(do func() error) error {
 
 // open fills inner; mu is held, or nobody else knows the file.
 func (f *boundedFile) open(how func(string) (File, error)) error {
-	return f.b.with(func() (err error) {
+	return f.b.withSlot(func() (err error) {
 		f.inner, err = how(f.name)
 		return err
 	})
 }
 
 // rest says that an open file may be closed from now on.
-func (f *boundedFile) rest() {
+func (f *boundedFile) markEvictable() {
 	f.recent.Store(true)
 	f.b.mu.Lock()
 	f.at = len(f.b.idle)
@@ -188,13 +188,13 @@ func (f *boundedFile) rest() {
 }
 
 // shut closes inner behind the caller's back; mu is held.
-func (f *boundedFile) shut() {
+func (f *boundedFile) evict() {
 	if f.inner == nil {
 		return // the caller was faster
 	}
 	if f.wrote.Load() != f.synced.Load() {
 		if err := f.inner.Sync(); err != nil {
-			f.lost = fmt.Errorf("the last sync failed: %w", err)
+			f.syncErr = fmt.Errorf("the last sync failed: %w", err)
 		}
 		f.synced.Store(f.wrote.Load())
 	}
@@ -220,10 +220,10 @@ func (f *boundedFile) use(do func(File) error) error {
 		return &fs.PathError{Op: "use", Path: f.name, Err: fs.ErrClosed}
 	}
 	if f.inner == nil {
-		if err := f.open(f.again); err != nil {
+		if err := f.open(f.reopen); err != nil {
 			return err
 		}
-		defer f.rest()
+		defer f.markEvictable()
 	}
 	return do(f.inner)
 }
@@ -231,8 +231,8 @@ func (f *boundedFile) use(do func(File) error) error {
 // change is use for what must not go on after a sync that failed.
 func (f *boundedFile) change(do func(File) error) error {
 	return f.use(func(inner File) error {
-		if f.lost != nil {
-			return f.lost
+		if f.syncErr != nil {
+			return f.syncErr
 		}
 		return do(inner)
 	})
@@ -303,7 +303,7 @@ func (f *boundedFile) Close() error {
 	}
 	f.closed = true
 	if f.inner == nil {
-		return f.lost
+		return f.syncErr
 	}
 	err := f.inner.Close()
 	f.inner = nil

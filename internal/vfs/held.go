@@ -11,7 +11,7 @@ import (
 )
 
 // heldMost is how much of one file is held back: the system, too, writes by itself in the end.
-const heldMost = 8 << 20
+const maxHeldBytes = 8 << 20
 
 // tearEvery: one in so many writes tears its file without waiting for a sync.
 const tearEvery = 4
@@ -90,12 +90,12 @@ func (h *heldFS) open(name string, open func(string) (File, error), writes bool)
 func (h *heldFS) Remove(name string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.unnameLocked(name, func() error { return h.FS.Remove(name) })
+	return h.unlinkLocked(name, func() error { return h.FS.Remove(name) })
 }
 
 // unnameLocked has do take a file's name away. Who has the file open keeps it.
 // A sync of the volume would not find it any more, and a power cut may bring it back. So it first gets what is due.
-func (h *heldFS) unnameLocked(name string, do func() error) error {
+func (h *heldFS) unlinkLocked(name string, do func() error) error {
 	name = filepath.Clean(name)
 	err := h.withLocked(name, (*heldBack).endSync)
 	if err == nil {
@@ -110,7 +110,7 @@ func (h *heldFS) unnameLocked(name string, do func() error) error {
 func (h *heldFS) Rename(oldname, newname string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.unnameLocked(newname, func() error { return h.FS.Rename(oldname, newname) }); err != nil {
+	if err := h.unlinkLocked(newname, func() error { return h.FS.Rename(oldname, newname) }); err != nil {
 		return err
 	}
 	from, to := filepath.Clean(oldname), filepath.Clean(newname)
@@ -268,7 +268,7 @@ func (b *heldBack) tear(f File) error {
 	for _, w := range b.writes {
 		from = min(from, w.at)
 	}
-	if from, to = from-from%pageSize, to-to%pageSize; to-from > heldMost {
+	if from, to = from-from%pageSize, to-to%pageSize; to-from > maxHeldBytes {
 		return nil // too far apart to be read for this
 	}
 	pages := &node{data: make([]byte, min(to, size)-from), before: map[int64][]byte{}}
@@ -330,7 +330,7 @@ func (f *heldFile) WriteAt(p []byte, off int64) (int, error) {
 		b.writes = append(b.writes, heldWrite{off, append([]byte(nil), p...)})
 	}
 	var err error
-	if b.bytes += len(p); b.bytes > heldMost {
+	if b.bytes += len(p); b.bytes > maxHeldBytes {
 		err = b.writeOut(f.File)
 	} else if b.rng != nil && b.rng.IntN(tearEvery) == 0 {
 		err = b.tear(f.File)

@@ -35,10 +35,10 @@ var errExpired = errors.New("the session has expired")
 // Conn is one connection. Requests of several goroutines are under way at once; replies come in their order.
 type Conn struct {
 	*session
-	nc      net.Conn
-	in      *bufio.Reader
-	onEvent func(jute.Event) // called in order with the replies
-	silence time.Duration    // after which the server is given up; pings keep it from being silent
+	nc          net.Conn
+	in          *bufio.Reader
+	onEvent     func(jute.Event) // called in order with the replies
+	readTimeout time.Duration    // after which the server is given up; pings keep it from being silent
 
 	mu      sync.Mutex
 	xid     int32
@@ -65,8 +65,8 @@ type Reply struct {
 func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthRequest, onEvent func(jute.Event)) (*Conn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	defer stop()
-	c := &Conn{session: s, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), onEvent: onEvent, silence: wantedTimeout, ended: make(chan struct{})}
-	if err := c.begin(auth); err != nil {
+	c := &Conn{session: s, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), onEvent: onEvent, readTimeout: wantedTimeout, ended: make(chan struct{})}
+	if err := c.handshake(auth); err != nil {
 		_ = nc.Close()
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthReque
 	return c, nil
 }
 
-func (c *Conn) begin(auth []jute.AuthRequest) error {
+func (c *Conn) handshake(auth []jute.AuthRequest) error {
 	hello := jute.ConnectRequest{LastZxidSeen: c.zxid.Load(), TimeoutMs: int32(wantedTimeout.Milliseconds()), SessionID: c.id, Password: c.password, HasReadOnly: true}
 	if err := c.send(hello.Append); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (c *Conn) begin(auth []jute.AuthRequest) error {
 		return errExpired
 	}
 	c.id, c.password = welcome.SessionID, welcome.Password
-	c.silence = time.Duration(welcome.TimeoutMs) * time.Millisecond * 2 / 3
+	c.readTimeout = time.Duration(welcome.TimeoutMs) * time.Millisecond * 2 / 3
 	for _, a := range auth {
 		if err := c.send(func(b []byte) []byte {
 			return a.Append(jute.RequestHeader{Xid: jute.XidAuth, Op: jute.OpAuth}.Append(b))
@@ -129,7 +129,7 @@ const maxReply = 1 << 30
 // frame reads one. The server may take its time for it, but not be silent.
 func (c *Conn) frame() ([]byte, error) {
 	var size [4]byte
-	_ = c.nc.SetReadDeadline(time.Now().Add(c.silence))
+	_ = c.nc.SetReadDeadline(time.Now().Add(c.readTimeout))
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (c *Conn) frame() ([]byte, error) {
 	}
 	b := make([]byte, n)
 	for have := 0; have < len(b); {
-		_ = c.nc.SetReadDeadline(time.Now().Add(c.silence))
+		_ = c.nc.SetReadDeadline(time.Now().Add(c.readTimeout))
 		more, err := c.in.Read(b[have:])
 		if err != nil {
 			return nil, err
@@ -185,7 +185,7 @@ func (c *Conn) read() {
 }
 
 func (c *Conn) ping() {
-	beat := time.NewTicker(c.silence / 3)
+	beat := time.NewTicker(c.readTimeout / 3)
 	defer beat.Stop()
 	for {
 		select {

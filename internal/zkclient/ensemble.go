@@ -22,7 +22,7 @@ type Servers struct {
 }
 
 // patience is for how long an ensemble may answer nothing at all: it may be electing a leader, or be started again.
-const patience = 2 * time.Minute
+const retryTimeout = 2 * time.Minute
 
 // Ensemble asks whichever of its servers answers. A lost connection is replaced, and what was asked on it is asked again: so a write may be
 // carried out twice, and each one here bears that.
@@ -81,7 +81,7 @@ func (e *Ensemble) Conn(ctx context.Context) (*Conn, error) {
 }
 
 // nobody tells whether there has never been a server: then the addresses are wrong.
-func (e *Ensemble) nobody() bool {
+func (e *Ensemble) neverReachable() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return !e.begun && e.refused >= 2*len(e.Addrs)
@@ -117,10 +117,10 @@ func (e *Ensemble) Call(ctx context.Context, op jute.Op, r Request) (Reply, erro
 			return Reply{}, ctx.Err()
 		case errors.Is(err, ErrLogin):
 			return Reply{}, err
-		case e.nobody():
+		case e.neverReachable():
 			return Reply{}, fmt.Errorf("no ZooKeeper server is reachable: %w", err)
-		case time.Since(begun) > patience:
-			return Reply{}, fmt.Errorf("no response from %s for %v: %v", strings.Join(e.Addrs, ","), patience, err)
+		case time.Since(begun) > retryTimeout:
+			return Reply{}, fmt.Errorf("no response from %s for %v: %v", strings.Join(e.Addrs, ","), retryTimeout, err)
 		}
 		select {
 		case <-time.After(200 * time.Millisecond):

@@ -36,9 +36,9 @@ type Files struct {
 
 type fileNode struct {
 	Node
-	owner    int64
-	names    map[string]bool
-	unlisted bool // the snapshot was begun before the node had its access list: the log has that
+	owner      int64
+	names      map[string]bool
+	aclMissing bool // the snapshot was begun before the node had its access list: the log has that
 }
 
 const (
@@ -124,7 +124,7 @@ func ReadFiles(dirs ...string) (*Files, error) {
 		return nil, fmt.Errorf("%w, and no log has its changes after zxid %#x: %s", broken[0], f.Zxid, otherFiles)
 	}
 	for p, n := range f.nodes {
-		if n.unlisted {
+		if n.aclMissing {
 			return nil, fmt.Errorf("the ACL of %s is neither in %s nor in a later log: specify the dataLogDir too, if the server has one", p, f.Snapshot)
 		}
 	}
@@ -196,7 +196,7 @@ func (f *Files) readSnapshot(name string) error {
 		n.Data = d.Bytes()
 		number := d.Long()
 		n.ACL = lists[number]
-		n.unlisted = number != -1 && n.ACL == nil // -1: open
+		n.aclMissing = number != -1 && n.ACL == nil // -1: open
 		n.Czxid, n.Mzxid, n.Ctime, n.Mtime = d.Long(), d.Long(), d.Long(), d.Long()
 		n.Version, n.Creates, n.Aversion = d.Int(), d.Int(), d.Int()
 		n.owner, n.Pzxid = d.Long(), d.Long()
@@ -216,7 +216,7 @@ func (f *Files) add(p string, n *fileNode) {
 	if old := f.nodes[p]; old != nil {
 		n.names = old.names
 	}
-	n.own(n.owner)
+	n.decodeOwner(n.owner)
 	f.nodes[p] = n
 	if n.Ephemeral {
 		if f.ephemerals[n.owner] == nil {
@@ -235,7 +235,7 @@ func (f *Files) add(p string, n *fileNode) {
 }
 
 // own reads what kind of node an owner makes (org.apache.zookeeper.server.EphemeralType).
-func (n *fileNode) own(owner int64) {
+func (n *fileNode) decodeOwner(owner int64) {
 	const extended, kind, value = 0xff << 56, 0xffff << 40, 1<<40 - 1
 	switch {
 	case owner == math.MinInt64:
@@ -401,7 +401,7 @@ func (f *Files) change(op jute.Op, d *jute.Decoder, session int64) error {
 	case jute.OpSetACL:
 		p, list := d.String(), d.ACLs()
 		if n := f.nodes[p]; n != nil {
-			n.ACL, n.Aversion, n.unlisted = list, d.Int(), false
+			n.ACL, n.Aversion, n.aclMissing = list, d.Int(), false
 		}
 	}
 	return d.Err()

@@ -192,7 +192,7 @@ func TestCreatesOfAStat(t *testing.T) {
 // A snapshot is taken while clients write. It may have a node with a child and without its access list, which all come in the log after it.
 func TestLogAfterALaterSnapshot(t *testing.T) {
 	f := newFiles()
-	f.add("/a", &fileNode{names: map[string]bool{}, unlisted: true})
+	f.add("/a", &fileNode{names: map[string]bool{}, aclMissing: true})
 	f.add("/a/b", &fileNode{names: map[string]bool{}})
 	f.add("/a/never", &fileNode{names: map[string]bool{}})
 	closed := []jute.ACL{{Perms: 31, Scheme: "digest", ID: "a:b"}}
@@ -214,7 +214,7 @@ func TestLogAfterALaterSnapshot(t *testing.T) {
 	write(jute.OpDelete, jute.AppendString(nil, "/a"))
 	create("/a")
 	create("/a/b")
-	if a := f.nodes["/a"]; a == nil || a.unlisted || !slices.Equal(a.ACL, closed) || len(a.names) != 1 || !a.names["b"] || f.nodes["/a/b"] == nil || f.nodes["/a/never"] != nil {
+	if a := f.nodes["/a"]; a == nil || a.aclMissing || !slices.Equal(a.ACL, closed) || len(a.names) != 1 || !a.names["b"] || f.nodes["/a/b"] == nil || f.nodes["/a/never"] != nil {
 		t.Errorf("%+v in %v", a, f.nodes)
 	}
 }
