@@ -1,7 +1,9 @@
-// Package chain checks the certificates that a stranger shows, at a cost that he does not choose.
+// Package chain verifies untrusted certificate chains with bounded work.
 //
-// crypto/x509 goes from his certificate up, by keys that are his: five certificates that have signed each other make a hundred signatures to check,
-// with keys as large as he likes. Here the way is from the authorities down, so each signature is checked by a key that is trusted already.
+// crypto/x509 builds paths upwards from the leaf, using keys that the peer supplies: five
+// cross-signed certificates force a hundred signature checks with arbitrarily large keys. Roots
+// works downwards from the CAs instead, so each signature is checked with a key that is already
+// trusted. It is safe for concurrent use.
 package chain
 
 import (
@@ -11,16 +13,16 @@ import (
 	"time"
 )
 
-// longest is how many certificates are looked at. Java refuses longer chains.
+// maxChainLength is the number of certificates considered. Java rejects longer chains.
 const maxChainLength = 10
 
-// Roots are the authorities that are trusted.
+// Roots is a set of trusted certificate authorities.
 type Roots struct {
 	Pool *x509.CertPool
 	all  []*x509.Certificate
 }
 
-// Trust makes Roots of them.
+// Trust returns Roots for the given CA certificates.
 func Trust(authorities []*x509.Certificate) Roots {
 	return Roots{pool(authorities), authorities}
 }
@@ -33,14 +35,15 @@ func pool(certs []*x509.Certificate) *x509.CertPool {
 	return p
 }
 
-// Verify checks the first certificate. The others may lead from it to an authority, in any order. The errors are those of crypto/x509.
+// Verify verifies the leaf shown[0]. The other certificates are candidate intermediates, in any
+// order. Errors come from crypto/x509.
 func (r Roots) Verify(shown []*x509.Certificate, at time.Time, usage x509.ExtKeyUsage) error {
 	between := r.trustedIntermediates(shown[1:min(len(shown), maxChainLength)])
 	_, err := shown[0].Verify(x509.VerifyOptions{Roots: r.Pool, Intermediates: pool(between), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage}})
 	return err
 }
 
-// vouched are those that an authority has signed, or one that is vouched for.
+// trustedIntermediates returns the certificates signed by a root, directly or transitively.
 func (r Roots) trustedIntermediates(shown []*x509.Certificate) []*x509.Certificate {
 	known := slices.Clone(r.all)
 	for i := 0; i < len(known); i++ {

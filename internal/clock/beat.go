@@ -2,8 +2,8 @@ package clock
 
 import "time"
 
-// Beat is a ticker whose ticks fall on the multiples of its period since boot, so that all that a machine does at
-// intervals happens in the same moment: waking up is most of what an idle node costs. One goroutine uses it.
+// Beat is a ticker aligned to multiples of its period since boot. Periodic tasks thus share their
+// wakeups, which are the main cost of an idle node. It is not safe for concurrent use.
 type Beat struct {
 	C     <-chan time.Time
 	timer *time.Timer
@@ -11,13 +11,14 @@ type Beat struct {
 	every time.Duration
 }
 
-// NewBeat begins with the next multiple of every, which must be above 0; without a clock, after every. Stop it when it is not needed any more.
+// NewBeat returns a Beat that first ticks at the next multiple of every, which must be positive.
+// With a nil clock it is unaligned. The caller must call Stop.
 func NewBeat(c Clock, every time.Duration) *Beat {
 	t := time.NewTimer(UntilBeat(c, every))
 	return &Beat{C: t.C, timer: t, clock: c, every: every}
 }
 
-// Next arms the beat again after a tick was received. A timer that was a little early is not taken for a new tick.
+// Next rearms the beat after a tick. A timer that fired slightly early does not tick twice.
 func (b *Beat) Next() {
 	d := UntilBeat(b.clock, b.every)
 	if d < b.every/8 {
@@ -26,13 +27,13 @@ func (b *Beat) Next() {
 	b.timer.Reset(d)
 }
 
-// Every changes the time between ticks, from the next Next on.
+// Every changes the period, starting with the next call to Next.
 func (b *Beat) Every(d time.Duration) { b.every = d }
 
 // Stop ends the ticks.
 func (b *Beat) Stop() { b.timer.Stop() }
 
-// UntilBeat is the time until the next multiple of every since boot; every without a clock.
+// UntilBeat returns the time to the next multiple of every since boot, or every if c is nil.
 func UntilBeat(c Clock, every time.Duration) time.Duration {
 	if c == nil {
 		return every

@@ -8,5 +8,5 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/strike"
 )
 
-// struck is a wall clock that is wrong, and no other.
+// struck adds the injected skew to a wall clock reading. Boot time is never skewed.
 func struck(t time.Time) time.Time { return t.Add(strike.Now().Clock) }

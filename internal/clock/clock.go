@@ -1,4 +1,6 @@
-// Package clock is the time seam. Timers use package time (testing/synctest moves it); what must not is read here.
+// Package clock abstracts wall time and boot time, so that tests can control them. Timers use
+// package time directly, which testing/synctest virtualizes. System is the real Clock and is safe
+// for concurrent use.
 package clock
 
 import (
@@ -9,7 +11,7 @@ import (
 
 // Clock reads time for one process.
 type Clock interface {
-	// Now is wall time; only ever shown or stored as a record's timestamp, never compared for expiry.
+	// Now returns wall time, for display and timestamps. Do not use it for expiry.
 	Now() time.Time
 	// Boot is time since boot, suspend included: leases and ages are measured by it.
 	Boot() time.Duration
@@ -23,5 +25,5 @@ var _ Clock = System{}
 // Now returns time.Now.
 func (System) Now() time.Time { return struck(time.Now()) }
 
-// Boot asks the system.
+// Boot returns the operating system's time since boot, including suspend.
 func (System) Boot() time.Duration { return platform.Boot() }

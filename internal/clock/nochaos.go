@@ -4,5 +4,5 @@ package clock
 
 import "time"
 
-// struck is for builds whose clock can be wrong.
+// struck injects clock skew in chaos builds, and does nothing in this one.
 func struck(t time.Time) time.Time { return t }

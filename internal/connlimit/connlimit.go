@@ -1,13 +1,17 @@
-// Package connlimit bounds the connections of a port: in all, and from one address. Each takes one of the files that a process may open,
-// and whoever connects and says nothing must not take them from others.
+// Package connlimit limits client connections, in total and per IP address, so that inactive ones
+// cannot use up the process's file descriptors. A Limit holds the connection slots and wraps
+// listeners. It is safe for concurrent use.
 //
-// When all places are taken, a connection gives its place to a new one if it has said nothing since it was opened, or nothing for long while
-// nothing was owed to it. Clients open such connections again when they need them.
+// When all slots are taken, a new connection evicts one that is mute (it has sent no request since
+// it opened) or idle (long inactive, with no response outstanding). Clients reopen such connections
+// on demand.
 //
-// Those that wait for a place stand in one line. An address whose silent connections have held it up for two rounds is hurried for a while:
-// where places are few, its next ones give way sooner.
+// Connections wait for a slot in accept order. An address whose mute connections have filled all
+// slots twice in a row is penalized for a while: on listeners with few slots, its mute connections
+// are evicted sooner.
 //
-// Where several listeners share the places, half of them are kept for one listener each, in equal parts. So the clients of one cannot keep out those of another.
+// If several listeners share a Limit, half of the slots are reserved for them in equal parts, so
+// that the clients of one cannot lock out those of another.
 package connlimit
 
 import (
@@ -27,38 +31,42 @@ import (
 )
 
 const (
-	// muteFor is how long a connection may be silent from its beginning on (Config.Mute), and idleFor later (Config.Idle), before it may have to give way.
 	defaultMute = 2 * time.Second
 	defaultIdle = time.Minute
-	// look is how often it is looked for a place while there is none.
+	// pollInterval is the delay between attempts to find a slot or to reopen a port.
 	pollInterval = 100 * time.Millisecond
-	// hurryFor is how long an address is hurried. Meanwhile its connections may be silent for hurryStep times the places of their listener.
+	// For penaltyDuration, a penalized address's connections may stay mute for only
+	// penaltyGracePerSlot times the listener's slots.
 	penaltyDuration     = 10 * time.Second
 	penaltyGracePerSlot = 10 * time.Millisecond
 )
 
-// Config says how many connections there may be.
+// Config holds the limits and the eviction policy.
 type Config struct {
-	// Clients names whose connections they are, for the log.
+	// Clients is the prefix of log messages.
 	Clients string
-	// Max is for all together, PerIP for one address, IPs for single addresses in its place. 0 lets nobody in.
+	// Max is the total limit, and PerIP the limit per address, which IPs overrides. 0 admits no
+	// connections.
 	Max, PerIP int
 	IPs        map[netip.Addr]int
-	// Few, unless 0, is how many an address may have in any case. It gets more only while it has fewer than are free, so that several addresses leave places too.
+	// Few, if positive, enables fair sharing: an address gets more than Few connections only while
+	// it has fewer than there are free slots.
 	Few int
-	// Wait lets those beyond Max wait until there is a place. Otherwise they are closed at once, so that their clients try another node.
+	// Wait makes connections beyond Max wait for a slot. Otherwise they are closed immediately, so
+	// that their clients try another node.
 	Wait bool
-	// Asks: the server calls Asked of a connection when a request is whole. What is less says nothing. Otherwise each byte does.
+	// Asks means that only complete requests count as activity, which the server reports by calling
+	// the connection's Asked method. Otherwise any byte counts.
 	Asks bool
-	// Mute is how long a connection that has said nothing yet keeps its place from others. Those that wait for a place are let in no faster than
-	// silent ones give theirs: where places are few it must be short. Default two seconds.
+	// Mute is how long a connection that has sent no request is safe from eviction. It bounds the
+	// rate at which waiting connections get in, so keep it short if slots are few. Default 2 s.
 	Mute time.Duration
-	// Idle is how long a connection to which nothing is owed keeps its place from others. Default a minute.
+	// Idle is how long after its last response a connection is safe from eviction. Default 1 min.
 	Idle time.Duration
 	Log  *slog.Logger
 }
 
-// Limit counts the connections of any number of listeners. All may call it.
+// Limit shares connection slots among any number of listeners.
 type Limit struct {
 	cfg      Config
 	logLimit loglimit.Limit[logKey]
@@ -67,12 +75,12 @@ type Limit struct {
 	all       map[*conn]struct{}
 	setIPs    map[netip.Addr]int // see Set
 	byIP      map[netip.Addr]int
-	mute      list.List // of *conn that have said nothing yet, the oldest first
+	mute      list.List // of *conn that have sent no request, oldest first
 	listeners []*listener
 	suspended atomic.Bool
 }
 
-// refusal is the kind of a line.
+// logKey groups log lines for rate limiting.
 type logKey struct {
 	at  *listener
 	ip  netip.Addr
@@ -85,10 +93,10 @@ func New(cfg Config) *Limit {
 	return &Limit{cfg: cfg, all: map[*conn]struct{}{}, byIP: map[netip.Addr]int{}}
 }
 
-// Listener returns ln with the limit: its Accept returns only connections that have a place.
+// Listener wraps ln so that Accept returns only connections that got a slot.
 func (l *Limit) Listener(ln net.Listener) net.Listener { return l.BoundedListener(ln, math.MaxInt) }
 
-// BoundedListener is a Listener that has no more than most of the places.
+// BoundedListener is like Listener, with an additional limit on this listener's connections.
 func (l *Limit) BoundedListener(ln net.Listener, most int) net.Listener {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,19 +115,20 @@ type listener struct {
 	// guarded by limit.mu
 	socket       net.Listener // replaces Listener after a suspension; nil during one
 	count        int          // connections
-	lastIdleScan time.Time    // when all were last asked for an idle one
+	lastIdleScan time.Time
 	silent       silentStreak
 }
 
-// silence is the address whose connections were the last to give way without a word.
+// silentStreak tracks consecutive evictions of mute connections from one address.
 type silentStreak struct {
 	ip         netip.Addr
-	inRow      int       // how many did, after all the time that they may take
-	last       time.Time // when
-	penaltyEnd time.Time // until when
+	inRow      int       // evictions after the full Config.Mute
+	last       time.Time // time of the latest
+	penaltyEnd time.Time
 }
 
-// silentLocked returns a connection that has said nothing yet, and has to give its place to one of this listener; nil if none has.
+// silentLocked returns a mute connection to evict for this listener, or nil, and updates the
+// penalty state.
 func (ln *listener) silentLocked(now time.Time) *conn {
 	l, s, places := ln.limit, &ln.silent, ln.slotsLocked()
 	if short := time.Duration(places) * penaltyGracePerSlot; now.Before(s.penaltyEnd) && short < l.cfg.Mute {
@@ -134,18 +143,18 @@ func (ln *listener) silentLocked(now time.Time) *conn {
 	if c.ip != s.ip || now.Sub(s.last) > 2*l.cfg.Mute {
 		*s = silentStreak{ip: c.ip}
 	}
-	if s.inRow, s.last = s.inRow+1, now; s.inRow >= 2*places { // those of the first round may have lain there for long
+	if s.inRow, s.last = s.inRow+1, now; s.inRow >= 2*places { // two rounds, since the first may consist of old connections
 		*s = silentStreak{ip: c.ip, penaltyEnd: now.Add(penaltyDuration)}
 	}
 	return c
 }
 
-// keptLocked is how many places are for this listener alone.
+// reservedLocked returns the number of slots reserved for this listener.
 func (ln *listener) reservedLocked() int {
 	return min(ln.maxConns, ln.limit.cfg.Max/(2*len(ln.limit.listeners)))
 }
 
-// placesLocked is how many connections it may have now.
+// slotsLocked returns how many connections this listener may currently have.
 func (ln *listener) slotsLocked() int {
 	left := ln.limit.cfg.Max
 	for _, other := range ln.limit.listeners {
@@ -156,7 +165,7 @@ func (ln *listener) slotsLocked() int {
 	return min(left, ln.maxConns)
 }
 
-// gainsLocked says whether the place of a connection would be free for this listener.
+// gainsSlotLocked reports whether evicting c would free a slot for this listener.
 func (ln *listener) gainsSlotLocked(c *conn) bool {
 	return c.from == ln || ln.count < ln.maxConns && c.from.count > c.from.reservedLocked()
 }
@@ -184,7 +193,7 @@ func (ln *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// admit finds a place for a connection; nil: there is none.
+// admit acquires a slot for nc, waiting if so configured. It returns nil on rejection.
 func (l *Limit) admit(nc net.Conn, from *listener) *conn {
 	c := &conn{Conn: nc, limit: l, from: from, ip: addressOf(nc)}
 	for {
@@ -209,7 +218,7 @@ func (l *Limit) admit(nc net.Conn, from *listener) *conn {
 	}
 }
 
-// Set changes Max and PerIP. ips, unless nil, count in the place of IPs. Connections that are there stay.
+// Set changes Max and PerIP. A non-nil ips replaces Config.IPs. Open connections are kept.
 func (l *Limit) Set(all, perIP int, ips map[netip.Addr]int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -226,7 +235,8 @@ func (l *Limit) warn(at *listener, ip netip.Addr, why string, now time.Time, wha
 	l.logLimit.Log(l.cfg.Log, slog.LevelWarn, logKey{at, ip, why}, now, l.cfg.Clients+": "+what, append(args, "address", ip, "at", at.Addr())...)
 }
 
-// enter takes a place, if need be that of another. full: there is none; most is the limit of the address, if that is why, or -1.
+// enter takes a slot, evicting another connection if necessary. If that fails, full is true and
+// most is the per-address limit that was hit, or -1 for the total limit.
 func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -254,7 +264,7 @@ func (l *Limit) enter(c *conn, now time.Time) (full bool, most int) {
 	return false, -1
 }
 
-// endLocked takes a connection's place from it; false for nil.
+// evictLocked closes c and frees its slot. It returns false if c is nil.
 func (l *Limit) evictLocked(c *conn) bool {
 	if c == nil {
 		return false
@@ -264,7 +274,7 @@ func (l *Limit) evictLocked(c *conn) bool {
 	return true
 }
 
-// muteLocked returns the oldest of some connections that has been silent from its beginning on, and for long enough.
+// muteLocked returns the oldest connection that matches some and has been mute for at least enough.
 func (l *Limit) muteLocked(now time.Time, enough time.Duration, some func(*conn) bool) *conn {
 	for e := l.mute.Front(); e != nil; e = e.Next() {
 		c := e.Value.(*conn)
@@ -278,7 +288,8 @@ func (l *Limit) muteLocked(now time.Time, enough time.Duration, some func(*conn)
 	return nil
 }
 
-// idleLocked returns the connection to which nothing has been owed for longest, if that is long enough, of those whose place a listener may have.
+// idleLocked returns the connection that has been idle longest, for at least Config.Idle, among
+// those whose slot ln could use. It scans at most once per pollInterval.
 func (l *Limit) idleLocked(now time.Time, ln *listener) *conn {
 	if now.Sub(ln.lastIdleScan) < pollInterval {
 		return nil
@@ -319,15 +330,15 @@ func (l *Limit) spokeLocked(c *conn) {
 	}
 }
 
-// conn is a connection with a place.
+// conn is a connection that holds a slot.
 type conn struct {
 	net.Conn
 	limit       *Limit
 	from        *listener
 	ip          netip.Addr
 	spoke       atomic.Bool
-	lastRequest atomic.Int64  // when it was opened or last said something, ns
-	lastWrite   atomic.Int64  // when it was last told something
+	lastRequest atomic.Int64  // Unix ns; initially the time of admission
+	lastWrite   atomic.Int64  // Unix ns
 	mute        *list.Element // guarded by limit.mu
 }
 
@@ -339,7 +350,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Asked notes that the client has said something.
+// Asked records a request from the client.
 func (c *conn) Asked() {
 	c.lastRequest.Store(time.Now().UnixNano())
 	if !c.spoke.Swap(true) {
@@ -357,7 +368,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// WriteBuffers writes as net.Buffers does to a connection of its own kind: all pieces with one system call. What was written is taken from b.
+// WriteBuffers writes and consumes b with one writev, which net.Buffers cannot do through a
+// wrapper.
 func (c *conn) WriteBuffers(b *net.Buffers) (int64, error) {
 	n, err := b.WriteTo(c.Conn)
 	if n > 0 {
@@ -366,7 +378,7 @@ func (c *conn) WriteBuffers(b *net.Buffers) (int64, error) {
 	return n, err
 }
 
-// SyscallConn is that of the connection below, for who writes past this one: it is told nothing then.
+// SyscallConn exposes the underlying socket. Writes through it do not update lastWrite.
 func (c *conn) SyscallConn() (syscall.RawConn, error) {
 	if s, ok := c.Conn.(syscall.Conn); ok {
 		return s.SyscallConn()
@@ -374,7 +386,7 @@ func (c *conn) SyscallConn() (syscall.RawConn, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// Close gives the place free.
+// Close closes the connection and frees its slot.
 func (c *conn) Close() error {
 	c.limit.leave(c)
 	return c.Conn.Close()
@@ -395,7 +407,7 @@ func (c *conn) SetWriteBuffer(n int) error {
 	return nil
 }
 
-// addressOf is the other end's address; the zero one when it has none.
+// addressOf returns the peer's IP address, or the zero Addr if it has none.
 func addressOf(nc net.Conn) netip.Addr {
 	at, err := netip.ParseAddrPort(nc.RemoteAddr().String())
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // ParseOverride reads one item of max.connections.per.ip.overrides.
 func ParseOverride(item string) (host string, most int, err error) {
-	i := strings.LastIndexByte(item, ':') // an address may have colons of its own
+	i := strings.LastIndexByte(item, ':') // IPv6 addresses contain colons too
 	n, err := strconv.ParseInt(strings.TrimSpace(item[i+1:]), 10, 32)
 	host = strings.Trim(item[:max(i, 0)], "[] ")
 	if err != nil || n < 0 || host == "" {
@@ -18,7 +18,8 @@ func ParseOverride(item string) (host string, most int, err error) {
 	return host, int(n), nil
 }
 
-// ParseOverrides reads a list of them that has addresses alone, so that no name has to be looked up.
+// ParseOverrides parses a comma-separated list of overrides. It accepts only IP addresses, so it
+// needs no DNS lookup.
 func ParseOverrides(list string) (map[netip.Addr]int, error) {
 	ips := map[netip.Addr]int{}
 	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' }) {

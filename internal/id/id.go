@@ -1,4 +1,4 @@
-// Package id holds the typed identities and epochs that rooms pass to each other. It has no logic.
+// Package id defines the identifier and epoch types that packages share. All are plain values.
 package id
 
 import "encoding/hex"
@@ -9,16 +9,17 @@ type BrokerID int32
 // NoBroker is the absence of a broker, for example of a partition leader.
 const NoBroker BrokerID = -1
 
-// BrokerEpoch names one incarnation of a broker: the Raft index of its registration, or a little more (KIP-380, KIP-903). So it is never compared with an index.
+// BrokerEpoch identifies one run of a broker (KIP-380, KIP-903). It is the Raft index of its
+// registration or slightly above, so it must not be compared with an Index.
 type BrokerEpoch uint64
 
 // LeaderEpoch counts the leaders of one partition, from 0 (KIP-101).
 type LeaderEpoch int32
 
-// PartitionEpoch counts the changes of one partition's row, from 0 (KIP-497).
+// PartitionEpoch counts the changes to a partition's metadata, from 0 (KIP-497).
 type PartitionEpoch int32
 
-// Offset is a record's place in its partition, from 0.
+// Offset is a record's position in its partition, from 0.
 type Offset int64
 
 // Index is a Raft log index, from 1; Term a Raft term, from 1.

@@ -1,4 +1,5 @@
-// Package javaregexp replaces text as Java's regular expressions do, for the rules by which Kafka's configuration changes names.
+// Package javaregexp emulates Java's regular expression replacement, for Kafka's principal mapping
+// rules. A compiled Replacement is immutable and safe for concurrent use.
 package javaregexp
 
 import (
@@ -8,19 +9,19 @@ import (
 	"strings"
 )
 
-// Replacement is a pattern, and what is to stand for what it finds.
+// Replacement is a compiled pattern and replacement template.
 type Replacement struct {
 	whole, part, atEnd *regexp.Regexp
 	with               []piece
 }
 
-// piece of a replacement is a text, or what a group of the pattern has found.
+// piece is one part of a template: literal text or a capture group reference.
 type piece struct {
 	text  string
-	group int // -1: it is a text
+	group int // -1 for literal text
 }
 
-// Compile refuses patterns that only Java can read.
+// Compile compiles a pattern and a template. It rejects Java syntax that Go does not support.
 func Compile(pattern, replacement string) (*Replacement, error) {
 	if strings.Contains(pattern, "&&") {
 		return nil, fmt.Errorf("%q: Java's && in character classes is not supported", pattern)
@@ -36,7 +37,8 @@ func Compile(pattern, replacement string) (*Replacement, error) {
 	return r, err
 }
 
-// pieces takes a replacement apart as Java does: $1 is a group if the pattern has it, and a backslash takes the next character as it is.
+// pieces parses a template: $1 refers to a group if the pattern has it, and a backslash escapes the
+// next character.
 func pieces(s string, pattern *regexp.Regexp) (out []piece, err error) {
 	for i := 0; i < len(s); i++ {
 		rest := s[i+1:]
@@ -65,7 +67,7 @@ func pieces(s string, pattern *regexp.Regexp) (out []piece, err error) {
 			if digits == 0 && (rest == "" || rest[0] < '0' || rest[0] > '9') {
 				return nil, fmt.Errorf(`%q: $ must be followed by a group number, or escaped with a backslash`, s)
 			}
-			if digits == 0 { // no such group: it is a text
+			if digits == 0 { // no such group: keep it literally
 				out = append(out, piece{text: "$", group: -1})
 				continue
 			}
@@ -78,13 +80,14 @@ func pieces(s string, pattern *regexp.Regexp) (out []piece, err error) {
 	return out, nil
 }
 
-// Matches says whether the pattern is for all of s.
+// Matches reports whether the pattern matches all of s.
 func (r *Replacement) Matches(s string) bool { return r.whole.MatchString(s) }
 
-// First replaces what the pattern finds first.
+// First replaces the first match.
 func (r *Replacement) First(s string) string { return r.replace(s, 1) }
 
-// All is Java's replaceAll, which Go's differs from: it also replaces the nothing after a match that reaches to the end.
+// All is Java's replaceAll. Unlike Go's, it also replaces an empty match that follows a match
+// ending at the end of s.
 func (r *Replacement) All(s string) string { return r.replace(s, -1) }
 
 func (r *Replacement) replace(s string, most int) string {
@@ -110,5 +113,6 @@ func (r *Replacement) replace(s string, most int) string {
 	return out.String() + s[at:]
 }
 
-// Lower makes small letters. An I with a dot keeps it, as in Java: Go would make a plain i, and so another's name.
+// Lower lowercases s as Java does. U+0130 keeps its dot: Go would map it to a plain i, which could
+// yield another user's name.
 func Lower(s string) string { return strings.ToLower(strings.ReplaceAll(s, "\u0130", "i\u0307")) }

@@ -1,5 +1,8 @@
-// Package kerberos is the server's part of logins by Kerberos: SASL's mechanism GSSAPI (RFC 4752), for clients of Kafka and of ZooKeeper. All it needs
-// is a keytab. gokrb5 has the cryptography.
+// Package kerberos implements the server side of SASL GSSAPI (RFC 4752) for Kafka and ZooKeeper
+// clients, using gokrb5. It needs only a keytab and never contacts the KDC.
+//
+// An Acceptor is shared between connections and creates one Login per authentication. A Login is
+// not safe for concurrent use. All Acceptors of a process share one replay cache.
 package kerberos
 
 import (
@@ -16,14 +19,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/reread"
 )
 
-// Config is who the server is, and how it calls its clients.
+// Config holds the server's identity and the rules that map client principals to user names.
 type Config struct {
 	Keytab    string // the file with the server's keys
 	Principal string // such as kafka/host@EXAMPLE.COM
 	Names     Names
 }
 
-// Acceptor lets clients in. Any goroutine may call it.
+// Acceptor authenticates clients. It is safe for concurrent use, and reloads a changed keytab.
 type Acceptor struct {
 	cfg     Config
 	log     *slog.Logger
@@ -56,7 +59,7 @@ func (c Config) read() (*keytab.Keytab, error) {
 		return nil, fmt.Errorf("cannot read the keytab: %w", err)
 	}
 	keys := keytab.New()
-	if keys.Unmarshal(data) != nil { // its error has the keys in it
+	if keys.Unmarshal(data) != nil { // the error would leak the keys
 		return nil, fmt.Errorf("%s is not a valid keytab", c.Keytab)
 	}
 	service, realm := types.ParseSPNString(c.Principal)
@@ -83,10 +86,10 @@ func (a *Acceptor) keyVersion(keys *keytab.Keytab, ticket types.EncryptedData) (
 	return highest
 }
 
-// Client is who has logged in.
+// Client is an authenticated client.
 type Client struct {
 	Principal string // such as alice@EXAMPLE.COM
-	User      string // what the rules make of it
+	User      string // Principal after mapping by Config.Names
 }
 
 func (a *Acceptor) client(parts []string, realm string) (Client, error) {

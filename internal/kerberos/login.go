@@ -26,41 +26,42 @@ import (
 const FirstByte = 0x60
 
 const (
-	// skew is by how much a client's clock may differ, as everywhere with Kerberos.
+	// skew is the allowed clock skew, the usual Kerberos default.
 	skew = 5 * time.Minute
-	// plain is the security layer that is offered after the login: none, as Kafka and ZooKeeper do.
+	// noSecurityLayer is the only SASL security layer offered, as in Kafka and ZooKeeper.
 	noSecurityLayer = 1
-	// byAcceptor marks what the server has wrapped.
+	// byAcceptor is the SentByAcceptor flag of a wrap token.
 	byAcceptor = 1
 )
 
-// What is in a token (RFC 4121).
+// Token IDs (RFC 4121).
 var (
 	tokenAPReq = []byte{1, 0}
 	tokenAPRep = []byte{2, 0}
 )
 
-// Login is the login of one client. It first shows its ticket; then both agree on the security layer.
+// Login is one client's GSSAPI exchange: ticket verification, then security layer negotiation.
 type Login struct {
 	a        *Acceptor
 	from     string                       // the client's address
-	next     func([]byte) ([]byte, error) // takes what the client says next; nil: it has logged in
+	next     func([]byte) ([]byte, error) // handles the next token; nil once authenticated
 	client   Client
-	key      types.EncryptionKey // by which both sign what they say after the ticket
-	sequence uint64              // of what the server says
+	key      types.EncryptionKey // signs the wrap tokens of both sides
+	sequence uint64              // the server's sequence number
 }
 
-// Login begins one, of a client at host:port.
+// Login starts an exchange with the client at from, a host:port.
 func (a *Acceptor) Login(from string) *Login {
 	l := &Login{a: a, from: from}
 	l.next = l.verifyTicket
 	return l
 }
 
-// Step takes what the client says, and returns the answer. It names the client when he has logged in; then there is none.
+// Step consumes a client token and returns the response. Once authentication is complete it returns
+// the client instead.
 func (l *Login) Step(token []byte) (answer []byte, who Client, err error) {
 	defer func() {
-		if recover() != nil { // gokrb5 trusts some lengths that strangers send
+		if recover() != nil { // gokrb5 does not validate all lengths in its input
 			answer, who, err = nil, Client{}, errors.New("malformed GSSAPI token")
 		}
 	}()
@@ -70,7 +71,7 @@ func (l *Login) Step(token []byte) (answer []byte, who Client, err error) {
 	return nil, l.client, nil
 }
 
-// ticket judges a ticket, and the proof that it is the client's own.
+// verifyTicket verifies the ticket and authenticator of an AP-REQ.
 func (l *Login) verifyTicket(token []byte) ([]byte, error) {
 	var mechanism asn1.ObjectIdentifier
 	rest, err := asn1.UnmarshalWithParams(token, &mechanism, "application,explicit,tag:0")
@@ -84,7 +85,7 @@ func (l *Login) verifyTicket(token []byte) ([]byte, error) {
 	}
 	now := time.Now()
 	from, _ := types.GetHostAddress(l.from)
-	shown.Ticket.Realm = l.a.realm // with the name below: only the server's own key will do, whatever the ticket calls the server
+	shown.Ticket.Realm = l.a.realm // use only this service's key, whatever server the ticket names
 	keys := l.a.keys.At(now)
 	shown.Ticket.EncPart.KVNO = l.a.keyVersion(keys, shown.Ticket.EncPart)
 	if ok, err := shown.Verify(keys, skew, from, &l.a.service); err != nil || !ok {
@@ -94,7 +95,7 @@ func (l *Login) verifyTicket(token []byte) ([]byte, error) {
 		return nil, errors.New("replayed Kerberos authenticator")
 	}
 	ticket, own := shown.Ticket.DecryptedEncPart, shown.Authenticator
-	if l.client, err = l.a.client(ticket.CName.NameString, ticket.CRealm); err != nil { // own.CRealm is what the client says of itself
+	if l.client, err = l.a.client(ticket.CName.NameString, ticket.CRealm); err != nil { // own.CRealm is client-controlled
 		return nil, err
 	}
 	if l.key = ticket.Key; len(own.SubKey.KeyValue) > 0 {
@@ -111,10 +112,10 @@ func (l *Login) verifyTicket(token []byte) ([]byte, error) {
 	return l.apRep(ticket.Key, own)
 }
 
-// weak says whether a kind of key is one of the old ones that gokrb5 still takes.
+// weak reports whether an encryption type is an obsolete one that gokrb5 still accepts.
 func weak(kind int32) bool { return kind == etypeID.RC4_HMAC || kind == etypeID.DES3_CBC_SHA1_KD }
 
-// proof shows that the server could read the ticket.
+// apRep builds the AP-REP token for mutual authentication.
 func (l *Login) apRep(key types.EncryptionKey, said types.Authenticator) ([]byte, error) {
 	part, err1 := asn1.Marshal(messages.EncAPRepPart{CTime: said.CTime, Cusec: said.Cusec, SequenceNumber: int64(l.sequence)})
 	secret, err2 := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncAPRepPart), key, keyusage.AP_REP_ENCPART, 0)
@@ -123,7 +124,7 @@ func (l *Login) apRep(key types.EncryptionKey, said types.Authenticator) ([]byte
 	return asn1tools.AddASNAppTag(slices.Concat(mechanism, tokenAPRep, asn1tools.AddASNAppTag(reply, asnAppTag.APREP)), 0), errors.Join(err1, err2, err3, err4)
 }
 
-// offer says which security layers there are, when the client has nothing more to say of its ticket.
+// offerLayers responds to the client's empty token with the supported security layers.
 func (l *Login) offerLayers(token []byte) ([]byte, error) {
 	if len(token) > 0 {
 		return nil, errors.New("unexpected GSSAPI token after the ticket was accepted")
@@ -137,13 +138,14 @@ func (l *Login) offerLayers(token []byte) ([]byte, error) {
 	return w.Marshal()
 }
 
-// choice takes the layer that the client wants. Whom it asks to be is not listened to, as in Kafka: it is who its ticket names.
+// acceptLayer verifies the client's choice of security layer. As in Kafka, the requested
+// authorization ID is ignored in favor of the ticket's principal.
 func (l *Login) acceptLayer(token []byte) ([]byte, error) {
 	var w gssapi.WrapToken
 	if err := w.Unmarshal(unrotate(token), false); err != nil {
 		return nil, errors.New("the client did not select a security layer")
 	}
-	if ok, _ := w.Verify(l.key, keyusage.GSSAPI_INITIATOR_SEAL); !ok { // the error has the right signature in it
+	if ok, _ := w.Verify(l.key, keyusage.GSSAPI_INITIATOR_SEAL); !ok { // the error would leak the correct checksum
 		return nil, errors.New("the security layer selection is not signed with the session key")
 	}
 	if len(w.Payload) < 4 || w.Payload[0] != noSecurityLayer {
@@ -153,7 +155,7 @@ func (l *Login) acceptLayer(token []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// unturned is a wrapped token whose parts are in their usual order. Windows turns them.
+// unrotate undoes the right rotation (RRC, RFC 4121) that Windows applies to wrap tokens.
 func unrotate(token []byte) []byte {
 	if len(token) <= gssapi.HdrLen {
 		return token

@@ -9,18 +9,19 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/javaregexp"
 )
 
-// Names are sasl.kerberos.principal.to.local.rules: they make users of principals such as alice@EXAMPLE.COM.
+// Names holds sasl.kerberos.principal.to.local.rules, which map principals such as
+// alice@EXAMPLE.COM to user names.
 type Names []nameRule
 
-// nameRule is DEFAULT, or RULE:[parts:form](pattern)s/from/to/g/L.
+// nameRule is DEFAULT, or RULE:[parts:format](match)s/from/to/g/L.
 type nameRule struct {
 	text       string
-	parts      int                     // of the principals that it is for
-	format     string                  // $0 stands for the realm, $1 and $2 for the parts; empty: the rule is DEFAULT
-	match      *javaregexp.Replacement // what the form has to look like; nil: anything
-	change     *javaregexp.Replacement // nil: none
-	all        bool                    // changes all that it finds
-	changeCase func(string) string     // changes them; nil: does not
+	parts      int                     // number of components that a principal must have
+	format     string                  // $0 is the realm, $1 and $2 the components; empty for DEFAULT
+	match      *javaregexp.Replacement // filter on the formatted name; nil matches all
+	change     *javaregexp.Replacement // optional substitution
+	all        bool                    // the g flag
+	changeCase func(string) string     // the L or U flag, or nil
 }
 
 var (
@@ -36,7 +37,7 @@ func ParseNames(rules []string) (out Names, err error) {
 			return nil, fmt.Errorf("%q is not a valid rule: write DEFAULT, or a rule such as RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
 		}
 		r := nameRule{text: text, format: m[2], all: m[7] != "", changeCase: map[string]func(string) string{"L": javaregexp.Lower, "U": strings.ToUpper}[m[8]]}
-		r.parts, _ = strconv.Atoi(m[1]) // nobody has so many that they are no number
+		r.parts, _ = strconv.Atoi(m[1]) // an overflowing count matches no principal
 		for _, p := range parameter.FindAllString(r.format, -1) {
 			if n, err := strconv.Atoi(p[1:]); err != nil || n > r.parts {
 				return nil, fmt.Errorf("%q: %s is not the realm ($0) or one of the %d components", text, p, r.parts)
@@ -57,7 +58,7 @@ func ParseNames(rules []string) (out Names, err error) {
 	return out, nil
 }
 
-// user is what the first rule that fits makes of a principal. DEFAULT is for those of one's own realm.
+// user maps a principal with the first matching rule. DEFAULT matches only the realm own.
 func (rules Names) user(parts []string, realm, own string) (string, error) {
 	for _, r := range rules {
 		name, fits := r.apply(parts, realm, own)
@@ -100,5 +101,5 @@ func (r nameRule) apply(parts []string, realm, own string) (name string, fits bo
 	return name, true
 }
 
-// principal is how people write one.
+// principal formats a principal as name/host@REALM.
 func principal(parts []string, realm string) string { return strings.Join(parts, "/") + "@" + realm }

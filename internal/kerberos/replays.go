@@ -6,16 +6,17 @@ import (
 	"time"
 )
 
-// taken has what clients of any port have shown beside their tickets. Who shows it again has heard it.
+// replayCache holds the authenticators seen on any port. A repeated one is a replay.
 var replayCache replays
 
 type replays struct {
 	mu             sync.Mutex
 	recent, before map[[sha256.Size]byte]bool
-	since          time.Time // of recent
+	since          time.Time // when recent was started
 }
 
-// first says whether it was not shown before. It is kept for as long as a client's clock lets it count.
+// first records an authenticator and reports whether it is new. Entries are kept at least as long
+// as the clock skew allows them to be valid.
 func (r *replays) first(shown []byte, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,20 +6,20 @@ import (
 	"strings"
 )
 
-// Room is one room of the design with the arrows that may start there.
+// Room is a component (a directory tree of packages) and its allowed imports.
 type Room struct {
-	Dir     string   // its folder; the longest match is a package's room
-	Imports []string // rooms it may import, besides itself and the common ones
-	Any     bool     // may import every room but cmd and integration
+	Dir     string   // a package belongs to the component with the longest matching Dir
+	Imports []string // components it may import, besides itself and Common
+	Any     bool     // may import every component except those in Closed
 }
 
-// Common rooms may be imported by all.
+// Common lists the components that any package may import.
 var Common = []string{"internal/id", "internal/idle", "internal/clock", "internal/lease", "internal/memory", "internal/platform"}
 
-// Closed rooms are imported by nobody, but for what a room names in its Imports.
+// Closed lists the components whose packages may be imported only if named in Room.Imports.
 var Closed = []string{"cmd", "integration", "bench", "tools"}
 
-// Rooms is the design's table of arrows. A package outside every room is a fault: give its room a row.
+// Rooms is the allowed import graph. Every package must belong to one of its components.
 var Rooms = []Room{
 	{Dir: "cmd", Imports: []string{"internal/compare", "internal/request", "node", "node/config", "cli", "cli/zkconsumer", "cli/devcluster", "cli/demo", "internal/javaconf", "internal/migrate", "internal/migrate/kafkameta", "internal/tell", "internal/zkclient"}},
 	{Dir: "cli", Imports: []string{"internal/recovery", "internal/compare", "internal/mirror", "internal/clientauth", "internal/mirror/api", "cli/zkconsumer", "cli/devcluster", "cli/demo", "cli/verify", "cli/verify/check", "cli/balance", "cli/zkimport", "partition/log", "partition/record", "internal/javaconf", "internal/vfs", "internal/request", "internal/tell", "internal/tlsfiles"}}, // `log` reads a stopped broker's files
@@ -30,7 +30,7 @@ var Rooms = []Room{
 	{Dir: "cli/verify", Imports: []string{"cli/verify/check", "cli/zkconsumer"}},
 	{Dir: "cli/verify/check"},                                 // pure functions
 	{Dir: "cli/devcluster", Imports: []string{"node/config"}}, // writes the configuration files that node reads
-	{Dir: "node", Any: true},                                  // the one assembler
+	{Dir: "node", Any: true},                                  // wires all components together
 	{Dir: "node/config", Imports: []string{"internal/connlimit", "internal/javaconf", "internal/kerberos", "internal/tlsfiles"}},
 	{Dir: "barnabastest", Imports: []string{"node", "node/config"}},
 	{Dir: "authorizer", Imports: []string{"authorizer/acl", "raftmeta/state", "internal/loglimit"}},
@@ -57,7 +57,7 @@ var Rooms = []Room{
 	{Dir: "groupcoord/assign", Imports: []string{"raftmeta/state"}},
 	{Dir: "groupcoord/topology", Imports: []string{"groupcoord/assign", "raftmeta/state"}},
 	{Dir: "groupcoord/predict", Imports: []string{"groupcoord/topicfilter", "raftmeta/state"}},
-	{Dir: "groupcoord/topicfilter"}, // a memory of what is computed purely
+	{Dir: "groupcoord/topicfilter"}, // caches the results of pure functions
 	{Dir: "groupcoord/export", Imports: []string{"raftmeta/state"}},
 	{Dir: "partition", Imports: []string{"internal/mirror/extension", "internal/mirror/source", "partition/log", "partition/record", "partition/replication", "raftmeta/state", "internal/vfs", "internal/lease"}},
 	{Dir: "partition/log", Imports: []string{"partition/record", "internal/vfs"}},
@@ -117,7 +117,7 @@ var Rooms = []Room{
 	{Dir: "tools", Any: true},
 }
 
-// Only names libraries that belong to few rooms, so that replacing one touches those alone.
+// Only restricts libraries to the listed directories, so that replacing one stays a local change.
 var Only = map[string][]string{
 	"github.com/spf13/viper":                            {"cmd"},
 	"github.com/go-viper/encoding":                      {"cmd"},
@@ -142,8 +142,8 @@ var Only = map[string][]string{
 	"github.com/barnabas-mq/barnabas/internal/testtool": {"internal/testtool", "integration", "bench", "tools"},
 }
 
-// Arrows returns each import of a file that is no test for which the table has no arrow, and each package in no room. Tests
-// may import what they like, except a closed room.
+// Arrows reports the imports that Rooms or Only forbid, and packages outside every component. Tests
+// are bound only by Closed.
 func Arrows(t *Tree) []Fault {
 	var faults []Fault
 	for _, f := range t.Files {

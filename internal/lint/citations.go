@@ -10,31 +10,31 @@ import (
 )
 
 var (
-	// page is a Markdown page in a text, perhaps with the heading that is cited there: as in a link, or in quotes after it.
+	// pageRef matches a Markdown file name, optionally followed by an anchor or a quoted heading.
 	pageRef = regexp.MustCompile(`([\w./-]*\w\.md)\b(?:#([\w-]+)|,? "([^"]+)")?`)
-	// place is a file or folder that a page names: `folder/file.go`, `folder/*.go`.
+	// pathRef matches a path or glob in backquotes, such as `folder/*.go`.
 	pathRef = regexp.MustCompile("`([a-z]+(?:/[\\w.*-]+)+)`")
-	// aside is what cites nothing: an address on the web, and the text of a link before its target.
+	// nonCitation matches text to ignore: URLs and link labels.
 	nonCitation = regexp.MustCompile(`\w+://\S+|\[[^\]]*\]\(`)
 	punctuation = regexp.MustCompile(`[^\w\- ]`)
-	// proof is a test that a page names for what it says.
+	// testRef matches a test name in backquotes.
 	testRef = regexp.MustCompile("`(Test\\w+)`")
 )
 
-// cites are the endings of files that people write.
+// checkedExtensions selects the files whose references are checked.
 var checkedExtensions = []string{".go", ".md", ".proto", ".txt", ".sh", ".java", ".py", ".js", ".yml"}
 
-// Citations returns each page that a file cites and that is not there, or has no such heading; and each file, folder or test of this
-// repository that a page names and that is gone.
+// Citations reports dangling references: to Markdown pages and headings from any file, and to this
+// repository's paths and tests from Markdown pages.
 func Citations(root fs.FS) ([]Fault, error) {
-	var faults, proofs []Fault // What of proofs is the test's name
+	var faults, proofs []Fault // proofs collects cited tests, with the name in What
 	tests := map[string]bool{}
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
 		case d.IsDir() && name != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "node_modules" || name == "internal/lint"):
-			return fs.SkipDir // the tests of this package plant faults
+			return fs.SkipDir // this package's tests contain deliberately broken references
 		case d.IsDir() || !slices.Contains(checkedExtensions, path.Ext(name)):
 			return nil
 		}
@@ -48,7 +48,7 @@ func Citations(root fs.FS) ([]Fault, error) {
 				tests["Test"+test] = true
 			}
 			if !strings.Contains(line, ".md") && path.Ext(name) != ".md" {
-				continue // most, and expressions are slow
+				continue // skips the slow regular expressions for most lines
 			}
 			for _, what := range missing(root, name, nonCitation.ReplaceAllString(line, " ")) {
 				faults = append(faults, Fault{Where: fmt.Sprintf("%s:%d", name, i+1), What: what})
@@ -72,14 +72,14 @@ func Citations(root fs.FS) ([]Fault, error) {
 	return sorted(faults), nil
 }
 
-// missing lists what a line of a file cites in vain.
+// missing describes the dangling references in one line of a file.
 func missing(root fs.FS, name, line string) (faults []string) {
 	base := path.Dir(name)
 	if strings.HasSuffix(name, "reference_test.go") { // it may generate a page, whose links are relative to that page
 		base = "docs/reference"
 	}
 	for _, m := range pageRef.FindAllStringSubmatch(line, -1) {
-		text, err := fs.ReadFile(root, path.Join(base, m[1])) // as links do
+		text, err := fs.ReadFile(root, path.Join(base, m[1])) // first relative to the citing file
 		if err != nil {
 			text, err = fs.ReadFile(root, path.Clean(m[1]))
 		}
@@ -97,7 +97,7 @@ func missing(root fs.FS, name, line string) (faults []string) {
 	for _, m := range pathRef.FindAllStringSubmatch(line, -1) {
 		folder, _, _ := strings.Cut(m[1], "/")
 		if _, err := fs.Stat(root, folder); err != nil {
-			continue // it is no place of ours
+			continue // not a path in this repository
 		}
 		if found, err := fs.Glob(root, m[1]); err != nil || len(found) == 0 {
 			faults = append(faults, m[1]+" is named and is not there: name where it is now")
@@ -106,7 +106,7 @@ func missing(root fs.FS, name, line string) (faults []string) {
 	return faults
 }
 
-// anchor is a heading as links name it.
+// anchor converts a heading to its link anchor.
 func anchor(heading string) string {
 	return strings.ReplaceAll(strings.ToLower(punctuation.ReplaceAllString(heading, "")), " ", "-")
 }

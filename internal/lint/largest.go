@@ -11,8 +11,8 @@ type Size struct {
 	Lines int
 }
 
-// Largest returns the n longest functions and files, longest first; tests and generated files are left out. It is
-// information, not a rule: past 70 lines a function, past 800 a file, the idea asks for another look.
+// Largest returns the n longest functions and files, longest first, excluding tests and generated
+// code. It is advisory: functions over 70 lines and files over 800 deserve a review.
 func Largest(t *Tree, n int) (functions, files []Size) {
 	for _, f := range t.Files {
 		if f.Test || f.Generated() {

@@ -1,6 +1,9 @@
-// Package lint holds the house rules that a compiler does not check: which room may import which (arrows.go), what a pure
-// room may not use (purity.go), that what comments and pages cite is there (citations.go), and how large functions and files are
-// (largest.go). Its tests apply them to this repository, so that `go test ./internal/lint` is the rule book in force.
+// Package lint checks the repository rules that the compiler does not: the import graph
+// (arrows.go), the restrictions on pure packages (purity.go) and references in comments and docs
+// (citations.go). It also reports the largest functions and files (largest.go).
+//
+// Load parses the source into a Tree, which the checks only read. `go test ./internal/lint` applies
+// them to this repository.
 package lint
 
 import (
@@ -98,7 +101,7 @@ func (f File) imports(visit func(spec *ast.ImportSpec, path string)) {
 	}
 }
 
-// Fault is one place where a rule is broken.
+// Fault is a rule violation.
 type Fault struct {
 	Where string // file:line
 	What  string
@@ -116,7 +119,7 @@ func sorted(faults []Fault) []Fault {
 	return faults
 }
 
-// within reports whether the folder is room or lies under it.
+// within reports whether the first path equals the second or is below it.
 func within(dir, room string) bool { return dir == room || strings.HasPrefix(dir, room+"/") }
 
 // local returns the folder of an import path of this module.

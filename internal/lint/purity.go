@@ -6,24 +6,26 @@ import (
 	"slices"
 )
 
-// Pure rooms decide and do nothing: equal arguments give equal results, on every node and in every test.
+// Pure lists the packages that must be deterministic and free of side effects, so that they give
+// the same results on every node and in every test.
 var Pure = []string{"cli/balance", "raftmeta/state", "raftmeta/controller", "raftmeta/internal/recovery", "authorizer/acl", "broker/delegation", "broker/quota", "broker/telemetry", "groupcoord/core", "groupcoord/coordinator", "groupcoord/classic", "groupcoord/consumer", "groupcoord/group", "groupcoord/share", "groupcoord/zookeeper", "groupcoord/fetchgate", "groupcoord/assign", "groupcoord/predict", "zkcompat/ztree", "zkcompat/jute", "zkcompat/digestmd5", "partition/record", "partition/replication", "sharepartition/inflight", "internal/lease", "internal/tell"}
 
-// PureExempt lies inside pure rooms: generated code and its generator.
+// PureExempt lists the exceptions below Pure: generated code and its generator.
 var PureExempt = []string{"raftmeta/state/statepb"}
 
-// impure packages, with all below them.
+// impure lists the packages, including their subpackages, that pure code may not import.
 var impure = []string{"net", "os", "sync", "math/rand", "crypto/rand", "syscall", "golang.org/x/sys", "log", "hash/maphash",
 	Module + "/internal/vfs", Module + "/internal/clock"}
 
-// harmless packages are below impure ones and only compute.
+// harmless lists the subpackages of impure that have no side effects.
 var harmless = []string{"net/url", "net/netip"}
 
 // clockReads are the functions of package time that read or wait for a clock.
 var clockReads = map[string]bool{"Now": true, "Since": true, "Until": true, "Sleep": true, "After": true, "AfterFunc": true,
 	"Tick": true, "NewTimer": true, "NewTicker": true}
 
-// Purity returns each import, clock read, goroutine and channel of a pure room. Tests are exempt.
+// Purity reports impure imports, clock reads, goroutines and channels in Pure packages. Tests are
+// exempt.
 func Purity(t *Tree) []Fault {
 	var faults []Fault
 	for _, f := range t.Files {

@@ -1,5 +1,5 @@
-// Package loglimit limits what the log is told about a fault that comes again and again: a client that reconnects for ever must not
-// fill the disk.
+// Package loglimit rate-limits repeated log messages, so that a client in a reconnect loop cannot
+// fill the disk. Limit keeps a token bucket per kind of message, in bounded memory.
 package loglimit
 
 import (
@@ -9,27 +9,27 @@ import (
 	"time"
 )
 
-// Lines that one kind of fault may write at once, and how often one more is allowed.
+// Each kind may log Burst lines at once, and then one per Every.
 const (
 	Burst = 10
 	Every = time.Second
-	// maxKinds bounds what is remembered.
+	// maxKinds is the number of kinds at which all buckets are reset.
 	maxKinds = 4096
 )
 
-// Limit decides which lines are written. K is the kind of a fault: who causes it and what it is, without what changes from one
-// time to the next. The zero value is ready; all may call it.
+// Limit rate-limits log lines by kind. K should identify the source and cause of a message, without
+// details that vary. The zero value is ready and safe for concurrent use.
 type Limit[K comparable] struct {
 	mu    sync.Mutex
 	kinds map[K]*kind
 }
 
 type kind struct {
-	full    time.Time // when all of Burst is allowed again
+	full    time.Time // when the bucket will be full again
 	skipped int
 }
 
-// Allow says whether to write a line now, and how many of its kind were left out since the last.
+// Allow reports whether to log a line of kind k, and how many were suppressed since the last.
 func (l *Limit[K]) Allow(k K, now time.Time) (skipped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,5 +1,5 @@
-// Package platform is what differs between operating systems: one file for each. Brokers run on Linux and macOS, the client verbs
-// on Windows too.
+// Package platform wraps the system calls that differ between operating systems. Brokers run on
+// Linux and macOS, and the client subcommands also on Windows. The package keeps no state.
 package platform
 
 import (
@@ -8,10 +8,10 @@ import (
 	"os"
 )
 
-// ErrLocked: somebody else has the lock.
+// ErrLocked means that a file lock is already held.
 var ErrLocked = errors.New("locked by another holder")
 
-// Allocate makes a file larger, and takes the room on the disk where the file system can.
+// Allocate extends a file to size, preallocating its blocks if the file system supports that.
 func Allocate(f *os.File, size int64) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -27,7 +27,7 @@ func Allocate(f *os.File, size int64) error {
 	return f.Truncate(size)
 }
 
-// Datasync brings a file's content and size to the disk, past its cache.
+// Datasync makes a file's content and size durable, flushing the device's cache too.
 func Datasync(f *os.File) error {
 	conn, err := f.SyscallConn()
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// InodeOf takes a result of package os.
+// InodeOf returns the inode attributes of a FileInfo, which must come from package os.
 func InodeOf(info fs.FileInfo) Inode {
 	s := info.Sys().(*syscall.Stat_t)
 	return Inode{UID: int(s.Uid), GID: int(s.Gid), Device: uint64(s.Dev), Number: s.Ino, Links: int(s.Nlink), Allocated: s.Blocks * 512}

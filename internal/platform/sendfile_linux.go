@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Duplicate returns a descriptor of an open file that lives on when the file is closed, until CloseDuplicate.
+// Duplicate returns a new descriptor for f that stays valid until CloseDuplicate, even if f is
+// closed.
 func Duplicate(f *os.File) (fd int, err error) {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -23,7 +24,8 @@ func Duplicate(f *os.File) (fd int, err error) {
 // CloseDuplicate closes what Duplicate returned.
 func CloseDuplicate(fd int) { _ = unix.Close(fd) }
 
-// SendFile writes a part of a file to a connection without reading it. n is how much was written, also with an error.
+// SendFile copies a file range to a socket with sendfile(2). n is the number of bytes written, even
+// on error.
 func SendFile(to syscall.RawConn, fd int, at int64, size int) (n int, err error) {
 	for n < size {
 		var sent int
@@ -47,7 +49,8 @@ func SendFile(to syscall.RawConn, fd int, at int64, size int) (n int, err error)
 	return n, nil
 }
 
-// InMemory says whether a part of a file is in the system's page cache as a whole. false also when the system cannot tell: Linux does since 6.5.
+// InMemory reports whether a file range is entirely in the page cache. It returns false if
+// cachestat(2) is unavailable, as before Linux 6.5.
 func InMemory(fd int, from, to int64) bool {
 	page := int64(os.Getpagesize())
 	var pages unix.Cachestat_t

@@ -8,10 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Here it counts sleep. CLOCK_MONOTONIC does too, but it may step back (erlang/otp issue 5554).
+// On macOS this clock includes sleep. So does CLOCK_MONOTONIC, but it may step backwards
+// (erlang/otp issue 5554).
 const bootClock = unix.CLOCK_MONOTONIC_RAW
 
-// fsync leaves the bytes in the disk's cache here. Network volumes know nothing else.
+// datasync uses F_FULLFSYNC because fsync on macOS does not flush the device's cache. Network
+// volumes support only fsync.
 func datasync(fd uintptr) error {
 	return ignoringEINTR(func() error {
 		_, err := unix.FcntlInt(fd, unix.F_FULLFSYNC, 0)
@@ -31,7 +33,7 @@ func allocate(fd uintptr, size int64) error {
 	return err
 }
 
-// EndWithThread is of Linux only: here a child outlives this process when it is killed.
+// EndWithThread does nothing on macOS, where a child survives if this process is killed.
 func EndWithThread(*exec.Cmd, syscall.Signal) {}
 
 // blockSize is the unit of the block counts.

@@ -14,7 +14,7 @@ func datasync(fd uintptr) error {
 	return ignoringEINTR(func() error { return unix.Fdatasync(int(fd)) })
 }
 
-// allocate takes room beyond the file's end too.
+// allocate preallocates blocks up to size, extending the file if necessary.
 func allocate(fd uintptr, size int64) error {
 	err := ignoringEINTR(func() error { return unix.Fallocate(int(fd), 0, 0, size) })
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
@@ -23,7 +23,8 @@ func allocate(fd uintptr, size int64) error {
 	return err
 }
 
-// EndWithThread has a signal sent to a child when the thread that starts it ends, so also when this process is killed.
+// EndWithThread makes the child receive signal when the thread that started it exits, including
+// when this process is killed.
 func EndWithThread(cmd *exec.Cmd, signal syscall.Signal) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}

@@ -16,7 +16,7 @@ import (
 // Brokers says whether brokers run on this system.
 const Brokers = true
 
-// Boot is the time since the machine's start, with the time in which it slept.
+// Boot returns the time since boot, including suspend.
 func Boot() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(bootClock, &ts); err != nil {
@@ -39,7 +39,8 @@ func Lock(f *os.File, wait bool) error {
 	return err
 }
 
-// DiskUsage tells how large the file system is that holds a name, and how many bytes of it this process may still use; -1 if it does not say.
+// DiskUsage returns the total and available bytes of the file system that holds name, or -1 if
+// unknown.
 func DiskUsage(name string) (total, usable int64) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(name, &s); err != nil {
@@ -52,7 +53,7 @@ func usage(s *unix.Statfs_t) (total, usable int64) {
 	return int64(s.Blocks) * blockSize(s), int64(s.Bavail) * blockSize(s)
 }
 
-// MountPoint is the directory at which the file system is mounted that holds a name, or would hold it.
+// MountPoint returns the mount point of the file system for name, which need not exist.
 func MountPoint(name string) string {
 	name, err := filepath.Abs(name)
 	for ; err == nil && name != "/"; name = filepath.Dir(name) {
@@ -64,7 +65,7 @@ func MountPoint(name string) string {
 	return name
 }
 
-// Owner is the id of the user to whom a file belongs; -1 if it is not known.
+// Owner returns the UID of a file's owner, or -1 if unknown.
 func Owner(name string) int {
 	var s unix.Stat_t
 	if err := unix.Stat(name, &s); err != nil {
@@ -82,7 +83,7 @@ func OpenFiles() int {
 	return int(min(limit.Cur, 1<<30))
 }
 
-// WriteNow writes what a socket takes without waiting.
+// WriteNow writes as much of b as a non-blocking socket accepts immediately.
 func WriteNow(fd uintptr, b []byte) (n int, err error) {
 	err = ignoringEINTR(func() error {
 		n, err = unix.Write(int(fd), b)
@@ -94,7 +95,7 @@ func WriteNow(fd uintptr, b []byte) (n int, err error) {
 	return max(n, 0), err
 }
 
-// OwnGroup keeps a Ctrl-C in the terminal from a child.
+// OwnGroup starts the child in its own process group, so that Ctrl-C does not reach it.
 func OwnGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 func ignoringEINTR(fn func() error) error {
@@ -105,7 +106,7 @@ func ignoringEINTR(fn func() error) error {
 	}
 }
 
-// Columns is how wide a terminal is; 0 if the file is none.
+// Columns returns the terminal's width, or 0 if f is not a terminal.
 func Columns(f *os.File) int {
 	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
 	if err != nil {

@@ -14,12 +14,12 @@ import (
 // Brokers says whether brokers run on this system.
 const Brokers = false
 
-// Boot is the time since the machine's start, with the time in which it slept.
+// Boot returns the time since boot, including suspend.
 func Boot() time.Duration { return windows.DurationSinceBoot() }
 
 func datasync(fd uintptr) error { return windows.FlushFileBuffers(windows.Handle(fd)) }
 
-func allocate(uintptr, int64) error { return nil } // Truncate takes the room
+func allocate(uintptr, int64) error { return nil } // Truncate allocates the space
 
 // Lock locks an open file until it is closed. Without wait it returns ErrLocked when another process has it.
 func Lock(f *os.File, wait bool) error {
@@ -34,7 +34,7 @@ func Lock(f *os.File, wait bool) error {
 	return err
 }
 
-// DiskUsage tells how large the volume is that holds a name, and how many bytes of it this process may still use; -1 if it does not say.
+// DiskUsage returns the total and available bytes of the volume that holds name, or -1 if unknown.
 func DiskUsage(name string) (total, usable int64) {
 	path, err := windows.UTF16PtrFromString(name)
 	if err != nil {
@@ -50,24 +50,24 @@ func DiskUsage(name string) (total, usable int64) {
 // MountPoint is the volume that holds a name.
 func MountPoint(name string) string { return filepath.VolumeName(name) }
 
-// Owner is the id of the user to whom a file belongs; -1 if it is not known.
+// Owner returns -1 (unknown) on Windows.
 func Owner(string) int { return -1 }
 
-// OpenFiles is how many files this process may have open; 0 if it is not known.
+// OpenFiles returns 0 (no known limit on open files) on Windows.
 func OpenFiles() int { return 0 }
 
-// WriteNow writes what a socket takes without waiting: nothing here.
+// WriteNow writes nothing on Windows, as if the socket's buffer were full.
 func WriteNow(uintptr, []byte) (n int, err error) { return 0, nil }
 
-// OwnGroup keeps a Ctrl-C in the terminal from a child.
+// OwnGroup starts the child in its own process group, so that Ctrl-C does not reach it.
 func OwnGroup(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
 }
 
-// EndWithThread is of Linux only: here a child outlives this process when it is killed.
+// EndWithThread does nothing on Windows, where a child survives if this process is killed.
 func EndWithThread(*exec.Cmd, syscall.Signal) {}
 
-// Columns is how wide a terminal is; 0 if the file is none.
+// Columns returns the terminal's width, or 0 if f is not a terminal.
 func Columns(f *os.File) int {
 	var info windows.ConsoleScreenBufferInfo
 	if err := windows.GetConsoleScreenBufferInfo(windows.Handle(f.Fd()), &info); err != nil {

@@ -27,7 +27,8 @@ func trustsSyncfs(kernel string, fsType uint32) bool {
 	return fsType == unix.EXT4_SUPER_MAGIC || fsType == unix.XFS_SUPER_MAGIC || fsType == unix.BTRFS_SUPER_MAGIC
 }
 
-// SyncVolume brings everything to the disk that was written to the file system of an open directory. Errors are those since it was opened.
+// SyncVolume syncs the whole file system that holds dir. It reports only writeback errors that
+// occurred after dir was opened.
 func SyncVolume(dir *os.File) error {
 	conn, err := dir.SyscallConn()
 	if err != nil {

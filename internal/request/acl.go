@@ -9,29 +9,31 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// resourceTypes are what there are rights to. There is one cluster, which needs no name.
+// resourceTypes maps user-facing names to ACL resource types.
 var resourceTypes = map[string]kmsg.ACLResourceType{"topic": kmsg.ACLResourceTypeTopic, "group": kmsg.ACLResourceTypeGroup, "cluster": kmsg.ACLResourceTypeCluster,
 	"transactional-id": kmsg.ACLResourceTypeTransactionalId, "user": kmsg.ACLResourceTypeUser}
 
-// ResourceTypes are what there are rights to.
+// ResourceTypes lists the names of the ACL resource types.
 var ResourceTypes = slices.Sorted(maps.Keys(resourceTypes))
 
-// Operations are what one may be allowed to do.
+// Operations lists the names of the ACL operations.
 var Operations = []string{"all", "read", "write", "create", "delete", "alter", "describe", "cluster-action", "describe-configs", "alter-configs", "idempotent-write"}
 
 const theCluster = "kafka-cluster"
 
-// Rule is what access control lists say: who, from where, what, with what.
+// Rule is a set of ACL bindings for one principal, host and resource, with one binding per
+// operation.
 type Rule struct {
 	Principal, Host string
-	Prefixed        bool // for all names that begin with this one
+	Prefixed        bool // the resource name is a prefix pattern
 
 	operations []kmsg.ACLOperation
 	typ        kmsg.ACLResourceType
 	name       string
 }
 
-// Parse reads who may do what (read,write) with what.
+// Parse fills r from user input. operations is comma-separated, and the cluster resource needs no
+// name.
 func (r *Rule) Parse(principal, operations, typ, name string) error {
 	if r.Principal = principal; !strings.Contains(principal, ":") {
 		return fmt.Errorf("%q is not a principal: use User:%s", principal, principal)
@@ -57,7 +59,7 @@ func (r *Rule) Parse(principal, operations, typ, name string) error {
 	return nil
 }
 
-// Len is how many rights it is about.
+// Len returns the number of bindings.
 func (r *Rule) Len() int { return len(r.operations) }
 
 func (r *Rule) pattern() kmsg.ACLResourcePatternType {
@@ -67,7 +69,7 @@ func (r *Rule) pattern() kmsg.ACLResourcePatternType {
 	return kmsg.ACLResourcePatternTypeLiteral
 }
 
-// Add has lists allow it, or deny it.
+// Add builds a request that creates the bindings as ALLOW or DENY.
 func (r *Rule) Add(permission kmsg.ACLPermissionType) *kmsg.CreateACLsRequest {
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, op := range r.operations {
@@ -77,7 +79,8 @@ func (r *Rule) Add(permission kmsg.ACLPermissionType) *kmsg.CreateACLsRequest {
 	return req
 }
 
-// Delete takes back what allows it, or what denies it; ACLPermissionTypeAny: both.
+// Delete builds a request that deletes the ALLOW or DENY bindings, or both with
+// ACLPermissionTypeAny.
 func (r *Rule) Delete(permission kmsg.ACLPermissionType) *kmsg.DeleteACLsRequest {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	for _, op := range r.operations {
@@ -87,7 +90,7 @@ func (r *Rule) Delete(permission kmsg.ACLPermissionType) *kmsg.DeleteACLsRequest
 	return req
 }
 
-// Word is how people write one of Kafka's names, such as ALTER_CONFIGS.
+// Word converts a Kafka enum name such as ALTER_CONFIGS to its user-facing form, alter-configs.
 func Word(name fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(name.String()), "_", "-")
 }

@@ -2,7 +2,7 @@ package request
 
 import "encoding/binary"
 
-// PartitionOf is where Kafka's producers put records with a key: by its murmur2.
+// PartitionOf returns the partition that Kafka's default partitioner (murmur2) picks for a key.
 func PartitionOf(key []byte, partitions int32) int32 {
 	const mix = 0x5bd1e995
 	h := 0x9747b28c ^ uint32(len(key))

@@ -1,4 +1,6 @@
-// Package request makes requests of Kafka's protocol of what people write, for the verbs and for the web console, so that both do the same.
+// Package request parses user input and builds Kafka admin requests from it. The CLI and the web
+// console share it, so that they behave alike. Place describes offsets, Rule ACLs, and Whose quota
+// entities. The package sends nothing and keeps no state.
 package request
 
 import (
@@ -8,13 +10,14 @@ import (
 	"time"
 )
 
-// Place is where somebody wants to be in partitions.
+// Place is a target position in a partition: the earliest or latest offset, a time, or an explicit
+// offset.
 type Place struct {
-	Time   int64 // that ListOffsets is asked for
-	offset int64 // -1: it is what ListOffsets answers
+	Time   int64 // timestamp for the ListOffsets request
+	offset int64 // explicit offset; -1: use the result of ListOffsets
 }
 
-// Times with a meaning of their own in ListOffsets.
+// Special timestamps of ListOffsets.
 const (
 	Latest   = -1
 	Earliest = -2
@@ -63,10 +66,11 @@ func (p Place) Check(end int64) error {
 	return nil
 }
 
-// Above says whether it is an offset above another.
+// Above reports whether p is an explicit offset greater than offset.
 func (p Place) Above(offset int64) bool { return p.offset > offset }
 
-// In is the place in a partition that begins and ends somewhere, where listed is the offset at the time.
+// In resolves p to an offset clamped to [start, end]. listed is the result of ListOffsets for
+// p.Time.
 func (p Place) In(start, end, listed int64) int64 {
 	if p.offset >= 0 {
 		listed = p.offset

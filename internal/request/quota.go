@@ -8,20 +8,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Each names, in place of a user, a client id or an address, all who have no quota of their own.
+// Each is the name of the default quota entity for users, client IDs or IP addresses.
 const Each = "*"
 
-// Whose says for whom a quota is; "" says nothing.
+// Whose is a client quota entity. Empty fields are not part of it.
 type Whose struct{ User, ClientID, IP string }
 
-// Types of what quotas are for, in requests.
+// Entity types in quota requests.
 const (
 	quotaUser   = "user"
 	quotaClient = "client-id"
 	quotaIP     = "ip"
 )
 
-// WhoseOf reads for whom a quota is that a broker lists.
+// WhoseOf returns the entity of a DescribeClientQuotas entry.
 func WhoseOf(entry *kmsg.DescribeClientQuotasResponseEntry) (w Whose) {
 	for _, e := range entry.Entity {
 		name := Each
@@ -49,7 +49,7 @@ func ParseRate(text string) (float64, error) {
 	return n, nil
 }
 
-// Alter sets quotas, and removes those without a value.
+// Alter builds a request that sets the entity's quotas. A nil rate removes that quota.
 func (w Whose) Alter(rates map[string]*float64) (*kmsg.AlterClientQuotasRequest, error) {
 	entry := kmsg.NewAlterClientQuotasRequestEntry()
 	for _, of := range []struct{ typ, name string }{{quotaUser, w.User}, {quotaClient, w.ClientID}, {quotaIP, w.IP}} {

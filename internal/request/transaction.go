@@ -6,7 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Abort takes a transactional id over, as a new process of its producer would. state is Kafka's word for that of its transaction.
+// Abort builds an InitProducerId request, which fences the producer and aborts its transaction.
+// state is Kafka's name for the transaction's state, and must be Ongoing.
 func Abort(id, state string, timeoutMs int32) (*kmsg.InitProducerIDRequest, error) {
 	switch state {
 	case "Ongoing":

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// scrams are the mechanisms of which a client may choose either.
+// scrams lists SCRAM-SHA-256 and SCRAM-SHA-512. Users get credentials for both.
 var scrams = []struct {
 	number int8
 	hash   func() hash.Hash
@@ -18,7 +18,8 @@ var scrams = []struct {
 
 const scramIterations = 8192
 
-// SetPassword makes a user of SCRAM, or gives him another password, which does not leave this machine. Some brokers take a user only once in a request.
+// SetPassword builds requests that create or update a SCRAM user. They carry only the salted
+// password. Each mechanism gets its own request, because some brokers reject a repeated user.
 func SetPassword(user, password string) (out []*kmsg.AlterUserSCRAMCredentialsRequest, err error) {
 	for _, m := range scrams {
 		u := kmsg.NewAlterUserSCRAMCredentialsRequestUpsertion()
@@ -33,7 +34,7 @@ func SetPassword(user, password string) (out []*kmsg.AlterUserSCRAMCredentialsRe
 	return out, nil
 }
 
-// DeleteUsers deletes what users log in by.
+// DeleteUsers builds one deletion request for each of the described SCRAM credentials.
 func DeleteUsers(having []kmsg.DescribeUserSCRAMCredentialsResponseResult) (out []*kmsg.AlterUserSCRAMCredentialsRequest) {
 	for _, u := range having {
 		for _, c := range u.CredentialInfos {

@@ -1,10 +1,16 @@
-// Package strike lets faults of the disk and the clock happen inside the broker, without root. It does nothing but in a build with the tag chaos:
-// there the process obeys the file that the environment variable BARNABAS_STRIKE names.
+// Package strike injects disk, clock and network faults into a broker without root privileges. It
+// is active only with the build tag chaos. A goroutine then polls the control file named by
+// BARNABAS_STRIKE and publishes its contents atomically.
 //
-// The file has one `key=value` a line. disk=full has every write fail that needs room, disk=broken every write and sync; disk=slow lets
-// each sync take 300 ms, and sync=2s that long. disk=hung blocks every operation until the order is withdrawn; hung-reads, hung-writes and
-// hung-syncs block one kind. clock=1h is how far the wall clock is wrong. reject=host:port,... refuses connections to those nodes.
-// An empty file ends all.
+// The file has one key=value per line, and an empty file clears all faults:
+//   - disk=full fails writes that need more space.
+//   - disk=broken fails all writes and syncs.
+//   - disk=slow adds 300 ms to each file sync, and sync=2s adds the given time.
+//   - disk=hung blocks all operations until cleared. hung-reads, hung-writes and hung-syncs block
+//     one kind.
+//   - clock=1h skews the wall clock.
+//   - reject=host:port,... refuses connections to those nodes.
 //
-// Beside the file lies the journal of vfs.WithNameJournal. Who has killed the process calls vfs.LoseNames with it.
+// The journal of vfs.WithNameJournal is kept next to the control file. To simulate a power loss,
+// kill the process and pass the journal to vfs.LoseNames.
 package strike

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Orders are what the file says.
+// Orders holds the faults that the control file requests.
 type Orders struct {
 	Disk   string
 	Sync   time.Duration // added to every sync
@@ -21,7 +21,7 @@ type Orders struct {
 
 const lookEvery = 20 * time.Millisecond
 
-// File has the orders; "": nobody gives any.
+// File is the path of the control file, or "" if there is none.
 var File = os.Getenv("BARNABAS_STRIKE")
 
 var present atomic.Pointer[Orders]
@@ -50,17 +50,17 @@ func read(file string) *Orders {
 		case "disk":
 			o.Disk = value
 		case "sync":
-			o.Sync, _ = time.ParseDuration(value) // none: no fault
+			o.Sync, _ = time.ParseDuration(value) // an invalid value injects nothing
 		case "reject":
 			o.Reject = strings.Split(value, ",")
 		case "clock":
-			o.Clock, _ = time.ParseDuration(value) // none: no fault
+			o.Clock, _ = time.ParseDuration(value) // an invalid value injects nothing
 		}
 	}
 	return o
 }
 
-// Now are the orders that hold.
+// Now returns the faults currently in effect.
 func Now() Orders { return *present.Load() }
 
 // Control is a net.Dialer.Control that refuses connections as a firewall's REJECT rule does.

@@ -1,4 +1,5 @@
-// Package tell has what the verbs and the console both say of a cluster, so that they count alike and use the same words. It is pure.
+// Package tell summarizes cluster status (Partitions, Quorum, group types) for the CLI and the web
+// console, so that both use the same counts and wording. It is pure.
 package tell
 
 import (
@@ -14,7 +15,7 @@ type Partitions struct {
 	Leads, InSync                 map[int32]int // by broker
 }
 
-// Add counts one more. No leader is a negative one.
+// Add counts one partition. A negative leader means that it is offline.
 func Add[B ~int32](p *Partitions, leader B, replicas, isr []B) {
 	if p.Leads == nil {
 		p.Leads, p.InSync = map[int32]int{}, map[int32]int{}
@@ -31,14 +32,14 @@ func Add[B ~int32](p *Partitions, leader B, replicas, isr []B) {
 	}
 }
 
-// Quorum is who decides about the cluster's metadata, as the broker that answered sees it.
+// Quorum summarizes the health of the Raft quorum, as seen by the responding broker.
 type Quorum struct {
 	Voters    int `json:"voters"`
-	Answering int `json:"answering"` // of the voters
-	MayFail   int `json:"mayFail"`   // more of them, before nothing can be decided any more; -1: it is so already
+	Answering int `json:"answering"` // reachable voters
+	MayFail   int `json:"mayFail"`   // further failures tolerated; -1: the quorum is lost
 }
 
-// QuorumOf counts by what DescribeQuorum answers.
+// QuorumOf summarizes a DescribeQuorum response.
 func QuorumOf(q *kmsg.DescribeQuorumResponseTopicPartition) *Quorum {
 	out := &Quorum{Voters: len(q.CurrentVoters)}
 	for i := range q.CurrentVoters {
@@ -50,7 +51,7 @@ func QuorumOf(q *kmsg.DescribeQuorumResponseTopicPartition) *Quorum {
 	return out
 }
 
-// Answers says whether a member of the quorum does.
+// Answers reports whether a quorum member is reachable.
 func Answers(r *kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
 	return r.LogEndOffset >= 0
 }
@@ -66,7 +67,7 @@ func (q *Quorum) String() string {
 	return fmt.Sprintf("%s reachable, %s tolerated", s, Count(q.MayFail, "failure"))
 }
 
-// Kinds of members, and of groups whose members are all of one kind.
+// Protocols of group members. A group whose members differ is Mixed.
 const (
 	ZooKeeper = "zookeeper" // by znodes
 	Classic   = "classic"   // by JoinGroup
@@ -76,7 +77,8 @@ const (
 	Mixed     = "mixed"
 )
 
-// GroupKind is a group's kind by those of its members. assigned says that the coordinator assigns, though there may be no member.
+// GroupKind derives a group's type from its members' protocols. assigned means that the group uses
+// server-side assignment, which is known even if it is empty.
 func GroupKind(members []string, protocolType string, assigned bool) string {
 	kind := ""
 	for _, m := range members {
@@ -98,13 +100,14 @@ func GroupKind(members []string, protocolType string, assigned bool) string {
 	return Classic
 }
 
-// ZooKeeperHost is the address of a member by znodes, by what DescribeGroups says of its host; ok is false for any other.
+// ZooKeeperHost extracts the address of a ZooKeeper-based member from its client host in
+// DescribeGroups. ok is false for other members.
 func ZooKeeperHost(clientHost string) (host string, ok bool) {
 	host, ok = strings.CutPrefix(clientHost, ZooKeeper)
 	return host, ok && (host == "" || host[0] == '/')
 }
 
-// Count says how many there are of something.
+// Count formats a number with a pluralized noun, such as "3 voters".
 func Count(n int, what string) string {
 	if n != 1 {
 		what += "s"

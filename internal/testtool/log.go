@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// Log is what something writes in the background, readable meanwhile. The zero value is empty.
+// Log is an output buffer that is safe for concurrent writing and reading. The zero value is empty.
 type Log struct {
 	mu sync.Mutex
 	b  bytes.Buffer

@@ -24,7 +24,7 @@ type Process struct {
 	Log  string // the file with its standard output and error
 	cmd  *exec.Cmd
 	done chan struct{} // closed when it has ended
-	err  error         // what Wait said; read after done
+	err  error         // result of Wait; valid after done
 }
 
 // Start starts the command with its output in a log file in a Folder of its own. The command's Stdout and Stderr are
@@ -115,7 +115,7 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-// Signal sends a signal; SIGSTOP and SIGCONT freeze and thaw.
+// Signal sends a signal to the process.
 func (p *Process) Signal(s syscall.Signal) error { return p.cmd.Process.Signal(s) }
 
 // Stop asks the process to end with SIGTERM and returns how it ended; after the limit it is killed and an error returned.
@@ -152,7 +152,8 @@ func (p *Process) Tail(lines int) string {
 // connections, so that nothing takes it until the caller's program does. A program that can listen on port 0 should.
 func FreePort(t testing.TB) int { return FreePorts(t, 1) }
 
-// FreePorts returns the first of n free ports in a row. No other test of this machine is given them until t ends.
+// FreePorts returns the first of n consecutive free ports, reserved against other tests on this
+// machine until t ends.
 func FreePorts(t testing.TB, n int) int {
 	t.Helper()
 	for range 1000 {
@@ -167,8 +168,9 @@ func FreePorts(t testing.TB, n int) int {
 	return 0
 }
 
-// reserve locks ports among the processes that run tests here: what one has found free, another would find free too until the
-// first one's program listens. It returns nil when one of them is taken. The locks end with the process at the latest.
+// reserve takes a file lock per port, so that other test processes do not pick it before it is
+// bound. It returns nil if a port is already reserved. The locks are released at process exit at
+// the latest.
 func reserve(t testing.TB, first, n int) (release func()) {
 	t.Helper()
 	dir := filepath.Join(os.TempDir(), fmt.Sprintf("barnabas-ports-%d", os.Getuid()))

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Seed is another one at each call, but in CI always the same: there a test judges a change, and does not look for rare histories.
+// Seed returns a random seed, or a fixed one in CI, where a failure should point to the change
+// under test rather than to a rare schedule.
 func Seed(t testing.TB) uint64 {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
@@ -16,13 +17,13 @@ func Seed(t testing.TB) uint64 {
 	return FreshSeed(t)
 }
 
-// FreshSeed is another one at each call, in CI too.
+// FreshSeed returns a random seed, even in CI.
 func FreshSeed(t testing.TB) uint64 {
 	t.Helper()
 	return replayable(t, rand.Uint64())
 }
 
-// replayable logs a seed. BARNABAS_SEED takes its place.
+// replayable logs and returns seed, or BARNABAS_SEED if that is set.
 func replayable(t testing.TB, seed uint64) uint64 {
 	t.Helper()
 	if given := os.Getenv("BARNABAS_SEED"); given != "" {

@@ -1,10 +1,10 @@
-// Package testtool finds the programs and jars that tests drive and that are no Go module: real Kafka clients and brokers,
-// ZooKeeper, kcat, Python and Node clients. `make tools` fetches them into <repository>/.tools (BARNABAS_TOOLS names
-// another folder); this package only looks, it fetches nothing.
+// Package testtool locates and runs the external programs that tests use: Kafka brokers and
+// clients, ZooKeeper, kcat, and Python and Node clients. Need finds a Tool, and Process supervises
+// a running one. The package downloads nothing: `make tools` fills <repository>/.tools, or
+// BARNABAS_TOOLS if set.
 //
-// A test that lacks its tool is skipped with the tool's name on a developer's machine and fails when CI=true, so that
-// a green CI run is one in which every test ran. `go test -short` asks for the pure Go part: there such tests are skipped
-// even when the tool is present. For tests only.
+// A missing tool skips the test, or fails it if CI=true, so that a green CI run means that every
+// test ran. `go test -short` skips all tests that need a tool. For tests only.
 package testtool
 
 import (
@@ -17,15 +17,15 @@ import (
 	"testing"
 )
 
-// Tool names one thing that `make tools` fetches, or that the machine has.
+// Tool names an external dependency, either fetched by `make tools` or installed on the machine.
 type Tool string
 
-// What a test can need. Need says what it returns for each.
+// The available tools. See Need for the path that each resolves to.
 const (
 	Java           Tool = "java"              // a JVM on PATH
 	Kcat           Tool = "kcat"              // librdkafka's command line client, on PATH
 	Gssapi         Tool = "gssapi"            // Kerberos for Kcat: a module of Cyrus SASL
-	Chromium       Tool = "chromium"          // a browser without a window, on PATH
+	Chromium       Tool = "chromium"          // a headless browser, on PATH
 	Kafka081       Tool = "kafka-0.8.1.1"     // org.apache.kafka:kafka_2.10:0.8.1.1: the first high-level consumer that is supported
 	Kafka082       Tool = "kafka-0.8.2.2"     // org.apache.kafka:kafka_2.11:0.8.2.2: broker, tools and the high-level consumer
 	Kafka090       Tool = "kafka-0.9.0.1"     // org.apache.kafka:kafka_2.11:0.9.0.1: the high-level consumer of that line
@@ -40,7 +40,7 @@ const (
 	Python         Tool = "venv"              // a Python with kazoo, kafka-python and confluent-kafka
 	PyKafka        Tool = "pykafka"           // a Python with pykafka and the kazoo of its time
 	Node           Tool = "node"              // Node.js with kafka-node and kafkajs
-	Sarama         Tool = "sarama"            // a member of a group by sarama: tools/sarama
+	Sarama         Tool = "sarama"            // a sarama group consumer: tools/sarama
 	Librdkafka     Tool = "librdkafka"        // librdkafka's source tree with its own tests built; only `make compat` fetches it
 	KazooTests     Tool = "kazoo-tests"       // a Python that can run kazoo's own tests; likewise
 )
@@ -78,7 +78,7 @@ func Dir(t testing.TB) string {
 // skipped by name, or failed when CI=true.
 func Need(t testing.TB, tool Tool) string {
 	t.Helper()
-	if testing.Testing() && testing.Short() { // `make chaos` is no test
+	if testing.Testing() && testing.Short() { // `make chaos` calls this outside a test binary
 		t.Skipf("needs %s: not in the short run", tool)
 	}
 	path, err := find(Dir(t), tool)
@@ -99,7 +99,7 @@ func find(dir string, tool Tool) (string, error) {
 	case ZooKeeperC:
 		return exec.LookPath("/usr/lib/zookeeper/bin/cli_mt")
 	case Gssapi:
-		modules, _ := filepath.Glob("/usr/lib/*/sasl2/libgssapiv2.so") // the pattern is right
+		modules, _ := filepath.Glob("/usr/lib/*/sasl2/libgssapiv2.so") // the pattern is valid
 		if modules == nil {
 			return "", os.ErrNotExist
 		}
@@ -138,9 +138,9 @@ func find(dir string, tool Tool) (string, error) {
 	return lib, nil
 }
 
-// JavaCommand returns `java` running the class with one tool's jars (and, when lib is Programs, our classes over
-// Kafka082's jars) as its class path. The JVM is small and starts fast: it is a client or a small server, not a load.
-// The command is killed when ctx ends. The caller starts it and waits for it.
+// JavaCommand returns an unstarted command that runs class with lib's jars. For Programs, the class
+// path is our test classes plus Kafka082. The JVM is tuned for low memory and fast startup, not for
+// load, and is killed when ctx ends.
 func JavaCommand(ctx context.Context, t testing.TB, lib Tool, class string, args ...string) *exec.Cmd {
 	t.Helper()
 	if lib == Programs {
@@ -149,7 +149,7 @@ func JavaCommand(ctx context.Context, t testing.TB, lib Tool, class string, args
 	return javaCommand(ctx, t, lib, filepath.Join(Need(t, lib), "*"), class, args...)
 }
 
-// AskJava has a program answer each question, a line, by a line.
+// AskJava feeds input lines to a Java program and returns its output, one line per input.
 func AskJava(t testing.TB, lib Tool, program string, questions []string) []string {
 	t.Helper()
 	cmd := JavaCommand(t.Context(), t, lib, program)
@@ -165,8 +165,8 @@ func AskJava(t testing.TB, lib Tool, program string, questions []string) []strin
 	return said
 }
 
-// ProgramCommand is JavaCommand for one of our Java test programs over the jars of a release of Kafka that has what it uses:
-// any of 0.8.1 to 1.1 for Members, Kafka082 for the others.
+// ProgramCommand runs one of our Java test programs against a Kafka release: any from 0.8.1 to 1.1
+// for Members, and Kafka082 for the others.
 func ProgramCommand(ctx context.Context, t testing.TB, jars Tool, class string, args ...string) *exec.Cmd {
 	t.Helper()
 	path := Need(t, Programs) + string(os.PathListSeparator) + filepath.Join(Need(t, jars), "*")

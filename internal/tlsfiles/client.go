@@ -6,7 +6,8 @@ import (
 	"fmt"
 )
 
-// Client is how a client connects with these settings. anyHost is an empty ssl.endpoint.identification.algorithm: the certificate counts for every host.
+// Client builds a client TLS configuration. anyHost disables host name verification, like an empty
+// ssl.endpoint.identification.algorithm.
 func Client(c Config, anyHost bool) (*tls.Config, error) {
 	out := &tls.Config{}
 	var err error
@@ -18,7 +19,7 @@ func Client(c Config, anyHost bool) (*tls.Config, error) {
 			return nil, fmt.Errorf("ssl.keystore: %w", err)
 		}
 	}
-	if c.TrustStore.Location != "" || c.TrustStore.PEM != "" { // else those that the system trusts
+	if c.TrustStore.Location != "" || c.TrustStore.PEM != "" { // otherwise use the system's roots
 		trusted, err := c.TrustStore.trusted()
 		if err != nil {
 			return nil, fmt.Errorf("ssl.truststore: %w", err)
@@ -29,7 +30,7 @@ func Client(c Config, anyHost bool) (*tls.Config, error) {
 		}
 	}
 	if anyHost {
-		out.InsecureSkipVerify = true // of the host alone: the chain is checked here
+		out.InsecureSkipVerify = true // VerifyConnection still checks the chain
 		out.VerifyConnection = func(s tls.ConnectionState) error {
 			between := x509.NewCertPool()
 			for _, c := range s.PeerCertificates[1:] {

@@ -6,19 +6,20 @@ import (
 	"net"
 )
 
-// mostUnsaid is how much a client may send that is for TLS alone, before it says something through it. Go's TLS would keep 256 KiB of anybody's
-// certificates, in the handshake and after it, and take twice that for them. Java's keeps 32 KiB.
+// maxHandshakeBytes limits what a client may send without yielding application data. crypto/tls
+// would buffer 256 KiB of certificates from any peer, during or after the handshake, using twice
+// that in memory. Java allows 32 KiB.
 const maxHandshakeBytes = 64 << 10
 
 var errHandshakeTooLarge = fmt.Errorf("tls: the client sends more than %d KiB of handshake", maxHandshakeBytes>>10)
 
-// Conn is a client's connection with TLS. One goroutine reads it.
+// Conn is the server side of a TLS connection. Only one goroutine may read from it.
 type Conn struct {
 	*tls.Conn
 	below *counted
 }
 
-// Accept is tls.Server with a bound for what a stranger sends.
+// Accept is tls.Server with a limit on the size of the client's handshake.
 func Accept(nc net.Conn, c *tls.Config) Conn {
 	below := &counted{Conn: nc}
 	return Conn{tls.Server(below, c), below}
@@ -32,10 +33,10 @@ func (c Conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// counted is what TLS reads from.
+// counted wraps the raw connection to enforce maxHandshakeBytes.
 type counted struct {
 	net.Conn
-	overhead int // bytes since TLS last gave something out
+	overhead int // bytes read since the last application data
 }
 
 func (c *counted) Read(b []byte) (int, error) {

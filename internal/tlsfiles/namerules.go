@@ -8,16 +8,18 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/javaregexp"
 )
 
-// NameRules are ssl.principal.mapping.rules: they make short names of the distinguished names in clients' certificates.
+// NameRules holds ssl.principal.mapping.rules, which map the distinguished names of client
+// certificates to user names.
 type NameRules []nameRule
 
 // nameRule is RULE:pattern/replacement/[LU], or DEFAULT, which has no pattern.
 type nameRule struct {
 	*javaregexp.Replacement
-	changeCase func(string) string // changes them; nil: does not
+	changeCase func(string) string // the L or U flag, or nil
 }
 
-// oneRule is a rule in a list that commas separate. A slash in a pattern or replacement has a backslash before it.
+// oneRule matches the next rule of a comma-separated list. Slashes within a pattern or replacement
+// are escaped with a backslash.
 var oneRule = regexp.MustCompile(`^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
 
 // ParseNameRules reads the rules as Kafka writes them. nil stands for DEFAULT alone.
@@ -42,7 +44,7 @@ func ParseNameRules(text string) (rules NameRules, err error) {
 	return rules, nil
 }
 
-// Name is what the first rule that fits makes of a distinguished name; false: none fits.
+// Name maps a distinguished name with the first matching rule. It returns false if none matches.
 func (rules NameRules) Name(distinguished string) (string, bool) {
 	for _, r := range rules {
 		switch {

@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// Either returns ln for clients with TLS and without, as ZooKeeper's portUnification does. It is for protocols in which the client speaks first, and
-// never begins with the byte that begins TLS. Readers get the error of a failed handshake; failed is for those who do not tell it. It may be nil.
+// Either wraps ln to accept both TLS and plaintext, like ZooKeeper's portUnification. The client
+// must send first, and its plaintext must not start with the TLS handshake byte. Handshake errors
+// are returned by Read and also passed to failed, if not nil, for servers that do not log them.
 func Either(ln net.Listener, secure *tls.Config, failed func(client net.Addr, err error)) net.Listener {
 	if secure == nil {
 		return ln
@@ -29,7 +30,7 @@ func (l either) Accept() (net.Conn, error) {
 	return &eitherConn{Conn: nc, listener: l}, nil
 }
 
-// eitherConn looks at the first byte when it is read.
+// eitherConn detects TLS from the client's first byte, on the first Read or Write.
 type eitherConn struct {
 	net.Conn
 	listener either
@@ -69,7 +70,7 @@ func (c *eitherConn) Write(b []byte) (int, error) {
 	return c.stream.Write(b)
 }
 
-// Asked is that of the connection below, if it has one of a limited number of places.
+// Asked forwards to the underlying connlimit connection, if there is one.
 func (c *eitherConn) Asked() {
 	if place, ok := c.Conn.(interface{ Asked() }); ok {
 		place.Asked()
@@ -84,7 +85,7 @@ func (c *eitherConn) ConnectionState() tls.ConnectionState {
 	return tls.ConnectionState{}
 }
 
-// begunConn gives back the byte that was read.
+// peekedConn replays the byte that detect consumed.
 type peekedConn struct {
 	net.Conn
 	first [1]byte

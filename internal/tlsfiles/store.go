@@ -21,14 +21,14 @@ import (
 
 // Store is a key store or a trust store.
 type Store struct {
-	Type     string // PEM, PKCS12 or JKS; empty: what the file looks like
+	Type     string // PEM, PKCS12 or JKS; empty: detected from the content
 	Location string
 	Password string
 	PEM      string // in place of a file: ssl.keystore.key with its certificate.chain, or ssl.truststore.certificates
 	Content  string // of the file at Location, if it was read elsewhere
 }
 
-// inOneLine finds blocks of PEM; in a properties file their lines may be one.
+// pemBlock matches a PEM block, even if a properties file has joined its lines.
 var pemBlock = regexp.MustCompile(`\s*(-----BEGIN [A-Z0-9 ]+-----)\s*([^-]+?)\s*(-----END [A-Z0-9 ]+-----)\s*`)
 
 func (s Store) read() (data []byte, typ string, err error) {
@@ -43,7 +43,7 @@ func (s Store) read() (data []byte, typ string, err error) {
 	} else if data, err = os.ReadFile(s.Location); err != nil {
 		return nil, "", err
 	}
-	switch { // Java reads PKCS12 where JKS is said, and the other way round
+	switch { // like Java, accept either binary format whichever is configured
 	case bytes.Contains(data, []byte("-----BEGIN ")):
 		typ = "PEM"
 	case bytes.HasPrefix(data, []byte{0xfe, 0xed, 0xfe, 0xed}):

@@ -1,5 +1,6 @@
-// Package tlsfiles makes a TLS server of the files and settings that Kafka's configuration names (ssl.*): PEM, PKCS12 and JKS stores. Files
-// that change are read again, so certificates are renewed without a restart.
+// Package tlsfiles builds TLS configurations from Kafka's ssl.* settings (Config) and from PEM,
+// PKCS12 and JKS files (Store). A server configuration reloads changed files, so certificates can
+// be renewed without a restart. It is safe for concurrent handshakes.
 package tlsfiles
 
 import (
@@ -26,7 +27,7 @@ type Config struct {
 
 var versions = map[string]uint16{"TLSv1.2": tls.VersionTLS12, "TLSv1.3": tls.VersionTLS13}
 
-// server builds the TLS configuration of the files as they are.
+// server builds a TLS configuration from the files' current contents.
 func (c Config) server() (*tls.Config, error) {
 	certs, err := c.KeyStore.identities(c.KeyPassword)
 	if err != nil {
@@ -57,12 +58,13 @@ func (c Config) server() (*tls.Config, error) {
 	return out, nil
 }
 
-// checkClients takes the place of TLS's own check, whose cost a stranger chooses. It is done for resumed sessions too.
+// checkClients verifies client certificates, also on resumed sessions. It replaces the check in
+// crypto/tls, whose cost an unauthenticated peer controls.
 func checkClients(c *tls.Config, roots chain.Roots) {
-	c.ClientCAs = roots.Pool // by their names a client chooses its certificate
+	c.ClientCAs = roots.Pool // advertised, so that clients can select a certificate
 	c.VerifyConnection = func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {
-			return nil // ClientAuth has judged that
+			return nil // ClientAuth has already allowed this
 		}
 		now := time.Now
 		if c.Time != nil {
@@ -70,17 +72,18 @@ func checkClients(c *tls.Config, roots chain.Roots) {
 		}
 		return roots.Verify(s.PeerCertificates, now(), x509.ExtKeyUsageClientAuth)
 	}
-	// Sessions end with these files. Else a client with a new certificate would be refused for the old one in its session.
+	// A reload invalidates session tickets. Otherwise a client with a new certificate could be
+	// rejected for the old one in its ticket.
 	c.WrapSession, c.UnwrapSession = c.EncryptTicket, c.DecryptTicket
 }
 
-// Check says what is wrong with the files and settings of a server.
+// Check validates a server's files and settings.
 func (c Config) Check() error {
 	_, err := c.server()
 	return err
 }
 
-// expired is the error of a certificate whose time is over.
+// expired returns an error if the preferred certificate has expired.
 func expired(c *tls.Config, now time.Time) error {
 	if end := c.Certificates[0].Leaf.NotAfter; now.After(end) {
 		return fmt.Errorf("ssl.keystore: the certificate expired at %s", end.Format(time.RFC3339))
@@ -122,7 +125,8 @@ func (c Config) ciphers() (out []uint16, unsupported []string) {
 	return out, unsupported
 }
 
-// Server reads the files, and again when they have changed. While new ones cannot be read, the old ones count, and the log says so.
+// Server returns a configuration that reloads its files when they change. A failed reload is
+// logged, and the previous files stay in use.
 func Server(c Config, log *slog.Logger) (*tls.Config, error) {
 	now, err := c.server()
 	if err != nil {
@@ -135,7 +139,7 @@ func Server(c Config, log *slog.Logger) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return files.At(time.Now()), nil }}, nil
 }
 
-// files have the newest configuration that could be read.
+// files returns the reloader. It never replaces a valid certificate with an expired one.
 func (c Config) files(now *tls.Config, log *slog.Logger) *reread.Files[*tls.Config] {
 	return reread.New(now, "certificates", []string{c.KeyStore.Location, c.TrustStore.Location}, log, func(old *tls.Config, at time.Time) (*tls.Config, error) {
 		next, err := c.server()

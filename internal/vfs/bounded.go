@@ -9,46 +9,49 @@ import (
 	"syscall"
 )
 
-// Bounded lets its callers have any number of files open while no more than most are: one that was not used lately is closed, unseen,
-// and opened again by its name when it is used. One that was written to is synced before; should that fail, whoever writes to it or
-// syncs it next is told. The one difference: what is open may be closed when its name goes, so that a file that was removed, or
-// replaced, cannot be read for certain any more, and what has its name now may be read in its place.
+// Bounded multiplexes any number of Files onto a limited number of descriptors. It transparently
+// closes files that were not used recently and reopens them by name on demand. A dirty file is
+// synced first; if that fails, later writes and syncs return the error.
+//
+// Unlike in POSIX, an open file may become unreadable once it is removed or replaced, or may read
+// the new file of that name.
 func Bounded(fsys FS, most int) FS {
 	b := &bounded{FS: fsys, limit: max(most, 1)}
 	b.freed.L = &b.mu
 	return b
 }
 
-// bounded keeps count. mu may be taken by who holds the lock of a file, not the other way round.
+// bounded implements Bounded. Lock order: boundedFile.mu before bounded.mu.
 type bounded struct {
 	FS
 	limit int
 
 	mu    sync.Mutex
 	freed sync.Cond
-	used  int            // places taken, by files and directories that are open or about to be
-	idle  []*boundedFile // open files that may be closed
-	hand  int            // where in idle the next search begins
+	used  int            // slots of files and directories that are open or being opened
+	idle  []*boundedFile // eviction candidates
+	hand  int            // CLOCK hand into idle
 }
 
-// boundedFile is a caller's file. mu is held for reading by who uses inner, for writing by who opens or closes it.
+// boundedFile is a reopenable file. mu is read-locked to use inner, and write-locked to open or
+// close it.
 type boundedFile struct {
 	b      *bounded
 	name   string
-	reopen func(string) (File, error) // opens it again
-	at     int                        // its place in b.idle, -1: not there; guarded by b.mu
-	recent atomic.Bool                // used since the search came by
-	wrote  atomic.Uint64              // writes that have ended
-	synced atomic.Uint64              // those that a sync has made durable
+	reopen func(string) (File, error)
+	at     int           // index in b.idle, or -1; guarded by b.mu
+	recent atomic.Bool   // CLOCK reference bit
+	wrote  atomic.Uint64 // completed writes
+	synced atomic.Uint64 // writes covered by a sync
 
 	mu      sync.RWMutex
 	inner   File // nil: not open now
 	closed  bool
-	syncErr error // a sync that failed unseen
+	syncErr error // from a failed sync during eviction
 }
 
-// with does what needs one more open file, when there is a place for it; the place is kept if it succeeds. The process may run out of
-// files before b does: then it makes do with fewer.
+// withSlot acquires a descriptor slot and calls open, keeping the slot on success. If the process
+// runs out of descriptors first, it evicts more files and retries.
 func (b *bounded) withSlot(open func() error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -70,7 +73,7 @@ func (b *bounded) withSlot(open func() error) error {
 		if !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) {
 			return err
 		}
-		if b.used == 0 { // others may have had the files, and have closed them since: with mu held nobody can
+		if b.used == 0 { // others may have just closed theirs: try once more, excluding them by mu
 			if err = open(); err == nil {
 				b.used++
 			}
@@ -79,7 +82,8 @@ func (b *bounded) withSlot(open func() error) error {
 	}
 }
 
-// closeOneLocked closes a file that may be closed; false if there is none. It lets go of mu meanwhile.
+// closeOneLocked evicts a file, or returns false if there is no candidate. It releases mu
+// temporarily.
 func (b *bounded) closeOneLocked() bool {
 	f := b.coldestLocked()
 	if f == nil {
@@ -96,8 +100,8 @@ func (b *bounded) closeOneLocked() bool {
 	return true
 }
 
-// coldestLocked finds a file that was not used lately and needs no sync; else one that needs none; else one that nobody uses just
-// now; else any.
+// coldestLocked picks a file to evict. In order, it prefers clean and not recently used, then
+// clean, then not currently in use, then any.
 func (b *bounded) coldestLocked() *boundedFile {
 	for pass := range 4 {
 		for range b.idle {
@@ -139,7 +143,7 @@ func (b *bounded) Create(name string) (File, error) { return b.file(name, b.FS.C
 func (b *bounded) Open(name string) (File, error)   { return b.file(name, b.FS.Open, b.FS.Open) }
 func (b *bounded) OpenRW(name string) (File, error) { return b.file(name, b.FS.OpenRW, b.FS.OpenRW) }
 
-// OpenLater is OpenRW of a file that is there and may not be needed soon: it is opened when it is used, and errors come then.
+// OpenLater is a lazy OpenRW: the file is opened, and any error returned, on first use.
 func OpenLater(fsys FS, name string) File {
 	b, ok := fsys.(*bounded)
 	if !ok {
@@ -157,7 +161,7 @@ func (b *bounded) SyncDir(name string) error {
 	return b.dir(func() error { return b.FS.SyncDir(name) })
 }
 
-// dir does what opens a directory and closes it again.
+// dir holds a slot while do opens and closes a directory.
 func (b *bounded) dir(do func() error) error {
 	err := b.withSlot(do)
 	if err == nil {
@@ -169,7 +173,7 @@ func (b *bounded) dir(do func() error) error {
 	return err
 }
 
-// open fills inner; mu is held, or nobody else knows the file.
+// open sets inner. The caller holds mu, or f is not yet shared.
 func (f *boundedFile) open(how func(string) (File, error)) error {
 	return f.b.withSlot(func() (err error) {
 		f.inner, err = how(f.name)
@@ -177,7 +181,7 @@ func (f *boundedFile) open(how func(string) (File, error)) error {
 	})
 }
 
-// rest says that an open file may be closed from now on.
+// markEvictable adds an open file to the eviction candidates.
 func (f *boundedFile) markEvictable() {
 	f.recent.Store(true)
 	f.b.mu.Lock()
@@ -187,10 +191,10 @@ func (f *boundedFile) markEvictable() {
 	f.b.freed.Signal()
 }
 
-// shut closes inner behind the caller's back; mu is held.
+// evict syncs inner if it is dirty, and closes it. The caller holds mu.
 func (f *boundedFile) evict() {
 	if f.inner == nil {
-		return // the caller was faster
+		return // closed concurrently
 	}
 	if f.wrote.Load() != f.synced.Load() {
 		if err := f.inner.Sync(); err != nil {
@@ -202,8 +206,8 @@ func (f *boundedFile) evict() {
 	f.inner = nil
 }
 
-// use calls do with the open file. One that has to be opened stays so until do has returned: callers who push out each other's files
-// get on all the same.
+// use calls do with the underlying file, reopening it if needed. It cannot be evicted before do
+// returns, so callers that compete for slots still make progress.
 func (f *boundedFile) use(do func(File) error) error {
 	f.mu.RLock()
 	if f.inner != nil {
@@ -228,7 +232,7 @@ func (f *boundedFile) use(do func(File) error) error {
 	return do(f.inner)
 }
 
-// change is use for what must not go on after a sync that failed.
+// change is use for writes and syncs, which must fail after a sync error during eviction.
 func (f *boundedFile) change(do func(File) error) error {
 	return f.use(func(inner File) error {
 		if f.syncErr != nil {
@@ -289,7 +293,7 @@ func (f *boundedFile) Modified() (at int64) {
 	return at
 }
 
-// Duplicate makes one more than the bound counts, for as long as an answer takes to be sent.
+// Duplicate returns a descriptor outside the limit. It is held only while a response is sent.
 func (f *boundedFile) Duplicate() (fd int, err error) {
 	err = f.use(func(inner File) error { fd, err = Duplicate(inner); return err })
 	return fd, err
@@ -308,7 +312,7 @@ func (f *boundedFile) Close() error {
 	err := f.inner.Close()
 	f.inner = nil
 	f.b.mu.Lock()
-	if f.at >= 0 { // else somebody is about to close it, and has its place
+	if f.at >= 0 { // otherwise an eviction in progress frees the slot
 		f.b.removeLocked(f)
 		f.b.used--
 	}

@@ -5,20 +5,21 @@ import (
 	"slices"
 )
 
-// Crash says what a power loss leaves of what was not synced. The zero value loses all of it.
+// Crash configures how much unsynced state survives a simulated power loss. The zero value loses
+// all of it.
 type Crash struct {
-	// Keep is the chance, 0 to 1, of each unsynced unit of data and of each unsynced change of a directory.
+	// Keep is the survival probability of each unsynced data unit and directory operation.
 	Keep float64
-	// Unit is how much data a disk writes whole: 512 or 4096 bytes; 0 draws one of the two per file.
+	// Unit is the disk's atomic write size, 512 or 4096 bytes. 0 picks one at random per file.
 	Unit int64
-	// Torn lets one unit of each file hold a prefix of its new bytes, of any length, before its old ones.
+	// Torn allows one unit per file to be partly written: new bytes followed by old ones.
 	Torn bool
 }
 
-// CrashClone returns what the file system would hold after a power loss now; m itself goes on untouched, as do its open files.
-// Durable data and names are always there. Of the rest each unit and each change of a name survives by chance, in no order; a
-// file may be as long as it was, with zeros or old bytes where its data did not survive. The time of a file's last change is the old one if its size is.
-// Locks are free.
+// CrashClone returns the file system as a power loss might leave it, without affecting m or its
+// open files. Synced data and directory entries always survive. Each unsynced unit and directory
+// operation survives independently, so a file may have its new size with zeros or old bytes in it.
+// A file that keeps its old size keeps its old mtime. No locks are held in the clone.
 func (m *Mem) CrashClone(rng *rand.Rand, c Crash) *Mem {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -69,7 +70,7 @@ func (cl *crasher) dir(n, out *node) {
 	for name := range survivors {
 		names = append(names, name)
 	}
-	slices.Sort(names) // a map's order would make the draw differ between runs of one seed
+	slices.Sort(names) // keeps the result deterministic for a seed
 	out.names, out.synced, out.syncedMtime = map[string]*node{}, map[string]*node{}, out.mtime
 	for _, name := range names {
 		child := cl.node(survivors[name])
@@ -85,7 +86,7 @@ func (cl *crasher) file(n, out *node) {
 	out.before = map[int64][]byte{}
 	size := n.syncedSize
 	if now := int64(len(n.data)); now != size && cl.keep() {
-		size = now // a size that shrank or grew survives whole, or below in part
+		size = now // the new size survives; otherwise part of a growth may
 	} else if now > size && cl.c.Keep > 0 {
 		size += cl.rng.Int64N((now-size)/unit+1) * unit
 	}

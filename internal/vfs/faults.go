@@ -55,8 +55,9 @@ type ShortWrite struct {
 func (s *ShortWrite) Error() string { return fmt.Sprintf("after %d bytes: %v", s.N, s.Err) }
 func (s *ShortWrite) Unwrap() error { return s.Err }
 
-// WithFaults asks before every operation; an error is returned instead of doing it (say unix.EIO or unix.ENOSPC; a Close still
-// closes). The predicate runs without a lock held and may wait: a slow disk. It is called by every goroutine that uses the FS.
+// WithFaults calls before ahead of every operation. If it returns an error, such as EIO or ENOSPC,
+// the operation fails without running, except that Close still closes. before is called
+// concurrently with no lock held, and may block to simulate a slow disk.
 func WithFaults(fsys FS, before func(Op) error) FS { return &faultFS{fsys, before} }
 
 type faultFS struct {
@@ -144,7 +145,7 @@ func (f *faultFS) SyncExternal(name string, sync func() error) error {
 	return SyncExternal(f.FS, name, sync)
 }
 
-// Volume is synced by an OpSync of its directory.
+// Volume returns a volume whose Sync appears as an OpSync on dir.
 func (f *faultFS) Volume(dir string) (Volume, error) {
 	v, err := OpenVolume(f.FS, dir)
 	if err != nil {

@@ -10,35 +10,37 @@ import (
 	"sync"
 )
 
-// heldMost is how much of one file is held back: the system, too, writes by itself in the end.
+// maxHeldBytes is the buffer size at which a file is written out, mimicking kernel writeback.
 const maxHeldBytes = 8 << 20
 
-// tearEvery: one in so many writes tears its file without waiting for a sync.
+// On average one in tearEvery writes tears its file before any sync.
 const tearEvery = 4
 
-// WithHeldWrites keeps what is written to files in memory until a sync of them ends. Killing the process is then what cutting the power is.
-// Once between two syncs a file is torn: it gets what CrashClone might leave of it at that moment. Without rng none is. Sizes that were set are not held back.
-// For names there is WithNameJournal.
+// WithHeldWrites buffers writes in memory until they are synced, so that killing the process
+// simulates a power loss. If rng is not nil, each file is torn once between syncs: fsys gets what
+// CrashClone might leave of it. Truncate and Allocate are not buffered. See WithNameJournal for
+// directory entries.
 //
-// Who gives up a lock is ending in good order, so all is written then.
-// fsys gets the bytes after its own sync, so that a kill during that sync finds the file torn. They outlive the process, not the machine.
+// Releasing a file lock counts as a clean shutdown and writes everything out. Buffered data reaches
+// fsys only after its sync, so that a kill during the sync leaves a torn file. Synced data
+// therefore survives the process, but not a real power loss.
 func WithHeldWrites(fsys FS, rng *rand.Rand) FS {
 	return &heldFS{FS: fsys, rng: rng, files: map[string]*heldBack{}}
 }
 
 type heldFS struct {
 	FS
-	mu    sync.Mutex // taken before that of a file
+	mu    sync.Mutex // acquired before heldBack.mu
 	rng   *rand.Rand
 	files map[string]*heldBack // by path; those that were opened
 }
 
-// heldBack is what one file's writers have written since the last sync, for all who have it open.
+// heldBack holds a file's unsynced writes. All handles of the file share it.
 type heldBack struct {
 	mu     sync.RWMutex
 	rng    *rand.Rand
-	writes []heldWrite // in their order
-	due    int         // so many of them came before a sync that is under way
+	writes []heldWrite // oldest first
+	due    int         // number of writes that the sync in progress covers
 	bytes  int
 	torn   bool
 }
@@ -93,8 +95,9 @@ func (h *heldFS) Remove(name string) error {
 	return h.unlinkLocked(name, func() error { return h.FS.Remove(name) })
 }
 
-// unnameLocked has do take a file's name away. Who has the file open keeps it.
-// A sync of the volume would not find it any more, and a power cut may bring it back. So it first gets what is due.
+// unlinkLocked runs do, which removes or replaces name. Open handles keep their buffer. Writes
+// covered by a sync in progress are written first, because a volume sync could no longer find the
+// file, and a simulated power loss may restore it.
 func (h *heldFS) unlinkLocked(name string, do func() error) error {
 	name = filepath.Clean(name)
 	err := h.withLocked(name, (*heldBack).endSync)
@@ -114,7 +117,7 @@ func (h *heldFS) Rename(oldname, newname string) error {
 		return err
 	}
 	from, to := filepath.Clean(oldname), filepath.Clean(newname)
-	if b, isFile := h.files[from]; isFile { // no need to look at all others, while everybody waits
+	if b, isFile := h.files[from]; isFile { // avoids scanning all files under the lock
 		delete(h.files, from)
 		h.files[to] = b
 		return nil
@@ -157,11 +160,11 @@ type heldLock struct {
 }
 
 func (l heldLock) Close() error {
-	_ = l.fs.each((*heldBack).writeOut) // the system tells nobody either
+	_ = l.fs.each((*heldBack).writeOut) // kernel writeback would not report errors either
 	return l.Closer.Close()
 }
 
-// each does something to every file of which writes are held back. No file changes its name meanwhile.
+// each calls do for every file with buffered writes, blocking renames meanwhile.
 func (h *heldFS) each(do func(*heldBack, File) error) (failed error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -171,7 +174,7 @@ func (h *heldFS) each(do func(*heldBack, File) error) (failed error) {
 	return failed
 }
 
-// withLocked does something to a file, if writes of it are held back.
+// withLocked calls do for the named file if it has buffered writes.
 func (h *heldFS) withLocked(name string, do func(*heldBack, File) error) error {
 	b := h.files[name]
 	if b == nil {
@@ -209,14 +212,14 @@ func (v heldVolume) Sync() error {
 	return errors.Join(v.fs.each((*heldBack).beginSync), v.Volume.Sync(), v.fs.each((*heldBack).endSync))
 }
 
-// with does something to the file with the lock held, as the methods below need it.
+// with calls do holding b.mu, which the methods below require.
 func (b *heldBack) with(f File, do func(*heldBack, File) error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return do(b, f)
 }
 
-// size is that of the file with what is held back.
+// size returns the file's size including buffered writes, given its underlying size.
 func (b *heldBack) size(below int64) int64 {
 	for _, w := range b.writes {
 		below = max(below, w.end())
@@ -240,7 +243,7 @@ func (b *heldBack) endSync(f File) error {
 	return nil
 }
 
-// writeOut gives all that is held back to the system.
+// writeOut writes the whole buffer to f.
 func (b *heldBack) writeOut(f File) error {
 	b.due = len(b.writes)
 	return b.endSync(f)
@@ -254,7 +257,8 @@ func (b *heldBack) drop(n int) {
 	b.writes, b.due, b.torn = slices.Delete(b.writes, 0, n), max(0, b.due-n), b.torn && n == 0
 }
 
-// tear gives the system what a power cut might leave of the writes. They stay held, and hide it from this process.
+// tear writes to f what a power loss might leave of the buffered writes. They stay buffered, which
+// hides the damage from this process.
 func (b *heldBack) tear(f File) error {
 	if b.rng == nil || b.torn || len(b.writes) == 0 {
 		return nil
@@ -269,7 +273,7 @@ func (b *heldBack) tear(f File) error {
 		from = min(from, w.at)
 	}
 	if from, to = from-from%pageSize, to-to%pageSize; to-from > maxHeldBytes {
-		return nil // too far apart to be read for this
+		return nil // the range is too large to load
 	}
 	pages := &node{data: make([]byte, min(to, size)-from), before: map[int64][]byte{}}
 	if _, err := f.ReadAt(pages.data, from); err != nil {
@@ -288,7 +292,7 @@ func (b *heldBack) tear(f File) error {
 type heldFile struct {
 	File
 	back   *heldBack
-	writes bool // it was not opened for reading only
+	writes bool // opened for writing
 }
 
 func (f *heldFile) ReadAt(p []byte, off int64) (int, error) {
@@ -319,7 +323,7 @@ func (f *heldFile) ReadAt(p []byte, off int64) (int, error) {
 
 func (f *heldFile) WriteAt(p []byte, off int64) (int, error) {
 	if !f.writes {
-		return f.File.WriteAt(p, off) // which says what is wrong
+		return f.File.WriteAt(p, off) // returns the proper error
 	}
 	b := f.back
 	b.mu.Lock()

@@ -13,33 +13,37 @@ import (
 	"sync"
 )
 
-// JournalSuffix makes the name of a struck process's journal from that of its orders (internal/strike).
+// JournalSuffix is appended to the path of the control file of internal/strike to name the journal
+// directory.
 const JournalSuffix = ".journal"
 
-// WithNameJournal is the machine's file system, with a note in dir of each change of a name until it is synced. When the process is dead,
-// LoseNames undoes them. dir must be empty or missing, and on the same file system as the names.
+// WithNameJournal returns the OS file system with an undo journal of unsynced creates, removes and
+// renames. After the process dies, LoseNames rolls them back. dir must be empty or missing, and on
+// the same file system as the data.
 //
-// A note is written before its change, so a kill may come at any moment.
+// Each record (a .note file) is written before its operation, so the process may be killed at any
+// time.
 //
-// The paths in the notes must stay true, so some changes count as synced though they are not. A move to another directory is synced at once,
-// with all changes before it. When a directory is renamed or removed, the changes in it are synced.
+// To keep the recorded paths valid, some operations count as synced early. A move between
+// directories makes itself and all earlier operations durable. Renaming or removing a directory
+// does so for the operations inside it.
 func WithNameJournal(dir string) FS { return &journalFS{dir: dir} }
 
 type journalFS struct {
 	osFS
 	dir string
 
-	mu      sync.Mutex // held from a note until its change is made
+	mu      sync.Mutex // held from writing a record until its operation completes
 	next    int
 	pending []change // oldest first
 }
 
-// change is a note. A rename has both names.
+// change is a journal record. Made is the created path and Gone the removed one; a rename has both.
 type change struct {
 	Number     int
 	Made, Gone string
-	Dir        bool // what is gone is a directory
-	Saved      bool // a file was removed or replaced, and has a link beside the note
+	Dir        bool // Gone is a directory
+	Saved      bool // the removed or replaced file has a hard link in the journal
 }
 
 const noteSuffix = ".note"
@@ -47,7 +51,7 @@ const noteSuffix = ".note"
 func (c change) note(dir string) string { return c.link(dir) + noteSuffix }
 func (c change) link(dir string) string { return filepath.Join(dir, fmt.Sprintf("%012d", c.Number)) }
 
-// name is the one under which a file may be lost.
+// name returns the path whose existing file the operation may unlink.
 func (c change) name() string { return cmp.Or(c.Made, c.Gone) }
 
 func (c change) String() string {
@@ -60,7 +64,7 @@ func (c change) String() string {
 	return "rename " + c.Gone + " " + c.Made
 }
 
-// absolute gives all spellings of a path one name.
+// absolute normalizes a path so that it can be compared.
 func absolute(name string) string {
 	if abs, err := filepath.Abs(name); err == nil {
 		return abs
@@ -73,7 +77,7 @@ func missing(name string) bool {
 	return errors.Is(err, ErrNotExist)
 }
 
-// doLocked makes a change with a note before it.
+// doLocked journals c and then runs do.
 func (j *journalFS) doLocked(c change, do func() error) error {
 	c.Number = j.next
 	j.next++
@@ -88,14 +92,14 @@ func (j *journalFS) doLocked(c change, do func() error) error {
 		c.Saved, err = true, os.Link(c.name(), c.link(j.dir))
 	}
 	if err == nil {
-		text, _ := json.Marshal(c) // of plain fields
+		text, _ := json.Marshal(c) // plain fields always marshal
 		err = os.WriteFile(c.note(j.dir), text, 0o640)
 	}
 	if err == nil {
 		err = do()
 	}
 	if err != nil {
-		_ = j.forget(c) // a note of what has not happened undoes nothing
+		_ = j.forget(c) // a leftover record of a failed operation is harmless
 		return err
 	}
 	j.pending = append(j.pending, c)
@@ -110,7 +114,8 @@ func (j *journalFS) forget(c change) error {
 	return err
 }
 
-// settleLocked makes changes durable. The oldest is first, since a later one may build on it.
+// settleLocked makes matching operations durable by deleting their records. It goes oldest first,
+// since later ones may depend on earlier ones.
 func (j *journalFS) settleLocked(which func(change) bool) (err error) {
 	j.pending = slices.DeleteFunc(j.pending, func(c change) bool {
 		if err != nil || !which(c) {
@@ -122,7 +127,7 @@ func (j *journalFS) settleLocked(which func(change) bool) (err error) {
 	return err
 }
 
-// sync makes those changes durable that were made before it began.
+// sync runs do, then settles the matching operations that preceded it.
 func (j *journalFS) sync(do func() error, which func(change) bool) error {
 	j.mu.Lock()
 	began := j.next
@@ -159,7 +164,7 @@ func (j *journalFS) MkdirAll(name string) error {
 			return err
 		}
 	}
-	return j.osFS.MkdirAll(name) // which says if a file is in the way
+	return j.osFS.MkdirAll(name) // fails if a file is in the way
 }
 
 func (j *journalFS) Remove(name string) error {
@@ -207,8 +212,9 @@ type journalVolume struct {
 
 func (v journalVolume) Sync() error { return v.fs.sync(v.Volume.Sync, anyChange) }
 
-// LoseNames does to names what a power cut does, by the journal that a dead process has left in dir. Each change stays with the chance keep,
-// and with it the earlier ones of its names. It returns those that it has undone, newest first, and removes the journal.
+// LoseNames simulates the effect of a power loss on directory entries, using a dead process's
+// journal in dir. Each operation survives with probability keep, along with all earlier ones on its
+// paths. It returns the undone operations, newest first, and removes the journal.
 func LoseNames(dir string, rng *rand.Rand, keep float64) (undone []string, err error) {
 	files, err := osFS{}.ReadDir(dir)
 	if err != nil && !errors.Is(err, ErrNotExist) {
@@ -225,14 +231,14 @@ func LoseNames(dir string, rng *rand.Rand, keep float64) (undone []string, err e
 		}
 		var c change
 		if json.Unmarshal(text, &c) != nil {
-			continue // the kill came while it was written
+			continue // torn record
 		}
 		if stays[c.Made] || stays[c.Gone] || rng.Float64() < keep {
 			stays[c.Made], stays[c.Gone] = true, true
 			delete(stays, "")
 			continue
 		}
-		if err := c.undo(dir); err != nil && !errors.Is(err, ErrNotExist) { // what was removed without this package stays so
+		if err := c.undo(dir); err != nil && !errors.Is(err, ErrNotExist) { // the path may have been removed outside this package
 			return undone, fmt.Errorf("undo %v: %w", c, err)
 		}
 		undone = append(undone, c.String())
@@ -240,7 +246,8 @@ func LoseNames(dir string, rng *rand.Rand, keep float64) (undone []string, err e
 	return undone, os.RemoveAll(dir)
 }
 
-// undo takes back a change whose names no later one has touched. The kill may have come between the note and the change.
+// undo reverts c, which must be the latest remaining operation on its paths. It tolerates a record
+// whose operation never ran.
 func (c change) undo(dir string) (err error) {
 	switch {
 	case c.Gone == "":

@@ -15,14 +15,14 @@ import (
 // pageSize is the unit in which Mem remembers what a page held at the last sync.
 const pageSize = 4096
 
-// Mem is a file system in memory that remembers what is durable; CrashClone makes of it what a power loss might leave.
-// "/" and "." exist from the start. Methods may be called by many goroutines.
+// Mem is an in-memory file system that tracks what has been synced, so that CrashClone can simulate
+// a power loss. "/" and "." always exist. It is safe for concurrent use.
 type Mem struct {
 	mu    sync.RWMutex
 	root  *node
 	locks map[string]bool
 	now   func() time.Time
-	last  time.Time // that was given to a file
+	last  time.Time // latest result of stamp
 }
 
 var _ FS = (*Mem)(nil)
@@ -35,7 +35,7 @@ func NewMem(now func() time.Time) *Mem {
 	return &Mem{root: newDir(now()), locks: map[string]bool{}, now: now}
 }
 
-// stamp is the time of a change: no two have the same.
+// stamp returns a strictly increasing modification time.
 func (m *Mem) stamp() time.Time {
 	if now := m.now().Round(0); now.After(m.last) {
 		m.last = now
@@ -56,14 +56,15 @@ type node struct {
 	syncedSize int64
 	before     map[int64][]byte
 
-	// A directory: its present names, and what was done to them since the last SyncDir, oldest first, over the synced ones.
+	// A directory: its current entries, those at the last SyncDir, and the operations since, oldest
+	// first.
 	names   map[string]*node
 	synced  map[string]*node
 	pending []dirOp
 }
 
-// dirOp is one change of names: set gets child, drop goes; either may be empty. A rename within one directory is one op,
-// which a crash keeps or loses whole, as journaling file systems do.
+// dirOp links child as set and unlinks drop; either name may be empty. A rename within a directory
+// is one dirOp and thus atomic in a crash, as on journaling file systems.
 type dirOp struct {
 	set, drop string
 	child     *node

@@ -87,8 +87,8 @@ func (f osFile) Size() (int64, error) {
 	return fi.Size(), nil
 }
 
-// Duplicate returns a descriptor of an open file that lives on when the file is closed or removed, until platform.CloseDuplicate. An error:
-// there is none, or none to be had.
+// Duplicate returns a descriptor for f that stays valid until platform.CloseDuplicate, even if f is
+// closed or removed. It fails if f has no descriptor or none is available.
 func Duplicate(f File) (int, error) {
 	if d, ok := f.(interface{ Duplicate() (int, error) }); ok {
 		return d.Duplicate()
@@ -96,7 +96,7 @@ func Duplicate(f File) (int, error) {
 	return -1, errors.ErrUnsupported
 }
 
-// Modified is when an open file was written to last, in nanoseconds since 1970; 0: that cannot be told.
+// Modified returns an open file's modification time in Unix nanoseconds, or 0 if unknown.
 func Modified(f File) int64 {
 	if m, ok := f.(interface{ Modified() int64 }); ok {
 		return m.Modified()

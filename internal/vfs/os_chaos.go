@@ -13,13 +13,14 @@ import (
 // slowSync is how long a sync of a slow disk takes.
 const slowSync = 300 * time.Millisecond
 
-// longestSync is how much longer than the machine's any sync may take. On a fast disk hardly a kill would come while a file is torn.
+// longestSync is the maximum random delay added to a sync. Without it, a kill on a fast disk would
+// rarely hit a torn file.
 const longestSync = 10 * time.Millisecond
 
-// held is one for all: what one part of the program has written, the others read.
+// held is process-wide, so that all components see each other's buffered writes.
 var held = WithHeldWrites(below(), rand.New(rand.NewPCG(rand.Uint64(), 0)))
 
-// below is what outlives the process. A broken disk takes nothing of what was held back.
+// below returns the layer that survives a kill. With disk=broken it rejects buffered writes too.
 func below() FS {
 	var disk FS = osFS{}
 	if strike.File != "" {
@@ -36,7 +37,8 @@ func below() FS {
 	})
 }
 
-// struck is a disk that obeys the orders, and that may lose what was not synced when the process is killed.
+// struck returns a file system that injects the faults of package strike, and may lose unsynced
+// data when the process is killed.
 func struck(FS) FS {
 	return WithFaults(held, func(op Op) error {
 		writes := op.Kind == OpCreate || op.Kind == OpWriteAt || op.Kind == OpTruncate || op.Kind == OpMkdirAll
@@ -59,13 +61,14 @@ func struck(FS) FS {
 	})
 }
 
-// hangs reports whether the current orders block such an operation.
+// hangs reports whether the current fault blocks such an operation.
 func hangs(reads, writes, syncs bool) bool {
 	disk := strike.Now().Disk
 	return disk == "hung" || disk == "hung-reads" && reads || disk == "hung-writes" && writes || disk == "hung-syncs" && syncs
 }
 
-// needsRoom is false for what a full ext4 or XFS still does: it writes over bytes that are there, and cuts files.
+// needsRoom reports whether op needs free space. A full ext4 or XFS still allows overwrites and
+// shrinking.
 func needsRoom(op Op) bool {
 	info, err := held.Stat(op.Name)
 	return err != nil || op.Off+int64(op.Len) > info.Size

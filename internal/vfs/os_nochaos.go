@@ -2,5 +2,5 @@
 
 package vfs
 
-// struck is for builds whose disk can be struck with faults.
+// struck injects disk faults in chaos builds, and does nothing in this one.
 func struck(fsys FS) FS { return fsys }

@@ -1,10 +1,11 @@
-// Package vfs is the disk seam: all bytes that must survive a crash pass through an FS, so that tests can lose what
-// was not synced, tear pages, and make any operation fail or hang.
+// Package vfs abstracts the file system. Data that must survive a crash goes through an FS, so that
+// tests can drop unsynced writes, tear pages, and make any operation fail or hang.
 //
-// The contract is POSIX's, read strictly. Data of a file is durable after its Sync. A name (created, removed, renamed)
-// is durable after SyncDir of the directory that holds it, and not before, even if the file itself was synced.
+// Durability follows a strict reading of POSIX. File data is durable after Sync. A create, remove
+// or rename is durable only after SyncDir of its directory, even if the file itself was synced.
 //
-// OS is the real thing; Mem is one in memory with CrashClone; WithFaults wraps either. No goroutine outlives a call.
+// OS is the real file system, Mem an in-memory one with CrashClone, and WithFaults wraps either.
+// Every FS is safe for concurrent use, and no goroutine outlives a call.
 package vfs
 
 import (
@@ -29,7 +30,7 @@ var (
 // FS is a file system. Methods may be called by many goroutines at once; the order of calls that race is undefined.
 // Errors wrap the cause and name operation and path, as *fs.PathError does.
 type FS interface {
-	// Create makes an empty file for reading and writing; an existing one is cut to nothing.
+	// Create opens a file for reading and writing, creating or truncating it.
 	Create(name string) (File, error)
 	// Open opens a file for reading only.
 	Open(name string) (File, error)
@@ -52,9 +53,10 @@ type FS interface {
 	Lock(name string) (io.Closer, error)
 }
 
-// File is an open file. ReadAt may run beside anything but Close; WriteAt, Truncate and Sync of one file are ordered by
-// their caller. Sync may run beside WriteAt: bytes whose WriteAt returned before Sync began are durable when it returns nil.
-// After an error of Sync nothing may be assumed of any byte not synced before, and a retry proves nothing: reopen and check.
+// File is an open file. ReadAt may run concurrently with anything but Close. The caller orders
+// WriteAt, Truncate and Sync, except that Sync may overlap WriteAt: on success it covers the writes
+// that returned before it began. After a failed Sync, all unsynced data is undefined and a
+// successful retry proves nothing: reopen the file and verify it.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -62,8 +64,8 @@ type File interface {
 	Sync() error
 	// Truncate sets the size; added bytes are zero.
 	Truncate(size int64) error
-	// Allocate is Truncate to a larger size that takes the room on the disk at once, where the file system can: writes within it do not
-	// fail for want of room later.
+	// Allocate extends the file and preallocates its blocks if the file system supports that, so
+	// that writes within size cannot run out of space.
 	Allocate(size int64) error
 	// Size is the present size in bytes.
 	Size() (int64, error)
@@ -73,7 +75,7 @@ type File interface {
 	Name() string
 }
 
-// Info is what Stat tells.
+// Info is the result of Stat.
 type Info struct {
 	Size    int64
 	ModTime time.Time
@@ -125,8 +127,8 @@ func ReadFile(fsys FS, name string) (data []byte, err error) {
 	return data[:n], err
 }
 
-// WriteFileAtomic replaces a file so that after a crash at any point either the old or the new content is there, whole,
-// and after it returned the new. It writes name+".tmp", which a crash may leave behind.
+// WriteFileAtomic durably replaces a file. A crash during the call leaves either the old or the new
+// content, and possibly name+".tmp".
 func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	if err := ReplaceFile(fsys, name, data); err != nil {
 		return err
@@ -134,7 +136,8 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(name))
 }
 
-// ReplaceFile is WriteFileAtomic without the end: after a crash the content may be the old one until somebody calls SyncDir.
+// ReplaceFile is WriteFileAtomic without the final SyncDir. Until that is called, a crash may
+// restore the old content.
 func ReplaceFile(fsys FS, name string, data []byte) error {
 	tmp := name + ".tmp"
 	f, err := fsys.Create(tmp)

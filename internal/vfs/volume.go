@@ -7,9 +7,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
-// Volume is the whole file system that a directory lies on.
+// Volume is the mounted file system that contains a directory.
 type Volume interface {
-	// Sync makes durable what was written to any of its files before, and their names. An error says nothing about any one file: sync each.
+	// Sync makes all earlier writes and directory operations durable. An error does not identify
+	// the affected files, so the caller must then sync each.
 	Sync() error
 	Close() error
 }
@@ -17,7 +18,7 @@ type Volume interface {
 // ErrNoVolume says that a file system cannot be synced as a whole.
 var ErrNoVolume = errors.New("no sync of a whole file system here")
 
-// OpenVolume opens the volume of a directory. Errors of what was written before it was open are not told.
+// OpenVolume opens the volume that contains dir. Its Sync does not report errors of earlier writes.
 func OpenVolume(fsys FS, dir string) (Volume, error) {
 	if v, ok := fsys.(interface{ Volume(string) (Volume, error) }); ok {
 		return v.Volume(dir)
@@ -42,7 +43,7 @@ func (v osVolume) Sync() error { return platform.SyncVolume(v.File) }
 
 func (b *bounded) Volume(dir string) (Volume, error) { return OpenVolume(b.FS, dir) }
 
-// Volume is all of it.
+// Volume returns the whole Mem as one volume.
 func (m *Mem) Volume(string) (Volume, error) { return memVolume{m}, nil }
 
 type memVolume struct{ m *Mem }

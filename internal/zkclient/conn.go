@@ -19,8 +19,8 @@ import (
 // wantedTimeout is the session timeout that is asked for.
 const wantedTimeout = 30 * time.Second
 
-// session is what a client keeps from one connection to the next. By it a server knows what the client has seen, and no write of the earlier connection
-// is carried out after one of the next.
+// session is the state kept across reconnects. Resuming it stops the server from serving older
+// data, and from applying a write of the old connection after one of the new.
 type session struct {
 	id       int64
 	password []byte
@@ -29,16 +29,17 @@ type session struct {
 
 func newSession() *session { return &session{password: make([]byte, 16)} }
 
-// errExpired says that a session is over, and another is to be begun.
+// errExpired means that the client must start a new session.
 var errExpired = errors.New("the session has expired")
 
-// Conn is one connection. Requests of several goroutines are under way at once; replies come in their order.
+// Conn is a connection to one server. It is safe for concurrent use: requests are pipelined, and
+// replies arrive in order.
 type Conn struct {
 	*session
 	nc          net.Conn
 	in          *bufio.Reader
 	onEvent     func(jute.Event) // called in order with the replies
-	readTimeout time.Duration    // after which the server is given up; pings keep it from being silent
+	readTimeout time.Duration    // pings keep an idle connection within it
 
 	mu      sync.Mutex
 	xid     int32
@@ -61,7 +62,7 @@ type Reply struct {
 	Body []byte
 }
 
-// newConn begins a session on a connection, or goes on with it. It closes nc when that fails.
+// newConn opens or resumes a session on nc. It closes nc on failure.
 func newConn(ctx context.Context, nc net.Conn, s *session, auth []jute.AuthRequest, onEvent func(jute.Event)) (*Conn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	defer stop()
@@ -109,7 +110,7 @@ func (c *Conn) handshake(auth []jute.AuthRequest) error {
 	return nil
 }
 
-// ErrLogin says that a server does not let this client in. To try again would not help.
+// ErrLogin means that the server rejected authentication. It is not retriable.
 var ErrLogin = errors.New("ZooKeeper authentication failed")
 
 func (c *Conn) send(body func([]byte) []byte) error {
@@ -123,10 +124,10 @@ func (c *Conn) send(body func([]byte) []byte) error {
 	return nil
 }
 
-// maxReply bounds an answer: the names below a node may take more than any request.
+// maxReply limits the size of a response. A list of children can exceed the limit on requests.
 const maxReply = 1 << 30
 
-// frame reads one. The server may take its time for it, but not be silent.
+// frame reads one frame. The timeout applies to each read, not to the whole frame.
 func (c *Conn) frame() ([]byte, error) {
 	var size [4]byte
 	_ = c.nc.SetReadDeadline(time.Now().Add(c.readTimeout))
@@ -149,7 +150,7 @@ func (c *Conn) frame() ([]byte, error) {
 	return b, nil
 }
 
-// read hands out what the server sends, until the connection ends.
+// read dispatches replies and watch events until the connection ends.
 func (c *Conn) read() {
 	for {
 		body, err := c.frame()
@@ -223,7 +224,8 @@ func (c *Conn) Close() {
 	c.end(net.ErrClosed)
 }
 
-// Call asks one thing. An error means that the connection has ended, and with a write that nobody knows whether it was carried out.
+// Call sends a request and waits for its reply. An error means that the connection or ctx has
+// ended, and leaves the outcome of a write unknown.
 func (c *Conn) Call(ctx context.Context, op jute.Op, r Request) (Reply, error) {
 	answer := make(chan Reply, 1)
 	c.mu.Lock()

@@ -9,7 +9,7 @@ import (
 // workers bounds the requests in flight.
 const workers = 256
 
-// Each calls fn for all items, some at once, until one fails.
+// Each calls fn for the items with bounded concurrency, and stops at the first error.
 func Each[T any](ctx context.Context, items []T, fn func(context.Context, T) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -15,17 +15,18 @@ import (
 // Servers says how to reach the servers of one ensemble.
 type Servers struct {
 	Addrs  []string // host:port
-	Chroot string   // in front of every path; "" or as /a/b
+	Chroot string   // prefix of every path, such as /a/b, or ""
 	Auth   []jute.AuthRequest
-	// Dial opens a connection, and logs in where that is part of it. An error of it, or of the connection, may wrap ErrLogin.
+	// Dial opens a connection, including any TLS or SASL. Its errors, and the connection's, may
+	// wrap ErrLogin.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// patience is for how long an ensemble may answer nothing at all: it may be electing a leader, or be started again.
+// retryTimeout is how long Call retries. It allows for a leader election or a restart.
 const retryTimeout = 2 * time.Minute
 
-// Ensemble asks whichever of its servers answers. A lost connection is replaced, and what was asked on it is asked again: so a write may be
-// carried out twice, and each one here bears that.
+// Ensemble is a client that fails over between servers. It resends requests after a connection
+// loss, so callers must tolerate a write being applied twice.
 type Ensemble struct {
 	Servers
 	onEvent func(jute.Event)
@@ -35,8 +36,8 @@ type Ensemble struct {
 	c    *Conn
 	next int // server to try first
 
-	begun   bool // there was a session
-	refused int  // connections in a row
+	begun   bool // a session was established at least once
+	refused int  // consecutive failed dials
 }
 
 // NewEnsemble connects at the first request, starting with server number first. onEvent may be nil.
@@ -44,7 +45,7 @@ func NewEnsemble(s Servers, first int, onEvent func(jute.Event)) *Ensemble {
 	return &Ensemble{Servers: s, next: first, onEvent: onEvent}
 }
 
-// Conn returns the connection, a new one where there is none.
+// Conn returns the current connection, or tries the next server if there is none.
 func (e *Ensemble) Conn(ctx context.Context) (*Conn, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -80,7 +81,8 @@ func (e *Ensemble) Conn(ctx context.Context) (*Conn, error) {
 	return c, nil
 }
 
-// nobody tells whether there has never been a server: then the addresses are wrong.
+// neverReachable reports that every server failed twice before any session, which suggests wrong
+// addresses.
 func (e *Ensemble) neverReachable() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -96,7 +98,7 @@ func (e *Ensemble) Close() {
 	}
 }
 
-// Call asks until there is an answer.
+// Call sends a request, retrying connection and session errors for up to retryTimeout.
 func (e *Ensemble) Call(ctx context.Context, op jute.Op, r Request) (Reply, error) {
 	for begun := time.Now(); ; {
 		c, err := e.Conn(ctx)
@@ -129,7 +131,7 @@ func (e *Ensemble) Call(ctx context.Context, op jute.Op, r Request) (Reply, erro
 	}
 }
 
-// At is a path with the chroot in front.
+// At prepends the chroot to path.
 func (s *Servers) At(path string) string {
 	if path == "/" && s.Chroot != "" {
 		return s.Chroot
@@ -137,7 +139,7 @@ func (s *Servers) At(path string) string {
 	return s.Chroot + path
 }
 
-// Sync has the server that is asked catch up with all that was written anywhere before.
+// Sync waits until the connected server has applied all earlier writes.
 func (e *Ensemble) Sync(ctx context.Context) error {
 	_, err := e.Call(ctx, jute.OpSync, &jute.Path{Path: e.At("/")})
 	return err
@@ -177,7 +179,8 @@ func (e *Ensemble) Children(ctx context.Context, path string) (names []string, c
 	return names, n.Creates, jute.OK, d.Err()
 }
 
-// Creates is how many children there ever were below a path; none where the path is not. ask is a call, of an ensemble or of one connection.
+// Creates returns the sequence counter of path (the number of children ever created), or 0 if it
+// does not exist. ask is Ensemble.Call or Conn.Call.
 func (s *Servers) Creates(ctx context.Context, ask func(context.Context, jute.Op, Request) (Reply, error), path string) (int32, error) {
 	a, err := ask(ctx, jute.OpExists, &jute.PathWatch{Path: s.At(path)})
 	if err != nil || a.Code != jute.OK {

@@ -22,12 +22,13 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// Files is the tree that the files of a stopped ZooKeeper hold, of 3.4 to 3.9: its newest whole snapshot, and what its log has after that
-// (org.apache.zookeeper.server.persistence: FileSnap, FileTxnLog; DataTree.processTxn).
+// Files is the tree recovered from the files of a stopped ZooKeeper 3.4 to 3.9: the newest valid
+// snapshot plus the later transaction logs. See FileSnap and FileTxnLog in
+// org.apache.zookeeper.server.persistence, and DataTree.processTxn.
 type Files struct {
 	Snapshot string // the file; empty: there was none
 	Zxid     int64  // of the last change
-	Logs     int    // files
+	Logs     int    // number of log files
 
 	time       int64 // of the last change
 	nodes      map[string]*fileNode
@@ -38,7 +39,7 @@ type fileNode struct {
 	Node
 	owner      int64
 	names      map[string]bool
-	aclMissing bool // the snapshot was begun before the node had its access list: the log has that
+	aclMissing bool // the ACL is newer than the snapshot's ACL table, and must come from the log
 }
 
 const (
@@ -46,13 +47,13 @@ const (
 	logMagic  = 0x5a4b4c47 // ZKLG
 )
 
-// numbered is a file of a kind, by the zxid in its name.
+// numbered is a snapshot or log file, with the zxid from its name.
 type numbered struct {
 	name string
 	zxid int64
 }
 
-// find lists the files of a kind in some folders, or in their version-2, oldest first.
+// find lists the files named <kind>.<zxid> in dirs or their version-2 subdirectories, oldest first.
 func find(dirs []string, kind string) (out []numbered, err error) {
 	for _, dir := range dirs {
 		if below := filepath.Join(dir, "version-2"); isDir(below) {
@@ -79,7 +80,7 @@ func isDir(name string) bool {
 	return err == nil && info.IsDir()
 }
 
-// ReadFiles reads ZooKeeper's dataDir, and its dataLogDir where that is another one.
+// ReadFiles reads ZooKeeper's dataDir, and its dataLogDir if that is separate.
 func ReadFiles(dirs ...string) (*Files, error) {
 	snaps, err := find(dirs, "snapshot")
 	if err != nil {
@@ -106,7 +107,7 @@ func ReadFiles(dirs ...string) (*Files, error) {
 	if f.Snapshot == "" && len(snaps) > 0 {
 		return nil, fmt.Errorf("no valid snapshot: %w", errors.Join(broken...))
 	}
-	first := 0 // the last log that begins at or before the snapshot's end has what follows it
+	first := 0 // the log that contains the first transaction after the snapshot
 	for i, l := range logs {
 		if l.zxid <= f.Zxid+1 {
 			first = i
@@ -134,7 +135,8 @@ func ReadFiles(dirs ...string) (*Files, error) {
 
 const otherFiles = "specify both dataDir and dataLogDir, or use the files of another server"
 
-// lacks tells whether a change has not been read. The upper half of a zxid is the leader's epoch, and the lower one counts its changes from 1.
+// lacks reports whether zxid is a transaction that has not been read. A zxid's upper half is the
+// leader epoch, and its lower half a counter from 1.
 func (f *Files) lacks(zxid int64) bool { return zxid > f.Zxid && uint32(zxid) > 0 }
 
 func newFiles() *Files {
@@ -228,13 +230,14 @@ func (f *Files) add(p string, n *fileNode) {
 		return
 	}
 	up := path.Dir(p)
-	if f.nodes[up] == nil { // a snapshot has parents first, but is taken while nodes come and go
+	if f.nodes[up] == nil { // parents come first, but a fuzzy snapshot may miss one
 		f.nodes[up] = &fileNode{names: map[string]bool{}}
 	}
 	f.nodes[up].names[path.Base(p)] = true
 }
 
-// own reads what kind of node an owner makes (org.apache.zookeeper.server.EphemeralType).
+// decodeOwner derives the kind of znode from ephemeralOwner
+// (org.apache.zookeeper.server.EphemeralType).
 func (n *fileNode) decodeOwner(owner int64) {
 	const extended, kind, value = 0xff << 56, 0xffff << 40, 1<<40 - 1
 	switch {
@@ -247,7 +250,8 @@ func (n *fileNode) decodeOwner(owner int64) {
 	}
 }
 
-// readLog carries out what a log has after the last change that is known. Its last entry may be torn: nobody was told that it is there.
+// readLog replays the transactions after f.Zxid. It ignores a torn last entry, which was never
+// acknowledged.
 func (f *Files) readLog(name string) error {
 	b, err := readWithoutPadding(name)
 	if err != nil {
@@ -269,7 +273,7 @@ func (f *Files) readLog(name string) error {
 		}
 		at += entryHead + len(entry) + 1
 	}
-	for i, end := at, len(bytes.TrimRight(b, "\x00")); i < end; i++ { // its size may be what is damaged, so the next may be anywhere
+	for i, end := at, len(bytes.TrimRight(b, "\x00")); i < end; i++ { // the length may be corrupt, so try every offset
 		if b[i] == entryEnd && entryAt(b, i+1) != nil {
 			return fmt.Errorf("the entry at byte %d is corrupt and is not the last one: use the files of another server", at)
 		}
@@ -307,7 +311,7 @@ const (
 	entryEnd  = 'B' // the byte after it
 )
 
-// entryAt is the whole entry that begins at a byte of a log; nil if none does.
+// entryAt returns the entry at a byte offset, or nil if it is incomplete or its checksum is wrong.
 func entryAt(log []byte, at int) []byte {
 	d := jute.NewDecoder(log[min(at, len(log)):])
 	sum, entry := d.Long(), d.Bytes()
@@ -317,7 +321,7 @@ func entryAt(log []byte, at int) []byte {
 	return entry
 }
 
-// entry carries out one transaction.
+// entry applies one log entry.
 func (f *Files) entry(b []byte) error {
 	d := jute.NewDecoder(b)
 	session := d.Long()
@@ -341,7 +345,8 @@ func (f *Files) entry(b []byte) error {
 	return f.change(op, &d, session)
 }
 
-// multi carries out a transaction. One that was refused is in the log too, with those of its parts that came before the refused one.
+// multi applies a multi unless it failed. The log also has failed ones, including the operations
+// before the failure.
 func (f *Files) multi(d *jute.Decoder, session int64) error {
 	type part struct {
 		op   jute.Op
@@ -364,7 +369,8 @@ func (f *Files) multi(d *jute.Decoder, session int64) error {
 	return nil
 }
 
-// change carries out one write. What a snapshot has already is done again, since it was taken while the tree changed; so nothing here is a fault.
+// change applies one write. Snapshots are fuzzy and may already include it, so conflicts are not
+// errors.
 func (f *Files) change(op jute.Op, d *jute.Decoder, session int64) error {
 	switch op {
 	case jute.OpCreate, jute.OpCreate2, jute.OpContainer, jute.OpCreateTTL:
@@ -385,11 +391,11 @@ func (f *Files) change(op jute.Op, d *jute.Decoder, session int64) error {
 		if d.Err() != nil || up == nil {
 			return d.Err()
 		}
-		if creates == -1 { // as servers of long ago wrote it
+		if creates == -1 { // written by old servers
 			creates = up.Creates + 1
 		}
 		up.Creates, up.Pzxid = max(up.Creates, creates), max(up.Pzxid, f.Zxid)
-		f.drop(p) // a snapshot may have it, and what was made below it, as it was later: all of that follows in the log
+		f.drop(p) // the snapshot may have a later state of this subtree, which the log rebuilds
 		f.add(p, n)
 	case jute.OpDelete, jute.OpDropUnowned:
 		f.drop(d.String())

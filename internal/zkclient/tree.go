@@ -1,4 +1,6 @@
-// Package zkclient is a pipelined client of Apache ZooKeeper and a reader of its data files, for tools that copy whole trees.
+// Package zkclient is a pipelined ZooKeeper client (Conn, Ensemble) and a reader of ZooKeeper's
+// data files (Files), for tools that copy a whole Tree. Conn and Ensemble are safe for concurrent
+// use.
 package zkclient
 
 import (

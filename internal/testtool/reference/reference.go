@@ -1,6 +1,7 @@
-// Package reference starts what barnabas stands in for: a real Apache ZooKeeper 3.9.5 and real Apache Kafka brokers of 0.8.2.2,
-// 1.1.1 and 4.4, from the jars that `make tools` fetched, on free loopback ports. Tests ask them what is right. For tests only; each
-// server is killed when its test ends.
+// Package reference runs Apache ZooKeeper and Apache Kafka as reference implementations for tests.
+// Server is a single process, and Cluster a restartable Kafka cluster with ZooKeeper. They use the
+// jars from `make tools`, listen on free loopback ports, and are killed when their test ends. For
+// tests only.
 package reference
 
 import (
@@ -22,7 +23,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// startLimit is how long a JVM may take on a busy machine until it serves.
+// startLimit is the startup timeout of a JVM, allowing for a busy machine.
 const startLimit = 90 * time.Second
 
 // Server is one real server.
@@ -41,7 +42,7 @@ func ZooKeeper(t testing.TB, extra ...string) *Server {
 	return ZooKeeperOf(t, testtool.ZooKeeper395, extra...)
 }
 
-// ZooKeeperOf is ZooKeeper of another release: that of a Kafka.
+// ZooKeeperOf is like ZooKeeper, but runs the version in jars, such as one bundled with Kafka.
 func ZooKeeperOf(t testing.TB, jars testtool.Tool, extra ...string) *Server {
 	t.Helper()
 	dir, port := testtool.Folder(t), testtool.FreePort(t)
@@ -58,7 +59,7 @@ func ZooKeeperOf(t testing.TB, jars testtool.Tool, extra ...string) *Server {
 	return s
 }
 
-// StartZooKeeper starts a ZooKeeper that has ended again, with its data.
+// StartZooKeeper restarts a stopped ZooKeeper with its existing data.
 func (s *Server) StartZooKeeper(t testing.TB) {
 	t.Helper()
 	cmd := testtool.JavaCommand(context.Background(), t, s.jars,
@@ -85,7 +86,7 @@ func Kafka(t testing.TB, version testtool.Tool, zookeeper string, extra ...strin
 		"broker.id=0", "log.dirs=" + filepath.Join(dir, "data"), "zookeeper.connect=" + zookeeper,
 		"zookeeper.connection.timeout.ms=60000", "zookeeper.session.timeout.ms=40000", "offsets.topic.num.partitions=1",
 		"offsets.topic.replication.factor=1", "delete.topic.enable=true", "controlled.shutdown.enable=false",
-		"log.retention.hours=2147483647", // records of the past that a test writes stay, however slow the machine
+		"log.retention.hours=2147483647", // never delete test records with old timestamps
 	}
 	if version == testtool.Kafka082 {
 		config = append(config, "host.name=127.0.0.1", fmt.Sprintf("port=%d", port))
@@ -97,7 +98,7 @@ func Kafka(t testing.TB, version testtool.Tool, zookeeper string, extra ...strin
 	s := &Server{Process: testtool.Start(t, string(version), cmd), Addr: fmt.Sprintf("127.0.0.1:%d", port), Dir: dir}
 	s.await(t, func(conn net.Conn) error {
 		brokers, err := metadata(conn)
-		// 0.8.2's controller tells its brokers of each other only with the first topic.
+		// In 0.8.2, metadata lists no brokers until the first topic exists.
 		if err == nil && brokers == 0 && version != testtool.Kafka082 {
 			err = fmt.Errorf("metadata names no broker yet")
 		}
@@ -112,8 +113,8 @@ func Kafka44(t testing.TB, extra ...string) *Server {
 	return Kafka44Nodes(t, 1, extra...)[0]
 }
 
-// Kafka44Nodes starts a cluster of so many such nodes, with ids from 1, and returns when each serves. Its topics of offsets,
-// transactions and share groups are replicated to all of them.
+// Kafka44Nodes starts a KRaft cluster with node IDs from 1 and waits until all nodes listen. The
+// internal topics for offsets, transactions and share groups are replicated to every node.
 func Kafka44Nodes(t testing.TB, nodes int, extra ...string) []*Server {
 	t.Helper()
 	all := make([]*Server, nodes)
@@ -126,14 +127,15 @@ func Kafka44Nodes(t testing.TB, nodes int, extra ...string) []*Server {
 	return all
 }
 
-// Home is where a node of Kafka 4.4 lives, for callers that start and end its process themselves.
+// Home is a formatted Kafka 4.4 node, for callers that manage its process themselves.
 type Home struct {
 	Addr   string // host:port for clients
 	Dir    string
 	Config string // its server.properties
 }
 
-// FormatKafka44 makes the homes of a cluster in one folder, and starts nothing.
+// FormatKafka44 configures and formats the nodes of a cluster in one directory, without starting
+// them.
 func FormatKafka44(t testing.TB, nodes int, extra ...string) []Home {
 	t.Helper()
 	ports := testtool.FreePorts(t, 2*nodes)
