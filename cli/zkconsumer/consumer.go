@@ -92,13 +92,13 @@ type Consumer struct {
 	watching watchSet
 
 	// Owned by Run's goroutine.
-	registered int               // session generation that the registration belongs to
-	claims     map[Claim]*holder // what this member created, or may have created, in owners
+	registered int                   // session generation that the registration belongs to
+	claims     map[Claim]*claimState // what this member created, or may have created, in owners
 	reader     *reader
 }
 
 // holder is the state of one claimed partition.
-type holder struct {
+type claimState struct {
 	written    int64 // the offset in the znode, -1 for none
 	topicCzxid int64 // identifies the topic that the position belongs to
 	position   position
@@ -107,7 +107,7 @@ type holder struct {
 // New checks the configuration. Nothing is dialled before Run.
 func New(cfg Config) (*Consumer, error) {
 	list, root, _ := strings.Cut(cfg.ZooKeeper, "/")
-	c := &Consumer{cfg: cfg, trigger: make(chan struct{}, 1), failed: make(chan error, 1), claims: map[Claim]*holder{}, registered: -1}
+	c := &Consumer{cfg: cfg, trigger: make(chan struct{}, 1), failed: make(chan error, 1), claims: map[Claim]*claimState{}, registered: -1}
 	if root = strings.Trim(root, "/"); root != "" {
 		c.root = "/" + root
 	}
@@ -119,7 +119,7 @@ func New(cfg Config) (*Consumer, error) {
 	if err := c.cfg.check(len(c.servers)); err != nil {
 		return nil, err
 	}
-	c.cfg.fill()
+	c.cfg.setDefaults()
 	id := cfg.ID
 	if id == "" {
 		id = randomID()
@@ -153,7 +153,7 @@ func (cfg *Config) check(servers int) error {
 	return errors.Join(faults...)
 }
 
-func (cfg *Config) fill() {
+func (cfg *Config) setDefaults() {
 	set := func(d *time.Duration, v time.Duration) {
 		if *d <= 0 {
 			*d = v
@@ -199,7 +199,7 @@ func (c *Consumer) ID() string { return c.self }
 // Run consumes until ctx ends (it then returns nil after a last commit), Handle fails, or ZooKeeper cannot be reached at the
 // start. The session is closed in any case, which takes the member out of the group at once.
 func (c *Consumer) Run(ctx context.Context) (err error) {
-	c.state = newSessionState(c.cfg.SessionTimeout, c.poke)
+	c.state = newSessionState(c.cfg.SessionTimeout, c.requestRebalance)
 	dial := watchesFirst(c.cfg.Dial, c.cfg.SessionTimeout/time.Duration(min(len(c.servers), 3))) // as ZooKeeper's own client, for up to three servers
 	hosts := c.cfg.Hosts
 	if hosts == nil {
@@ -219,7 +219,7 @@ func (c *Consumer) Run(ctx context.Context) (err error) {
 	if err := c.firstSession(ctx); err != nil {
 		return err
 	}
-	c.poke()
+	c.requestRebalance()
 	err = c.loop(ctx)
 	c.stopReading()
 	if ferr := c.finalCommit(ctx); err == nil {
@@ -230,7 +230,7 @@ func (c *Consumer) Run(ctx context.Context) (err error) {
 }
 
 // poke asks for a rebalance. Several asks before the next one starts are one.
-func (c *Consumer) poke() {
+func (c *Consumer) requestRebalance() {
 	select {
 	case c.trigger <- struct{}{}:
 	default:

@@ -66,7 +66,7 @@ func (c *Consumer) startReading(ctx context.Context, gen int, brokers []string, 
 		return fmt.Errorf("read from the brokers: %w", err)
 	}
 	rctx, cancel := context.WithCancel(ctx)
-	if !c.state.reading(gen, cancel) {
+	if !c.state.registerReader(gen, cancel) {
 		cancel()
 		client.Close()
 		return errSessionLost

@@ -140,7 +140,7 @@ func (c *Consumer) register(ctx context.Context, gen int) error {
 		if !errors.Is(err, zk.ErrNodeExists) {
 			return fmt.Errorf("register as %s: %w", p, err)
 		}
-		mine, err := c.mine(ctx, gen, p)
+		mine, err := c.ownedBySession(ctx, gen, p)
 		if err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (c *Consumer) register(ctx context.Context, gen int) error {
 }
 
 // mine says whether the node exists and belongs to the present session.
-func (c *Consumer) mine(ctx context.Context, gen int, p string) (bool, error) {
+func (c *Consumer) ownedBySession(ctx context.Context, gen int, p string) (bool, error) {
 	n, err := c.get(ctx, gen, p)
 	if errors.Is(err, zk.ErrNoNode) {
 		return false, nil
@@ -222,7 +222,7 @@ func (c *Consumer) brokers(ctx context.Context, gen int) ([]string, error) {
 func (c *Consumer) releaseAll(ctx context.Context, gen int) error {
 	for cl := range c.claims {
 		p := c.ownerPath(cl)
-		mine, err := c.mine(ctx, gen, p)
+		mine, err := c.ownedBySession(ctx, gen, p)
 		if err != nil {
 			return fmt.Errorf("release %s: %w", cl, err)
 		}
@@ -308,7 +308,7 @@ func (c *Consumer) claimAll(ctx context.Context, gen int, claims []Claim, offset
 	}
 	for _, cl := range claims {
 		// Remembered before the create: its reply may be lost with the connection, and releaseAll looks at what is there.
-		c.claims[cl] = &holder{written: offsets[cl], topicCzxid: czxids[cl.Topic]}
+		c.claims[cl] = &claimState{written: offsets[cl], topicCzxid: czxids[cl.Topic]}
 		c.claims[cl].position.consumed.Store(offsets[cl])
 		err := c.claim(ctx, gen, cl)
 		if err == nil {
@@ -331,7 +331,7 @@ func (c *Consumer) claim(ctx context.Context, gen int, cl Claim) error {
 		if !errors.Is(err, zk.ErrNodeExists) {
 			return err
 		}
-		if mine, err := c.mine(ctx, gen, c.ownerPath(cl)); err != nil || mine {
+		if mine, err := c.ownedBySession(ctx, gen, c.ownerPath(cl)); err != nil || mine {
 			return err
 		}
 		owner, err := c.getWatched(ctx, gen, c.ownerPath(cl))
@@ -393,7 +393,7 @@ func (c *Consumer) commit(ctx context.Context) error {
 			continue
 		}
 		if h.topicCzxid != czxids[cl.Topic] {
-			c.poke()
+			c.requestRebalance()
 			continue // the topic was deleted, and its offset would skip records of a new one
 		}
 		if c.cfg.Flush != nil {

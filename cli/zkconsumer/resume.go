@@ -11,7 +11,7 @@ import (
 )
 
 // watchesPatience is how long answers wait for a setWatches that does not come: the library sends none for a session without watches.
-const watchesPatience = 500 * time.Millisecond
+const setWatchesTimeout = 500 * time.Millisecond
 
 // watchesFirst makes connections on which a session that goes on gets no answer before it has set its watches again. go-zookeeper sets them from the last
 // zxid that it has seen, and reads answers meanwhile, without a lock. An early answer would hide the changes that the session has missed.
@@ -23,7 +23,7 @@ func watchesFirst(dial zk.Dialer, answerIn time.Duration) zk.Dialer {
 		if err != nil {
 			return nil, err
 		}
-		c := &resumingConn{Conn: nc, answerIn: answerIn, released: make(chan struct{})}
+		c := &resumingConn{Conn: nc, connectTimeout: answerIn, released: make(chan struct{})}
 		c.release = sync.OnceFunc(func() { close(c.released) })
 		return c, nil
 	}
@@ -31,11 +31,11 @@ func watchesFirst(dial zk.Dialer, answerIn time.Duration) zk.Dialer {
 
 type resumingConn struct {
 	net.Conn
-	frames   atomic.Int64 // written; the first is the connect request
-	resumes  atomic.Bool  // that names a session
-	answerIn time.Duration
-	released chan struct{}
-	release  func()
+	frames         atomic.Int64 // written; the first is the connect request
+	resumes        atomic.Bool  // that names a session
+	connectTimeout time.Duration
+	released       chan struct{}
+	release        func()
 }
 
 // Write gets one whole frame from the library.
@@ -56,7 +56,7 @@ func (c *resumingConn) Write(frame []byte) (int, error) {
 // SetReadDeadline is called by the library before each answer. The first is that to the connect request.
 func (c *resumingConn) SetReadDeadline(t time.Time) error {
 	if c.resumes.Swap(false) {
-		t = time.Now().Add(c.answerIn)
+		t = time.Now().Add(c.connectTimeout)
 	}
 	return c.Conn.SetReadDeadline(t)
 }
@@ -66,7 +66,7 @@ func (c *resumingConn) Read(b []byte) (int, error) {
 	if n > 0 && c.frames.Load() > 1 {
 		select {
 		case <-c.released:
-		case <-time.After(watchesPatience):
+		case <-time.After(setWatchesTimeout):
 			c.release()
 		}
 	}

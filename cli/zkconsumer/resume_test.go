@@ -18,7 +18,7 @@ func TestAnswersWaitForTheWatches(t *testing.T) {
 	}{
 		"a new session":         {0, getData, 0},
 		"one with watches":      {7, setWatches, time.Millisecond},
-		"one that has no watch": {7, getData, watchesPatience},
+		"one that has no watch": {7, getData, setWatchesTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -13,21 +13,21 @@ import (
 // sessionState follows the session by the library's events. A generation is one session: it grows when the server says that
 // the last one has expired.
 type sessionState struct {
-	timeout time.Duration
-	poke    func()
+	timeout          time.Duration
+	requestRebalance func()
 
-	mu        sync.Mutex
-	connected bool
-	gen       int
-	changed   chan struct{} // closed and replaced at each change
-	silence   *time.Timer   // runs while there is no connection
-	stop      func()        // stops reading at once; nil when nothing is read
-	cut       bool          // reading was stopped because ZooKeeper is out of reach
-	closed    bool
+	mu              sync.Mutex
+	connected       bool
+	gen             int
+	changed         chan struct{} // closed and replaced at each change
+	disconnectTimer *time.Timer   // runs while there is no connection
+	stop            func()        // stops reading at once; nil when nothing is read
+	suspended       bool          // reading was stopped because ZooKeeper is out of reach
+	closed          bool
 }
 
 func newSessionState(timeout time.Duration, poke func()) *sessionState {
-	return &sessionState{timeout: timeout, poke: poke, changed: make(chan struct{})}
+	return &sessionState{timeout: timeout, requestRebalance: poke, changed: make(chan struct{})}
 }
 
 // event is called by the library, in order; it must not block.
@@ -41,18 +41,18 @@ func (s *sessionState) event(ev zk.Event) {
 	case zk.StateHasSession:
 		s.connected = true
 		s.stopTimer()
-		if s.cut {
-			s.cut = false
-			s.poke()
+		if s.suspended {
+			s.suspended = false
+			s.requestRebalance()
 		}
 	case zk.StateExpired: // others may own our partitions already
 		s.gen++
 		s.stopReadingLocked()
-		s.cut = false
-		s.poke()
+		s.suspended = false
+		s.requestRebalance()
 	case zk.StateDisconnected:
 		if s.connected && !s.closed {
-			s.silence = time.AfterFunc(s.timeout/3, s.outOfReach)
+			s.disconnectTimer = time.AfterFunc(s.timeout/3, s.onDisconnectTimeout)
 		}
 		s.connected = false
 	default:
@@ -63,16 +63,16 @@ func (s *sessionState) event(ev zk.Event) {
 }
 
 func (s *sessionState) stopTimer() {
-	if s.silence != nil {
-		s.silence.Stop()
-		s.silence = nil
+	if s.disconnectTimer != nil {
+		s.disconnectTimer.Stop()
+		s.disconnectTimer = nil
 	}
 }
 
 // outOfReach stops reading, before the server can give the partitions to others. The server counts the session timeout from
 // the last frame that it got; the library notices a dead connection after two thirds of it at the latest, so that a third is
 // certain to be left when it does.
-func (s *sessionState) outOfReach() {
+func (s *sessionState) onDisconnectTimeout() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.connected && !s.closed {
@@ -83,12 +83,12 @@ func (s *sessionState) outOfReach() {
 func (s *sessionState) stopReadingLocked() {
 	if s.stop != nil {
 		s.stop()
-		s.stop, s.cut = nil, true
+		s.stop, s.suspended = nil, true
 	}
 }
 
 // reading registers what stops the reader, for generation gen. It says no when that session is over.
-func (s *sessionState) reading(gen int, stop func()) bool {
+func (s *sessionState) registerReader(gen int, stop func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gen != gen || s.closed {
@@ -261,7 +261,7 @@ func (c *Consumer) arm(p string, events <-chan zk.Event) {
 	c.wg.Go(func() {
 		<-events // closed by the library after one event, also when the session or connection ends
 		c.watching.set(p, false)
-		c.poke()
+		c.requestRebalance()
 	})
 }
 
