@@ -17,7 +17,7 @@ import (
 // Live is a running ZooKeeper to copy from.
 type Live struct {
 	ensemble
-	news chan struct{} // has one when there are events
+	notify chan struct{} // has one when there are events
 
 	mu     sync.Mutex
 	events []jute.Event
@@ -27,7 +27,7 @@ var _ Source = (*Live)(nil)
 
 // NewLive asks nothing yet. Close it.
 func NewLive(s Servers) *Live {
-	l := &Live{news: make(chan struct{}, 1)}
+	l := &Live{notify: make(chan struct{}, 1)}
 	l.ensemble = *newEnsemble(s, 0, func(e jute.Event) { l.add(e) })
 	return l
 }
@@ -37,13 +37,13 @@ func (l *Live) add(events ...jute.Event) {
 	defer l.mu.Unlock()
 	l.events = append(l.events, events...)
 	select {
-	case l.news <- struct{}{}:
+	case l.notify <- struct{}{}:
 	default:
 	}
 }
 
 // again gives back the events of new nodes.
-func (l *Live) again(events []jute.Event) {
+func (l *Live) requeueCreates(events []jute.Event) {
 	for _, e := range events {
 		if e.Type == jute.NodeCreated {
 			l.add(e)
@@ -88,10 +88,10 @@ func (l *Live) watch(ctx context.Context, path string) (*zkclient.Conn, error) {
 }
 
 const (
-	settling   = time.Second     // at least, until the trees are said to be equal again
-	comparing  = time.Minute     // at least between comparisons where events tell of changes: they do not tell of access lists
-	unattended = 2 * time.Second // where nothing does
-	share      = 10              // a comparison takes at most one part in so many of the time
+	settleDelay            = time.Second     // at least, until the trees are said to be equal again
+	watchedCompareInterval = time.Minute     // at least between comparisons where events tell of changes: they do not tell of access lists
+	pollInterval           = 2 * time.Second // where nothing does
+	idleFactor             = 10              // a comparison takes at most one part in so many of the time
 )
 
 // Follow copies the tree, and then what changes in it, until ctx ends. equal is called whenever both trees have come to be equal.
@@ -122,12 +122,12 @@ func (im *Import) Follow(ctx context.Context, equal func()) error {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(max(unattended, share*took)):
+			case <-time.After(max(pollInterval, idleFactor*took)):
 			}
 			continue
 		}
 		said = said && im.Figures.changes() == before
-		if said, err = im.attend(ctx, from, watched, time.After(max(comparing, share*took)), said, equal); err != nil {
+		if said, err = im.followEvents(ctx, from, watched, time.After(max(watchedCompareInterval, idleFactor*took)), said, equal); err != nil {
 			return err
 		}
 	}
@@ -145,8 +145,8 @@ func (im *Import) Settle(ctx context.Context) error {
 }
 
 // attend copies what events tell of, until some are missed or it is time to compare all again.
-func (im *Import) attend(ctx context.Context, from *Live, watched *zkclient.Conn, again <-chan time.Time, said bool, equal func()) (bool, error) {
-	settled := time.NewTimer(settling)
+func (im *Import) followEvents(ctx context.Context, from *Live, watched *zkclient.Conn, again <-chan time.Time, said bool, equal func()) (bool, error) {
+	settled := time.NewTimer(settleDelay)
 	defer settled.Stop()
 	for {
 		select {
@@ -157,8 +157,8 @@ func (im *Import) attend(ctx context.Context, from *Live, watched *zkclient.Conn
 		case <-again:
 			return said, nil
 		case <-settled.C:
-			if len(from.news) > 0 { // not at this moment: writers may go on for ever
-				settled.Reset(settling / 100)
+			if len(from.notify) > 0 { // not at this moment: writers may go on for ever
+				settled.Reset(settleDelay / 100)
 				continue
 			}
 			select {
@@ -170,14 +170,14 @@ func (im *Import) attend(ctx context.Context, from *Live, watched *zkclient.Conn
 				said = true
 				equal()
 			}
-		case <-from.news:
+		case <-from.notify:
 			before := im.Figures.changes()
 			if err := im.apply(ctx, from, watched); err != nil {
 				return said, err
 			}
 			if said && im.Figures.changes() != before {
 				said = false
-				settled.Reset(settling)
+				settled.Reset(settleDelay)
 			}
 		}
 	}
@@ -190,7 +190,7 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn)
 	events := from.take()
 	creates := map[string]int32{}
 	for _, e := range events {
-		p, ok := im.below(e.Path)
+		p, ok := im.eventPath(e.Path)
 		if up := path.Dir(p); ok && e.Type == jute.NodeCreated && p != im.Path {
 			creates[up] = 0
 		}
@@ -216,10 +216,10 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn)
 		return err
 	}
 	more := from.take()
-	from.again(more) // their parents' counters have not been asked for
+	from.requeueCreates(more) // their parents' counters have not been asked for
 	depths := map[int]map[string]bool{}
 	for _, e := range append(events, more...) {
-		if p, ok := im.below(e.Path); ok {
+		if p, ok := im.eventPath(e.Path); ok {
 			depth := strings.Count(p, "/")
 			if depths[depth] == nil {
 				depths[depth] = map[string]bool{}
@@ -228,7 +228,7 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn)
 		}
 	}
 	for _, depth := range slices.Sorted(maps.Keys(depths)) { // parents first
-		if err := zkclient.Each(ctx, slices.Collect(maps.Keys(depths[depth])), im.renew); err != nil {
+		if err := zkclient.Each(ctx, slices.Collect(maps.Keys(depths[depth])), im.syncNode); err != nil {
 			return err
 		}
 	}
@@ -238,21 +238,21 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn)
 		if err != nil {
 			return err
 		}
-		return im.raise(ctx, p, creates[p], here)
+		return im.raiseCounter(ctx, p, creates[p], here)
 	})
 }
 
 // below is the path that an event names, if it is one to copy.
-func (im *Import) below(path string) (string, bool) {
+func (im *Import) eventPath(path string) (string, bool) {
 	path = strings.TrimPrefix(path, im.From.at("/"))
 	if !strings.HasPrefix(path, "/") {
 		path = "/" + path
 	}
-	return path, path != "/" && im.kept(path) == 0
+	return path, path != "/" && im.exclusion(path) == 0
 }
 
 // renew copies one node, or deletes it.
-func (im *Import) renew(ctx context.Context, path string) error {
+func (im *Import) syncNode(ctx context.Context, path string) error {
 	is, err := im.copy(ctx, entry{path: path})
 	if err != nil || is != gone {
 		return err
@@ -261,5 +261,5 @@ func (im *Import) renew(ctx context.Context, path string) error {
 	if _, code, err := im.target().node(ctx, path); err != nil || code == jute.NoNode {
 		return err
 	}
-	return im.extra(ctx, path)
+	return im.handleTargetOnly(ctx, path)
 }

@@ -32,15 +32,15 @@ type Config struct {
 // Import copies a tree. Each comparison goes through all of it and writes what differs, so it can be ended at any moment and begun again.
 type Import struct {
 	Config
-	to      [connections]*ensemble
-	nobody  *ensemble     // at the target too, without a login
-	next    atomic.Uint32 // of them
-	seen    *sync.Map     // paths that the source has had, while it is followed; nil: it is not
-	roots   sync.Map      // paths at the target that are other names of its root
-	Figures Figures
-	left    leftovers
+	to        [connections]*ensemble
+	anonymous *ensemble     // at the target too, without a login
+	next      atomic.Uint32 // of them
+	seen      *sync.Map     // paths that the source has had, while it is followed; nil: it is not
+	roots     sync.Map      // paths at the target that are other names of its root
+	Figures   Figures
+	left      leftovers
 
-	together together
+	batcher createBatcher
 
 	planning sync.Mutex
 }
@@ -61,7 +61,7 @@ func (f *Figures) String() string {
 
 // New prepares an import and asks nothing yet. Close it.
 func New(c Config) *Import {
-	im := &Import{Config: c, nobody: newEnsemble(c.To.withoutLogin(), 0, nil)}
+	im := &Import{Config: c, anonymous: newEnsemble(c.To.withoutLogin(), 0, nil)}
 	for i := range im.to {
 		im.to[i] = newEnsemble(c.To, i, nil)
 	}
@@ -82,7 +82,7 @@ func (im *Import) Reach(ctx context.Context) error { return im.to[0].sync(ctx) }
 
 // Close ends the sessions at the target.
 func (im *Import) Close() {
-	im.nobody.client.Close()
+	im.anonymous.client.Close()
 	for _, e := range im.to {
 		e.client.Close()
 	}
@@ -110,13 +110,13 @@ const tooLarge jute.Code = -1000
 
 // directory is a node with children, on one side at least.
 type directory struct {
-	path    string
-	names   []string // at the source
-	here    map[string]bool
-	extras  []string     // paths that only the target has
-	creates int32        // there, when it had these names
-	had     int32        // creates at the target before
-	made    atomic.Int32 // by us since
+	path          string
+	names         []string // at the source
+	atTarget      map[string]bool
+	extras        []string     // paths that only the target has
+	creates       int32        // there, when it had these names
+	targetCreates int32        // creates at the target before
+	made          atomic.Int32 // by us since
 }
 
 // entry is a node that is to be compared.
@@ -161,7 +161,7 @@ func (im *Import) Compare(ctx context.Context) error {
 				extras[at] = p
 			}
 			for _, name := range d.names {
-				_, here := d.here[name]
+				_, here := d.atTarget[name]
 				nodes = append(nodes, entry{path.Join(d.path, name), d, !here})
 			}
 		}
@@ -180,13 +180,13 @@ func (im *Import) Compare(ctx context.Context) error {
 		}
 		// Only now are all children made that the source had counted: a number that is raised before would be too high after them.
 		err = zkclient.Each(ctx, dirs, func(ctx context.Context, d *directory) error {
-			return im.raise(ctx, d.path, d.creates, d.had+d.made.Load())
+			return im.raiseCounter(ctx, d.path, d.creates, d.targetCreates+d.made.Load())
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return zkclient.Each(ctx, slices.Collect(maps.Values(extras)), im.extra) // last: only now are all names of the root known
+	return zkclient.Each(ctx, slices.Collect(maps.Values(extras)), im.handleTargetOnly) // last: only now are all names of the root known
 }
 
 // prepare makes what is above the tree, and its topmost node.
@@ -217,7 +217,7 @@ func (im *Import) prepare(ctx context.Context) error {
 	case code != jute.OK:
 		return fmt.Errorf("%s cannot be read at the source: %v", im.From.at(im.Path), code)
 	case im.Path == "/":
-		if len(n.Data) > 0 || !sameList(n.ACL, nil) {
+		if len(n.Data) > 0 || !sameACL(n.ACL, nil) {
 			im.left.add(root, "/")
 		}
 		return nil
@@ -255,16 +255,16 @@ func (im *Import) list(ctx context.Context, dir string) (*directory, error) {
 	}
 	d := &directory{path: dir, names: names, creates: creates}
 	here, had, code, err := im.target().children(ctx, dir)
-	d.had = had
+	d.targetCreates = had
 	if err != nil || code != jute.OK {
 		return d, err
 	}
 	slices.Sort(names)
-	d.here = make(map[string]bool, len(here))
+	d.atTarget = make(map[string]bool, len(here))
 	for _, name := range here {
-		d.here[name] = true
+		d.atTarget[name] = true
 		p := path.Join(dir, name)
-		if _, there := slices.BinarySearch(names, name); !there && im.kept(p) == 0 {
+		if _, there := slices.BinarySearch(names, name); !there && im.exclusion(p) == 0 {
 			d.extras = append(d.extras, p)
 		}
 	}
@@ -272,19 +272,19 @@ func (im *Import) list(ctx context.Context, dir string) (*directory, error) {
 }
 
 // extra is a node that only the target has. Nobody knows whose it is, unless the source has had it a moment ago.
-func (im *Import) extra(ctx context.Context, path string) error {
-	if other, err := im.ofAnother(ctx, path); err != nil || other {
+func (im *Import) handleTargetOnly(ctx context.Context, path string) error {
+	if other, err := im.isShadowed(ctx, path); err != nil || other {
 		return err
 	}
-	if im.Delete || im.had(path) {
+	if im.Delete || im.seenAtSource(path) {
 		return im.remove(ctx, path)
 	}
-	im.left.add(onlyHere, path)
+	im.left.add(targetOnly, path)
 	return nil
 }
 
 // had tells whether the source has had a node since it is followed.
-func (im *Import) had(path string) bool {
+func (im *Import) seenAtSource(path string) bool {
 	if im.seen == nil {
 		return false
 	}
@@ -293,15 +293,15 @@ func (im *Import) had(path string) bool {
 }
 
 // kept is why a path is none to copy; 0 if it is one.
-func (im *Import) kept(path string) reason {
+func (im *Import) exclusion(path string) reason {
 	if within(im.From.at(path), "/zookeeper") {
-		return zookeepers
+		return zooKeeperInternal
 	}
 	switch _, at := im.cutRoot(path); {
 	case within(at, "/zookeeper"):
-		return zookeepers
-	case im.ofKafka(path) && !(im.KafkaSettings && setting(at)):
-		return kafkas
+		return zooKeeperInternal
+	case im.isKafkaPath(path) && !(im.KafkaSettings && isSettingPath(at)):
+		return kafkaMetadata
 	}
 	return 0
 }
@@ -319,12 +319,12 @@ const (
 
 // copy makes one node at the target as it is at the source.
 func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
-	if why := im.kept(e.path); why != 0 {
+	if why := im.exclusion(e.path); why != 0 {
 		im.left.add(why, e.path)
 		return leaf, nil
 	}
 	n, code, err := im.From.node(ctx, e.path)
-	if im.ofKafka(e.path) {
+	if im.isKafkaPath(e.path) {
 		if shown, err := im.wouldExpose(ctx, e.path, n.ACL); err != nil {
 			return leaf, err
 		} else if shown {
@@ -340,7 +340,7 @@ func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
 		im.left.add(unreadable, e.path)
 		return leaf, nil
 	case n.Ephemeral:
-		if im.had(e.path) { // another node, that did not end with a session
+		if im.seenAtSource(e.path) { // another node, that did not end with a session
 			err = im.remove(ctx, e.path)
 		}
 		im.left.add(ephemeral, e.path)
@@ -350,10 +350,10 @@ func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
 		return leaf, nil
 	}
 	if root, _ := im.cutRoot(e.path); root != "" {
-		if other, err := im.ofAnother(ctx, e.path); err != nil {
+		if other, err := im.isShadowed(ctx, e.path); err != nil {
 			return leaf, err
 		} else if other {
-			im.left.add(twice, e.path)
+			im.left.add(aliasConflict, e.path)
 			return leaf, nil
 		}
 	}
@@ -371,7 +371,7 @@ func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
 	}
 	im.left.forget(e.path)
 	if n.Children == 0 && here.Children == 0 {
-		return leaf, im.raise(ctx, e.path, n.Creates, here.Creates)
+		return leaf, im.raiseCounter(ctx, e.path, n.Creates, here.Creates)
 	}
 	return branch, nil
 }

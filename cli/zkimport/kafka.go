@@ -16,7 +16,7 @@ import (
 var settingDirs = []string{"/config/topics", "/config/clients", "/config/users", "/kafka-acl", "/kafka-acl-extended"}
 
 // setting tells whether one of Kafka's paths is such a one, or on the way there.
-func setting(path string) bool {
+func isSettingPath(path string) bool {
 	if path == "/config/topics/__consumer_offsets" || path == "/config/topics/__transaction_state" {
 		return false
 	}
@@ -24,7 +24,7 @@ func setting(path string) bool {
 }
 
 // ofKafka tells whether a path is one of Kafka's own at the target. Such a node has no use for an access list or a counter.
-func (im *Import) ofKafka(path string) bool {
+func (im *Import) isKafkaPath(path string) bool {
 	_, at := im.cutRoot(path)
 	return at != "" && at != "/" && ztree.Kafkas(at)
 }
@@ -36,15 +36,15 @@ func (im *Import) wouldExpose(ctx context.Context, path string, list []jute.ACL)
 	if _, at := im.cutRoot(path); open || !strings.HasPrefix(at, "/config/users/") {
 		return false, nil
 	}
-	_, code, err := im.nobody.node(ctx, path)
+	_, code, err := im.anonymous.node(ctx, path)
 	return code != jute.NoAuth, err
 }
 
 // stays tells whether one of Kafka's paths outlives what is deleted at the source. The cluster's own users and rights do. So do the settings of a
 // topic: it lives on here, and would lose records by the default retention.
-func (im *Import) stays(path string) bool {
+func (im *Import) survivesDelete(path string) bool {
 	_, at := im.cutRoot(path)
-	return im.ofKafka(path) && (!im.had(path) || within(at, "/config/topics"))
+	return im.isKafkaPath(path) && (!im.seenAtSource(path) || within(at, "/config/topics"))
 }
 
 // sameSetting compares what documents say: the cluster spells them in its own way. A directory of the source says nothing.

@@ -35,7 +35,7 @@ type Source interface {
 }
 
 // sameList compares access lists. An open one may be empty.
-func sameList(a, b []jute.ACL) bool {
+func sameACL(a, b []jute.ACL) bool {
 	if len(a) == 0 {
 		a = jute.OpenACL
 	}

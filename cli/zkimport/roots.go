@@ -23,7 +23,7 @@ func (im *Import) cutRoot(path string) (root, at string) {
 
 // ofAnother tells whether the target's node at a path stands for another path of the source. Each child of the root, with all below it, stands for the
 // first of its names that the source has.
-func (im *Import) ofAnother(ctx context.Context, path string) (bool, error) {
+func (im *Import) isShadowed(ctx context.Context, path string) (bool, error) {
 	own, at := im.cutRoot(path)
 	roots := []string{""}
 	for name := range im.roots.Range {

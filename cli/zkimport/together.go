@@ -8,20 +8,20 @@ import (
 )
 
 const (
-	flights   = 4        // transactions under way at once
-	mostParts = 500      // of one
-	mostBytes = 60 << 10 // of one: a server takes larger ones one after another
+	maxInFlight   = 4        // transactions under way at once
+	maxMultiOps   = 500      // of one
+	maxMultiBytes = 60 << 10 // of one: a server takes larger ones one after another
 )
 
 // together makes the nodes that wait, many in one transaction: each write of its own would take its own place in the log of the target.
-type together struct {
-	mu      sync.Mutex
-	waiting []*birth
-	flying  int
+type createBatcher struct {
+	mu       sync.Mutex
+	waiting  []*pendingCreate
+	inFlight int
 }
 
 // birth is a node that is to be made.
-type birth struct {
+type pendingCreate struct {
 	ctx  context.Context
 	part jute.Part
 	size int
@@ -31,14 +31,14 @@ type birth struct {
 }
 
 // make makes a node, with others that wait.
-func (im *Import) make(ctx context.Context, part jute.Part) (jute.Code, error) {
-	b := &birth{ctx: ctx, part: part, size: len(part.Record.Append(nil)), done: make(chan struct{})}
-	t := &im.together
+func (im *Import) createBatched(ctx context.Context, part jute.Part) (jute.Code, error) {
+	b := &pendingCreate{ctx: ctx, part: part, size: len(part.Record.Append(nil)), done: make(chan struct{})}
+	t := &im.batcher
 	t.mu.Lock()
 	t.waiting = append(t.waiting, b)
-	if t.flying < flights {
-		t.flying++
-		go im.fly()
+	if t.inFlight < maxInFlight {
+		t.inFlight++
+		go im.drainCreates()
 	}
 	t.mu.Unlock()
 	<-b.done
@@ -46,22 +46,22 @@ func (im *Import) make(ctx context.Context, part jute.Part) (jute.Code, error) {
 }
 
 // fly carries out what waits until nothing does.
-func (im *Import) fly() {
-	t := &im.together
+func (im *Import) drainCreates() {
+	t := &im.batcher
 	for {
 		t.mu.Lock()
 		n := 0
-		for size := 0; n < min(len(t.waiting), mostParts) && (n == 0 || size+t.waiting[n].size <= mostBytes); n++ {
+		for size := 0; n < min(len(t.waiting), maxMultiOps) && (n == 0 || size+t.waiting[n].size <= maxMultiBytes); n++ {
 			size += t.waiting[n].size
 		}
 		births := t.waiting[:n:n]
 		if t.waiting = t.waiting[n:]; n == 0 {
-			t.flying--
+			t.inFlight--
 			t.mu.Unlock()
 			return
 		}
 		t.mu.Unlock()
-		im.deliver(births)
+		im.sendCreates(births)
 		for _, b := range births {
 			close(b.done)
 		}
@@ -69,7 +69,7 @@ func (im *Import) fly() {
 }
 
 // deliver makes all, or finds out by halves which ones are refused.
-func (im *Import) deliver(births []*birth) {
+func (im *Import) sendCreates(births []*pendingCreate) {
 	first := births[0]
 	if len(births) == 1 {
 		first.code, first.err = im.write(first.ctx, first.part.Op, first.part.Record)
@@ -89,6 +89,6 @@ func (im *Import) deliver(births []*birth) {
 	if d := jute.NewDecoder(a.Body); a.Code == jute.OK && jute.Op(d.Int()) != jute.OpError {
 		return
 	}
-	im.deliver(births[:len(births)/2])
-	im.deliver(births[len(births)/2:])
+	im.sendCreates(births[:len(births)/2])
+	im.sendCreates(births[len(births)/2:])
 }

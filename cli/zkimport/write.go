@@ -26,31 +26,31 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 			if err == nil && code == jute.NodeExists {
 				continue // a connection was lost just then, or somebody else was faster
 			}
-			return Node{}, refusal(code), err
+			return Node{}, reasonFor(code), err
 		case code != jute.OK:
-			return here, refusal(code), nil
+			return here, reasonFor(code), nil
 		case here.czxid == 0: // the root has no first zxid
 			im.roots.Store(im.To.Chroot+e.path, true)
 			return here, 0, nil
 		case here.Ephemeral:
 			return here, occupied, nil
-		case im.ofKafka(e.path) && sameSetting(n.Data, here.Data):
+		case im.isKafkaPath(e.path) && sameSetting(n.Data, here.Data):
 			return here, 0, nil
 		}
 		if !bytes.Equal(here.Data, n.Data) || (here.Data == nil) != (n.Data == nil) {
 			code, err = im.change(ctx, "data", e.path, jute.OpSetData, &jute.SetDataRequest{Path: im.To.at(e.path), Data: n.Data, Version: -1})
 		}
-		if err == nil && code == jute.OK && !sameList(here.ACL, n.ACL) { // last: it may shut us out
-			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: listOf(n), Version: -1})
+		if err == nil && code == jute.OK && !sameACL(here.ACL, n.ACL) { // last: it may shut us out
+			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: aclOf(n), Version: -1})
 		}
 		if err == nil && code == jute.NoNode {
 			continue
 		}
-		return here, refusal(code), err
+		return here, reasonFor(code), err
 	}
 }
 
-func listOf(n Node) []jute.ACL {
+func aclOf(n Node) []jute.ACL {
 	if len(n.ACL) == 0 {
 		return jute.OpenACL
 	}
@@ -64,7 +64,7 @@ func (im *Import) create(ctx context.Context, e entry, n Node) (jute.Code, error
 		return jute.OK, nil
 	}
 	part := jute.Part{Op: jute.OpCreate}
-	c := jute.CreateRequest{Path: im.To.at(e.path), Data: n.Data, ACL: listOf(n)}
+	c := jute.CreateRequest{Path: im.To.at(e.path), Data: n.Data, ACL: aclOf(n)}
 	switch {
 	case n.Container:
 		c.Flags = jute.FlagContainer
@@ -75,7 +75,7 @@ func (im *Import) create(ctx context.Context, e entry, n Node) (jute.Code, error
 	default:
 		part.Record = &c
 	}
-	code, err := im.make(ctx, part)
+	code, err := im.createBatched(ctx, part)
 	if err == nil && code == jute.OK {
 		im.created(e)
 	}
@@ -105,8 +105,8 @@ func (im *Import) change(ctx context.Context, what, path string, op jute.Op, r z
 }
 
 // raise has sequential names below a path go on from where they are at the source.
-func (im *Import) raise(ctx context.Context, path string, creates, here int32) error {
-	if creates <= here || im.ofKafka(path) {
+func (im *Import) raiseCounter(ctx context.Context, path string, creates, here int32) error {
+	if creates <= here || im.isKafkaPath(path) {
 		return nil
 	}
 	im.plan(fmt.Sprintf("raise the counter to %d of", creates), path)
@@ -120,7 +120,7 @@ func (im *Import) raise(ctx context.Context, path string, creates, here int32) e
 		case code == jute.Unimplemented:
 			return errLevel
 		case code != jute.OK:
-			im.left.add(uncounted, path)
+			im.left.add(counterRejected, path)
 			return nil
 		}
 	}
@@ -132,7 +132,7 @@ var errLevel = fmt.Errorf("the target cannot import sequence counters, so locks 
 
 // remove deletes a node at the target with all below it, but for what ends with the session of a client there.
 func (im *Import) remove(ctx context.Context, dir string) error {
-	if im.stays(dir) {
+	if im.survivesDelete(dir) {
 		return nil
 	}
 	n, code, err := im.target().node(ctx, dir)
@@ -143,7 +143,7 @@ func (im *Import) remove(ctx context.Context, dir string) error {
 		im.left.forget(dir)
 		return nil
 	case code == jute.OK && n.Ephemeral:
-		im.left.add(onlyHere, dir)
+		im.left.add(targetOnly, dir)
 		return nil
 	}
 	names, _, _, err := im.target().children(ctx, dir)
@@ -164,10 +164,10 @@ func (im *Import) remove(ctx context.Context, dir string) error {
 	switch code {
 	case jute.OK, jute.NoNode:
 	case jute.NotEmpty: // something below it stays
-		im.left.add(onlyHere, dir)
+		im.left.add(targetOnly, dir)
 		return nil
 	default:
-		im.left.add(refusal(code), dir)
+		im.left.add(reasonFor(code), dir)
 		return nil
 	}
 	im.Figures.Deleted.Add(1)
