@@ -9,7 +9,7 @@ import (
 )
 
 // ours are the keys that have another value at each node, or make the nodes one cluster. They stand in the nodes' files.
-var ours = []string{
+var managedKeys = []string{
 	"node.id", "broker.id", "log.dirs", "log.dir", "listeners", "advertised.listeners", "host.name", "port", "advertised.host.name", "advertised.port",
 	"zookeeper.port", "zookeeper.listener", "admin.port", "admin.listener", "cluster.port", "cluster.listener", "cluster.advertised.listener",
 	"barnabas.cluster.id", "barnabas.directory.id", "barnabas.voters", "barnabas.cluster.secret", "barnabas.join", "barnabas.token", "barnabas.replace",
@@ -23,7 +23,7 @@ func CheckSettings(settings []string) error {
 		switch {
 		case value == "" || key == "":
 			return fmt.Errorf("--set %s: use key=value", setting)
-		case slices.Contains(ours, key):
+		case slices.Contains(managedKeys, key):
 			return fmt.Errorf("--set %s: %s is specific to each node; set it in the node's barnabas.properties", setting, key)
 		case !slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return k.Name == key }):
 			return fmt.Errorf("--set %s: unknown key %s; see `barnabas server --list-keys`", setting, key)
@@ -37,7 +37,7 @@ func CheckSettings(settings []string) error {
 func environment(env, settings []string) []string {
 	keys := map[string]bool{"BARNABAS_LOG_LEVEL": true, "BARNABAS_LOG_FORMAT": true}
 	for _, k := range config.Keys() {
-		keys[k.Env] = !slices.Contains(ours, k.Name)
+		keys[k.Env] = !slices.Contains(managedKeys, k.Name)
 	}
 	env = slices.DeleteFunc(env, func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")

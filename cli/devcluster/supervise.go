@@ -145,7 +145,7 @@ func (s *supervisor) anyDead() error {
 	for _, ch := range s.children {
 		select {
 		case <-ch.done:
-			return fmt.Errorf("node %d exited before it was ready (%s)\n%s", ch.ID, ch.how(), tail(ch.log))
+			return fmt.Errorf("node %d exited before it was ready (%s)\n%s", ch.ID, ch.exitStatus(), tail(ch.log))
 		default:
 		}
 	}
@@ -153,7 +153,7 @@ func (s *supervisor) anyDead() error {
 }
 
 // how describes the end of a child.
-func (ch *child) how() string {
+func (ch *child) exitStatus() string {
 	if ch.err == nil {
 		return "exit status 0"
 	}
@@ -191,7 +191,7 @@ func (s *supervisor) reportDeaths() {
 				case <-s.stopping: // it ended because it was stopped
 				default:
 					s.cfg.Log.Warn(fmt.Sprintf("node %d exited (%s); restart it with: %s server --config %s%s",
-						ch.ID, ch.how(), s.cfg.Executable, s.dir.node(ch.ID, configName), s.unsaid()), "pid", ch.cmd.Process.Pid)
+						ch.ID, ch.exitStatus(), s.cfg.Executable, s.dir.node(ch.ID, configName), s.settingsHint()), "pid", ch.cmd.Process.Pid)
 				}
 			}
 		})
@@ -199,7 +199,7 @@ func (s *supervisor) reportDeaths() {
 }
 
 // unsaid are the settings that a command line does not show. They may be passwords.
-func (s *supervisor) unsaid() string {
+func (s *supervisor) settingsHint() string {
 	if len(s.cfg.Set) == 0 {
 		return ""
 	}
