@@ -15,11 +15,11 @@ type ledger struct {
 	parts   []partitionLedger
 	byOwner []int64 // records received by each member
 
-	acked, unknownAcks    int64
-	received, redelivered int64 // distinct places; deliveries of a place after its first
-	corrupt, strangers    int64 // wrong content for its key; keys that were never sent
-	twoKeys               int64 // a place that showed two keys
-	firstFault            string
+	acked, unknownAcks      int64
+	received, redelivered   int64 // distinct places; deliveries of a place after its first
+	corrupt, unknownRecords int64 // wrong content for its key; keys that were never sent
+	twoKeys                 int64 // a place that showed two keys
+	firstFault              string
 }
 
 // digest proves a value: its length and CRC32 (IEEE).
@@ -78,7 +78,7 @@ func (l *ledger) receive(member, partition int, offset int64, key uint64, d dige
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.valid(partition, offset, key) {
-		l.strangers++
+		l.unknownRecords++
 		l.fault("received key %d at %d/%d, which was not sent", key, partition, offset)
 		return
 	}
@@ -113,26 +113,26 @@ func (l *ledger) counts() (sent, acked, received int64) {
 }
 
 // account is the result.
-type account struct {
-	sent, acked, received, lost       int64
-	keysTwice, redelivered            int64 // keys at two offsets; deliveries beyond the first of an offset
-	unacked                           int64 // received although no ack came (it may come at most for lines that failed)
-	corrupt, strangers, contradictory int64
-	members                           []int64
-	firstFault                        string
+type totals struct {
+	sent, acked, received, lost            int64
+	keysTwice, redelivered                 int64 // keys at two offsets; deliveries beyond the first of an offset
+	unacked                                int64 // received although no ack came (it may come at most for lines that failed)
+	corrupt, unknownRecords, contradictory int64
+	members                                []int64
+	firstFault                             string
 }
 
 // bad says whether the run broke a promise.
-func (a account) bad() bool {
-	return a.lost > 0 || a.keysTwice > 0 || a.corrupt > 0 || a.strangers > 0 || a.contradictory > 0 || a.acked != a.sent
+func (a totals) bad() bool {
+	return a.lost > 0 || a.keysTwice > 0 || a.corrupt > 0 || a.unknownRecords > 0 || a.contradictory > 0 || a.acked != a.sent
 }
 
 // total closes the account.
-func (l *ledger) total() account {
+func (l *ledger) total() totals {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a := account{sent: int64(len(l.sent)), acked: l.acked, received: l.received, redelivered: l.redelivered, corrupt: l.corrupt,
-		strangers: l.strangers + l.unknownAcks, contradictory: l.twoKeys, members: append([]int64(nil), l.byOwner...)}
+	a := totals{sent: int64(len(l.sent)), acked: l.acked, received: l.received, redelivered: l.redelivered, corrupt: l.corrupt,
+		unknownRecords: l.unknownRecords + l.unknownAcks, contradictory: l.twoKeys, members: append([]int64(nil), l.byOwner...)}
 	places := newBitmap(len(l.sent) + 1)
 	twice := newBitmap(len(l.sent) + 1)
 	for n, p := range l.parts {

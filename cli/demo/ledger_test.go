@@ -26,7 +26,7 @@ func filled() *ledger {
 
 func TestCleanAccount(t *testing.T) {
 	a := filled().total()
-	want := account{sent: 3, acked: 3, received: 3, members: []int64{1, 2}}
+	want := totals{sent: 3, acked: 3, received: 3, members: []int64{1, 2}}
 	if !reflect.DeepEqual(a, want) || a.bad() {
 		t.Errorf("%+v", a)
 	}
@@ -36,16 +36,16 @@ func TestCleanAccount(t *testing.T) {
 func TestFaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		plant func(*ledger)
-		check func(account) bool
+		check func(totals) bool
 	}{
-		"lost":            {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4) }, func(a account) bool { return a.lost == 1 && strings.Contains(a.firstFault, "never received") }},
-		"not acked":       {func(l *ledger) { l.send([]byte("d")) }, func(a account) bool { return a.acked != a.sent && a.lost == 0 }},
-		"written twice":   {func(l *ledger) { l.receive(0, 0, 1, 1, dig("a")) }, func(a account) bool { return a.keysTwice == 1 && a.unacked == 1 }},
-		"corrupt":         {func(l *ledger) { l.receive(0, 0, 0, 1, dig("b")) }, func(a account) bool { return a.corrupt == 1 }},
-		"null, not empty": {func(l *ledger) { l.receive(0, 1, 0, 2, digest{-1, 0}) }, func(a account) bool { return a.corrupt == 1 }},
-		"never sent":      {func(l *ledger) { l.receive(0, 0, 5, 99, dig("")) }, func(a account) bool { return a.strangers == 1 }},
-		"two keys":        {func(l *ledger) { l.receive(0, 0, 0, 3, dig("c")) }, func(a account) bool { return a.contradictory >= 1 }},
-		"wrong place":     {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4); l.receive(0, 0, 1, 3, dig("c")) }, func(a account) bool { return a.contradictory >= 1 }},
+		"lost":            {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4) }, func(a totals) bool { return a.lost == 1 && strings.Contains(a.firstFault, "never received") }},
+		"not acked":       {func(l *ledger) { l.send([]byte("d")) }, func(a totals) bool { return a.acked != a.sent && a.lost == 0 }},
+		"written twice":   {func(l *ledger) { l.receive(0, 0, 1, 1, dig("a")) }, func(a totals) bool { return a.keysTwice == 1 && a.unacked == 1 }},
+		"corrupt":         {func(l *ledger) { l.receive(0, 0, 0, 1, dig("b")) }, func(a totals) bool { return a.corrupt == 1 }},
+		"null, not empty": {func(l *ledger) { l.receive(0, 1, 0, 2, digest{-1, 0}) }, func(a totals) bool { return a.corrupt == 1 }},
+		"never sent":      {func(l *ledger) { l.receive(0, 0, 5, 99, dig("")) }, func(a totals) bool { return a.unknownRecords == 1 }},
+		"two keys":        {func(l *ledger) { l.receive(0, 0, 0, 3, dig("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
+		"wrong place":     {func(l *ledger) { l.send([]byte("d")); l.ack(0, 1, 4); l.receive(0, 0, 1, 3, dig("c")) }, func(a totals) bool { return a.contradictory >= 1 }},
 	} {
 		l := filled()
 		c.plant(l)

@@ -57,7 +57,7 @@ type demo struct {
 
 // result is what the table shows besides the account.
 type result struct {
-	account
+	totals
 	produced produceSummary
 	kind     string
 	took     time.Duration
@@ -178,11 +178,11 @@ func (d *demo) play(ctx context.Context, in *input) (res result, err error) {
 	}
 	shares, err := d.shares()
 	if err != nil {
-		d.note(fmt.Errorf("read the owners: %w", err))
+		d.addFault(fmt.Errorf("read the owners: %w", err))
 	}
 	res.shares = sharesText(shares, d.options.members)
 	d.stopMembers()
-	res.account = d.ledger.total()
+	res.totals = d.ledger.total()
 	res.took = time.Since(begin)
 	d.mu.Lock()
 	res.faults = d.faults
@@ -199,7 +199,7 @@ func (d *demo) spawn(name string, cmd *exec.Cmd) (*process, error) {
 }
 
 // note keeps a fault that fails the run without ending it.
-func (d *demo) note(err error) {
+func (d *demo) addFault(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.faults = append(d.faults, err)
@@ -310,7 +310,7 @@ func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err er
 			if partition, offset, key, ok := parseAck(line); ok {
 				d.ledger.ack(partition, offset, key)
 			} else {
-				d.note(fmt.Errorf("malformed ack: %q", line))
+				d.addFault(fmt.Errorf("malformed ack: %q", line))
 			}
 		})
 	})
@@ -429,7 +429,7 @@ func (d *demo) stopMembers() {
 	for _, p := range d.members {
 		wg.Go(func() {
 			if err := p.stop(syscall.SIGTERM, 30*time.Second); err != nil {
-				d.note(fmt.Errorf("%s: %w\n%s", p.name, err, p.tail()))
+				d.addFault(fmt.Errorf("%s: %w\n%s", p.name, err, p.tail()))
 			}
 		})
 	}
@@ -461,7 +461,7 @@ func (r result) print(out io.Writer) {
 	row("lines received", comma(r.received), "")
 	row("lost", comma(r.lost), " (acked and not received)")
 	row("keys at two offsets", comma(r.keysTwice), "")
-	row("corrupt or never sent", comma(r.corrupt+r.strangers+r.contradictory), "")
+	row("corrupt or never sent", comma(r.corrupt+r.unknownRecords+r.contradictory), "")
 	row("redelivered", comma(r.redelivered), " (same offset)")
 	row("longest produce stall", fmt.Sprintf("%.3f s", r.produced.LongestStallSeconds), "")
 	row("produce", fmt.Sprintf("%.1f s, %s lines/s", r.produced.Seconds, comma(int64(float64(r.produced.Acked)/max(r.produced.Seconds, 0.001)))), "")

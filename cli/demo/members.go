@@ -65,7 +65,7 @@ func (d *demo) startMembers(ctx context.Context, kind memberKind, n int) error {
 			})
 			p.wait()
 			if err != nil {
-				d.note(fmt.Errorf("output of %s: %w", p.name, err))
+				d.addFault(fmt.Errorf("output of %s: %w", p.name, err))
 			}
 		})
 	}
