@@ -55,7 +55,7 @@ func (a *app) aclAdd(verb string, permission kmsg.ACLPermissionType) *cobra.Comm
 				return fmt.Errorf("%s %s: %w", verb, r.Principal, err)
 			}
 			for i := range resp.Results {
-				err = errors.Join(err, refused(resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage))
+				err = errors.Join(err, kafkaError(resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage))
 			}
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", verb, r.Principal, err)
@@ -100,7 +100,7 @@ func (a *app) aclDelete() *cobra.Command {
 			}
 			gone := 0
 			for i := range resp.Results {
-				err = errors.Join(err, refused(resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage))
+				err = errors.Join(err, kafkaError(resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage))
 				gone += len(resp.Results[i].MatchingACLs)
 			}
 			switch {
@@ -133,7 +133,7 @@ func (a *app) aclList() *cobra.Command {
 			req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 			resp, err := req.RequestWith(cmd.Context(), cl)
 			if err == nil {
-				err = refused(resp.ErrorCode, resp.ErrorMessage)
+				err = kafkaError(resp.ErrorCode, resp.ErrorMessage)
 			}
 			if err != nil {
 				return fmt.Errorf("list ACLs: %w", err)
@@ -173,7 +173,7 @@ func (a *app) aclList() *cobra.Command {
 }
 
 // refused is why a broker did not do it.
-func refused(code int16, message *string) error {
+func kafkaError(code int16, message *string) error {
 	err := kerr.ErrorForCode(code)
 	if err != nil && message != nil && *message != "" {
 		return fmt.Errorf("%w: %s", err, *message)

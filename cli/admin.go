@@ -19,10 +19,10 @@ import (
 // adminPort is the flags of verbs that ask the admin ports of nodes, which answer in JSON: what is asked, or {"error": ...}.
 type adminPort struct {
 	list, brokers, config string
-	work                  time.Duration // added to the timeout of get, for an endpoint that takes long
+	extraTimeout          time.Duration // added to the timeout of get, for an endpoint that takes long
 }
 
-const whoMay = `
+const adminAccessHelp = `
 
 Run this command on the node's host or, if the cluster has authentication and an authorizer, from any host with --command-config.`
 
@@ -39,19 +39,19 @@ func (p *adminPort) flagWithoutBrokers(cmd *cobra.Command, help string) {
 }
 
 // caller is who asks an admin port.
-type caller struct {
+type adminCaller struct {
 	account
 	cluster string // that he means; "": whichever is there
 }
 
 // prepare says who asks. With -b it finds the admin port.
-func (p *adminPort) prepare(ctx context.Context) (who caller, err error) {
+func (p *adminPort) prepare(ctx context.Context) (who adminCaller, err error) {
 	if who.account, err = readAccount(p.config); err != nil {
 		return who, err
 	}
 	who.cluster, _ = ctx.Value(expectedCluster{}).(string)
 	for _, seed := range splitList(p.brokers) {
-		if p.list, who.cluster, err = adminOf(ctx, brokers{seed, p.config}); err == nil {
+		if p.list, who.cluster, err = discoverAdminPort(ctx, brokers{seed, p.config}); err == nil {
 			break
 		}
 	}
@@ -59,7 +59,7 @@ func (p *adminPort) prepare(ctx context.Context) (who caller, err error) {
 }
 
 // adminOf asks one broker for its admin port. Its id is not known, so the request names all brokers. It answers only for itself.
-func adminOf(ctx context.Context, one brokers) (admin, cluster string, err error) {
+func discoverAdminPort(ctx context.Context, one brokers) (admin, cluster string, err error) {
 	cl, err := one.client()
 	if err != nil {
 		return "", "", err
@@ -108,11 +108,11 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 		return usagef("--admin is empty")
 	}
 	for i, admin := range all {
-		limit := answerWait
+		limit := responseTimeout
 		if i == len(all)-1 {
 			limit = 10 * time.Second
 		}
-		if err = who.askAdmin(ctx, limit+p.work, http.MethodGet, verb, admin, path, nil, answer); err == nil || ctx.Err() != nil {
+		if err = who.askAdmin(ctx, limit+p.extraTimeout, http.MethodGet, verb, admin, path, nil, answer); err == nil || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -123,7 +123,7 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 }
 
 // askAdmin asks one node, and decodes its answer.
-func (who caller) askAdmin(ctx context.Context, limit time.Duration, method, verb, admin, path string, body, answer any) error {
+func (who adminCaller) askAdmin(ctx context.Context, limit time.Duration, method, verb, admin, path string, body, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return who.callAdmin(ctx, method, verb, admin, path, body, func(ok bool, from io.Reader) error {
@@ -131,7 +131,7 @@ func (who caller) askAdmin(ctx context.Context, limit time.Duration, method, ver
 		if err != nil {
 			return fmt.Errorf("%s: %w", verb, err)
 		}
-		if why := refusal(text); why != "" {
+		if why := adminErrorMessage(text); why != "" {
 			return fmt.Errorf("%s: request rejected: %s", verb, why)
 		}
 		if !ok || json.Unmarshal(text, answer) != nil {
@@ -142,7 +142,7 @@ func (who caller) askAdmin(ctx context.Context, limit time.Duration, method, ver
 }
 
 // refusal is why a node did not do it; "": it did, or it is no node.
-func refusal(text []byte) string {
+func adminErrorMessage(text []byte) string {
 	var answer struct {
 		Error string `json:"error"`
 	}
@@ -151,7 +151,7 @@ func refusal(text []byte) string {
 }
 
 // callAdmin has one node answer, and gives the answer to read, which is of a success if ok.
-func (who caller) callAdmin(ctx context.Context, method, verb, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
+func (who adminCaller) callAdmin(ctx context.Context, method, verb, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
 	scheme := "http://"
 	if who.tls != nil {
 		scheme = "https://"

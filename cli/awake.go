@@ -9,7 +9,7 @@ import (
 
 // awake returns those of the seeds that answer, as soon as one does, and all of them when none does within the limit. The kernel of a
 // frozen broker accepts connections, and a client that happens to begin with that one waits there.
-func awake(seeds []string, limit time.Duration) []string {
+func responsiveSeeds(seeds []string, limit time.Duration) []string {
 	if len(seeds) < 2 {
 		return seeds
 	}
@@ -18,7 +18,7 @@ func awake(seeds []string, limit time.Duration) []string {
 	var wg sync.WaitGroup
 	for _, seed := range seeds {
 		wg.Go(func() {
-			if answering(ctx, seed) {
+			if isResponsive(ctx, seed) {
 				answers <- seed
 			}
 			answers <- ""
@@ -49,7 +49,7 @@ func awake(seeds []string, limit time.Duration) []string {
 var apiVersionsV0 = []byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff}
 
 // answering says whether something at addr takes a request and answers, or at least hangs up, as brokers older than the request do.
-func answering(ctx context.Context, addr string) bool {
+func isResponsive(ctx context.Context, addr string) bool {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		addr = net.JoinHostPort(addr, "9092")
 	}

@@ -51,14 +51,14 @@ func TestAwake(t *testing.T) {
 	gone := l.Addr().String()
 	l.Close()
 	up := strings.Split(fake(t), ",")
-	got := awake([]string{ice, up[0], gone}, time.Minute)
+	got := responsiveSeeds([]string{ice, up[0], gone}, time.Minute)
 	if !slices.Equal(got, up[:1]) {
 		t.Errorf("%v, want %v", got, up[:1])
 	}
-	if got := awake([]string{ice, gone}, 50*time.Millisecond); !slices.Equal(got, []string{ice, gone}) {
+	if got := responsiveSeeds([]string{ice, gone}, 50*time.Millisecond); !slices.Equal(got, []string{ice, gone}) {
 		t.Errorf("nobody answers: %v", got)
 	}
-	if got := awake([]string{ice}, time.Hour); !slices.Equal(got, []string{ice}) {
+	if got := responsiveSeeds([]string{ice}, time.Hour); !slices.Equal(got, []string{ice}) {
 		t.Errorf("one seed needs no choice: %v", got)
 	}
 }

@@ -81,15 +81,15 @@ func New(s Streams, version string) *cobra.Command {
 	root.AddCommand(a.devCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.mirrorCommand(), a.zkCommand(), a.logCommand(), a.verifyCommand(),
 		a.configCommand(), a.profileCommand(), a.manualCommand(), a.versionCommand())
 	MarkArgErrors(root)
-	markUnreached(root)
+	addConnectionAdvice(root)
 	wrapFlags(root)
 	a.addNameCompletion(root)
-	addCobraVerbs(root)
+	addBuiltinCommands(root)
 	return root
 }
 
 // addCobraVerbs adds help and completion, which cobra would add later and without examples.
-func addCobraVerbs(root *cobra.Command) {
+func addBuiltinCommands(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	for path, example := range map[string]string{
@@ -163,7 +163,7 @@ func (b *brokers) flag(cmd *cobra.Command) {
 
 // answerWait is how long a node that was asked may be silent, beyond what the request itself allows, before another is asked. A broker without a Raft
 // leader holds Metadata back for 3 s.
-const answerWait = 5 * time.Second
+const responseTimeout = 5 * time.Second
 
 // client prepares to speak to the brokers. Nothing is asked before the first request, but whether the seeds are awake.
 func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
@@ -171,15 +171,15 @@ func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	if len(seeds) == 0 {
 		return nil, usagef("--bootstrap-server is empty")
 	}
-	secure, err := security(b.config)
+	secure, err := securityOptions(b.config)
 	if err != nil {
 		return nil, err
 	}
 	opts = append(opts, secure...)
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(awake(seeds, answerWait)...), kgo.ClientID("barnabas-cli"), kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.SeedBrokers(responsiveSeeds(seeds, responseTimeout)...), kgo.ClientID("barnabas-cli"), kgo.MetadataMinAge(250 * time.Millisecond),
 		// A frozen broker accepts connections and answers nothing: another one is asked early.
-		kgo.RequestTimeoutOverhead(answerWait), kgo.RetryTimeout(20 * time.Second),
+		kgo.RequestTimeoutOverhead(responseTimeout), kgo.RetryTimeout(20 * time.Second),
 	}, opts...)...)
 	if err != nil {
 		return nil, Usage(err)

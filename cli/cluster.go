@@ -25,19 +25,19 @@ func (a *app) clusterCommand() *cobra.Command {
 }
 
 // begun is what `cluster init` has made.
-type begun struct {
+type initResponse struct {
 	ClusterID string `json:"clusterId"`
 	Unready   string `json:"unready,omitempty"` // why it does not serve clients yet
-	invitation
+	joinInfo
 }
 
 // invitation is how other nodes join.
-type invitation struct {
+type joinInfo struct {
 	Join  string `json:"join,omitempty"`  // address; "": there is none yet
 	Token string `json:"token,omitempty"` // "": none is needed
 }
 
-func (a *app) printJoin(i invitation) error {
+func (a *app) printJoin(i joinInfo) error {
 	if i.Token == "" {
 		_, err := fmt.Fprintf(a.Out, "add other nodes with\n  barnabas server --join %s\n", i.Join)
 		return err
@@ -51,7 +51,7 @@ const tokenHelp = `Create a join token and print the command that adds a node to
 The token is valid for one hour and any number of new nodes. Keep it secret: it lets its holder join as a node, with full access.
 The part after the dot is the fingerprint of the cluster's certificate authority, which the new node uses to verify the cluster.
 
-An existing node without a valid certificate needs its own token: create it with --for, and start the node once with --token.` + whoMay
+An existing node without a valid certificate needs its own token: create it with --for, and start the node once with --token.` + adminAccessHelp
 
 func (a *app) clusterToken() *cobra.Command {
 	var admin adminPort
@@ -60,7 +60,7 @@ func (a *app) clusterToken() *cobra.Command {
 		Example: "  barnabas cluster token\n  barnabas cluster token --for 3",
 		Long:    tokenHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var answer invitation
+			var answer joinInfo
 			path := "/v1/cluster/token"
 			if member != "" {
 				path += "?for=" + url.QueryEscape(member)
@@ -89,7 +89,7 @@ const certifyHelp = `Create a new certificate authority and issue new certificat
 
 Nodes authenticate each other with these certificates on the cluster port. In a cluster without certificates, this enables them
 and rejects nodes that have none. Otherwise it invalidates all earlier certificates, including any copied from a node.
-Clients are not affected. Nodes that are offline need a join token when they return.` + whoMay
+Clients are not affected. Nodes that are offline need a join token when they return.` + adminAccessHelp
 
 func (a *app) clusterCertify() *cobra.Command {
 	var admin adminPort
@@ -122,7 +122,7 @@ func (a *app) clusterCertify() *cobra.Command {
 const levelHelp = `Raise the cluster's feature level after all nodes have been upgraded.
 
 Features that change the metadata or storage formats stay disabled until the level is raised, so that versions can be mixed and
-rolled back. The default is the highest level that all live nodes support. Raising the level cannot be undone.` + whoMay + "\n\n" + levelsHelp
+rolled back. The default is the highest level that all live nodes support. Raising the level cannot be undone.` + adminAccessHelp + "\n\n" + levelsHelp
 
 const levelsHelp = `Level 2 enables:
   Kafka clients       transactions, share groups, streams groups, very large groups, fetch sessions, fetching from followers
@@ -236,8 +236,8 @@ func (a *app) clusterStatus() *cobra.Command {
 				return fmt.Errorf("cluster status: %w", err)
 			}
 			v := summarize(m)
-			v.Unserved, v.LostDirs = unserved(cmd.Context(), cl, m), lostDirs(cmd.Context(), cl, m)
-			if err := v.askQuorum(cmd.Context(), cl); err != nil {
+			v.Unserved, v.LostDirs = unavailablePartitions(cmd.Context(), cl, m), offlineLogDirs(cmd.Context(), cl, m)
+			if err := v.addQuorum(cmd.Context(), cl); err != nil {
 				return fmt.Errorf("cluster status: %w", err)
 			}
 			if err := a.printCluster(v); err != nil {
@@ -278,7 +278,7 @@ func summarize(m kadm.Metadata) clusterView {
 }
 
 // unserved asks each leader where its partitions end, and lists those that it does not tell. A replica that lost records refuses to serve.
-func unserved(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []string) {
+func unavailablePartitions(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []string) {
 	asked := map[int32]*kmsg.ListOffsetsRequest{}
 	for _, t := range m.Topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
@@ -317,7 +317,7 @@ func unserved(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []strin
 }
 
 // lostDirs asks each broker that runs, and has replicas that are offline, which of its log.dirs are lost.
-func lostDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []string) {
+func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []string) {
 	offline := map[int32]int{}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
@@ -350,7 +350,7 @@ func lostDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []strin
 }
 
 // askQuorum adds who votes and who answers.
-func (v *clusterView) askQuorum(ctx context.Context, cl *kgo.Client) error {
+func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 	q, nodes, err := describeQuorumNodes(ctx, cl)
 	if q == nil || err != nil {
 		return err

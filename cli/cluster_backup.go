@@ -13,7 +13,7 @@ import (
 const backupHelp = `Back up the cluster metadata to a file: topics, configurations, users, ACLs, groups and committed offsets.
 
 The backup contains no records. ` + "`barnabas cluster recover --from FILE`" + ` restores it after a permanent loss of quorum.
-The file contains password hashes, so it is readable only by its owner.` + whoMay
+The file contains password hashes, so it is readable only by its owner.` + adminAccessHelp
 
 func (a *app) clusterBackup() *cobra.Command {
 	var admin adminPort
@@ -30,12 +30,12 @@ func (a *app) clusterBackup() *cobra.Command {
 			err = who.callAdmin(cmd.Context(), http.MethodGet, verb, admin.list, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
 				if !ok {
 					text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // what is cut off is no refusal
-					if why := refusal(text); why != "" {
+					if why := adminErrorMessage(text); why != "" {
 						return fmt.Errorf("%s: request rejected: %s", verb, why)
 					}
 					return notAdmin(verb, admin.list)
 				}
-				size, err = writeWhole(args[0], from)
+				size, err = writeFileAtomically(args[0], from)
 				return err
 			})
 			if err != nil {
@@ -48,7 +48,7 @@ func (a *app) clusterBackup() *cobra.Command {
 }
 
 // writeWhole makes a file for its owner alone, which has its name only when it is complete.
-func writeWhole(name string, from io.Reader) (size int64, err error) {
+func writeFileAtomically(name string, from io.Reader) (size int64, err error) {
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part*") // a file that is there already may be another's
 	if err != nil {
 		return 0, err

@@ -13,7 +13,7 @@ func TestBackupIsItsOwnersAlone(t *testing.T) {
 	if err := os.WriteFile(name+".part", nil, 0o666); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := writeWhole(name, strings.NewReader("secret")); err != nil {
+	if _, err := writeFileAtomically(name, strings.NewReader("secret")); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {

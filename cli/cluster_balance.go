@@ -39,7 +39,7 @@ func (a *app) clusterBalance() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			return a.rearrange(cmd.Context(), cl, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
+			return a.reassign(cmd.Context(), cl, kadm.BrokerDetails{}, yes, "barnabas cluster balance --yes")
 		}}
 	b.flag(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "execute the plan")
@@ -81,7 +81,7 @@ func (a *app) clusterRemove() *cobra.Command {
 }
 
 func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) error {
-	if err := a.rearrange(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, fmt.Sprintf("barnabas cluster remove %d --yes", id)); err != nil || !yes {
+	if err := a.reassign(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, fmt.Sprintf("barnabas cluster remove %d --yes", id)); err != nil || !yes {
 		return err
 	}
 	now, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl) // kadm may answer with what it knew before the moves
@@ -101,7 +101,7 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 	}
 	if slices.ContainsFunc(now.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }) {
 		q, _ := describeQuorum(ctx, cl) // who is not told gets the usual advice
-		_, err = fmt.Fprintln(out, afterEmptying(id, q))
+		_, err = fmt.Fprintln(out, drainedAdvice(id, q))
 		return err
 	}
 	known, err := unregister(ctx, cl, id)
@@ -117,7 +117,7 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 }
 
 // afterEmptying says what is to be done with a broker that runs, and has no replicas. q may be nil.
-func afterEmptying(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) string {
+func drainedAdvice(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) string {
 	const next = "stop it and run this command again to unregister it"
 	votes := func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return r.ReplicaID == id }
 	if q == nil || !slices.ContainsFunc(q.CurrentVoters, votes) || tell.QuorumOf(q).MayFail > 0 {
@@ -145,8 +145,8 @@ func unregister(ctx context.Context, cl *kgo.Client, id int32) (known bool, err 
 }
 
 // rearrange plans, shows the plan, and carries it out when that is wanted. again is the command that does.
-func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, again string) error {
-	now, err := survey(ctx, cl)
+func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, again string) error {
+	now, err := fetchLayout(ctx, cl)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 	for _, gone := range leaving {
 		i := slices.IndexFunc(all, func(b balance.Broker) bool { return b.ID == gone.NodeID })
 		if i < 0 { // it is dead: it has no row of its own, but may have replicas
-			if err := maySeeAny(ctx, cl); err != nil {
+			if err := checkAllTopicsVisible(ctx, cl); err != nil {
 				return fmt.Errorf("broker %d is offline and cannot report its replicas: %w", gone.NodeID, err)
 			}
 			all, i = append(all, balance.Broker{ID: gone.NodeID}), len(all)
@@ -175,7 +175,7 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 	}
 	if !yes {
 		if len(moves)+len(within) > 0 {
-			a.sayMoved("\ndry run; to execute the plan: %s\n", again)
+			a.printProgress("\ndry run; to execute the plan: %s\n", again)
 		}
 		return nil
 	}
@@ -184,16 +184,16 @@ func (a *app) rearrange(ctx context.Context, cl *kgo.Client, leaving kadm.Broker
 		return err
 	}
 	if len(now.moving) > 0 {
-		a.sayMoved("waiting for reassignments in progress\n")
+		a.printProgress("waiting for reassignments in progress\n")
 	}
 	if err := a.awaitMoves(ctx, adm, now.moving); err != nil || len(leaving) > 0 {
 		return err
 	}
-	return a.moveWithin(ctx, cl)
+	return a.balanceLogDirs(ctx, cl)
 }
 
 // sayMoved tells a person how far the plan is.
-func (a *app) sayMoved(format string, args ...any) {
+func (a *app) printProgress(format string, args ...any) {
 	if a.output != "json" {
 		fmt.Fprintf(a.Out, format, args...)
 	}
@@ -207,17 +207,17 @@ type layout struct {
 	moving  kadm.TopicsSet
 }
 
-func survey(ctx context.Context, cl *kgo.Client) (l layout, err error) {
+func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 	// Metadata shows old and new replicas of a partition that moves. Its move may begin or end meanwhile, so moves are asked for twice.
 	targets := map[id.TopicPartition][]int32{}
-	if err := noteTargets(ctx, cl, targets); err != nil {
+	if err := addReassignmentTargets(ctx, cl, targets); err != nil {
 		return l, err
 	}
 	m, err := kadm.NewClient(cl).Metadata(ctx)
 	if err != nil {
 		return l, err
 	}
-	if err := noteTargets(ctx, cl, targets); err != nil {
+	if err := addReassignmentTargets(ctx, cl, targets); err != nil {
 		return l, err
 	}
 	if l.dirs, err = describeDirs(ctx, cl); err != nil {
@@ -234,7 +234,7 @@ func survey(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 		}
 		l.brokers = append(l.brokers, one)
 	}
-	if err := seesAll(ctx, cl, m.Topics, sizes); err != nil {
+	if err := checkReplicasVisible(ctx, cl, m.Topics, sizes); err != nil {
 		return l, err
 	}
 	for _, t := range m.Topics.Sorted() {
@@ -255,19 +255,19 @@ func survey(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 
 // seesAll fails if brokers have replicas of a topic that the user may not describe: a plan would leave them where they are, also on a broker that goes.
 // Other topics that were not listed are new, or were deleted.
-func seesAll(ctx context.Context, cl *kgo.Client, listed kadm.TopicDetails, replicas map[id.TopicPartition]int64) error {
+func checkReplicasVisible(ctx context.Context, cl *kgo.Client, listed kadm.TopicDetails, replicas map[id.TopicPartition]int64) error {
 	others := map[string]string{}
 	for tp := range replicas {
 		if !listed.Has(tp.Topic) {
 			others[tp.Topic] = "topic " + tp.Topic + ", which has replicas on the brokers"
 		}
 	}
-	return mayDescribe(ctx, cl, others)
+	return checkDescribeAllowed(ctx, cl, others)
 }
 
 // maySeeAny fails if there could be a topic that the user may not describe. The same lists decide about a topic as about the narrowest
 // pattern that fits it. So one name for each pattern is enough, and one that fits none.
-func maySeeAny(ctx context.Context, cl *kgo.Client) error {
+func checkAllTopicsVisible(ctx context.Context, cl *kgo.Client) error {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeAny
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -289,11 +289,11 @@ func maySeeAny(ctx context.Context, cl *kgo.Client) error {
 			names[r.ResourceName] = "topic " + r.ResourceName
 		}
 	}
-	return mayDescribe(ctx, cl, names)
+	return checkDescribeAllowed(ctx, cl, names)
 }
 
 // mayDescribe fails if the user may not describe one of the topics, which need not exist. Each name comes with what the error calls it.
-func mayDescribe(ctx context.Context, cl *kgo.Client, names map[string]string) error {
+func checkDescribeAllowed(ctx context.Context, cl *kgo.Client, names map[string]string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -314,7 +314,7 @@ func mayDescribe(ctx context.Context, cl *kgo.Client, names map[string]string) e
 }
 
 // noteTargets asks for the replicas that moving partitions will have. kadm cannot ask for all of them.
-func noteTargets(ctx context.Context, cl *kgo.Client, targets map[id.TopicPartition][]int32) error {
+func addReassignmentTargets(ctx context.Context, cl *kgo.Client, targets map[id.TopicPartition][]int32) error {
 	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
@@ -348,7 +348,7 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 		}{moves, bytes, within})
 	}
 	if len(within) > 0 {
-		return a.showWithin(within)
+		return a.printDirMoves(within)
 	}
 	if len(moves) == 0 {
 		_, err := fmt.Fprintln(a.Out, "no reassignment is needed")
@@ -377,15 +377,15 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 
 // Moves go in groups, so that no broker copies everything at once.
 const (
-	movesAtOnce = 50
-	settleLook  = 200 * time.Millisecond
-	looksToAsk  = 10 // every tenth look also asks what the moves wait for
+	reassignBatchSize    = 50
+	reassignPollInterval = 200 * time.Millisecond
+	pollsPerDiagnosis    = 10 // every tenth look also asks what the moves wait for
 )
 
 // move carries the plan out, and has the preferred leaders lead.
 func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) error {
 	done := 0
-	for some := range slices.Chunk(moves, movesAtOnce) {
+	for some := range slices.Chunk(moves, reassignBatchSize) {
 		req := kadm.AlterPartitionAssignmentsReq{}
 		topics := kadm.TopicsSet{}
 		for _, m := range some {
@@ -408,7 +408,7 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 		if _, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, topics); err != nil {
 			return fmt.Errorf("elect preferred leaders: %w", err)
 		}
-		a.sayMoved("%d of %s reassigned\n", done, tell.Count(len(moves), "partition"))
+		a.printProgress("%d of %s reassigned\n", done, tell.Count(len(moves), "partition"))
 	}
 	return nil
 }
@@ -416,11 +416,11 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 // awaitMoves returns when each of the partitions has been seen at rest.
 func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) error {
 	looks, said := 0, ""
-	return awaitRest(ctx, func() bool {
-		if looks++; looks%looksToAsk == 0 {
-			if why := hindrance(ctx, adm, moving); why != said {
+	return pollUntil(ctx, func() bool {
+		if looks++; looks%pollsPerDiagnosis == 0 {
+			if why := blockedReassignment(ctx, adm, moving); why != said {
 				said = why
-				a.sayMoved("%s", why)
+				a.printProgress("%s", why)
 			}
 		}
 		if left, err := adm.ListPartitionReassignments(ctx, moving); err == nil {
@@ -432,7 +432,7 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.Topi
 }
 
 // hindrance is a line about the first of the partitions that may not move before somebody helps; "": none is known.
-func hindrance(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) string {
+func blockedReassignment(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) string {
 	m, _ := adm.Metadata(ctx, moving.Topics()...) // without an answer none is known
 	moves, _ := adm.ListPartitionReassignments(ctx, moving)
 	live := m.Brokers.NodeIDs()
@@ -449,12 +449,12 @@ func hindrance(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) str
 	return ""
 }
 
-func awaitRest(ctx context.Context, rests func() bool) error {
+func pollUntil(ctx context.Context, rests func() bool) error {
 	for !rests() {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("reassignments in progress continue on the brokers: %w", ctx.Err())
-		case <-time.After(settleLook):
+		case <-time.After(reassignPollInterval):
 		}
 	}
 	return nil

@@ -76,7 +76,7 @@ func TestRemoveKnowsWhoseVoteIsNeeded(t *testing.T) {
 		for i, end := range c.ends {
 			q.CurrentVoters = append(q.CurrentVoters, kmsg.DescribeQuorumResponseTopicPartitionReplicaState{ReplicaID: int32(i + 1), LogEndOffset: end})
 		}
-		if said := afterEmptying(c.broker, q); strings.Contains(said, "is drained") == c.needed {
+		if said := drainedAdvice(c.broker, q); strings.Contains(said, "is drained") == c.needed {
 			t.Errorf("%s: %s", name, said)
 		}
 	}

@@ -97,7 +97,7 @@ func (l brokerDirs) find(m dirMove) (in string, copying bool) {
 	return in, copying
 }
 
-func (a *app) showWithin(moves []dirMove) error {
+func (a *app) printDirMoves(moves []dirMove) error {
 	rows := [][]string{{"BROKER", "PARTITION", "DIRECTORY", "TARGET", "SIZE"}}
 	for _, m := range moves {
 		rows = append(rows, []string{fmt.Sprint(m.Broker), fmt.Sprintf("%s-%d", m.Topic, m.Partition), m.From, m.To, size(m.Bytes)})
@@ -106,40 +106,40 @@ func (a *app) showWithin(moves []dirMove) error {
 }
 
 // moveWithin spreads the replicas of each broker over its directories, one after the other.
-func (a *app) moveWithin(ctx context.Context, cl *kgo.Client) error {
+func (a *app) balanceLogDirs(ctx context.Context, cl *kgo.Client) error {
 	dirs, err := describeDirs(ctx, cl)
 	if err != nil {
 		return err
 	}
 	for _, m := range dirs.plan() {
-		if err := m.carryOut(ctx, cl); errors.Is(err, kerr.UnknownTopicOrPartition) {
+		if err := m.execute(ctx, cl); errors.Is(err, kerr.UnknownTopicOrPartition) {
 			continue // deleted since
 		} else if err != nil {
 			return fmt.Errorf("move %s-%d to %s of broker %d: %w", m.Topic, m.Partition, m.To, m.Broker, err)
 		}
-		a.sayMoved("%s-%d has moved to %s of broker %d\n", m.Topic, m.Partition, m.To, m.Broker)
+		a.printProgress("%s-%d has moved to %s of broker %d\n", m.Topic, m.Partition, m.To, m.Broker)
 	}
 	return nil
 }
 
 // givenUp is how often a move is seen to stand still before it counts as failed.
-const givenUp = 100
+const maxIdlePolls = 100
 
-func (m dirMove) carryOut(ctx context.Context, cl *kgo.Client) error {
+func (m dirMove) execute(ctx context.Context, cl *kgo.Client) error {
 	answers, err := kadm.NewClient(cl).AlterBrokerReplicaLogDirs(ctx, m.Broker, kadm.AlterReplicaLogDirsReq{m.To: {m.Topic: {m.Partition: {}}}})
 	if err = cmp.Or(err, answers[m.Topic][m.Partition].Err); err != nil {
 		return err
 	}
 	idle := 0
-	err = awaitRest(ctx, func() bool {
+	err = pollUntil(ctx, func() bool {
 		dirs, _ := describeDirs(ctx, cl) // without an answer nothing is seen to move
 		in, copying := dirs.find(m)
 		if in != m.To && !copying {
 			idle++
 		}
-		return in == m.To || idle == givenUp
+		return in == m.To || idle == maxIdlePolls
 	})
-	if idle == givenUp {
+	if idle == maxIdlePolls {
 		return errors.New("the broker is not copying the replica; see its log")
 	}
 	return err

@@ -38,7 +38,7 @@ func (a *app) clusterInit() *cobra.Command {
 					return err
 				}
 			}
-			var answer begun
+			var answer initResponse
 			err = a.retryDial(cmd.Context(), wait, admin.list, func() error {
 				return admin.post(cmd.Context(), "cluster init", "/v1/cluster/init", first, &answer)
 			})
@@ -82,7 +82,7 @@ func (a *app) retryDial(ctx context.Context, wait time.Duration, addr string, se
 	}
 }
 
-func (a *app) printInitialized(answer begun) error {
+func (a *app) printInitialized(answer initResponse) error {
 	if a.output == "json" {
 		return a.json(answer)
 	}
@@ -94,5 +94,5 @@ func (a *app) printInitialized(answer begun) error {
 		_, err := fmt.Fprintln(a.Out, "could not create a join token (see the node's log); create one with `barnabas cluster token`")
 		return err
 	}
-	return a.printJoin(answer.invitation)
+	return a.printJoin(answer.joinInfo)
 }

@@ -14,10 +14,10 @@ import (
 const retentionHelp = `Show what retention would delete now, and resume it after a recovery.
 
 A recovery pauses retention, compaction and the expiry of deleted topics, because the recovered settings may be outdated.
-Correct retention.ms, retention.bytes and cleanup.policy until the report lists only records that may go, then add --resume.` + whoMay
+Correct retention.ms, retention.bytes and cleanup.policy until the report lists only records that may go, then add --resume.` + adminAccessHelp
 
 func (a *app) clusterRetention() *cobra.Command {
-	admin := adminPort{work: 20 * time.Second}
+	admin := adminPort{extraTimeout: 20 * time.Second}
 	var resume, force bool
 	cmd := &cobra.Command{Use: "retention", Short: "Show what retention would delete, and resume it after a recovery", Long: retentionHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster retention\n  barnabas cluster retention --resume",

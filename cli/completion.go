@@ -79,6 +79,6 @@ func (a *app) clusterNames(cmd *cobra.Command, kind, prefix string) (names []str
 	}
 	// Clients choose group names, and some shells expand the candidates.
 	return slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, prefix) || harmless(name) != name || strings.ContainsAny(name, "$`<>")
+		return !strings.HasPrefix(name, prefix) || escapeControls(name) != name || strings.ContainsAny(name, "$`<>")
 	})
 }

@@ -77,7 +77,7 @@ var resourceKinds = slices.Sorted(maps.Keys(resourceTypes))
 const allBrokers = "all"
 
 // configured prepares to ask for the settings of KIND and, if there is one, NAME. It returns both as Kafka's protocol has them.
-func (b *brokers) configured(args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
+func (b *brokers) configClient(args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
 	kind, known := resourceTypes[args[0]]
 	if !known {
 		return nil, 0, "", usagef("%q is not one of %s", args[0], strings.Join(resourceKinds, ", "))
@@ -97,7 +97,7 @@ func (b *brokers) configured(args []string) (cl *kgo.Client, kind kmsg.ConfigRes
 
 // alterConfig changes the settings of args[1], which is of the kind args[0]: all of them or none.
 func (a *app) alterConfig(cmd *cobra.Command, b brokers, args []string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
-	cl, kind, name, err := b.configured(args)
+	cl, kind, name, err := b.configClient(args)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (a *app) configGet() *cobra.Command {
 		Example:   "  barnabas config get topic orders\n  barnabas config get broker 1 --all\n  barnabas config get broker all",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, kind, name, err := b.configured(args)
+			cl, kind, name, err := b.configClient(args)
 			if err != nil {
 				return err
 			}
@@ -166,7 +166,7 @@ func (a *app) configList() *cobra.Command {
 		Example:   "  barnabas config list client-metrics",
 		ValidArgs: resourceKinds,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, kind, _, err := b.configured(args)
+			cl, kind, _, err := b.configClient(args)
 			if err != nil {
 				return err
 			}

@@ -53,7 +53,7 @@ func (a *app) announce(cmd *cobra.Command, action string) {
 	if isDryRun(cmd) {
 		prefix = "dry run: would"
 	}
-	fmt.Fprintln(a.Err, harmless(fmt.Sprintf("%s %s on %s at %s (%s)", prefix, action, cluster, flagValue(cmd, flag), origin)))
+	fmt.Fprintln(a.Err, escapeControls(fmt.Sprintf("%s %s on %s at %s (%s)", prefix, action, cluster, flagValue(cmd, flag), origin)))
 }
 
 // confirm announces a destructive action and, on a terminal, asks whether to proceed.

@@ -102,7 +102,7 @@ func (o consumeOptions) isolationLevel() kgo.Opt {
 }
 
 // errEnough ends a consumer that has read what it was asked for.
-var errEnough = errors.New("enough")
+var errConsumeDone = errors.New("enough")
 
 func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 	if len(o.topics) == 0 {
@@ -163,10 +163,10 @@ func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 	default:
 		err = a.consumeSimple(ctx, o, print)
 	}
-	if ctx.Err() != nil && cmd.Context().Err() == nil && !print.enough() && (err == nil || errors.Is(err, context.Canceled)) {
+	if ctx.Err() != nil && cmd.Context().Err() == nil && !print.limitReached() && (err == nil || errors.Is(err, context.Canceled)) {
 		err = context.Cause(ctx) // the pipe was closed
 	}
-	if ferr := print.close(); err == nil || errors.Is(err, errEnough) {
+	if ferr := print.close(); err == nil || errors.Is(err, errConsumeDone) {
 		err = ferr
 	}
 	if errors.Is(err, context.Canceled) && cmd.Context().Err() != nil {
@@ -188,7 +188,7 @@ func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *p
 	if err != nil {
 		return err
 	}
-	secure, err := security(o.config)
+	secure, err := securityOptions(o.config)
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *p
 		FromStart: o.fromBeginning, FetchMaxBytes: o.fetchMax, Flush: print.flush,
 		Handle: func(_ context.Context, _ int, r *kgo.Record) error {
 			err := print.record(r)
-			if print.enough() {
+			if print.limitReached() {
 				cancel() // not an error: the last record counts as consumed
 			}
 			return err
@@ -291,7 +291,7 @@ func (p *printer) record(r *kgo.Record) error {
 		return fmt.Errorf("write the output: %w", p.failed)
 	}
 	if p.left == 0 {
-		return errEnough
+		return errConsumeDone
 	}
 	if err := p.write(p.w, r); err != nil {
 		return fmt.Errorf("write the output: %w", err)
@@ -314,7 +314,7 @@ func (p *printer) flush() error {
 }
 
 // enough says whether the last wanted record was printed.
-func (p *printer) enough() bool {
+func (p *printer) limitReached() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.left == 0

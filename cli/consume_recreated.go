@@ -38,7 +38,7 @@ func (o consumeOptions) watchTopics(ctx context.Context) (*topicWatch, error) {
 
 // refresh returns errRecreated if a topic's ID has changed since the last call.
 func (w *topicWatch) refresh(ctx context.Context) (changed error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
 	for topic := range w.ids {

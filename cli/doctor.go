@@ -26,7 +26,7 @@ type finding struct {
 }
 
 func (a *app) clusterDoctor() *cobra.Command {
-	admin := adminPort{work: 10 * time.Second} // the node waits up to 8 s for its test write
+	admin := adminPort{extraTimeout: 10 * time.Second} // the node waits up to 8 s for its test write
 	cmd := &cobra.Command{Use: "doctor", Short: "Diagnose a cluster and suggest remedies", Long: doctorHelp, Args: cobra.NoArgs,
 		Example: "  barnabas cluster doctor -b kafka1:9092,kafka2:9092\n  barnabas cluster doctor -a kafka1:8080   # works while the Kafka port is closed",
 		RunE: func(cmd *cobra.Command, _ []string) error {

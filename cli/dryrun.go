@@ -34,7 +34,7 @@ func (a *app) previewGroupDeletion(ctx context.Context, adm *kadm.Client, names 
 	var out []outcome
 	for _, name := range names {
 		o := outcome{Name: name}
-		views, err := lags(ctx, adm, name)
+		views, err := describeGroups(ctx, adm, name)
 		if err != nil {
 			o.Error = err.Error()
 		} else if len(views) > 0 && len(views[0].Members) > 0 {
@@ -61,7 +61,7 @@ func (a *app) previewACLDeletion(ctx context.Context, cl *kgo.Client, principal 
 			Principal: f.Principal, Host: f.Host, Operation: f.Operation, PermissionType: f.PermissionType}
 		resp, err := req.RequestWith(ctx, cl)
 		if err == nil {
-			err = refused(resp.ErrorCode, resp.ErrorMessage)
+			err = kafkaError(resp.ErrorCode, resp.ErrorMessage)
 		}
 		if err != nil {
 			return fmt.Errorf("list ACLs of %s: %w", principal, err)

@@ -110,7 +110,7 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 }
 
 // lags asks for groups; without names for all.
-func lags(ctx context.Context, adm *kadm.Client, names ...string) ([]groupView, error) {
+func describeGroups(ctx context.Context, adm *kadm.Client, names ...string) ([]groupView, error) {
 	if len(names) == 0 {
 		all, err := adm.ListGroups(ctx)
 		if err != nil {
@@ -133,7 +133,7 @@ func lags(ctx context.Context, adm *kadm.Client, names ...string) ([]groupView, 
 	if err != nil {
 		return nil, fmt.Errorf("describe groups: %w", err)
 	}
-	by848 := kinds848(ctx, adm, names)
+	by848 := consumerMemberKinds(ctx, adm, names)
 	for _, g := range got.Sorted() {
 		if g.State == "Dead" {
 			return nil, fmt.Errorf("describe groups: group %s does not exist", g.Group)
@@ -153,7 +153,7 @@ func sortedGroups(views []groupView) []groupView {
 
 // kinds848 tells the kinds of the members of those groups that are of KIP-848, the empty ones too. Brokers that do not know such
 // groups have none.
-func kinds848(ctx context.Context, adm *kadm.Client, names []string) map[string]map[string]string {
+func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) map[string]map[string]string {
 	out := map[string]map[string]string{}
 	described, err := adm.DescribeConsumerGroups(ctx, names...)
 	if err != nil && len(described) == 0 {
@@ -214,9 +214,9 @@ func (b *brokers) allGroupsOnce(ctx context.Context) ([]groupView, error) {
 		return nil, err
 	}
 	defer adm.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*answerWait-time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 2*responseTimeout-time.Second)
 	defer cancel()
-	views, err := lags(ctx, adm)
+	views, err := describeGroups(ctx, adm)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w (%w)", err, ctx.Err())
 	}
@@ -233,7 +233,7 @@ func (a *app) groupDescribe() *cobra.Command {
 				return err
 			}
 			defer adm.Close()
-			views, err := lags(cmd.Context(), adm, names...)
+			views, err := describeGroups(cmd.Context(), adm, names...)
 			if err != nil {
 				return err
 			}
@@ -412,7 +412,7 @@ func parseTo(to string) (request.Place, error) {
 }
 
 // place finds the offset of each partition that --to means, within what the partitions hold.
-func place(ctx context.Context, adm *kadm.Client, wanted partitionSet, to request.Place) ([]position, error) {
+func resolvePositions(ctx context.Context, adm *kadm.Client, wanted partitionSet, to request.Place) ([]position, error) {
 	topics := wanted.names()
 	starts, err := offsetsOf(adm.ListStartOffsets(ctx, topics...))
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
-const moveLook = time.Second
+const movePollInterval = time.Second
 
 func (a *app) groupMove() *cobra.Command {
 	var b brokers
@@ -72,7 +72,7 @@ type movePartition struct {
 }
 
 func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, wait time.Duration, check bool) error {
-	first, err := lags(ctx, adm, name)
+	first, err := describeGroups(ctx, adm, name)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 		}
 	}
 	ends := time.Now().Add(wait)
-	missing := moveMissing(now, to)
+	missing := remainingMoveSteps(now, to)
 	told := ""
 	for !check && len(missing) > 0 && time.Now().Before(ends) {
 		if line := moveLine(now); line != told && a.output != "json" {
@@ -93,20 +93,20 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(moveLook):
+		case <-time.After(movePollInterval):
 		}
-		views, err := lags(ctx, adm, name)
+		views, err := describeGroups(ctx, adm, name)
 		if err != nil {
 			continue // a fail-over passes; the deadline does not
 		}
 		now = views[0]
-		missing = moveMissing(now, to)
+		missing = remainingMoveSteps(now, to)
 	}
 	report := moveReport{Group: name, To: to, Done: len(missing) == 0, Missing: append([]string{}, missing...), Partitions: compareMoves(before, now)}
 	if err := a.printMove(report); err != nil {
 		return err
 	}
-	if back := wentBack(report.Partitions); len(back) > 0 {
+	if back := regressedPartitions(report.Partitions); len(back) > 0 {
 		return fmt.Errorf("move %s: committed offsets decreased: %s", name, strings.Join(back, ", "))
 	}
 	if !report.Done && !check {
@@ -116,7 +116,7 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 }
 
 // moveMissing says what is still to come before a group has moved.
-func moveMissing(v groupView, to string) (missing []string) {
+func remainingMoveSteps(v groupView, to string) (missing []string) {
 	old, fresh := 0, 0
 	for _, m := range v.Members {
 		if (m.Kind == tell.ZooKeeper) == (to == tell.ZooKeeper) {
@@ -180,7 +180,7 @@ func compareMoves(before, after groupView) []movePartition {
 }
 
 // wentBack names partitions whose committed offset is lower than it was.
-func wentBack(ps []movePartition) (names []string) {
+func regressedPartitions(ps []movePartition) (names []string) {
 	for _, p := range ps {
 		if p.CommittedBefore != nil && (p.CommittedAfter == nil || *p.CommittedAfter < *p.CommittedBefore) {
 			names = append(names, fmt.Sprintf("%s-%d", p.Topic, p.Partition))

@@ -150,7 +150,7 @@ func (o resetOptions) plan(ctx context.Context, adm *kadm.Client, group string) 
 	if shift {
 		return shifted(ctx, adm, wanted, committed, by)
 	}
-	return place(ctx, adm, wanted, to)
+	return resolvePositions(ctx, adm, wanted, to)
 }
 
 func committedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm.Offsets, error) {
@@ -174,7 +174,7 @@ func shifted(ctx context.Context, adm *kadm.Client, wanted partitionSet, base ka
 	if err != nil {
 		return nil, err
 	}
-	out, err := place(ctx, adm, wanted, earliest)
+	out, err := resolvePositions(ctx, adm, wanted, earliest)
 	if err != nil {
 		return nil, err
 	}

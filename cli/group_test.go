@@ -141,21 +141,21 @@ func TestMoveOfAGroup(t *testing.T) {
 	at := func(n int64) *int64 { return &n }
 	old := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: tell.ZooKeeper}}, Offsets: []offsetView{
 		{Topic: "t", Partition: 0, Committed: at(5), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(7), Member: "z"}}}
-	if got := moveMissing(old, "new"); strings.Join(got, "; ") != "1 old member to stop; a new member to start" {
+	if got := remainingMoveSteps(old, "new"); strings.Join(got, "; ") != "1 old member to stop; a new member to start" {
 		t.Errorf("%q", got)
 	}
-	if got := moveMissing(old, "zookeeper"); len(got) != 0 {
+	if got := remainingMoveSteps(old, "zookeeper"); len(got) != 0 {
 		t.Errorf("%q", got)
 	}
 	mixed := groupView{State: "Stable", Members: []memberView{{ID: "z", Kind: tell.ZooKeeper}, {ID: "c", Kind: tell.Consumer}}, Offsets: []offsetView{
 		{Topic: "t", Partition: 0, Committed: at(9), Member: "z"}, {Topic: "t", Partition: 1, Committed: at(6)}}}
-	if got := moveMissing(mixed, "new"); strings.Join(got, "; ") != "1 old member to stop; an owner of 1 partition" {
+	if got := remainingMoveSteps(mixed, "new"); strings.Join(got, "; ") != "1 old member to stop; an owner of 1 partition" {
 		t.Errorf("%q", got)
 	}
 	if got := moveLine(mixed); got != "Stable, 1 consumer and 1 zookeeper, 1 of 2 partitions owned" {
 		t.Errorf("%q", got)
 	}
-	if got := wentBack(compareMoves(old, mixed)); strings.Join(got, ",") != "t-1" {
+	if got := regressedPartitions(compareMoves(old, mixed)); strings.Join(got, ",") != "t-1" {
 		t.Errorf("%q", got)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // harmless spells control characters out. Clients choose their names, and a terminal would obey what is in them.
-func harmless(text string) string {
+func escapeControls(text string) string {
 	var b strings.Builder
 	for _, r := range text {
 		if unicode.IsControl(r) {
@@ -24,7 +24,7 @@ func harmless(text string) string {
 func (a *app) printf(format string, args ...any) {
 	for i, arg := range args {
 		if text, ok := arg.(string); ok {
-			args[i] = harmless(text)
+			args[i] = escapeControls(text)
 		}
 	}
 	fmt.Fprintf(a.Out, format, args...)

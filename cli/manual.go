@@ -31,12 +31,12 @@ func manualOf(root *cobra.Command) string {
 	m.put(".SH OPTIONS", "All commands accept --help, and:")
 	root.PersistentFlags().VisitAll(m.flag)
 	m.WriteString(".SH COMMANDS\n")
-	m.verbs(root)
+	m.commands(root)
 	m.put(".SH EXIT STATUS", "0 success, 1 failure, 2 invalid command line or configuration, 130 interrupted.")
 	return m.String()
 }
 
-func (m *manual) verbs(of *cobra.Command) {
+func (m *manual) commands(of *cobra.Command) {
 	for _, c := range of.Commands() {
 		if !c.IsAvailableCommand() {
 			continue
@@ -48,7 +48,7 @@ func (m *manual) verbs(of *cobra.Command) {
 			m.WriteString(".EE\n")
 		}
 		c.LocalFlags().VisitAll(m.flag)
-		m.verbs(c)
+		m.commands(c)
 	}
 }
 
@@ -68,9 +68,9 @@ func (m *manual) flag(f *pflag.Flag) {
 }
 
 // asTyped keeps what roff would obey, or would make prettier than a shell takes it.
-var asTyped = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "\n.", "\n\\&.")
+var roffEscaper = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "\n.", "\n\\&.")
 
 // put writes a macro, and the text that follows it.
 func (m *manual) put(macro, text string) {
-	m.WriteString(macro + asTyped.Replace("\n"+strings.TrimRight(text, "\n")) + "\n")
+	m.WriteString(macro + roffEscaper.Replace("\n"+strings.TrimRight(text, "\n")) + "\n")
 }

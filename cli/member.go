@@ -51,9 +51,9 @@ func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, w
 	defer cl.CloseAllowingRebalance()
 	if !o.noCommit {
 		defer func() {
-			ctx, cancel := context.WithTimeout(context.Background(), answerWait) // Ctrl-C has ended the other
+			ctx, cancel := context.WithTimeout(context.Background(), responseTimeout) // Ctrl-C has ended the other
 			defer cancel()
-			if late := cl.CommitMarkedOffsets(ctx); late != nil && (err == nil || errors.Is(err, errEnough)) {
+			if late := cl.CommitMarkedOffsets(ctx); late != nil && (err == nil || errors.Is(err, errConsumeDone)) {
 				err = fmt.Errorf("group %s: the final offset commit failed, so the last records will be redelivered: %w", o.group, late)
 			}
 		}()
@@ -61,7 +61,7 @@ func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, w
 	return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error {
 		defer cl.AllowRebalance()
 		var printed []*kgo.Record
-		for it := fetches.RecordIter(); !it.Done() && !print.enough(); {
+		for it := fetches.RecordIter(); !it.Done() && !print.limitReached(); {
 			r := it.Next()
 			if err := print.record(r); err != nil {
 				return err
@@ -74,8 +74,8 @@ func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, w
 		if !o.noCommit {
 			cl.MarkCommitRecords(printed...)
 		}
-		if print.enough() {
-			return errEnough
+		if print.limitReached() {
+			return errConsumeDone
 		}
 		return nil
 	})
@@ -94,7 +94,7 @@ func (o *consumeOptions) balancers(ctx context.Context) []kgo.GroupBalancer {
 }
 
 // rejoins says whether a member that was refused, or sent away, gets in again by itself.
-func rejoins(err error) bool {
+func isRetriableGroupError(err error) bool {
 	for _, lasting := range []error{kerr.GroupAuthorizationFailed, kerr.TopicAuthorizationFailed, kerr.SaslAuthenticationFailed, kerr.InvalidGroupID,
 		kerr.InconsistentGroupProtocol, kerr.InvalidSessionTimeout, kerr.UnsupportedVersion} {
 		if errors.Is(err, lasting) {

@@ -35,7 +35,7 @@ type mirrorCall struct {
 func newMirrorCall(action api.Action, short, long, example string, run func(*mirrorCall) error) *mirrorCall {
 	c := &mirrorCall{action: action}
 	if long = short + ".\n\n" + long; action != api.Describe {
-		long += whoMay
+		long += adminAccessHelp
 	}
 	c.Command = &cobra.Command{Use: string(action) + " NAME", Short: short, Long: long, Example: example, Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -91,7 +91,7 @@ func (c *mirrorCall) send() (*api.Response, error) {
 		}
 		err = who.callAdmin(ctx, method, what, admin, path, c.req, func(ok bool, from io.Reader) error {
 			text, err := io.ReadAll(io.LimitReader(from, 256<<20))
-			switch why := refusal(text); {
+			switch why := adminErrorMessage(text); {
 			case strings.HasPrefix(why, api.ErrUnavailable.Error()):
 				return fmt.Errorf("%s: %w: run the command again, or `barnabas cluster doctor`", what, api.ErrUnavailable)
 			case why != "":
@@ -111,7 +111,7 @@ func (c *mirrorCall) send() (*api.Response, error) {
 // printMirrorResult prints an action's warnings and its summary.
 func (a *app) printMirrorResult(resp *api.Response, summary string) error {
 	for _, w := range resp.Warnings {
-		fmt.Fprintf(a.Err, "warning: %s\n", harmless(w))
+		fmt.Fprintf(a.Err, "warning: %s\n", escapeControls(w))
 	}
 	if resp.DryRun {
 		summary = "dry run: would have " + summary
@@ -140,7 +140,7 @@ func (a *app) runMirrorAction(done string) func(*mirrorCall) error {
 func topicSummary(resp *api.Response) string {
 	text := tell.Count(len(resp.Topics), "topic")
 	if n := len(resp.Topics); n > 0 && (n <= 10 || resp.DryRun) {
-		text += " (" + harmless(strings.Join(resp.Topics, ", ")) + ")"
+		text += " (" + escapeControls(strings.Join(resp.Topics, ", ")) + ")"
 	}
 	return text
 }

@@ -56,7 +56,7 @@ func (a *app) awaitPromotion(c *mirrorCall, deadline time.Time) error {
 		}
 		for _, why := range resp.Waiting {
 			if !slices.Contains(shown, why) {
-				fmt.Fprintf(a.Err, "not ready: %s\n", harmless(why))
+				fmt.Fprintf(a.Err, "not ready: %s\n", escapeControls(why))
 			}
 		}
 		if shown = resp.Waiting; last {

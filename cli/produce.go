@@ -148,10 +148,10 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	if err := cl.Ping(ctx); err != nil { // after this, lines wait for brokers for as long as it takes
 		return fmt.Errorf("no broker is reachable: %w", err)
 	}
-	run := &producing{o: o, client: cl, acks: acks, begin: time.Now(), hopeless: make(chan struct{})}
-	stop := tellWaits(a.Err, cl, o.topic, true, run.still)
+	run := &produceRun{o: o, client: cl, acks: acks, begin: time.Now(), fatal: make(chan struct{})}
+	stop := reportStalls(a.Err, cl, o.topic, true, run.ackWait)
 	p := newProgress(a.Err, func(d time.Duration) string { return run.line(d, total) })
-	err = run.all(ctx, in)
+	err = run.sendAll(ctx, in)
 	p.close()
 	stop()
 	if cerr := acks.close(); err == nil {
@@ -174,7 +174,7 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	}
 	if err == nil && run.firstErr != nil {
 		err = fmt.Errorf("%s not written; first error: %w", tell.Count(int(s.Failed), "line"), run.firstErr)
-		if run.given() {
+		if run.hasFatalError() {
 			err = fmt.Errorf("stopped after a fatal error, %s not written: %w", tell.Count(int(s.Failed), "line"), run.firstErr)
 		}
 		if errors.Is(err, kerr.InvalidTopicException) { // the client library drops the broker's message
@@ -225,7 +225,7 @@ func (a *app) openInputs(files []string) (in []io.Reader, total int64, closeAll 
 }
 
 // producing is one run. The fields below mu belong to the client's callbacks.
-type producing struct {
+type produceRun struct {
 	o      produceOptions
 	client *kgo.Client
 	acks   *ackLog
@@ -241,13 +241,13 @@ type producing struct {
 	lastAck  time.Time
 	stall    time.Duration
 	firstErr error
-	hopeless chan struct{} // closed when a line failed for what holds for every other too
+	fatal    chan struct{} // closed when a line failed for what holds for every other too
 }
 
 // given says whether the rest was given up.
-func (p *producing) given() bool {
+func (p *produceRun) hasFatalError() bool {
 	select {
-	case <-p.hopeless:
+	case <-p.fatal:
 		return true
 	default:
 		return false
@@ -255,7 +255,7 @@ func (p *producing) given() bool {
 }
 
 // ofTheLine says whether an error is about one line only. Whatever passes by itself, the client has waited out already.
-func ofTheLine(err error) bool {
+func isRecordError(err error) bool {
 	for _, of := range []error{errLineTooLong, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage,
 		kgo.ErrRecordTimeout, kgo.ErrRecordRetries, context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, of) {
@@ -267,7 +267,7 @@ func ofTheLine(err error) bool {
 
 // all sends every line and waits until each is confirmed or given up. When ctx ends, it stops reading and gives the lines
 // under way ten seconds; when the rest is hopeless, it stops reading too.
-func (p *producing) all(ctx context.Context, in []io.Reader) error {
+func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 	// The client's context is not ctx: a line that was read is not given up because of a Ctrl-C.
 	send, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -285,20 +285,20 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 		}
 	}()
 	interrupted := false
-	for !interrupted && !p.given() {
+	for !interrupted && !p.hasFatalError() {
 		var batch []inputLine
 		var ok bool
 		select {
 		case batch, ok = <-lines:
 		case <-ctx.Done():
 			interrupted = true
-		case <-p.hopeless:
+		case <-p.fatal:
 		}
 		if !ok {
 			break
 		}
 		for _, line := range batch {
-			if !p.given() {
+			if !p.hasFatalError() {
 				p.send(send, line)
 			}
 		}
@@ -310,7 +310,7 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 	if interrupted {
 		return ctx.Err()
 	}
-	if p.given() {
+	if p.hasFatalError() {
 		return nil // firstErr says why
 	}
 	if readErr != nil && ctx.Err() == nil {
@@ -320,7 +320,7 @@ func (p *producing) all(ctx context.Context, in []io.Reader) error {
 }
 
 // send hands one line to the client; it blocks while too many lines wait.
-func (p *producing) send(ctx context.Context, line inputLine) {
+func (p *produceRun) send(ctx context.Context, line inputLine) {
 	r, err := p.o.line.record(line, p.read.Load()+1)
 	if m, ok := errors.AsType[markerLine](err); ok {
 		if m == "abort" {
@@ -354,7 +354,7 @@ func (p *producing) send(ctx context.Context, line inputLine) {
 }
 
 // done records the outcome of a line that was read at due. r is nil if the line could not be parsed.
-func (p *producing) done(r *kgo.Record, due time.Time, err error) {
+func (p *produceRun) done(r *kgo.Record, due time.Time, err error) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -363,8 +363,8 @@ func (p *producing) done(r *kgo.Record, due time.Time, err error) {
 		if p.firstErr == nil {
 			p.firstErr = explainProduceError(r, err)
 		}
-		if !ofTheLine(err) && !p.given() {
-			close(p.hopeless)
+		if !isRecordError(err) && !p.hasFatalError() {
+			close(p.fatal)
 		}
 		return
 	}
@@ -378,7 +378,7 @@ func (p *producing) done(r *kgo.Record, due time.Time, err error) {
 }
 
 // still is for how long an ack has been due.
-func (p *producing) still() time.Duration {
+func (p *produceRun) ackWait() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.acked.Load()+p.failed.Load() == p.read.Load() {
@@ -390,14 +390,14 @@ func (p *producing) still() time.Duration {
 	return time.Since(p.due)
 }
 
-func (p *producing) summary() produceSummary {
+func (p *produceRun) summary() produceSummary {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return produceSummary{Read: p.read.Load(), Acked: p.acked.Load(), Failed: p.failed.Load(), Bytes: p.bytes.Load(),
 		Seconds: time.Since(p.begin).Seconds(), LongestStall: p.stall.Seconds()}
 }
 
-func (p *producing) line(elapsed time.Duration, total int64) string {
+func (p *produceRun) line(elapsed time.Duration, total int64) string {
 	n, size := p.acked.Load(), p.bytes.Load()
 	s := fmt.Sprintf("%s lines, %s/s", tell.Thousands(n), tell.Thousands(int64(float64(n)/elapsed.Seconds())))
 	if total > 0 {

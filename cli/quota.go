@@ -21,7 +21,7 @@ Quotas are per second and per broker: producer_byte_rate and consumer_byte_rate 
 processing time (100 is one CPU), controller_mutation_rate limits partitions created and deleted, and connection_creation_rate
 limits new connections from an IP address.`
 
-func whoseFlags(cmd *cobra.Command, w *request.Whose) {
+func quotaEntityFlags(cmd *cobra.Command, w *request.Whose) {
 	f := cmd.Flags()
 	f.StringVar(&w.User, "user", "", "user that the quota applies to")
 	f.StringVar(&w.ClientID, "client-id", "", "client ID that the quota applies to")
@@ -45,7 +45,7 @@ func (a *app) quotaSet() *cobra.Command {
 			}
 			return a.alterQuotas(cmd, &b, w, rates)
 		}}
-	whoseFlags(cmd, &w)
+	quotaEntityFlags(cmd, &w)
 	b.flag(cmd)
 	return cmd
 }
@@ -61,7 +61,7 @@ func (a *app) quotaUnset() *cobra.Command {
 			}
 			return a.alterQuotas(cmd, &b, w, rates)
 		}}
-	whoseFlags(cmd, &w)
+	quotaEntityFlags(cmd, &w)
 	b.flag(cmd)
 	return cmd
 }
@@ -81,7 +81,7 @@ func (a *app) alterQuotas(cmd *cobra.Command, b *brokers, w request.Whose, rates
 		return fmt.Errorf("change quotas: %w", err)
 	}
 	for _, e := range resp.Entries {
-		if err := refused(e.ErrorCode, e.ErrorMessage); err != nil {
+		if err := kafkaError(e.ErrorCode, e.ErrorMessage); err != nil {
 			return fmt.Errorf("change quotas: %w", err)
 		}
 	}
@@ -100,7 +100,7 @@ func (a *app) quotaList() *cobra.Command {
 			defer cl.Close()
 			resp, err := kmsg.NewPtrDescribeClientQuotasRequest().RequestWith(cmd.Context(), cl)
 			if err == nil {
-				err = refused(resp.ErrorCode, resp.ErrorMessage)
+				err = kafkaError(resp.ErrorCode, resp.ErrorMessage)
 			}
 			if err != nil {
 				return fmt.Errorf("list quotas: %w", err)

@@ -47,7 +47,7 @@ func readAccountWith(name string, environ []string) (who account, err error) {
 }
 
 // security is how Kafka's clients connect with a file of client settings.
-func security(name string) (opts []kgo.Opt, err error) {
+func securityOptions(name string) (opts []kgo.Opt, err error) {
 	who, err := readAccount(name)
 	if err != nil {
 		return nil, err

@@ -42,7 +42,7 @@ func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printe
 		}
 	}
 	if o.exitAtEnd && len(spans) == 0 {
-		return errEnough
+		return errConsumeDone
 	}
 	watch, err := o.watchTopics(ctx)
 	if err != nil {
@@ -56,7 +56,7 @@ func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printe
 	}
 	defer cl.Close()
 	err = watch.run(ctx, func(ctx context.Context) error {
-		return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error { return o.take(fetches, spans, print) })
+		return a.poll(ctx, cl, o.topics, func(fetches kgo.Fetches) error { return o.printFetched(fetches, spans, print) })
 	})
 	if errors.Is(err, errRecreated) {
 		return fmt.Errorf("%w: read the new topic with --from-beginning", err)
@@ -69,7 +69,7 @@ func (a *app) poll(ctx context.Context, cl *kgo.Client, topics []string, take fu
 	var last atomic.Int64 // when something came, in nanoseconds
 	last.Store(time.Now().UnixNano())
 	for _, topic := range topics {
-		defer tellWaits(a.Err, cl, topic, false, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
+		defer reportStalls(a.Err, cl, topic, false, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
 	}
 	for {
 		fetches := cl.PollFetches(ctx)
@@ -89,7 +89,7 @@ func (a *app) poll(ctx context.Context, cl *kgo.Client, topics []string, take fu
 }
 
 // take prints fetched records and ends with errEnough at the last one.
-func (o consumeOptions) take(fetches kgo.Fetches, spans map[topicPartition]span, print *printer) error {
+func (o consumeOptions) printFetched(fetches kgo.Fetches, spans map[topicPartition]span, print *printer) error {
 	for it := fetches.RecordIter(); !it.Done(); {
 		r := it.Next()
 		s, wanted := spans[topicPartition{r.Topic, r.Partition}]
@@ -100,14 +100,14 @@ func (o consumeOptions) take(fetches kgo.Fetches, spans map[topicPartition]span,
 			if err := print.record(r); err != nil {
 				return err
 			}
-			if print.enough() {
-				return errEnough
+			if print.limitReached() {
+				return errConsumeDone
 			}
 		}
 		if o.exitAtEnd && r.Offset+1 >= s.end {
 			delete(spans, topicPartition{r.Topic, r.Partition})
 			if len(spans) == 0 {
-				return errEnough
+				return errConsumeDone
 			}
 		}
 	}
@@ -124,7 +124,7 @@ func (a *app) fatalFetch(fetches kgo.Fetches, inGroup bool) error {
 			return
 		}
 		if group := (*kgo.ErrGroupSession)(nil); errors.As(err, &group) {
-			if !rejoins(group.Err) {
+			if !isRetriableGroupError(group.Err) {
 				fatal = fmt.Errorf("join the group: %w", group.Err)
 			}
 			return

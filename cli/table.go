@@ -31,7 +31,7 @@ func writeTable(out io.Writer, rows [][]string, room int) error {
 	shown := make([][]string, len(rows))
 	for r, row := range rows {
 		for _, cell := range row {
-			shown[r] = append(shown[r], harmless(cell))
+			shown[r] = append(shown[r], escapeControls(cell))
 		}
 	}
 	widths, fits := fit(shown, room)

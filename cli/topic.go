@@ -272,7 +272,7 @@ func (v topicView) addSizes(dirs kadm.DescribedAllLogDirs) {
 // addOffsets fills in the offsets of the partitions whose leaders respond in time.
 func addOffsets(ctx context.Context, adm *kadm.Client, names []string, views []topicView) {
 	list := func(request func(context.Context, ...string) (kadm.ListedOffsets, error)) kadm.ListedOffsets {
-		ctx, cancel := context.WithTimeout(ctx, answerWait/2)
+		ctx, cancel := context.WithTimeout(ctx, responseTimeout/2)
 		defer cancel()
 		offsets, _ := request(ctx, names...) // partial after an error
 		return offsets
@@ -450,7 +450,7 @@ func (a *app) topicTrim() *cobra.Command {
 				return err
 			}
 			defer adm.Close()
-			where, err := place(cmd.Context(), adm, wanted, at)
+			where, err := resolvePositions(cmd.Context(), adm, wanted, at)
 			if err != nil {
 				return fmt.Errorf("trim: %w", err)
 			}

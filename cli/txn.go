@@ -49,7 +49,7 @@ func (v *txnView) age() string {
 var openStates = []string{"Ongoing", "PrepareCommit", "PrepareAbort"}
 
 // describedAtOnce is how many bytes of ids are asked for in one request. A broker takes 1 MiB, or 4.
-const describedAtOnce = 512 << 10
+const maxDescribeBytes = 512 << 10
 
 // listTransactions asks for the transactional ids in some states; without states for all.
 func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([]txnView, error) {
@@ -65,7 +65,7 @@ func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([
 		return err
 	}
 	for _, name := range all.TransactionalIDs() {
-		if len(names) > 0 && bytes+len(name) > describedAtOnce {
+		if len(names) > 0 && bytes+len(name) > maxDescribeBytes {
 			if err := describe(); err != nil {
 				return nil, err
 			}

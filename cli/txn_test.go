@@ -22,7 +22,7 @@ func TestTxnListOfManyIds(t *testing.T) {
 	defer cl.Close()
 	const ids = 50
 	for i := range ids {
-		id := fmt.Sprint(i, "-", strings.Repeat("x", describedAtOnce/20))
+		id := fmt.Sprint(i, "-", strings.Repeat("x", maxDescribeBytes/20))
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionalID, req.TransactionTimeoutMillis = &id, 1000
 		resp, err := req.RequestWith(context.Background(), cl)

@@ -13,31 +13,31 @@ import (
 )
 
 // entrances are the flags that name where a verb begins, with the port that goes without saying and what to do when nobody is there.
-var entrances = []struct{ flag, port, otherwise string }{
+var connectionHints = []struct{ flag, port, otherwise string }{
 	{"bootstrap-server", "9092", "start a local broker with `barnabas dev`, or specify one with -b host:9092"},
 	{"admin", "8080", "start a local broker with `barnabas server` or `barnabas dev`, or specify an admin port with --admin host:8080"},
 	{"zookeeper", "2181", "start a local broker with `barnabas dev`, or specify a ZooKeeper port with --zookeeper host:2181"},
 }
 
 // markUnreached has the verbs below cmd say what to do when they find nobody.
-func markUnreached(cmd *cobra.Command) {
+func addConnectionAdvice(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			err := run(cmd, args)
-			if advice := unreached(cmd, err); advice != "" {
+			if advice := connectionAdvice(cmd, err); advice != "" {
 				return fmt.Errorf("%w: %s", err, advice)
 			}
 			return err
 		}
 	}
 	for _, sub := range cmd.Commands() {
-		markUnreached(sub)
+		addConnectionAdvice(sub)
 	}
 }
 
 // unreached is what to do about an address that nobody answers at; "" when err is about something else.
-func unreached(cmd *cobra.Command, err error) string {
-	where := dialed(err)
+func connectionAdvice(cmd *cobra.Command, err error) string {
+	where := unreachableAddress(err)
 	if where == "" || cmd.Context().Err() != nil {
 		return ""
 	}
@@ -45,7 +45,7 @@ func unreached(cmd *cobra.Command, err error) string {
 		return "the broker responds, but its admin port is unreachable: specify a reachable one with --admin host:8080"
 	}
 	named := false
-	for _, e := range entrances {
+	for _, e := range connectionHints {
 		f := cmd.Flags().Lookup(e.flag)
 		if f == nil {
 			continue
@@ -66,7 +66,7 @@ func unreached(cmd *cobra.Command, err error) string {
 }
 
 // dialed is the address, or the host, that err says could not be connected to.
-func dialed(err error) string {
+func unreachableAddress(err error) string {
 	var web *url.Error
 	var op *net.OpError
 	var dns *net.DNSError

@@ -42,7 +42,7 @@ func TestVerbsWithoutACluster(t *testing.T) {
 		for _, sub := range cmd.Commands() {
 			walk(sub, strings.TrimSpace(path+" "+sub.Name()))
 		}
-		for _, e := range entrances {
+		for _, e := range connectionHints {
 			f := cmd.Flags().Lookup(e.flag)
 			if f == nil || f.DefValue == "" || cmd.HasSubCommands() {
 				continue
@@ -211,7 +211,7 @@ func TestSmallISRExplainsOnlyWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	if write, read := whyStill(t.Context(), cl, "t", true), whyStill(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
+	if write, read := diagnoseStall(t.Context(), cl, "t", true), diagnoseStall(t.Context(), cl, "t", false); !strings.Contains(write, "1 of its 2 replicas in sync") || read != "" {
 		t.Errorf("producer: %q, consumer: %q", write, read)
 	}
 }

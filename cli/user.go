@@ -91,10 +91,10 @@ func (a *app) userDelete() *cobra.Command {
 			req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: args[0]}}
 			has, err := req.RequestWith(cmd.Context(), cl)
 			if err == nil {
-				err = refused(has.ErrorCode, has.ErrorMessage)
+				err = kafkaError(has.ErrorCode, has.ErrorMessage)
 			}
 			if err == nil && len(has.Results) == 1 {
-				err = refused(has.Results[0].ErrorCode, has.Results[0].ErrorMessage)
+				err = kafkaError(has.Results[0].ErrorCode, has.Results[0].ErrorMessage)
 			}
 			switch {
 			case errors.Is(err, kerr.ResourceNotFound):
@@ -120,7 +120,7 @@ func (a *app) changeUser(ctx context.Context, cl *kgo.Client, did, name string, 
 		resp, err := c.RequestWith(ctx, cl)
 		if err == nil {
 			for _, r := range resp.Results {
-				err = errors.Join(err, refused(r.ErrorCode, r.ErrorMessage))
+				err = errors.Join(err, kafkaError(r.ErrorCode, r.ErrorMessage))
 			}
 		}
 		if err != nil {

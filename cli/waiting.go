@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	waitsFor   = 4 * time.Second // a fail-over is over by then
-	waitsAgain = 2 * time.Second // between looks at the topic
+	stallThreshold     = 4 * time.Second // a fail-over is over by then
+	stallCheckInterval = 2 * time.Second // between looks at the topic
 )
 
 // tellWaits says on w why nothing moves, once for each reason, when still has returned more than waitsFor. The client waits for brokers
 // and leaders by itself, without a word. Call the function that it returns to end it.
-func tellWaits(w io.Writer, cl *kgo.Client, topic string, writing bool, still func() time.Duration) (stop func()) {
+func reportStalls(w io.Writer, cl *kgo.Client, topic string, writing bool, still func() time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {
 		told := map[string]bool{} // since something has moved
-		tick := time.NewTicker(waitsAgain)
+		tick := time.NewTicker(stallCheckInterval)
 		defer tick.Stop()
 		for {
 			select {
@@ -34,9 +34,9 @@ func tellWaits(w io.Writer, cl *kgo.Client, topic string, writing bool, still fu
 				return
 			case <-tick.C:
 			}
-			if still() <= waitsFor {
+			if still() <= stallThreshold {
 				clear(told)
-			} else if why := whyStill(ctx, cl, topic, writing); why != "" && !told[why] && ctx.Err() == nil {
+			} else if why := diagnoseStall(ctx, cl, topic, writing); why != "" && !told[why] && ctx.Err() == nil {
 				fmt.Fprintf(w, "waiting: %s\n", why)
 				told[why] = true
 			}
@@ -47,11 +47,11 @@ func tellWaits(w io.Writer, cl *kgo.Client, topic string, writing bool, still fu
 
 // whyStill looks for what keeps the topic from being written or read; "" if it finds nothing.
 // A full disk or a small ISR rejects writes, but does not explain why a consumer is idle.
-func whyStill(ctx context.Context, cl *kgo.Client, topic string, writing bool) string {
-	ctx, cancel := context.WithTimeout(ctx, 2*answerWait)
+func diagnoseStall(ctx context.Context, cl *kgo.Client, topic string, writing bool) string {
+	ctx, cancel := context.WithTimeout(ctx, 2*responseTimeout)
 	defer cancel()
 	var v clusterView
-	if v.askQuorum(ctx, cl) == nil && v.Quorum != nil && v.Quorum.MayFail < 0 { // Metadata shows leaders as they were
+	if v.addQuorum(ctx, cl) == nil && v.Quorum != nil && v.Quorum.MayFail < 0 { // Metadata shows leaders as they were
 		return fmt.Sprintf("the cluster has lost its quorum: %s: see `barnabas cluster status`", v.Quorum)
 	}
 	m, err := kadm.NewClient(cl).Metadata(ctx, topic)

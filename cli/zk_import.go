@@ -155,7 +155,7 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 	if err != nil {
 		return err
 	}
-	return a.sayImported(im, f.dryRun)
+	return a.printImportResult(im, f.dryRun)
 }
 
 // followZnodes returns when ctx has ended and both trees are equal.
@@ -182,7 +182,7 @@ func (a *app) followZnodes(ctx context.Context, im *zkimport.Import) error {
 }
 
 // sayImported tells what was done. Its error says that something is missing.
-func (a *app) sayImported(im *zkimport.Import, dryRun bool) error {
+func (a *app) printImportResult(im *zkimport.Import, dryRun bool) error {
 	left := im.Left()
 	missing := slices.ContainsFunc(left, func(l zkimport.Left) bool { return l.Fault })
 	if a.output == "json" {

@@ -36,49 +36,49 @@ func (who account) dialZooKeeper(ctx context.Context, failed func(error)) func(n
 		if who.user == "" {
 			return nc, nil
 		}
-		return &loginConn{Conn: nc, who: who, failed: failed}, nil
+		return &saslConn{Conn: nc, who: who, failed: failed}, nil
 	}
 }
 
 // loginConn logs in as soon as a session has begun, before its user has read that it has: the library for ZooKeeper knows no SASL.
-type loginConn struct {
+type saslConn struct {
 	net.Conn
-	who    account
-	failed func(error)
-	begun  []byte // the server's first frame; nil: it has not come yet
-	given  int
+	who             account
+	failed          func(error)
+	connectResponse []byte // the server's first frame; nil: it has not come yet
+	delivered       int
 }
 
 // loginLimit is how long a server may take for its answers.
-const loginLimit = 10 * time.Second
+const saslTimeout = 10 * time.Second
 
-func (c *loginConn) Read(b []byte) (int, error) {
-	if c.begun == nil {
+func (c *saslConn) Read(b []byte) (int, error) {
+	if c.connectResponse == nil {
 		first, err := c.frame()
 		if err != nil {
 			return 0, err
 		}
-		_ = c.SetDeadline(time.Now().Add(loginLimit))
+		_ = c.SetDeadline(time.Now().Add(saslTimeout))
 		if session := first[min(8, len(first)):]; len(session) >= 8 && binary.BigEndian.Uint64(session) != 0 { // else it has expired
-			if err := c.logIn(); err != nil {
+			if err := c.authenticate(); err != nil {
 				c.failed(err)
 				return 0, err
 			}
 		}
 		_ = c.SetDeadline(time.Time{})
-		c.begun = binary.BigEndian.AppendUint32(nil, uint32(len(first)))
-		c.begun = append(c.begun, first...)
+		c.connectResponse = binary.BigEndian.AppendUint32(nil, uint32(len(first)))
+		c.connectResponse = append(c.connectResponse, first...)
 	}
-	if c.given < len(c.begun) {
-		n := copy(b, c.begun[c.given:])
-		c.given += n
+	if c.delivered < len(c.connectResponse) {
+		n := copy(b, c.connectResponse[c.delivered:])
+		c.delivered += n
 		return n, nil
 	}
 	return c.Conn.Read(b)
 }
 
 // frame reads one that is small.
-func (c *loginConn) frame() ([]byte, error) {
+func (c *saslConn) frame() ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c.Conn, size[:]); err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (c *loginConn) frame() ([]byte, error) {
 }
 
 // say sends a token of SASL and returns the server's.
-func (c *loginConn) say(token string) (string, error) {
+func (c *saslConn) exchange(token string) (string, error) {
 	const sasl = 102
 	b := binary.BigEndian.AppendUint32(nil, uint32(12+len(token)))
 	b = append(b, 0, 0, 0, 0, 0, 0, 0, sasl)
@@ -109,13 +109,13 @@ func (c *loginConn) say(token string) (string, error) {
 }
 
 // logIn is the client's part of DIGEST-MD5 (RFC 2831), which is all that ZooKeeper has for a name with a password.
-func (c *loginConn) logIn() error {
-	challenge, err := c.say("")
+func (c *saslConn) authenticate() error {
+	challenge, err := c.exchange("")
 	if err != nil || challenge == "" { // a server without users lets everybody in as nobody
 		return err
 	}
-	response, proof := answerDigest(challenge, c.who.user, c.who.password, rand.Text())
-	said, err := c.say(response)
+	response, proof := digestResponse(challenge, c.who.user, c.who.password, rand.Text())
+	said, err := c.exchange(response)
 	if err == nil && said != "rspauth="+proof {
 		err = fmt.Errorf("%w: the server could not prove that it knows the password", zkimport.ErrLogin)
 	}
@@ -125,7 +125,7 @@ func (c *loginConn) logIn() error {
 var digestValue = regexp.MustCompile(`(\w+)="([^"]*)"`)
 
 // answerDigest answers a challenge. proof is what a server says that knows the password.
-func answerDigest(challenge, user, password, cnonce string) (response, proof string) {
+func digestResponse(challenge, user, password, cnonce string) (response, proof string) {
 	const uri = "zookeeper/zk-sasl-md5"
 	given := map[string]string{}
 	for _, m := range digestValue.FindAllStringSubmatch(challenge, -1) {
