@@ -172,7 +172,7 @@ func (a *app) aclList() *cobra.Command {
 	return cmd
 }
 
-// refused is why a broker did not do it.
+// kafkaError converts a response's error code and message to an error, or nil on success.
 func kafkaError(code int16, message *string) error {
 	err := kerr.ErrorForCode(code)
 	if err != nil && message != nil && *message != "" {

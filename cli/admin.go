@@ -16,7 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// adminPort is the flags of verbs that ask the admin ports of nodes, which answer in JSON: what is asked, or {"error": ...}.
+// adminPort holds the flags of commands that call a node's HTTP admin API. Responses are JSON:
+// either the result or {"error": ...}.
 type adminPort struct {
 	list, brokers, config string
 	extraTimeout          time.Duration // added to the timeout of get, for an endpoint that takes long
@@ -32,19 +33,19 @@ func (p *adminPort) flag(cmd *cobra.Command, help string) {
 	cmd.MarkFlagsMutuallyExclusive("admin", "bootstrap-server")
 }
 
-// flagWithoutBrokers is for a node whose Kafka port is not open yet.
+// flagWithoutBrokers omits --bootstrap-server, for commands that run before the Kafka port opens.
 func (p *adminPort) flagWithoutBrokers(cmd *cobra.Command, help string) {
 	cmd.Flags().StringVarP(&p.list, "admin", "a", "localhost:8080", help)
 	cmd.Flags().StringVar(&p.config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
 }
 
-// caller is who asks an admin port.
+// adminCaller holds the credentials for admin API requests.
 type adminCaller struct {
 	account
-	cluster string // that he means; "": whichever is there
+	cluster string // expected cluster ID; "" accepts any
 }
 
-// prepare says who asks. With -b it finds the admin port.
+// prepare loads the credentials. With -b it also discovers the admin address and sets p.list.
 func (p *adminPort) prepare(ctx context.Context) (who adminCaller, err error) {
 	if who.account, err = readAccount(p.config); err != nil {
 		return who, err
@@ -58,7 +59,8 @@ func (p *adminPort) prepare(ctx context.Context) (who adminCaller, err error) {
 	return who, err
 }
 
-// adminOf asks one broker for its admin port. Its id is not known, so the request names all brokers. It answers only for itself.
+// discoverAdminPort reads one broker's admin.port with DescribeConfigs. The broker's ID is unknown,
+// so the request names all brokers; a broker describes only itself.
 func discoverAdminPort(ctx context.Context, one brokers) (admin, cluster string, err error) {
 	cl, err := one.client()
 	if err != nil {
@@ -88,7 +90,7 @@ func discoverAdminPort(ctx context.Context, one brokers) (admin, cluster string,
 	return "", "", fmt.Errorf("cannot discover the admin port of %s, which requires the DescribeConfigs permission on the cluster: specify it with --admin host:8080", one.list)
 }
 
-// post has one node do something.
+// post sends a POST request to one node. verb is the command name for error messages.
 func (p *adminPort) post(ctx context.Context, verb, path string, body, answer any) error {
 	who, err := p.prepare(ctx)
 	if err != nil {
@@ -97,7 +99,7 @@ func (p *adminPort) post(ctx context.Context, verb, path string, body, answer an
 	return who.askAdmin(ctx, 30*time.Second, http.MethodPost, verb, p.list, path, body, answer)
 }
 
-// get asks one node after the other, until one answers.
+// get sends a GET request to each node in turn until one succeeds.
 func (p *adminPort) get(ctx context.Context, verb, path string, answer any) error {
 	who, err := p.prepare(ctx)
 	if err != nil {
@@ -122,7 +124,7 @@ func (p *adminPort) get(ctx context.Context, verb, path string, answer any) erro
 	return err
 }
 
-// askAdmin asks one node, and decodes its answer.
+// askAdmin sends a request to one node and decodes the JSON response into answer.
 func (who adminCaller) askAdmin(ctx context.Context, limit time.Duration, method, verb, admin, path string, body, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -141,16 +143,17 @@ func (who adminCaller) askAdmin(ctx context.Context, limit time.Duration, method
 	})
 }
 
-// refusal is why a node did not do it; "": it did, or it is no node.
+// adminErrorMessage returns the "error" field of a response body, or "" if there is none.
 func adminErrorMessage(text []byte) string {
 	var answer struct {
 		Error string `json:"error"`
 	}
-	_ = json.Unmarshal(text, &answer) // whoever wants the answer decodes it again
+	_ = json.Unmarshal(text, &answer) // callers report a malformed body
 	return answer.Error
 }
 
-// callAdmin has one node answer, and gives the answer to read, which is of a success if ok.
+// callAdmin sends a request to one node and passes the response body to read, with ok set if the
+// status is 200.
 func (who adminCaller) callAdmin(ctx context.Context, method, verb, admin, path string, body any, read func(ok bool, from io.Reader) error) error {
 	scheme := "http://"
 	if who.tls != nil {

@@ -1,6 +1,13 @@
-// Package cli holds the verbs of the barnabas command, except `server`, which cmd/barnabas adds. Verbs speak to brokers
-// through franz-go and to the ZooKeeper port through go-zookeeper, as any client would; they share no code with the servers.
-// Nothing here exits the process: errors are returned, and ErrUsage marks those that a different command line would avoid.
+// Package cli implements the subcommands of barnabas, except those such as `server` that
+// cmd/barnabas adds. New builds the cobra command tree.
+//
+// Commands are ordinary clients: they use franz-go for the Kafka port, go-zookeeper for the
+// ZooKeeper port and HTTP for the admin port. The types brokers, zkServers and adminPort hold the
+// connection flags for each, and app holds the streams and global flags.
+//
+// Nothing here exits the process. Errors are returned, and ErrUsage marks those caused by the
+// command line or configuration. A command tree stores its flag values, so it must not be executed
+// concurrently.
 package cli
 
 import (
@@ -16,7 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ErrUsage marks an error of the command line or configuration, not of the work.
+// ErrUsage marks errors caused by an invalid command line or configuration.
 var ErrUsage = errors.New("usage")
 
 // usageError keeps the text of its cause and matches ErrUsage.
@@ -30,22 +37,22 @@ func Usage(err error) error { return usageError{err} }
 
 func usagef(format string, args ...any) error { return Usage(fmt.Errorf(format, args...)) }
 
-// Streams are where the verbs read and write.
+// Streams holds the standard input, output and error of the commands.
 type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 }
 
-// app is what the verbs share.
+// app holds the state shared by all commands.
 type app struct {
 	Streams
-	screen  io.Writer // Out, also while --watch gathers a page
+	screen  io.Writer // the original Out, which --watch replaces with a buffer
 	version string
 	output  string // text or json
 	profile string // --profile
 }
 
-// New makes the root command. version may be empty: the build's own record is shown then.
+// New returns the root command. If version is empty, it is taken from the build information.
 func New(s Streams, version string) *cobra.Command {
 	a := &app{Streams: s, screen: s.Out, version: version}
 	root := &cobra.Command{
@@ -69,7 +76,7 @@ func New(s Streams, version string) *cobra.Command {
 	root.SetErr(s.Err)
 	root.SetVersionTemplate(a.versionLine() + "\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag is unknown because the verb is
+		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // report the unknown subcommand, not its flag
 			err = cobra.NoArgs(cmd, cmd.Flags().Args())
 		}
 		return usagef("%w (see %s --help)", err, cmd.CommandPath())
@@ -88,7 +95,7 @@ func New(s Streams, version string) *cobra.Command {
 	return root
 }
 
-// addCobraVerbs adds help and completion, which cobra would add later and without examples.
+// addBuiltinCommands adds help and completion, which cobra would add later and without examples.
 func addBuiltinCommands(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -106,7 +113,7 @@ func addBuiltinCommands(root *cobra.Command) {
 	}
 }
 
-// MarkArgErrors makes wrong arguments usage errors, for every verb below cmd.
+// MarkArgErrors marks argument validation errors of cmd and its subcommands as ErrUsage.
 func MarkArgErrors(cmd *cobra.Command) {
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -121,7 +128,7 @@ func MarkArgErrors(cmd *cobra.Command) {
 	}
 }
 
-// group is a command that only holds others. Its examples are the first of each.
+// group returns a parent command for subs. Its help shows the first example of each.
 func group(use, short string, subs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
@@ -153,7 +160,7 @@ func (a *app) printResult(v any, format string, args ...any) error {
 
 const defaultBroker = "localhost:9092"
 
-// brokers is the flag that every verb with a Kafka client has.
+// brokers holds the --bootstrap-server and --command-config flags.
 type brokers struct{ list, config string }
 
 func (b *brokers) flag(cmd *cobra.Command) {
@@ -161,11 +168,11 @@ func (b *brokers) flag(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&b.config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and sasl.*")
 }
 
-// answerWait is how long a node that was asked may be silent, beyond what the request itself allows, before another is asked. A broker without a Raft
-// leader holds Metadata back for 3 s.
+// responseTimeout is how long to wait for a node, beyond the request's own timeout, before trying
+// another. It must exceed the 3 s for which a broker without a Raft leader delays Metadata.
 const responseTimeout = 5 * time.Second
 
-// client prepares to speak to the brokers. Nothing is asked before the first request, but whether the seeds are awake.
+// client probes the seed brokers and returns a Kafka client, which connects on first use.
 func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	seeds := splitList(b.list)
 	if len(seeds) == 0 {
@@ -178,7 +185,7 @@ func (b *brokers) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	opts = append(opts, secure...)
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(responsiveSeeds(seeds, responseTimeout)...), kgo.ClientID("barnabas-cli"), kgo.MetadataMinAge(250 * time.Millisecond),
-		// A frozen broker accepts connections and answers nothing: another one is asked early.
+		// A frozen broker accepts connections but never responds, so fail over early.
 		kgo.RequestTimeoutOverhead(responseTimeout), kgo.RetryTimeout(20 * time.Second),
 	}, opts...)...)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/javaconf"
 )
 
-// clientVariablePrefix starts the environment variables for security settings: BARNABAS_CLIENT_SASL_PASSWORD is sasl.password.
+// clientVariablePrefix starts the environment variables for security settings:
+// BARNABAS_CLIENT_SASL_PASSWORD is sasl.password.
 const clientVariablePrefix = "BARNABAS_CLIENT_"
 
 // securityKeys are the client properties that readAccount uses, with Java's and librdkafka's names.
@@ -49,7 +50,8 @@ func clientProperties(file string, environ []string) (map[string]string, error) 
 	return settings, nil
 }
 
-// warnIgnoredSettings reports the settings that neither secure the connection nor are among those that the command uses.
+// warnIgnoredSettings reports the settings that neither secure the connection nor are among those
+// that the command uses.
 func (a *app) warnIgnoredSettings(source string, settings map[string]string, used []string) {
 	protocol := strings.ToUpper(cmp.Or(settings["security.protocol"], "PLAINTEXT"))
 	var unsupported, inactive []string

@@ -24,17 +24,17 @@ func (a *app) clusterCommand() *cobra.Command {
 	return group("cluster", "Initialize, inspect and maintain a cluster", a.clusterInit(), a.clusterToken(), a.clusterCertify(), a.clusterStatus(), a.clusterDoctor(), a.clusterLevel(), a.clusterBalance(), a.clusterRemove(), a.clusterVoters(), a.clusterBackup(), a.clusterRetention())
 }
 
-// begun is what `cluster init` has made.
+// initResponse is the admin API's response to `cluster init`.
 type initResponse struct {
 	ClusterID string `json:"clusterId"`
-	Unready   string `json:"unready,omitempty"` // why it does not serve clients yet
+	Unready   string `json:"unready,omitempty"` // why the node is not ready, if it is not
 	joinInfo
 }
 
-// invitation is how other nodes join.
+// joinInfo holds the --join and --token values for new nodes.
 type joinInfo struct {
-	Join  string `json:"join,omitempty"`  // address; "": there is none yet
-	Token string `json:"token,omitempty"` // "": none is needed
+	Join  string `json:"join,omitempty"`  // address; empty if not yet available
+	Token string `json:"token,omitempty"` // empty if not required
 }
 
 func (a *app) printJoin(i joinInfo) error {
@@ -199,12 +199,12 @@ type clusterView struct {
 	UnderReplicated int          `json:"underReplicated"`
 	Offline         int          `json:"offline"`
 	Unserved        []string     `json:"unserved,omitempty"` // partitions whose leader refuses to serve them
-	LostDirs        []string     `json:"lostDirs,omitempty"` // of brokers that serve what lies elsewhere
-	Quorum          *tell.Quorum `json:"quorum,omitempty"`   // nil: the broker does not say
+	LostDirs        []string     `json:"lostDirs,omitempty"` // offline log directories of live brokers
+	Quorum          *tell.Quorum `json:"quorum,omitempty"`   // nil if DescribeQuorum is unsupported
 }
 
 type brokerView struct {
-	ID      int32  `json:"id"` // -1: a voter that is no broker any more
+	ID      int32  `json:"id"` // -1 for a voter that is no longer a registered broker
 	Address string `json:"address"`
 	Rack    string `json:"rack,omitempty"`
 	Leads   int    `json:"leads"`
@@ -277,7 +277,8 @@ func summarize(m kadm.Metadata) clusterView {
 	return v
 }
 
-// unserved asks each leader where its partitions end, and lists those that it does not tell. A replica that lost records refuses to serve.
+// unavailablePartitions sends ListOffsets to each leader and lists the partitions that return an
+// error, as a replica that has lost records does.
 func unavailablePartitions(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []string) {
 	asked := map[int32]*kmsg.ListOffsetsRequest{}
 	for _, t := range m.Topics.Sorted() {
@@ -302,7 +303,7 @@ func unavailablePartitions(ctx context.Context, cl *kgo.Client, m kadm.Metadata)
 	for leader, req := range asked {
 		resp, err := req.RequestWith(ctx, cl.Broker(int(leader)))
 		if err != nil {
-			continue // the table of brokers shows who does not answer
+			continue // the broker table reports unreachable brokers
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
@@ -316,7 +317,7 @@ func unavailablePartitions(ctx context.Context, cl *kgo.Client, m kadm.Metadata)
 	return out
 }
 
-// lostDirs asks each broker that runs, and has replicas that are offline, which of its log.dirs are lost.
+// offlineLogDirs lists the failed log directories of live brokers that have offline replicas.
 func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out []string) {
 	offline := map[int32]int{}
 	for _, t := range m.Topics {
@@ -331,10 +332,10 @@ func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out [
 			continue
 		}
 		req := kmsg.NewPtrDescribeLogDirsRequest()
-		req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // none, where nil is all
+		req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no topics; nil would mean all
 		resp, err := req.RequestWith(ctx, cl.Broker(int(b.NodeID)))
 		if err != nil {
-			continue // the table of brokers shows who does not answer
+			continue // the broker table reports unreachable brokers
 		}
 		var lost []string
 		for _, d := range resp.Dirs {
@@ -349,7 +350,7 @@ func offlineLogDirs(ctx context.Context, cl *kgo.Client, m kadm.Metadata) (out [
 	return out
 }
 
-// askQuorum adds who votes and who answers.
+// addQuorum fills in the quorum state and whether each node is a voter and is reachable.
 func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 	q, nodes, err := describeQuorumNodes(ctx, cl)
 	if q == nil || err != nil {
@@ -369,8 +370,8 @@ func (v *clusterView) addQuorum(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// describeQuorum asks the first broker that answers, not the controller, which may be what is missing; nil without an error from one
-// that does not know the request.
+// describeQuorum sends DescribeQuorum to the first responsive seed broker, because the controller
+// may be down. It returns nil, nil if the broker does not support the API.
 func describeQuorum(ctx context.Context, cl *kgo.Client) (*kmsg.DescribeQuorumResponseTopicPartition, error) {
 	q, _, err := describeQuorumNodes(ctx, cl)
 	return q, err

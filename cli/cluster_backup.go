@@ -29,7 +29,7 @@ func (a *app) clusterBackup() *cobra.Command {
 			var size int64
 			err = who.callAdmin(cmd.Context(), http.MethodGet, verb, admin.list, "/v1/cluster/backup", nil, func(ok bool, from io.Reader) error {
 				if !ok {
-					text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // what is cut off is no refusal
+					text, _ := io.ReadAll(io.LimitReader(from, 1<<16)) // a truncated body fails to parse below
 					if why := adminErrorMessage(text); why != "" {
 						return fmt.Errorf("%s: request rejected: %s", verb, why)
 					}
@@ -47,9 +47,10 @@ func (a *app) clusterBackup() *cobra.Command {
 	return cmd
 }
 
-// writeWhole makes a file for its owner alone, which has its name only when it is complete.
+// writeFileAtomically copies from into a temporary file with mode 0600, and renames it to name once
+// it is complete and synced.
 func writeFileAtomically(name string, from io.Reader) (size int64, err error) {
-	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part*") // a file that is there already may be another's
+	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part*") // an existing file may belong to another user
 	if err != nil {
 		return 0, err
 	}

@@ -84,7 +84,7 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 	if err := a.reassign(ctx, cl, kadm.BrokerDetails{{NodeID: id}}, yes, fmt.Sprintf("barnabas cluster remove %d --yes", id)); err != nil || !yes {
 		return err
 	}
-	now, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl) // kadm may answer with what it knew before the moves
+	now, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl) // kadm's cache may predate the reassignment
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 		out = a.Err
 	}
 	if slices.ContainsFunc(now.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id }) {
-		q, _ := describeQuorum(ctx, cl) // who is not told gets the usual advice
+		q, _ := describeQuorum(ctx, cl) // on failure, give the default advice
 		_, err = fmt.Fprintln(out, drainedAdvice(id, q))
 		return err
 	}
@@ -116,7 +116,7 @@ func (a *app) remove(ctx context.Context, cl *kgo.Client, id int32, yes bool) er
 	return err
 }
 
-// afterEmptying says what is to be done with a broker that runs, and has no replicas. q may be nil.
+// drainedAdvice returns the next step for a running broker that has no replicas left. q may be nil.
 func drainedAdvice(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) string {
 	const next = "stop it and run this command again to unregister it"
 	votes := func(r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool { return r.ReplicaID == id }
@@ -127,7 +127,7 @@ func drainedAdvice(id int32, q *kmsg.DescribeQuorumResponseTopicPartition) strin
 		"start the offline voters or add a node, until `barnabas cluster status` shows that a failure is tolerated\nonly then %s", id, tell.QuorumOf(q), next)
 }
 
-// unregister forgets a broker that is away. One that is not known, or not any more, is no error.
+// unregister unregisters an offline broker. An unknown broker ID is not an error.
 func unregister(ctx context.Context, cl *kgo.Client, id int32) (known bool, err error) {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = id
@@ -144,7 +144,8 @@ func unregister(ctx context.Context, cl *kgo.Client, id int32) (known bool, err 
 	return true, nil
 }
 
-// rearrange plans, shows the plan, and carries it out when that is wanted. again is the command that does.
+// reassign prints a plan that drains the leaving brokers, or balances the cluster if there are none,
+// and executes it if yes is set. again is the command line that a dry run suggests.
 func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerDetails, yes bool, again string) error {
 	now, err := fetchLayout(ctx, cl)
 	if err != nil {
@@ -153,7 +154,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	parts, all := now.parts, now.brokers
 	for _, gone := range leaving {
 		i := slices.IndexFunc(all, func(b balance.Broker) bool { return b.ID == gone.NodeID })
-		if i < 0 { // it is dead: it has no row of its own, but may have replicas
+		if i < 0 { // an offline broker is absent from Metadata but may have replicas
 			if err := checkAllTopicsVisible(ctx, cl); err != nil {
 				return fmt.Errorf("broker %d is offline and cannot report its replicas: %w", gone.NodeID, err)
 			}
@@ -166,7 +167,7 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 		p := short[0]
 		return fmt.Errorf("cannot place %s, starting with %s-%d with %s: too few other brokers are live", tell.Count(len(short), "partition"), p.Topic, p.Number, tell.Count(len(p.Replicas), "replica"))
 	}
-	var within []dirMove // they are known when all replicas are on their brokers
+	var within []dirMove // can be planned only when no moves between brokers remain
 	if len(moves) == 0 && len(leaving) == 0 {
 		within = now.dirs.plan()
 	}
@@ -192,14 +193,14 @@ func (a *app) reassign(ctx context.Context, cl *kgo.Client, leaving kadm.BrokerD
 	return a.balanceLogDirs(ctx, cl)
 }
 
-// sayMoved tells a person how far the plan is.
+// printProgress prints a status message unless the output is JSON.
 func (a *app) printProgress(format string, args ...any) {
 	if a.output != "json" {
 		fmt.Fprintf(a.Out, format, args...)
 	}
 }
 
-// layout is where everything lies when the moves that are under way have ended, and how large it is.
+// layout holds replica sizes and the placement that results from the reassignments in progress.
 type layout struct {
 	parts   []balance.Partition
 	brokers []balance.Broker
@@ -208,7 +209,8 @@ type layout struct {
 }
 
 func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
-	// Metadata shows old and new replicas of a partition that moves. Its move may begin or end meanwhile, so moves are asked for twice.
+	// Metadata lists both old and new replicas during a reassignment. One may start or finish
+	// concurrently, so list reassignments both before and after Metadata.
 	targets := map[id.TopicPartition][]int32{}
 	if err := addReassignmentTargets(ctx, cl, targets); err != nil {
 		return l, err
@@ -253,8 +255,9 @@ func fetchLayout(ctx context.Context, cl *kgo.Client) (l layout, err error) {
 	return l, nil
 }
 
-// seesAll fails if brokers have replicas of a topic that the user may not describe: a plan would leave them where they are, also on a broker that goes.
-// Other topics that were not listed are new, or were deleted.
+// checkReplicasVisible fails if brokers hold replicas of a topic that the user may not describe: the
+// plan would leave them in place, even on a broker being removed. Any other unlisted topic was just
+// created or deleted.
 func checkReplicasVisible(ctx context.Context, cl *kgo.Client, listed kadm.TopicDetails, replicas map[id.TopicPartition]int64) error {
 	others := map[string]string{}
 	for tp := range replicas {
@@ -265,8 +268,9 @@ func checkReplicasVisible(ctx context.Context, cl *kgo.Client, listed kadm.Topic
 	return checkDescribeAllowed(ctx, cl, others)
 }
 
-// maySeeAny fails if there could be a topic that the user may not describe. The same lists decide about a topic as about the narrowest
-// pattern that fits it. So one name for each pattern is enough, and one that fits none.
+// checkAllTopicsVisible fails if a topic could exist that the user may not describe. A topic is
+// subject to the same ACLs as the most specific pattern that matches it, so it suffices to test one
+// name per pattern and one name that matches none.
 func checkAllTopicsVisible(ctx context.Context, cl *kgo.Client) error {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeAny
@@ -292,7 +296,8 @@ func checkAllTopicsVisible(ctx context.Context, cl *kgo.Client) error {
 	return checkDescribeAllowed(ctx, cl, names)
 }
 
-// mayDescribe fails if the user may not describe one of the topics, which need not exist. Each name comes with what the error calls it.
+// checkDescribeAllowed fails if the user may not describe one of the topics, which need not exist.
+// names maps each topic to its description in the error message.
 func checkDescribeAllowed(ctx context.Context, cl *kgo.Client, names map[string]string) error {
 	if len(names) == 0 {
 		return nil
@@ -313,7 +318,8 @@ func checkDescribeAllowed(ctx context.Context, cl *kgo.Client, names map[string]
 	return nil
 }
 
-// noteTargets asks for the replicas that moving partitions will have. kadm cannot ask for all of them.
+// addReassignmentTargets records the target replicas of all reassignments in progress. kadm can list
+// them only for given partitions.
 func addReassignmentTargets(ctx context.Context, cl *kgo.Client, targets map[id.TopicPartition][]int32) error {
 	resp, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, cl)
 	if err == nil {
@@ -375,14 +381,14 @@ func (a *app) showPlan(parts []balance.Partition, all []balance.Broker, moves []
 	return err
 }
 
-// Moves go in groups, so that no broker copies everything at once.
+// Reassignments run in batches, so that no broker copies everything at once.
 const (
 	reassignBatchSize    = 50
 	reassignPollInterval = 200 * time.Millisecond
-	pollsPerDiagnosis    = 10 // every tenth look also asks what the moves wait for
+	pollsPerDiagnosis    = 10 // polls between calls to blockedReassignment
 )
 
-// move carries the plan out, and has the preferred leaders lead.
+// move executes the reassignments in batches and elects the preferred leaders after each.
 func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) error {
 	done := 0
 	for some := range slices.Chunk(moves, reassignBatchSize) {
@@ -413,7 +419,7 @@ func (a *app) move(ctx context.Context, adm *kadm.Client, moves []balance.Move) 
 	return nil
 }
 
-// awaitMoves returns when each of the partitions has been seen at rest.
+// awaitMoves waits until the reassignment of each partition has finished.
 func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) error {
 	looks, said := 0, ""
 	return pollUntil(ctx, func() bool {
@@ -431,9 +437,10 @@ func (a *app) awaitMoves(ctx context.Context, adm *kadm.Client, moving kadm.Topi
 	})
 }
 
-// hindrance is a line about the first of the partitions that may not move before somebody helps; "": none is known.
+// blockedReassignment describes the first reassignment that is waiting for an offline broker, or
+// returns "".
 func blockedReassignment(ctx context.Context, adm *kadm.Client, moving kadm.TopicsSet) string {
-	m, _ := adm.Metadata(ctx, moving.Topics()...) // without an answer none is known
+	m, _ := adm.Metadata(ctx, moving.Topics()...) // best effort: empty after an error
 	moves, _ := adm.ListPartitionReassignments(ctx, moving)
 	live := m.Brokers.NodeIDs()
 	for _, move := range moves.Sorted() {
@@ -460,7 +467,7 @@ func pollUntil(ctx context.Context, rests func() bool) error {
 	return nil
 }
 
-// size is a number of bytes for people.
+// size formats a byte count with decimal units.
 func size(bytes int64) string {
 	const unit = 1000
 	if bytes < unit {

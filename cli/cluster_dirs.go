@@ -18,12 +18,13 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// The last step of `cluster balance`: between the directories of each broker.
+// This file implements the last step of `cluster balance`: moving replicas between the log
+// directories of each broker.
 
-// brokerDirs are the directories that work, by broker.
+// brokerDirs maps broker IDs to their online log directories.
 type brokerDirs map[int32][]kmsg.DescribeLogDirsResponseDir
 
-// describeDirs asks all live brokers. kadm does not tell how large a disk is.
+// describeDirs sends DescribeLogDirs to all live brokers. It avoids kadm, which omits disk sizes.
 func describeDirs(ctx context.Context, cl *kgo.Client) (brokerDirs, error) {
 	all := brokerDirs{}
 	for _, shard := range cl.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()) {
@@ -51,7 +52,7 @@ func replicasIn(dir kmsg.DescribeLogDirsResponseDir) iter.Seq2[id.TopicPartition
 	}
 }
 
-// dirMove is a replica that goes to another directory of its broker.
+// dirMove is the move of a replica between two log directories of one broker.
 type dirMove struct {
 	Broker int32
 	id.TopicPartition
@@ -73,7 +74,7 @@ func (l brokerDirs) plan() (all []dirMove) {
 				}
 			}
 		}
-		moves, _ := balance.Plan(parts, disks) // no disk leaves
+		moves, _ := balance.Plan(parts, disks) // no disk is drained, so every replica can be placed
 		for _, m := range moves {
 			all = append(all, dirMove{broker, id.TopicPartition{Topic: m.Topic, Partition: m.Number}, dirs[m.Replicas[0]].Dir, dirs[m.To[0]].Dir, m.Bytes})
 		}
@@ -81,7 +82,7 @@ func (l brokerDirs) plan() (all []dirMove) {
 	return all
 }
 
-// find says where the replica of a move lies, and whether it is being copied.
+// find returns the replica's current directory and whether a future replica exists.
 func (l brokerDirs) find(m dirMove) (in string, copying bool) {
 	for _, dir := range l[m.Broker] {
 		for tp, p := range replicasIn(dir) {
@@ -105,7 +106,7 @@ func (a *app) printDirMoves(moves []dirMove) error {
 	return a.table(rows)
 }
 
-// moveWithin spreads the replicas of each broker over its directories, one after the other.
+// balanceLogDirs balances each broker's log directories, moving one replica at a time.
 func (a *app) balanceLogDirs(ctx context.Context, cl *kgo.Client) error {
 	dirs, err := describeDirs(ctx, cl)
 	if err != nil {
@@ -113,7 +114,7 @@ func (a *app) balanceLogDirs(ctx context.Context, cl *kgo.Client) error {
 	}
 	for _, m := range dirs.plan() {
 		if err := m.execute(ctx, cl); errors.Is(err, kerr.UnknownTopicOrPartition) {
-			continue // deleted since
+			continue // the topic was deleted after planning
 		} else if err != nil {
 			return fmt.Errorf("move %s-%d to %s of broker %d: %w", m.Topic, m.Partition, m.To, m.Broker, err)
 		}
@@ -122,7 +123,7 @@ func (a *app) balanceLogDirs(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// givenUp is how often a move is seen to stand still before it counts as failed.
+// maxIdlePolls is the number of polls without a future replica after which a move has failed.
 const maxIdlePolls = 100
 
 func (m dirMove) execute(ctx context.Context, cl *kgo.Client) error {
@@ -132,7 +133,7 @@ func (m dirMove) execute(ctx context.Context, cl *kgo.Client) error {
 	}
 	idle := 0
 	err = pollUntil(ctx, func() bool {
-		dirs, _ := describeDirs(ctx, cl) // without an answer nothing is seen to move
+		dirs, _ := describeDirs(ctx, cl) // an error counts as an idle poll
 		in, copying := dirs.find(m)
 		if in != m.To && !copying {
 			idle++

@@ -19,7 +19,7 @@ it prints the command that adds other nodes, with a join token that is valid for
 
 If all listeners require authentication, create the first user with --user. With an authorizer, list that user in super.users.`
 
-// alreadyInitialized ends a node's error if it has a cluster.
+// alreadyInitialized is the suffix of the error from a node that already belongs to a cluster.
 const alreadyInitialized = "this data directory belongs to a cluster already"
 
 func (a *app) clusterInit() *cobra.Command {

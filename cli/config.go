@@ -67,16 +67,17 @@ func (a *app) configUnset() *cobra.Command {
 	return cmd
 }
 
-// resourceTypes are the kinds of things whose settings can be changed while brokers run.
+// resourceTypes maps the KIND argument to the resource types that have dynamic configuration.
 var resourceTypes = map[string]kmsg.ConfigResourceType{"topic": kmsg.ConfigResourceTypeTopic, "group": kmsg.ConfigResourceTypeGroupConfig,
 	"broker": kmsg.ConfigResourceTypeBroker, "client-metrics": kmsg.ConfigResourceTypeClientMetrics}
 
 var resourceKinds = slices.Sorted(maps.Keys(resourceTypes))
 
-// allBrokers is the name of what is set for all brokers, which has none in Kafka's protocol.
+// allBrokers is the NAME of the cluster-wide broker defaults, which is "" in the protocol.
 const allBrokers = "all"
 
-// configured prepares to ask for the settings of KIND and, if there is one, NAME. It returns both as Kafka's protocol has them.
+// configClient parses the arguments KIND [NAME] and returns a client with the protocol's resource
+// type and name.
 func (b *brokers) configClient(args []string) (cl *kgo.Client, kind kmsg.ConfigResourceType, name string, err error) {
 	kind, known := resourceTypes[args[0]]
 	if !known {
@@ -95,7 +96,7 @@ func (b *brokers) configClient(args []string) (cl *kgo.Client, kind kmsg.ConfigR
 	return cl, kind, name, err
 }
 
-// alterConfig changes the settings of args[1], which is of the kind args[0]: all of them or none.
+// alterConfig atomically applies changes to the resource of kind args[0] and name args[1].
 func (a *app) alterConfig(cmd *cobra.Command, b brokers, args []string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
 	cl, kind, name, err := b.configClient(args)
 	if err != nil {
@@ -197,12 +198,12 @@ func (a *app) configList() *cobra.Command {
 	return cmd
 }
 
-// configView is one setting as it is shown.
+// configView is one entry in the output of `config get`.
 type configView struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"`
 	Source string `json:"source"`
-	About  string `json:"about,omitempty"` // what it does, or that it has no effect
+	About  string `json:"about,omitempty"` // the broker's documentation of the key
 }
 
 func (a *app) printConfigs(resp *kmsg.DescribeConfigsResponse, all bool) error {

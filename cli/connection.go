@@ -12,14 +12,16 @@ import (
 // addressFlag is a flag with the environment variable and the profile key that supply its default.
 type addressFlag struct{ name, variable, key string }
 
-// addressFlags are in order of preference: a command with an admin port can also discover it through a broker.
+// addressFlags are in order of preference: a command with an admin port can also discover it through
+// a broker.
 var addressFlags = []addressFlag{
 	{"admin", "BARNABAS_ADMIN", "admin.servers"},
 	{"bootstrap-server", "BARNABAS_BOOTSTRAP_SERVER", "bootstrap.servers"},
 	{"zookeeper", "BARNABAS_ZOOKEEPER", "zookeeper.connect"},
 }
 
-// resolveConnection fills the address and --command-config flags that were not given, as profileHelp describes.
+// resolveConnection fills the address and --command-config flags that were not given, as profileHelp
+// describes.
 func (a *app) resolveConnection(cmd *cobra.Command) error {
 	flags := cmd.Flags()
 	// The addresses of `migrate` are those of Kafka and ZooKeeper, so they are always explicit.
@@ -95,12 +97,14 @@ func (a *app) resolveConnection(cmd *cobra.Command) error {
 	return nil
 }
 
-// onlyWorkloadAddress reports whether the one address given is the --zookeeper of `verify`, which needs brokers too.
+// onlyWorkloadAddress reports whether the one address given is the --zookeeper of `verify`, which
+// needs brokers too.
 func onlyWorkloadAddress(cmd *cobra.Command) bool {
 	return cmd.CommandPath() == "barnabas verify" && !cmd.Flags().Changed("bootstrap-server")
 }
 
-// addressesOf returns the address flags of a command that may get a default. A --zookeeper without one selects a mode, as in `consume`.
+// addressesOf returns the address flags of a command that may get a default. A --zookeeper without
+// one selects a mode, as in `consume`.
 func addressesOf(cmd *cobra.Command) []addressFlag {
 	return slices.DeleteFunc(slices.Clone(addressFlags), func(address addressFlag) bool {
 		f := cmd.Flags().Lookup(address.name)
@@ -111,7 +115,8 @@ func addressesOf(cmd *cobra.Command) []addressFlag {
 // originAnnotation is the flag annotation that records where an address came from.
 const originAnnotation = "origin"
 
-// setAddress sets the first address flag for which lookup has a value, and reports whether the command has the address it needs.
+// setAddress sets the first address flag for which lookup has a value, and reports whether the
+// command has the address it needs.
 func setAddress(cmd *cobra.Command, lookup func(addressFlag) (value, origin string)) bool {
 	wanted := addressesOf(cmd)
 	for _, f := range wanted {

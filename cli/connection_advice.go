@@ -12,14 +12,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// entrances are the flags that name where a verb begins, with the port that goes without saying and what to do when nobody is there.
+// connectionHints lists the address flags, each with its default port and the advice to give when
+// its default address is unreachable.
 var connectionHints = []struct{ flag, port, otherwise string }{
 	{"bootstrap-server", "9092", "start a local broker with `barnabas dev`, or specify one with -b host:9092"},
 	{"admin", "8080", "start a local broker with `barnabas server` or `barnabas dev`, or specify an admin port with --admin host:8080"},
 	{"zookeeper", "2181", "start a local broker with `barnabas dev`, or specify a ZooKeeper port with --zookeeper host:2181"},
 }
 
-// markUnreached has the verbs below cmd say what to do when they find nobody.
+// addConnectionAdvice makes cmd and its subcommands append advice to connection errors.
 func addConnectionAdvice(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -35,7 +36,7 @@ func addConnectionAdvice(cmd *cobra.Command) {
 	}
 }
 
-// unreached is what to do about an address that nobody answers at; "" when err is about something else.
+// connectionAdvice returns the remedy for a connection error, or "" for any other error.
 func connectionAdvice(cmd *cobra.Command, err error) string {
 	where := unreachableAddress(err)
 	if where == "" || cmd.Context().Err() != nil {
@@ -50,7 +51,7 @@ func connectionAdvice(cmd *cobra.Command, err error) string {
 		if f == nil {
 			continue
 		}
-		list, _, _ := strings.Cut(f.Value.String(), "/") // a chroot
+		list, _, _ := strings.Cut(f.Value.String(), "/") // strip a ZooKeeper chroot
 		if slices.ContainsFunc(splitList(list), func(addr string) bool { return sameAddress(cmd.Context(), addr, e.port, where) }) {
 			if f.Changed {
 				return "start that broker, or correct " + originOf(cmd, e.flag)
@@ -65,7 +66,7 @@ func connectionAdvice(cmd *cobra.Command, err error) string {
 	return fmt.Sprintf("a broker advertises %s, which is unreachable from this host: start that broker, or correct its advertised.listeners", where)
 }
 
-// dialed is the address, or the host, that err says could not be connected to.
+// unreachableAddress extracts the address or host from a connection error, or returns "".
 func unreachableAddress(err error) string {
 	var web *url.Error
 	var op *net.OpError
@@ -83,7 +84,7 @@ func unreachableAddress(err error) string {
 	return ""
 }
 
-// sameAddress says whether addr, as a user writes it, leads to where.
+// sameAddress reports whether addr, whose port defaults to port, equals or resolves to where.
 func sameAddress(ctx context.Context, addr, port, where string) bool {
 	host, p, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -92,6 +93,6 @@ func sameAddress(ctx context.Context, addr, port, where string) bool {
 	if host == where || net.JoinHostPort(host, p) == where {
 		return true
 	}
-	ips, _ := net.DefaultResolver.LookupHost(ctx, host) // none: then the host itself was not found
+	ips, _ := net.DefaultResolver.LookupHost(ctx, host) // an unresolvable host was compared above
 	return slices.ContainsFunc(ips, func(ip string) bool { return net.JoinHostPort(ip, p) == where })
 }

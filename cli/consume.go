@@ -36,7 +36,7 @@ to ZooKeeper. The group then defaults to "` + defaultGroup + `".
 --format json adds keyBase64 or valueBase64 with the exact bytes where data is not valid UTF-8. A format string such as
 '%p %o %k %v\n' takes %t topic, %p partition, %o offset, %d timestamp, %k key, %v value, %v{hex} and %h{%k=%v } headers.`
 
-// defaultGroup is that of members by ZooKeeper that name none.
+// defaultGroup is the group that `consume --zookeeper` joins without --group.
 const defaultGroup = "default"
 
 // consumeOptions are the flags of `consume`.
@@ -101,7 +101,7 @@ func (o consumeOptions) isolationLevel() kgo.Opt {
 	return kgo.FetchIsolationLevel(kgo.ReadUncommitted())
 }
 
-// errEnough ends a consumer that has read what it was asked for.
+// errConsumeDone stops a consumer that has satisfied --count or --exit-at-end.
 var errConsumeDone = errors.New("enough")
 
 func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
@@ -142,7 +142,7 @@ func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 				}
 			}
 			if o.fromBeginning {
-				o.offset = "earliest" // as Kafka's console consumer has it
+				o.offset = "earliest" // as in Kafka's console consumer
 			}
 		}
 	}
@@ -170,12 +170,12 @@ func (a *app) consume(cmd *cobra.Command, o consumeOptions) error {
 		err = ferr
 	}
 	if errors.Is(err, context.Canceled) && cmd.Context().Err() != nil {
-		return nil // Ctrl-C is how a consumer ends
+		return nil // Ctrl-C is the normal way to stop a consumer
 	}
 	return err
 }
 
-// consumeByZooKeeper reads a topic as a member of a group by ZooKeeper.
+// consumeByZooKeeper consumes as a member of a ZooKeeper-based group.
 func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *printer) error {
 	if o.streams < 1 {
 		return usagef("--streams %d: must be at least 1", o.streams)
@@ -227,12 +227,13 @@ func (a *app) consumeByZooKeeper(ctx context.Context, o consumeOptions, print *p
 	return err
 }
 
-// printer writes records in one of the formats. Lines are flushed ten times a second, and at once when it is closed.
+// printer writes records in one of the formats. Lines are flushed ten times a second, and at once
+// when it is closed.
 type printer struct {
 	mu     sync.Mutex
 	w      *bufio.Writer
 	write  func(w *bufio.Writer, r *kgo.Record) error
-	left   int64 // records until errEnough; negative: no limit
+	left   int64 // records left to print; negative for no limit
 	stop   chan struct{}
 	done   sync.WaitGroup
 	failed error
@@ -283,7 +284,7 @@ func (p *printer) flushOften() {
 	}
 }
 
-// record prints r; it returns errEnough with the last one that is wanted, and for those after it.
+// record prints r, or returns errConsumeDone if the limit has already been reached.
 func (p *printer) record(r *kgo.Record) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -300,7 +301,7 @@ func (p *printer) record(r *kgo.Record) error {
 	return nil
 }
 
-// flush returns when all that was printed is written.
+// flush writes all buffered output.
 func (p *printer) flush() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -313,7 +314,7 @@ func (p *printer) flush() error {
 	return nil
 }
 
-// enough says whether the last wanted record was printed.
+// limitReached reports whether --count records have been printed.
 func (p *printer) limitReached() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -345,7 +346,8 @@ func printKeyValue(w *bufio.Writer, r *kgo.Record) error {
 	return printValue(w, r)
 }
 
-// printDigest writes what proves that a record arrived whole, without its value; a null value has length -1.
+// printDigest prints a record with the length and CRC32 of its value in place of the value. A null
+// value has length -1.
 func printDigest(w *bufio.Writer, r *kgo.Record) error {
 	key := []byte("null")
 	if r.Key != nil {

@@ -11,10 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// fetchWait is Kafka's. By itself franz-go has brokers wait for 5 s, and new partitions wait with the fetch that is under way.
+// fetchWait is Kafka's default fetch.max.wait.ms. franz-go's default of 5 s would delay newly
+// assigned partitions, which wait for the fetch in flight.
 const fetchWait = 500 * time.Millisecond
 
-// consumeByKafka reads a topic as a member of a group by Kafka's protocol. A record is committed after it was printed.
+// consumeByKafka consumes as a member of a classic consumer group. An offset is committed only after
+// its record has been printed.
 func (a *app) consumeByKafka(ctx context.Context, o consumeOptions, print *printer) error {
 	watch, err := o.watchTopics(ctx)
 	if err != nil {
@@ -51,7 +53,7 @@ func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, w
 	defer cl.CloseAllowingRebalance()
 	if !o.noCommit {
 		defer func() {
-			ctx, cancel := context.WithTimeout(context.Background(), responseTimeout) // Ctrl-C has ended the other
+			ctx, cancel := context.WithTimeout(context.Background(), responseTimeout) // Ctrl-C may have cancelled the outer context
 			defer cancel()
 			if late := cl.CommitMarkedOffsets(ctx); late != nil && (err == nil || errors.Is(err, errConsumeDone)) {
 				err = fmt.Errorf("group %s: the final offset commit failed, so the last records will be redelivered: %w", o.group, late)
@@ -81,8 +83,9 @@ func (a *app) runMember(ctx context.Context, o consumeOptions, print *printer, w
 	})
 }
 
-// balancers are those of the group's other members. Cooperative ones are not offered beside the others: while members change between the two kinds, two may
-// read one partition.
+// balancers returns assignors compatible with the group's current members. Cooperative and eager
+// assignors are never offered together: while a group switches between them, two members may read
+// the same partition.
 func (o *consumeOptions) balancers(ctx context.Context) []kgo.GroupBalancer {
 	if adm, err := o.admin(); err == nil {
 		defer adm.Close()
@@ -93,7 +96,7 @@ func (o *consumeOptions) balancers(ctx context.Context) []kgo.GroupBalancer {
 	return []kgo.GroupBalancer{kgo.RangeBalancer(), kgo.RoundRobinBalancer()}
 }
 
-// rejoins says whether a member that was refused, or sent away, gets in again by itself.
+// isRetriableGroupError reports whether the client can recover from err by rejoining the group.
 func isRetriableGroupError(err error) bool {
 	for _, lasting := range []error{kerr.GroupAuthorizationFailed, kerr.TopicAuthorizationFailed, kerr.SaslAuthenticationFailed, kerr.InvalidGroupID,
 		kerr.InconsistentGroupProtocol, kerr.InvalidSessionTimeout, kerr.UnsupportedVersion} {

@@ -13,7 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// span is what a simple consumer reads of one partition: from from, and, when it is to stop at the end, until end.
+// span is the offset range [from, end) of a partition. Consumers stop at end only with
+// --exit-at-end.
 type span struct{ from, end int64 }
 
 type topicPartition struct {
@@ -21,7 +22,8 @@ type topicPartition struct {
 	partition int32
 }
 
-// consumeSimple reads partitions directly. It returns errEnough when it has read what it was asked for.
+// consumeSimple consumes without a group. It returns errConsumeDone once --count or --exit-at-end is
+// satisfied.
 func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printer) error {
 	at, err := parseOffset(o.offset)
 	if err != nil {
@@ -64,9 +66,10 @@ func (a *app) consumeSimple(ctx context.Context, o consumeOptions, print *printe
 	return err
 }
 
-// poll gives take what is fetched, until that or ctx ends it, and says meanwhile why nothing comes.
+// poll passes fetches to take until take fails, a fetch fails permanently or ctx ends. Meanwhile it
+// reports the causes of stalls on standard error.
 func (a *app) poll(ctx context.Context, cl *kgo.Client, topics []string, take func(kgo.Fetches) error) error {
-	var last atomic.Int64 // when something came, in nanoseconds
+	var last atomic.Int64 // arrival of the latest record, in Unix nanoseconds
 	last.Store(time.Now().UnixNano())
 	for _, topic := range topics {
 		defer reportStalls(a.Err, cl, topic, false, func() time.Duration { return time.Since(time.Unix(0, last.Load())) })()
@@ -88,7 +91,8 @@ func (a *app) poll(ctx context.Context, cl *kgo.Client, topics []string, take fu
 	}
 }
 
-// take prints fetched records and ends with errEnough at the last one.
+// printFetched prints records and removes finished partitions from spans. It returns errConsumeDone
+// after the last wanted record.
 func (o consumeOptions) printFetched(fetches kgo.Fetches, spans map[topicPartition]span, print *printer) error {
 	for it := fetches.RecordIter(); !it.Done(); {
 		r := it.Next()
@@ -114,7 +118,7 @@ func (o consumeOptions) printFetched(fetches kgo.Fetches, spans map[topicPartiti
 	return nil
 }
 
-// fatalFetch returns an error that does not pass by waiting. A group member continues after a
+// fatalFetch returns a non-retriable error from fetches, if any. A group member continues after a
 // truncation, because a restart would only meet the same committed offset again.
 func (a *app) fatalFetch(fetches kgo.Fetches, inGroup bool) error {
 	var fatal error
@@ -137,7 +141,7 @@ func (a *app) fatalFetch(fetches kgo.Fetches, inGroup bool) error {
 	return fatal
 }
 
-// spans asks for the bounds of the partitions and where to begin.
+// spans returns the offset range to read in each selected partition of topic.
 func (o consumeOptions) spans(ctx context.Context, topic string, at startAt) (map[int32]span, error) {
 	adm, err := o.admin()
 	if err != nil {
@@ -174,7 +178,7 @@ func (o consumeOptions) spans(ctx context.Context, topic string, at startAt) (ma
 		case 'l':
 			s.from = max(s.end, b.Offset)
 		case 't':
-			s.from = s.end // nothing is as new
+			s.from = s.end // if all records are older
 			if t, ok := timed.Lookup(topic, p); ok && t.Offset >= 0 {
 				s.from = t.Offset
 			}
@@ -204,7 +208,7 @@ func partitionRange(parts map[int32]kadm.ListedOffset) string {
 	return fmt.Sprintf("%d to %d", ps[0], ps[len(ps)-1])
 }
 
-// listed turns errors of single partitions into one.
+// listed promotes a per-partition error to the error of the whole call.
 func listed(l kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
 	if err == nil {
 		err = l.Error()

@@ -13,16 +13,18 @@ import (
 // The number of offsets that a backward search reads at a time starts small and doubles.
 const minTailWindow, maxTailWindow = 16, 1 << 20
 
-// tailReader finds the last records of a topic's partitions. Subtracting from the end offset is not enough: transaction markers,
-// aborted records and compaction leave offsets without a visible record.
+// tailReader finds the last records of a topic's partitions. Subtracting from the end offset is not
+// enough: transaction markers, aborted records and compaction leave offsets without a visible
+// record.
 type tailReader struct {
 	client    *kgo.Client
 	topic     kadm.TopicDetail
 	committed bool
 }
 
-// narrowToTail applies --last to the spans, whose lower bounds are in begin. For --exit-at-end with read_committed, it also moves each
-// end behind the last visible record, because the consumer would wait forever for an aborted one.
+// narrowToTail applies --last to the spans, whose lower bounds are in begin. For --exit-at-end with
+// read_committed, it also moves each end behind the last visible record, because the consumer would
+// wait forever for an aborted one.
 func (o consumeOptions) narrowToTail(ctx context.Context, topic string, spans map[int32]span, begin map[int32]kadm.ListedOffset) error {
 	committed := o.isolation == readCommitted
 	if o.last == 0 && !(committed && o.exitAtEnd) {

@@ -69,7 +69,7 @@ func (a *app) printDev(dir string, cl devcluster.Cluster) {
 	fmt.Fprintf(a.Out, "\nready: --bootstrap-server %s, --zookeeper %s; Ctrl-C stops all nodes\n", strings.Join(kafka, ","), strings.Join(zoo, ","))
 }
 
-// lineHandler prints a log record as one plain line, for people.
+// lineHandler is a slog.Handler that prints each record as one plain line.
 type lineHandler struct {
 	w interface{ Write([]byte) (int, error) }
 }

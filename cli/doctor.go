@@ -20,7 +20,7 @@ ERROR means that clients are affected now, and makes the command exit with statu
 With -o json the field "mood" holds these severities as bad, care and note.`
 
 type finding struct {
-	Mood  string `json:"mood"` // bad: clients notice it; care: somebody should look; note: it may stay
+	Mood  string `json:"mood"` // severity: bad (ERROR), care (WARN) or note (NOTE)
 	Where string `json:"where"`
 	What  string `json:"what"`
 }

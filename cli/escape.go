@@ -7,7 +7,8 @@ import (
 	"unicode"
 )
 
-// harmless spells control characters out. Clients choose their names, and a terminal would obey what is in them.
+// escapeControls escapes control characters, so that names chosen by clients cannot inject terminal
+// escape sequences.
 func escapeControls(text string) string {
 	var b strings.Builder
 	for _, r := range text {
@@ -20,7 +21,7 @@ func escapeControls(text string) string {
 	return b.String()
 }
 
-// printf is for lines with texts that clients have chosen.
+// printf writes to standard output, escaping control characters in string arguments.
 func (a *app) printf(format string, args ...any) {
 	for i, arg := range args {
 		if text, ok := arg.(string); ok {

@@ -10,7 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
-// singleValue wraps a flag that holds one value. It records values that a repetition overrides, and gives durations the common syntax.
+// singleValue wraps a flag that holds one value. It records values that a repetition overrides, and
+// gives durations the common syntax.
 type singleValue struct {
 	pflag.Value
 	set        bool

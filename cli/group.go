@@ -39,7 +39,7 @@ type groupView struct {
 
 type memberView struct {
 	ID         string `json:"id"`
-	Kind       string `json:"kind"` // as in package tell
+	Kind       string `json:"kind"` // a member kind from package tell, such as tell.Classic
 	Instance   string `json:"instance,omitempty"`
 	Client     string `json:"client"`
 	Host       string `json:"host"`
@@ -55,10 +55,11 @@ type offsetView struct {
 	Member    string `json:"member,omitempty"`
 }
 
-// groupViewOf shows a group; by848 are the kinds of its members if it is one of KIP-848, else nil.
+// groupViewOf converts a group description. by848 maps member IDs to kinds for a KIP-848 group, and
+// is nil for other groups.
 func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 	v := groupView{Name: g.Group, State: g.State, Strategy: g.Protocol, Members: []memberView{}}
-	reader := map[string]string{} // by topic and partition
+	reader := map[string]string{} // "topic-partition" to the ID of its owner
 	var kinds []string
 	for _, m := range g.Members {
 		mv := memberView{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Kind: tell.Classic}
@@ -109,7 +110,7 @@ func groupViewOf(g kadm.DescribedGroupLag, by848 map[string]string) groupView {
 	return v
 }
 
-// lags asks for groups; without names for all.
+// describeGroups returns the named groups with their lag, or all groups if names is empty.
 func describeGroups(ctx context.Context, adm *kadm.Client, names ...string) ([]groupView, error) {
 	if len(names) == 0 {
 		all, err := adm.ListGroups(ctx)
@@ -151,8 +152,8 @@ func sortedGroups(views []groupView) []groupView {
 	return views
 }
 
-// kinds848 tells the kinds of the members of those groups that are of KIP-848, the empty ones too. Brokers that do not know such
-// groups have none.
+// consumerMemberKinds returns member kinds by group and member ID. It has an entry for each KIP-848
+// group among names, even an empty one, and none if the brokers lack KIP-848.
 func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) map[string]map[string]string {
 	out := map[string]map[string]string{}
 	described, err := adm.DescribeConsumerGroups(ctx, names...)
@@ -160,7 +161,7 @@ func consumerMemberKinds(ctx context.Context, adm *kadm.Client, names []string) 
 		return out
 	}
 	for _, g := range described {
-		if g.Err != nil { // not of that kind
+		if g.Err != nil { // not a KIP-848 group
 			continue
 		}
 		kinds := map[string]string{}
@@ -197,8 +198,9 @@ func (a *app) groupList() *cobra.Command {
 	return a.watchable(cmd)
 }
 
-// allGroups asks every broker for its groups. One that freezes is in the list of brokers for two seconds more, and may be the
-// coordinator: without its answer nothing is known, and the next attempt begins with who is there then.
+// allGroups describes all groups, which needs a response from every broker. A frozen broker stays in
+// Metadata for two more seconds and may be the coordinator, so a timeout is retried with a new
+// client and broker list.
 func (b *brokers) allGroups(ctx context.Context) (views []groupView, err error) {
 	for range 4 {
 		if views, err = b.allGroupsOnce(ctx); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
@@ -371,7 +373,7 @@ func (a *app) groupDelete() *cobra.Command {
 	return cmd
 }
 
-// partitionSet is what --topic asks for: no partitions mean all.
+// partitionSet holds the partitions selected by --topic. An empty set selects the whole topic.
 type partitionSet map[string]map[int32]bool
 
 func (s partitionSet) names() (out []string) {
@@ -411,7 +413,7 @@ func parseTo(to string) (request.Place, error) {
 	return at, nil
 }
 
-// place finds the offset of each partition that --to means, within what the partitions hold.
+// resolvePositions resolves --to to an offset in each wanted partition, clamped to its range.
 func resolvePositions(ctx context.Context, adm *kadm.Client, wanted partitionSet, to request.Place) ([]position, error) {
 	topics := wanted.names()
 	starts, err := offsetsOf(adm.ListStartOffsets(ctx, topics...))

@@ -52,7 +52,7 @@ func (a *app) groupMove() *cobra.Command {
 	return cmd
 }
 
-// moveReport is what a move came to, in JSON.
+// moveReport is the JSON output of `group move`.
 type moveReport struct {
 	Group      string          `json:"group"`
 	To         string          `json:"to"`
@@ -97,7 +97,7 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 		}
 		views, err := describeGroups(ctx, adm, name)
 		if err != nil {
-			continue // a fail-over passes; the deadline does not
+			continue // possibly a failover; retry until the deadline
 		}
 		now = views[0]
 		missing = remainingMoveSteps(now, to)
@@ -115,7 +115,7 @@ func (a *app) moveGroup(ctx context.Context, adm *kadm.Client, name, to string, 
 	return nil
 }
 
-// moveMissing says what is still to come before a group has moved.
+// remainingMoveSteps lists what must still happen before the group's migration is complete.
 func remainingMoveSteps(v groupView, to string) (missing []string) {
 	old, fresh := 0, 0
 	for _, m := range v.Members {
@@ -143,7 +143,7 @@ func remainingMoveSteps(v groupView, to string) (missing []string) {
 	return missing
 }
 
-// moveLine is how a group stands, in one line.
+// moveLine summarizes a group's state, members and partition ownership in one line.
 func moveLine(v groupView) string {
 	count := map[string]int{}
 	for _, m := range v.Members {
@@ -179,7 +179,7 @@ func compareMoves(before, after groupView) []movePartition {
 	return out
 }
 
-// wentBack names partitions whose committed offset is lower than it was.
+// regressedPartitions lists the partitions whose committed offset decreased or disappeared.
 func regressedPartitions(ps []movePartition) (names []string) {
 	for _, p := range ps {
 		if p.CommittedBefore != nil && (p.CommittedAfter == nil || *p.CommittedAfter < *p.CommittedBefore) {

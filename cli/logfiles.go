@@ -20,10 +20,11 @@ func (a *app) logCommand() *cobra.Command {
 	return group("log", "Inspect the log segments of a stopped broker", a.logVerify(), a.logDump())
 }
 
-// logDirs finds the logs that a path means: one itself, or all of a data directory, which no broker may be using.
+// logDirs returns path if it is a partition directory, or all partition directories if it is a data
+// directory. It fails if a running broker may be using them.
 func logDirs(path string) ([]string, error) {
 	fsys := vfs.OS()
-	unused := log.IsSetAside(filepath.Base(path)) || log.IsKept(filepath.Base(path)) // even if the broker runs
+	unused := log.IsSetAside(filepath.Base(path)) || log.IsKept(filepath.Base(path)) // a running broker does not write to these
 	for _, root := range []string{path, filepath.Dir(filepath.Dir(filepath.Clean(path)))} {
 		lock := filepath.Join(root, ".lock")
 		if _, err := fsys.Stat(lock); err != nil || root != path && unused {
@@ -206,7 +207,7 @@ func (a *app) dumpBatch(b record.Batch, segment id.Offset, at int64) error {
 	return err
 }
 
-// marker says how a control batch ends its transaction; "": it does not.
+// marker returns "commit" or "abort" for a transaction marker, and "" for any other batch.
 func marker(b record.Batch) string {
 	switch m, ends := b.Marker(); {
 	case !ends:
@@ -227,7 +228,7 @@ type dumpedRecord struct {
 	Producer int64      `json:"producerId"`
 }
 
-// transactional says what a batch has to do with transactions.
+// transactional returns the dump label of a marker or a transactional batch, or "".
 func transactional(b record.Batch) string {
 	m, ends := b.Marker()
 	switch {

@@ -20,7 +20,7 @@ func (a *app) manualCommand() *cobra.Command {
 		}}
 }
 
-// manual is a man page. There is one for all verbs, so that one search finds a flag wherever it is.
+// manual builds a single man page for all commands, so that one search finds any flag.
 type manual struct{ strings.Builder }
 
 func manualOf(root *cobra.Command) string {
@@ -67,7 +67,8 @@ func (m *manual) flag(f *pflag.Flag) {
 	m.put(".TP\n.B", name+"\n"+usage)
 }
 
-// asTyped keeps what roff would obey, or would make prettier than a shell takes it.
+// roffEscaper escapes roff control characters, and those that roff would replace with typographic
+// forms that cannot be pasted into a shell.
 var roffEscaper = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "\n.", "\n\\&.")
 
 // put writes a macro, and the text that follows it.

@@ -103,7 +103,8 @@ func (a *app) readMirrorSettings(c *mirrorCall) (err error) {
 var nodeResolvedKeys = []string{"sasl.jaas.config", "sasl.username", "sasl.password", "ssl.key.password", "ssl.keystore.password",
 	"ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.password", "ssl.truststore.certificates"}
 
-// bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are for the local cluster and do not apply.
+// bundleCredentials reads a client file and the files that it names. BARNABAS_CLIENT_ variables are
+// for the local cluster and do not apply.
 func (a *app) bundleCredentials(file string) (json.RawMessage, error) {
 	settings, err := readClientSettings(file, nil)
 	if err != nil {

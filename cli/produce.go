@@ -40,7 +40,7 @@ type produceOptions struct {
 	line                               lineFormat
 	topic, acks, compression, acksFile string
 	partition                          int64
-	keepPartitions                     bool // of JSON input
+	keepPartitions                     bool // use the partitions given in JSON input
 	maxMessage, batch                  int32
 	linger, timeout                    time.Duration
 }
@@ -82,7 +82,7 @@ func (a *app) produceCommand() *cobra.Command {
 	return cmd
 }
 
-// options turns the flags into the client's.
+// options converts the flags to client options.
 func (o produceOptions) options() ([]kgo.Opt, error) {
 	opts := []kgo.Opt{kgo.DefaultProduceTopic(o.topic), kgo.AllowAutoTopicCreation(), kgo.ProducerLinger(o.linger),
 		kgo.ProducerBatchMaxBytes(o.maxMessage), kgo.MaxBufferedRecords(int(max(o.batch, 1))), kgo.MaxBufferedBytes(256 << 20), kgo.MetadataMinAge(50 * time.Millisecond)}
@@ -123,7 +123,7 @@ type produceSummary struct {
 	Failed       int64   `json:"failed"`
 	Bytes        int64   `json:"bytes"`
 	Seconds      float64 `json:"seconds"`
-	LongestStall float64 `json:"longestStallSeconds"` // the longest time without an ack while one was due
+	LongestStall float64 `json:"longestStallSeconds"` // longest wait for an ack with records outstanding
 }
 
 func (a *app) produce(ctx context.Context, o produceOptions, files []string) error {
@@ -145,7 +145,7 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 		return err
 	}
 	defer cl.Close()
-	if err := cl.Ping(ctx); err != nil { // after this, lines wait for brokers for as long as it takes
+	if err := cl.Ping(ctx); err != nil { // fail early, because records are retried indefinitely by default
 		return fmt.Errorf("no broker is reachable: %w", err)
 	}
 	run := &produceRun{o: o, client: cl, acks: acks, begin: time.Now(), fatal: make(chan struct{})}
@@ -184,8 +184,8 @@ func (a *app) produce(ctx context.Context, o produceOptions, files []string) err
 	return err
 }
 
-// openInputs opens all files before the first line is sent; without files it is standard input. total is -1 when unknown.
-// A file that does not end with a newline does not run into the next one.
+// openInputs opens all files before the first line is sent; without files it is standard input.
+// total is -1 when unknown. A file that does not end with a newline does not run into the next one.
 func (a *app) openInputs(files []string) (in []io.Reader, total int64, closeAll func(), err error) {
 	if len(files) == 0 {
 		return []io.Reader{a.In}, -1, func() {}, nil
@@ -224,7 +224,8 @@ func (a *app) openInputs(files []string) (in []io.Reader, total int64, closeAll 
 	return in, total, closeAll, nil
 }
 
-// producing is one run. The fields below mu belong to the client's callbacks.
+// produceRun is the state of one `produce` command. mu guards the fields below it, which the
+// client's callbacks update.
 type produceRun struct {
 	o      produceOptions
 	client *kgo.Client
@@ -241,10 +242,9 @@ type produceRun struct {
 	lastAck  time.Time
 	stall    time.Duration
 	firstErr error
-	fatal    chan struct{} // closed when a line failed for what holds for every other too
+	fatal    chan struct{} // closed after an error that would fail all remaining lines
 }
 
-// given says whether the rest was given up.
 func (p *produceRun) hasFatalError() bool {
 	select {
 	case <-p.fatal:
@@ -254,7 +254,8 @@ func (p *produceRun) hasFatalError() bool {
 	}
 }
 
-// ofTheLine says whether an error is about one line only. Whatever passes by itself, the client has waited out already.
+// isRecordError reports whether err affects only one record. Any other error is fatal, because the
+// client has already retried transient ones.
 func isRecordError(err error) bool {
 	for _, of := range []error{errLineTooLong, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage,
 		kgo.ErrRecordTimeout, kgo.ErrRecordRetries, context.Canceled, context.DeadlineExceeded} {
@@ -265,10 +266,10 @@ func isRecordError(err error) bool {
 	return false
 }
 
-// all sends every line and waits until each is confirmed or given up. When ctx ends, it stops reading and gives the lines
-// under way ten seconds; when the rest is hopeless, it stops reading too.
+// sendAll produces every line and waits until each is acknowledged or has failed. It stops reading
+// after a fatal error or when ctx ends; in the latter case records in flight get ten more seconds.
 func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
-	// The client's context is not ctx: a line that was read is not given up because of a Ctrl-C.
+	// Produce with a separate context, so that Ctrl-C does not drop lines that were already read.
 	send, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(10*time.Second, cancel) })()
@@ -276,7 +277,7 @@ func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 	defer stop()
 	lines := make(chan []inputLine, 8)
 	var readErr error
-	go func() { // ends with the input; one that blocks in a read of a terminal ends with the process
+	go func() { // not awaited, because a read from a terminal cannot be interrupted
 		defer close(lines)
 		for _, r := range in {
 			if readErr = p.o.readLines(reading, r, lines); readErr != nil {
@@ -311,7 +312,7 @@ func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 		return ctx.Err()
 	}
 	if p.hasFatalError() {
-		return nil // firstErr says why
+		return nil // the caller reports firstErr
 	}
 	if readErr != nil && ctx.Err() == nil {
 		return fmt.Errorf("read the input: %w", readErr)
@@ -319,7 +320,7 @@ func (p *produceRun) sendAll(ctx context.Context, in []io.Reader) error {
 	return nil
 }
 
-// send hands one line to the client; it blocks while too many lines wait.
+// send produces one line asynchronously. It blocks while the client's buffer is full.
 func (p *produceRun) send(ctx context.Context, line inputLine) {
 	r, err := p.o.line.record(line, p.read.Load()+1)
 	if m, ok := errors.AsType[markerLine](err); ok {
@@ -377,7 +378,7 @@ func (p *produceRun) done(r *kgo.Record, due time.Time, err error) {
 	p.acks.add(r)
 }
 
-// still is for how long an ack has been due.
+// ackWait returns how long the producer has been waiting for an ack, or 0 if none is outstanding.
 func (p *produceRun) ackWait() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -407,7 +408,8 @@ func (p *produceRun) line(elapsed time.Duration, total int64) string {
 	return s
 }
 
-// ackLog writes the confirmed records. Methods of a nil ackLog do nothing. The first error is kept until close.
+// ackLog writes acknowledged records to --acks-file. add and close do nothing on a nil ackLog. close
+// returns the first write error.
 type ackLog struct {
 	mu   sync.Mutex
 	f    *os.File
@@ -430,7 +432,7 @@ func openAcks(name string) (*ackLog, error) {
 	return l, nil
 }
 
-// flushOften lets one who follows the file be at most 100 ms behind.
+// flushOften flushes every 100 ms, for processes that tail the file.
 func (l *ackLog) flushOften() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -468,7 +470,7 @@ func (l *ackLog) add(r *kgo.Record) {
 	l.keep(err)
 }
 
-// ackKey is the key as it is, quoted when it would not be one plain word, and - for none.
+// ackKey formats a key as one field: "-" for null, and quoted unless it is a plain word.
 func ackKey(key []byte) string {
 	if key == nil {
 		return "-"

@@ -25,7 +25,8 @@ func inputPartitioner() kgo.Partitioner {
 	})
 }
 
-// explainProduceError adds the remedy to errors about a record's key or partition. r is nil if the line could not be parsed.
+// explainProduceError adds the remedy to errors about a record's key or partition. r is nil if the
+// line could not be parsed.
 func explainProduceError(r *kgo.Record, err error) error {
 	switch {
 	case r == nil:

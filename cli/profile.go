@@ -79,7 +79,8 @@ func (a *app) profileSet() *cobra.Command {
 	return cmd
 }
 
-// profileChanges merges a file with KEY=VALUE arguments. Paths become absolute, because a profile is used from any directory.
+// profileChanges merges a file with KEY=VALUE arguments. Paths become absolute, because a profile is
+// used from any directory.
 func (a *app) profileChanges(file string, pairs []string) (map[string]string, error) {
 	changes, err := clientProperties(file, nil)
 	if err != nil {

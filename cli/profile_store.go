@@ -87,7 +87,8 @@ func profileNames() (names []string, err error) {
 	return names, err
 }
 
-// defaultProfile returns the name selected by `profile use`, or "". An account without a usable home directory has none.
+// defaultProfile returns the name selected by `profile use`, or "". An account without a usable home
+// directory has none.
 func defaultProfile() (string, error) {
 	file, err := profilePath(defaultProfileFile)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/mattn/go-isatty"
 )
 
-// progress draws one line that is overwritten, on a person's terminal only, once the work has taken two seconds.
+// progress redraws a status line on a terminal once an operation has run for two seconds.
 type progress struct {
 	w     io.Writer
 	draw  func(elapsed time.Duration) string
@@ -20,7 +20,7 @@ type progress struct {
 	shown bool
 }
 
-// newProgress starts to draw when w is a terminal. draw is called from another goroutine. Close it.
+// newProgress starts drawing if w is a terminal. draw runs on another goroutine until close.
 func newProgress(w io.Writer, draw func(elapsed time.Duration) string) *progress {
 	p := &progress{w: w, draw: draw, stop: make(chan struct{})}
 	if isTerminal(w) {
@@ -60,7 +60,7 @@ func isTerminal(w any) bool {
 	return ok && isatty.IsTerminal(f.Fd())
 }
 
-// bar draws a share between 0 and 1.
+// bar renders a progress bar for a fraction between 0 and 1.
 func bar(share float64) string {
 	const width = 30
 	n := min(max(int(share*width), 0), width)

@@ -21,7 +21,8 @@ type jsonRecord struct {
 	Headers []jsonPair `json:"headers,omitempty"`
 }
 
-// jsonPair is a key and a value. A JSON string cannot hold invalid UTF-8, so such data also appears in base64, which takes precedence on input.
+// jsonPair is a key and a value. A JSON string cannot hold invalid UTF-8, so such data also appears
+// in base64, which takes precedence on input.
 type jsonPair struct {
 	Key         *string `json:"key"`
 	Value       *string `json:"value"`

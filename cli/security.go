@@ -11,12 +11,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clientauth"
 )
 
-// account is who a client is, and how it connects.
+// account holds a client's credentials and TLS settings.
 type account struct {
 	protocol       string         // security.protocol; empty: PLAINTEXT
-	mechanism      string         // of SASL
-	login          sasl.Mechanism // nil: none
-	user, password string         // empty: it has none
+	mechanism      string         // sasl.mechanism
+	login          sasl.Mechanism // nil without SASL
+	user, password string         // empty without password authentication
 	tls            *tls.Config
 	settings       map[string]string // every key of the file
 }
@@ -46,7 +46,7 @@ func readAccountWith(name string, environ []string) (who account, err error) {
 	return account{protocol: auth.Protocol, mechanism: auth.Mechanism, login: auth.SASL, user: auth.User, password: auth.Password, tls: auth.TLS, settings: set}, nil
 }
 
-// security is how Kafka's clients connect with a file of client settings.
+// securityOptions returns the franz-go SASL and TLS options for a client properties file.
 func securityOptions(name string) (opts []kgo.Opt, err error) {
 	who, err := readAccount(name)
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// awake returns those of the seeds that answer, as soon as one does, and all of them when none does within the limit. The kernel of a
-// frozen broker accepts connections, and a client that happens to begin with that one waits there.
+// responsiveSeeds probes the seed brokers concurrently and returns those that respond first, or all
+// seeds if none responds within limit. The kernel still accepts connections for a frozen broker, so
+// a client that bootstrapped from one would stall.
 func responsiveSeeds(seeds []string, limit time.Duration) []string {
 	if len(seeds) < 2 {
 		return seeds
@@ -32,7 +33,7 @@ func responsiveSeeds(seeds []string, limit time.Duration) []string {
 		case seed == "":
 			left--
 		case up == nil:
-			// The others have a moment: the more are known, the better.
+			// Wait briefly for the others, so that the client has seeds to fall back on.
 			defer time.AfterFunc(50*time.Millisecond, cancel).Stop()
 			fallthrough
 		default:
@@ -45,10 +46,11 @@ func responsiveSeeds(seeds []string, limit time.Duration) []string {
 	return up
 }
 
-// apiVersionsV0 asks any broker which versions it has, as client null.
+// apiVersionsV0 is a framed ApiVersions v0 request with a null client ID.
 var apiVersionsV0 = []byte{0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff}
 
-// answering says whether something at addr takes a request and answers, or at least hangs up, as brokers older than the request do.
+// isResponsive reports whether addr responds to ApiVersions or closes the connection, as brokers
+// that predate that API do.
 func isResponsive(ctx context.Context, addr string) bool {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		addr = net.JoinHostPort(addr, "9092")

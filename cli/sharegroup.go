@@ -11,7 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
-// shareGroups shows those of some groups that are share groups (KIP-932). Brokers that know no such groups have none.
+// shareGroups describes the share groups (KIP-932) among names. The result is empty if the brokers
+// do not support them.
 func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[string]groupView, error) {
 	out := map[string]groupView{}
 	described, err := adm.DescribeShareGroups(ctx, names...)
@@ -20,7 +21,7 @@ func shareGroups(ctx context.Context, adm *kadm.Client, names []string) (map[str
 	}
 	var topics []string
 	for _, g := range described {
-		if g.Err != nil { // not of that kind
+		if g.Err != nil { // not a share group
 			continue
 		}
 		v := groupView{Name: g.GroupID, Type: tell.Share, State: g.GroupState, Strategy: g.Assignor, Members: []memberView{}}

@@ -15,17 +15,18 @@ import (
 )
 
 const (
-	stallThreshold     = 4 * time.Second // a fail-over is over by then
-	stallCheckInterval = 2 * time.Second // between looks at the topic
+	stallThreshold     = 4 * time.Second // longer than a failover
+	stallCheckInterval = 2 * time.Second
 )
 
-// tellWaits says on w why nothing moves, once for each reason, when still has returned more than waitsFor. The client waits for brokers
-// and leaders by itself, without a word. Call the function that it returns to end it.
+// reportStalls prints each cause of a stall once, because the client waits silently for brokers and
+// leaders. still returns the time since the last progress; above stallThreshold that is a stall. The
+// caller must call stop.
 func reportStalls(w io.Writer, cl *kgo.Client, topic string, writing bool, still func() time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {
-		told := map[string]bool{} // since something has moved
+		told := map[string]bool{} // causes reported during the current stall
 		tick := time.NewTicker(stallCheckInterval)
 		defer tick.Stop()
 		for {
@@ -45,17 +46,17 @@ func reportStalls(w io.Writer, cl *kgo.Client, topic string, writing bool, still
 	return func() { cancel(); done.Wait() }
 }
 
-// whyStill looks for what keeps the topic from being written or read; "" if it finds nothing.
-// A full disk or a small ISR rejects writes, but does not explain why a consumer is idle.
+// diagnoseStall returns why the topic cannot be written or read, or "" if it finds no cause. A full
+// disk or a small ISR rejects writes, but does not explain why a consumer is idle.
 func diagnoseStall(ctx context.Context, cl *kgo.Client, topic string, writing bool) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*responseTimeout)
 	defer cancel()
 	var v clusterView
-	if v.addQuorum(ctx, cl) == nil && v.Quorum != nil && v.Quorum.MayFail < 0 { // Metadata shows leaders as they were
+	if v.addQuorum(ctx, cl) == nil && v.Quorum != nil && v.Quorum.MayFail < 0 { // Metadata would show stale leaders
 		return fmt.Sprintf("the cluster has lost its quorum: %s: see `barnabas cluster status`", v.Quorum)
 	}
 	m, err := kadm.NewClient(cl).Metadata(ctx, topic)
-	if err != nil { // another one at each look
+	if err != nil { // err varies between checks, so including it would repeat the report
 		return "too few brokers are reachable: see `barnabas cluster status`"
 	}
 	t := m.Topics[topic]
@@ -80,10 +81,10 @@ func diagnoseStall(ctx context.Context, cl *kgo.Client, topic string, writing bo
 	return short
 }
 
-// fullDisks names the brokers with replicas of partitions that have no room for records.
+// fullDisks returns the brokers that host one of the partitions and have a full log directory.
 func fullDisks(ctx context.Context, cl *kgo.Client, partitions kadm.PartitionDetails) (full []int32) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
-	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // the disks alone
+	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no topics; nil would mean all
 	for _, answer := range cl.RequestSharded(ctx, req) {
 		resp, ok := answer.Resp.(*kmsg.DescribeLogDirsResponse)
 		if !ok || answer.Err != nil {

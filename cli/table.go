@@ -14,12 +14,13 @@ import (
 
 const columnGap = 2
 
-// Table writes rows with aligned columns; the first row is the heading. In a terminal long cells go on in the next line. Anywhere else a row is a line.
+// Table writes rows with aligned columns; the first row is the heading. On a terminal, long cells
+// wrap. Otherwise each row is one line.
 func Table(out io.Writer, rows [][]string) error { return writeTable(out, rows, columnsOf(out)) }
 
 func (a *app) table(rows [][]string) error { return writeTable(a.Out, rows, columnsOf(a.screen)) }
 
-// columnsOf is 0 for what is no terminal.
+// columnsOf returns the terminal width, or 0 if w is not a terminal.
 func columnsOf(w io.Writer) int {
 	if f, ok := w.(*os.File); ok {
 		return platform.Columns(f)
@@ -52,7 +53,8 @@ func writeTable(out io.Writer, rows [][]string, room int) error {
 	return w.Flush()
 }
 
-// stacked has a line for each cell, behind its heading, and an empty one between rows.
+// stacked converts a table to a vertical layout: one heading and value per line, with a blank line
+// between rows.
 func stacked(rows [][]string) (out [][]string) {
 	for _, row := range rows[1:] {
 		out = append(out, nil)
@@ -69,7 +71,9 @@ func stacked(rows [][]string) (out [][]string) {
 	return out[1:]
 }
 
-// fit narrows the widest columns until all have room. Headings, words and the first column stay whole. Where even they have no room, nothing is narrowed.
+// fit narrows the widest columns until the table is at most room characters wide (0 for no limit).
+// It never splits headings, words or the first column. If the table cannot fit, it returns the full
+// widths and false.
 func fit(rows [][]string, room int) (widths []int, fits bool) {
 	var whole, least []int
 	for r, row := range rows {
@@ -101,7 +105,7 @@ func fit(rows [][]string, room int) (widths []int, fits bool) {
 	return whole, room == 0
 }
 
-// firstLine is as much of a text as has room. It ends with a word or an item of a list, if it can.
+// firstLine splits off at most width characters, breaking at a space or comma if possible.
 func firstLine(text string, width int) (line, rest string) {
 	if utf8.RuneCountInString(text) <= width {
 		return text, ""

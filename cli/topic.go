@@ -73,16 +73,16 @@ func configMap(pairs []string) (map[string]*string, error) {
 	return out, nil
 }
 
-// outcome is one line of a verb that works on several things.
+// outcome is the result for one resource of a command that accepts several.
 type outcome struct {
 	Name  string `json:"name"`
 	Error string `json:"error,omitempty"`
-	// Begins is where a partition begins that was trimmed.
+	// Begins is the log start offset after a trim.
 	Begins *int64 `json:"begins,omitempty"`
 	note   string
 }
 
-// report prints the outcomes and fails when one of them did.
+// report prints the outcomes and returns an error if any failed.
 func (a *app) report(did string, all []outcome) error {
 	failed := 0
 	for _, o := range all {
@@ -115,7 +115,7 @@ func errorText(err error, message string) string {
 	switch {
 	case message == "" || strings.Contains(err.Error(), message):
 		return err.Error()
-	case errors.As(err, &e): // what the broker says of it is better than what is always said
+	case errors.As(err, &e): // prefer the broker's message to the generic description
 		return e.Message + ": " + message
 	}
 	return err.Error() + ": " + message
@@ -153,8 +153,8 @@ type partitionView struct {
 	Replicas    []int32 `json:"replicas"`
 	ISR         []int32 `json:"isr"`
 	Bytes       int64   `json:"bytes"`              // of the largest replica; -1: unknown
-	Eligible    []int32 `json:"eligible,omitempty"` // may lead too, when nobody in sync lives
-	Offline     []int32 `json:"offline,omitempty"`  // replicas that are away: their broker is, or their directory is lost
+	Eligible    []int32 `json:"eligible,omitempty"` // eligible leader replicas, which may lead if the whole ISR is down
+	Offline     []int32 `json:"offline,omitempty"`  // replicas whose broker or log directory is offline
 	StartOffset int64   `json:"startOffset"`        // -1: unknown
 	EndOffset   int64   `json:"endOffset"`          // -1: unknown
 }
@@ -162,7 +162,7 @@ type partitionView struct {
 func viewOf(t kadm.TopicDetail) topicView {
 	v := topicView{Name: t.Topic, Partitions: []partitionView{}}
 	if t.ID != (kadm.TopicID{}) {
-		v.ID = base64.RawURLEncoding.EncodeToString(t.ID[:]) // as Kafka writes it
+		v.ID = base64.RawURLEncoding.EncodeToString(t.ID[:]) // Kafka's UUID format
 	}
 	for _, p := range t.Partitions.Sorted() {
 		v.Partitions = append(v.Partitions, partitionView{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, -1, nil, p.OfflineReplicas, -1, -1})
@@ -239,7 +239,7 @@ func (a *app) topicDescribe() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("describe configurations: %w", err)
 			}
-			// A broker that does not answer leaves sizes out, no more.
+			// Sizes are best effort: an unreachable broker does not fail the command.
 			dirs, _ := adm.DescribeAllLogDirs(cmd.Context(), topics.TopicsSet())
 			var views []topicView
 			for _, t := range topics.Sorted() {
@@ -297,7 +297,7 @@ func orUnknown(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// addEligible asks for the replicas that are eligible to lead (KIP-966). A broker that cannot tell leaves them out.
+// addEligible fills in the eligible leader replicas (KIP-966), if the broker reports them.
 func (v topicView) addEligible(ctx context.Context, cl *kgo.Client) {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: v.Name}}
@@ -320,7 +320,7 @@ func (v topicView) addEligible(ctx context.Context, cl *kgo.Client) {
 	}
 }
 
-// ownConfigs are the settings that were made for the topic itself.
+// ownConfigs returns the topic's configuration overrides.
 func ownConfigs(all kadm.ResourceConfigs, topic string) map[string]string {
 	out := map[string]string{}
 	for _, r := range all {
@@ -480,7 +480,7 @@ func (a *app) topicTrim() *cobra.Command {
 				if r.Err != nil {
 					o.Error, o.Begins = r.Err.Error(), nil
 				}
-				if errors.Is(r.Err, kerr.PolicyViolation) { // this answer has no room for a reason
+				if errors.Is(r.Err, kerr.PolicyViolation) { // DeleteRecords responses have no error message
 					o.Error = errorText(r.Err, "either the topic's cleanup.policy is compact, or it is mirrored and must be trimmed at its source (see `barnabas mirror list`)")
 				}
 				out = append(out, o)

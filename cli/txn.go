@@ -22,20 +22,19 @@ func (a *app) txnCommand() *cobra.Command {
 	return group("txn", "List, describe and abort transactions", a.txnList(), a.txnDescribe(), a.txnAbort())
 }
 
-// txnView is a transactional id as the verbs show it.
+// txnView is the output of the txn commands for one transactional ID.
 type txnView struct {
 	ID         string     `json:"id"`
 	State      string     `json:"state"`
 	ProducerID int64      `json:"producerId"`
 	Epoch      int16      `json:"epoch"`
 	Timeout    string     `json:"timeout"`
-	Began      *time.Time `json:"began"` // null: there was no transaction yet
+	Began      *time.Time `json:"began"` // null before the first transaction
 	Partitions string     `json:"partitions,omitempty"`
 
 	timeout time.Duration
 }
 
-// open says that readers of committed records wait for it.
 func (v *txnView) open() bool { return slices.Contains(openStates, v.State) }
 
 func (v *txnView) age() string {
@@ -45,13 +44,14 @@ func (v *txnView) age() string {
 	return time.Since(*v.Began).Round(time.Second).String()
 }
 
-// openStates are of transactions that readers of committed records wait for.
+// openStates are the transaction states that block read_committed consumers.
 var openStates = []string{"Ongoing", "PrepareCommit", "PrepareAbort"}
 
-// describedAtOnce is how many bytes of ids are asked for in one request. A broker takes 1 MiB, or 4.
+// maxDescribeBytes limits the IDs in one DescribeTransactions request, to stay below the broker's
+// request size limit of 1 or 4 MiB.
 const maxDescribeBytes = 512 << 10
 
-// listTransactions asks for the transactional ids in some states; without states for all.
+// listTransactions describes the transactional IDs in the given states, or all if states is empty.
 func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([]txnView, error) {
 	all, err := adm.ListTransactions(ctx, nil, states)
 	if err != nil {
@@ -78,7 +78,8 @@ func listTransactions(ctx context.Context, adm *kadm.Client, states []string) ([
 	return views, err
 }
 
-// transactions asks for some transactional ids. One that is not there is an error, or left out.
+// transactions describes the named transactional IDs. An unknown ID is skipped if leaveOut is set,
+// and is an error otherwise.
 func transactions(ctx context.Context, adm *kadm.Client, leaveOut bool, names ...string) ([]txnView, error) {
 	got, err := adm.DescribeTransactions(ctx, names...)
 	if err != nil {

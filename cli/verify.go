@@ -59,7 +59,7 @@ func (a *app) verifyCommand() *cobra.Command {
 }
 
 func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) error {
-	whole := context.WithoutCancel(ctx) // what Ctrl-C ends is judged all the same
+	whole := context.WithoutCancel(ctx) // a run ended by Ctrl-C is still checked
 	allowed, refuse := context.WithCancelCause(whole)
 	defer refuse(nil)
 	complaints := &verify.Complaints{Refused: refuse}
@@ -105,7 +105,7 @@ func (a *app) verify(ctx context.Context, o verify.Options, last time.Duration) 
 	return err
 }
 
-// draw shows each second how the load goes.
+// draw shows the workload's progress every second until undraw is called.
 func draw(screen *verify.Screen, run *verify.Run) (undraw func()) {
 	done := make(chan struct{})
 	go func() {
@@ -127,7 +127,7 @@ func draw(screen *verify.Screen, run *verify.Run) (undraw func()) {
 	}
 }
 
-// adviseVerify says what to do when the load cannot begin.
+// adviseVerify adds a remedy to an error that prevents the workload from running.
 func adviseVerify(err error, seed uint64) error {
 	switch name := verify.Name(seed); {
 	case errors.Is(err, kerr.TopicAlreadyExists):

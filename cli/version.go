@@ -21,13 +21,15 @@ var (
 	embeddedCommit = regexp.MustCompile(`(?:\.g|\d{14}-)([0-9a-f]{12})`)
 )
 
-// BuildVersion returns the release version set by the linker. Without one it returns Version, followed by +commit if the commit is known.
+// BuildVersion returns the release version set by the linker. Without one it returns Version,
+// followed by +commit if the commit is known.
 func BuildVersion(linked string) string {
 	version, _ := currentBuild(linked)
 	return version
 }
 
-// buildOf combines the linker's value, which is a release version or the output of git describe, with the commit recorded by the Go tool.
+// buildOf combines the linker's value, which is a release version or the output of git describe,
+// with the commit recorded by the Go tool.
 func buildOf(linked, recorded string) (version, commit string) {
 	if commit = submatch(untagged, linked); commit == "" && linked != "" && linked != "unknown" {
 		return linked, cmp.Or(submatch(embeddedCommit, linked), recorded)

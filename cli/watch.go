@@ -12,7 +12,7 @@ import (
 
 const watchEvery = 2 * time.Second
 
-// watchable gives a command that shows how things are the flag --watch.
+// watchable adds --watch, which reruns a read-only command periodically.
 func (a *app) watchable(cmd *cobra.Command) *cobra.Command {
 	var watch bool
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every two seconds until Ctrl-C")
@@ -25,7 +25,7 @@ func (a *app) watchable(cmd *cobra.Command) *cobra.Command {
 		defer func() { a.Out = out }()
 		begin := ""
 		if isTerminal(out) {
-			begin = "\x1b[H\x1b[2J" // the same place again
+			begin = "\x1b[H\x1b[2J" // clear the screen
 		}
 		next := time.NewTicker(watchEvery)
 		defer next.Stop()
@@ -37,9 +37,9 @@ func (a *app) watchable(cmd *cobra.Command) *cobra.Command {
 				return err
 			}
 			if ended := cmd.Context().Err(); ended != nil {
-				return ended // and what was shown last stays
+				return ended // leave the previous page on screen
 			}
-			if err != nil { // it may pass
+			if err != nil { // possibly transient, so keep watching
 				fmt.Fprintf(&page, "%v\n", err)
 			}
 			if _, err := io.WriteString(out, begin+page.String()); err != nil {

@@ -27,8 +27,8 @@ func (z *zkServers) flag(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&z.config, "command-config", "", "Kafka client properties file: security.protocol, ssl.* and the user name and password in sasl.jaas.config")
 }
 
-// with opens a session, calls fn and closes the session. It fails when the servers refuse connections, and when no session begins
-// within ten seconds.
+// with opens a session, calls fn and closes the session. It fails when the servers refuse
+// connections, and when no session begins within ten seconds.
 func (z *zkServers) with(ctx context.Context, fn func(conn *zk.Conn, chroot string) error) error {
 	servers, chroot := splitServers(z.list)
 	if len(servers) == 0 {
@@ -89,7 +89,7 @@ type quiet struct{}
 
 func (quiet) Printf(string, ...any) {}
 
-// znodePath makes an absolute path below the chroot.
+// znodePath joins the chroot and the optional PATH argument.
 func znodePath(chroot string, args []string) string {
 	p := "/"
 	if len(args) > 0 {
@@ -124,7 +124,8 @@ func (a *app) zkLs() *cobra.Command {
 	return cmd
 }
 
-// listChildren calls found with the names of the children, or with the full paths of all descendants in order.
+// listChildren calls found with the names of the children, or with the full paths of all descendants
+// in order.
 func listChildren(ctx context.Context, conn *zk.Conn, p string, recursive bool, found func(string)) error {
 	if err := ctx.Err(); err != nil {
 		return err

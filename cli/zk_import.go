@@ -33,7 +33,7 @@ ZooKeeper records container and TTL types only in its data files. To keep them, 
 
 The exit status is 0 if the import is complete and 1 otherwise. After Ctrl-C it is always 130, so use SIGTERM in scripts.`
 
-// zkImportFlags say what to import from where.
+// zkImportFlags holds the flags of `zk import`.
 type zkImportFlags struct {
 	to                            zkServers
 	from, files, fromConfig, auth string
@@ -58,7 +58,7 @@ func (a *app) zkImport() *cobra.Command {
 	cmd.Flags().BoolVar(&f.remove, "delete", false, "delete znodes that exist only in the cluster")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the changes without applying them")
 	cmd.Flags().BoolVar(&f.kafkaSettings, "kafka-settings", false, "also import Kafka's topic configurations, quotas, SCRAM credentials and ACLs")
-	cmd.MarkFlagsMutuallyExclusive("kafka-settings", "delete") // the cluster's own users would go
+	cmd.MarkFlagsMutuallyExclusive("kafka-settings", "delete") // would delete the cluster's own users
 	cmd.MarkFlagsMutuallyExclusive("from", "from-files")
 	cmd.MarkFlagsOneRequired("from", "from-files")
 	cmd.MarkFlagsMutuallyExclusive("from-files", "follow")
@@ -66,7 +66,7 @@ func (a *app) zkImport() *cobra.Command {
 	return cmd
 }
 
-// ensemble says how to reach servers.
+// ensemble returns the connection settings for the source or target, as named by flag.
 func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string) (s zkimport.Servers, err error) {
 	if s.Addrs, s.Chroot = splitServers(list); len(s.Addrs) == 0 {
 		return s, usagef("%s specifies no server", flag)
@@ -85,7 +85,7 @@ func (f *zkImportFlags) ensemble(ctx context.Context, flag, list, config string)
 	return s, err
 }
 
-// readAuth reads a file of lines with a scheme and what proves it.
+// readAuth reads addauth credentials from a file with one "scheme credential" pair per line.
 func readAuth(name string) (out []zkimport.Proof, err error) {
 	if name == "" {
 		return nil, nil
@@ -141,7 +141,7 @@ func (a *app) importZnodes(ctx context.Context, f *zkImportFlags) error {
 		from := zkimport.NewLive(servers)
 		defer from.Close()
 		if err := from.Reach(ctx); err != nil {
-			return fmt.Errorf("--from: %v", err) // the advice on addresses is about the cluster's
+			return fmt.Errorf("--from: %v", err) // not wrapped: connectionAdvice applies only to the target
 		}
 		im.From = from
 	}
@@ -181,7 +181,7 @@ func (a *app) followZnodes(ctx context.Context, im *zkimport.Import) error {
 	return im.Settle(context.WithoutCancel(ctx))
 }
 
-// sayImported tells what was done. Its error says that something is missing.
+// printImportResult prints the totals and the skipped znodes. It fails if the import is incomplete.
 func (a *app) printImportResult(im *zkimport.Import, dryRun bool) error {
 	left := im.Left()
 	missing := slices.ContainsFunc(left, func(l zkimport.Left) bool { return l.Fault })

@@ -18,8 +18,8 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
 
-// dialZooKeeper connects to a ZooKeeper port as an account wants: by TLS, with a login, or neither. failed is told why that did not work; the
-// library that calls only tries again.
+// dialZooKeeper returns a dialer that applies the account's TLS and SASL settings. It also passes
+// connection and authentication errors to failed, because go-zookeeper only retries them.
 func (who account) dialZooKeeper(ctx context.Context, failed func(error)) func(network, addr string, timeout time.Duration) (net.Conn, error) {
 	return func(network, addr string, timeout time.Duration) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -40,16 +40,17 @@ func (who account) dialZooKeeper(ctx context.Context, failed func(error)) func(n
 	}
 }
 
-// loginConn logs in as soon as a session has begun, before its user has read that it has: the library for ZooKeeper knows no SASL.
+// saslConn adds SASL, which go-zookeeper lacks. It holds back the server's ConnectResponse until it
+// has authenticated the session.
 type saslConn struct {
 	net.Conn
 	who             account
 	failed          func(error)
-	connectResponse []byte // the server's first frame; nil: it has not come yet
+	connectResponse []byte // with its length prefix; nil until authenticated
 	delivered       int
 }
 
-// loginLimit is how long a server may take for its answers.
+// saslTimeout bounds the whole SASL exchange.
 const saslTimeout = 10 * time.Second
 
 func (c *saslConn) Read(b []byte) (int, error) {
@@ -59,7 +60,7 @@ func (c *saslConn) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		_ = c.SetDeadline(time.Now().Add(saslTimeout))
-		if session := first[min(8, len(first)):]; len(session) >= 8 && binary.BigEndian.Uint64(session) != 0 { // else it has expired
+		if session := first[min(8, len(first)):]; len(session) >= 8 && binary.BigEndian.Uint64(session) != 0 { // session ID 0 means expired
 			if err := c.authenticate(); err != nil {
 				c.failed(err)
 				return 0, err
@@ -77,7 +78,7 @@ func (c *saslConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// frame reads one that is small.
+// frame reads one length-prefixed handshake frame.
 func (c *saslConn) frame() ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c.Conn, size[:]); err != nil {
@@ -92,7 +93,7 @@ func (c *saslConn) frame() ([]byte, error) {
 	return b, err
 }
 
-// say sends a token of SASL and returns the server's.
+// exchange sends a SASL token and returns the server's token.
 func (c *saslConn) exchange(token string) (string, error) {
 	const sasl = 102
 	b := binary.BigEndian.AppendUint32(nil, uint32(12+len(token)))
@@ -108,10 +109,11 @@ func (c *saslConn) exchange(token string) (string, error) {
 	return string(answer[min(20, len(answer)):]), err
 }
 
-// logIn is the client's part of DIGEST-MD5 (RFC 2831), which is all that ZooKeeper has for a name with a password.
+// authenticate runs the client side of DIGEST-MD5 (RFC 2831), ZooKeeper's only SASL mechanism for
+// passwords.
 func (c *saslConn) authenticate() error {
 	challenge, err := c.exchange("")
-	if err != nil || challenge == "" { // a server without users lets everybody in as nobody
+	if err != nil || challenge == "" { // a server without users treats all clients as anonymous
 		return err
 	}
 	response, proof := digestResponse(challenge, c.who.user, c.who.password, rand.Text())
@@ -124,7 +126,8 @@ func (c *saslConn) authenticate() error {
 
 var digestValue = regexp.MustCompile(`(\w+)="([^"]*)"`)
 
-// answerDigest answers a challenge. proof is what a server says that knows the password.
+// digestResponse returns the response to a challenge, and the rspauth value with which the server
+// must prove that it knows the password.
 func digestResponse(challenge, user, password, cnonce string) (response, proof string) {
 	const uri = "zookeeper/zk-sasl-md5"
 	given := map[string]string{}
@@ -145,7 +148,7 @@ func digestResponse(challenge, user, password, cnonce string) (response, proof s
 		quote(user), given["realm"], given["nonce"], cnonce, uri, of("AUTHENTICATE")), of("")
 }
 
-// latin1 is a text in ISO 8859-1, or as it is where that has not all of its characters: so the RFC wants it.
+// latin1 encodes s in ISO 8859-1 if possible and otherwise leaves it in UTF-8, as RFC 2831 requires.
 func latin1(s string) string {
 	var b []byte
 	for _, r := range s {

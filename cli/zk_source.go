@@ -9,8 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/zkimport"
 )
 
-// ZooKeeperServers describes how to reach the ensemble of a connection string. configFile holds client properties, and settings
-// overrides them. authFile holds addauth credentials. Both files are optional.
+// ZooKeeperServers describes how to reach the ensemble of a connection string. configFile holds
+// client properties, and settings overrides them. authFile holds addauth credentials. Both files are
+// optional.
 func ZooKeeperServers(connect, configFile, authFile string, settings map[string]string) (s zkimport.Servers, err error) {
 	var environ []string
 	for key, value := range settings {

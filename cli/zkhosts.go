@@ -2,7 +2,8 @@ package cli
 
 import "github.com/go-zookeeper/zk"
 
-// zooKeeperHosts leaves host names unresolved for TLS, which verifies the certificate against the dialled name.
+// zooKeeperHosts leaves host names unresolved for TLS, which verifies the certificate against the
+// dialled name.
 func (who account) zooKeeperHosts() zk.HostProvider {
 	if who.tls == nil {
 		return zk.NewDNSHostProvider()

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// input is the text of the demo: every line of every regular .go file below a folder, in the order of the names.
+// input is the demo's data: every line of every .go file under GOROOT/src, in file name order.
 type input struct {
 	files                        []string
 	lines, bytes, longest, empty int64
@@ -75,7 +75,7 @@ func (in *input) each(ctx context.Context, limit int64, fn func(line []byte) err
 	return nil
 }
 
-// feed writes the lines into the producer's standard input and notes each before it goes out.
+// feed writes the lines to the producer's standard input, recording each in the ledger first.
 func (in *input) feed(ctx context.Context, limit int64, w io.Writer, l *ledger) error {
 	var buf []byte
 	err := in.each(ctx, limit, func(line []byte) error {

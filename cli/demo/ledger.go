@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// ledger is the account of the run: what was sent, what was acked, what arrived. Keys are 1, 2, ... in the order of sending.
-// It holds about 30 bytes a line, so that millions of lines need no database. All methods may be called at the same time.
+// ledger records every line that is sent, acknowledged and received. Keys are 1, 2, ... in send
+// order. At about 30 bytes per line, millions of lines fit in memory. It is safe for concurrent use.
 type ledger struct {
 	mu      sync.Mutex
 	sent    []digest // by key-1
@@ -16,13 +16,13 @@ type ledger struct {
 	byOwner []int64 // records received by each member
 
 	acked, unknownAcks      int64
-	received, redelivered   int64 // distinct places; deliveries of a place after its first
+	received, redelivered   int64 // distinct offsets; repeated deliveries of an offset
 	corrupt, unknownRecords int64 // wrong content for its key; keys that were never sent
-	twoKeys                 int64 // a place that showed two keys
+	twoKeys                 int64 // offsets seen with two different keys
 	firstFault              string
 }
 
-// digest proves a value: its length and CRC32 (IEEE).
+// digest is the length and CRC32 (IEEE) of a value.
 type digest struct {
 	length int32
 	crc    uint32
@@ -35,7 +35,7 @@ func newLedger(partitions, members int, expected int) *ledger {
 	return &ledger{sent: make([]digest, 0, expected), parts: make([]partitionLedger, partitions), byOwner: make([]int64, members)}
 }
 
-// send notes the next line, before it goes out.
+// send records the next line. It must be called before the line is produced.
 func (l *ledger) send(line []byte) {
 	d := digest{int32(len(line)), crc32.ChecksumIEEE(line)}
 	l.mu.Lock()
@@ -52,12 +52,13 @@ func set(s *[]uint32, i int64, v uint32) (old uint32) {
 	return old
 }
 
-// valid says whether a place and key can exist; others are counted, never stored.
+// valid reports whether the partition, offset and key are in range. Invalid records are counted but
+// not stored.
 func (l *ledger) valid(partition int, offset int64, key uint64) bool {
 	return partition >= 0 && partition < len(l.parts) && offset >= 0 && offset < 1<<31 && key >= 1 && key <= uint64(len(l.sent))
 }
 
-// ack notes that the producer was told of the record's place.
+// ack records an acknowledgement to the producer.
 func (l *ledger) ack(partition int, offset int64, key uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -73,7 +74,7 @@ func (l *ledger) ack(partition int, offset int64, key uint64) {
 	}
 }
 
-// receive notes a delivery to a member.
+// receive records a delivery to a member.
 func (l *ledger) receive(member, partition int, offset int64, key uint64, d digest) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,36 +99,36 @@ func (l *ledger) receive(member, partition int, offset int64, key uint64, d dige
 	}
 }
 
-// fault keeps the first one, for the reader. The lock is held.
+// fault keeps the first violation for the report. The caller holds mu.
 func (l *ledger) fault(format string, args ...any) {
 	if l.firstFault == "" {
 		l.firstFault = fmt.Sprintf(format, args...)
 	}
 }
 
-// counts are the totals for progress.
+// counts returns the running totals for the progress line.
 func (l *ledger) counts() (sent, acked, received int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return int64(len(l.sent)), l.acked, l.received
 }
 
-// account is the result.
+// totals summarizes the ledger at the end of a run.
 type totals struct {
 	sent, acked, received, lost            int64
 	keysTwice, redelivered                 int64 // keys at two offsets; deliveries beyond the first of an offset
-	unacked                                int64 // received although no ack came (it may come at most for lines that failed)
+	unacked                                int64 // received without an ack, which is legitimate only for failed lines
 	corrupt, unknownRecords, contradictory int64
 	members                                []int64
 	firstFault                             string
 }
 
-// bad says whether the run broke a promise.
+// bad reports whether a delivery guarantee was violated.
 func (a totals) bad() bool {
 	return a.lost > 0 || a.keysTwice > 0 || a.corrupt > 0 || a.unknownRecords > 0 || a.contradictory > 0 || a.acked != a.sent
 }
 
-// total closes the account.
+// total reconciles acknowledgements with deliveries.
 func (l *ledger) total() totals {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,7 +1,10 @@
-// Command demo is the main job on real input, end to end: every line of the Go tool chain's sources goes through `barnabas
-// produce` into a topic with twelve partitions and three replicas, while four members of one old consumer group read it; one
-// broker is killed with SIGKILL at a third and started again at two thirds. It ends with an account of every line, and exits
-// 1 when a line was lost, doubled or damaged.
+// Command demo runs an end-to-end failover test on real input. `barnabas produce` writes every line
+// of the Go toolchain's sources to a topic with twelve partitions and three replicas, while four
+// ZooKeeper-based consumers in one group read it. One broker gets SIGKILL after a third of the lines
+// and is restarted after two thirds.
+//
+// Brokers and clients are child processes. Goroutines record the clients' output in a shared ledger,
+// and the command exits with status 1 if any line was lost, written twice or corrupted.
 package main
 
 import (
@@ -36,7 +39,7 @@ type options struct {
 	kafkaPort, zkPort, admin, peers int
 	kill                            int // the broker that is killed
 	keep                            bool
-	brokers, zookeeperAt            string // of a cluster that runs already
+	brokers, zookeeperAt            string // addresses of an existing cluster
 }
 
 // demo is one run.
@@ -45,7 +48,7 @@ type demo struct {
 	cluster  devcluster.Cluster
 	dev      *process
 	members  []*process
-	restart  *process // the broker that was killed, started again by hand
+	restart  *process // the killed broker after its restart
 	children []*process
 	ledger   *ledger
 	zk       *zk.Conn
@@ -55,7 +58,7 @@ type demo struct {
 	faults []error
 }
 
-// result is what the table shows besides the account.
+// result holds the data of the final report.
 type result struct {
 	totals
 	produced produceSummary
@@ -97,7 +100,8 @@ func exit(o options) int {
 		fmt.Fprintln(os.Stderr, "demo: -kill must be 1 to 3; -members and -partitions must be at least 1")
 		return 2
 	}
-	// Children die with the thread that started them; main's lives as long as the process.
+	// Children are signalled when the thread that started them exits, so pin this goroutine to a
+	// thread for the life of the process.
 	runtime.LockOSThread()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -152,7 +156,7 @@ func run(ctx context.Context, o options) (res result, dir string, err error) {
 	return res, dir, err
 }
 
-// play is the run itself, from the start of the cluster to the account.
+// play starts the cluster and the clients, runs the workload and collects the result.
 func (d *demo) play(ctx context.Context, in *input) (res result, err error) {
 	begin := time.Now()
 	if err := d.startCluster(ctx); err != nil {
@@ -198,7 +202,7 @@ func (d *demo) spawn(name string, cmd *exec.Cmd) (*process, error) {
 	return p, err
 }
 
-// note keeps a fault that fails the run without ending it.
+// addFault records an error that fails the run without stopping it.
 func (d *demo) addFault(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -245,12 +249,12 @@ func (d *demo) startCluster(ctx context.Context) error {
 	return err
 }
 
-// quiet drops the library's lines about the broker that the demo itself has killed; failures come back as errors.
+// quiet discards go-zookeeper's log messages about the killed broker. Failures surface as errors.
 type quiet struct{}
 
 func (quiet) Printf(string, ...any) {}
 
-// startDev starts three brokers and returns when they serve.
+// startDev starts three brokers and waits until they are ready.
 func (d *demo) startDev(ctx context.Context) error {
 	dir := filepath.Join(d.dir, "cluster")
 	cmd := exec.Command(d.bin, "dev", "--nodes", "3", "--dir", dir, "--kafka-port", strconv.Itoa(d.kafkaPort), "--zk-port", strconv.Itoa(d.zkPort),
@@ -276,7 +280,7 @@ func (d *demo) startDev(ctx context.Context) error {
 	}
 }
 
-// produce runs `barnabas produce` and notes its acks.
+// produce runs `barnabas produce` and records its acks in the ledger.
 func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err error) {
 	acksR, acksW, err := os.Pipe()
 	if err != nil {
@@ -331,15 +335,16 @@ func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err er
 	return s, json.Unmarshal(text, &s)
 }
 
-// watch shows progress, kills a broker at a third, starts it again at two thirds, and returns when everything that was acked
-// has arrived, or when nothing arrives any more.
+// watch shows progress, kills a broker once a third of the lines are acknowledged, and restarts it
+// at two thirds. It returns when all acknowledged lines have been received, or after a minute
+// without progress.
 func (d *demo) watch(ctx context.Context, lines int64, produced <-chan error) error {
 	show := newShow(lines)
 	defer show.end()
 	var victim devcluster.Node
 	killed, restarted, finished := false, false, false
 	if d.dev == nil {
-		killed, restarted = true, true // not ours to kill
+		killed, restarted = true, true // never kill a broker of an existing cluster
 	} else {
 		victim = d.cluster.Nodes[d.kill-1]
 	}
@@ -397,13 +402,14 @@ func (d *demo) restartBroker(n devcluster.Node) error {
 	return nil
 }
 
-// spawnLocked is spawn for another goroutine than play's: the thread must outlive the child.
+// spawnLocked starts a child from a goroutine other than play's. It locks the goroutine to its OS
+// thread, which must outlive the child.
 func (d *demo) spawnLocked(name string, cmd *exec.Cmd) (*process, error) {
 	runtime.LockOSThread() // produce's goroutine returns only after the child's end
 	return spawn(d.dir, name, cmd)
 }
 
-// anyEnded reports a child that ended without having been asked to.
+// anyEnded returns an error if a child has exited unexpectedly.
 func (d *demo) anyEnded() error {
 	for _, p := range d.children {
 		if p.ended() && !p.stopped {

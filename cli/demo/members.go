@@ -18,13 +18,14 @@ const (
 	groupName = "demo"
 )
 
-// memberKind is how a member is run.
+// memberKind is a consumer implementation and the command that runs it.
 type memberKind struct {
 	name    string
 	command func(ctx context.Context, zookeeper string, id string) *exec.Cmd
 }
 
-// chooseMembers takes Apache Kafka 0.8.2.2's Java consumer when Java and its jars are there, else our own by the same rules.
+// chooseMembers selects Kafka 0.8.2.2's Java consumer if Java and its jars are installed, and
+// `barnabas consume --zookeeper` otherwise.
 func chooseMembers(bin, tools string) memberKind {
 	jars := filepath.Join(tools, "kafka-0.8.2.2", "lib")
 	classes := filepath.Join(tools, "classes")
@@ -44,7 +45,7 @@ func chooseMembers(bin, tools string) memberKind {
 	}}
 }
 
-// startMembers starts n members and notes what they receive.
+// startMembers starts n consumers and records their deliveries in the ledger.
 func (d *demo) startMembers(ctx context.Context, kind memberKind, n int) error {
 	for i := range n {
 		cmd := kind.command(ctx, d.zookeeper(), fmt.Sprintf("m%d", i+1))
@@ -94,7 +95,7 @@ func (d *demo) waitSettled(ctx context.Context, members int) error {
 	}
 }
 
-// shares says how many partitions each member owns, by what stands in /consumers/<group>/owners.
+// shares counts each member's partitions in /consumers/<group>/owners.
 func (d *demo) shares() (map[string]int, error) {
 	dir := "/consumers/" + groupName + "/owners/" + topic
 	out := map[string]int{}
@@ -118,7 +119,7 @@ func (d *demo) shares() (map[string]int, error) {
 	return out, nil
 }
 
-// memberOf takes demo_m1-0 to m1.
+// memberOf extracts the consumer ID from an owner znode's data: demo_m1-0 becomes m1.
 func memberOf(owner string) string {
 	owner = strings.TrimPrefix(owner, groupName+"_")
 	if i := strings.LastIndexByte(owner, '-'); i > 0 {

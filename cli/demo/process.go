@@ -17,11 +17,12 @@ type process struct {
 	name, log string
 	cmd       *exec.Cmd
 	done      chan struct{}
-	err       error // once done is closed
-	stopped   bool  // the demo asked for the end
+	err       error // valid once done is closed
+	stopped   bool  // stop was called
 }
 
-// spawn starts cmd in a process group of its own (a Ctrl-C is for the demo alone) that dies with the demo, where the system sees to that.
+// spawn starts cmd in its own process group, so that Ctrl-C reaches only the demo. Where the OS
+// supports it, the child gets SIGTERM when the calling thread exits.
 func spawn(dir, name string, cmd *exec.Cmd) (*process, error) {
 	p := &process{name: name, log: filepath.Join(dir, name+".log"), cmd: cmd, done: make(chan struct{})}
 	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -56,10 +57,10 @@ func (p *process) ended() bool {
 	}
 }
 
-// stop asks for the end and waits; after the limit it is killed.
+// stop sends sig and waits for the process to exit, killing it after limit.
 func (p *process) stop(sig syscall.Signal, limit time.Duration) error {
 	p.stopped = true
-	_ = p.cmd.Process.Signal(sig) // it has ended already when this fails
+	_ = p.cmd.Process.Signal(sig) // fails only if the process has exited
 	t := time.NewTimer(limit)
 	defer t.Stop()
 	select {

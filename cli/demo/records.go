@@ -15,8 +15,8 @@ type record struct {
 	digest    digest
 }
 
-// parseRecord reads {"partition":p,"offset":o,"key":"k"|null,"len":n,"crc":u32}, in this form only: there are millions. Other
-// lines (events) are not records.
+// parseRecord parses {"partition":p,"offset":o,"key":"k"|null,"len":n,"crc":u32}. For speed it
+// accepts only this exact layout. ok is false for other lines, such as consumer events.
 func parseRecord(line []byte) (r record, ok bool) {
 	field := func(name, end string) (int64, bool) {
 		rest, found := bytes.CutPrefix(line, []byte(name))

@@ -40,7 +40,7 @@ func (s *show) update(sent, acked, received int64) {
 	fmt.Println(line)
 }
 
-// event is a line that stays.
+// event prints a line that progress updates do not overwrite.
 func (s *show) event(format string, args ...any) {
 	s.end()
 	fmt.Printf("%5.1f s  %s\n", time.Since(s.begin).Seconds(), fmt.Sprintf(format, args...))

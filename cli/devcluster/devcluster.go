@@ -1,9 +1,13 @@
-// Package devcluster runs one or three brokers on this machine as child processes: the `dev` verb.
+// Package devcluster implements `barnabas dev`: Run starts one or three local brokers as child
+// processes, as specified by Config, and describes them in a Cluster.
 //
-// A directory holds everything: dev.json (ids and ports, made once), <n>/barnabas.properties, <n>/data, <n>/barnabas.log,
-// and cluster.json while the cluster serves. Directory ids and the cluster id are made before the first start, so that all
-// nodes bootstrap the same quorum. Run owns its children and waits for their end; it never touches another process.
-// A child that dies is left dead; `barnabas server --config <n>/barnabas.properties` starts it again, by hand.
+// One directory holds all state: dev.json (IDs and ports), <n>/barnabas.properties, <n>/data,
+// <n>/barnabas.log and, while the cluster is up, cluster.json. The cluster and directory IDs are
+// generated before the first start, so that all nodes bootstrap the same quorum. File locks allow
+// one Run per directory and serialize updates of cluster.json.
+//
+// Run signals only its own children and waits for them to exit. It does not restart a child; the
+// user can, with `barnabas server --config <n>/barnabas.properties`.
 package devcluster
 
 import (
@@ -24,18 +28,19 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/platform"
 )
 
-// Config says what to run. Ports are the first of each kind; node n has port + n - 1. A port of 0 is the default (Kafka
-// 9092, ZooKeeper 2181, admin 8080, cluster 7946) or what the directory was made with.
+// Config specifies a local cluster. Node n listens on each base port + n - 1. A port of 0 selects
+// the existing directory's value, or the default (Kafka 9092, ZooKeeper 2181, admin 8080, cluster
+// 7946).
 type Config struct {
 	Dir                                           string
-	Nodes                                         int // 1 or 3; 0: as the directory was made, else 1
+	Nodes                                         int // 1 or 3; 0: the existing cluster's size, or 1
 	KafkaPort, ZooKeeperPort, AdminPort, PeerPort int
 	Listen, Advertise                             string        // hosts of the client ports in this run; empty: loopback
 	Set                                           []string      // key=value for all nodes, in this run
 	Executable                                    string        // the barnabas binary
-	ReadyTimeout                                  time.Duration // how long the nodes may take to serve; 0: one minute
+	ReadyTimeout                                  time.Duration // how long the nodes may take to become ready; 0: one minute
 	StopTimeout                                   time.Duration // how long a node may take to stop before it is killed; 0: 20 s
-	Log                                           *slog.Logger  // one line per event of a node
+	Log                                           *slog.Logger  // receives node lifecycle events
 }
 
 // Cluster is cluster.json.
@@ -53,12 +58,13 @@ type Node struct {
 	Config    string `json:"config"`
 }
 
-// ErrNoBrokers is the answer where only the client verbs work.
+// ErrNoBrokers is returned on platforms that support only the client commands.
 var ErrNoBrokers = errors.New("brokers run only on Linux and macOS; on this system, connect to one with the other commands and -b host:9092")
 
-// Run prepares the directory, starts the nodes, waits until all of them serve, writes cluster.json, calls ready, and
-// returns when ctx ends and every child has stopped. It fails, with nothing left running, when the directory belongs to
-// something else or to a running `dev`, when a port is taken, or when a node does not come to serve.
+// Run prepares the directory, starts the nodes, waits until all are ready, writes cluster.json and
+// calls ready. It returns when ctx has ended and every child has stopped. It fails, leaving nothing
+// running, if the directory holds unrelated files or is in use, a port is taken, or a node does not
+// become ready.
 func Run(ctx context.Context, c Config, ready func(Cluster)) error {
 	if !platform.Brokers {
 		return ErrNoBrokers
@@ -138,7 +144,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// portsFree finds every port that something else listens on, before the first child starts.
+// portsFree returns an error that lists every needed port that is already in use.
 func (d *directory) portsFree() error {
 	var taken []string
 	for _, n := range d.manifest.Nodes {
@@ -180,8 +186,9 @@ func Read(dir string) (Cluster, error) {
 	return c, nil
 }
 
-// Announce sets the pid of the node with this configuration file in the cluster.json beside its folder. It does nothing
-// when there is none or when it does not list that file: the server is not part of a local cluster.
+// Announce records the PID of the node that uses configFile in its cluster's cluster.json. It does
+// nothing if the server is not part of a local cluster: cluster.json is absent or does not list
+// configFile.
 func Announce(configFile string, pid int) error {
 	if configFile == "" {
 		return nil

@@ -27,12 +27,12 @@ const (
 	logName      = "barnabas.log"
 )
 
-// manifest is dev.json: what the directory was made with. It marks a directory as ours.
+// manifest is the content of dev.json, whose presence identifies a dev cluster's directory.
 type manifest struct {
 	Format    int            `json:"format"` // 1
-	Dir       string         `json:"dir"`    // where it was; a moved directory gets its paths rewritten
+	Dir       string         `json:"dir"`    // last known path; log.dirs is rewritten if it changes
 	ClusterID string         `json:"clusterId"`
-	Secret    string         `json:"secret,omitempty"` // of which the nodes make their certificates; none in directories of older builds
+	Secret    string         `json:"secret,omitempty"` // nodes derive their certificates from it; older builds wrote none
 	Nodes     []nodeManifest `json:"nodes"`
 	Hosts     hosts          `json:"hosts,omitzero"` // as in the nodes' configuration files
 }
@@ -68,7 +68,7 @@ func (d *directory) node(id int, name string) string {
 	return filepath.Join(d.path, strconv.Itoa(id), name)
 }
 
-// open makes the directory, or takes it up as it was.
+// open creates or reopens the cluster directory, locks it and writes the nodes' configuration.
 func open(c Config) (*directory, error) {
 	d := &directory{path: c.Dir}
 	_, err := os.Stat(filepath.Join(c.Dir, manifestName))
@@ -102,7 +102,8 @@ func open(c Config) (*directory, error) {
 	return d, nil
 }
 
-// emptyOrNew makes sure that nothing of somebody else's is in dir. What an interrupted first start left is no obstacle.
+// emptyOrNew creates dir if needed, and fails if it holds anything but the remains of an interrupted
+// first start.
 func emptyOrNew(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -147,7 +148,7 @@ func (d *directory) make(c Config) error {
 	return replace(filepath.Join(d.path, manifestName), d.manifest, 0o600)
 }
 
-// resume reads the manifest and refuses what would make another cluster of it.
+// resume reads the manifest and rejects a node count or ports that differ from it.
 func (d *directory) resume(c Config) error {
 	file := filepath.Join(d.path, manifestName)
 	text, err := os.ReadFile(file)
@@ -175,8 +176,8 @@ func (d *directory) resume(c Config) error {
 
 var logDirsLine = regexp.MustCompile(`(?m)^log\.dirs=.*$`)
 
-// writeConfigs writes the configuration files that are missing; those that are there keep what was edited by hand, except
-// for the data path of a directory that was moved, and hosts that changed.
+// writeConfigs creates missing configuration files. Existing files keep manual edits, except for
+// log.dirs if the directory was moved, and listener hosts that changed.
 func (d *directory) writeConfigs(h hosts) error {
 	var voters []string
 	for _, n := range d.manifest.Nodes {
@@ -234,7 +235,7 @@ group.initial.rebalance.delay.ms=500
 		strings.Join(voters, ","), secret)
 }
 
-// newID is a random UUID as Kafka writes one: 22 characters of base64url, never with a dash in front.
+// newID returns a random UUID in Kafka's format: 22 base64url characters with no leading dash.
 func newID() string {
 	for {
 		var b [16]byte
@@ -245,8 +246,8 @@ func newID() string {
 	}
 }
 
-// lock takes an advisory lock on a file, which the system releases when the process ends. Without wait it fails with
-// platform.ErrLocked when another process has it.
+// lock takes an advisory lock on a file, which the system releases when the process ends. Without
+// wait it fails with platform.ErrLocked when another process has it.
 func lock(file string, wait bool) (unlock func(), err error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {

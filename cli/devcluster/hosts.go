@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// hosts are where the client ports listen and what clients are told to connect to. The zero value is loopback.
+// hosts are where the client ports listen and what clients are told to connect to. The zero value is
+// loopback.
 type hosts struct {
 	Listen    string `json:"listen,omitempty"`
 	Advertise string `json:"advertise,omitempty"`
@@ -48,7 +49,8 @@ var (
 	listenerHost    = regexp.MustCompile(`://[^,]*:`)
 )
 
-// apply rewrites the hosts in a node's configuration and keeps the listeners' names and ports. The cluster port stays on loopback.
+// apply rewrites the hosts in a node's configuration and keeps the listeners' names and ports. The
+// cluster port stays on loopback.
 func (h hosts) apply(text string) string {
 	text = clusterPortLine.ReplaceAllLiteralString(advertisedLine.ReplaceAllLiteralString(text, ""), "cluster.listener="+loopback+":")
 	return listenersLine.ReplaceAllStringFunc(text, func(line string) string {

@@ -8,18 +8,19 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// ours are the keys that have another value at each node, or make the nodes one cluster. They stand in the nodes' files.
+// managedKeys are the settings that differ per node or define cluster membership. They can be set
+// only in the nodes' configuration files.
 var managedKeys = []string{
 	"node.id", "broker.id", "log.dirs", "log.dir", "listeners", "advertised.listeners", "host.name", "port", "advertised.host.name", "advertised.port",
 	"zookeeper.port", "zookeeper.listener", "admin.port", "admin.listener", "cluster.port", "cluster.listener", "cluster.advertised.listener",
 	"barnabas.cluster.id", "barnabas.directory.id", "barnabas.voters", "barnabas.cluster.secret", "barnabas.join", "barnabas.token", "barnabas.replace",
 }
 
-// CheckSettings looks at Config.Set.
+// CheckSettings validates Config.Set.
 func CheckSettings(settings []string) error {
 	for _, setting := range settings {
 		key, value, _ := strings.Cut(setting, "=")
-		key = strings.ToLower(strings.TrimSpace(key)) // as a node reads it
+		key = strings.ToLower(strings.TrimSpace(key)) // normalized as a node does
 		switch {
 		case value == "" || key == "":
 			return fmt.Errorf("--set %s: use key=value", setting)
@@ -32,8 +33,9 @@ func CheckSettings(settings []string) error {
 	return nil
 }
 
-// environment is that of the nodes, with the settings of Config.Set: a password is seen neither in a log nor in a list of processes. The keys that are ours
-// are left out, and what is no key, such as BARNABAS_TOOLS. KAFKA_* variables are dropped too: they configure some other broker.
+// environment returns the nodes' environment. It carries Config.Set, which keeps passwords out of
+// logs and process listings. It drops variables for managedKeys, BARNABAS_* variables that are not
+// settings (such as BARNABAS_TOOLS), and KAFKA_* variables, which are meant for another broker.
 func environment(env, settings []string) []string {
 	keys := map[string]bool{"BARNABAS_LOG_LEVEL": true, "BARNABAS_LOG_FORMAT": true}
 	for _, k := range config.Keys() {
@@ -45,7 +47,7 @@ func environment(env, settings []string) []string {
 	})
 	for _, setting := range settings {
 		key, value, _ := strings.Cut(setting, "=")
-		env = append(env, config.EnvName(strings.TrimSpace(key))+"="+value) // the last one counts
+		env = append(env, config.EnvName(strings.TrimSpace(key))+"="+value) // overrides any earlier entry
 	}
 	return env
 }

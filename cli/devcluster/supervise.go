@@ -33,7 +33,7 @@ type supervisor struct {
 	dir      *directory
 	children []*child
 	stopping chan struct{}
-	alive    *os.File // while this process has it open, the children's standard input does not end: they stop when it does
+	alive    *os.File // write end of the children's stdin; they stop when it closes
 	wg       sync.WaitGroup
 }
 
@@ -43,7 +43,7 @@ func start(c Config, dir *directory) (*supervisor, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer stdin.Close() // the children have their own
+	defer stdin.Close() // the children inherit a copy
 	s := &supervisor{cfg: c, dir: dir, stopping: make(chan struct{}), alive: alive}
 	for _, n := range dir.manifest.Nodes {
 		if err := s.startOne(n, stdin); err != nil {
@@ -60,7 +60,7 @@ func (s *supervisor) startOne(n nodeManifest, stdin *os.File) error {
 	if err != nil {
 		return err
 	}
-	defer out.Close() // the child has its own
+	defer out.Close() // the child inherits a copy
 	ch.cmd = exec.Command(s.cfg.Executable, "server", "--stop-with-stdin", "--config", s.dir.node(n.ID, configName))
 	ch.cmd.Stdin, ch.cmd.Stdout, ch.cmd.Stderr = stdin, out, out
 	ch.cmd.Env = environment(os.Environ(), s.cfg.Set)
@@ -86,7 +86,7 @@ func (s *supervisor) cluster() Cluster {
 	return c
 }
 
-// waitReady asks each node's /readyz until all say yes, one ends, or the time is up.
+// waitReady polls /readyz until all nodes are ready, one exits, or ReadyTimeout passes.
 func (s *supervisor) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.ReadyTimeout, fmt.Errorf("not ready within %s", s.cfg.ReadyTimeout))
 	defer cancel()
@@ -103,7 +103,7 @@ func (s *supervisor) waitReady(ctx context.Context) error {
 			if ok {
 				break
 			}
-			if ctx.Err() == nil { // else it only says that the time is up
+			if ctx.Err() == nil { // keep the real reason rather than the timeout error
 				reason = why
 			}
 			select {
@@ -122,7 +122,7 @@ func (s *supervisor) waitReady(ctx context.Context) error {
 	return nil
 }
 
-// isReady asks one node; reason says why it is not ready.
+// isReady queries one node's /readyz.
 func isReady(ctx context.Context, client *http.Client, host string, port int) (ok bool, reason string) {
 	url := "http://" + net.JoinHostPort(host, strconv.Itoa(port)) + "/readyz"
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -152,7 +152,7 @@ func (s *supervisor) anyDead() error {
 	return nil
 }
 
-// how describes the end of a child.
+// exitStatus must be called only after done is closed.
 func (ch *child) exitStatus() string {
 	if ch.err == nil {
 		return "exit status 0"
@@ -198,7 +198,8 @@ func (s *supervisor) reportDeaths() {
 	}
 }
 
-// unsaid are the settings that a command line does not show. They may be passwords.
+// settingsHint reminds the user of the --set keys that a manual restart needs. It omits the values,
+// which may be passwords.
 func (s *supervisor) settingsHint() string {
 	if len(s.cfg.Set) == 0 {
 		return ""
@@ -211,13 +212,14 @@ func (s *supervisor) settingsHint() string {
 	return " (first add " + strings.Join(keys, " and ") + " to that file, with the values given to --set)"
 }
 
-// stop ends the children that still run, all at once, and waits for everything that the supervisor started.
+// stop sends SIGTERM to all children, kills those still running after StopTimeout, and waits for the
+// supervisor's goroutines.
 func (s *supervisor) stop() {
 	close(s.stopping)
 	timeout := time.NewTimer(s.cfg.StopTimeout)
 	defer timeout.Stop()
 	for _, ch := range s.children {
-		_ = ch.cmd.Process.Signal(syscall.SIGTERM) // it has ended already when this fails
+		_ = ch.cmd.Process.Signal(syscall.SIGTERM) // fails only if the child has exited
 	}
 	expired := false
 	for _, ch := range s.children {

@@ -10,8 +10,8 @@ import (
 	"unicode/utf16"
 )
 
-// registration is the JSON of /consumers/<group>/ids/<id> (kafka.consumer.TopicCount). The timestamp is a string: old
-// readers turn every number into a signed 32-bit one.
+// registration is the JSON of /consumers/<group>/ids/<id> (kafka.consumer.TopicCount). The timestamp
+// is a string: old readers turn every number into a signed 32-bit one.
 type registration struct {
 	Version      int            `json:"version"`
 	Subscription map[string]int `json:"subscription"`
@@ -35,8 +35,8 @@ type member struct {
 	reg registration
 }
 
-// parseMember reads a registration. An unreadable one is an error: every JVM member refuses to plan with it, so a plan made
-// without it would disagree with theirs.
+// parseMember parses a registration. A malformed one is an error: Java members fail their rebalance
+// on it, so an assignment that skipped it would disagree with theirs.
 func parseMember(id string, data []byte) (member, error) {
 	m := member{id: id}
 	if err := json.Unmarshal(data, &m.reg); err != nil {
@@ -53,7 +53,7 @@ func parseMember(id string, data []byte) (member, error) {
 	return m, nil
 }
 
-// streams is the member's number of streams per topic, filters applied to all topics of the cluster.
+// streams returns the member's stream count per topic, expanding filters against allTopics.
 func (m member) streams(allTopics []string) (map[string]int, error) {
 	if m.reg.Pattern == patternStatic {
 		return m.reg.Subscription, nil
@@ -73,7 +73,8 @@ func (m member) streams(allTopics []string) (map[string]int, error) {
 	return out, nil
 }
 
-// filterRegex is kafka.consumer.TopicFilter's reading of its argument: commas mean "or", and the whole name must match.
+// filterRegex converts a filter as kafka.consumer.TopicFilter does: commas mean "or", and the whole
+// name must match.
 func filterRegex(filter string) string {
 	f := strings.ReplaceAll(strings.TrimSpace(filter), ",", "|")
 	f = strings.ReplaceAll(f, " ", "")
@@ -84,7 +85,8 @@ func filterRegex(filter string) string {
 // threadID names one stream of a member: <member>-<n>.
 func threadID(memberID string, n int) string { return memberID + "-" + strconv.Itoa(n) }
 
-// threadsOf lists the sorted threads of all members subscribed to the topic. counts[m][t] is a number of streams.
+// threadsOf lists the sorted threads of all members subscribed to the topic. counts[m][t] is a
+// number of streams.
 func threadsOf(topic string, counts map[string]map[string]int) []string {
 	var out []string
 	for id, topics := range counts {
@@ -115,8 +117,8 @@ func javaLess(a, b string) bool {
 	return len(x) < len(y)
 }
 
-// rangeAssign is kafka.consumer.RangeAssignor for one topic: threads in their order get runs of the partitions, which are
-// taken by position in their sorted order; the first |P| mod |T| threads get one more.
+// rangeAssign implements kafka.consumer.RangeAssignor for one topic. Each thread, in order, gets a
+// contiguous range of the sorted partitions; the first |P| mod |T| threads get one more.
 func rangeAssign(threads []string, partitions []int32) map[string][]int32 {
 	out := make(map[string][]int32, len(threads))
 	if len(threads) == 0 {
@@ -136,7 +138,7 @@ func rangeAssign(threads []string, partitions []int32) map[string][]int32 {
 	return out
 }
 
-// plan returns what each thread of member self gets of its topics.
+// plan returns the partitions assigned to the streams of member self.
 func plan(self string, counts map[string]map[string]int, partitions map[string][]int32) ([]Claim, error) {
 	own, ok := counts[self]
 	if !ok {
@@ -178,7 +180,8 @@ func parsePartitions(topic string, data []byte) ([]int32, error) {
 	return out, nil
 }
 
-// parseBroker reads /brokers/ids/<n> and returns the address of its first listener with a security protocol.
+// parseBroker parses /brokers/ids/<n> and returns the address of the first listener that uses the
+// given security protocol.
 func parseBroker(id string, data []byte, protocol string) (string, error) {
 	var doc struct {
 		Host      string            `json:"host"`

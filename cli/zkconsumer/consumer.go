@@ -1,14 +1,17 @@
-// Package zkconsumer is a high-level consumer by the znode rules of Kafka 0.8.2's ZookeeperConsumerConnector: members meet
-// in /consumers/<group>/ids, each plans for itself with the range assignor, claims its partitions in /owners, and keeps
-// offsets in /offsets. It shares no code with barnabas's ZooKeeper port and runs as well against a real ZooKeeper and Kafka.
+// Package zkconsumer implements the ZooKeeper-based consumer of Kafka 0.8.2
+// (ZookeeperConsumerConnector). Under /consumers/<group>, each Consumer registers in ids, computes
+// its own assignment, claims partitions in owners and commits to offsets. All members must use the
+// range assignor, the Java default. The package shares no code with barnabas's ZooKeeper port and
+// also works with Apache ZooKeeper and Kafka.
 //
-// It differs from the Java original only where that one is known to lose: an operation is not repeated in another session, a
-// claim counts as one's own only if it is of the present session, a member that is cut off from ZooKeeper stops reading before
-// its session can end, and failed rebalances are tried again until they succeed. Only range assignment is built: all
-// members of a group must use it (the default of the Java consumer).
+// It departs from the Java consumer only to avoid known faults. An operation is never retried in a
+// later session. An owner znode counts as the member's own only if the current session created it. A
+// member disconnected from ZooKeeper stops fetching before its session can expire. A failed
+// rebalance is retried until it succeeds. Parameters named gen identify the session in which an
+// operation must run; see sessionState.
 //
-// One goroutine, Run's, does everything that writes to ZooKeeper; one reads from the brokers between two rebalances; one
-// waits per armed watch. Run returns when all have ended.
+// Run's goroutine issues all ZooKeeper writes. Another fetches between rebalances, and one waits on
+// each watch. Run returns after all have exited.
 package zkconsumer
 
 import (
@@ -30,20 +33,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Config says what to consume. The zero value of a field takes the default of the Java consumer, named beside it.
+// Config configures a Consumer. Field comments name the Java consumer's setting and its default,
+// which a zero value selects.
 type Config struct {
 	ZooKeeper string         // host:port,...[/chroot]
 	Group     string         // group.id
 	Topics    map[string]int // topic: number of streams; at least one
 	ID        string         // consumer.id; the member is <group>_<ID>. Empty: host, time and random hex
 
-	Protocol string    // security.protocol, PLAINTEXT: of the listeners that it reads from
-	Security []kgo.Opt // how it connects and logs in there
+	Protocol string    // security.protocol, PLAINTEXT; selects the brokers' listener
+	Security []kgo.Opt // TLS and SASL options for that listener
 
 	Hosts zk.HostProvider // chooses among the ZooKeeper servers; nil: their resolved addresses
 	Dial  zk.Dialer       // connects to ZooKeeper servers; nil: in plain text
 
-	SessionTimeout     time.Duration // zookeeper.session.timeout.ms, 6 s; at most 40 s, which is what servers grant
+	SessionTimeout     time.Duration // zookeeper.session.timeout.ms, 6 s; capped at the servers' limit of 40 s
 	RebalanceBackoff   time.Duration // rebalance.backoff.ms, 2 s
 	RebalanceRetries   int           // rebalance.max.retries, 4: failures until one is logged as an error
 	DisableAutoCommit  bool          // auto.commit.enable=false
@@ -52,13 +56,13 @@ type Config struct {
 	FetchMaxBytes      int32         // fetch.message.max.bytes, 1 MiB per partition
 	FetchWait          time.Duration // fetch.wait.max.ms, 100 ms
 
-	// Handle gets each record, in the order of its partition; records of different streams at the same time. The record
-	// counts as consumed when it returns nil; an error ends Run. Required.
+	// Handle is called for each record in partition order, and concurrently for different streams.
+	// The record counts as consumed if it returns nil; an error ends Run. Required.
 	Handle func(ctx context.Context, stream int, r *kgo.Record) error
 	// Flush is called before an offset is committed, for a Handle that buffers its output. An error
 	// prevents the commit. Optional.
 	Flush func() error
-	// Assigned is told what the member owns, after each rebalance and with nil before each. Optional.
+	// Assigned is called with nil before each rebalance and with the new claims after it. Optional.
 	Assigned func(claims []Claim)
 	Log      *slog.Logger
 }
@@ -86,7 +90,7 @@ type Consumer struct {
 
 	conn     *zk.Conn
 	state    *sessionState
-	trigger  chan struct{} // a rebalance is wanted; never blocks
+	trigger  chan struct{} // holds a pending rebalance request
 	failed   chan error    // the first error of Handle
 	wg       sync.WaitGroup
 	watching watchSet
@@ -97,7 +101,7 @@ type Consumer struct {
 	reader     *reader
 }
 
-// holder is the state of one claimed partition.
+// claimState holds the offsets of one claimed partition.
 type claimState struct {
 	written    int64 // the offset in the znode, -1 for none
 	topicCzxid int64 // identifies the topic that the position belongs to
@@ -160,7 +164,7 @@ func (cfg *Config) setDefaults() {
 		}
 	}
 	set(&cfg.SessionTimeout, 6*time.Second)
-	cfg.SessionTimeout = min(cfg.SessionTimeout, 40*time.Second) // a shorter session than asked for would outlive our reading
+	cfg.SessionTimeout = min(cfg.SessionTimeout, 40*time.Second) // if the server granted less, fetching could outlast the session
 	set(&cfg.RebalanceBackoff, 2*time.Second)
 	set(&cfg.AutoCommitInterval, time.Minute)
 	set(&cfg.FetchWait, 100*time.Millisecond)
@@ -196,8 +200,9 @@ func randomID() string {
 // ID is the member's name in /consumers/<group>/ids.
 func (c *Consumer) ID() string { return c.self }
 
-// Run consumes until ctx ends (it then returns nil after a last commit), Handle fails, or ZooKeeper cannot be reached at the
-// start. The session is closed in any case, which takes the member out of the group at once.
+// Run consumes until ctx ends (it then returns nil after a last commit), Handle fails, or ZooKeeper
+// cannot be reached at the start. The session is closed in any case, which takes the member out of
+// the group at once.
 func (c *Consumer) Run(ctx context.Context) (err error) {
 	c.state = newSessionState(c.cfg.SessionTimeout, c.requestRebalance)
 	dial := watchesFirst(c.cfg.Dial, c.cfg.SessionTimeout/time.Duration(min(len(c.servers), 3))) // as ZooKeeper's own client, for up to three servers
@@ -229,7 +234,7 @@ func (c *Consumer) Run(ctx context.Context) (err error) {
 	return err
 }
 
-// poke asks for a rebalance. Several asks before the next one starts are one.
+// requestRebalance never blocks. Requests are coalesced until the next rebalance starts.
 func (c *Consumer) requestRebalance() {
 	select {
 	case c.trigger <- struct{}{}:
@@ -249,7 +254,7 @@ func (c *Consumer) firstSession(ctx context.Context) error {
 	return nil
 }
 
-// loop is the life of the member. It returns nil when ctx ends.
+// loop runs rebalances and periodic commits. It returns nil when ctx ends.
 func (c *Consumer) loop(ctx context.Context) error {
 	commit := time.NewTicker(c.cfg.AutoCommitInterval)
 	defer commit.Stop()
@@ -291,7 +296,7 @@ func (c *Consumer) finalCommit(ctx context.Context) error {
 
 func joinHostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// zkLog passes the library's lines on as debug lines.
+// zkLog logs go-zookeeper's messages at debug level.
 type zkLog struct{ log *slog.Logger }
 
 func (l zkLog) Printf(format string, args ...any) {

@@ -14,18 +14,19 @@ import (
 // refreshLeader is how soon the reader looks for a moved leader (refresh.leader.backoff.ms).
 const refreshLeader = 200 * time.Millisecond
 
-// position is the offset to read next; -1 while nothing was read and none was committed. Written by the reader.
+// position is the offset to read next; -1 while nothing was read and none was committed. Written by
+// the reader.
 type position struct{ consumed atomic.Int64 }
 
-// reader reads the claimed partitions between two rebalances, over connections of its own, as the Java fetchers do: when it
-// has stopped, nothing of this member fetches any more.
+// reader fetches the claimed partitions between two rebalances. Like the Java fetchers it has its
+// own connections, so stopping it ends all of the member's fetches.
 type reader struct {
 	client *kgo.Client
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-// startReading begins at the committed offsets. It refuses when the session has ended meanwhile.
+// startReading starts a reader at the committed offsets. It fails if session gen has ended.
 func (c *Consumer) startReading(ctx context.Context, gen int, brokers []string, claims []Claim) error {
 	if len(claims) == 0 {
 		return nil
@@ -91,8 +92,9 @@ func (c *Consumer) stopReading() {
 	c.reader = nil
 }
 
-// missingOffsets asks where partitions without a committed offset begin, so that the place is committed even when nothing is
-// read there before the next rebalance. Partitions without a leader are left to the reader.
+// missingOffsets resolves auto.offset.reset for partitions without a committed offset, so that their
+// position is committed even if no record arrives before the next rebalance. Partitions without a
+// leader are left to the reader.
 func (c *Consumer) missingOffsets(ctx context.Context, base []kgo.Opt, claims []Claim) (map[Claim]int64, error) {
 	topics := map[string]bool{}
 	for _, cl := range claims {
@@ -165,7 +167,7 @@ func (c *Consumer) read(ctx context.Context, r *reader, streams map[string]map[i
 	}
 }
 
-// handle passes one stream's records on, in order, and moves the positions behind them.
+// handle passes one stream's records to Handle in order, advancing the position after each.
 func (c *Consumer) handle(ctx context.Context, stream int, parts []kgo.FetchTopicPartition, positions map[Claim]*position) error {
 	for _, p := range parts {
 		pos := positions[Claim{Topic: p.Topic, Partition: p.Partition, Stream: stream}]

@@ -50,7 +50,7 @@ func (c *Consumer) rebalance(ctx context.Context) error {
 	}
 }
 
-// backoff waits before the next attempt, or until something changes that it should see.
+// backoff waits for RebalanceBackoff or a rebalance request. It returns false if ctx ends.
 func (c *Consumer) backoff(ctx context.Context) bool {
 	t := time.NewTimer(c.cfg.RebalanceBackoff)
 	defer t.Stop()
@@ -63,7 +63,8 @@ func (c *Consumer) backoff(ctx context.Context) bool {
 	return true
 }
 
-// attempt is one rebalance, in the order of 0.8.2: stop, commit, release, read, plan, read offsets, claim, start.
+// attempt is one rebalance, in the order of 0.8.2: stop, commit, release, read, plan, read offsets,
+// claim, start.
 func (c *Consumer) attempt(ctx context.Context) error {
 	gen, err := c.state.wait(ctx)
 	if err != nil {
@@ -109,8 +110,8 @@ func (c *Consumer) attempt(ctx context.Context) error {
 	return c.startReading(ctx, gen, brokers, claims)
 }
 
-// register makes the member's id node in this session. Claims of an older session are forgotten, without a commit: others
-// may own those partitions already.
+// register ensures that the member's ids znode exists in session gen. Positions from an earlier
+// session are discarded uncommitted, because other members may already own those partitions.
 func (c *Consumer) register(ctx context.Context, gen int) error {
 	if c.registered != gen {
 		c.stopReading()
@@ -148,7 +149,7 @@ func (c *Consumer) register(ctx context.Context, gen int) error {
 			c.registered = gen
 			return nil
 		}
-		// An older session of this id is still alive for the server; it will be expired.
+		// The znode belongs to an earlier session with this member ID, which has yet to expire.
 		c.cfg.Log.Info("waiting for the member's previous session to expire", "path", p)
 		if err := c.waitGone(ctx, gen, p); err != nil {
 			return err
@@ -156,7 +157,7 @@ func (c *Consumer) register(ctx context.Context, gen int) error {
 	}
 }
 
-// mine says whether the node exists and belongs to the present session.
+// ownedBySession reports whether p is an ephemeral znode of the current session.
 func (c *Consumer) ownedBySession(ctx context.Context, gen int, p string) (bool, error) {
 	n, err := c.get(ctx, gen, p)
 	if errors.Is(err, zk.ErrNoNode) {
@@ -165,7 +166,7 @@ func (c *Consumer) ownedBySession(ctx context.Context, gen int, p string) (bool,
 	return err == nil && n.stat.EphemeralOwner == c.conn.SessionID(), err
 }
 
-// waitGone returns when the node does not exist (any more).
+// waitGone returns at once if p does not exist, and otherwise waits for its next watch event.
 func (c *Consumer) waitGone(ctx context.Context, gen int, p string) error {
 	type watched struct {
 		exists bool
@@ -186,7 +187,8 @@ func (c *Consumer) waitGone(ctx context.Context, gen int, p string) error {
 	}
 }
 
-// brokers returns the addresses of all brokers; when there are none, it asks to be woken by the first.
+// brokers returns the addresses of all brokers. If there are none, it sets a watch that triggers a
+// rebalance when one registers.
 func (c *Consumer) brokers(ctx context.Context, gen int) ([]string, error) {
 	const dir = "/brokers/ids"
 	ids, err := c.children(ctx, gen, dir)
@@ -202,7 +204,7 @@ func (c *Consumer) brokers(ctx context.Context, gen int) ([]string, error) {
 	for _, id := range ids {
 		n, err := c.get(ctx, gen, dir+"/"+id)
 		if errors.Is(err, zk.ErrNoNode) {
-			continue // it left in between
+			continue // deregistered since the listing
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read broker %s: %w", id, err)
@@ -218,7 +220,8 @@ func (c *Consumer) brokers(ctx context.Context, gen int) ([]string, error) {
 	return out, nil
 }
 
-// releaseAll deletes the owner nodes that this session holds. Nodes of others, also of an older session of ours, are left.
+// releaseAll deletes the current session's owner znodes. It leaves those of any other session,
+// including this member's earlier ones.
 func (c *Consumer) releaseAll(ctx context.Context, gen int) error {
 	for cl := range c.claims {
 		p := c.ownerPath(cl)
@@ -236,13 +239,13 @@ func (c *Consumer) releaseAll(ctx context.Context, gen int) error {
 	return nil
 }
 
-// plan reads the group and the topics and computes what this member gets.
+// plan reads the members and topics, watches both, and computes this member's assignment.
 func (c *Consumer) plan(ctx context.Context, gen int) ([]Claim, error) {
 	parts := map[string][]int32{}
 	for t := range c.cfg.Topics {
 		data, err := c.getWatched(ctx, gen, "/brokers/topics/"+t)
 		if errors.Is(err, zk.ErrNoNode) {
-			continue // it has no partitions yet; the watch tells when it is made
+			continue // the watch fires when the topic is created
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read topic %s: %w", t, err)
@@ -260,7 +263,7 @@ func (c *Consumer) plan(ctx context.Context, gen int) ([]Claim, error) {
 	for _, id := range ids {
 		n, err := c.get(ctx, gen, c.idsPath()+"/"+id)
 		if errors.Is(err, zk.ErrNoNode) {
-			continue // it left in between; the watch tells of it
+			continue // left since the listing; the watch triggers another rebalance
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read member %s: %w", id, err)
@@ -300,14 +303,15 @@ func (c *Consumer) readOffsets(ctx context.Context, gen int, claims []Claim) (ma
 	return out, nil
 }
 
-// claimAll creates the owner nodes. When one belongs to another, those created here are deleted again.
+// claimAll creates the owner znodes. If any claim fails, it releases them all.
 func (c *Consumer) claimAll(ctx context.Context, gen int, claims []Claim, offsets map[Claim]int64) error {
 	czxids, err := c.topicCzxids(ctx, gen)
 	if err != nil {
 		return err
 	}
 	for _, cl := range claims {
-		// Remembered before the create: its reply may be lost with the connection, and releaseAll looks at what is there.
+		// Record the claim first: the create may succeed with its response lost, and releaseAll must
+		// then find the znode.
 		c.claims[cl] = &claimState{written: offsets[cl], topicCzxid: czxids[cl.Topic]}
 		c.claims[cl].position.consumed.Store(offsets[cl])
 		err := c.claim(ctx, gen, cl)
@@ -322,10 +326,10 @@ func (c *Consumer) claimAll(ctx context.Context, gen int, claims []Claim, offset
 	return nil
 }
 
-// claim creates one owner node. When another has it, it asks to be woken as soon as that one lets go, which is mostly sooner
-// than the backoff ends, and returns errConflict.
+// claim creates one owner znode. If another member owns it, claim returns errConflict and watches
+// the znode, so that its release ends the backoff early.
 func (c *Consumer) claim(ctx context.Context, gen int, cl Claim) error {
-	const tries = 3 // a node that is there and then is not was released in between
+	const tries = 3 // the owner may release the znode between the create and the read
 	for range tries {
 		err := c.createDeep(ctx, gen, c.ownerPath(cl), []byte(threadID(c.self, cl.Stream)), zk.FlagEphemeral)
 		if !errors.Is(err, zk.ErrNodeExists) {
@@ -369,8 +373,8 @@ func (c *Consumer) dirty() bool {
 	return false
 }
 
-// commit writes the offset of each owned partition that moved since it was last written or read. Offsets of another
-// session's claims are never written.
+// commit writes the offset of each owned partition that moved since it was last written or read.
+// Offsets of another session's claims are never written.
 func (c *Consumer) commit(ctx context.Context) error {
 	if !c.dirty() {
 		return nil

@@ -10,13 +10,16 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// watchesPatience is how long answers wait for a setWatches that does not come: the library sends none for a session without watches.
+// setWatchesTimeout bounds how long responses are held for SetWatches, which go-zookeeper does not
+// send if the session has no watches.
 const setWatchesTimeout = 500 * time.Millisecond
 
-// watchesFirst makes connections on which a session that goes on gets no answer before it has set its watches again. go-zookeeper sets them from the last
-// zxid that it has seen, and reads answers meanwhile, without a lock. An early answer would hide the changes that the session has missed.
+// watchesFirst wraps dial so that a resumed session receives no response until it has sent
+// SetWatches. go-zookeeper sends its last seen zxid in that request while it concurrently reads
+// responses, so an early response would advance the zxid and hide missed changes.
 //
-// Such a session gives a server no longer than answerIn for its connect request. The library would wait for a frozen one until the session has expired.
+// A resumed session also waits at most answerIn for the ConnectResponse. The library would otherwise
+// wait on a frozen server until the session had expired.
 func watchesFirst(dial zk.Dialer, answerIn time.Duration) zk.Dialer {
 	return func(network, address string, limit time.Duration) (net.Conn, error) {
 		nc, err := dial(network, address, limit)
@@ -31,14 +34,14 @@ func watchesFirst(dial zk.Dialer, answerIn time.Duration) zk.Dialer {
 
 type resumingConn struct {
 	net.Conn
-	frames         atomic.Int64 // written; the first is the connect request
-	resumes        atomic.Bool  // that names a session
+	frames         atomic.Int64 // frames written; the first is the ConnectRequest
+	resumes        atomic.Bool  // the ConnectRequest carried a session ID
 	connectTimeout time.Duration
 	released       chan struct{}
 	release        func()
 }
 
-// Write gets one whole frame from the library.
+// Write relies on go-zookeeper writing exactly one frame per call.
 func (c *resumingConn) Write(frame []byte) (int, error) {
 	const sessionAt, opAt, setWatches = 20, 8, 101
 	if c.frames.Add(1) == 1 {
@@ -53,7 +56,8 @@ func (c *resumingConn) Write(frame []byte) (int, error) {
 	return c.Conn.Write(frame)
 }
 
-// SetReadDeadline is called by the library before each answer. The first is that to the connect request.
+// SetReadDeadline shortens a resumed session's first deadline, which go-zookeeper sets for the
+// ConnectResponse.
 func (c *resumingConn) SetReadDeadline(t time.Time) error {
 	if c.resumes.Swap(false) {
 		t = time.Now().Add(c.connectTimeout)

@@ -10,8 +10,8 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// sessionState follows the session by the library's events. A generation is one session: it grows when the server says that
-// the last one has expired.
+// sessionState tracks the ZooKeeper session from go-zookeeper's events. The generation, gen, numbers
+// the sessions: it increases whenever the server reports an expiry.
 type sessionState struct {
 	timeout          time.Duration
 	requestRebalance func()
@@ -21,8 +21,8 @@ type sessionState struct {
 	gen             int
 	changed         chan struct{} // closed and replaced at each change
 	disconnectTimer *time.Timer   // runs while there is no connection
-	stop            func()        // stops reading at once; nil when nothing is read
-	suspended       bool          // reading was stopped because ZooKeeper is out of reach
+	stop            func()        // cancels the reader; may be nil
+	suspended       bool          // the reader was stopped because ZooKeeper is unreachable
 	closed          bool
 }
 
@@ -69,9 +69,9 @@ func (s *sessionState) stopTimer() {
 	}
 }
 
-// outOfReach stops reading, before the server can give the partitions to others. The server counts the session timeout from
-// the last frame that it got; the library notices a dead connection after two thirds of it at the latest, so that a third is
-// certain to be left when it does.
+// onDisconnectTimeout stops the reader before the session can expire and other members claim its
+// partitions. The server measures the timeout from the last frame it received. go-zookeeper detects
+// a dead connection within two thirds of the timeout, which leaves one third.
 func (s *sessionState) onDisconnectTimeout() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,7 +87,8 @@ func (s *sessionState) stopReadingLocked() {
 	}
 }
 
-// reading registers what stops the reader, for generation gen. It says no when that session is over.
+// registerReader stores the function that cancels the reader. It returns false if session gen has
+// ended.
 func (s *sessionState) registerReader(gen int, stop func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,8 +129,8 @@ func (s *sessionState) close() {
 	s.stopTimer()
 }
 
-// do runs one ZooKeeper operation of session gen. After a lost connection it is repeated, in the same session only:
-// errSessionLost says that the session is over, and that the operation may have happened in either.
+// do runs a ZooKeeper operation and retries it after a connection loss while session gen lasts.
+// After errSessionLost, the operation may have taken effect in that session or the next.
 func do[T any](ctx context.Context, c *Consumer, gen int, op func() (T, error)) (T, error) {
 	type result struct {
 		v   T
@@ -161,14 +162,14 @@ func do[T any](ctx context.Context, c *Consumer, gen int, op func() (T, error)) 
 		if !errors.Is(r.err, zk.ErrConnectionClosed) && !errors.Is(r.err, zk.ErrNoServer) {
 			return r.v, r.err
 		}
-		// A write that fails reports this before the event of the lost connection arrives: do not spin until then.
+		// A failed write returns before the disconnect event arrives. Avoid spinning until then.
 		if !pause(ctx, 10*time.Millisecond) {
 			return zero, ctx.Err()
 		}
 	}
 }
 
-// pause waits; it says no when ctx ended first.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -182,7 +183,6 @@ func pause(ctx context.Context, d time.Duration) bool {
 
 var openACL = zk.WorldACL(zk.PermAll)
 
-// znode is what a read returns.
 type znode struct {
 	data []byte
 	stat *zk.Stat
@@ -205,13 +205,12 @@ func (c *Consumer) delete(ctx context.Context, gen int, p string, version int32)
 	return err
 }
 
-// create makes one node; NODEEXISTS is returned as it is.
 func (c *Consumer) create(ctx context.Context, gen int, p string, data []byte, flags int32) error {
 	_, err := do(ctx, c, gen, func() (string, error) { return c.conn.Create(c.root+p, data, flags, openACL) })
 	return err
 }
 
-// createDeep makes a node and, when they are missing, its parents, upwards from the leaf as zkclient does.
+// createDeep creates a znode and any missing ancestors, trying the leaf first as zkclient does.
 func (c *Consumer) createDeep(ctx context.Context, gen int, p string, data []byte, flags int32) error {
 	err := c.create(ctx, gen, p, data, flags)
 	if !errors.Is(err, zk.ErrNoNode) {
@@ -234,7 +233,7 @@ func (c *Consumer) children(ctx context.Context, gen int, p string) ([]string, e
 	})
 }
 
-// watchSet knows which paths have an armed watch, so that no path has two.
+// watchSet tracks the watched paths, to avoid duplicate watches.
 type watchSet struct {
 	mu    sync.Mutex
 	armed map[string]bool
@@ -255,7 +254,7 @@ func (w *watchSet) set(p string, on bool) {
 	w.armed[p] = on
 }
 
-// arm waits for the watch's one event, in a goroutine that ends with the connection at the latest, and asks for a rebalance.
+// arm starts a goroutine that requests a rebalance when the watch fires or the connection closes.
 func (c *Consumer) arm(p string, events <-chan zk.Event) {
 	c.watching.set(p, true)
 	c.wg.Go(func() {
@@ -265,7 +264,7 @@ func (c *Consumer) arm(p string, events <-chan zk.Event) {
 	})
 }
 
-// childrenWatched lists children and makes sure that a change of the list asks for a rebalance.
+// childrenWatched lists the children of p and ensures that a change triggers a rebalance.
 func (c *Consumer) childrenWatched(ctx context.Context, gen int, p string) ([]string, error) {
 	if c.watching.has(p) {
 		return c.children(ctx, gen, p)
@@ -284,8 +283,8 @@ func (c *Consumer) childrenWatched(ctx context.Context, gen int, p string) ([]st
 	return l.names, err
 }
 
-// getWatched reads data, and makes sure that a change, or the creation of a missing node, asks for a rebalance. A missing
-// node is zk.ErrNoNode.
+// getWatched reads p and ensures that its creation, change or deletion triggers a rebalance. It
+// returns zk.ErrNoNode if p does not exist.
 func (c *Consumer) getWatched(ctx context.Context, gen int, p string) ([]byte, error) {
 	if !c.watching.has(p) {
 		events, err := do(ctx, c, gen, func() (<-chan zk.Event, error) {

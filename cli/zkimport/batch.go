@@ -8,19 +8,20 @@ import (
 )
 
 const (
-	maxInFlight   = 4        // transactions under way at once
-	maxMultiOps   = 500      // of one
-	maxMultiBytes = 60 << 10 // of one: a server takes larger ones one after another
+	maxInFlight   = 4        // concurrent multi requests
+	maxMultiOps   = 500      // operations per multi
+	maxMultiBytes = 60 << 10 // bytes per multi; the server serializes larger requests
 )
 
-// together makes the nodes that wait, many in one transaction: each write of its own would take its own place in the log of the target.
+// createBatcher combines concurrent creates into multi requests, because each separate write would
+// take its own entry in the target's metadata log.
 type createBatcher struct {
 	mu       sync.Mutex
 	waiting  []*pendingCreate
 	inFlight int
 }
 
-// birth is a node that is to be made.
+// pendingCreate is a queued create. code and err are valid once done is closed.
 type pendingCreate struct {
 	ctx  context.Context
 	part jute.Part
@@ -30,7 +31,7 @@ type pendingCreate struct {
 	err  error
 }
 
-// make makes a node, with others that wait.
+// createBatched queues a create and waits for its result.
 func (im *Import) createBatched(ctx context.Context, part jute.Part) (jute.Code, error) {
 	b := &pendingCreate{ctx: ctx, part: part, size: len(part.Record.Append(nil)), done: make(chan struct{})}
 	t := &im.batcher
@@ -45,7 +46,7 @@ func (im *Import) createBatched(ctx context.Context, part jute.Part) (jute.Code,
 	return b.code, b.err
 }
 
-// fly carries out what waits until nothing does.
+// drainCreates sends batches until the queue is empty.
 func (im *Import) drainCreates() {
 	t := &im.batcher
 	for {
@@ -68,7 +69,8 @@ func (im *Import) drainCreates() {
 	}
 }
 
-// deliver makes all, or finds out by halves which ones are refused.
+// sendCreates sends a batch as one multi. If that fails, it bisects the batch to isolate the
+// rejected creates.
 func (im *Import) sendCreates(births []*pendingCreate) {
 	first := births[0]
 	if len(births) == 1 {

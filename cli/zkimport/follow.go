@@ -17,7 +17,7 @@ import (
 // Live is a running ZooKeeper to copy from.
 type Live struct {
 	ensemble
-	notify chan struct{} // has one when there are events
+	notify chan struct{} // signalled when events are queued
 
 	mu     sync.Mutex
 	events []jute.Event
@@ -25,7 +25,7 @@ type Live struct {
 
 var _ Source = (*Live)(nil)
 
-// NewLive asks nothing yet. Close it.
+// NewLive returns a source that connects on first use. The caller must close it.
 func NewLive(s Servers) *Live {
 	l := &Live{notify: make(chan struct{}, 1)}
 	l.ensemble = *newEnsemble(s, 0, func(e jute.Event) { l.add(e) })
@@ -42,7 +42,7 @@ func (l *Live) add(events ...jute.Event) {
 	}
 }
 
-// again gives back the events of new nodes.
+// requeueCreates puts the NodeCreated events back on the queue.
 func (l *Live) requeueCreates(events []jute.Event) {
 	for _, e := range events {
 		if e.Type == jute.NodeCreated {
@@ -51,13 +51,13 @@ func (l *Live) requeueCreates(events []jute.Event) {
 	}
 }
 
-// Reach returns when the source answers, or none of its servers is there.
+// Reach checks that a server of the source responds.
 func (l *Live) Reach(ctx context.Context) error { return l.sync(ctx) }
 
 // Close ends the session at the source.
 func (l *Live) Close() { l.client.Close() }
 
-// take returns the events that nobody has taken.
+// take drains the event queue.
 func (l *Live) take() []jute.Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,14 +66,15 @@ func (l *Live) take() []jute.Event {
 	return out
 }
 
-// recursive is the mode of a watch that stays and tells of all that is below its path (ZooDefs.AddWatchModes).
+// recursive is the mode of a persistent recursive watch (ZooDefs.AddWatchModes).
 const recursive = 1
 
-// watch asks to be told of all changes, until the connection that it returns ends. nil: servers before 3.6 have no such watch.
+// watch sets a persistent recursive watch, which lasts as long as the returned connection. It
+// returns nil, nil if the server rejects the watch, as versions before 3.6 do.
 func (l *Live) watch(ctx context.Context, path string) (*zkclient.Conn, error) {
 	r := &jute.PathKind{Path: l.at(path), Kind: recursive}
 	for {
-		a, err := l.client.Call(ctx, jute.OpAddWatch, r) // it says when to give up
+		a, err := l.client.Call(ctx, jute.OpAddWatch, r) // its retry limit also bounds this loop
 		if err != nil || a.Code != jute.OK {
 			return nil, err
 		}
@@ -81,20 +82,21 @@ func (l *Live) watch(ctx context.Context, path string) (*zkclient.Conn, error) {
 		if err != nil {
 			continue
 		}
-		if a, err := c.Call(ctx, jute.OpAddWatch, r); err == nil && a.Code == jute.OK { // this one certainly has it
+		if a, err := c.Call(ctx, jute.OpAddWatch, r); err == nil && a.Code == jute.OK { // c may be newer than the first call
 			return c, nil
 		}
 	}
 }
 
 const (
-	settleDelay            = time.Second     // at least, until the trees are said to be equal again
-	watchedCompareInterval = time.Minute     // at least between comparisons where events tell of changes: they do not tell of access lists
-	pollInterval           = 2 * time.Second // where nothing does
-	idleFactor             = 10              // a comparison takes at most one part in so many of the time
+	settleDelay            = time.Second     // minimum delay before equality is reported again
+	watchedCompareInterval = time.Minute     // minimum between full comparisons; ACL changes fire no watch
+	pollInterval           = 2 * time.Second // minimum between full comparisons without a watch
+	idleFactor             = 10              // minimum pause after a comparison, as a multiple of its duration
 )
 
-// Follow copies the tree, and then what changes in it, until ctx ends. equal is called whenever both trees have come to be equal.
+// Follow copies the tree and then its changes until ctx ends. It calls equal each time the trees
+// become equal.
 func (im *Import) Follow(ctx context.Context, equal func()) error {
 	from, ok := im.From.(*Live)
 	if !ok {
@@ -133,7 +135,7 @@ func (im *Import) Follow(ctx context.Context, equal func()) error {
 	}
 }
 
-// Settle compares until nothing differs any more. It fails when the source goes on changing.
+// Settle repeats Compare until it finds no difference. It fails if the source keeps changing.
 func (im *Import) Settle(ctx context.Context) error {
 	for range 5 {
 		before := im.Figures.changes()
@@ -144,7 +146,9 @@ func (im *Import) Settle(ctx context.Context) error {
 	return errors.New("the source is still changing, so the trees are not equal: stop its clients first")
 }
 
-// attend copies what events tell of, until some are missed or it is time to compare all again.
+// followEvents applies watch events until the watch's connection ends or again signals the next full
+// comparison. said, whose new value it returns, is whether equal has been called since the last
+// change.
 func (im *Import) followEvents(ctx context.Context, from *Live, watched *zkclient.Conn, again <-chan time.Time, said bool, equal func()) (bool, error) {
 	settled := time.NewTimer(settleDelay)
 	defer settled.Stop()
@@ -157,13 +161,13 @@ func (im *Import) followEvents(ctx context.Context, from *Live, watched *zkclien
 		case <-again:
 			return said, nil
 		case <-settled.C:
-			if len(from.notify) > 0 { // not at this moment: writers may go on for ever
+			if len(from.notify) > 0 { // recheck soon, because writers may never pause for long
 				settled.Reset(settleDelay / 100)
 				continue
 			}
 			select {
 			case <-watched.Ended():
-				return false, nil // with events that nobody has looked at
+				return false, nil // events may have been missed
 			default:
 			}
 			if !said {
@@ -183,10 +187,11 @@ func (im *Import) followEvents(ctx context.Context, from *Live, watched *zkclien
 	}
 }
 
-// apply copies the nodes that events name as they are now.
+// apply copies the current state of the znodes named by the queued events.
 func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn) error {
-	// How many children there were is asked first, on the connection that has the watch. Then the events of all of them have come, and they are made
-	// before the counter is raised.
+	// Read the parents' sequence counters first, on the watch's connection. The events of all
+	// counted children arrive before the response, so those children are created before the target's
+	// counter is raised.
 	events := from.take()
 	creates := map[string]int32{}
 	for _, e := range events {
@@ -205,7 +210,7 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn)
 		return err
 	})
 	select {
-	case <-watched.Ended(): // all is to be compared again
+	case <-watched.Ended(): // a full comparison follows
 		return nil
 	default:
 	}
@@ -216,7 +221,7 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn)
 		return err
 	}
 	more := from.take()
-	from.requeueCreates(more) // their parents' counters have not been asked for
+	from.requeueCreates(more) // their parents' counters have not been read yet
 	depths := map[int]map[string]bool{}
 	for _, e := range append(events, more...) {
 		if p, ok := im.eventPath(e.Path); ok {
@@ -242,7 +247,7 @@ func (im *Import) apply(ctx context.Context, from *Live, watched *zkclient.Conn)
 	})
 }
 
-// below is the path that an event names, if it is one to copy.
+// eventPath strips the source's chroot from an event's path and reports whether to copy it.
 func (im *Import) eventPath(path string) (string, bool) {
 	path = strings.TrimPrefix(path, im.From.at("/"))
 	if !strings.HasPrefix(path, "/") {
@@ -251,7 +256,7 @@ func (im *Import) eventPath(path string) (string, bool) {
 	return path, path != "/" && im.exclusion(path) == 0
 }
 
-// renew copies one node, or deletes it.
+// syncNode copies one znode, or handles its deletion at the source.
 func (im *Import) syncNode(ctx context.Context, path string) error {
 	is, err := im.copy(ctx, entry{path: path})
 	if err != nil || is != gone {

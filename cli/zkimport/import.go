@@ -14,29 +14,30 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-const connections = 32 // to the target: a server carries out the writes of one after another
+const connections = 32 // to the target, which serializes the writes of each connection
 
-// Config is what to copy where.
+// Config specifies the source, target and scope of an import.
 type Config struct {
 	From   Source
 	To     Servers
-	Path   string // what is copied: this node and all below it
-	Delete bool   // what is only at the target goes
+	Path   string // root of the subtree to copy
+	Delete bool   // delete znodes that exist only at the target
 	DryRun bool
-	// KafkaSettings are copied too: those of topics, quotas, passwords and Kafka's access control lists.
+	// KafkaSettings also copies topic configurations, quotas, SCRAM credentials and Kafka ACLs.
 	KafkaSettings bool
-	// Planned is told what DryRun leaves undone, one thing at a time.
+	// Planned is called for each change that DryRun skips. Calls are serialized.
 	Planned func(what, path string)
 }
 
-// Import copies a tree. Each comparison goes through all of it and writes what differs, so it can be ended at any moment and begun again.
+// Import copies a tree. Each comparison walks the whole tree and writes only the differences, so an
+// import can be interrupted and restarted at any point.
 type Import struct {
 	Config
 	to        [connections]*ensemble
-	anonymous *ensemble     // at the target too, without a login
-	next      atomic.Uint32 // of them
-	seen      *sync.Map     // paths that the source has had, while it is followed; nil: it is not
-	roots     sync.Map      // paths at the target that are other names of its root
+	anonymous *ensemble     // unauthenticated session at the target
+	next      atomic.Uint32 // round-robin index into to
+	seen      *sync.Map     // paths seen at the source since Follow began; nil before
+	roots     sync.Map      // paths at the target that are aliases of its root
 	Figures   Figures
 	left      leftovers
 
@@ -45,7 +46,7 @@ type Import struct {
 	planning sync.Mutex
 }
 
-// Figures count what was done.
+// Figures counts the znodes compared and written, and the sequence counters raised.
 type Figures struct {
 	Compared, Created, Changed, Deleted, Counters atomic.Int64
 }
@@ -59,7 +60,7 @@ func (f *Figures) String() string {
 		f.Deleted.Load(), f.Counters.Load())
 }
 
-// New prepares an import and asks nothing yet. Close it.
+// New returns an import that connects on first use. The caller must close it.
 func New(c Config) *Import {
 	im := &Import{Config: c, anonymous: newEnsemble(c.To.withoutLogin(), 0, nil)}
 	for i := range im.to {
@@ -68,7 +69,7 @@ func New(c Config) *Import {
 	return im
 }
 
-// plan tells what DryRun leaves undone.
+// plan reports a change to Planned during a dry run.
 func (im *Import) plan(what, path string) {
 	if im.DryRun && im.Planned != nil {
 		im.planning.Lock()
@@ -77,7 +78,7 @@ func (im *Import) plan(what, path string) {
 	}
 }
 
-// Reach returns when the target answers, or none of its servers is there.
+// Reach checks that a server of the target responds.
 func (im *Import) Reach(ctx context.Context) error { return im.to[0].sync(ctx) }
 
 // Close ends the sessions at the target.
@@ -88,15 +89,16 @@ func (im *Import) Close() {
 	}
 }
 
-// target is the connection whose turn it is.
+// target returns the next target connection in round-robin order.
 func (im *Import) target() *ensemble { return im.to[im.next.Add(1)%connections] }
 
-// catchUp has all connections show what was written by any.
+// catchUp syncs all target connections, so that each sees the writes of the others.
 func (im *Import) catchUp(ctx context.Context) error {
 	return zkclient.Each(ctx, im.to[:], func(ctx context.Context, e *ensemble) error { return e.sync(ctx) })
 }
 
-// write asks the target for a change of a node. A request that the server would not read is answered here.
+// write sends a write to the target. It returns tooLarge for a request above the frame limit,
+// without sending it.
 func (im *Import) write(ctx context.Context, op jute.Op, r zkclient.Request) (jute.Code, error) {
 	if len(r.Append(nil))+8 > jute.MaxFrame {
 		return tooLarge, nil
@@ -105,28 +107,28 @@ func (im *Import) write(ctx context.Context, op jute.Op, r zkclient.Request) (ju
 	return a.Code, err
 }
 
-// tooLarge is no code of a server's.
+// tooLarge is a local error code that no server returns.
 const tooLarge jute.Code = -1000
 
-// directory is a node with children, on one side at least.
+// directory is a znode that has children at the source, the target or both.
 type directory struct {
 	path          string
-	names         []string // at the source
+	names         []string // children at the source
 	atTarget      map[string]bool
 	extras        []string     // paths that only the target has
-	creates       int32        // there, when it had these names
-	targetCreates int32        // creates at the target before
-	made          atomic.Int32 // by us since
+	creates       int32        // the source's sequence counter when names was read
+	targetCreates int32        // the target's sequence counter when it was listed
+	made          atomic.Int32 // children that the import has created since
 }
 
-// entry is a node that is to be compared.
+// entry is a znode to compare.
 type entry struct {
 	path    string
-	in      *directory // nil: nobody counts
-	missing bool       // the target had no such node a moment ago
+	in      *directory // the parent, for counting creates; may be nil
+	missing bool       // absent from the target's listing of the parent
 }
 
-// Compare goes through the whole tree once and makes the target as the source is.
+// Compare walks the tree once, breadth first, and updates the target to match the source.
 func (im *Import) Compare(ctx context.Context) error {
 	im.left.clear()
 	if err := im.From.sync(ctx); err != nil {
@@ -139,7 +141,7 @@ func (im *Import) Compare(ctx context.Context) error {
 		return err
 	}
 	var mu sync.Mutex
-	extras := map[string]string{} // one name for each node
+	extras := map[string]string{} // target-only paths, keyed by canonical path to merge aliases
 	for level := []string{im.Path}; len(level) > 0; {
 		dirs := make([]*directory, 0, len(level))
 		err := zkclient.Each(ctx, level, func(ctx context.Context, path string) error {
@@ -178,7 +180,7 @@ func (im *Import) Compare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// Only now are all children made that the source had counted: a number that is raised before would be too high after them.
+		// Raise the counters only after creating the children, because each create increments them.
 		err = zkclient.Each(ctx, dirs, func(ctx context.Context, d *directory) error {
 			return im.raiseCounter(ctx, d.path, d.creates, d.targetCreates+d.made.Load())
 		})
@@ -186,10 +188,10 @@ func (im *Import) Compare(ctx context.Context) error {
 			return err
 		}
 	}
-	return zkclient.Each(ctx, slices.Collect(maps.Values(extras)), im.handleTargetOnly) // last: only now are all names of the root known
+	return zkclient.Each(ctx, slices.Collect(maps.Values(extras)), im.handleTargetOnly) // last, when all root aliases are known
 }
 
-// prepare makes what is above the tree, and its topmost node.
+// prepare creates the target's chroot and the missing ancestors of Path, and copies Path itself.
 func (im *Import) prepare(ctx context.Context) error {
 	above := strings.Split(strings.Trim(im.To.Chroot, "/"), "/")
 	for i := range above {
@@ -239,7 +241,7 @@ func (im *Import) prepare(ctx context.Context) error {
 	return nil
 }
 
-// list returns what is below a path; nil if there is nothing to compare.
+// list reads the children of dir on both sides. It returns nil if there is nothing to compare.
 func (im *Import) list(ctx context.Context, dir string) (*directory, error) {
 	names, creates, code, err := im.From.children(ctx, dir)
 	if err != nil {
@@ -248,7 +250,7 @@ func (im *Import) list(ctx context.Context, dir string) (*directory, error) {
 	switch code {
 	case jute.OK:
 	case jute.NoNode:
-		return nil, nil // it has gone meanwhile, and its parent is told
+		return nil, nil // deleted concurrently; handled through its parent
 	default:
 		im.left.add(unreadable, dir)
 		return nil, nil
@@ -271,7 +273,8 @@ func (im *Import) list(ctx context.Context, dir string) (*directory, error) {
 	return d, nil
 }
 
-// extra is a node that only the target has. Nobody knows whose it is, unless the source has had it a moment ago.
+// handleTargetOnly deletes a znode that exists only at the target if Delete is set or the source had
+// it earlier. Otherwise its origin is unknown, so it is kept and reported.
 func (im *Import) handleTargetOnly(ctx context.Context, path string) error {
 	if other, err := im.isShadowed(ctx, path); err != nil || other {
 		return err
@@ -283,7 +286,7 @@ func (im *Import) handleTargetOnly(ctx context.Context, path string) error {
 	return nil
 }
 
-// had tells whether the source has had a node since it is followed.
+// seenAtSource reports whether the source has had path since Follow began.
 func (im *Import) seenAtSource(path string) bool {
 	if im.seen == nil {
 		return false
@@ -292,7 +295,7 @@ func (im *Import) seenAtSource(path string) bool {
 	return ok
 }
 
-// kept is why a path is none to copy; 0 if it is one.
+// exclusion returns the reason why path is excluded from the import, or 0 if it is not.
 func (im *Import) exclusion(path string) reason {
 	if within(im.From.at(path), "/zookeeper") {
 		return zooKeeperInternal
@@ -308,16 +311,16 @@ func (im *Import) exclusion(path string) reason {
 
 func within(path, dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
 
-// shape is what is below a node.
+// shape classifies a copied znode for the tree walk.
 type shape int
 
 const (
-	leaf   shape = iota // nothing, or nothing to copy
-	branch              // on one side at least there is something
-	gone                // the source has not even the node
+	leaf   shape = iota // has no children to copy
+	branch              // has children on at least one side
+	gone                // does not exist at the source
 )
 
-// copy makes one node at the target as it is at the source.
+// copy updates one znode at the target to match the source, or records why it was skipped.
 func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
 	if why := im.exclusion(e.path); why != 0 {
 		im.left.add(why, e.path)
@@ -340,7 +343,7 @@ func (im *Import) copy(ctx context.Context, e entry) (is shape, err error) {
 		im.left.add(unreadable, e.path)
 		return leaf, nil
 	case n.Ephemeral:
-		if im.seenAtSource(e.path) { // another node, that did not end with a session
+		if im.seenAtSource(e.path) { // it replaced a persistent znode that was already copied
 			err = im.remove(ctx, e.path)
 		}
 		im.left.add(ephemeral, e.path)

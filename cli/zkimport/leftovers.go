@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// reason is why a node is not as it is at the source.
+// reason explains why a znode differs between source and target after an import.
 type reason int
 
 const (
@@ -18,7 +18,7 @@ const (
 	kafkaMetadata
 	root
 	targetOnly
-	// From here on somebody has to do something.
+	// The remaining reasons make the import incomplete and need operator action.
 	unreadable
 	hidden
 	exposed
@@ -47,10 +47,10 @@ var reasons = map[reason]string{
 	refused:           "rejected by the target, which may be full (zookeeper.max.bytes): see its log",
 }
 
-// refusal is what a server's refusal of a write means.
+// reasonFor maps the result code of a write to a reason, or to 0 if there is nothing to report.
 func reasonFor(c jute.Code) reason {
 	switch c {
-	case jute.OK, jute.NoNode: // its parent has gone meanwhile, or was left out
+	case jute.OK, jute.NoNode: // NoNode: the parent was deleted concurrently or skipped
 		return 0
 	case jute.NoAuth:
 		return forbidden
@@ -60,7 +60,7 @@ func reasonFor(c jute.Code) reason {
 	return refused
 }
 
-// leftovers are the topmost nodes that are not as they are at the source.
+// leftovers records the roots of the subtrees that still differ from the source.
 type leftovers struct {
 	mu  sync.Mutex
 	why map[string]reason
@@ -84,14 +84,14 @@ func (l *leftovers) forget(path string) {
 	delete(l.why, path)
 }
 
-// Left are nodes that were left out for one reason.
+// Left lists the znodes that were skipped for one reason.
 type Left struct {
 	Why   string   `json:"why"`
-	Fault bool     `json:"fault"` // somebody has to do something, or data is missing
+	Fault bool     `json:"fault"` // data is missing until the operator acts
 	Paths []string `json:"paths"`
 }
 
-// Left lists what is not as it is at the source, for each reason the topmost nodes.
+// Left returns the roots of the skipped subtrees, grouped by reason.
 func (im *Import) Left() []Left {
 	im.left.mu.Lock()
 	defer im.left.mu.Unlock()

@@ -1,5 +1,13 @@
-// Package zkimport copies the tree of a ZooKeeper into the one of a cluster, and follows it until the clients have moved. It is a client like any
-// other on both sides; of the server's code it has the wire format, and the list of Kafka's own paths.
+// Package zkimport copies a ZooKeeper tree into a barnabas cluster and can follow its changes until
+// clients have switched over. An Import reads from a Source: Live for a running ensemble, or Files
+// for a stopped server's data. It is an ordinary client of both sides, and shares only the wire
+// format and the list of Kafka's paths with the server.
+//
+// Only differences are written, so an import can be repeated. Ephemeral znodes are neither copied
+// nor deleted. Sequence counters, which number sequential znodes, are only ever raised.
+//
+// Compare, Follow and Settle use many goroutines and must not be called concurrently. Figures may be
+// read at any time.
 package zkimport
 
 import (
@@ -11,30 +19,30 @@ import (
 
 // Node is one znode.
 type Node struct {
-	Data      []byte // nil is null, which is not empty
+	Data      []byte // nil means null, as distinct from empty
 	ACL       []jute.ACL
-	Creates   int32 // children that there ever were: the number of the next sequential one
+	Creates   int32 // sequence counter: the number of children ever created
 	Children  int32
 	Ephemeral bool
-	// Of a node that goes by itself. Only files tell: clients are not told by a ZooKeeper.
+	// Container and TTL are set only by Files, because ZooKeeper does not expose them to clients.
 	Container bool
 	TTL       int64 // milliseconds
 
 	czxid int64
 }
 
-// Source is a tree to copy. The codes are OK, NoNode, NoAuth, or another refusal of a server.
+// Source is a tree to copy. Reads return a ZooKeeper result code, such as OK, NoNode or NoAuth.
 type Source interface {
 	node(ctx context.Context, path string) (Node, jute.Code, error)
-	// children returns the names below a path and how many there ever were, both of one moment.
+	// children returns a consistent snapshot of a znode's child names and sequence counter.
 	children(ctx context.Context, path string) (names []string, creates int32, code jute.Code, err error)
-	// sync has later answers show all that was written before it: a server may lag behind the others.
+	// sync makes later reads see all earlier writes, even on a lagging server.
 	sync(ctx context.Context) error
-	// at is the path in the whole tree of the source.
+	// at prefixes path with the source's chroot.
 	at(path string) string
 }
 
-// sameList compares access lists. An open one may be empty.
+// sameACL compares two ACLs, treating an empty one as the open ACL.
 func sameACL(a, b []jute.ACL) bool {
 	if len(a) == 0 {
 		a = jute.OpenACL

@@ -8,9 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// The target's root may have other names (zookeeper.chroots). Then /app and /kafka/app are one node there, and two at the source.
+// The target's root may have aliases (zookeeper.chroots). /app and /kafka/app are then one znode at
+// the target but two at the source.
 
-// cutRoot is the name of the root that a path is below at the target, "" for its own, and the path that is meant there.
+// cutRoot splits the target's path into a root alias ("" if none) and the canonical path.
 func (im *Import) cutRoot(path string) (root, at string) {
 	at = im.To.Chroot + path
 	for name := range im.roots.Range {
@@ -21,8 +22,8 @@ func (im *Import) cutRoot(path string) (root, at string) {
 	return "", at
 }
 
-// ofAnother tells whether the target's node at a path stands for another path of the source. Each child of the root, with all below it, stands for the
-// first of its names that the source has.
+// isShadowed reports whether the target's znode at path is copied from a different source path. Each
+// top-level subtree is copied from the first alias, in sorted order, under which the source has it.
 func (im *Import) isShadowed(ctx context.Context, path string) (bool, error) {
 	own, at := im.cutRoot(path)
 	roots := []string{""}

@@ -11,19 +11,20 @@ import (
 // ErrLogin reports that a server rejected the credentials. Retrying would not help.
 var ErrLogin = zkclient.ErrLogin
 
-// Proof is what addauth takes.
+// Proof is a scheme and credential for addauth.
 type Proof = jute.AuthRequest
 
-// Servers says how to reach the servers of one ensemble.
+// Servers holds the connection settings of an ensemble.
 type Servers struct {
 	Addrs  []string // host:port
-	Chroot string   // in front of every path; "" or as /a/b
+	Chroot string   // prefix of every path, such as /a/b; may be empty
 	Auth   []Proof
-	// Dial opens a connection, and logs in where that is part of it. An error of it, or of the connection, may wrap ErrLogin.
+	// Dial opens a connection, with SASL authentication if configured. Errors from Dial or from the
+	// connection may wrap ErrLogin.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// withoutLogin reaches the same servers as anybody can.
+// withoutLogin returns settings for an anonymous plaintext connection to the same servers.
 func (s *Servers) withoutLogin() Servers {
 	return Servers{Addrs: s.Addrs, Chroot: s.Chroot, Dial: zkclient.Dial}
 }
@@ -57,9 +58,9 @@ func nodeOf(n zkclient.Node) Node {
 
 // Files is the tree in the files of a stopped ZooKeeper 3.4 to 3.9.
 type Files struct {
-	Snapshot string // the file; empty: there was none
+	Snapshot string // snapshot file; empty if there is none
 	Zxid     int64  // of the last change
-	Logs     int    // files
+	Logs     int    // number of transaction log files
 
 	tree zkclient.Files
 }

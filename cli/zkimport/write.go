@@ -10,11 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/jute"
 )
 
-// put writes what differs, and returns what was there.
+// put creates or updates the target's znode to match n, and returns its previous state.
 func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reason, err error) {
 	for {
 		here, code := Node{}, jute.NoNode
-		if !e.missing || im.DryRun { // no list has the other names of the root, and a dry run does not meet them by creating
+		if !e.missing || im.DryRun { // listings omit root aliases, and a dry run gets no NodeExists to reveal them
 			if here, code, err = im.target().node(ctx, e.path); err != nil {
 				return here, 0, err
 			}
@@ -24,12 +24,12 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 		case code == jute.NoNode:
 			code, err = im.create(ctx, e, n)
 			if err == nil && code == jute.NodeExists {
-				continue // a connection was lost just then, or somebody else was faster
+				continue // a retry after a connection loss, or a concurrent create
 			}
 			return Node{}, reasonFor(code), err
 		case code != jute.OK:
 			return here, reasonFor(code), nil
-		case here.czxid == 0: // the root has no first zxid
+		case here.czxid == 0: // only the root and its aliases have czxid 0
 			im.roots.Store(im.To.Chroot+e.path, true)
 			return here, 0, nil
 		case here.Ephemeral:
@@ -40,7 +40,7 @@ func (im *Import) put(ctx context.Context, e entry, n Node) (here Node, why reas
 		if !bytes.Equal(here.Data, n.Data) || (here.Data == nil) != (n.Data == nil) {
 			code, err = im.change(ctx, "data", e.path, jute.OpSetData, &jute.SetDataRequest{Path: im.To.at(e.path), Data: n.Data, Version: -1})
 		}
-		if err == nil && code == jute.OK && !sameACL(here.ACL, n.ACL) { // last: it may shut us out
+		if err == nil && code == jute.OK && !sameACL(here.ACL, n.ACL) { // last, because the new ACL may deny further writes
 			code, err = im.change(ctx, "ACL", e.path, jute.OpSetACL, &jute.SetACLRequest{Path: im.To.at(e.path), ACL: aclOf(n), Version: -1})
 		}
 		if err == nil && code == jute.NoNode {
@@ -104,7 +104,8 @@ func (im *Import) change(ctx context.Context, what, path string, op jute.Op, r z
 	return code, nil
 }
 
-// raise has sequential names below a path go on from where they are at the source.
+// raiseCounter raises the target's sequence counter (here) to the source's (creates), so that
+// sequential znodes continue the source's numbering.
 func (im *Import) raiseCounter(ctx context.Context, path string, creates, here int32) error {
 	if creates <= here || im.isKafkaPath(path) {
 		return nil
@@ -130,7 +131,7 @@ func (im *Import) raiseCounter(ctx context.Context, path string, creates, here i
 
 var errLevel = fmt.Errorf("the target cannot import sequence counters, so locks and queues would break: it must be barnabas at feature level 2 or higher (upgrade all nodes, then run `barnabas cluster level`)")
 
-// remove deletes a node at the target with all below it, but for what ends with the session of a client there.
+// remove deletes a subtree at the target, except for ephemeral znodes and their ancestors.
 func (im *Import) remove(ctx context.Context, dir string) error {
 	if im.survivesDelete(dir) {
 		return nil
@@ -163,7 +164,7 @@ func (im *Import) remove(ctx context.Context, dir string) error {
 	}
 	switch code {
 	case jute.OK, jute.NoNode:
-	case jute.NotEmpty: // something below it stays
+	case jute.NotEmpty: // a descendant was kept
 		im.left.add(targetOnly, dir)
 		return nil
 	default:
