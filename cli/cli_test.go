@@ -269,7 +269,7 @@ func TestUsageErrors(t *testing.T) {
 }
 
 // Of a wrong verb the flags are unknown too. It is the verb that has to be told.
-func TestWrongVerbWithFlags(t *testing.T) {
+func TestUnknownCommandWithFlags(t *testing.T) {
 	r := run(t, "", "acl", "remove", "User:alice", "-b", "kafka1:9092")
 	if !errors.Is(r.failure, ErrUsage) || !strings.Contains(r.failure.Error(), `unknown command "remove"`) {
 		t.Error(r.failure)

@@ -36,7 +36,7 @@ func TestPlansNeedAllTopics(t *testing.T) {
 }
 
 // A broker that is away does not tell what it has, and may have all replicas of a topic. So who removes it must be allowed to see any topic.
-func TestRemovingWhoIsAwayNeedsAllTopics(t *testing.T) {
+func TestRemovingOfflineBrokerNeedsAllTopics(t *testing.T) {
 	onTopic := func(name string, pattern kmsg.ACLResourcePatternType, allow bool) kfake.ACL {
 		return kfake.ACL{Resource: kmsg.ACLResourceTypeTopic, Name: name, Pattern: pattern, Operation: kmsg.ACLOperationDescribe, Allow: allow}
 	}

@@ -23,7 +23,7 @@ func nobody(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", testtool.F
 
 // Every verb that begins at an address says, when nobody is there, how to start a broker and which flag names another; or, when that flag was given,
 // that it may be wrong. A verb that is added is in this test by itself.
-func TestVerbsWithoutACluster(t *testing.T) {
+func TestCommandsWithoutACluster(t *testing.T) {
 	needs := map[string][]string{ // arguments that a verb insists on
 		"topic create": {"t"}, "topic delete": {"t"}, "topic describe": {"t"}, "topic alter": {"t", "--partitions", "2"}, "topic trim": {"t", "--to", "latest"}, "produce": {"-t", "t"}, "consume": {"-t", "t"},
 		"group describe": {"g"}, "group explain": {"g"}, "group delete": {"g"}, "group reset-offsets": {"g", "--topic", "t", "--to", "1"},
@@ -135,7 +135,7 @@ func TestWaitsAreTold(t *testing.T) {
 }
 
 // What keeps brokers from answering differs from one attempt to the next; whoever waits reads it once, with what to do.
-func TestBrokersThatDoNotAnswerAreToldOnce(t *testing.T) {
+func TestUnreachableBrokersAreReportedOnce(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)
@@ -157,7 +157,7 @@ func TestBrokersThatDoNotAnswerAreToldOnce(t *testing.T) {
 }
 
 // A producer that waits for brokers whose disks are full is told so, whether or not they can still be led.
-func TestFullDisksAreTold(t *testing.T) {
+func TestFullDisksAreReported(t *testing.T) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	if err != nil {
 		t.Fatal(err)

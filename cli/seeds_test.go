@@ -42,7 +42,7 @@ func frozen(t *testing.T, word string) (addr string, met *atomic.Int32) {
 	return l.Addr().String(), met
 }
 
-func TestAwake(t *testing.T) {
+func TestResponsiveSeeds(t *testing.T) {
 	ice, _ := frozen(t, "")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

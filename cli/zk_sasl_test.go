@@ -7,7 +7,7 @@ import (
 )
 
 // What the client's part of DIGEST-MD5 answers is right for the server's, whose tests have answers of ZooKeeper's own client.
-func TestAnswerToAChallenge(t *testing.T) {
+func TestDigestResponse(t *testing.T) {
 	for user, password := range map[string]string{"alice": "in wonderland", `a"l\ice`: `"\`, "bjö": "jürgen", "日本": "日本"} {
 		response, proof := digestResponse(string(digestmd5.Challenge("once")), user, password, "mine")
 		who, said, err := digestmd5.Verify([]byte(response), "once", func(string) (string, bool) { return password, true })

@@ -88,7 +88,7 @@ func TestRangeGivesEveryPartitionToOneThread(t *testing.T) {
 	})
 }
 
-func TestPlanWithoutOneself(t *testing.T) {
+func TestPlanForUnregisteredMember(t *testing.T) {
 	if _, err := plan("a", map[string]map[string]int{"b": {"t": 1}}, nil); err == nil {
 		t.Error("a member that is not listed made a plan")
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestAnswersWaitForTheWatches(t *testing.T) {
+func TestResponsesWaitForSetWatches(t *testing.T) {
 	const getData, setWatches = 4, 101
 	for name, c := range map[string]struct {
 		session uint64
