@@ -29,7 +29,7 @@ type Cluster struct {
 	cfg Config
 	log *slog.Logger
 	// lines limits those about refused connections.
-	lines loglimit.Limit[refusedPeer]
+	refusalLog loglimit.Limit[refusedPeer]
 	// sought is the last member of a cluster that looked here for another data directory.
 	sought  atomic.Pointer[Peer]
 	misdial atomic.Pointer[Misdial]
@@ -40,22 +40,22 @@ type Cluster struct {
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup
 
-	mu       sync.Mutex
-	started  bool
-	stopped  bool
-	ln       net.Listener
-	self     Identity
-	handlers map[string]handler
-	addrs    map[id.DirectoryID]string
-	brokers  map[id.BrokerID]id.DirectoryID
-	peers    map[peerKey]*peerConn
-	served   map[*serverConn]struct{}
-	sockets  map[net.Conn]time.Time // accepted then, handshake not finished
-	lost     []func(Peer)
-	told     []func()                      // when self has changed
-	acceptor map[byte]func(net.Conn, Peer) // raft and memberlist take their connections here
-	taken    map[*streams]struct{}         // the same, with what is open
-	admit    func(context.Context, []byte) ([]byte, error)
+	mu           sync.Mutex
+	started      bool
+	stopped      bool
+	ln           net.Listener
+	self         Identity
+	handlers     map[string]handler
+	addrs        map[id.DirectoryID]string
+	brokers      map[id.BrokerID]id.DirectoryID
+	peers        map[peerKey]*peerConn
+	served       map[*serverConn]struct{}
+	sockets      map[net.Conn]time.Time // accepted then, handshake not finished
+	onPeerLost   []func(Peer)
+	onSelfChange []func()                      // when self has changed
+	acceptor     map[byte]func(net.Conn, Peer) // raft and memberlist take their connections here
+	listeners    map[*streams]struct{}         // the same, with what is open
+	admit        func(context.Context, []byte) ([]byte, error)
 }
 
 // New checks the configuration; it starts nothing.
@@ -68,14 +68,14 @@ func New(cfg Config) (*Cluster, error) {
 		cfg: cfg, log: cfg.Logger,
 		self: Identity{ClusterID: cfg.ClusterID, Directory: cfg.Directory, Incarnation: cfg.Incarnation, Broker: id.NoBroker,
 			Version: cfg.Version, MinLevel: cfg.MinLevel, MaxLevel: cfg.MaxLevel, Addr: cfg.Advertise},
-		handlers: map[string]handler{},
-		addrs:    map[id.DirectoryID]string{},
-		brokers:  map[id.BrokerID]id.DirectoryID{},
-		peers:    map[peerKey]*peerConn{},
-		served:   map[*serverConn]struct{}{},
-		sockets:  map[net.Conn]time.Time{},
-		acceptor: map[byte]func(net.Conn, Peer){},
-		taken:    map[*streams]struct{}{},
+		handlers:  map[string]handler{},
+		addrs:     map[id.DirectoryID]string{},
+		brokers:   map[id.BrokerID]id.DirectoryID{},
+		peers:     map[peerKey]*peerConn{},
+		served:    map[*serverConn]struct{}{},
+		sockets:   map[net.Conn]time.Time{},
+		acceptor:  map[byte]func(net.Conn, Peer){},
+		listeners: map[*streams]struct{}{},
 	}
 	c.keys.Store(cfg.Keys)
 	var err error
@@ -163,7 +163,7 @@ func (c *Cluster) SetRegistration(b id.BrokerID, e id.BrokerEpoch) {
 func (c *Cluster) changeSelf(change func(*Identity)) {
 	c.mu.Lock()
 	change(&c.self)
-	told := c.told
+	told := c.onSelfChange
 	body := c.self.append(nil)
 	// Under the lock, as serve and runPeer do it: each connection is told of every change since its handshake, in order.
 	for s := range c.served {
@@ -184,13 +184,13 @@ func (c *Cluster) changeSelf(change func(*Identity)) {
 // with a peer ends that this node did not end: the moment to ask Probe whether the peer is dead. It must not block.
 func (c *Cluster) OnPeerLost(f func(Peer)) {
 	c.mu.Lock()
-	c.lost = append(c.lost, f)
+	c.onPeerLost = append(c.onPeerLost, f)
 	c.mu.Unlock()
 }
 
 func (c *Cluster) peerLost(p Peer) {
 	c.mu.Lock()
-	fs := c.lost
+	fs := c.onPeerLost
 	stopped := c.stopped
 	c.mu.Unlock()
 	if stopped {
@@ -272,7 +272,7 @@ func (c *Cluster) greet(raw net.Conn) {
 	}
 	if err != nil || stopped {
 		if err != nil && !stopped {
-			c.refused(nc, peer, err)
+			c.logRefusal(nc, peer, err)
 		}
 		nc.Close()
 		return
@@ -294,7 +294,7 @@ type refusedPeer struct {
 }
 
 // refused writes the one line of a connection that was not taken, as often as loglimit.Limit allows.
-func (c *Cluster) refused(nc net.Conn, peer Peer, err error) {
+func (c *Cluster) logRefusal(nc net.Conn, peer Peer, err error) {
 	if errors.Is(err, errNotYet) || errors.Is(err, errLeft) { // this node is starting, and the other tries again
 		c.log.Debug("cluster: connection refused", "from", nc.RemoteAddr().String(), "directory", peer.Directory, "error", err)
 		return
@@ -303,7 +303,7 @@ func (c *Cluster) refused(nc net.Conn, peer Peer, err error) {
 	if host, _, err := net.SplitHostPort(k.host); err == nil {
 		k.host = host
 	}
-	c.lines.Log(c.log, slog.LevelWarn, k, time.Now(), "cluster: connection refused",
+	c.refusalLog.Log(c.log, slog.LevelWarn, k, time.Now(), "cluster: connection refused",
 		"from", nc.RemoteAddr().String(), "directory", peer.Directory, "error", err)
 }
 
@@ -327,8 +327,8 @@ func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 	self := c.Self()
 	if err == nil {
 		var why string
-		if status, why = judge(self, kind, want, identity); status == statusOK {
-			status, why = c.judgeCard(nc, kind, card, identity)
+		if status, why = checkHello(self, kind, want, identity); status == statusOK {
+			status, why = c.checkCertificate(nc, kind, card, identity)
 		}
 		if status != statusOK {
 			err = errors.New(why)
@@ -382,7 +382,7 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 		return nil, Peer{}, unreachable(addr, err)
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	nc, peer, err := c.introduce(ctx, raw, keys, kind, want)
+	nc, peer, err := c.clientHandshake(ctx, raw, keys, kind, want)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -399,7 +399,7 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 	return nc, peer, nil
 }
 
-func (c *Cluster) introduce(ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID) (net.Conn, Peer, error) {
+func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.Keys, kind byte, want id.DirectoryID) (net.Conn, Peer, error) {
 	self := c.Self()
 	nextTrip := func() { _ = nc.SetDeadline(time.Now().Add(c.cfg.DialTimeout)) }
 	var card *trust.Card
@@ -425,7 +425,7 @@ func (c *Cluster) introduce(ctx context.Context, nc net.Conn, keys *trust.Keys, 
 		return nil, Peer{}, fmt.Errorf("%w: wanted %s, found %s", ErrWrongPeer, want, identity.Directory)
 	}
 	if card != nil {
-		if status, why := c.judgeCard(nc, kind, card, identity); status != statusOK {
+		if status, why := c.checkCertificate(nc, kind, card, identity); status != statusOK {
 			return nil, Peer{}, fmt.Errorf("%w: %s is not trusted: %s", ErrHandshake, identity.Directory, why)
 		}
 	}

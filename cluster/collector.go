@@ -43,9 +43,9 @@ type Collector struct {
 }
 
 type brokerFetches struct {
-	epoch id.BrokerEpoch
-	seq   uint64
-	lines map[id.TopicPartition]map[uint64]Fetching // by connection
+	epoch   id.BrokerEpoch
+	seq     uint64
+	entries map[id.TopicPartition]map[uint64]Fetching // by connection
 }
 
 // Fetching is a line of the leader's registry of who fetches what.
@@ -131,24 +131,24 @@ func (c *Collector) register(term id.Term, r *Report) uint64 {
 	}
 	b := c.registry[r.Broker]
 	if b == nil || b.epoch != r.Epoch || r.RegistrySeq == 1 {
-		b = &brokerFetches{epoch: r.Epoch, lines: map[id.TopicPartition]map[uint64]Fetching{}}
+		b = &brokerFetches{epoch: r.Epoch, entries: map[id.TopicPartition]map[uint64]Fetching{}}
 		c.registry[r.Broker] = b
 	}
 	if r.RegistrySeq == 0 || r.RegistrySeq != b.seq+1 {
 		return b.seq
 	}
 	for _, f := range r.Fetches {
-		of := b.lines[f.TopicPartition]
+		of := b.entries[f.TopicPartition]
 		if of == nil {
 			of = map[uint64]Fetching{}
-			b.lines[f.TopicPartition] = of
+			b.entries[f.TopicPartition] = of
 		}
 		of[f.Conn] = Fetching{Broker: r.Broker, Epoch: r.Epoch, Fetch: f, Last: now - f.Age}
 	}
 	for _, k := range r.Gone {
-		if of := b.lines[k.TopicPartition]; of != nil {
+		if of := b.entries[k.TopicPartition]; of != nil {
 			if delete(of, k.Conn); len(of) == 0 {
-				delete(b.lines, k.TopicPartition)
+				delete(b.entries, k.TopicPartition)
 			}
 		}
 	}
@@ -163,7 +163,7 @@ func (c *Collector) Fetching(tp id.TopicPartition) []Fetching {
 	defer c.mu.Unlock()
 	var out []Fetching
 	for _, b := range c.registry {
-		for _, f := range b.lines[tp] {
+		for _, f := range b.entries[tp] {
 			out = append(out, f)
 		}
 	}

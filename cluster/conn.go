@@ -25,17 +25,17 @@ const (
 	frameCancel   byte = 4 // the caller has gone
 	frameIdentity byte = 5 // Identity: the sender has been registered, or has joined, since the handshake
 
-	frameHead     = 9 // type and call
-	frameSlack    = 1024
-	maxFrame      = MaxPayload + frameSlack
-	strangerFrame = 1 << 20 // what a peer of no known cluster may send in one frame
+	frameHead         = 9 // type and call
+	frameSlack        = 1024
+	maxFrame          = MaxPayload + frameSlack
+	maxNonMemberFrame = 1 << 20 // what a peer of no known cluster may send in one frame
 
-	copyBelow = 16 << 10 // payloads below are copied into the batch's buffer, larger ones are written from where they are
-	grown     = 1 << 20  // scratch above this size is not kept for the next batch
+	copyBelow  = 16 << 10 // payloads below are copied into the batch's buffer, larger ones are written from where they are
+	maxScratch = 1 << 20  // scratch above this size is not kept for the next batch
 
 	// A caller writes its frame itself when nothing was written for calmAfter: to wake another goroutine, and often another thread,
 	// for it is most of what a small message costs. On a busy connection frames are gathered by the writer instead.
-	calmAfter = 250 * time.Microsecond
+	directWriteAfter = 250 * time.Microsecond
 )
 
 // batch is what the next write to the socket carries.
@@ -45,7 +45,7 @@ type batch struct {
 	arena   memory.Arena // of the payloads in segs
 	sealed  int
 	bytes   int
-	now     []byte // what tryWrite has begun to write: scratch, or what TLS makes of it
+	direct  []byte // what tryWrite has begun to write: scratch, or what TLS makes of it
 	written int    // bytes of now that are on the socket already
 }
 
@@ -74,8 +74,8 @@ func (b *batch) reset() {
 	b.arena.Release()
 	clear(b.segs)
 	b.segs = b.segs[:0]
-	b.scratch, b.sealed, b.bytes, b.now, b.written = b.scratch[:0], 0, 0, nil, 0
-	if cap(b.scratch) > grown {
+	b.scratch, b.sealed, b.bytes, b.direct, b.written = b.scratch[:0], 0, 0, nil, 0
+	if cap(b.scratch) > maxScratch {
 		b.scratch = nil
 	}
 }
@@ -99,7 +99,7 @@ type conn struct {
 	spare   *batch        // nil while writing
 	drained chan struct{} // closed when a full queue has been taken; nil when nobody waits
 	writing bool          // somebody has taken a batch; who has looks at the queue again when it is written
-	begun   *batch        // that batch, for runWriter to go on with: the socket did not take all of it
+	partial *batch        // that batch, for runWriter to go on with: the socket did not take all of it
 	wrote   time.Time     // when the last batch was
 }
 
@@ -107,7 +107,7 @@ func newConn(ctx context.Context, nc net.Conn, cfg *Config) *conn {
 	c := &conn{nc: nc, writeTimeout: cfg.WriteTimeout, limit: cfg.MaxQueuedBytes, wake: make(chan struct{}, 1), queued: &batch{}, spare: &batch{}}
 	if s, ok := nc.(secured); ok {
 		c.tls, c.nc = &s, s.wire.Conn
-		if b, ok := c.nc.(*begun); ok {
+		if b, ok := c.nc.(*prefixedConn); ok {
 			c.nc = b.Conn
 		}
 	}
@@ -191,7 +191,7 @@ func (c *conn) sendLocked() {
 		c.mu.Unlock()
 		return
 	}
-	if c.raw == nil || len(c.queued.segs) > 0 || time.Since(c.wrote) < calmAfter {
+	if c.raw == nil || len(c.queued.segs) > 0 || time.Since(c.wrote) < directWriteAfter {
 		c.mu.Unlock()
 		c.awake()
 		return
@@ -204,8 +204,8 @@ func (c *conn) sendLocked() {
 	}
 	c.mu.Lock()
 	more := c.queued.bytes > 0
-	if b.written < len(b.now) {
-		c.begun, more = b, true
+	if b.written < len(b.direct) {
+		c.partial, more = b, true
 	} else {
 		c.doneLocked(b)
 	}
@@ -218,13 +218,13 @@ func (c *conn) sendLocked() {
 // tryWrite writes what the socket takes without waiting.
 func (c *conn) tryWrite(b *batch) error {
 	var err error
-	if b.now = b.scratch; c.tls != nil {
-		if b.now, err = c.tls.seal(b.scratch); err != nil {
+	if b.direct = b.scratch; c.tls != nil {
+		if b.direct, err = c.tls.seal(b.scratch); err != nil {
 			return err
 		}
 	}
 	end := c.raw.Write(func(fd uintptr) bool {
-		b.written, err = platform.WriteNow(fd, b.now)
+		b.written, err = platform.WriteNow(fd, b.direct)
 		return true
 	})
 	return errors.Join(end, err)
@@ -270,8 +270,8 @@ func (c *conn) runWriter() {
 		}
 		for {
 			c.mu.Lock()
-			b := c.begun
-			c.begun = nil
+			b := c.partial
+			c.partial = nil
 			if b == nil {
 				if c.writing || c.queued.bytes == 0 {
 					c.mu.Unlock()
@@ -295,8 +295,8 @@ func (c *conn) write(b *batch) (err error) {
 	b.seal()
 	c.sending.since = time.Now()
 	switch {
-	case b.now != nil: // begun by tryWrite, which takes only what is in scratch
-		err = c.writeAll(b.now[b.written:])
+	case b.direct != nil: // begun by tryWrite, which takes only what is in scratch
+		err = c.writeAll(b.direct[b.written:])
 	case c.tls != nil:
 		err = c.writeSealed(b.segs)
 	default:
@@ -311,10 +311,10 @@ func (c *conn) write(b *batch) (err error) {
 // writeSealed writes what TLS makes of the pieces, much of it at a time.
 func (c *conn) writeSealed(segs [][]byte) error {
 	var next [][]byte
-	room := sealedStretch
+	room := encryptChunk
 	flush := func() error {
 		out, err := c.tls.seal(next...)
-		next, room = next[:0], sealedStretch
+		next, room = next[:0], encryptChunk
 		if err != nil {
 			return err
 		}
@@ -336,7 +336,7 @@ func (c *conn) writeSealed(segs [][]byte) error {
 }
 
 // sealedStretch is how much is encrypted before it is written.
-const sealedStretch = 256 << 10
+const encryptChunk = 256 << 10
 
 // writeAll consumes segs. It times out only if the peer accepts nothing for the write timeout; the
 // shorter deadlines serve to observe progress.

@@ -123,7 +123,7 @@ func TestFramesKeepTheirOrder(t *testing.T) {
 					return
 				}
 				if rand.IntN(4) == 0 { // calm for a moment, now and then
-					time.Sleep(2 * calmAfter)
+					time.Sleep(2 * directWriteAfter)
 				}
 			}
 		})
@@ -146,7 +146,7 @@ func TestSlowPeerHoldsNobody(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.mu.Lock()
-		parted = c.begun != nil
+		parted = c.partial != nil
 		c.mu.Unlock()
 	}
 	var err error
@@ -195,7 +195,7 @@ func TestEndWhileWriting(t *testing.T) {
 							close(begun)
 						}
 						err = sendNumbered(ctx, c, who, n, 100)
-						time.Sleep(calmAfter)
+						time.Sleep(directWriteAfter)
 					}
 					errs <- err
 				}()

@@ -84,7 +84,7 @@ func (c *Cluster) StartGossip(cfg GossipConfig) (*Gossip, error) {
 		return nil, fmt.Errorf("cluster: memberlist: %w", err)
 	}
 	c.mu.Lock()
-	c.told = append(c.told, func() {
+	c.onSelfChange = append(c.onSelfChange, func() {
 		select {
 		case g.update <- struct{}{}:
 		default:

@@ -187,7 +187,7 @@ func readAnswer(r io.Reader) ([]byte, error) {
 var errClosed = errors.New("connection closed without a response: the address is not a cluster port (default 7946), or this node needs a join token (`barnabas cluster token`)")
 
 // judge decides whether self serves a connection of that kind from peer.
-func judge(self Identity, kind byte, want id.DirectoryID, peer Identity) (status byte, why string) {
+func checkHello(self Identity, kind byte, want id.DirectoryID, peer Identity) (status byte, why string) {
 	switch {
 	case want != "" && want != self.Directory:
 		return statusWrongPeer, fmt.Sprintf("this node has directory %s, not %s: the address is out of date", self.Directory, want)

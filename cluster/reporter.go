@@ -52,7 +52,7 @@ type ReporterConfig struct {
 const (
 	reportTimeout    = lease.Duration // a later answer is worth nothing
 	maxReportsOut    = 8
-	ownEvery         = 3               // beats; the lease has 0.9 s left when the next report to itself is made, which no network can lose
+	selfReportEvery  = 3               // beats; the lease has 0.9 s left when the next report to itself is made, which no network can lose
 	registryRefresh  = 5 * time.Second // how old the leader's Age of an active fetch may be
 	registryBytes    = 4 << 20         // of lines in one report, far below MaxPayload
 	registryMinBytes = 32 << 10        // the least that registryState.budget shrinks to
@@ -135,9 +135,9 @@ func (r *Reporter) Run(ctx context.Context) error {
 	for {
 		leader, changed := r.cfg.Leader()
 		if leader != r.cfg.Directory || !r.fresh() {
-			own = ownEvery
+			own = selfReportEvery
 		}
-		if b, epoch := r.cfg.Self(); leader != "" && epoch != 0 && own >= ownEvery {
+		if b, epoch := r.cfg.Self(); leader != "" && epoch != 0 && own >= selfReportEvery {
 			own = 0
 			select {
 			case out <- struct{}{}:
@@ -162,7 +162,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 }
 
 // sends notes that a report is made now, and says whether it may carry a vote.
-func (r *Reporter) sends(now time.Duration) (votes bool) {
+func (r *Reporter) recordSend(now time.Duration) (votes bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	votes = r.lease.Votes(r.sent)
@@ -173,7 +173,7 @@ func (r *Reporter) sends(now time.Duration) (votes bool) {
 // fresh says that the lease is as young as reports to itself leave it; if not, one was not answered.
 func (r *Reporter) fresh() bool {
 	sent, ok := r.LastAcked()
-	return ok && r.cfg.Clock.Boot()-sent < ownEvery*lease.ReportEvery
+	return ok && r.cfg.Clock.Boot()-sent < selfReportEvery*lease.ReportEvery
 }
 
 func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.BrokerID, epoch id.BrokerEpoch) error {
@@ -183,7 +183,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 	answered := func() {}
 	// The lease counts from here: everything that the report says was true no earlier.
 	sent := r.cfg.Clock.Boot()
-	if votes := r.sends(sent); votes && r.cfg.Vote != nil {
+	if votes := r.recordSend(sent); votes && r.cfg.Vote != nil {
 		rep.Voted = r.cfg.Vote()
 	}
 	rep.Applied = r.cfg.Applied()
@@ -214,7 +214,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 	if delta {
 		r.registry.adapt(leader, len(payload), r.cfg.Clock.Boot()-sent, err)
 		r.registry.settle(leader, rep.RegistrySeq, err == nil && reply.RegistrySeq == rep.RegistrySeq)
-	} else if err == nil && reply.RegistrySeq != r.registry.acked && !r.registry.flying && r.registry.leader == leader {
+	} else if err == nil && reply.RegistrySeq != r.registry.acked && !r.registry.inFlight && r.registry.leader == leader {
 		r.registry.reset(leader)
 	}
 	r.registryMu.Unlock()
@@ -261,16 +261,16 @@ func (r *Reporter) Leave(ctx context.Context) error {
 
 // registryState is how much of the fetch registry one leader has.
 type registryState struct {
-	leader  id.DirectoryID
-	seq     uint64 // of the last change made
-	acked   uint64
-	budget  int  // bytes of fetches in one report
-	flying  bool // a change is on its way; the next waits for its fate
-	known   map[FetchKey]toldFetch
-	pending map[FetchKey]toldFetch // known once the change is taken
+	leader   id.DirectoryID
+	seq      uint64 // of the last change made
+	acked    uint64
+	budget   int  // bytes of fetches in one report
+	inFlight bool // a change is on its way; the next waits for its fate
+	known    map[FetchKey]reportedFetch
+	pending  map[FetchKey]reportedFetch // known once the change is taken
 }
 
-type toldFetch struct {
+type reportedFetch struct {
 	at     time.Duration // last (Boot)
 	closed bool
 	end    id.Offset
@@ -280,7 +280,7 @@ func (s *registryState) reset(leader id.DirectoryID) {
 	if s.leader != leader || s.budget == 0 {
 		s.budget = registryBytes
 	}
-	*s = registryState{leader: leader, budget: s.budget, known: map[FetchKey]toldFetch{}}
+	*s = registryState{leader: leader, budget: s.budget, known: map[FetchKey]reportedFetch{}}
 }
 
 // adapt sizes reports to the link. The lease fixes their timeout, so a report that was too large
@@ -296,10 +296,10 @@ func (s *registryState) adapt(leader id.DirectoryID, size int, took time.Duratio
 }
 
 func (s *registryState) settle(leader id.DirectoryID, seq uint64, taken bool) {
-	if !s.flying || s.leader != leader || s.seq != seq {
+	if !s.inFlight || s.leader != leader || s.seq != seq {
 		return
 	}
-	s.flying = false
+	s.inFlight = false
 	if !taken {
 		s.reset(s.leader) // whether it arrived is unknown: the whole again
 		return
@@ -318,11 +318,11 @@ func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Du
 	if s.leader != leader || s.known == nil {
 		s.reset(leader)
 	}
-	if s.flying {
+	if s.inFlight {
 		return false
 	}
 	size := 0
-	next := make(map[FetchKey]toldFetch, len(s.known))
+	next := make(map[FetchKey]reportedFetch, len(s.known))
 	for _, f := range r.cfg.Fetches() {
 		k := FetchKey{f.Conn, f.TopicPartition}
 		told, known := s.known[k]
@@ -335,7 +335,7 @@ func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Du
 				continue
 			}
 			rep.Fetches = append(rep.Fetches, f)
-			told = toldFetch{now, f.Closed, f.End}
+			told = reportedFetch{now, f.Closed, f.End}
 		}
 		next[k] = told
 	}
@@ -348,7 +348,7 @@ func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Du
 		return false
 	}
 	s.seq++
-	s.flying, s.pending = true, next
+	s.inFlight, s.pending = true, next
 	rep.RegistrySeq = s.seq
 	return true
 }

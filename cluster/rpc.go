@@ -23,10 +23,10 @@ type HandlerFunc func(ctx context.Context, peer Peer, payload []byte) ([]byte, e
 type VecHandlerFunc func(ctx context.Context, peer Peer, payload []byte) (net.Buffers, error)
 
 type handler struct {
-	f     VecHandlerFunc
-	open  bool
-	late  bool
-	arena bool // its context has one
+	f            VecHandlerFunc
+	open         bool
+	allowExpired bool
+	arena        bool // its context has one
 }
 
 // Handle registers the method for members of this cluster. A second registration of one name panics.
@@ -39,7 +39,7 @@ func (c *Cluster) HandleOpen(method string, f HandlerFunc) {
 
 // HandleLate registers a method that also serves members whose certificate has expired: what they need to get a new one.
 func (c *Cluster) HandleLate(method string, f HandlerFunc) {
-	c.handle(method, handler{f: vec(f), late: true})
+	c.handle(method, handler{f: vec(f), allowExpired: true})
 }
 
 // HandleVec is Handle for large replies.

@@ -69,7 +69,7 @@ func (w *wire) hold(on bool) {
 	if w.holds = on; !on {
 		return
 	}
-	if w.held = w.held[:0]; cap(w.held) > 2*grown {
+	if w.held = w.held[:0]; cap(w.held) > 2*maxScratch {
 		w.held = nil
 	}
 }
@@ -86,12 +86,12 @@ func (w *wire) Write(b []byte) (int, error) {
 }
 
 // begun gives back the byte that told TLS from plain text.
-type begun struct {
+type prefixedConn struct {
 	net.Conn
 	first []byte
 }
 
-func (b *begun) Read(p []byte) (int, error) {
+func (b *prefixedConn) Read(p []byte) (int, error) {
 	if len(b.first) > 0 && len(p) > 0 {
 		n := copy(p, b.first)
 		b.first = b.first[n:]
@@ -125,10 +125,10 @@ func (c *Cluster) renewLocked(key peerKey, p *peerConn) {
 // certificate has ended is served what he would be served on a new one.
 func (c *Cluster) Recheck() {
 	c.mu.Lock()
-	served, dialed, streams := slices.Collect(maps.Keys(c.served)), maps.Clone(c.peers), slices.Collect(maps.Keys(c.taken))
+	served, dialed, streams := slices.Collect(maps.Keys(c.served)), maps.Clone(c.peers), slices.Collect(maps.Keys(c.listeners))
 	c.mu.Unlock()
 	for _, s := range served {
-		if expired, err := c.judgeAgain(s.conn.tls, kindRPC, s.currentPeer()); err != nil {
+		if expired, err := c.recheckConn(s.conn.tls, kindRPC, s.currentPeer()); err != nil {
 			s.conn.fail(err)
 		} else if expired {
 			s.expire()
@@ -137,7 +137,7 @@ func (c *Cluster) Recheck() {
 	for key, p := range dialed {
 		if conn := p.established(); conn == nil {
 			continue
-		} else if _, err := c.judgeAgain(conn.tls, kindRPC, p.currentPeer()); err != nil {
+		} else if _, err := c.recheckConn(conn.tls, kindRPC, p.currentPeer()); err != nil {
 			c.mu.Lock()
 			c.renewLocked(key, p) // an operator's certificate there may have been changed in time
 			c.mu.Unlock()
@@ -146,14 +146,14 @@ func (c *Cluster) Recheck() {
 	for _, s := range streams {
 		for _, sc := range s.all() {
 			tls, _ := sc.Conn.(secured)
-			if _, err := c.judgeAgain(&tls, s.kind, sc.peer); err != nil {
+			if _, err := c.recheckConn(&tls, s.kind, sc.peer); err != nil {
 				sc.Conn.Close() // its user finds out, and closes sc
 			}
 		}
 	}
 }
 
-func (c *Cluster) judgeAgain(s *secured, kind byte, peer Peer) (expired bool, err error) {
+func (c *Cluster) recheckConn(s *secured, kind byte, peer Peer) (expired bool, err error) {
 	keys := c.keys.Load()
 	if s == nil || s.Conn == nil {
 		if c.refusesPlain() {
@@ -168,7 +168,7 @@ func (c *Cluster) judgeAgain(s *secured, kind byte, peer Peer) (expired bool, er
 	if err != nil {
 		return false, err
 	}
-	if status, why := c.judgeCard(s, kind, &card, peer.Identity); status != statusOK {
+	if status, why := c.checkCertificate(s, kind, &card, peer.Identity); status != statusOK {
 		return false, errors.New(why)
 	}
 	return card.Expired, nil
@@ -186,7 +186,9 @@ func (c *Cluster) Keys() *trust.Keys { return c.keys.Load() }
 var errLeft = errors.New("the peer disconnected")
 
 // leaves says that the other end has closed the connection.
-func leaves(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
+func isDisconnect(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+}
 
 // errPlain is the error of a dialed node that has no certificate.
 var errPlain = errors.New("the remote node has no certificate: its cluster does not use TLS, or it belongs to no cluster yet")
@@ -196,7 +198,7 @@ func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys) (ne
 	w := &wire{Conn: nc}
 	s := secured{tls.Client(w, keys.Client(c.cfg.Directory)), w}
 	if err := s.HandshakeContext(ctx); err != nil {
-		if leaves(err) {
+		if isDisconnect(err) {
 			err = fmt.Errorf("%w (%w)", errPlain, err) // as by a build that knows no TLS
 		}
 		return nil, nil, err
@@ -233,10 +235,10 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 	if mine == nil {
 		mine = c.blank
 	}
-	w := &wire{Conn: &begun{nc, first[:]}}
+	w := &wire{Conn: &prefixedConn{nc, first[:]}}
 	s := secured{tls.Server(w, mine.Server()), w}
 	if err := s.Handshake(); err != nil {
-		if leaves(err) { // as who has found another node meanwhile
+		if isDisconnect(err) { // as who has found another node meanwhile
 			err = fmt.Errorf("%w: %w", errLeft, err)
 		}
 		return nc, 0, nil, err
@@ -265,7 +267,7 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 }
 
 // judgeCard decides about a certificate that an authority of this cluster has signed, with what its owner says, whoever of the two has dialed. A dialer is told why not.
-func (c *Cluster) judgeCard(nc net.Conn, kind byte, card *trust.Card, peer Identity) (status byte, why string) {
+func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, peer Identity) (status byte, why string) {
 	if card == nil {
 		if _, ok := nc.(secured); ok {
 			return statusNotServedHere, "this node has no certificate: if it has lost its cluster.pem, start it once with a join token (`barnabas cluster token --for` and its broker id)"
@@ -346,7 +348,7 @@ func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, quest
 	defer context.AfterFunc(ctx, func() { nc.Close() })()
 	s := tls.Client(nc, (*trust.Keys)(nil).Client(""))
 	if err := s.HandshakeContext(ctx); err != nil {
-		if leaves(err) {
+		if isDisconnect(err) {
 			err = fmt.Errorf("%w (%w)", errPlain, err)
 		}
 		return nil, unreachable(addr, err)

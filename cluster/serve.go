@@ -67,7 +67,7 @@ func (s *serverConn) readRequests(nc net.Conn) error {
 	for {
 		limit := maxFrame
 		if !s.currentPeer().Member {
-			limit = strangerFrame
+			limit = maxNonMemberFrame
 		}
 		f, err := readFrame(br, limit, false)
 		if err != nil {
@@ -104,7 +104,7 @@ func (s *serverConn) identify(body []byte) error {
 	if r.bad || identity.Directory != s.peer.Directory {
 		return fmt.Errorf("malformed identity from %s", s.peer.Directory)
 	}
-	if status, why := judge(self, kindRPC, "", identity); status != statusOK {
+	if status, why := checkHello(self, kindRPC, "", identity); status != statusOK {
 		return fmt.Errorf("%w: %s", ErrHandshake, why)
 	}
 	s.peer.Identity, s.peer.Member = identity, isMember(self, identity)
@@ -135,7 +135,7 @@ func (s *serverConn) request(f frame) error {
 		refusal = &Error{Code: CodeNoMethod, Message: "no method " + method + " here"}
 	case !h.open && !peer.Member:
 		refusal = &Error{Code: CodeStranger, Message: method + " is restricted to cluster members"}
-	case !h.late && peer.Expired:
+	case !h.allowExpired && peer.Expired:
 		refusal = &Error{Code: CodeStranger, Message: method + " is not available with an expired certificate"}
 	case len(s.running) >= s.c.cfg.MaxCalls || s.inflight+len(f.body) > maxInflight && s.inflight > 0:
 		refusal = &Error{Code: CodeBusy, Message: fmt.Sprintf("%d calls with %d bytes are running for this peer", len(s.running), s.inflight)}

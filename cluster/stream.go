@@ -63,7 +63,7 @@ func newStreams(c *Cluster, kind byte) *streams {
 	if c.acceptor[kind] != nil {
 		panic(fmt.Sprintf("cluster: streams of kind %q taken twice", kind))
 	}
-	c.acceptor[kind], c.taken[s] = s.offer, struct{}{}
+	c.acceptor[kind], c.listeners[s] = s.offer, struct{}{}
 	return s
 }
 
@@ -116,7 +116,7 @@ func (s *streams) Close() error {
 	s.mu.Unlock()
 	s.c.mu.Lock()
 	delete(s.c.acceptor, s.kind)
-	delete(s.c.taken, s)
+	delete(s.c.listeners, s)
 	s.c.mu.Unlock()
 	for sc := range open {
 		sc.Conn.Close()

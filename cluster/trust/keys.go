@@ -151,11 +151,11 @@ func Parse(text []byte) (*Keys, error) {
 			return nil, fmt.Errorf("%s: %w", strings.ToLower(block.Type), err)
 		}
 	}
-	return k, k.sort(certs)
+	return k, k.classify(certs)
 }
 
 // sort finds out whose each certificate is.
-func (k *Keys) sort(certs []*x509.Certificate) error {
+func (k *Keys) classify(certs []*x509.Certificate) error {
 	key, ok := k.Own.PrivateKey.(crypto.Signer)
 	if !ok {
 		return errors.New("there is no private key")

@@ -23,7 +23,7 @@ var (
 )
 
 // letters are letters and digits only, and go into a shell as they are.
-var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 // A token is `end u32 | whom u8 | secret`. One of the older form has no whom, and a shorter secret. Each secret is a MAC of what is before it.
 const (
@@ -39,7 +39,7 @@ const (
 type Token struct {
 	Fingerprint  string // of the authority, by which the node knows the cluster
 	head, secret []byte
-	shown        bool // the secret itself is the proof, as for older builds
+	bearer       bool // the secret itself is the proof, as for older builds
 }
 
 // Token is for one data directory, or with "" for all that are new.
@@ -57,12 +57,12 @@ func (a *Authority) OldToken(ends time.Time) Token {
 }
 
 func (a *Authority) token(head []byte, of id.DirectoryID) Token {
-	t := Token{Fingerprint: Fingerprint(a.Certificate), head: head, shown: len(head) == endSize}
+	t := Token{Fingerprint: Fingerprint(a.Certificate), head: head, bearer: len(head) == endSize}
 	if !t.Named() {
 		of = ""
 	}
 	key, _ := hkdf.Key(sha256.New, a.key.Seed(), nil, "barnabas join token", sha256.Size) // fails for other lengths only
-	if t.secret = mac(key, head, []byte(of)); t.shown {
+	if t.secret = mac(key, head, []byte(of)); t.bearer {
 		t.secret = t.secret[:oldSecretSize]
 	}
 	return t
@@ -84,7 +84,7 @@ func (t Token) Expired(now time.Time) bool {
 
 // Text is what an operator is given.
 func (t Token) Text() string {
-	return letters.EncodeToString(slices.Concat(t.head, t.secret)) + "." + t.Fingerprint
+	return tokenEncoding.EncodeToString(slices.Concat(t.head, t.secret)) + "." + t.Fingerprint
 }
 
 // ParseToken reads what Text wrote.
@@ -93,14 +93,14 @@ func ParseToken(text string) (Token, error) {
 	head, secret, ok := split(first)
 	if b, err := hex.DecodeString(fingerprint); !ok || err != nil || len(b) != sha256.Size {
 		return Token{}, fmt.Errorf("a join token has %d or %d characters, a dot and %d more, as `barnabas cluster token` prints them",
-			letters.EncodedLen(endSize+oldSecretSize), letters.EncodedLen(endSize+1+secretSize), 2*sha256.Size)
+			tokenEncoding.EncodedLen(endSize+oldSecretSize), tokenEncoding.EncodedLen(endSize+1+secretSize), 2*sha256.Size)
 	}
-	return Token{Fingerprint: fingerprint, head: head, secret: secret, shown: len(head) == endSize}, nil
+	return Token{Fingerprint: fingerprint, head: head, secret: secret, bearer: len(head) == endSize}, nil
 }
 
 // split takes a token or a proof apart.
 func split(text string) (head, rest []byte, ok bool) {
-	switch b, err := letters.DecodeString(text); {
+	switch b, err := tokenEncoding.DecodeString(text); {
 	case err != nil:
 	case len(b) == endSize+oldSecretSize:
 		return b[:endSize], b[endSize:], true
@@ -112,11 +112,11 @@ func split(text string) (head, rest []byte, ok bool) {
 
 // Proof asks for the certificate of one directory and one public key. Who overhears it gets no other by it.
 func (t Token) Proof(d id.DirectoryID, key []byte) string {
-	return letters.EncodeToString(slices.Concat(t.head, t.proof(d, key)))
+	return tokenEncoding.EncodeToString(slices.Concat(t.head, t.proof(d, key)))
 }
 
 func (t Token) proof(d id.DirectoryID, key []byte) []byte {
-	if t.shown {
+	if t.bearer {
 		return t.secret
 	}
 	sum := sha256.Sum256(key)
@@ -130,7 +130,7 @@ func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.
 		return Token{}, ErrToken
 	}
 	t := a.token(head, d)
-	t.shown = t.shown || hmac.Equal(said, t.secret) // an older build shows any token
+	t.bearer = t.bearer || hmac.Equal(said, t.secret) // an older build shows any token
 	if !hmac.Equal(said, t.proof(d, key)) {
 		return Token{}, ErrToken
 	}
@@ -142,7 +142,7 @@ func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.
 
 // Seal shows that an answer is the cluster's. The node that passes it on may be one that was removed, and could add an authority of its own.
 func (t Token) Seal(answer []byte) []byte {
-	if t.shown {
+	if t.bearer {
 		return answer
 	}
 	return append(mac(t.secret, []byte("answer"), answer), answer...)
@@ -150,7 +150,7 @@ func (t Token) Seal(answer []byte) []byte {
 
 // Open returns the answer that was sealed.
 func (t Token) Open(sealed []byte) ([]byte, error) {
-	if t.shown {
+	if t.bearer {
 		return sealed, nil
 	}
 	if len(sealed) < secretSize || !hmac.Equal(sealed, t.Seal(sealed[secretSize:])) {
