@@ -16,14 +16,14 @@ type Target struct {
 	byBroker  bool
 }
 
-// ToDirectory targets the node with that directory, wherever the address book says it is; another node that answers
-// there is refused.
+// ToDirectory targets the node with a data directory ID, through the address book. A different node
+// at that address is rejected.
 func ToDirectory(d id.DirectoryID) Target { return Target{Directory: d} }
 
 // ToBroker targets the directory that holds that broker id (SetBroker).
 func ToBroker(b id.BrokerID) Target { return Target{Broker: b, byBroker: true} }
 
-// ToAddr targets whoever answers at "host:port" (a seed).
+// ToAddr targets whichever node listens at "host:port", such as a seed.
 func ToAddr(addr string) Target { return Target{Addr: addr} }
 
 func (t Target) String() string {
@@ -37,7 +37,7 @@ func (t Target) String() string {
 	}
 }
 
-// SetAddress tells where a directory's node listens. Connections to its former address are closed.
+// SetAddress records a node's address, and closes the connections to its previous one.
 func (c *Cluster) SetAddress(d id.DirectoryID, addr string) {
 	c.mu.Lock()
 	old := c.addrs[d]
@@ -48,7 +48,7 @@ func (c *Cluster) SetAddress(d id.DirectoryID, addr string) {
 	}
 }
 
-// SetBroker tells which directory holds a broker id.
+// SetBroker maps a broker ID to its data directory.
 func (c *Cluster) SetBroker(b id.BrokerID, d id.DirectoryID) {
 	c.mu.Lock()
 	c.brokers[b] = d
@@ -68,7 +68,7 @@ func (c *Cluster) Forget(d id.DirectoryID) {
 	c.dropPeers(fmt.Errorf("%w: %s was removed", ErrLost, d), func(k peerKey, _ *peerConn) bool { return k.dir == d })
 }
 
-// Address returns where a directory's node listens, as SetAddress told.
+// Address returns the address recorded by SetAddress.
 func (c *Cluster) Address(d id.DirectoryID) (addr string, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,7 +76,7 @@ func (c *Cluster) Address(d id.DirectoryID) (addr string, known bool) {
 	return addr, known
 }
 
-// addresses returns where all nodes of the address book listen.
+// addresses returns a copy of the address book.
 func (c *Cluster) addresses() map[id.DirectoryID]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,10 +1,14 @@
-// Package cluster is the one port between nodes: a listener whose first byte chooses between raft streams, calls and
-// memberlist; a handshake that says who is there; multiplexed calls that may be parked for as long as their caller
-// waits; broker reports and leases; discovery of peers.
+// Package cluster implements the inter-node port. Nodes are identified by their data directory ID.
 //
-// Goroutines: Start begins them, each connection has one that reads and one that writes, each running handler one; Stop
-// ends and awaits them all. The node must have stopped serving clients before it calls Stop: from then on the port refuses
-// connections, which every other node takes as proof that this process is dead.
+// A Cluster carries Raft streams, multiplexed RPCs and memberlist on one listener. A connection
+// starts, inside TLS if the node has keys, with a byte that selects its kind and a handshake that
+// exchanges Identities. An RPC may block for as long as its caller waits. Reporter sends the
+// broker's heartbeats ("reports") and holds its lease, Collector receives them on the Raft leader,
+// and Gossip discovers peers.
+//
+// Each RPC connection has a reader and a writer goroutine, and each running handler has one. Stop
+// ends and awaits them all. A node must stop serving clients before it calls Stop, because other
+// nodes treat a refused connection as proof that the process is dead.
 package cluster
 
 import (
@@ -28,13 +32,13 @@ import (
 type Cluster struct {
 	cfg Config
 	log *slog.Logger
-	// lines limits those about refused connections.
+	// refusalLog rate-limits log messages about refused connections.
 	refusalLog loglimit.Limit[refusedPeer]
-	// sought is the last member of a cluster that looked here for another data directory.
+	// sought is the last cluster member that dialed this address expecting another data directory.
 	sought  atomic.Pointer[Peer]
 	misdial atomic.Pointer[Misdial]
-	keys    atomic.Pointer[trust.Keys] // nil: plain text alone
-	blank   *trust.Keys                // shown while there are none
+	keys    atomic.Pointer[trust.Keys] // nil: plaintext only
+	blank   *trust.Keys                // presented while keys is nil
 
 	ctx    context.Context // ended by Stop, its cause is ErrStopped
 	cancel context.CancelCauseFunc
@@ -50,11 +54,11 @@ type Cluster struct {
 	brokers      map[id.BrokerID]id.DirectoryID
 	peers        map[peerKey]*peerConn
 	served       map[*serverConn]struct{}
-	sockets      map[net.Conn]time.Time // accepted then, handshake not finished
+	sockets      map[net.Conn]time.Time // unfinished handshakes, with their accept times
 	onPeerLost   []func(Peer)
-	onSelfChange []func()                      // when self has changed
-	acceptor     map[byte]func(net.Conn, Peer) // raft and memberlist take their connections here
-	listeners    map[*streams]struct{}         // the same, with what is open
+	onSelfChange []func()
+	acceptor     map[byte]func(net.Conn, Peer) // Raft and memberlist, by connection kind
+	listeners    map[*streams]struct{}         // the owners of those acceptors, for Recheck
 	admit        func(context.Context, []byte) ([]byte, error)
 }
 
@@ -134,14 +138,15 @@ func (c *Cluster) Addr() net.Addr {
 	return c.ln.Addr()
 }
 
-// Self returns what this node says about itself.
+// Self returns this node's identity.
 func (c *Cluster) Self() Identity {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.self
 }
 
-// SoughtBy returns a member of a cluster that has looked at this address for another data directory since this node started, if there was one.
+// SoughtBy returns the last cluster member, if any, that dialed this process expecting another data
+// directory.
 func (c *Cluster) SoughtBy() (Peer, bool) {
 	if p := c.sought.Load(); p != nil {
 		return *p, true
@@ -149,13 +154,13 @@ func (c *Cluster) SoughtBy() (Peer, bool) {
 	return Peer{}, false
 }
 
-// SetClusterID tells that this node has joined a cluster (or founded one). Connections made as a stranger stay, and
-// their peers learn it.
+// SetClusterID records that this node has joined or founded a cluster. Existing connections stay
+// open, and their peers are notified.
 func (c *Cluster) SetClusterID(clusterID string) {
 	c.changeSelf(func(i *Identity) { i.ClusterID = clusterID })
 }
 
-// SetRegistration tells this node's broker id and epoch; peers learn them on open connections too.
+// SetRegistration records this node's broker ID and epoch, and notifies connected peers.
 func (c *Cluster) SetRegistration(b id.BrokerID, e id.BrokerEpoch) {
 	c.changeSelf(func(i *Identity) { i.Broker, i.Epoch = b, e })
 }
@@ -165,7 +170,8 @@ func (c *Cluster) changeSelf(change func(*Identity)) {
 	change(&c.self)
 	told := c.onSelfChange
 	body := c.self.append(nil)
-	// Under the lock, as serve and runPeer do it: each connection is told of every change since its handshake, in order.
+	// Pushed under the lock, as in serve and runPeer, so that each connection receives every change
+	// since its handshake, in order.
 	for s := range c.served {
 		s.conn.push(frameIdentity, 0, body)
 	}
@@ -180,8 +186,8 @@ func (c *Cluster) changeSelf(change func(*Identity)) {
 	}
 }
 
-// OnPeerLost adds a function that is called, from a goroutine that Stop awaits, whenever an established RPC connection
-// with a peer ends that this node did not end: the moment to ask Probe whether the peer is dead. It must not block.
+// OnPeerLost registers f to be called when an established RPC connection is lost, which is the time
+// to Probe the peer. f runs on a goroutine that Stop awaits, and must not block.
 func (c *Cluster) OnPeerLost(f func(Peer)) {
 	c.mu.Lock()
 	c.onPeerLost = append(c.onPeerLost, f)
@@ -231,11 +237,11 @@ func (c *Cluster) accept(ln net.Listener) {
 	}
 }
 
-// maxHandshakes bounds connections that have not said who they are.
+// maxHandshakes limits the connections with an unfinished handshake.
 const maxHandshakes = 64
 
-// dropSlowestLocked closes the one that has had the most time for it, of the address that has most: nodes need milliseconds, and strangers must not keep
-// them out.
+// dropSlowestLocked closes the oldest unfinished handshake from the address that has the most. Real
+// nodes finish in milliseconds, and unauthenticated clients must not lock them out.
 func (c *Cluster) dropSlowestLocked() {
 	has := map[netip.Addr]int{}
 	for nc := range c.sockets {
@@ -254,12 +260,12 @@ func (c *Cluster) dropSlowestLocked() {
 
 func addressOf(nc net.Conn) netip.Addr {
 	tcp, _ := nc.RemoteAddr().(*net.TCPAddr)
-	return tcp.AddrPort().Addr() // also of nil
+	return tcp.AddrPort().Addr() // safe on a nil TCPAddr
 }
 
 var errNotYet = errors.New("not accepting connections yet")
 
-// greet reads the first byte and the hello, answers, and hands the connection to its user.
+// greet performs the server handshake, and dispatches the connection by its kind.
 func (c *Cluster) greet(raw net.Conn) {
 	nc, kind, peer, err := c.handshake(raw)
 	c.mu.Lock()
@@ -287,15 +293,16 @@ func (c *Cluster) greet(raw net.Conn) {
 	}
 }
 
-// refusedPeer is the kind of a refused connection: its host, and whether a node is known by it.
+// refusedPeer is the rate limit key of a refused connection: its host, and whether it identified
+// itself as a node.
 type refusedPeer struct {
 	host string
 	node bool
 }
 
-// refused writes the one line of a connection that was not taken, as often as loglimit.Limit allows.
+// logRefusal logs a refused connection, subject to the rate limit.
 func (c *Cluster) logRefusal(nc net.Conn, peer Peer, err error) {
-	if errors.Is(err, errNotYet) || errors.Is(err, errLeft) { // this node is starting, and the other tries again
+	if errors.Is(err, errNotYet) || errors.Is(err, errLeft) { // normal during startup; the peer retries
 		c.log.Debug("cluster: connection refused", "from", nc.RemoteAddr().String(), "directory", peer.Directory, "error", err)
 		return
 	}
@@ -307,7 +314,8 @@ func (c *Cluster) logRefusal(nc net.Conn, peer Peer, err error) {
 		"from", nc.RemoteAddr().String(), "directory", peer.Directory, "error", err)
 }
 
-// handshake returns the connection as it is to be used: with TLS if the dialer speaks it.
+// handshake performs the server side of the handshake. The returned connection uses TLS if the
+// dialer does.
 func (c *Cluster) handshake(raw net.Conn) (net.Conn, byte, Peer, error) {
 	if err := raw.SetDeadline(time.Now().Add(5 * c.cfg.DialTimeout)); err != nil {
 		return raw, 0, Peer{}, err
@@ -361,7 +369,7 @@ func (c *Cluster) accepts(kind byte) bool {
 	return c.acceptor[kind] != nil
 }
 
-// dial connects and shakes hands. Errors are ErrUnreachable and one of its kinds.
+// dial connects and performs the handshake. All errors wrap ErrUnreachable.
 func (c *Cluster) dial(ctx context.Context, kind byte, addr string, want id.DirectoryID) (net.Conn, Peer, error) {
 	keys := c.keys.Load()
 	if keys == nil && c.cfg.Closed {
@@ -395,7 +403,7 @@ func (c *Cluster) dialAs(ctx context.Context, keys *trust.Keys, kind byte, addr 
 		}
 		return nil, Peer{}, unreachable(addr, err)
 	}
-	_ = raw.SetDeadline(time.Time{}) // it fails on one that is closed, as its next use does
+	_ = raw.SetDeadline(time.Time{}) // fails only if closed, which the next use reports
 	return nc, peer, nil
 }
 
@@ -407,7 +415,7 @@ func (c *Cluster) clientHandshake(ctx context.Context, nc net.Conn, keys *trust.
 		nextTrip()
 		var err error
 		if nc, card, err = c.secure(ctx, nc, keys); err != nil {
-			if nc != nil && errors.Is(err, errPlain) { // an empty node is to know who looked there for which other
+			if nc != nil && errors.Is(err, errPlain) { // lets a node with an empty directory record SoughtBy
 				err = errors.Join(err, writeHello(nc, kind, want, self))
 			}
 			return nil, Peer{}, err

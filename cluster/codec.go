@@ -2,7 +2,8 @@ package cluster
 
 import "encoding/binary"
 
-// appendString appends a u16 length and the bytes; longer strings are cut (every caller's strings are short names).
+// appendString appends a u16 length and the bytes. It truncates longer strings; callers pass only
+// short names.
 func appendString(b []byte, s string) []byte {
 	if len(s) > 0xffff {
 		s = s[:0xffff]
@@ -10,7 +11,8 @@ func appendString(b []byte, s string) []byte {
 	return append(binary.BigEndian.AppendUint16(b, uint16(len(s))), s...)
 }
 
-// reader decodes a bounded message. After the first field that is cut off, bad is set and every field reads as zero.
+// reader decodes a message. After the first truncated field, bad is set and all fields read as
+// zero.
 type reader struct {
 	b   []byte
 	bad bool

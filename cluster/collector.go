@@ -11,11 +11,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Ledger is the controller of one term, which the reports are for. Its methods may be called from any goroutine.
+// Ledger is the controller of one term, as the recipient of reports. It must be safe for concurrent
+// use.
 type Ledger interface {
-	// Heard takes a report in; false when it is not from the current incarnation of a live broker that follows the log.
+	// Heard records a report. It returns false unless the report has the current epoch of a live
+	// broker that keeps up with the metadata log.
 	Heard(r *Report) bool
-	// MayGrant says whether the answer to the report may carry a lease; asked after leadership was proved.
+	// MayGrant reports whether the reply may grant a lease. It is called after leadership is
+	// confirmed.
 	MayGrant(r *Report) bool
 	// Goodbye takes a broker out of service and returns when that is committed.
 	Goodbye(ctx context.Context, b id.BrokerID, epoch id.BrokerEpoch) error
@@ -24,15 +27,15 @@ type Ledger interface {
 // CollectorConfig is what a Collector needs.
 type CollectorConfig struct {
 	Clock clock.Clock
-	// Prove returns the term that a quorum of voters confirmed after the report was made, which carried voter's vote for voted
-	// (0: none).
+	// Prove returns a term that a quorum confirmed after the report was created. The report itself
+	// counts as voter's confirmation of the term voted, unless that is 0.
 	Prove func(ctx context.Context, voter id.DirectoryID, voted id.Term) (id.Term, error)
 	// ClockMs is the cluster clock.
 	ClockMs func() int64
 }
 
-// Collector answers reports while this node leads. HandleReport and HandleGoodbye are registered at the port for
-// MethodReport and MethodGoodbye.
+// Collector handles broker reports while this node is the Raft leader. Register HandleReport for
+// MethodReport, and HandleGoodbye for MethodGoodbye.
 type Collector struct {
 	cfg CollectorConfig
 
@@ -48,7 +51,7 @@ type brokerFetches struct {
 	entries map[id.TopicPartition]map[uint64]Fetching // by connection
 }
 
-// Fetching is a line of the leader's registry of who fetches what.
+// Fetching is an entry in the Raft leader's copy of the fetch registry.
 type Fetching struct {
 	Broker id.BrokerID
 	Epoch  id.BrokerEpoch
@@ -59,14 +62,14 @@ type Fetching struct {
 // NewCollector makes a Collector that refuses every report until Begin.
 func NewCollector(cfg CollectorConfig) *Collector { return &Collector{cfg: cfg} }
 
-// Begin has reports go to the controller of a term; End stops that.
+// Begin directs reports to a term's controller, until End.
 func (c *Collector) Begin(term id.Term, l Ledger) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.term, c.ledger, c.registry = term, l, map[id.BrokerID]*brokerFetches{}
 }
 
-// End has reports refused again, unless a later term has begun.
+// End resumes rejecting reports, unless a later term has begun.
 func (c *Collector) End(term id.Term) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,7 +87,7 @@ func (c *Collector) current() (id.Term, Ledger, error) {
 	return c.term, c.ledger, nil
 }
 
-// HandleReport is a HandlerFunc.
+// HandleReport is the HandlerFunc for a broker's heartbeat.
 func (c *Collector) HandleReport(ctx context.Context, peer Peer, payload []byte) ([]byte, error) {
 	r, err := decodeReport(payload)
 	if err != nil {
@@ -105,10 +108,10 @@ func (c *Collector) HandleReport(ctx context.Context, peer Peer, payload []byte)
 	return reply.encode(), nil
 }
 
-// CodeRefusedReport: the report came from an incarnation that is fenced, or is about to be.
+// CodeRefusedReport means that the report's broker epoch is fenced, or about to be.
 const CodeRefusedReport Code = 7
 
-// HandleGoodbye is a HandlerFunc.
+// HandleGoodbye is the HandlerFunc for a broker's shutdown notice.
 func (c *Collector) HandleGoodbye(ctx context.Context, _ Peer, payload []byte) ([]byte, error) {
 	if len(payload) != 12 {
 		return nil, fmt.Errorf("malformed shutdown request of %d bytes", len(payload))
@@ -121,7 +124,7 @@ func (c *Collector) HandleGoodbye(ctx context.Context, _ Peer, payload []byte) (
 	return nil, ledger.Goodbye(ctx, b, id.BrokerEpoch(binary.BigEndian.Uint64(payload[4:])))
 }
 
-// register takes a change of a broker's registry and returns the last one that the leader has.
+// register applies a report's fetch registry delta, and returns the last sequence number applied.
 func (c *Collector) register(term id.Term, r *Report) uint64 {
 	now := c.cfg.Clock.Boot()
 	c.mu.Lock()
@@ -156,8 +159,8 @@ func (c *Collector) register(term id.Term, r *Report) uint64 {
 	return b.seq
 }
 
-// Fetching lists who fetches a partition or did, in no order; empty on a node that does not lead. A broker's lines stay until its next
-// incarnation tells its own.
+// Fetching lists a partition's current and former fetchers, unordered. It is empty except on the
+// Raft leader. A stopped broker's entries remain until it reports with a new epoch.
 func (c *Collector) Fetching(tp id.TopicPartition) []Fetching {
 	c.mu.Lock()
 	defer c.mu.Unlock()

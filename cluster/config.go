@@ -13,8 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/strike"
 )
 
-// MaxPayload is the largest payload of a request or a reply, in bytes: the largest batch that a topic may have, and room for what goes
-// with it.
+// MaxPayload is the size limit of a request or reply, in bytes: the largest allowed record batch
+// plus overhead.
 const MaxPayload = 112 << 20
 
 // Config describes one node's cluster port.
@@ -25,7 +25,7 @@ type Config struct {
 	Advertise string
 	// Directory is this data directory's id. Required.
 	Directory id.DirectoryID
-	// ClusterID is empty until this node belongs to a cluster (SetClusterID tells it later).
+	// ClusterID is empty if this node has not joined a cluster yet; see SetClusterID.
 	ClusterID string
 	// Incarnation names this run of the process among runs of the same directory; random, never 0.
 	Incarnation uint64
@@ -35,22 +35,26 @@ type Config struct {
 
 	// DialTimeout bounds each round trip of a new connection: to connect, for TLS, and for the hello. Default 1 s.
 	DialTimeout time.Duration
-	// WriteTimeout closes a connection whose peer takes nothing for so long. Default 10 s.
+	// WriteTimeout is how long a write may make no progress before the connection is closed.
+	// Default 10 s.
 	WriteTimeout time.Duration
 	// MaxCalls is how many calls one peer may have running or parked on one connection here. Default 16384.
 	MaxCalls int
-	// MaxQueuedBytes is when a sender on one connection has to wait for the socket. Default 4 MiB.
+	// MaxQueuedBytes is the size of a connection's write queue above which senders block. Default 4
+	// MiB.
 	MaxQueuedBytes int
 
-	// Dial and NewListener open connections; they are where tests cut. Defaults: TCP.
+	// Dial and NewListener default to TCP. Tests replace them to inject network partitions.
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	NewListener func(addr string) (net.Listener, error)
 
-	// Keys are by what this node and the others know each other; nil: it speaks plain text, and believes everybody (SetKeys changes it).
+	// Keys are the mutual TLS credentials; see SetKeys. If nil, the node uses plaintext and trusts
+	// every peer.
 	Keys *trust.Keys
-	// Closed: while it has none, this node neither takes nor speaks plain text. It waits for its certificate.
+	// Closed forbids plaintext in both directions while the node waits for its Keys.
 	Closed bool
-	// Standing says what is known of a directory whose certificate says that it was a member after an entry of the metadata log. Default: nothing.
+	// Standing returns the membership status of a directory whose certificate attests membership as
+	// of log index since. By default it returns Unknown.
 	Standing func(d id.DirectoryID, since id.Index) Standing
 
 	Logger *slog.Logger

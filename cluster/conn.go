@@ -28,13 +28,14 @@ const (
 	frameHead         = 9 // type and call
 	frameSlack        = 1024
 	maxFrame          = MaxPayload + frameSlack
-	maxNonMemberFrame = 1 << 20 // what a peer of no known cluster may send in one frame
+	maxNonMemberFrame = 1 << 20 // frame limit for peers that are not cluster members
 
-	copyBelow  = 16 << 10 // payloads below are copied into the batch's buffer, larger ones are written from where they are
+	copyBelow  = 16 << 10 // smaller payloads are copied to scratch, larger ones written in place
 	maxScratch = 1 << 20  // scratch above this size is not kept for the next batch
 
-	// A caller writes its frame itself when nothing was written for calmAfter: to wake another goroutine, and often another thread,
-	// for it is most of what a small message costs. On a busy connection frames are gathered by the writer instead.
+	// On a connection that has been idle for directWriteAfter, the caller writes its own frame,
+	// because waking the writer is most of a small message's cost. On a busy connection the writer
+	// batches frames.
 	directWriteAfter = 250 * time.Microsecond
 )
 
@@ -45,8 +46,8 @@ type batch struct {
 	arena   memory.Arena // of the payloads in segs
 	sealed  int
 	bytes   int
-	direct  []byte // what tryWrite has begun to write: scratch, or what TLS makes of it
-	written int    // bytes of now that are on the socket already
+	direct  []byte // what tryWrite started to write: scratch, encrypted under TLS
+	written int    // bytes of direct already written
 }
 
 func (b *batch) add(head []byte, payload [][]byte) {
@@ -80,11 +81,11 @@ func (b *batch) reset() {
 	}
 }
 
-// conn writes frames to one socket: from one goroutine (runWriter), which takes everything queued in one system call, so many
-// callers share writes; or from the caller, when the connection is calm and the socket takes the frame at once. No caller is ever held
-// in a write by a peer that has stopped reading.
+// conn writes frames to one socket. runWriter sends everything queued in one system call, so
+// callers share writes. On an idle connection the caller tries a non-blocking write itself. A peer
+// that stops reading never blocks a caller inside a write.
 type conn struct {
-	nc           net.Conn        // below TLS, if it has that
+	nc           net.Conn        // the connection underneath any TLS
 	tls          *secured        // nil: plain text
 	raw          syscall.RawConn // nil: only runWriter writes
 	writeTimeout time.Duration
@@ -98,9 +99,9 @@ type conn struct {
 	queued  *batch
 	spare   *batch        // nil while writing
 	drained chan struct{} // closed when a full queue has been taken; nil when nobody waits
-	writing bool          // somebody has taken a batch; who has looks at the queue again when it is written
-	partial *batch        // that batch, for runWriter to go on with: the socket did not take all of it
-	wrote   time.Time     // when the last batch was
+	writing bool          // a batch is being written; its writer rechecks the queue afterward
+	partial *batch        // partly written by tryWrite, for runWriter to finish
+	wrote   time.Time     // when the last batch completed
 }
 
 func newConn(ctx context.Context, nc net.Conn, cfg *Config) *conn {
@@ -111,7 +112,7 @@ func newConn(ctx context.Context, nc net.Conn, cfg *Config) *conn {
 			c.nc = b.Conn
 		}
 	}
-	if t, ok := c.nc.(*net.TCPConn); ok { // whatever wraps one is to see every byte
+	if t, ok := c.nc.(*net.TCPConn); ok { // direct writes would bypass a wrapper
 		c.raw, _ = t.SyscallConn() // an error: closed already, as the first write will find out
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
@@ -185,7 +186,7 @@ func (c *conn) push(typ byte, call uint64, fixed []byte) {
 	c.awake()
 }
 
-// sendLocked has what is queued written, and unlocks.
+// sendLocked writes the queue directly or leaves it to the writer. It releases c.mu.
 func (c *conn) sendLocked() {
 	if c.writing {
 		c.mu.Unlock()
@@ -199,7 +200,7 @@ func (c *conn) sendLocked() {
 	b := c.takeLocked()
 	c.mu.Unlock()
 	if err := c.tryWrite(b); err != nil {
-		c.fail(fmt.Errorf("write: %w", err)) // it was queued: the caller learns it as from a write by runWriter
+		c.fail(fmt.Errorf("write: %w", err)) // already queued: reported like a failure in runWriter
 		return
 	}
 	c.mu.Lock()
@@ -305,10 +306,10 @@ func (c *conn) write(b *batch) (err error) {
 	if err != nil {
 		return err
 	}
-	return c.nc.SetWriteDeadline(time.Time{}) // for tryWrite, which an old one would refuse
+	return c.nc.SetWriteDeadline(time.Time{}) // an expired deadline would fail tryWrite
 }
 
-// writeSealed writes what TLS makes of the pieces, much of it at a time.
+// writeSealed encrypts and writes segs in chunks.
 func (c *conn) writeSealed(segs [][]byte) error {
 	var next [][]byte
 	room := encryptChunk
@@ -335,7 +336,7 @@ func (c *conn) writeSealed(segs [][]byte) error {
 	return flush()
 }
 
-// sealedStretch is how much is encrypted before it is written.
+// encryptChunk is the number of bytes encrypted per write.
 const encryptChunk = 256 << 10
 
 // writeAll consumes segs. It times out only if the peer accepts nothing for the write timeout; the
@@ -386,7 +387,8 @@ func readFrame(br *bufio.Reader, limit int, recycle bool) (frame, error) {
 	return f, err
 }
 
-// readBody allocates for what has arrived, not for what is announced, until an eighth is there.
+// readBody reads n bytes. It grows the buffer as data arrives, and trusts the announced length only
+// once the buffer would reach an eighth of it.
 func readBody(br *bufio.Reader, n int) ([]byte, error) {
 	b := make([]byte, min(n, 64<<10))
 	if _, err := io.ReadFull(br, b); err != nil {

@@ -37,7 +37,8 @@ var (
 	ErrTooLarge = errors.New("payload too large")
 )
 
-// Code says over the wire what kind of error a handler returned. Rooms number their own codes from CodeFirstOfRooms.
+// Code classifies a handler's error on the wire. Other packages number theirs from
+// CodeFirstOfRooms.
 type Code uint16
 
 // Codes of the cluster port itself.
@@ -48,13 +49,14 @@ const (
 	CodeNoMethod Code = 2
 	// CodeBusy: the connection already carries as many calls or bytes as the peer allows; not run.
 	CodeBusy Code = 3
-	// CodeStranger: the method serves members of the cluster only, and one side has no cluster id yet; not run.
+	// CodeStranger: the method is for cluster members, and one side has no cluster ID yet or the
+	// caller's certificate has expired; not run.
 	CodeStranger Code = 4
 	// CodeCanceled: the handler gave up because its context ended.
 	CodeCanceled Code = 5
 	// CodeNotLeader: the peer is not (or not surely any more) the Raft leader; ask the leader.
 	CodeNotLeader Code = 6
-	// CodeFirstOfRooms is the first code that rooms may define.
+	// CodeFirstOfRooms is the first code that other packages may define.
 	CodeFirstOfRooms Code = 100
 )
 

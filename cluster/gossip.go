@@ -19,9 +19,10 @@ import (
 
 // GossipConfig describes discovery.
 type GossipConfig struct {
-	// Seeds are cluster addresses, "host:port", of which any one leads to all peers. So does any address of the address book.
+	// Seeds are "host:port" addresses of cluster ports, tried along with the address book. One
+	// reachable node is enough to discover all peers.
 	Seeds []string
-	// Gone says that a directory of the address book is not to be looked for; nil: all are.
+	// Gone, if not nil, excludes directories in the address book from being tried.
 	Gone func(id.DirectoryID) bool
 	// Gossip, Probe and PushPull are memberlist's intervals. Defaults 1 s, 5 s, 30 s: discovery is not liveness.
 	Gossip, Probe, PushPull time.Duration
@@ -39,10 +40,11 @@ func (c GossipConfig) withDefaults() GossipConfig {
 	return c
 }
 
-// Gossip finds peers with memberlist over the cluster port. What it says is a hint: liveness is the broker report.
+// Gossip discovers peers with memberlist over the cluster port. Its results are hints; broker
+// reports determine liveness.
 //
-// Goroutines: two that accept, one per inbound connection and per address written to, one that joins; Stop waits for them.
-// memberlist's own end shortly after.
+// It runs two accepting goroutines, one that joins seeds, and one per inbound connection and per
+// destination. Stop waits for them. memberlist's own goroutines end shortly after.
 type Gossip struct {
 	c   *Cluster
 	cfg GossipConfig
@@ -57,7 +59,7 @@ type Gossip struct {
 
 	mu      sync.Mutex
 	peers   map[id.DirectoryID]Identity
-	addrs   map[string]string // by name, of all members as memberlist dials them: its own Node is written while others read it
+	addrs   map[string]string // by node name; copied because memberlist mutates its Nodes concurrently
 	changed chan struct{}
 }
 
@@ -95,9 +97,10 @@ func (c *Cluster) StartGossip(cfg GossipConfig) (*Gossip, error) {
 	return g, nil
 }
 
-// gossipAddr takes the advertised address apart; memberlist wants an IP. An address that binds every interface is known to
-// nobody, and many machines find their own name at a loopback address: then the first address of this machine stands for it, if
-// the port is open there.
+// gossipAddr resolves the advertised address to the IP and port that memberlist needs. It
+// substitutes the machine's first non-loopback IPv4 address for a wildcard, which peers cannot
+// dial. If the port is bound on all interfaces it does the same for loopback, to which many
+// machines resolve their own name.
 func gossipAddr(addr string, bound net.Addr) (net.IP, int, error) {
 	host, p, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -130,7 +133,8 @@ func gossipAddr(addr string, bound net.Addr) (net.IP, int, error) {
 	return best, port, nil
 }
 
-// Stop says goodbye to the peers and ends discovery. Whom the goodbye does not reach in time finds out by itself. Call it before Cluster.Stop.
+// Stop announces this node's departure and ends discovery. Peers that miss the announcement detect
+// it later. Call it before Cluster.Stop.
 func (g *Gossip) Stop() error {
 	g.cancel()
 	_ = g.t.streams.Close() // interrupts Join, which has no context; Leave uses only packets
@@ -153,8 +157,8 @@ func (g *Gossip) Peers() ([]Identity, <-chan struct{}) {
 	return ps, g.changed
 }
 
-// run joins the seeds, and whom the address book names, until a peer is there, and again from time to time those that are missing:
-// two halves that lost each other find together.
+// run retries the seeds and the address book until it finds a peer. It then periodically retries
+// the missing ones, which heals a network partition.
 func (g *Gossip) run() {
 	pause := 200 * time.Millisecond
 	for {
@@ -259,8 +263,8 @@ func (g *Gossip) LocalState(bool) []byte { return nil }
 // MergeRemoteState implements memberlist.Delegate.
 func (g *Gossip) MergeRemoteState([]byte, bool) {}
 
-// NotifyAlive implements memberlist.AliveDelegate: a member of another cluster that was heard of through a stranger is not
-// let in.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects members of other clusters, which a
+// node without a cluster ID may gossip about.
 func (g *Gossip) NotifyAlive(n *memberlist.Node) error {
 	p, ok := identityOf(n)
 	if self := g.c.Self(); ok && p.ClusterID != "" && self.ClusterID != "" && p.ClusterID != self.ClusterID {
@@ -311,7 +315,7 @@ type gossipLog struct{ log *slog.Logger }
 func (l gossipLog) Write(b []byte) (int, error) {
 	line := string(bytes.TrimSpace(b))
 	level := slog.LevelDebug
-	refuting := strings.Contains(line, "memberlist: Refuting ") // what others remember of us: so begins every restart
+	refuting := strings.Contains(line, "memberlist: Refuting ") // normal after a restart: peers still have the old state
 	if !refuting && (strings.Contains(line, "[ERR]") || strings.Contains(line, "[WARN]")) {
 		level = slog.LevelInfo // discovery is never urgent
 	}

@@ -84,7 +84,8 @@ func (t *gossipTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	return time.Now(), nil
 }
 
-// send writes one address's packets until nothing comes for a while or the connection fails; what waits then is lost.
+// send writes one address's packets until it is idle or the connection fails. Packets still queued
+// are dropped.
 func (t *gossipTransport) send(addr string, q chan []byte) {
 	defer func() {
 		t.mu.Lock()
@@ -127,7 +128,7 @@ func (t *gossipTransport) DialTimeout(addr string, timeout time.Duration) (net.C
 // StreamCh implements memberlist.Transport.
 func (t *gossipTransport) StreamCh() <-chan net.Conn { return t.inConn }
 
-// Shutdown implements memberlist.Transport. wait waits for what it ends.
+// Shutdown implements memberlist.Transport. Call wait to wait for the goroutines.
 func (t *gossipTransport) Shutdown() error {
 	t.mu.Lock()
 	t.closed = true

@@ -9,7 +9,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Identity is what a node says about itself in every handshake.
+// Identity describes a node. Both sides send it in every handshake.
 type Identity struct {
 	ClusterID          string // empty: not a member of a cluster yet
 	Directory          id.DirectoryID
@@ -24,9 +24,11 @@ type Identity struct {
 // Peer is the other end of a connection.
 type Peer struct {
 	Identity
-	// Member: both ends know the same cluster id. Others ("strangers") reach only handlers of HandleOpen.
+	// Member means that both ends have the same cluster ID. Other peers can call only HandleOpen
+	// methods.
 	Member bool
-	// Certified: it has shown a certificate of this cluster; Expired: whose time is over.
+	// Certified means that the peer presented a certificate of this cluster, and Expired that it
+	// has expired.
 	Certified, Expired bool
 }
 
@@ -47,7 +49,7 @@ const (
 	kindPacket byte = 'P' // memberlist packets as frames
 	kindStream byte = 'S' // a memberlist stream
 	kindProbe  byte = 'Q' // nothing follows the handshake (Cluster.Probe)
-	kindJoin   byte = 'J' // no handshake, but a question (Cluster.AskToJoin)
+	kindJoin   byte = 'J' // a join request instead of a hello (Cluster.AskToJoin)
 
 	statusOK            byte = 0
 	statusProtocol      byte = 1 // other protocol version
@@ -57,8 +59,8 @@ const (
 	statusSelf          byte = 5 // a node reached itself
 	statusMalformed     byte = 6
 	statusNotServedHere byte = 7 // nobody accepts this kind of connection
-	statusRemoved       byte = 8 // the dialer is no member any more
-	statusUnregistered  byte = 9 // the same, and it may come back
+	statusRemoved       byte = 8 // the dialer was replaced
+	statusUnregistered  byte = 9 // the dialer was unregistered, and may rejoin
 )
 
 func (i Identity) append(b []byte) []byte {
@@ -183,10 +185,10 @@ func readAnswer(r io.Reader) ([]byte, error) {
 	}
 }
 
-// errClosed is all that a node learns that is not believed.
+// errClosed is all that an untrusted dialer learns about its rejection.
 var errClosed = errors.New("connection closed without a response: the address is not a cluster port (default 7946), or this node needs a join token (`barnabas cluster token`)")
 
-// judge decides whether self serves a connection of that kind from peer.
+// checkHello decides whether self accepts a connection of this kind from peer.
 func checkHello(self Identity, kind byte, want id.DirectoryID, peer Identity) (status byte, why string) {
 	switch {
 	case want != "" && want != self.Directory:

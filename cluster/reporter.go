@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/lease"
 )
 
-// Methods of the reports.
+// RPC methods for broker heartbeats and shutdown notices.
 const (
 	MethodReport  = "cluster.report"
 	MethodGoodbye = "cluster.goodbye"
@@ -25,38 +25,40 @@ type Caller interface {
 	Call(ctx context.Context, t Target, method string, payload []byte) ([]byte, error)
 }
 
-// ReporterConfig is where a Reporter takes its reports from. Vote, Sessions, Fetches and Log may be nil.
+// ReporterConfig supplies a Reporter's data. Vote, Sessions, Fetches and Log may be nil.
 type ReporterConfig struct {
 	Caller Caller
 	Clock  clock.Clock
-	// Directory is this node's: of reports to itself, each of which costs a proof round, every third is made. "": all are.
+	// Directory identifies this node. As Raft leader it sends only every third report, because each
+	// costs a quorum round trip. If empty, none is skipped.
 	Directory id.DirectoryID
-	// Self returns this broker and its incarnation; epoch 0 before it has registered.
+	// Self returns the broker's ID and epoch. The epoch is 0 before registration.
 	Self func() (id.BrokerID, id.BrokerEpoch)
 	// Leader returns the Raft leader, "" for none known, and a channel that is closed when it changes.
 	Leader func() (id.DirectoryID, <-chan struct{})
-	// Applied is the index up to which this broker's partitions follow the state: with it applied, none of them answers by a
-	// leadership that the state has ended.
+	// Applied returns the metadata index that the local replicas have acted on: none still serves
+	// under a leadership that ended at or before it.
 	Applied func() id.Index
-	// Vote confirms the term of this node's part in the metadata log; nil: reports carry no vote. Called after the moment from
-	// which the lease counts, and only when the report before was answered.
+	// Vote returns the Raft term that this node confirms; see Report.Voted. It is called after the
+	// lease's start time is taken, and only if the previous report was acknowledged.
 	Vote func() id.Term
-	// Sessions names the ZooKeeper sessions heard since the last answered report; answered is called when a leader that had
-	// proved itself has taken them.
+	// Sessions returns the ZooKeeper sessions active since the last acknowledged report. answered
+	// is called once a confirmed leader has received them.
 	Sessions func() (sessions []id.SessionID, earlier map[id.SessionID]time.Duration, answered func())
-	// Fetches lists who fetches what from this broker, or did. It may wait for somebody who asks for the Lease.
+	// Fetches lists this broker's current and former fetchers. It may block on a goroutine that is
+	// calling Lease.
 	Fetches func() []Fetch
 	Log     *slog.Logger
 }
 
 const (
-	reportTimeout    = lease.Duration // a later answer is worth nothing
+	reportTimeout    = lease.Duration // a later reply would grant an expired lease
 	maxReportsOut    = 8
-	selfReportEvery  = 3               // beats; the lease has 0.9 s left when the next report to itself is made, which no network can lose
-	registryRefresh  = 5 * time.Second // how old the leader's Age of an active fetch may be
-	registryBytes    = 4 << 20         // of lines in one report, far below MaxPayload
+	selfReportEvery  = 3               // ticks; leaves 0.9 s of the lease, and a local call cannot be lost
+	registryRefresh  = 5 * time.Second // maximum staleness of an active fetch's Age at the leader
+	registryBytes    = 4 << 20         // registry entries per report; far below MaxPayload
 	registryMinBytes = 32 << 10        // the least that registryState.budget shrinks to
-	registryIdle     = 2 * time.Second // of a fetch that is older than this the leader's Age is exact
+	registryIdle     = 2 * time.Second // the leader's Age is exact for fetches idle this long
 )
 
 // Reporter sends this broker's reports and holds its lease. Run does the work; the other methods may be called from any
@@ -68,15 +70,15 @@ type Reporter struct {
 	left    bool
 	lease   lease.Lease
 	renewed chan struct{} // closed when the lease is granted again; nil: nobody waits
-	sent    time.Duration // when the last report was
+	sent    time.Duration // time of the last report
 	clockMs int64
 	clockAt time.Duration
 
-	registryMu sync.Mutex // not mu: Fetches waits for partitions, which ask for the lease while they hold their own
+	registryMu sync.Mutex // separate from mu: Fetches takes partition locks, whose holders call Lease
 	registry   registryState
 }
 
-// NewReporter starts nothing.
+// NewReporter returns a Reporter, which is idle until Run.
 func NewReporter(cfg ReporterConfig) *Reporter {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -91,7 +93,7 @@ func (r *Reporter) Lease() lease.Lease {
 	return r.lease
 }
 
-// AwaitLease waits until the broker holds its lease; an error: ctx has ended before.
+// AwaitLease waits until the broker holds its lease. It fails only if ctx ends.
 func (r *Reporter) AwaitLease(ctx context.Context) error {
 	for {
 		r.mu.Lock()
@@ -115,14 +117,16 @@ func (r *Reporter) AwaitLease(ctx context.Context) error {
 // LastAcked returns when (CLOCK_BOOTTIME) the youngest report that granted the lease was sent; false before the first.
 func (r *Reporter) LastAcked() (sentAt time.Duration, ok bool) { return r.Lease().LastSent() }
 
-// ClusterClockMs returns the cluster clock as it must be by now after the last answer; false before the first.
+// ClusterClockMs extrapolates the cluster clock from the last reply. It returns false before the
+// first.
 func (r *Reporter) ClusterClockMs() (int64, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.clockMs + (r.cfg.Clock.Boot() - r.clockAt).Milliseconds(), r.clockAt > 0
 }
 
-// Run reports until ctx ends, at once when the leader changes. Answers may come late: the next report does not wait for them.
+// Run sends reports periodically, and immediately after a leader change, until ctx ends. A report
+// does not wait for earlier replies.
 func (r *Reporter) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -131,7 +135,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 	out := make(chan struct{}, maxReportsOut)
 	beat := clock.NewBeat(r.cfg.Clock, lease.ReportEvery)
 	defer beat.Stop()
-	own := 0 // beats since the last report to itself
+	own := 0 // ticks since the last report to itself
 	for {
 		leader, changed := r.cfg.Leader()
 		if leader != r.cfg.Directory || !r.fresh() {
@@ -147,7 +151,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 						r.cfg.Log.Debug("broker heartbeat failed", "leader", leader, "error", err)
 					}
 				})
-			default: // the leader is stuck; so many are enough to find out when it is not
+			default: // the leader is stuck; the outstanding reports will detect its recovery
 			}
 		}
 		select {
@@ -161,7 +165,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 	}
 }
 
-// sends notes that a report is made now, and says whether it may carry a vote.
+// recordSend records a report's send time, and reports whether it may carry a vote.
 func (r *Reporter) recordSend(now time.Duration) (votes bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -170,7 +174,8 @@ func (r *Reporter) recordSend(now time.Duration) (votes bool) {
 	return votes
 }
 
-// fresh says that the lease is as young as reports to itself leave it; if not, one was not answered.
+// fresh reports whether the lease was renewed within the interval between reports to itself. If
+// not, a report went unacknowledged.
 func (r *Reporter) fresh() bool {
 	sent, ok := r.LastAcked()
 	return ok && r.cfg.Clock.Boot()-sent < selfReportEvery*lease.ReportEvery
@@ -181,7 +186,7 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 	defer cancel()
 	rep := &Report{Broker: b, Epoch: epoch}
 	answered := func() {}
-	// The lease counts from here: everything that the report says was true no earlier.
+	// The lease starts now, before any of the report's contents are read.
 	sent := r.cfg.Clock.Boot()
 	if votes := r.recordSend(sent); votes && r.cfg.Vote != nil {
 		rep.Voted = r.cfg.Vote()
@@ -225,8 +230,8 @@ func (r *Reporter) report(ctx context.Context, leader id.DirectoryID, b id.Broke
 	return nil
 }
 
-// Leave tells the leader that this broker serves nothing any more and will not again in this incarnation, and waits until
-// that is committed. The caller has stopped its partitions and client ports before. The lease ends here at once.
+// Leave gives up the lease immediately, notifies the controller that this broker epoch has ended,
+// and waits for the commit. The caller must have stopped its partitions and client ports.
 func (r *Reporter) Leave(ctx context.Context) error {
 	r.mu.Lock()
 	r.left, r.lease = true, lease.Lease{}
@@ -236,7 +241,7 @@ func (r *Reporter) Leave(ctx context.Context) error {
 		return nil
 	}
 	payload := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, uint32(b)), uint64(epoch))
-	for wait := 2 * time.Millisecond; ; wait = min(2*wait, lease.ReportEvery) { // a leader that has just taken over from this node is ready in a moment
+	for wait := 2 * time.Millisecond; ; wait = min(2*wait, lease.ReportEvery) { // start short: this node's successor is ready soon
 		leader, changed := r.cfg.Leader()
 		err := error(ErrUnreachable)
 		if leader != "" {
@@ -259,19 +264,19 @@ func (r *Reporter) Leave(ctx context.Context) error {
 	}
 }
 
-// registryState is how much of the fetch registry one leader has.
+// registryState tracks what one Raft leader has received of the fetch registry.
 type registryState struct {
 	leader   id.DirectoryID
-	seq      uint64 // of the last change made
+	seq      uint64 // of the last delta sent
 	acked    uint64
 	budget   int  // bytes of fetches in one report
-	inFlight bool // a change is on its way; the next waits for its fate
+	inFlight bool // only one delta may be outstanding
 	known    map[FetchKey]reportedFetch
-	pending  map[FetchKey]reportedFetch // known once the change is taken
+	pending  map[FetchKey]reportedFetch // replaces known once the delta is acknowledged
 }
 
 type reportedFetch struct {
-	at     time.Duration // last (Boot)
+	at     time.Duration // Boot time when last reported
 	closed bool
 	end    id.Offset
 }
@@ -301,13 +306,14 @@ func (s *registryState) settle(leader id.DirectoryID, seq uint64, taken bool) {
 	}
 	s.inFlight = false
 	if !taken {
-		s.reset(s.leader) // whether it arrived is unknown: the whole again
+		s.reset(s.leader) // delivery is uncertain: resend everything
 		return
 	}
 	s.known, s.acked = s.pending, s.seq
 }
 
-// registryDelta puts the registry's change into a report, if the former one has been taken.
+// registryDelta adds the fetch registry's changes to rep, unless a delta is in flight. It reports
+// whether it did.
 func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Duration) bool {
 	if r.cfg.Fetches == nil {
 		return false
@@ -328,7 +334,7 @@ func (r *Reporter) registryDelta(leader id.DirectoryID, rep *Report, now time.Du
 		told, known := s.known[k]
 		moved := f.Age <= now-told.at && (now-told.at > registryRefresh || f.Age > registryIdle)
 		if !known || moved || f.Closed != told.closed || f.End != told.end {
-			if size += f.size(); size > s.budget && len(rep.Fetches) > 0 { // it goes with a later report
+			if size += f.size(); size > s.budget && len(rep.Fetches) > 0 { // defer to a later report
 				if known {
 					next[k] = told
 				}

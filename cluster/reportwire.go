@@ -8,50 +8,51 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Fetch is one line of the registry of who fetches what: a client connection at a broker and a partition that it fetches or, when it is
-// closed, fetched.
+// Fetch is an entry in a broker's fetch registry: a client connection and a partition that it
+// fetches, or fetched before it closed.
 type Fetch struct {
-	Conn     uint64 // unique while the broker's process lives; 0: of nobody in particular
+	Conn     uint64 // unique within the broker process; 0: no particular connection
 	ClientID string
-	Host     string // of the client; "" with Closed: of all who are not told apart
+	Host     string // client host; "" with Closed: all clients not tracked individually
 	id.TopicPartition
 	Age    time.Duration // since the last fetch, when the report was made
-	Closed bool          // the connection is no more, and got no record from End on
+	Closed bool          // the connection ended, and received no record at or after End
 	End    id.Offset
 }
 
-// FetchKey names a line of one broker's registry.
+// FetchKey identifies an entry in one broker's fetch registry.
 type FetchKey struct {
 	Conn uint64
 	id.TopicPartition
 }
 
-// Report is what a broker tells the Raft leader every lease.ReportEvery.
+// Report is the heartbeat that a broker sends to the Raft leader every lease.ReportEvery.
 type Report struct {
 	Broker  id.BrokerID
 	Epoch   id.BrokerEpoch
-	Applied id.Index // the broker's partitions follow the state up to here
-	// Voted is the term that this node's part in the metadata log confirmed when the report was made, 0 for none: what a proof
-	// round would ask it next.
+	Applied id.Index // metadata index that the broker's replicas have acted on
+	// Voted is the Raft term that the sender confirmed when it created the report, or 0. It saves
+	// the leader from asking this voter when it confirms its leadership.
 	Voted    id.Term
-	Sessions []id.SessionID // ZooKeeper sessions heard since the last answered report
-	// Earlier are those that were heard before a pause in the reports, and how long ago. They are not among Sessions.
-	// A leader of a build below state.SessionAgeLevel refuses a report that has any.
+	Sessions []id.SessionID // ZooKeeper sessions active since the last acknowledged report
+	// Earlier holds the idle times of sessions last active before a gap in the reports. They are
+	// not in Sessions. A leader whose build predates state.SessionAgeLevel rejects a report that
+	// has any.
 	Earlier map[id.SessionID]time.Duration
-	// Registry is the change of this broker's fetch registry since report RegistrySeq-1; its absence (RegistrySeq 0) says
-	// nothing. Number 1 is the whole registry.
+	// RegistrySeq numbers the fetch registry delta in Fetches and Gone. 0 means no delta, and 1
+	// replaces the whole registry.
 	RegistrySeq uint64
 	Fetches     []Fetch
 	Gone        []FetchKey
 }
 
-// ReportReply is the answer. That there is one says that the leader has proved its leadership since the report came, and
-// that the touched sessions live on from then.
+// ReportReply acknowledges a Report. It implies that the leader confirmed its leadership after the
+// report was created, and renewed the reported sessions.
 type ReportReply struct {
 	Term    id.Term
 	ClockMs int64 // cluster clock
-	Granted bool  // the broker lease: not while the broker does not know of an election that took a partition from it
-	// RegistrySeq is the last registry change that the leader has; 0 asks for the whole.
+	Granted bool  // lease granted; withheld while the broker has not applied a loss of leadership
+	// RegistrySeq is the last delta that the leader applied. 0 requests the whole registry.
 	RegistrySeq uint64
 }
 
@@ -104,7 +105,7 @@ func appendFetchKey(b []byte, k FetchKey) []byte {
 
 const fetchKeyMin = 8 + 2 + 4
 
-// size is that of the line in a report.
+// size returns the entry's encoded length.
 func (f *Fetch) size() int {
 	return fetchKeyMin + len(f.Topic) + 2 + len(f.ClientID) + 2 + len(f.Host) + 4 + 1 + 8
 }

@@ -26,7 +26,7 @@ type handler struct {
 	f            VecHandlerFunc
 	open         bool
 	allowExpired bool
-	arena        bool // its context has one
+	arena        bool // the context carries a memory.Arena
 }
 
 // Handle registers the method for members of this cluster. A second registration of one name panics.
@@ -37,7 +37,8 @@ func (c *Cluster) HandleOpen(method string, f HandlerFunc) {
 	c.handle(method, handler{f: vec(f), open: true})
 }
 
-// HandleLate registers a method that also serves members whose certificate has expired: what they need to get a new one.
+// HandleLate registers a method that also serves members with an expired certificate, so that they
+// can renew it.
 func (c *Cluster) HandleLate(method string, f HandlerFunc) {
 	c.handle(method, handler{f: vec(f), allowExpired: true})
 }
@@ -268,7 +269,7 @@ func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
 		if c.ctx.Err() != nil {
 			p.err = ErrStopped
 		}
-		c.remove(k, p) // before ready: whoever calls after seeing the error dials anew
+		c.remove(k, p) // before ready, so that a retry dials again
 		close(p.ready)
 		return
 	}
@@ -276,7 +277,7 @@ func (c *Cluster) runPeer(k peerKey, p *peerConn, addr string) {
 	p.conn = newConn(c.ctx, nc, &c.cfg)
 	p.conn.sending.report = p.progress
 	c.mu.Lock()
-	p.conn.push(frameIdentity, 0, c.self.append(nil)) // what the handshake said may have changed since
+	p.conn.push(frameIdentity, 0, c.self.append(nil)) // the identity may have changed since the handshake
 	close(p.ready)
 	c.mu.Unlock()
 	if p.ctx.Err() != nil {
@@ -311,7 +312,7 @@ func (p *peerConn) readReplies(nc net.Conn, cl class) error {
 		case frameReply, frameError:
 			p.mu.Lock()
 			if ch := p.pending[f.call].reply; ch != nil { // else the caller has gone
-				ch <- f // has room
+				ch <- f // buffered, so it never blocks
 			}
 			p.doneLocked(f.call)
 			p.mu.Unlock()
@@ -380,7 +381,7 @@ func (p *peerConn) forget(call uint64) {
 // errRetired: the call was not sent, since a newer connection takes its place.
 var errRetired = errors.New("connection retired")
 
-// retire ends the connection with its last call.
+// retire rejects new calls, and closes the connection once the pending ones finish.
 func (p *peerConn) retire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -395,7 +396,7 @@ func (p *peerConn) doneLocked(call uint64) {
 
 func (p *peerConn) endLocked() {
 	if p.retired && len(p.pending) == 0 {
-		p.cancel() // this node ends it: nobody is lost
+		p.cancel() // a deliberate close: suppresses OnPeerLost
 		p.conn.fail(errRetired)
 	}
 }

@@ -20,21 +20,21 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Standing is what a node knows of a directory that a certificate names.
+// Standing is a data directory's membership status, as far as this node knows.
 type Standing int
 
-// Unknown is no fault: this node may be the one that has not heard of a new member yet.
+// Unknown is not an error: this node's metadata may not include a new member yet.
 const (
 	Unknown Standing = iota
 	Member
-	Removed      // another directory has its place
-	Unregistered // as a broker; it may come back by a join token
+	Removed      // replaced by another directory
+	Unregistered // may rejoin with a join token
 )
 
-// tlsRecord is the first byte of TLS; no kind of connection has it.
+// tlsRecord is the first byte of a TLS handshake. It differs from every connection kind.
 const tlsRecord = 22
 
-// secured is a connection with TLS. Close does not wait to say goodbye, as TLS would.
+// secured is a TLS connection whose Close skips close_notify, which could block.
 type secured struct {
 	*tls.Conn
 	wire *wire
@@ -42,8 +42,8 @@ type secured struct {
 
 func (s secured) Close() error { return s.wire.Close() }
 
-// seal returns what TLS makes of the pieces, for the caller to write: TLS itself would write each 16 KiB alone, and wait for the socket. The bytes
-// are good until the next call.
+// seal encrypts pieces and returns the TLS records for the caller to write. crypto/tls would issue
+// a blocking write per 16 KiB. The result is valid until the next call.
 func (s secured) seal(pieces ...[]byte) ([]byte, error) {
 	s.wire.hold(true)
 	defer s.wire.hold(false)
@@ -55,7 +55,7 @@ func (s secured) seal(pieces ...[]byte) ([]byte, error) {
 	return s.wire.held, nil
 }
 
-// wire is what TLS writes to.
+// wire is the connection underneath TLS. It buffers writes during seal.
 type wire struct {
 	net.Conn
 	mu    sync.Mutex
@@ -85,7 +85,7 @@ func (w *wire) Write(b []byte) (int, error) {
 	return w.Conn.Write(b)
 }
 
-// begun gives back the byte that told TLS from plain text.
+// prefixedConn replays the byte that was read to detect TLS.
 type prefixedConn struct {
 	net.Conn
 	first []byte
@@ -100,8 +100,8 @@ func (b *prefixedConn) Read(p []byte) (int, error) {
 	return b.Conn.Read(p)
 }
 
-// SetKeys gives this node other keys: those of its cluster, or newer ones. Later calls use new connections, which show them; calls that are under way end on the
-// old ones. Recheck closes what should not be open any more.
+// SetKeys replaces this node's keys. Later calls use new connections, while calls in flight finish
+// on the old ones. Call Recheck to close connections that are no longer acceptable.
 func (c *Cluster) SetKeys(k *trust.Keys) {
 	c.keys.Store(k)
 	c.mu.Lock()
@@ -111,18 +111,19 @@ func (c *Cluster) SetKeys(k *trust.Keys) {
 	}
 }
 
-// renewLocked has later calls to a peer use a new connection.
+// renewLocked retires a pooled connection, so that later calls dial again.
 func (c *Cluster) renewLocked(key peerKey, p *peerConn) {
 	if c.peers[key] != p || p.established() == nil {
 		return
 	}
 	delete(c.peers, key)
-	context.AfterFunc(c.ctx, func() { p.conn.fail(ErrStopped) }) // Stop does not find it any more
+	context.AfterFunc(c.ctx, func() { p.conn.fail(ErrStopped) }) // Stop sees only c.peers
 	c.wg.Go(p.retire)
 }
 
-// Recheck closes connections that would not be open today: in plain text, with a certificate of a former authority, or of a node that is no member any more. Whose
-// certificate has ended is served what he would be served on a new one.
+// Recheck closes connections that would now be refused: those in plaintext, with a certificate from
+// a former CA, or with a former member. A peer whose certificate has expired is restricted as on a
+// new connection.
 func (c *Cluster) Recheck() {
 	c.mu.Lock()
 	served, dialed, streams := slices.Collect(maps.Keys(c.served)), maps.Clone(c.peers), slices.Collect(maps.Keys(c.listeners))
@@ -139,7 +140,7 @@ func (c *Cluster) Recheck() {
 			continue
 		} else if _, err := c.recheckConn(conn.tls, kindRPC, p.currentPeer()); err != nil {
 			c.mu.Lock()
-			c.renewLocked(key, p) // an operator's certificate there may have been changed in time
+			c.renewLocked(key, p) // the peer may already have a renewed operator certificate
 			c.mu.Unlock()
 		}
 	}
@@ -147,7 +148,7 @@ func (c *Cluster) Recheck() {
 		for _, sc := range s.all() {
 			tls, _ := sc.Conn.(secured)
 			if _, err := c.recheckConn(&tls, s.kind, sc.peer); err != nil {
-				sc.Conn.Close() // its user finds out, and closes sc
+				sc.Conn.Close() // sc's owner gets an error and closes sc
 			}
 		}
 	}
@@ -179,13 +180,11 @@ func (c *Cluster) refusesPlain() bool {
 	return k == nil && c.cfg.Closed || k != nil && k.Plain == trust.PlainRefused
 }
 
-// Keys are those that count; nil: this node has none, and speaks plain text.
+// Keys returns the current keys, or nil if this node has none.
 func (c *Cluster) Keys() *trust.Keys { return c.keys.Load() }
 
-// errLeft is the error of a dialer that is gone before the handshake ends.
 var errLeft = errors.New("the peer disconnected")
 
-// leaves says that the other end has closed the connection.
 func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
@@ -193,13 +192,13 @@ func isDisconnect(err error) bool {
 // errPlain is the error of a dialed node that has no certificate.
 var errPlain = errors.New("the remote node has no certificate: its cluster does not use TLS, or it belongs to no cluster yet")
 
-// secure makes a dialed connection one with TLS, and reads who is there.
+// secure performs the client TLS handshake, and verifies the server's certificate.
 func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys) (net.Conn, *trust.Card, error) {
 	w := &wire{Conn: nc}
 	s := secured{tls.Client(w, keys.Client(c.cfg.Directory)), w}
 	if err := s.HandshakeContext(ctx); err != nil {
 		if isDisconnect(err) {
-			err = fmt.Errorf("%w (%w)", errPlain, err) // as by a build that knows no TLS
+			err = fmt.Errorf("%w (%w)", errPlain, err) // builds without TLS support just disconnect
 		}
 		return nil, nil, err
 	}
@@ -214,7 +213,8 @@ func (c *Cluster) secure(ctx context.Context, nc net.Conn, keys *trust.Keys) (ne
 	return s, &card, err
 }
 
-// receive finds out how the dialer speaks, and by its certificate who it is: nil for plain text, and for who shows none that counts.
+// receive detects TLS, verifies the dialer's certificate and reads the connection kind. The Card is
+// nil for plaintext, or if no certificate was verified.
 func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, err error) {
 	var first [1]byte
 	if _, err := nc.Read(first[:]); err != nil {
@@ -238,7 +238,7 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 	w := &wire{Conn: &prefixedConn{nc, first[:]}}
 	s := secured{tls.Server(w, mine.Server()), w}
 	if err := s.Handshake(); err != nil {
-		if isDisconnect(err) { // as who has found another node meanwhile
+		if isDisconnect(err) { // for example, the dialer reached another node first
 			err = fmt.Errorf("%w: %w", errLeft, err)
 		}
 		return nc, 0, nil, err
@@ -266,7 +266,8 @@ func (c *Cluster) receive(nc net.Conn) (_ net.Conn, kind byte, _ *trust.Card, er
 	return s, first[0], nil, nil
 }
 
-// judgeCard decides about a certificate that an authority of this cluster has signed, with what its owner says, whoever of the two has dialed. A dialer is told why not.
+// checkCertificate checks a verified certificate against the peer's claimed identity and its
+// membership. Both ends call it. A rejected dialer receives the reason.
 func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, peer Identity) (status byte, why string) {
 	if card == nil {
 		if _, ok := nc.(secured); ok {
@@ -284,7 +285,7 @@ func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, pee
 	case Unregistered:
 		return statusUnregistered, string(peer.Directory) + " needs a join token to rejoin (`barnabas cluster token`)"
 	}
-	if card.Expired && standing == Member && card.Since == 0 { // else a token would count for ever
+	if card.Expired && standing == Member && card.Since == 0 { // or a join token would grant access forever
 		return statusNotMember, fmt.Sprintf("its first certificate has expired: start that node with a join token (`barnabas cluster token --for %s`)", peer.Directory)
 	}
 	if card.Expired && standing != Member {
@@ -296,10 +297,12 @@ func (c *Cluster) checkCertificate(nc net.Conn, kind byte, card *trust.Card, pee
 	return statusOK, ""
 }
 
-// A node without a certificate asks for one, inside TLS: `'J' | length u16 | question`. It is answered as a hello is, with `0 u16 | answer`, or with the
-// code u16 of an error and its message. Whose question is not good gets no answer.
+// A node requests its first certificate inside TLS: `'J' | length u16 | request`. The response is
+// framed like that to a hello, and holds `0 u16 | result` or an error's code (u16) and message. An
+// invalid request gets no response.
 
-// HandleJoin registers who answers such questions. An error that is an *Error is told to who asks; any other ends the connection.
+// HandleJoin registers the handler for join requests. An *Error is returned to the requester; any
+// other error just closes the connection.
 func (c *Cluster) HandleJoin(f func(ctx context.Context, question []byte) ([]byte, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -333,10 +336,11 @@ func (c *Cluster) answerJoin(nc net.Conn) error {
 	return writeWelcome(nc, statusOK, append([]byte{0, 0}, answer...))
 }
 
-// errTokenRefused is what it means when a node of the right cluster does not answer.
+// errTokenRefused means that a node of the expected cluster disconnected without responding.
 var errTokenRefused = errors.New("connection closed without a response: the join token may be mistyped or created with --for for another node; see the remote node's log")
 
-// AskToJoin asks the node at an address for a certificate. The authority of its cluster has the fingerprint, or the question is not asked.
+// AskToJoin requests a certificate from the node at addr. It sends the request only if that node's
+// CA has the given fingerprint.
 func (c *Cluster) AskToJoin(ctx context.Context, addr, fingerprint string, question []byte) (answer []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*c.cfg.DialTimeout)
 	defer cancel()

@@ -31,13 +31,13 @@ type serverConn struct {
 func (c *Cluster) serve(nc net.Conn, peer Peer) {
 	s := &serverConn{c: c, conn: newConn(c.ctx, nc, &c.cfg), peer: peer, running: map[uint64]context.CancelFunc{}}
 	c.mu.Lock()
-	if c.stopped || !s.conn.secured() && c.refusesPlain() { // since the handshake
+	if c.stopped || !s.conn.secured() && c.refusesPlain() { // either may have changed since the handshake
 		c.mu.Unlock()
 		s.conn.fail(ErrStopped)
 		return
 	}
 	c.served[s] = struct{}{}
-	s.conn.push(frameIdentity, 0, c.self.append(nil)) // what the handshake said may have changed since
+	s.conn.push(frameIdentity, 0, c.self.append(nil)) // the identity may have changed since the handshake
 	c.mu.Unlock()
 	s.wg.Go(s.conn.runWriter)
 	err := s.readRequests(nc)
@@ -55,7 +55,7 @@ func (s *serverConn) currentPeer() Peer {
 	return s.peer
 }
 
-// expire has the connection serve what it would if the peer's certificate had ended before.
+// expire restricts the connection to HandleLate methods.
 func (s *serverConn) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +94,7 @@ func (s *serverConn) readRequests(nc net.Conn) error {
 	}
 }
 
-// identify takes a peer's news about itself: a stranger that has joined becomes a member.
+// identify applies a peer's updated identity, which may make it a member.
 func (s *serverConn) identify(body []byte) error {
 	r := &reader{b: body}
 	identity := readIdentity(r)
@@ -150,7 +150,7 @@ func (s *serverConn) request(f frame) error {
 	var ctx context.Context
 	var cancel context.CancelFunc
 	if timeout > 0 {
-		// The caller's cancel normally comes first; this is for one that is cut off.
+		// The caller's cancel frame normally comes first. The timeout covers network partitions.
 		ctx, cancel = context.WithTimeout(s.conn.ctx, timeout+time.Second)
 	} else {
 		ctx, cancel = context.WithCancel(s.conn.ctx)
@@ -179,7 +179,7 @@ func (s *serverConn) run(ctx context.Context, cancel context.CancelFunc, h handl
 	}
 }
 
-// reply queues a handler's answer, waiting for room for as long as the connection lives.
+// reply queues a handler's result. It waits for queue space until the connection ends.
 func (s *serverConn) reply(call uint64, b net.Buffers, arena *memory.Arena, err error) error {
 	if err == nil {
 		n := 0

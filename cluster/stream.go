@@ -48,7 +48,6 @@ func (s *streamConn) secured() bool {
 	return ok
 }
 
-// all are the open ones.
 func (s *streams) all() []*streamConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +91,7 @@ func (s *streams) offer(nc net.Conn, peer Peer) {
 	}
 }
 
-// Accept implements net.Listener: its error after the end is net.ErrClosed too.
+// Accept implements net.Listener. After Close, its error wraps net.ErrClosed.
 func (s *streams) Accept() (net.Conn, error) {
 	select {
 	case nc := <-s.ch:

@@ -1,5 +1,6 @@
-// Package trust is by what nodes know each other: the cluster's certificate authority, the certificates that it signs, and tokens to join
-// with. It opens no file and no connection.
+// Package trust holds the credentials with which nodes authenticate each other: the cluster's CA
+// (Authority), a node's certificate and trusted CAs (Keys), and join Tokens. It performs no I/O.
+// Values are not modified once in use, so goroutines may share them.
 package trust
 
 import (
@@ -18,7 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Lifetimes of certificates and tokens. The first certificate of a node that joins lets it register, as the token did by which it was got: so it lasts no longer.
+// Lifetimes of certificates and tokens. A joining node's first certificate permits registration,
+// like the token that obtained it, so it is equally short-lived.
 const (
 	Lifetime      = 90 * 24 * time.Hour
 	TokenLifetime = time.Hour
@@ -34,14 +36,14 @@ type Authority struct {
 	key         ed25519.PrivateKey
 }
 
-// NewAuthority makes one that nobody else has.
+// NewAuthority creates a CA with a random key.
 func NewAuthority(clusterID string) (*Authority, error) {
 	seed := make([]byte, ed25519.SeedSize)
 	rand.Read(seed) // never fails (crypto/rand)
 	return authority(clusterID, ed25519.NewKeyFromSeed(seed))
 }
 
-// SharedAuthority is the same on all nodes that are given the same secret.
+// SharedAuthority derives a CA from a secret, so that all nodes with that secret get the same one.
 func SharedAuthority(clusterID, secret string) (*Authority, error) {
 	seed, err := hkdf.Key(sha256.New, []byte(secret), []byte(clusterID), "barnabas cluster authority", ed25519.SeedSize)
 	if err != nil {
@@ -66,13 +68,14 @@ func authority(clusterID string, key ed25519.PrivateKey) (*Authority, error) {
 	return &Authority{cert, key}, err
 }
 
-// Sign makes the certificate of a node. since is the index of a metadata entry after which the node was a member; 0: it was none yet.
+// Sign issues a node certificate. since is a metadata log index at which the node was a member, or
+// 0 for a first certificate.
 func (a *Authority) Sign(public crypto.PublicKey, of id.DirectoryID, since id.Index, now time.Time) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
 	if err != nil {
 		return nil, err
 	}
-	t := &x509.Certificate{SerialNumber: serial, Subject: pkix.Name{CommonName: string(of)}, NotBefore: began, // clocks differ
+	t := &x509.Certificate{SerialNumber: serial, Subject: pkix.Name{CommonName: string(of)}, NotBefore: began, // tolerate clock skew
 		NotAfter: now.Add(FirstLifetime), KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
 	if since > 0 {
 		t.Subject.SerialNumber, t.NotAfter = strconv.FormatUint(uint64(since), 10), now.Add(Lifetime)

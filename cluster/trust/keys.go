@@ -19,24 +19,24 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// Plain is what a node does with connections that are not encrypted, while a cluster that had no certificates gets them.
+// Plain is a node's policy for plaintext connections while a cluster migrates to TLS.
 type Plain int
 
-// From the last to the first: each node goes through them in the other direction.
+// A migrating node passes through these in reverse order.
 const (
 	PlainRefused Plain = iota
-	PlainTaken         // from nodes that have not heard yet that all have certificates
-	PlainSpoken        // to nodes that have no certificate yet, too
+	PlainTaken         // accepted, from nodes that do not yet know that all have certificates
+	PlainSpoken        // also dialed, to nodes without a certificate
 )
 
-// Keys are what a node shows to others, and whom it believes. They do not change.
+// Keys holds a node's credentials and the CAs that it trusts. It is immutable.
 type Keys struct {
-	Own         tls.Certificate     // with its key; after it others that lead to an authority
-	Authorities []*x509.Certificate // whose nodes are members; the first signs new certificates. Two while one takes the place of the other.
-	Signer      *Authority          // nil on nodes that do not vote, and while a voter has not asked for it
-	Shared      []byte              // the Secret of who has signed this node's certificate; nil if that was an older build, or this node
+	Own         tls.Certificate     // private key, leaf and intermediates
+	Authorities []*x509.Certificate // trusted CAs, two during a rotation; the first signs new certificates
+	Signer      *Authority          // nil on non-voters, and until a voter has fetched it
+	Shared      []byte              // the issuing node's Secret; nil if self-issued or from an older build
 	Plain       Plain
-	Foreign     bool // made by the operator's own authority: certificates do not name data directories
+	Foreign     bool // from the operator's CA, whose certificates name no data directory
 }
 
 // NewKey makes the private key of a node.
@@ -45,12 +45,12 @@ func NewKey() (ed25519.PrivateKey, error) {
 	return key, err
 }
 
-// New are the keys of a node with a certificate of its cluster's authority.
+// New returns the keys of a node whose certificate the cluster's CA issued.
 func New(key crypto.Signer, own *x509.Certificate, authorities []*x509.Certificate) *Keys {
 	return &Keys{Own: tls.Certificate{Certificate: [][]byte{own.Raw}, PrivateKey: key, Leaf: own}, Authorities: authorities}
 }
 
-// Found are the keys of a node that has the authority itself.
+// Found creates keys for a node that holds the CA, and issues its first certificate.
 func Found(a *Authority, self id.DirectoryID, now time.Time) (*Keys, error) {
 	key, err := NewKey()
 	if err != nil {
@@ -65,7 +65,7 @@ func Found(a *Authority, self id.DirectoryID, now time.Time) (*Keys, error) {
 	return k, nil
 }
 
-// Blocks of the PEM file, besides PRIVATE KEY and CERTIFICATE. Programs that do not know them pass over them.
+// Custom PEM block types, which other programs skip.
 const (
 	signerBlock = "BARNABAS AUTHORITY KEY"
 	secretBlock = "BARNABAS SHARED SECRET"
@@ -75,7 +75,7 @@ const (
 // Marshal writes the keys as PEM: the node's own key and certificates, the authorities, and what only barnabas reads.
 func (k *Keys) Marshal() ([]byte, error) {
 	var out bytes.Buffer
-	put := func(typ string, b []byte) { _ = pem.Encode(&out, &pem.Block{Type: typ, Bytes: b}) } // a Buffer takes all
+	put := func(typ string, b []byte) { _ = pem.Encode(&out, &pem.Block{Type: typ, Bytes: b}) } // writes to a Buffer cannot fail
 	key, err := x509.MarshalPKCS8PrivateKey(k.Own.PrivateKey)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (k *Keys) Marshal() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// Marshal is the authority with its private key.
+// Marshal encodes the CA's private key and certificate.
 func (a *Authority) Marshal() []byte { return append(a.key.Seed(), a.Certificate.Raw...) }
 
 // ParseAuthority reads what Marshal wrote.
@@ -118,8 +118,8 @@ func ParseAuthority(b []byte) (*Authority, error) {
 	return a, nil
 }
 
-// Parse reads a node's keys from PEM, barnabas' own or an operator's: a private key, its certificate, and the authorities whose nodes are members:
-// those that no other one in the file has signed.
+// Parse reads keys from a PEM file written by Marshal or by an operator. It needs a private key,
+// its certificate and a trusted CA, which is a CA certificate that no other in the file has signed.
 func Parse(text []byte) (*Keys, error) {
 	k := &Keys{}
 	var certs []*x509.Certificate
@@ -154,7 +154,7 @@ func Parse(text []byte) (*Keys, error) {
 	return k, k.classify(certs)
 }
 
-// sort finds out whose each certificate is.
+// classify sorts certs into the node's leaf, intermediates and trusted CAs.
 func (k *Keys) classify(certs []*x509.Certificate) error {
 	key, ok := k.Own.PrivateKey.(crypto.Signer)
 	if !ok {
@@ -180,21 +180,23 @@ func (k *Keys) classify(certs []*x509.Certificate) error {
 	return nil
 }
 
-// Card is what a certificate says of a node.
+// Card is the node identity in a verified certificate.
 type Card struct {
-	Directory id.DirectoryID // "": an operator's certificate, which does not tell
-	Since     id.Index       // the node was a member after that entry of the metadata log; 0: not when it was signed
+	Directory id.DirectoryID // "" in an operator's certificate
+	Since     id.Index       // log index at which the node was a member; 0 in a first certificate
 	Expired   bool
 }
 
-// Errors of a certificate that no authority of the node has signed.
+// Errors for certificates that no trusted CA has signed.
 var (
 	ErrUntrusted = errors.New("its certificate is not signed by a CA of this cluster")
-	// ErrOtherAuthority: the cluster is the same. It also is an ErrUntrusted.
+	// ErrOtherAuthority means a different CA of the same cluster. It wraps ErrUntrusted.
 	ErrOtherAuthority = fmt.Errorf("%w at present: if a node was offline when the CA changed, start it with a join token (`barnabas cluster token --for` and its broker id)", ErrUntrusted)
 )
 
-// Read checks who has signed a certificate, and reads it. Whether an expired one counts is for the caller to say.
+// Read verifies a peer's chain and returns its identity. An expired certificate from the cluster's
+// CA only sets Card.Expired, for the caller to decide; an expired operator's certificate is an
+// error.
 func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	if len(shown) == 0 {
 		return Card{}, errors.New("the peer presented no certificate")
@@ -231,7 +233,7 @@ func (k *Keys) Read(shown []*x509.Certificate, now time.Time) (Card, error) {
 	return c, nil
 }
 
-// Check says why a node with the same authorities would refuse this one.
+// Check verifies this node's own certificate, as a peer with the same CAs would.
 func (k *Keys) Check(now time.Time) error {
 	shown, err := x509.ParseCertificates(bytes.Join(k.Own.Certificate, nil))
 	if err == nil {
@@ -240,30 +242,31 @@ func (k *Keys) Check(now time.Time) error {
 	return err
 }
 
-// First says that the certificate was signed before the node was a member.
+// First reports whether the certificate was issued before the node became a member.
 func (k *Keys) First() bool { return k.Own.Leaf.Subject.SerialNumber == "" }
 
-// Left is how long the certificate counts.
+// Left returns the time until the certificate expires.
 func (k *Keys) Left(now time.Time) time.Duration { return k.Own.Leaf.NotAfter.Sub(now) }
 
-// Trusts says whether one of the authorities has the fingerprint.
+// Trusts reports whether a trusted CA with the fingerprint signed this node's certificate.
 func (k *Keys) Trusts(fingerprint string) bool {
 	return slices.ContainsFunc(k.Authorities, func(a *x509.Certificate) bool {
 		return Fingerprint(a) == fingerprint && k.Own.Leaf.CheckSignatureFrom(a) == nil
 	})
 }
 
-// Same says whether both show and believe the same.
+// Same reports whether k and o have the same certificate and CAs.
 func (k *Keys) Same(o *Keys) bool {
 	return k.Own.Leaf.Equal(o.Own.Leaf) && slices.EqualFunc(k.Authorities, o.Authorities, (*x509.Certificate).Equal)
 }
 
-// Signs says whether this node can sign certificates by the authority that counts.
+// Signs reports whether this node holds the current CA's key.
 func (k *Keys) Signs() bool {
 	return k.Signer != nil && k.Signer.Certificate.Equal(k.Authorities[0])
 }
 
-// Believes says whether one of the authorities has the fingerprint.
+// Believes finds the CA with the fingerprint in a presented chain, and returns Keys that trust only
+// that CA.
 func Believes(shown []*x509.Certificate, fingerprint string) (*Keys, bool) {
 	i := slices.IndexFunc(shown, func(c *x509.Certificate) bool { return c.IsCA && Fingerprint(c) == fingerprint })
 	if i < 0 {
@@ -272,10 +275,11 @@ func Believes(shown []*x509.Certificate, fingerprint string) (*Keys, bool) {
 	return &Keys{Authorities: []*x509.Certificate{shown[i]}}, true
 }
 
-// blankName is the subject of certificates that prove nothing.
+// blankName is the subject of Blank certificates.
 const blankName = "barnabas node without a certificate"
 
-// Blank are keys of a node that has none: others learn from them that it speaks plain text.
+// Blank returns throwaway keys. A node without a certificate presents them to signal that it has
+// none.
 func Blank() (*Keys, error) {
 	a, err := NewAuthority("")
 	if err != nil {
@@ -284,23 +288,25 @@ func Blank() (*Keys, error) {
 	return Found(a, blankName, time.Now())
 }
 
-// IsBlank recognizes the certificate of such a node.
+// IsBlank reports whether a presented chain comes from Blank.
 func IsBlank(shown []*x509.Certificate) bool {
 	return len(shown) > 0 && shown[0].Subject.CommonName == blankName
 }
 
-// Server is how a node takes connections. Who shows no certificate is let in so far: the caller judges.
+// Server returns the TLS server configuration. It neither requires nor verifies a client
+// certificate; the caller must, with Read.
 func (k *Keys) Server() *tls.Config {
 	own := k.Own
 	own.Certificate = slices.Clone(own.Certificate)
-	for _, a := range k.Authorities { // a node that joins knows the authority by its fingerprint
+	for _, a := range k.Authorities { // a joining node has only the CA's fingerprint
 		own.Certificate = append(own.Certificate, a.Raw)
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS13, DynamicRecordSizingDisabled: true, Certificates: []tls.Certificate{own}, ClientAuth: tls.RequestClientCert, SessionTicketsDisabled: true}
 }
 
-// Client is how a node opens connections; the caller judges what it is shown. nil keys show nothing. self is sent in the open as the name of the server,
-// which nobody needs here: so links can be told apart on their way.
+// Client returns the TLS client configuration. The caller must verify the server with Read. Nil
+// keys present no certificate. self is sent unencrypted in the otherwise unused SNI field, so that
+// proxies can identify the dialer.
 func (k *Keys) Client(self id.DirectoryID) *tls.Config {
 	c := &tls.Config{MinVersion: tls.VersionTLS13, DynamicRecordSizingDisabled: true, InsecureSkipVerify: true, ServerName: string(self)}
 	if k != nil {

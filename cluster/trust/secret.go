@@ -5,8 +5,9 @@ import (
 	"crypto/x509"
 )
 
-// Secret is what no client knows, and what tells nothing of a key. It comes with each certificate of the cluster's authority, and outlasts that one.
-// A node with an operator's certificate has its own. nil: there are no keys.
+// Secret returns a value that clients do not know and that reveals nothing about any key. It is
+// distributed with the cluster CA's certificates, and survives CA rotation. A node with an
+// operator's certificate has its own. It is nil without keys.
 func (k *Keys) Secret() []byte {
 	if k == nil {
 		return nil
@@ -20,7 +21,7 @@ func (k *Keys) Secret() []byte {
 	}
 	key, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
-		return nil // it has none of its own yet
+		return nil // no private key yet
 	}
 	sum := sha256.Sum256(append([]byte("barnabas secret of a node "), key...))
 	return sum[:]

@@ -22,27 +22,29 @@ var (
 	ErrTokenExpired = errors.New("the join token has expired: create a new one with `barnabas cluster token` on a cluster member")
 )
 
-// letters are letters and digits only, and go into a shell as they are.
+// tokenEncoding uses only letters and digits, which need no shell quoting.
 var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// A token is `end u32 | whom u8 | secret`. One of the older form has no whom, and a shorter secret. Each secret is a MAC of what is before it.
+// A token is `expiry u32 | scope u8 | secret`, where the secret is a MAC of the preceding bytes.
+// The older format has no scope and a shorter secret.
 const (
 	endSize       = 4
 	secretSize    = 20
 	oldSecretSize = 16
 
 	forNewNodes  byte = 0
-	forDirectory byte = 1 // which is in the MAC, and not in the token
+	forDirectory byte = 1 // the directory ID is in the MAC's input, but not in the token
 )
 
-// Token gets a node its first certificate. Who asks and who answers both prove that they know its secret, and neither says it.
+// Token authorizes a node's first certificate. Requester and issuer both prove knowledge of its
+// secret without sending it, except with older builds.
 type Token struct {
-	Fingerprint  string // of the authority, by which the node knows the cluster
+	Fingerprint  string // of the CA; authenticates the cluster to the joining node
 	head, secret []byte
 	bearer       bool // the secret itself is the proof, as for older builds
 }
 
-// Token is for one data directory, or with "" for all that are new.
+// Token issues a token for one data directory, or for any new node if of is "".
 func (a *Authority) Token(ends time.Time, of id.DirectoryID) Token {
 	whom := forNewNodes
 	if of != "" {
@@ -51,7 +53,7 @@ func (a *Authority) Token(ends time.Time, of id.DirectoryID) Token {
 	return a.token(append(binary.BigEndian.AppendUint32(nil, uint32(ends.Unix())), whom), of)
 }
 
-// OldToken is for new nodes of a cluster in which older builds may have to check it.
+// OldToken issues a token for new nodes in the format that older builds can verify.
 func (a *Authority) OldToken(ends time.Time) Token {
 	return a.token(binary.BigEndian.AppendUint32(nil, uint32(ends.Unix())), "")
 }
@@ -74,15 +76,15 @@ func mac(key []byte, parts ...[]byte) []byte {
 	return h.Sum(nil)[:secretSize]
 }
 
-// Named says that the token is for one data directory.
+// Named reports whether the token is bound to one data directory.
 func (t Token) Named() bool { return len(t.head) > endSize && t.head[endSize] == forDirectory }
 
-// Expired says that the token's time is over.
+// Expired reports whether the token has expired.
 func (t Token) Expired(now time.Time) bool {
 	return now.Unix() >= int64(binary.BigEndian.Uint32(t.head))
 }
 
-// Text is what an operator is given.
+// Text encodes the token for operators.
 func (t Token) Text() string {
 	return tokenEncoding.EncodeToString(slices.Concat(t.head, t.secret)) + "." + t.Fingerprint
 }
@@ -110,7 +112,8 @@ func split(text string) (head, rest []byte, ok bool) {
 	return nil, nil, false
 }
 
-// Proof asks for the certificate of one directory and one public key. Who overhears it gets no other by it.
+// Proof authenticates a certificate request. It is bound to the directory and public key, so an
+// eavesdropper cannot reuse it for others.
 func (t Token) Proof(d id.DirectoryID, key []byte) string {
 	return tokenEncoding.EncodeToString(slices.Concat(t.head, t.proof(d, key)))
 }
@@ -123,14 +126,14 @@ func (t Token) proof(d id.DirectoryID, key []byte) []byte {
 	return mac(t.secret, []byte("question"), sum[:], []byte(d))
 }
 
-// Admits checks a proof, and returns the token that it was made of.
+// Admits verifies a proof, and returns the token from which it was derived.
 func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.Time) (Token, error) {
 	head, said, ok := split(proof)
 	if !ok {
 		return Token{}, ErrToken
 	}
 	t := a.token(head, d)
-	t.bearer = t.bearer || hmac.Equal(said, t.secret) // an older build shows any token
+	t.bearer = t.bearer || hmac.Equal(said, t.secret) // older builds send the secret itself, in either format
 	if !hmac.Equal(said, t.proof(d, key)) {
 		return Token{}, ErrToken
 	}
@@ -140,7 +143,8 @@ func (a *Authority) Admits(proof string, d id.DirectoryID, key []byte, now time.
 	return t, nil
 }
 
-// Seal shows that an answer is the cluster's. The node that passes it on may be one that was removed, and could add an authority of its own.
+// Seal authenticates a join response with a MAC. The relaying node may have been removed from the
+// cluster, and could otherwise add a CA of its own.
 func (t Token) Seal(answer []byte) []byte {
 	if t.bearer {
 		return answer
@@ -148,7 +152,7 @@ func (t Token) Seal(answer []byte) []byte {
 	return append(mac(t.secret, []byte("answer"), answer), answer...)
 }
 
-// Open returns the answer that was sealed.
+// Open verifies and strips the MAC added by Seal.
 func (t Token) Open(sealed []byte) ([]byte, error) {
 	if t.bearer {
 		return sealed, nil
