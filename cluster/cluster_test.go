@@ -385,7 +385,7 @@ func isTimeout(err error) bool {
 }
 
 // A peer that reads nothing must not hold its callers past their deadlines, nor the other connections.
-func TestStuckPeerHoldsNobody(t *testing.T) {
+func TestStuckPeerDoesNotBlockCallers(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

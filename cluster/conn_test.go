@@ -71,7 +71,7 @@ func sendNumbered(ctx context.Context, c *conn, who, n uint32, size int) error {
 }
 
 // On a calm connection the caller writes: nobody else runs here.
-func TestCalmConnectionIsWrittenByItsCaller(t *testing.T) {
+func TestIdleConnectionIsWrittenByItsCaller(t *testing.T) {
 	c, far := connPair(t, Config{})
 	br, next := bufio.NewReader(far), map[uint32]uint32{}
 	for n := range uint32(5) {
@@ -133,7 +133,7 @@ func TestFramesKeepTheirOrder(t *testing.T) {
 }
 
 // A peer that reads nothing holds no caller in a write; what the socket took in part is gone on with by the writer.
-func TestSlowPeerHoldsNobody(t *testing.T) {
+func TestSlowPeerDoesNotBlockCallers(t *testing.T) {
 	c, far := connPair(t, Config{MaxQueuedBytes: 64 << 10})
 	n, calm := uint32(0), func() {
 		c.mu.Lock()

@@ -165,7 +165,7 @@ func TestGossipWriteToNeverBlocks(t *testing.T) {
 	}
 }
 
-func TestGossipLogSpeaksOfTroubleOnly(t *testing.T) {
+func TestGossipLogsOnlyProblems(t *testing.T) {
 	var out bytes.Buffer
 	l := gossipLog{slog.New(slog.NewTextHandler(&out, nil))} // Info and above
 	for line, shown := range map[string]bool{

@@ -176,7 +176,7 @@ func TestLateAnswersCountFromSending(t *testing.T) {
 	})
 }
 
-func TestNewLeaderIsToldAtOnce(t *testing.T) {
+func TestNewLeaderGetsAReportImmediately(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fakeLeader, r *Reporter, c fakeClock, _ *ReporterConfig) {
 		time.Sleep(time.Second + lease.ReportEvery/2)
 		var before int
@@ -325,7 +325,7 @@ func TestRegistryFollows(t *testing.T) {
 }
 
 // A registry that is too large for one report is told in several, in its order, and the lease is held meanwhile.
-func TestLargeRegistryIsToldInParts(t *testing.T) {
+func TestLargeRegistryIsReportedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its time stands still while a slow machine encodes
 		c := &handClock{now: time.Hour}
 		f := newFakeLeader(c)

@@ -363,7 +363,7 @@ func TestRecheck(t *testing.T) {
 }
 
 // A certificate that ends while a connection is open ends what it is served there, as on a new one. Who has renewed it in time does not notice.
-func TestCertificatesEndOnOpenConnections(t *testing.T) {
+func TestCertificatesExpireOnOpenConnections(t *testing.T) {
 	b := start(t, "b", func(c *Config) {
 		c.Standing = func(d id.DirectoryID, _ id.Index) Standing {
 			if d == "stranger" {

@@ -105,7 +105,7 @@ func TestParkedMembersSurviveFailover(t *testing.T) {
 }
 
 // A client that is gone while it waits is forgotten; a member that is silent is out by the driver's clock.
-func TestSilentMembersEnd(t *testing.T) {
+func TestSilentMembersExpire(t *testing.T) {
 	w := newWorld(t, classic)
 	defer w.lead("a")()
 	if got := (<-w.asks(within(t), joinAs("", time.Second))).(*kmsg.JoinGroupResponse); got.ErrorCode != 0 {

@@ -101,7 +101,7 @@ func TestCommitEndsInTime(t *testing.T) {
 
 // The coordinator is not asked for a commit. It is told of those that are something to it, a member's and those that were not taken whole, with
 // a view that has them, and before the client goes on.
-func TestCommitIsToldToTheCoordinator(t *testing.T) {
+func TestCommitNotifiesTheCoordinator(t *testing.T) {
 	p := newParker(time.Hour)
 	w := newWorld(t, func() core.Coordinator { return p })
 	defer w.lead("a")()
@@ -162,7 +162,7 @@ func (m *slowCoordinator) Request(_ *state.View, r core.Request, _ time.Duration
 }
 
 // What a client does after its commit was answered comes to the coordinator after the commit, however far the coordinator is behind.
-func TestCommitIsToldBeforeWhatFollows(t *testing.T) {
+func TestCommitNotificationPrecedesLaterRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &slowCoordinator{parker: newParker(time.Hour), busy: make(chan struct{}, 99), free: make(chan struct{}), order: make(chan string, 9)}
 		w := newWorld(t, func() core.Coordinator { return m })

@@ -20,7 +20,7 @@ import (
 )
 
 // An expression means the topics that its member may see: he hears nothing of the others, and keeps their partitions from nobody. That follows the lists.
-func TestExpressionsMeanWhatMembersMaySee(t *testing.T) {
+func TestRegexesMatchOnlyAuthorizedTopics(t *testing.T) {
 	const grant = "/kafka-acl/Topic/secret"
 	granted := func(v *state.View) bool { _, ok := v.Znode(grant); return ok }
 	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(v *state.View, who acl.Client) func(string) bool {
@@ -59,7 +59,7 @@ func TestExpressionsMeanWhatMembersMaySee(t *testing.T) {
 
 // The lists are looked up once for all topics. When they change meanwhile, another look costs as much as to read all of them, and every group waits for the
 // coordinator.
-func TestListsAreLookedUpOnceForAllTopics(t *testing.T) {
+func TestACLsAreLookedUpOnceForAllTopics(t *testing.T) {
 	looked := 0
 	s := newStory(t, core.Config{InitialDelay: -1, Settle: -1, Sees: func(*state.View, acl.Client) func(string) bool {
 		looked++
@@ -174,7 +174,7 @@ func TestFiltersInMixedGroupsMeanNoHiddenTopics(t *testing.T) {
 }
 
 // A topic that the old consumers may see no more goes to the members that do, though its directory of owners stays. A new coordinator knows who they are.
-func TestMixedGroupsFollowTheRights(t *testing.T) {
+func TestMixedGroupsFollowACLChanges(t *testing.T) {
 	w := newMixedGroup(t)
 	w.hide(true)
 	w.topic("open", 2)

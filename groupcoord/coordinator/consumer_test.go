@@ -352,7 +352,7 @@ func TestARefusedPutIsNotRepeatedForEver(t *testing.T) {
 
 // However often the coordinator's process stands still: who sends heartbeats is never taken out for it, and who is dead goes in its session
 // timeout, the time for one heartbeat, and the time that the process stood still.
-func TestSessionsOfAProcessThatStandsStill(t *testing.T) {
+func TestSessionsDuringAProcessStall(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newMixedGroup(t)
 		w.topic("t", 4)

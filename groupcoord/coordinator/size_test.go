@@ -377,7 +377,7 @@ func TestAssignmentsCountInMetadata(t *testing.T) {
 }
 
 // Nothing that a client can make long is without weight.
-func TestAllThatMembersTellCounts(t *testing.T) {
+func TestAllMemberMetadataCounts(t *testing.T) {
 	const size = 10_000
 	rack := strings.Repeat("x", size)
 	for name, m := range map[string]*state.Member{

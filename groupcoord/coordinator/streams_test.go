@@ -195,7 +195,7 @@ func TestStreamsMemberBesideConsumersByZooKeeper(t *testing.T) {
 }
 
 // An answer that gives tasks may be lost with its connection. The member says then what it has, and is told again. Else nobody would work on them.
-func TestLostStreamsAnswerIsToldAgain(t *testing.T) {
+func TestLostStreamsResponseIsResent(t *testing.T) {
 	s := newThreads(t, core.Config{})
 	told := func(epoch int32, has ...int32) string {
 		s.kafka("m", threadBeat(epoch, has...))
