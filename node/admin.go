@@ -139,7 +139,7 @@ func (n *node) access() *console.Access {
 	if logins == nil && !certified && n.authorizer == nil {
 		return nil
 	}
-	return &console.Access{Authorizer: n.authorizer, Names: names(n.cfg.AdminTLS), Password: func(user, password string) bool {
+	return &console.Access{Authorizer: n.authorizer, Names: principalRule(n.cfg.AdminTLS), Password: func(user, password string) bool {
 		return broker.RightPassword(n.raft.View(), logins, user, password)
 	}, IsUser: func(user string) bool { return broker.IsUser(n.raft.View(), logins, user) }}
 }
@@ -158,7 +158,7 @@ func (n *node) await(ctx context.Context, event <-chan struct{}) error {
 	select {
 	case <-event:
 		return nil
-	case <-n.over:
+	case <-n.stopped:
 		return raftmeta.ErrStopped
 	case <-ctx.Done():
 		return ctx.Err()
@@ -173,8 +173,8 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	if err := n.await(ctx, n.started); err != nil {
 		return "", fmt.Errorf("this node has not started yet (see its log): %w", err)
 	}
-	n.founding.Lock()
-	defer n.founding.Unlock()
+	n.bootstrapMu.Lock()
+	defer n.bootstrapMu.Unlock()
 	has, err := n.raft.HasState()
 	switch {
 	case err != nil:
@@ -185,7 +185,7 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	case has || n.dir.clusterID() != "":
 		return "", errors.New("this data directory belongs to a cluster already")
 	}
-	if err := n.mayFound(ctx); err != nil {
+	if err := n.checkCanBootstrap(ctx); err != nil {
 		return "", err
 	}
 	if n.cluster.Keys() == nil && !n.cfg.InitWithoutCertificates {
@@ -193,7 +193,7 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 		if err != nil {
 			return "", err
 		}
-		k, err := n.foundKeys(a)
+		k, err := n.bootstrapKeys(a)
 		if err != nil {
 			return "", err
 		}

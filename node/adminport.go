@@ -11,9 +11,9 @@ import (
 // assembleMetrics builds the registries of node-level and per-partition metrics.
 func (n *node) assembleMetrics() (registry, ofPartitions metricsRegistry) {
 	registry, ofPartitions = newMetricsRegistry(), newMetricsRegistry()
-	ofPartitions.MustRegister(console.PartitionMetrics{View: n.raft.View, Controls: n.controls, Logs: n.marks})
+	ofPartitions.MustRegister(console.PartitionMetrics{View: n.raft.View, Controls: n.isController, Logs: n.leaderOffsets})
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		console.StateMetrics{View: n.raft.View, Controls: n.controls, Ends: n.logEnds, Unserved: n.unserved, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
+		console.StateMetrics{View: n.raft.View, Controls: n.isController, Ends: n.logEnds, Unserved: n.unserved, Counts: n.groupCounts}, clientMetrics{n.kafka.Load})
 	n.metrics = newMetrics(registry.Registry)
 	n.metrics.general, n.metrics.perPartition = registry, ofPartitions
 	n.registerGauges(registry)
@@ -26,7 +26,7 @@ func (n *node) assembleMetrics() (registry, ofPartitions metricsRegistry) {
 func (n *node) assembleAdminPort(registry, ofPartitions metricsRegistry) error {
 	cfg, log := n.cfg, n.log
 	if cfg.AdminListen != "" {
-		adminTLS, err := secure(cfg.AdminTLS, log.With("component", "node", "port", "admin"))
+		adminTLS, err := serverTLS(cfg.AdminTLS, log.With("component", "node", "port", "admin"))
 		if err != nil {
 			return err
 		}
@@ -37,7 +37,7 @@ func (n *node) assembleAdminPort(registry, ofPartitions metricsRegistry) error {
 		c.PartitionsByDefault = n.partitionMetricsByDefault
 		if cfg.Console {
 			n.schemas = schemas.New(schemas.Config{Folder: cfg.Schemas, Registry: cfg.SchemaRegistry, FS: n.dir.fs, Clock: n.clock})
-			c.Pages = pages.New(seat{n}, !n.changesByConsole(c.Access), consoleLog)
+			c.Pages = pages.New(consoleNode{n}, !n.changesByConsole(c.Access), consoleLog)
 		}
 		n.console = console.New(c)
 	}

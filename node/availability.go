@@ -46,7 +46,7 @@ func (n *node) availabilityReasons() []console.Reason {
 	if _, epoch := n.selfEpoch(); epoch == 0 { // the metadata may be stale
 		return nil
 	}
-	why := replicationReasons(n.raft.View(), n.selfID(), n.controls())
+	why := replicationReasons(n.raft.View(), n.selfID(), n.isController())
 	if all := n.outages(); len(all) > 0 {
 		example := all[max(slices.IndexFunc(all, func(o partition.Outage) bool { return o.Offline }), 0)]
 		why = append(why, console.Reason{Name: tell.ReasonUnavailable, Detail: fmt.Sprintf("clients cannot use %s led by this node, such as %s-%d: %s",
@@ -99,8 +99,8 @@ func (n *node) handleOffline(context.Context, cluster.Peer, []byte) ([]byte, err
 // or runs an older version.
 func (n *node) unserved(ctx context.Context) []id.TopicPartition {
 	all := n.offlineHere()
-	for _, response := range each[[]id.TopicPartition](ctx, seat{n}, methodOffline, nil) {
-		all = append(all, response.is...)
+	for _, response := range queryBrokers[[]id.TopicPartition](ctx, consoleNode{n}, methodOffline, nil) {
+		all = append(all, response.value...)
 	}
 	return all
 }

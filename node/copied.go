@@ -17,7 +17,7 @@ const methodWho = "node.who"
 const whoLimit = 2 * time.Second
 
 // onlyOne returns an error if the node that this data directory belongs to is alive elsewhere.
-func (n *node) onlyOne(ctx context.Context) error {
+func (n *node) checkNotDuplicate(ctx context.Context) error {
 	before, now := n.dir.Address, n.advertised()
 	if before != "" && before != now {
 		ctx, cancel := context.WithTimeout(ctx, whoLimit)
@@ -26,5 +26,5 @@ func (n *node) onlyOne(ctx context.Context) error {
 			return fmt.Errorf("the data directory %s is a copy of that of the node at %s, which is running: set log.dirs to a new directory, or stop that one first", n.dir.path, before)
 		}
 	}
-	return n.dir.livesAt(now)
+	return n.dir.setAddress(now)
 }

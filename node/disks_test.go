@@ -76,7 +76,7 @@ func TestLogDirsAtEachStart(t *testing.T) {
 	expect("", "input/output error")
 	broken = ""
 	expect()
-	if member, err := openDataDir(fs, "/m", identity{}); err != nil || member.joined("c") != nil || vfs.EnsureDir(mem, member.raft()+"/wal") != nil || member.close() != nil {
+	if member, err := openDataDir(fs, "/m", identity{}); err != nil || member.setClusterID("c") != nil || vfs.EnsureDir(mem, member.raft()+"/wal") != nil || member.close() != nil {
 		t.Fatal(err)
 	}
 	for why, f := range map[string]first{

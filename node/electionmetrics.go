@@ -31,7 +31,7 @@ func (n *node) countElections(reg metricsRegistry) {
 			old, existed := before.Partition(c.Topic, c.Partition)
 			p, exists := u.View.Partition(c.Topic, c.Partition)
 			// Changes from before the start are replayed from the Raft log and have been counted already.
-			if !existed || !exists || seen[p] || p.Leader == id.NoBroker || p.Mtime < started || !n.controls() {
+			if !existed || !exists || seen[p] || p.Leader == id.NoBroker || p.Mtime < started || !n.isController() {
 				continue
 			}
 			seen[p] = true

@@ -31,9 +31,9 @@ const (
 )
 
 const (
-	knowsPause = 50 * time.Millisecond
-	knowsLimit = 2 * time.Second // for one answer
-	sayAfter   = 5 * time.Second // of waiting, a line in the log
+	knowsPause      = 50 * time.Millisecond
+	knowsLimit      = 2 * time.Second // for one answer
+	unreadyLogDelay = 5 * time.Second // of waiting, a line in the log
 )
 
 // isBlank says whether Raft has never run in this directory.
@@ -62,7 +62,7 @@ func (n *node) handleKnows(_ context.Context, p cluster.Peer, payload []byte) ([
 }
 
 // mayVote returns when this node may take part in Raft; its error says why it never may.
-func (n *node) mayVote(ctx context.Context) error {
+func (n *node) awaitVotingAllowed(ctx context.Context) error {
 	if !n.blank || n.cfg.DirectoryID == "" {
 		return nil
 	}
@@ -80,7 +80,7 @@ func (n *node) mayVote(ctx context.Context) error {
 			ask = append(ask, v)
 		}
 	}
-	say := time.Now().Add(sayAfter)
+	say := time.Now().Add(unreadyLogDelay)
 	for {
 		var left []config.Voter
 		var waits []string

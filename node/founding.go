@@ -63,7 +63,7 @@ func (n *node) lostData() string {
 }
 
 // mayFound returns an error unless every peer that this node knows of belongs to no cluster.
-func (n *node) mayFound(ctx context.Context) error {
+func (n *node) checkCanBootstrap(ctx context.Context) error {
 	for _, seed := range n.cfg.Join {
 		if seed == n.advertised() { // all nodes may share one list
 			continue

@@ -52,7 +52,7 @@ func (n *node) discover(ctx context.Context) error {
 }
 
 // heard are the other nodes that gossip knows to run.
-func (n *node) heard() (all []raftmeta.Server) {
+func (n *node) gossipPeers() (all []raftmeta.Server) {
 	if g := n.gossip.Load(); g != nil {
 		peers, _ := g.Peers()
 		for _, p := range peers {

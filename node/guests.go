@@ -22,7 +22,7 @@ func pagesClient(c broker.Client) pages.Client {
 }
 
 // keepGuests begins when this node serves. Sessions that its view has before may have ended long ago.
-func (n *node) keepGuests(ctx context.Context) error {
+func (n *node) recordClients(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case <-n.served:
@@ -43,10 +43,10 @@ func (n *node) sessionOpened(v *state.View, session id.SessionID) {
 }
 
 // Guests asks all live brokers at a time.
-func (s seat) Guests(ctx context.Context) []pages.Guest {
+func (s consoleNode) Guests(ctx context.Context) []pages.Guest {
 	all := s.n.guests.Guests()
-	for _, answer := range each[[]pages.Guest](ctx, s, methodGuests, nil) {
-		all = append(all, answer.is...)
+	for _, answer := range queryBrokers[[]pages.Guest](ctx, s, methodGuests, nil) {
+		all = append(all, answer.value...)
 	}
 	return all
 }

@@ -140,10 +140,10 @@ func (d *dataDir) load(want identity) error {
 // a checksum is of an older build, or not ours.
 func (d *dataDir) readMeta() ([]byte, error) {
 	b, err := vfs.ReadFile(d.fs, d.metaFile())
-	if err == nil && sound(b) {
+	if err == nil && checksumValid(b) {
 		return b, nil
 	}
-	if other, err := vfs.ReadFile(d.fs, d.metaCopy()); err == nil && sound(other) {
+	if other, err := vfs.ReadFile(d.fs, d.metaCopy()); err == nil && checksumValid(other) {
 		return other, nil
 	}
 	if err == nil && bytes.Contains(b, []byte(metaSum)) {
@@ -155,13 +155,13 @@ func (d *dataDir) readMeta() ([]byte, error) {
 const metaSum = "checksum="
 
 // sealed appends the checksum line.
-func sealed(b []byte) []byte {
+func withChecksum(b []byte) []byte {
 	return fmt.Appendf(b, metaSum+"%08x\n", crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-func sound(b []byte) bool {
+func checksumValid(b []byte) bool {
 	i := bytes.LastIndex(b, []byte(metaSum))
-	return i >= 0 && bytes.Equal(b, sealed(b[:i:i]))
+	return i >= 0 && bytes.Equal(b, withChecksum(b[:i:i]))
 }
 
 // create makes the identity of an empty directory. A directory that holds data without one is not ours to touch.
@@ -183,7 +183,7 @@ func (d *dataDir) create(want identity) error {
 }
 
 // joined remembers the cluster that the directory belongs to from now on.
-func (d *dataDir) joined(clusterID string) error {
+func (d *dataDir) setClusterID(clusterID string) error {
 	if d.clusterID() == clusterID {
 		return nil
 	}
@@ -201,7 +201,7 @@ func (d *dataDir) clusterID() string {
 }
 
 // livesAt remembers where other nodes dial this one.
-func (d *dataDir) livesAt(addr string) error {
+func (d *dataDir) setAddress(addr string) error {
 	if d.Address == addr {
 		return nil
 	}
@@ -210,7 +210,7 @@ func (d *dataDir) livesAt(addr string) error {
 }
 
 // mayLack notes whether this disk may lack what is acknowledged, before it does, so that the next run knows.
-func (d *dataDir) mayLack(acked bool) error {
+func (d *dataDir) setUnsynced(acked bool) error {
 	if d.Unsynced == acked {
 		return nil
 	}
@@ -219,9 +219,9 @@ func (d *dataDir) mayLack(acked bool) error {
 }
 
 // told: the cluster knows what this disk lacks. From here on it lacks nothing, unless acks are unsynced.
-func (d *dataDir) told(unsynced bool) error {
+func (d *dataDir) markRegistered(unsynced bool) error {
 	d.keepsLog = true
-	return d.mayLack(unsynced)
+	return d.setUnsynced(unsynced)
 }
 
 func (d *dataDir) save() error {
@@ -261,7 +261,7 @@ func (d *dataDir) meta() []byte {
 	if d.Since03 {
 		b.WriteString("config.image.defaults=true\n")
 	}
-	return sealed(b.Bytes())
+	return withChecksum(b.Bytes())
 }
 
 func parseMeta(b []byte) (identity, error) {

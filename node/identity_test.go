@@ -21,7 +21,7 @@ func TestIdentitySurvivesARestart(t *testing.T) {
 	if _, err := openDataDir(fs, "/data", identity{}); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Fatalf("a second opener got in: %v", err)
 	}
-	if err := d.joined("cluster-1"); err != nil {
+	if err := d.setClusterID("cluster-1"); err != nil {
 		t.Fatal(err)
 	}
 	crashed := fs.CrashClone(rand.New(rand.NewPCG(1, 2)), vfs.Crash{})
@@ -37,7 +37,7 @@ func TestIdentitySurvivesWounds(t *testing.T) {
 	whole := vfs.NewMem(time.Now)
 	d, err := openDataDir(whole, "/data", identity{})
 	if err == nil {
-		err = errors.Join(d.joined("cluster-1"), d.mayLack(true))
+		err = errors.Join(d.setClusterID("cluster-1"), d.setUnsynced(true))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -94,13 +94,13 @@ func TestUnsyncedAcksAreRemembered(t *testing.T) {
 			t.Fatalf("run %d: keeps its log: %t, want %t", i, d.keepsLog, run.keeps)
 		}
 		if run.unsynced {
-			err = d.mayLack(true)
+			err = d.setUnsynced(true)
 		}
 		if err == nil && run.registers {
-			err = d.told(run.unsynced)
+			err = d.markRegistered(run.unsynced)
 		}
 		if err == nil && run.stops {
-			err = d.mayLack(false)
+			err = d.setUnsynced(false)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -48,7 +48,7 @@ func (n *node) join(ctx context.Context) error {
 			alone = false
 			switch {
 			case err == nil:
-				n.outside.note("")
+				n.joinProblem.note("")
 				n.log.Info("joined the cluster", "through", seed, "cluster", n.cluster.Self().ClusterID)
 				return nil
 			case cluster.CodeOf(err) == control.CodeNotTakenIn:
@@ -56,10 +56,10 @@ func (n *node) join(ctx context.Context) error {
 			case ctx.Err() != nil:
 				return nil
 			}
-			n.outside.note(fmt.Sprintf("failed to join the cluster through %s: %v", seed, err))
+			n.joinProblem.note(fmt.Sprintf("failed to join the cluster through %s: %v", seed, err))
 		}
 		if alone {
-			n.outside.note("barnabas.join lists only this node: run `barnabas cluster init` here if it is the first of its cluster, or list another node")
+			n.joinProblem.note("barnabas.join lists only this node: run `barnabas cluster init` here if it is the first of its cluster, or list another node")
 		}
 		select {
 		case <-ctx.Done():
@@ -67,7 +67,7 @@ func (n *node) join(ctx context.Context) error {
 		case <-time.After(joinPause):
 		}
 	}
-	n.outside.note("")
+	n.joinProblem.note("")
 	return nil
 }
 

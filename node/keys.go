@@ -38,23 +38,23 @@ const (
 	keysEvery = 2 * time.Second // a look at whether a certificate or a key is wanted
 	keysLimit = 5 * time.Second // for one answer
 	// recheckLooks: at every fifth, connections are judged again that were taken before. Calls that are under way when keys change have so long to end.
-	recheckLooks = 5
+	recheckEveryPolls = 5
 )
 
 // wish is the question for a certificate.
-type wish struct {
+type certRequest struct {
 	Proof     string         `json:"proof,omitempty"` // of a join token; "": the caller is a member
 	Directory id.DirectoryID `json:"directory,omitempty"`
 	Key       []byte         `json:"key"` // public, PKIX
 }
 
-func (w wish) question() []byte {
+func (w certRequest) marshal() []byte {
 	b, _ := json.Marshal(w) // strings and bytes
 	return b
 }
 
 // grant is its answer, and what the Raft leader tells all members when the authority changes.
-type grant struct {
+type certGrant struct {
 	ClusterID   string      `json:"clusterId"`
 	Own         []byte      `json:"own,omitempty"` // empty: the node keeps the one that it has
 	Authorities [][]byte    `json:"authorities"`
@@ -67,7 +67,7 @@ func (d *dataDir) keysFile() string { return filepath.Join(d.path, "cluster.pem"
 // openKeys are the keys of the data directory, or those of the configuration; nil if there are none.
 func (n *node) openKeys() (*trust.Keys, error) {
 	if n.cfg.Certificate != "" {
-		return n.foreignKeys()
+		return n.externalKeys()
 	}
 	text, err := os.ReadFile(n.dir.keysFile())
 	if err == nil {
@@ -75,7 +75,7 @@ func (n *node) openKeys() (*trust.Keys, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s is corrupt: %w: move it aside and start this node with a join token (`barnabas cluster token --for %s` on another node)", n.dir.keysFile(), err, n.dir.Directory)
 		}
-		return n.again(k)
+		return n.renewBootstrapKeys(k)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -87,11 +87,11 @@ func (n *node) openKeys() (*trust.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.foundKeys(a)
+	return n.bootstrapKeys(a)
 }
 
 // foundKeys are those of a first node: nobody else can sign for it yet.
-func (n *node) foundKeys(a *trust.Authority) (*trust.Keys, error) {
+func (n *node) bootstrapKeys(a *trust.Authority) (*trust.Keys, error) {
 	k, err := trust.Found(a, n.dir.Directory, time.Now())
 	if err != nil {
 		return nil, err
@@ -100,15 +100,15 @@ func (n *node) foundKeys(a *trust.Authority) (*trust.Keys, error) {
 }
 
 // again renews the certificate of a first node that waits for the others.
-func (n *node) again(k *trust.Keys) (*trust.Keys, error) {
+func (n *node) renewBootstrapKeys(k *trust.Keys) (*trust.Keys, error) {
 	if !k.First() || !k.Signs() || k.Left(time.Now()) > trust.FirstLifetime/3 {
 		return k, nil
 	}
-	return n.foundKeys(k.Signer)
+	return n.bootstrapKeys(k.Signer)
 }
 
 // foreignKeys are those of an operator's own authority.
-func (n *node) foreignKeys() (*trust.Keys, error) {
+func (n *node) externalKeys() (*trust.Keys, error) {
 	text, err := os.ReadFile(n.cfg.Certificate)
 	if err != nil {
 		return nil, fmt.Errorf("cluster.certificate: %w", err)
@@ -165,7 +165,7 @@ func (n *node) standing(d id.DirectoryID, since id.Index) cluster.Standing {
 	select {
 	case <-n.registered: // the view has all from before the start
 	default:
-		if s, left := n.noted.corrects(v, d, since); left {
+		if s, left := n.savedMembership.corrects(v, d, since); left {
 			return s
 		}
 	}
@@ -199,9 +199,9 @@ func (n *node) certify(ctx context.Context) error {
 	}
 	for {
 		for _, seed := range seeds {
-			err := n.ask(ctx, func(ctx context.Context, key []byte) ([]byte, error) {
-				w := wish{Proof: token.Proof(n.dir.Directory, key), Directory: n.dir.Directory, Key: key}
-				sealed, err := n.cluster.AskToJoin(ctx, seed, token.Fingerprint, w.question())
+			err := n.requestCertificate(ctx, func(ctx context.Context, key []byte) ([]byte, error) {
+				w := certRequest{Proof: token.Proof(n.dir.Directory, key), Directory: n.dir.Directory, Key: key}
+				sealed, err := n.cluster.AskToJoin(ctx, seed, token.Fingerprint, w.marshal())
 				if err != nil {
 					return nil, err
 				}
@@ -209,7 +209,7 @@ func (n *node) certify(ctx context.Context) error {
 			})
 			switch {
 			case err == nil:
-				n.outside.note("")
+				n.joinProblem.note("")
 				n.log.Info("received a cluster certificate", "through", seed)
 				return nil
 			case cluster.CodeOf(err) == control.CodeNotTakenIn:
@@ -217,7 +217,7 @@ func (n *node) certify(ctx context.Context) error {
 			case ctx.Err() != nil:
 				return nil
 			}
-			n.outside.note(fmt.Sprintf("failed to obtain a certificate through %s: %v", seed, err))
+			n.joinProblem.note(fmt.Sprintf("failed to obtain a certificate through %s: %v", seed, err))
 		}
 		registered := n.registered
 		if token.Named() && !token.Expired(time.Now()) { // it may be the way out of a cluster that another one was recovered from
@@ -227,7 +227,7 @@ func (n *node) certify(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-registered:
-			n.outside.note("")
+			n.joinProblem.note("")
 			n.log.Info("the join token is not needed: the cluster accepts this node's certificate")
 			return nil
 		case <-time.After(joinPause):
@@ -284,7 +284,7 @@ func (n *node) certified(ctx context.Context, fingerprint string) bool {
 }
 
 // ask makes a key, has it certified, and uses both.
-func (n *node) ask(ctx context.Context, send func(ctx context.Context, key []byte) ([]byte, error)) error {
+func (n *node) requestCertificate(ctx context.Context, send func(ctx context.Context, key []byte) ([]byte, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, keysLimit)
 	defer cancel()
 	before := n.cluster.Keys()
@@ -300,7 +300,7 @@ func (n *node) ask(ctx context.Context, send func(ctx context.Context, key []byt
 	if err != nil {
 		return err
 	}
-	var g grant
+	var g certGrant
 	if err := json.Unmarshal(answer, &g); err != nil {
 		return err
 	}
@@ -312,11 +312,11 @@ func (n *node) ask(ctx context.Context, send func(ctx context.Context, key []byt
 	if n.cluster.Keys() != before {
 		return errors.New("the Raft leader has replaced the keys concurrently")
 	}
-	return n.takeLocked(g, key)
+	return n.applyGrantLocked(g, key)
 }
 
 // takeLocked uses what was granted.
-func (n *node) takeLocked(g grant, key crypto.Signer) error {
+func (n *node) applyGrantLocked(g certGrant, key crypto.Signer) error {
 	old := n.cluster.Keys()
 	next := &trust.Keys{}
 	if old != nil {
@@ -354,7 +354,7 @@ func (n *node) takeLocked(g grant, key crypto.Signer) error {
 
 // admit answers a node that has no certificate. Who has a wrong token gets no answer.
 func (n *node) admit(ctx context.Context, question []byte) ([]byte, error) {
-	var w wish
+	var w certRequest
 	if err := json.Unmarshal(question, &w); err != nil || w.Proof == "" {
 		return nil, errors.New("no join token was presented") // passed on, it would be this node's own question
 	}
@@ -378,7 +378,7 @@ func (n *node) handleCertify(ctx context.Context, p cluster.Peer, question []byt
 
 // sign grants a wish of a member, or of a node with a token.
 func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) ([]byte, error) {
-	var w wish
+	var w certRequest
 	if err := json.Unmarshal(question, &w); err != nil {
 		return nil, fmt.Errorf("malformed certificate request: %w", err)
 	}
@@ -395,7 +395,7 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(grant{ClusterID: n.cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain, Secret: k.Secret()})
+		return json.Marshal(certGrant{ClusterID: n.cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain, Secret: k.Secret()})
 	}
 	if w.Proof == "" {
 		if _, err := n.raft.Prove(ctx); err != nil { // one that has been cut off does not know who was removed
@@ -413,7 +413,7 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 	} else if err != nil {
 		return nil, err
 	}
-	if err := n.vacant(ctx, w.Directory, token); err != nil {
+	if err := n.checkDirectoryUnused(ctx, w.Directory, token); err != nil {
 		return nil, err
 	}
 	b, err := answer(w.Directory, 0)
@@ -425,11 +425,11 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 }
 
 // vacant refuses a token's owner the name of another node: he would be taken for that one.
-func (n *node) vacant(ctx context.Context, d id.DirectoryID, token trust.Token) error {
+func (n *node) checkDirectoryUnused(ctx context.Context, d id.DirectoryID, token trust.Token) error {
 	if d == "" {
 		return errors.New("the request has no data directory id")
 	}
-	if !token.Named() && n.taken(d) {
+	if !token.Named() && n.directoryInUse(d) {
 		return &cluster.Error{Code: control.CodeNotTakenIn,
 			Message: fmt.Sprintf("the join token is for new nodes, and %s is a member: create one for it with `barnabas cluster token --for %[1]s`", d)}
 	}
@@ -440,11 +440,11 @@ func (n *node) vacant(ctx context.Context, d id.DirectoryID, token trust.Token) 
 }
 
 // taken says that a data directory is a member's, also on a node that has just started and has no metadata yet.
-func (n *node) taken(d id.DirectoryID) bool {
+func (n *node) directoryInUse(d id.DirectoryID) bool {
 	if b, known := n.raft.View().BrokerByDirectory(d); known {
 		return b.Liveness != state.Unregistered
 	}
-	return slices.Contains(n.noted.Members, d) || slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == d })
+	return slices.Contains(n.savedMembership.Members, d) || slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == d })
 }
 
 // isMember says that a data directory belongs to the cluster.
@@ -461,19 +461,19 @@ func raws(certs []*x509.Certificate) (out [][]byte) {
 }
 
 // keepKeys renews this node's certificate in time, reads an operator's file again, and gets a new voter the authority's key.
-func (n *node) keepKeys(ctx context.Context) error {
+func (n *node) maintainKeys(ctx context.Context) error {
 	beat := clock.NewBeat(n.clock, keysEvery)
 	defer beat.Stop()
-	told, looks, noted := "", 0, n.noted
+	told, looks, noted := "", 0, n.savedMembership
 	for {
 		why := ""
-		if err := n.tendKeys(ctx); err != nil {
+		if err := n.refreshKeys(ctx); err != nil {
 			why = err.Error()
 		}
-		if err := n.noteLeavers(&noted); err != nil && why == "" {
+		if err := n.saveMembership(&noted); err != nil && why == "" {
 			why = err.Error()
 		}
-		if looks++; looks%recheckLooks == 0 {
+		if looks++; looks%recheckEveryPolls == 0 {
 			n.cluster.Recheck()
 		}
 		if why != told && ctx.Err() == nil {
@@ -499,13 +499,13 @@ func (n *node) certificateWarnings() []string {
 		"run `barnabas cluster certify` to enable mutual TLS without a restart"}
 }
 
-func (n *node) tendKeys(ctx context.Context) error {
+func (n *node) refreshKeys(ctx context.Context) error {
 	k := n.cluster.Keys()
 	if k == nil {
 		return nil
 	}
 	if k.Foreign {
-		next, err := n.foreignKeys()
+		next, err := n.externalKeys()
 		if err == nil && !next.Same(k) {
 			n.log.Info("new certificates are in use between nodes", "file", n.cfg.Certificate)
 			n.cluster.SetKeys(next)
@@ -517,7 +517,7 @@ func (n *node) tendKeys(ctx context.Context) error {
 		}
 		return err
 	}
-	if next, err := n.again(k); err != nil || next != k {
+	if next, err := n.renewBootstrapKeys(k); err != nil || next != k {
 		if err == nil {
 			n.cluster.SetKeys(next)
 		}
@@ -532,8 +532,8 @@ func (n *node) tendKeys(ctx context.Context) error {
 		noSigner = n.getSigner(ctx)
 	}
 	if k.First() || k.Left(time.Now()) < trust.Lifetime/3 {
-		if err := n.ask(ctx, func(ctx context.Context, key []byte) ([]byte, error) {
-			return n.cluster.Call(ctx, cluster.ToDirectory(lead), methodCertify, wish{Key: key}.question())
+		if err := n.requestCertificate(ctx, func(ctx context.Context, key []byte) ([]byte, error) {
+			return n.cluster.Call(ctx, cluster.ToDirectory(lead), methodCertify, certRequest{Key: key}.marshal())
 		}); err != nil {
 			return errors.Join(err, noSigner)
 		}
@@ -564,7 +564,7 @@ func (n *node) getSigner(ctx context.Context) (err error) {
 		if failed != nil {
 			return failed
 		}
-		return n.keepSigner(a)
+		return n.saveSigner(a)
 	}
 	return err
 }
@@ -582,7 +582,7 @@ func (n *node) handleSigner(_ context.Context, p cluster.Peer, _ []byte) ([]byte
 }
 
 // entrust gives the authority's key to a node that is to vote.
-func (n *node) entrust(ctx context.Context, d id.DirectoryID) error {
+func (n *node) sendCAKey(ctx context.Context, d id.DirectoryID) error {
 	k := n.cluster.Keys()
 	if k == nil || k.Foreign || k.Plain == trust.PlainSpoken || d == n.dir.Directory {
 		return nil
@@ -598,18 +598,18 @@ func (n *node) entrust(ctx context.Context, d id.DirectoryID) error {
 
 // handleEntrust answers methodEntrust.
 func (n *node) handleEntrust(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
-	if err := n.leads(p); err != nil {
+	if err := n.checkFromLeader(p); err != nil {
 		return nil, err
 	}
 	a, err := trust.ParseAuthority(payload)
 	if err != nil {
 		return nil, err
 	}
-	return nil, n.keepSigner(a)
+	return nil, n.saveSigner(a)
 }
 
 // keepSigner remembers the authority's key.
-func (n *node) keepSigner(a *trust.Authority) error {
+func (n *node) saveSigner(a *trust.Authority) error {
 	n.keysMu.Lock()
 	defer n.keysMu.Unlock()
 	k := n.cluster.Keys()
@@ -667,7 +667,7 @@ func (n *node) directoryOf(name string) (id.DirectoryID, error) {
 			return b.Directory, nil
 		}
 	}
-	if _, known := v.BrokerByDirectory(d); name == "" || known || n.taken(d) {
+	if _, known := v.BrokerByDirectory(d); name == "" || known || n.directoryInUse(d) {
 		return d, nil
 	}
 	return "", fmt.Errorf("unknown broker or data directory %q: use the directory.id in meta.properties of the node that is rejoining. A new node needs no --for", name)

@@ -17,7 +17,7 @@ func (n *node) lead(ctx context.Context, term id.Term) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { n.quorum.Run(ctx) }) // first: this node registers only if it is to go on leading
-	if !n.found(ctx, term) || !n.announce(ctx, term) {
+	if !n.bootstrapState(ctx, term) || !n.announce(ctx, term) {
 		return
 	}
 	wg.Go(func() { n.groups.Run(ctx, term) })
@@ -47,11 +47,11 @@ func (n *node) deleteTokens(ctx context.Context) {
 }
 
 // found puts the first command into an empty log; false when the term ended.
-func (n *node) found(ctx context.Context, term id.Term) bool {
+func (n *node) bootstrapState(ctx context.Context, term id.Term) bool {
 	if n.raft.View().ClusterID() != "" {
 		return true
 	}
-	return n.decide(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: n.clusterID(), Level: state.MaxLevel}}})
+	return n.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: n.clusterID(), Level: state.MaxLevel}}})
 }
 
 // announce waits until this node is a broker and puts it into /controller.
@@ -62,11 +62,11 @@ func (n *node) announce(ctx context.Context, term id.Term) bool {
 	case <-n.registered:
 	}
 	self, _ := n.selfEpoch()
-	return n.decide(ctx, term, &statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(self)}}})
+	return n.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(self)}}})
 }
 
 // decide proposes a command of this term until it is in the log; false when the term ended.
-func (n *node) decide(ctx context.Context, term id.Term, cmd *statepb.Command) bool {
+func (n *node) proposeInTerm(ctx context.Context, term id.Term, cmd *statepb.Command) bool {
 	for ctx.Err() == nil {
 		res, err := n.raft.ProposeInTerm(ctx, term, cmd)
 		if err == nil && res.Code != statepb.Code_STALE_TERM {

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	leaveLimit = 2 * time.Second        // for each step that needs the others, who may be stopping too
-	tellFor    = 200 * time.Millisecond // clients who come so long after the hand-over still hear who leads
+	leaveLimit     = 2 * time.Second        // for each step that needs the others, who may be stopping too
+	handOverLinger = 200 * time.Millisecond // clients who come so long after the hand-over still hear who leads
 )
 
 // handOver gives this node's leaderships to others while it still serves: those of partitions, then Raft's.
@@ -21,7 +21,7 @@ func (n *node) handOver(ctx context.Context) {
 	if transferred > 0 {
 		select {
 		case <-ctx.Done():
-		case <-time.After(tellFor):
+		case <-time.After(handOverLinger):
 		}
 	}
 	n.handOverRaft(ctx) // last: the heirs would hear of their election only from the next Raft leader

@@ -49,7 +49,7 @@ func (n *node) kafkaConnections(ctx context.Context) (*connlimit.Limit, error) {
 		}
 	}
 	l := connlimit.New(connlimit.Config{Clients: "kafka", IPs: ips, Wait: true, Asks: true, Log: n.log.With("component", "node")})
-	n.places.Store(l)
+	n.kafkaLimit.Store(l)
 	n.limitKafka(n.raft.View())
 	return l, nil
 }
@@ -64,7 +64,7 @@ func (n *node) connectionsOf(l config.Listener) int {
 
 // limitKafka takes over what was set while brokers run.
 func (n *node) limitKafka(v *state.View) {
-	if l := n.places.Load(); l != nil {
+	if l := n.kafkaLimit.Load(); l != nil {
 		self, _ := n.selfEpoch()
 		set, c := v.BrokerSettings(self), n.cfg.Network
 		var ips map[netip.Addr]int

@@ -32,47 +32,47 @@ func standing(v *state.View, d id.DirectoryID, since id.Index) cluster.Standing 
 // its disk who was. It does not go by who was a member: that may have changed since.
 
 // leavers are what a node notes.
-type leavers struct {
+type membershipRecord struct {
 	Members []id.DirectoryID
-	Left    map[id.DirectoryID]leaver
+	Left    map[id.DirectoryID]formerMember
 }
 
-type leaver struct {
+type formerMember struct {
 	Seen     id.Index // the entry after which it was no member
 	Standing cluster.Standing
 }
 
 // after are the leavers when the metadata is as in the view.
-func (l leavers) after(v *state.View) leavers {
-	next := leavers{Left: maps.Clone(l.Left)}
+func (l membershipRecord) after(v *state.View) membershipRecord {
+	next := membershipRecord{Left: maps.Clone(l.Left)}
 	if next.Left == nil {
-		next.Left = map[id.DirectoryID]leaver{}
+		next.Left = map[id.DirectoryID]formerMember{}
 	}
 	v.Brokers(func(b *state.Broker) bool {
 		if b.Liveness != state.Unregistered {
 			next.Members = append(next.Members, b.Directory)
 			delete(next.Left, b.Directory)
 		} else if _, noted := next.Left[b.Directory]; !noted {
-			next.Left[b.Directory] = leaver{v.Index(), cluster.Unregistered}
+			next.Left[b.Directory] = formerMember{v.Index(), cluster.Unregistered}
 		}
 		return true
 	})
 	for _, d := range l.Members {
 		if _, known := v.BrokerByDirectory(d); !known {
-			next.Left[d] = leaver{v.Index(), cluster.Removed}
+			next.Left[d] = formerMember{v.Index(), cluster.Removed}
 		}
 	}
 	return next
 }
 
 // corrects says what a view that is older than the notes cannot.
-func (l leavers) corrects(v *state.View, d id.DirectoryID, since id.Index) (cluster.Standing, bool) {
+func (l membershipRecord) corrects(v *state.View, d id.DirectoryID, since id.Index) (cluster.Standing, bool) {
 	left, noted := l.Left[d]
 	return left.Standing, noted && since > 0 && since <= left.Seen && v.Index() < left.Seen
 }
 
 // noteLeavers writes down who has left, if that has changed.
-func (n *node) noteLeavers(noted *leavers) error {
+func (n *node) saveMembership(noted *membershipRecord) error {
 	select {
 	case <-n.registered: // the view has all from before the start
 	default:
@@ -84,7 +84,7 @@ func (n *node) noteLeavers(noted *leavers) error {
 	}
 	text, err := json.Marshal(next)
 	if err == nil {
-		err = vfs.WriteFileAtomic(n.dir.fs, n.dir.leaversFile(), sealed(append(text, '\n')))
+		err = vfs.WriteFileAtomic(n.dir.fs, n.dir.leaversFile(), withChecksum(append(text, '\n')))
 	}
 	if err != nil {
 		return fmt.Errorf("data directory: %w", err)
@@ -96,10 +96,10 @@ func (n *node) noteLeavers(noted *leavers) error {
 func (d *dataDir) leaversFile() string { return filepath.Join(d.path, "leavers") }
 
 // leavers reads what noteLeavers wrote. A file that is damaged says nothing: by a wrong one this node might refuse the Raft leader.
-func (d *dataDir) leavers() (l leavers) {
+func (d *dataDir) loadMembership() (l membershipRecord) {
 	text, err := vfs.ReadFile(d.fs, d.leaversFile())
-	if err != nil || !sound(text) || json.NewDecoder(bytes.NewReader(text)).Decode(&l) != nil {
-		return leavers{}
+	if err != nil || !checksumValid(text) || json.NewDecoder(bytes.NewReader(text)).Decode(&l) != nil {
+		return membershipRecord{}
 	}
 	return l
 }

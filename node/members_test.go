@@ -59,7 +59,7 @@ func TestStanding(t *testing.T) {
 		}
 		life = append(life, moment{step.what, a.View, step.standing})
 	}
-	var noted leavers
+	var noted membershipRecord
 	for _, now := range life {
 		noted = noted.after(now.view)
 		for _, before := range life { // the node starts again, and has not read so far yet

@@ -27,14 +27,14 @@ const maxClientID = 200
 type metrics struct {
 	general, perPartition metricsRegistry
 
-	requests *prometheus.HistogramVec
-	queued   *prometheus.HistogramVec
-	failed   *prometheus.CounterVec
-	legacy   *prometheus.CounterVec
-	flushes  prometheus.Histogram
-	open     prometheus.Gauge
-	refused  *prometheus.CounterVec
-	rested   prometheus.Counter
+	requests  *prometheus.HistogramVec
+	queued    *prometheus.HistogramVec
+	failed    *prometheus.CounterVec
+	legacy    *prometheus.CounterVec
+	flushes   prometheus.Histogram
+	open      prometheus.Gauge
+	refused   *prometheus.CounterVec
+	throttled prometheus.Counter
 
 	byAPI  sync.Map // apiVersion -> prometheus.Observer
 	series sync.Map // legacySeries -> prometheus.Counter
@@ -71,9 +71,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		open: prometheus.NewGauge(prometheus.GaugeOpts{Name: "barnabas_kafka_connections", Help: "Open Kafka client connections."}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "barnabas_refused_connections_total",
 			Help: "Kafka connections closed by the broker because it rejected a request or a handshake."}, []string{"why"}),
-		rested: prometheus.NewCounter(prometheus.CounterOpts{Name: "barnabas_throttled_seconds_total", Help: "Throttle time imposed on clients that exceeded a quota."}),
+		throttled: prometheus.NewCounter(prometheus.CounterOpts{Name: "barnabas_throttled_seconds_total", Help: "Throttle time imposed on clients that exceeded a quota."}),
 	}
-	reg.MustRegister(m.requests, m.queued, m.failed, m.legacy, m.flushes, m.open, m.refused, m.rested)
+	reg.MustRegister(m.requests, m.queued, m.failed, m.legacy, m.flushes, m.open, m.refused, m.throttled)
 	return m
 }
 
@@ -114,7 +114,7 @@ func (m *metrics) Failed(api string, code int16) {
 func (m *metrics) Connections(delta int) { m.open.Add(float64(delta)) }
 
 // Throttled implements broker.Metrics.
-func (m *metrics) Throttled(rest time.Duration) { m.rested.Add(rest.Seconds()) }
+func (m *metrics) Throttled(rest time.Duration) { m.throttled.Add(rest.Seconds()) }
 
 // Refused implements broker.Metrics.
 func (m *metrics) Refused(why string) { m.refused.WithLabelValues(why).Inc() }
@@ -153,10 +153,10 @@ func (n *node) partitionMetricsByDefault() bool {
 }
 
 // controls asks Raft and not the view, in which a controller that was cut off still finds itself.
-func (n *node) controls() bool { return n.raft.Leader().ID == n.dir.Directory }
+func (n *node) isController() bool { return n.raft.Leader().ID == n.dir.Directory }
 
 // marks are the ends of the partitions that this node leads.
-func (n *node) marks() map[id.TopicPartition]console.LogMarks {
+func (n *node) leaderOffsets() map[id.TopicPartition]console.LogMarks {
 	out := map[id.TopicPartition]console.LogMarks{}
 	for l := range n.parts.Logs(nil) {
 		if l.Role == "leading" {

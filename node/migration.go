@@ -25,16 +25,16 @@ func (n *node) firstStart(ctx context.Context, manager *systemd) error {
 		self.Endpoints = append(self.Endpoints, state.Endpoint{Listener: l.Name, Host: l.Host, Port: int32(l.Port), Protocol: l.Protocol})
 	}
 	log := n.log.With("component", "migration")
-	defer n.outside.note("")
+	defer n.joinProblem.note("")
 	report := migrate.Throttle(awaitLogInterval, func(reason string) {
 		log.Warn("the adopted cluster cannot start yet", "reason", reason)
-		manager.tell("STATUS=" + reason)
+		manager.notify("STATUS=" + reason)
 		if err := n.renewFirstCertificate(); err != nil {
 			log.Warn("failed to renew the cluster certificate", "error", err)
 		}
 	})
 	return n.migration.FirstStart(ctx, self, func(reason string) {
-		n.outside.note(reason)
+		n.joinProblem.note(reason)
 		report(reason)
 	}, log)
 }
@@ -44,7 +44,7 @@ func (n *node) renewFirstCertificate() error {
 	if current == nil {
 		return nil
 	}
-	renewed, err := n.again(current)
+	renewed, err := n.renewBootstrapKeys(current)
 	if err == nil && renewed != current {
 		n.cluster.SetKeys(renewed)
 	}

@@ -156,6 +156,6 @@ func (n *node) ledMirrors() map[string][]api.Partition {
 }
 
 // DescribeMirrors serves the console's pages.
-func (s seat) DescribeMirrors(ctx context.Context, name string) (*api.Response, error) {
+func (s consoleNode) DescribeMirrors(ctx context.Context, name string) (*api.Response, error) {
 	return s.n.mirrorAction(ctx, name, api.Describe, api.Request{})
 }

@@ -63,7 +63,7 @@ type node struct {
 	migration *migrate.Node // nil unless the node was adopted from Kafka
 	oldFiles  reason        // the disk space that Kafka's files hold
 
-	founding        sync.Mutex  // while this node begins a cluster
+	bootstrapMu     sync.Mutex  // while this node begins a cluster
 	autoInitialized atomic.Bool // Config.Init took effect in this run
 
 	cluster *cluster.Cluster
@@ -90,20 +90,20 @@ type node struct {
 	deaths     *control.Deaths
 	gossip     atomic.Pointer[cluster.Gossip] // nil until discovery runs
 
-	blank      bool                         // Raft has not run in this directory; set before anything runs
-	member     bool                         // this directory was registered as a broker's before; set before anything runs
-	noted      leavers                      // as the last run knew them; set before anything runs
-	self       atomic.Pointer[registration] // nil until the broker id is known; epoch 0 until registered
-	started    chan struct{}                // closed when Raft runs
-	registered chan struct{}                // closed at the first registration
-	served     chan struct{}                // closed when the client ports are open
-	over       chan struct{}                // closed when this node stops
-	outside    reason                       // why the others do not take this node in
-	conflict   reason                       // another cluster is at the address of a member; written by watchConflicts
-	silent     reason                       // which voters do not answer, while this node serves nobody
-	gone       reason                       // that another directory has the place of this one
-	open       chan struct{}                // closed when the replicas may be opened
-	openOnce   sync.Once
+	blank             bool                         // Raft has not run in this directory; set before anything runs
+	member            bool                         // this directory was registered as a broker's before; set before anything runs
+	savedMembership   membershipRecord             // as the last run knew them; set before anything runs
+	self              atomic.Pointer[registration] // nil until the broker id is known; epoch 0 until registered
+	started           chan struct{}                // closed when Raft runs
+	registered        chan struct{}                // closed at the first registration
+	served            chan struct{}                // closed when the client ports are open
+	stopped           chan struct{}                // closed when this node stops
+	joinProblem       reason                       // why the others do not take this node in
+	conflict          reason                       // another cluster is at the address of a member; written by watchConflicts
+	unreachableVoters reason                       // which voters do not answer, while this node serves nobody
+	gone              reason                       // that another directory has the place of this one
+	open              chan struct{}                // closed when the replicas may be opened
+	openOnce          sync.Once
 
 	unresolved    reason      // this node's own name is not in DNS
 	withdrawn     atomic.Bool // out of service because of a stalled disk; written by watchDisks
@@ -114,16 +114,16 @@ type node struct {
 	scanOutages   func() []partition.Outage // called only through outagesQuery
 	replicasQuery diskQuery[[]console.Reason]
 
-	changing sync.Mutex    // held while this node, as Raft leader, changes the authority of all certificates
-	keysMu   sync.Mutex    // held while keys are replaced by others that are made of them
-	nextKey  crypto.Signer // of the certificate that the Raft leader is about to sign
+	rotationMu sync.Mutex    // held while this node, as Raft leader, changes the authority of all certificates
+	keysMu     sync.Mutex    // held while keys are replaced by others that are made of them
+	nextKey    crypto.Signer // of the certificate that the Raft leader is about to sign
 
 	mu      sync.Mutex
 	kafka   atomic.Pointer[broker.Server]  // nil before the first registration
 	mirrors atomic.Pointer[mirror.Service] // nil unless this node leads
 
 	mirrorKeys *keyring.Ring
-	places     atomic.Pointer[connlimit.Limit] // of its clients
+	kafkaLimit atomic.Pointer[connlimit.Limit] // of its clients
 	zkLimit    atomic.Pointer[connlimit.Limit] // of ZooKeeper clients
 	zkAlone    atomic.Pointer[zkcompat.Server] // while serveAlone serves
 	serving    bool                            // both ports answer
@@ -149,7 +149,7 @@ func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 // assemble opens the data directory and makes the rooms; nothing runs yet.
 func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	log, logLevels := loglevel.Wrap(log)
-	n := &node{cfg: cfg, log: log, logLevels: logLevels, clock: clock.System{}, started: make(chan struct{}), registered: make(chan struct{}), served: make(chan struct{}), over: make(chan struct{}), open: make(chan struct{})}
+	n := &node{cfg: cfg, log: log, logLevels: logLevels, clock: clock.System{}, started: make(chan struct{}), registered: make(chan struct{}), served: make(chan struct{}), stopped: make(chan struct{}), open: make(chan struct{})}
 	n.dir, err = openDataDir(vfs.OS(), cfg.DataDirs[0], identity{Directory: cfg.DirectoryID, ClusterID: cfg.ClusterID})
 	if err != nil {
 		return nil, err
@@ -167,11 +167,11 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 		return nil, err
 	}
 	if !cfg.Log.FlushOnAck {
-		if err := n.dir.mayLack(true); err != nil {
+		if err := n.dir.setUnsynced(true); err != nil {
 			return nil, err
 		}
 	}
-	n.member, n.noted = n.dir.clusterID() != "", n.dir.leavers()
+	n.member, n.savedMembership = n.dir.clusterID() != "", n.dir.loadMembership()
 	if n.blank, err = n.dir.isBlank(); err != nil {
 		return nil, err
 	}
@@ -196,14 +196,14 @@ func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 		return nil, err
 	}
 	n.assembleLeading()
-	if err := n.assembleRooms(); err != nil {
+	if err := n.assembleComponents(); err != nil {
 		return nil, err
 	}
 	n.wire()
 	return n, nil
 }
 
-func (n *node) assembleRooms() (err error) {
+func (n *node) assembleComponents() (err error) {
 	cfg, log := n.cfg, n.log
 	registry, ofPartitions := n.assembleMetrics()
 	n.guests = pages.OpenGuestBook(n.dir.fs, n.dir.guestsFile(), n.clock, log.With("component", "console"))
@@ -356,18 +356,18 @@ func (n *node) run(ctx context.Context) (err error) {
 			n.console.Stop(c)
 		}()
 	}
-	defer close(n.over)
+	defer close(n.stopped)
 	if err := n.cluster.Start(); err != nil {
 		return err
 	}
 	defer n.cluster.Stop()
 	manager := new(systemd)
-	manager.tell("READY=1") // `barnabas cluster init` finds it. Whether clients are served is for sayUnready: that may take long, or a person
-	if err := n.onlyOne(ctx); err != nil {
+	manager.notify("READY=1") // `barnabas cluster init` finds it. Whether clients are served is for sayUnready: that may take long, or a person
+	if err := n.checkNotDuplicate(ctx); err != nil {
 		return err
 	}
 	if err = n.firstStart(ctx, manager); err == nil {
-		err = n.mayVote(ctx)
+		err = n.awaitVotingAllowed(ctx)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -412,21 +412,21 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("contact record", n.saveContact)
 	do("conflict detection", n.watchConflicts)
 	do("outage detection", n.watchOutages)
-	do("certificates", n.keepKeys)
+	do("certificates", n.maintainKeys)
 	do("mirror keys", n.keepMirrorKeys)
-	do("readiness", n.sayUnready)
+	do("readiness", n.reportReadiness)
 	do("registration", n.register)
 	do("reports", n.reporter.Run)
 	do("failure detection", n.deaths.Run)
 	do("clients", n.serve)
 	do("history", func(ctx context.Context) error { n.history.Run(ctx, n.clock, n.measure); return nil })
 	do("migration", n.watchOldFiles)
-	do("guest book", n.keepGuests)
+	do("guest book", n.recordClients)
 	do("export of offsets", func(ctx context.Context) error { n.export.Run(ctx, n.raft.View()); return nil })
 	select {
 	case <-work.Done(): // this process may start the node again: systemd is not told, for it would kill it
 	case <-ctx.Done():
-		manager.tell("STOPPING=1")
+		manager.notify("STOPPING=1")
 		n.handOver(work)
 		stop(nil)
 	}
@@ -438,7 +438,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	n.leave()
 	<-logsClosed
 	if _, epoch := n.selfEpoch(); epoch != 0 && n.parts.Synced() {
-		_ = n.dir.mayLack(false) // else the next run is only more careful than it has to be
+		_ = n.dir.setUnsynced(false) // else the next run is only more careful than it has to be
 	}
 	if cause := context.Cause(work); ctx.Err() == nil {
 		return cause

@@ -120,7 +120,7 @@ func (n *node) awaitReached(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if (reached || n.quorum.Stays()) && !n.withdrawn.Load() {
-			n.outside.note("")
+			n.joinProblem.note("")
 			return nil
 		}
 		pause := registerPause
@@ -129,7 +129,7 @@ func (n *node) awaitReached(ctx context.Context) error {
 		}
 		if why != "" { // else nobody answers: what was said before holds
 			pause = reachPause
-			n.outside.note(why)
+			n.joinProblem.note(why)
 		}
 		select {
 		case <-ctx.Done():

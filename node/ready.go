@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	sayEvery = 2 * time.Second // a look at whether there is something to say, after sayAfter
+	readinessInterval = 2 * time.Second // a look at whether there is something to say, after sayAfter
 	// leaseLate is how long a broker may go without a leader's answer before it calls itself cut off: fail-over takes no longer.
 	leaseLate = 3 * lease.Duration
 )
@@ -35,7 +35,7 @@ func (n *node) Unready() []console.Reason {
 	if len(why) > 0 && !why[0].Serves {
 		return why // all else follows from it
 	}
-	why = append(why, n.waits()...)
+	why = append(why, n.notServingReasons()...)
 	for _, d := range n.diskInfo() {
 		if d.Full != nil { // reads, deletions and retention changes still work
 			why = append(why, console.Reason{Name: "disk", Detail: d.Dir + " is full; its replicas reject writes until space is freed: " + d.Full.Error(), Serves: true})
@@ -61,11 +61,11 @@ func (n *node) Unready() []console.Reason {
 }
 
 // waits lists why clients are not served here.
-func (n *node) waits() (why []console.Reason) {
+func (n *node) notServingReasons() (why []console.Reason) {
 	say := func(name, format string, args ...any) {
 		why = append(why, console.Reason{Name: name, Detail: fmt.Sprintf(format, args...)})
 	}
-	if outside := n.outside.text(); outside != "" {
+	if outside := n.joinProblem.text(); outside != "" {
 		say("membership", "%s", outside)
 	}
 	if hole := n.raft.Hole(); hole != "" {
@@ -92,9 +92,9 @@ func (n *node) waits() (why []console.Reason) {
 		say("membership", "%s", removed)
 		return why // all else follows from it
 	case n.raft.Leader().ID == "":
-		say("raft", "no Raft leader is known: a majority of voters must run and reach each other%s", n.silent.text())
+		say("raft", "no Raft leader is known: a majority of voters must run and reach each other%s", n.unreachableVoters.text())
 	case epoch != 0 && reported && n.clock.Boot()-sent > leaseLate:
-		say("raft", "the Raft leader is not acknowledging this broker's heartbeats%s", n.silent.text())
+		say("raft", "the Raft leader is not acknowledging this broker's heartbeats%s", n.unreachableVoters.text())
 	}
 	if epoch == 0 {
 		say("registration", "this broker is not registered yet")
@@ -141,19 +141,19 @@ func (n *node) Behind() (why []console.Reason) {
 
 // sayUnready puts into the log why this node serves nobody: at once when it waits for a person, else when it has lasted a while;
 // and again when the reasons are others.
-func (n *node) sayUnready(ctx context.Context) error {
-	beat := clock.NewBeat(n.clock, sayEvery)
+func (n *node) reportReadiness(ctx context.Context) error {
+	beat := clock.NewBeat(n.clock, readinessInterval)
 	defer beat.Stop()
 	told, since, manager := "", n.clock.Boot(), new(systemd)
 	if n.blank && !n.cfg.Init && len(n.cfg.Join) == 0 && len(n.cfg.Voters) == 0 {
-		since -= sayAfter
+		since -= unreadyLogDelay
 	}
 	for {
-		why, after := n.unready(), sayAfter
-		if n.outside.text() != "" {
-			after = sayEvery
+		why, after := n.unready(), unreadyLogDelay
+		if n.joinProblem.text() != "" {
+			after = readinessInterval
 		}
-		manager.tell("STATUS=" + cmp.Or(why, "serves clients"))
+		manager.notify("STATUS=" + cmp.Or(why, "serves clients"))
 		if why == "" {
 			told, since = "", n.clock.Boot()
 		} else if why != told && n.clock.Boot()-since >= after {
@@ -168,10 +168,10 @@ func (n *node) sayUnready(ctx context.Context) error {
 		}
 		silent := ""
 		if why != "" {
-			silent = n.cutOff(ctx)
+			silent = n.describeUnreachable(ctx)
 			n.gone.note(n.displaced(ctx))
 		}
-		n.silent.note(silent)
+		n.unreachableVoters.note(silent)
 	}
 }
 
@@ -180,7 +180,7 @@ func (n *node) unready() string {
 	if n.withdrawn.Load() {
 		return "a disk is stalled"
 	}
-	all := n.waits()
+	all := n.notServingReasons()
 	if len(all) == 0 {
 		return ""
 	}
@@ -188,7 +188,7 @@ func (n *node) unready() string {
 }
 
 // cutOff says which voters do not answer this node, or that they do not find it: the end of a sentence.
-func (n *node) cutOff(ctx context.Context) string {
+func (n *node) describeUnreachable(ctx context.Context) string {
 	var gone []string
 	voters := 0
 	for _, m := range n.askMembers(ctx) {

@@ -56,10 +56,10 @@ func tooOld(err error) error {
 
 // handleRecertify answers methodRecertify.
 func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([]byte, error) {
-	if !n.changing.TryLock() {
+	if !n.rotationMu.TryLock() {
 		return nil, errors.New("a certificate rotation is already in progress")
 	}
-	defer n.changing.Unlock()
+	defer n.rotationMu.Unlock()
 	// What has begun is better ended, whoever asked for it.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recertifyLimit)
 	defer cancel()
@@ -67,7 +67,7 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 		return nil, err
 	}
 	members, away := n.recipients()
-	if err := n.each(ctx, members, func(ctx context.Context, m member) error { // nothing changes before all have answered
+	if err := n.forEachMember(ctx, members, func(ctx context.Context, m member) error { // nothing changes before all have answered
 		_, err := n.cluster.Call(ctx, cluster.ToDirectory(m.Directory), methodPrepare, nil)
 		return err
 	}); err != nil {
@@ -83,8 +83,8 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 		plain = old.Plain
 		both = append(both, old.Authorities...) // several, when the last change was cut off
 		n.log.Info("rotating the cluster CA: distributing the new CA certificate")
-		if err := n.each(ctx, members, func(ctx context.Context, m member) error {
-			return n.grant(ctx, m, grant{Authorities: append(raws(old.Authorities), next.Certificate.Raw), Plain: plain})
+		if err := n.forEachMember(ctx, members, func(ctx context.Context, m member) error {
+			return n.sendGrant(ctx, m, certGrant{Authorities: append(raws(old.Authorities), next.Certificate.Raw), Plain: plain})
 		}); err != nil {
 			return nil, err
 		}
@@ -99,15 +99,15 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 		}
 	}
 	certify := func(ctx context.Context, m member) error {
-		return n.certifyMember(ctx, m, next, grant{Authorities: raws(both), Plain: plain})
+		return n.certifyMember(ctx, m, next, certGrant{Authorities: raws(both), Plain: plain})
 	}
-	if err := n.each(ctx, self, certify); err != nil {
+	if err := n.forEachMember(ctx, self, certify); err != nil {
 		return nil, err
 	}
-	if err := n.keepSigner(next); err != nil {
+	if err := n.saveSigner(next); err != nil {
 		return nil, err
 	}
-	if err := n.each(ctx, others, certify); err != nil {
+	if err := n.forEachMember(ctx, others, certify); err != nil {
 		return nil, err
 	}
 	last := []trust.Plain{trust.PlainRefused}
@@ -115,17 +115,17 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 		last = []trust.Plain{trust.PlainTaken, trust.PlainRefused}
 	}
 	for _, plain := range last {
-		if err := n.each(ctx, members, func(ctx context.Context, m member) error {
-			return n.grant(ctx, m, grant{Authorities: raws(both[:1]), Plain: plain})
+		if err := n.forEachMember(ctx, members, func(ctx context.Context, m member) error {
+			return n.sendGrant(ctx, m, certGrant{Authorities: raws(both[:1]), Plain: plain})
 		}); err != nil {
 			return nil, err
 		}
 	}
-	if err := n.each(ctx, members, func(ctx context.Context, m member) error {
+	if err := n.forEachMember(ctx, members, func(ctx context.Context, m member) error {
 		if !m.Votes {
 			return nil
 		}
-		return n.entrust(ctx, m.Directory)
+		return n.sendCAKey(ctx, m.Directory)
 	}); err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (n *node) recipients() (live []member, away []string) {
 }
 
 // each does a step on all members at a time. Whoever fails is named.
-func (n *node) each(ctx context.Context, members []member, step func(context.Context, member) error) error {
+func (n *node) forEachMember(ctx context.Context, members []member, step func(context.Context, member) error) error {
 	errs := make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
@@ -171,7 +171,7 @@ func (n *node) each(ctx context.Context, members []member, step func(context.Con
 	return errors.Join(errs...)
 }
 
-func (n *node) certifyMember(ctx context.Context, m member, by *trust.Authority, g grant) error {
+func (n *node) certifyMember(ctx context.Context, m member, by *trust.Authority, g certGrant) error {
 	raw, err := n.cluster.Call(ctx, cluster.ToDirectory(m.Directory), methodPrepare, nil)
 	if err != nil {
 		return err
@@ -185,10 +185,10 @@ func (n *node) certifyMember(ctx context.Context, m member, by *trust.Authority,
 		return err
 	}
 	g.Own = own.Raw
-	return n.grant(ctx, m, g)
+	return n.sendGrant(ctx, m, g)
 }
 
-func (n *node) grant(ctx context.Context, m member, g grant) error {
+func (n *node) sendGrant(ctx context.Context, m member, g certGrant) error {
 	g.ClusterID, g.Secret = n.cluster.Self().ClusterID, n.cluster.Keys().Secret()
 	b, err := json.Marshal(g)
 	if err != nil {
@@ -200,7 +200,7 @@ func (n *node) grant(ctx context.Context, m member, g grant) error {
 
 // handlePrepare answers methodPrepare.
 func (n *node) handlePrepare(_ context.Context, p cluster.Peer, _ []byte) ([]byte, error) {
-	if err := n.leads(p); err != nil {
+	if err := n.checkFromLeader(p); err != nil {
 		return nil, err
 	}
 	if !p.Certified && n.cluster.Keys() != nil {
@@ -218,20 +218,20 @@ func (n *node) handlePrepare(_ context.Context, p cluster.Peer, _ []byte) ([]byt
 
 // handleGrant answers methodGrant.
 func (n *node) handleGrant(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
-	if err := n.leads(p); err != nil {
+	if err := n.checkFromLeader(p); err != nil {
 		return nil, err
 	}
-	var g grant
+	var g certGrant
 	if err := json.Unmarshal(payload, &g); err != nil {
 		return nil, fmt.Errorf("malformed grant: %w", err)
 	}
 	n.keysMu.Lock()
 	defer n.keysMu.Unlock()
-	return nil, n.takeLocked(g, n.nextKey)
+	return nil, n.applyGrantLocked(g, n.nextKey)
 }
 
 // leads refuses who is not the Raft leader.
-func (n *node) leads(p cluster.Peer) error {
+func (n *node) checkFromLeader(p cluster.Peer) error {
 	if n.cfg.Certificate != "" {
 		return errors.New("its certificates are managed externally (cluster.certificate), unlike those of the other nodes")
 	}

@@ -60,7 +60,7 @@ func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 }
 
 // runs finds another node of the cluster that answers; "" if there is none. A healthy majority would follow this node, and forget what is newer.
-func (r *Remains) runs() (addr string) {
+func (r *Remains) runningPeer() (addr string) {
 	r.log.View().Brokers(func(b *state.Broker) bool {
 		if b.Directory == r.dir.Directory || b.Cluster.Port == 0 || b.Liveness == state.Unregistered {
 			return true
@@ -104,7 +104,7 @@ func (r *Remains) Account() Account {
 
 // Recover makes this node the only voter of its cluster. known says that it was a node of the cluster before.
 func (r *Remains) Recover() (known bool, err error) {
-	if addr := r.runs(); addr != "" {
+	if addr := r.runningPeer(); addr != "" {
 		return false, fmt.Errorf("a node is running at %s: no recovery is needed if a majority of voters is alive; otherwise stop all nodes first", addr)
 	}
 	cluster := r.log.View().ClusterID()
@@ -126,7 +126,7 @@ func (r *Remains) Recover() (known bool, err error) {
 	if err := r.log.Recover(raftmeta.Server{ID: r.dir.Directory, Addr: cmp.Or(r.dir.Address, "localhost:7946")}); err != nil {
 		return known, err
 	}
-	return known, r.dir.joined(cluster)
+	return known, r.dir.setClusterID(cluster)
 }
 
 func (r *Remains) hasKeys() bool { _, err := os.Stat(r.dir.keysFile()); return err == nil }

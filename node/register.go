@@ -59,7 +59,7 @@ func (n *node) register(ctx context.Context) error {
 // openKnown waits until the view holds everything that was committed before now, and, if this directory is a broker's
 // already, until its replicas are open.
 func (n *node) openKnown(ctx context.Context) error {
-	res, err := n.raw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
+	res, err := n.proposeRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
 		return err
 	}
@@ -93,17 +93,17 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 		return nil, errors.New(why)
 	}
 	reg.Alone = first && reg.KeepsLog && n.parts.Sound()
-	res, err := n.succeed(ctx, reg)
+	res, err := n.registerAsSuccessor(ctx, reg)
 	for err == nil && res.Code == statepb.Code_ADDRESS_TAKEN { // by one that has moved, perhaps, and is not fenced yet
-		n.outside.note(res.Text)
+		n.joinProblem.note(res.Text)
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-time.After(reachPause):
 		}
-		res, err = n.succeed(ctx, reg)
+		res, err = n.registerAsSuccessor(ctx, reg)
 	}
-	n.outside.note("")
+	n.joinProblem.note("")
 	switch {
 	case err != nil:
 		return nil, err
@@ -116,10 +116,10 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 	if err := n.raft.RollbackSettled(); err != nil { // its replicas have left their ISRs
 		return nil, err
 	}
-	if err := n.dir.told(!n.cfg.Log.FlushOnAck); err != nil {
+	if err := n.dir.markRegistered(!n.cfg.Log.FlushOnAck); err != nil {
 		return nil, err
 	}
-	if err := n.dir.joined(n.raft.View().ClusterID()); err != nil {
+	if err := n.dir.setClusterID(n.raft.View().ClusterID()); err != nil {
 		return nil, err
 	}
 	n.cluster.SetClusterID(n.dir.clusterID())
@@ -127,10 +127,10 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 }
 
 // succeed registers as the successor of the last known incarnation. It tries again if a late registration was applied first.
-func (n *node) succeed(ctx context.Context, reg *statepb.RegisterBroker) (*statepb.Result, error) {
+func (n *node) registerAsSuccessor(ctx context.Context, reg *statepb.RegisterBroker) (*statepb.Result, error) {
 	for {
 		reg.EndsBelow = n.raft.View().EndsBelow(n.dir.Directory)
-		res, err := n.raw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
+		res, err := n.proposeRaw(ctx, &statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: reg}})
 		if err != nil || res.Code != statepb.Code_STALE {
 			return res, err
 		}
@@ -138,7 +138,7 @@ func (n *node) succeed(ctx context.Context, reg *statepb.RegisterBroker) (*state
 }
 
 // raw proposes an idempotent command without a sequence until a leader of a founded cluster has settled it.
-func (n *node) raw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
+func (n *node) proposeRaw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	for {
 		res, err := n.raft.ProposeRaw(ctx, cmd)
 		if errors.Is(err, raftmeta.ErrStopped) || err == nil && res.Code != statepb.Code_NOT_BOOTSTRAPPED {

@@ -53,9 +53,9 @@ func (n *node) assembleLeading() {
 		},
 	})
 	n.quorum = control.NewQuorum(control.QuorumConfig{
-		Self: n.dir.Directory, Views: n.raft, Raft: n.raft, Ask: n.askReach, Entrust: n.entrust, Log: n.log.With("component", "quorum"), ReplaceAfter: n.cfg.VoterReplaceAfter,
+		Self: n.dir.Directory, Views: n.raft, Raft: n.raft, Ask: n.askReach, Entrust: n.sendCAKey, Log: n.log.With("component", "quorum"), ReplaceAfter: n.cfg.VoterReplaceAfter,
 		Dial:    func(ctx context.Context, s raftmeta.Server) error { return n.dial(ctx, s.ID, s.Addr) },
-		Heard:   n.heard,
+		Heard:   n.gossipPeers,
 		Unfound: func(ctx context.Context) string { _, why := n.reached(ctx); return why },
 	})
 	n.reporter = cluster.NewReporter(cluster.ReporterConfig{

@@ -37,37 +37,37 @@ const (
 	// methodClients: no payload; the answer is a list of pages.Client as JSON.
 	methodClients = "console.clients"
 	// methodWatching: the payload is a path; the answer is a zkcompat.Watching as JSON.
-	methodWatching = "console.watching"
-	toldLimit      = 2 * time.Second // more than a living node takes
-	askerID        = "barnabas-console"
+	methodWatching     = "console.watching"
+	brokerQueryTimeout = 2 * time.Second // more than a living node takes
+	consoleClientID    = "barnabas-console"
 )
 
-type question struct {
+type forwardedRequest struct {
 	Who          acl.Client
 	Key, Version int16
 }
 
 // seat is the node as the web console asks for it.
-type seat struct{ n *node }
+type consoleNode struct{ n *node }
 
 var (
-	_ pages.Node           = seat{}
-	_ pages.MetadataProber = seat{}
+	_ pages.Node           = consoleNode{}
+	_ pages.MetadataProber = consoleNode{}
 )
 
-func (s seat) View() *state.View { return s.n.raft.View() }
-func (s seat) Self() id.BrokerID { return s.n.selfID() }
-func (s seat) SkipsACL() bool    { return s.n.cfg.ZooKeeperSkipACL }
+func (s consoleNode) View() *state.View { return s.n.raft.View() }
+func (s consoleNode) Self() id.BrokerID { return s.n.selfID() }
+func (s consoleNode) SkipsACL() bool    { return s.n.cfg.ZooKeeperSkipACL }
 
-func (s seat) Decode(ctx context.Context, subject string, p []byte) ([]byte, error) {
+func (s consoleNode) Decode(ctx context.Context, subject string, p []byte) ([]byte, error) {
 	return s.n.schemas.JSON(ctx, subject, p)
 }
 
-func (s seat) Ask(ctx context.Context, at id.BrokerID, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
+func (s consoleNode) Ask(ctx context.Context, at id.BrokerID, who acl.Client, req kmsg.Request) (kmsg.Response, error) {
 	if at == s.Self() {
 		return s.n.answer(ctx, who, req)
 	}
-	head, err := json.Marshal(question{who, req.Key(), req.GetVersion()})
+	head, err := json.Marshal(forwardedRequest{who, req.Key(), req.GetVersion()})
 	if err != nil {
 		return nil, err
 	}
@@ -84,12 +84,12 @@ func (n *node) answer(ctx context.Context, who acl.Client, req kmsg.Request) (km
 	if kafka == nil {
 		return nil, errors.New("this node is no broker yet")
 	}
-	return kafka.Ask(ctx, who, askerID, req)
+	return kafka.Ask(ctx, who, consoleClientID, req)
 }
 
 func (n *node) handleAsk(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	head, body, _ := bytes.Cut(payload, []byte("\n"))
-	var q question
+	var q forwardedRequest
 	if err := json.Unmarshal(head, &q); err != nil {
 		return nil, fmt.Errorf("malformed question of a console: %w", err)
 	}
@@ -109,7 +109,7 @@ func (n *node) handleAsk(ctx context.Context, _ cluster.Peer, payload []byte) ([
 }
 
 // ProbeMetadata commits an empty Tick, which every feature level applies and which is safe to repeat.
-func (s seat) ProbeMetadata(ctx context.Context) error {
+func (s consoleNode) ProbeMetadata(ctx context.Context) error {
 	if len(s.n.raft.Members()) == 0 || s.n.removed() != "" {
 		return errors.New("it is not a member of a cluster")
 	}
@@ -118,26 +118,26 @@ func (s seat) ProbeMetadata(ctx context.Context) error {
 }
 
 // Reports queries all live and fenced brokers concurrently.
-func (s seat) Reports(ctx context.Context) []pages.Report {
+func (s consoleNode) Reports(ctx context.Context) []pages.Report {
 	out := []pages.Report{s.n.health()}
-	for b, answer := range each[pages.Report](ctx, s, methodHealth, nil) {
+	for b, answer := range queryBrokers[pages.Report](ctx, s, methodHealth, nil) {
 		if wrong := (*cluster.Error)(nil); errors.As(answer.err, &wrong) && wrong.Code == cluster.CodeNoMethod {
-			answer.is = pages.Report{Broker: b, Serves: true, Free: -1} // an older build, of which no more is known than that it is live
+			answer.value = pages.Report{Broker: b, Serves: true, Free: -1} // an older build, of which no more is known than that it is live
 		} else if answer.err != nil {
-			answer.is = pages.Report{Broker: b, Silent: true, Free: -1}
+			answer.value = pages.Report{Broker: b, Silent: true, Free: -1}
 		}
-		out = append(out, answer.is)
+		out = append(out, answer.value)
 	}
 	slices.SortFunc(out, func(a, b pages.Report) int { return int(a.Broker) - int(b.Broker) })
 	return out
 }
 
 // Histories asks all live brokers at a time.
-func (s seat) Histories(ctx context.Context, of pages.Subject) [][]pages.Sample {
+func (s consoleNode) Histories(ctx context.Context, of pages.Subject) [][]pages.Sample {
 	subject, _ := json.Marshal(of) // two strings
 	out := [][]pages.Sample{s.n.history.Samples(of)}
-	for _, answer := range each[[]pages.Sample](ctx, s, methodHistory, subject) {
-		out = append(out, answer.is)
+	for _, answer := range queryBrokers[[]pages.Sample](ctx, s, methodHistory, subject) {
+		out = append(out, answer.value)
 	}
 	return out
 }
@@ -151,12 +151,12 @@ func (n *node) handleHistory(_ context.Context, _ cluster.Peer, subject []byte) 
 }
 
 // Clients asks all live brokers at a time. A fenced one may have clients too: perhaps only the others do not reach it.
-func (s seat) Clients(ctx context.Context) (all []pages.Client, silent []id.BrokerID) {
+func (s consoleNode) Clients(ctx context.Context) (all []pages.Client, silent []id.BrokerID) {
 	all = s.n.clients()
-	answers := each[[]pages.Client](ctx, s, methodClients, nil)
+	answers := queryBrokers[[]pages.Client](ctx, s, methodClients, nil)
 	s.View().Brokers(func(b *state.Broker) bool {
 		answer, asked := answers[b.ID]
-		all = append(all, answer.is...)
+		all = append(all, answer.value...)
 		if answer.err != nil || !asked && b.Liveness == state.Fenced && b.ID != s.Self() {
 			silent = append(silent, b.ID)
 		}
@@ -166,10 +166,10 @@ func (s seat) Clients(ctx context.Context) (all []pages.Client, silent []id.Brok
 }
 
 // Watching asks all live brokers at a time. One that does not answer has no sessions for long.
-func (s seat) Watching(ctx context.Context, path string) []pages.Watching {
+func (s consoleNode) Watching(ctx context.Context, path string) []pages.Watching {
 	out := []pages.Watching{pages.Watching(s.n.zk.Watching(path))}
-	for _, answer := range each[pages.Watching](ctx, s, methodWatching, []byte(path)) {
-		out = append(out, answer.is)
+	for _, answer := range queryBrokers[pages.Watching](ctx, s, methodWatching, []byte(path)) {
+		out = append(out, answer.value)
 	}
 	return out
 }
@@ -178,18 +178,18 @@ func (n *node) handleWatching(_ context.Context, _ cluster.Peer, path []byte) ([
 	return json.Marshal(n.zk.Watching(string(path)))
 }
 
-type told[T any] struct {
-	is  T
-	err error
+type brokerReply[T any] struct {
+	value T
+	err   error
 }
 
 // each asks all other live brokers for what a method answers in JSON.
-func each[T any](ctx context.Context, s seat, method string, payload []byte) map[id.BrokerID]told[T] {
+func queryBrokers[T any](ctx context.Context, s consoleNode, method string, payload []byte) map[id.BrokerID]brokerReply[T] {
 	call := s.n.cluster.Call
 	if method == methodGuests || method == methodClients { // megabytes would delay heartbeats
 		call = s.n.cluster.CallBulk
 	}
-	out := map[id.BrokerID]told[T]{}
+	out := map[id.BrokerID]brokerReply[T]{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, b := range s.View().RegisteredBrokers() {
@@ -198,12 +198,12 @@ func each[T any](ctx context.Context, s seat, method string, payload []byte) map
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := idle.WithTimeout(ctx, toldLimit)
+			ctx, cancel := idle.WithTimeout(ctx, brokerQueryTimeout)
 			defer cancel()
-			var t told[T]
+			var t brokerReply[T]
 			text, err := call(ctx, cluster.ToBroker(b.ID), method, payload)
 			if t.err = err; err == nil {
-				t.err = json.Unmarshal(text, &t.is)
+				t.err = json.Unmarshal(text, &t.value)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -43,7 +43,7 @@ func (n *node) serve(ctx context.Context) error {
 	listeners, as := make([]net.Listener, len(bound)), make([]broker.Listener, len(bound))
 	for i, l := range bound {
 		as[i].Name = l.Name
-		if as[i].SASL, err = n.logins(l); err != nil {
+		if as[i].SASL, err = n.saslConfig(l); err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
 		if l.TLS != nil {
@@ -99,7 +99,7 @@ func (n *node) serve(ctx context.Context) error {
 }
 
 // logins is how clients of a listener log in.
-func (n *node) logins(l config.Listener) (*broker.SASL, error) {
+func (n *node) saslConfig(l config.Listener) (*broker.SASL, error) {
 	if l.SASL == nil {
 		return nil, nil
 	}
@@ -125,7 +125,7 @@ func acceptor(c *kerberos.Config, log *slog.Logger) (*kerberos.Acceptor, error) 
 }
 
 // secure reads the files of a port that serves clients with TLS too; nil when it has none.
-func secure(files *tlsfiles.Config, log *slog.Logger) (*tls.Config, error) {
+func serverTLS(files *tlsfiles.Config, log *slog.Logger) (*tls.Config, error) {
 	if files == nil {
 		return nil, nil
 	}
@@ -133,7 +133,7 @@ func secure(files *tlsfiles.Config, log *slog.Logger) (*tls.Config, error) {
 }
 
 // names are those of clients with a certificate, on a port that may serve them without TLS too.
-func names(files *tlsfiles.Config) authorizer.NameRule {
+func principalRule(files *tlsfiles.Config) authorizer.NameRule {
 	if files == nil {
 		return nil
 	}

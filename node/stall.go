@@ -119,7 +119,7 @@ func (n *node) watchDisks(ctx context.Context) error {
 func (n *node) withdraw(withdrawn bool) (changed bool) {
 	changed = n.withdrawn.Swap(withdrawn) != withdrawn
 	n.raft.Withdraw(withdrawn)
-	if l := n.places.Load(); l != nil {
+	if l := n.kafkaLimit.Load(); l != nil {
 		l.Suspend(withdrawn)
 	}
 	if l := n.zkLimit.Load(); l != nil {

@@ -23,7 +23,7 @@ func (n *node) zooKeeperConfig() (zkcompat.Config, error) {
 		return zkcompat.Config{}, fmt.Errorf("ZooKeeper port: %w", err)
 	}
 	return zkcompat.Config{Backend: n.zkState, Clock: n.clock, Chroots: cfg.ZooKeeperChroots, Self: n.selfID, Words: cfg.ZooKeeperWords,
-		Authorizer: n.authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: names(cfg.ZooKeeperTLS),
+		Authorizer: n.authorizer, Users: cfg.ZooKeeperUsers, Kerberos: tickets, Names: principalRule(cfg.ZooKeeperTLS),
 		SetACL: cfg.ZooKeeperSetACL, Admins: cfg.ZooKeeperAdmins, RequireSASL: cfg.ZooKeeperRequireSASL,
 		MinTimeout: cfg.ZooKeeperMinSession, MaxTimeout: cfg.ZooKeeperMaxSession, MemoryLimit: int64(memory.Resolve(cfg.MemoryLimit)),
 		DataDir: cfg.DataDirs[0], MaxOpenFiles: openFiles(), MaxClientConnections: cmp.Or(cfg.Network.ZooKeeperPerIP, max(openFiles()/8, 1)),
@@ -31,7 +31,7 @@ func (n *node) zooKeeperConfig() (zkcompat.Config, error) {
 }
 
 func (n *node) listenZooKeeper() (net.Listener, error) {
-	withTLS, err := secure(n.cfg.ZooKeeperTLS, n.log.With("component", "node", "port", "ZooKeeper"))
+	withTLS, err := serverTLS(n.cfg.ZooKeeperTLS, n.log.With("component", "node", "port", "ZooKeeper"))
 	if err != nil {
 		return nil, fmt.Errorf("ZooKeeper port: %w", err)
 	}
