@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// raftPeers is the cluster port as raftmeta asks for it.
+// raftPeers adapts the cluster port to raftmeta.Peers.
 type raftPeers struct{ c *cluster.Cluster }
 
 var _ raftmeta.Peers = raftPeers{}
@@ -20,7 +20,7 @@ func (p raftPeers) Call(ctx context.Context, to id.DirectoryID, method string, p
 	return p.c.Call(ctx, cluster.ToDirectory(to), method, payload)
 }
 
-// brokerPeers is the cluster port as partition asks for it: replica fetches have connections of their own.
+// brokerPeers adapts the cluster port to partition.Peers. Replica fetches use bulk connections.
 type brokerPeers struct{ c *cluster.Cluster }
 
 var _ partition.Peers = brokerPeers{}
@@ -33,7 +33,7 @@ func (p brokerPeers) Call(ctx context.Context, to id.BrokerID, method string, pa
 	return reply, err
 }
 
-// leaders is the metadata log as groupcoord asks for it.
+// leaders adapts the Raft node to groupcoord.Leaders.
 type leaders struct{ n *raftmeta.Node }
 
 var _ groupcoord.Leaders = leaders{}

@@ -70,12 +70,12 @@ type brokerStatus struct {
 	Epoch id.BrokerEpoch `json:"epoch"`
 	Live  bool           `json:"live"`
 	Kafka string         `json:"kafka"`
-	Dirs  []dirStatus    `json:"dirs,omitempty"` // of one with several log.dirs
+	Dirs  []dirStatus    `json:"dirs,omitempty"` // only with several log.dirs
 
 	ControllerOnly bool `json:"controllerOnly,omitempty"`
 }
 
-// dirStatus is what the metadata knows of a directory, whether its broker is there or not.
+// dirStatus describes a log directory from the metadata, even if its broker is down.
 type dirStatus struct {
 	Path     string   `json:"path"`
 	Lost     bool     `json:"lost"`
@@ -126,7 +126,8 @@ func (n *node) Status() any {
 	return s
 }
 
-// access is who may do what over the admin port; nil: nobody can show who he is, on any port.
+// access returns the admin port's access control, or nil if no listener authenticates clients and
+// there is no authorizer.
 func (n *node) access() *console.Access {
 	var logins []*broker.SASL
 	certified := false
@@ -144,7 +145,8 @@ func (n *node) access() *console.Access {
 	}, IsUser: func(user string) bool { return broker.IsUser(n.raft.View(), logins, user) }}
 }
 
-// changesByConsole says whether the web console may change things. Where nobody can show who he is, everybody who reaches the port could.
+// changesByConsole reports whether the web console allows changes. By default that needs access
+// control or a loopback address, since anyone who reaches the port could make them otherwise.
 func (n *node) changesByConsole(access *console.Access) bool {
 	if said := n.cfg.ConsoleChanges; said != nil {
 		return *said
@@ -165,7 +167,8 @@ func (n *node) await(ctx context.Context, event <-chan struct{}) error {
 	}
 }
 
-// InitCluster founds a cluster whose first voter is this node, and waits until it serves clients. user is its first one, if there is to be any.
+// InitCluster bootstraps a cluster with this node as its first voter, waits until it serves
+// clients, and returns the cluster ID. If user is not empty, it is created as the first user.
 func (n *node) InitCluster(ctx context.Context, user, password string) (string, error) {
 	if a := n.authorizer; user != "" && a != nil && !a.Super(acl.Client{Principal: "User:" + user}) {
 		return "", fmt.Errorf("user %s would have no permissions: add User:%s to super.users on each node and restart this one", user, user)
@@ -180,7 +183,8 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	case err != nil:
 		return "", err
 	case has && n.autoInitialized.Load() && user == "" && n.access() == nil:
-		// Scripts run `cluster init` after starting a container. With authentication, the join token in the response needs a permission.
+		// Scripts run `cluster init` after starting a container. With authentication, the join
+		// token in the response needs a permission.
 		return n.clusterID(), nil
 	case has || n.dir.clusterID() != "":
 		return "", errors.New("this data directory belongs to a cluster already")
@@ -204,11 +208,11 @@ func (n *node) InitCluster(ctx context.Context, user, password string) (string, 
 	}
 	n.cluster.SetClusterID(n.clusterID()) // others may join from now on
 	if user != "" {
-		if err := n.addUser(context.WithoutCancel(ctx), user, password); err != nil { // nobody could log in without him
+		if err := n.addUser(context.WithoutCancel(ctx), user, password); err != nil { // the only way to authenticate
 			return "", fmt.Errorf("cluster %s was created, but user %s was not: %w", n.clusterID(), user, err)
 		}
 	}
-	_ = n.await(ctx, n.served) // else Unready says why
+	_ = n.await(ctx, n.served) // on failure, Unready reports why
 	return n.clusterID(), nil
 }
 

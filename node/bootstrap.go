@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// An empty node cannot tell whether it is new or a member that lost its data. It therefore founds
-// no cluster while it knows of a peer that may belong to one.
+// An empty node cannot tell whether it is new or a member that lost its data. It therefore does not
+// bootstrap a cluster while it knows of a peer that may belong to one.
 
 const contactPollInterval = 200 * time.Millisecond
 
@@ -62,7 +62,7 @@ func (n *node) lostData() string {
 		"to create a new cluster here instead, stop the old cluster's nodes, remove the file %s and restart this node", contact, n.dir.path, n.dir.contactFile())
 }
 
-// mayFound returns an error unless every peer that this node knows of belongs to no cluster.
+// checkCanBootstrap fails if any known peer may already belong to a cluster.
 func (n *node) checkCanBootstrap(ctx context.Context) error {
 	for _, seed := range n.cfg.Join {
 		if seed == n.advertised() { // all nodes may share one list

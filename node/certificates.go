@@ -24,47 +24,53 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// By what nodes know each other, and how they get it: docs/design/certificates.md.
+// This file issues, stores and renews the certificates for mutual TLS between nodes. Voters hold
+// the key of the cluster's CA (the "signer"). See docs/design/certificates.md.
 
 const (
-	// methodCertify has the Raft leader sign a certificate: for a node that joins, whose question comes through another one, or for the caller.
+	// methodCertify asks the Raft leader to sign a certRequest: the caller's own, or one that it
+	// forwards for a joining node.
 	methodCertify = "node.certify"
-	// methodEntrust brings a node the key of the cluster's authority before it votes; methodSigner is how a voter asks for it that has lost it.
+	// methodEntrust sends the CA key to a node before it becomes a voter. A voter that lacks the
+	// key requests it with methodSigner.
 	methodEntrust = "node.entrust"
 	methodSigner  = "node.signer"
-	// methodToken makes a join token, for a node that has not that key. The payload is the data directory that it is for, if any.
+	// methodToken creates a join token for a caller without the CA key. The payload is the
+	// directory ID that the token is restricted to, if any.
 	methodToken = "node.token"
 
-	keysEvery = 2 * time.Second // a look at whether a certificate or a key is wanted
-	keysLimit = 5 * time.Second // for one answer
-	// recheckLooks: at every fifth, connections are judged again that were taken before. Calls that are under way when keys change have so long to end.
+	keysEvery = 2 * time.Second // poll interval of maintainKeys
+	keysLimit = 5 * time.Second // timeout of one call
+	// recheckEveryPolls is the number of polls between revalidations of open connections. The
+	// interval lets calls finish that are in flight when keys change.
 	recheckEveryPolls = 5
 )
 
-// wish is the question for a certificate.
+// certRequest is a request for a node certificate.
 type certRequest struct {
-	Proof     string         `json:"proof,omitempty"` // of a join token; "": the caller is a member
+	Proof     string         `json:"proof,omitempty"` // proves possession of a join token; empty for a member
 	Directory id.DirectoryID `json:"directory,omitempty"`
 	Key       []byte         `json:"key"` // public, PKIX
 }
 
 func (w certRequest) marshal() []byte {
-	b, _ := json.Marshal(w) // strings and bytes
+	b, _ := json.Marshal(w) // cannot fail
 	return b
 }
 
-// grant is its answer, and what the Raft leader tells all members when the authority changes.
+// certGrant is the response to a certRequest. The Raft leader also sends it during a CA rotation.
 type certGrant struct {
 	ClusterID   string      `json:"clusterId"`
-	Own         []byte      `json:"own,omitempty"` // empty: the node keeps the one that it has
+	Own         []byte      `json:"own,omitempty"` // the node's new certificate; empty keeps the current one
 	Authorities [][]byte    `json:"authorities"`
 	Plain       trust.Plain `json:"plain,omitempty"`
-	Secret      []byte      `json:"secret,omitempty"` // see trust.Keys.Secret; older builds pass over it
+	Secret      []byte      `json:"secret,omitempty"` // see trust.Keys.Secret; ignored by older builds
 }
 
 func (d *dataDir) keysFile() string { return filepath.Join(d.path, "cluster.pem") }
 
-// openKeys are the keys of the data directory, or those of the configuration; nil if there are none.
+// openKeys loads the keys from cluster.certificate or the data directory, or derives a new node's
+// keys from the cluster secret. It returns nil if there are none.
 func (n *node) openKeys() (*trust.Keys, error) {
 	if n.cfg.Certificate != "" {
 		return n.externalKeys()
@@ -90,7 +96,7 @@ func (n *node) openKeys() (*trust.Keys, error) {
 	return n.bootstrapKeys(a)
 }
 
-// foundKeys are those of a first node: nobody else can sign for it yet.
+// bootstrapKeys issues and saves an initial node's own certificate; no peer can sign one yet.
 func (n *node) bootstrapKeys(a *trust.Authority) (*trust.Keys, error) {
 	k, err := trust.Found(a, n.dir.Directory, time.Now())
 	if err != nil {
@@ -99,7 +105,8 @@ func (n *node) bootstrapKeys(a *trust.Authority) (*trust.Keys, error) {
 	return k, n.dir.saveKeys(k)
 }
 
-// again renews the certificate of a first node that waits for the others.
+// renewBootstrapKeys renews an expiring bootstrap certificate while the node waits for its peers.
+// It returns k if no renewal is due.
 func (n *node) renewBootstrapKeys(k *trust.Keys) (*trust.Keys, error) {
 	if !k.First() || !k.Signs() || k.Left(time.Now()) > trust.FirstLifetime/3 {
 		return k, nil
@@ -107,7 +114,7 @@ func (n *node) renewBootstrapKeys(k *trust.Keys) (*trust.Keys, error) {
 	return n.bootstrapKeys(k.Signer)
 }
 
-// foreignKeys are those of an operator's own authority.
+// externalKeys loads the operator-managed keys in cluster.certificate.
 func (n *node) externalKeys() (*trust.Keys, error) {
 	text, err := os.ReadFile(n.cfg.Certificate)
 	if err != nil {
@@ -121,7 +128,7 @@ func (n *node) externalKeys() (*trust.Keys, error) {
 	return k, nil
 }
 
-// saveKeys writes a file that nobody else may read.
+// saveKeys atomically writes the keys to a file that only its owner can read.
 func (d *dataDir) saveKeys(k *trust.Keys) (err error) {
 	defer func() {
 		if err != nil {
@@ -150,7 +157,7 @@ func (d *dataDir) saveKeys(k *trust.Keys) (err error) {
 	return d.fs.SyncDir(d.path)
 }
 
-// useKeys has this node use other keys from now on.
+// useKeys saves k and installs it on the cluster port.
 func (n *node) useKeys(k *trust.Keys) error {
 	if err := n.dir.saveKeys(k); err != nil {
 		return err
@@ -159,11 +166,11 @@ func (n *node) useKeys(k *trust.Keys) error {
 	return nil
 }
 
-// standing is cluster.Config.Standing.
+// standing returns a peer's membership status. It implements cluster.Config.Standing.
 func (n *node) standing(d id.DirectoryID, since id.Index) cluster.Standing {
 	v := n.raft.View()
 	select {
-	case <-n.registered: // the view has all from before the start
+	case <-n.registered: // the view has caught up
 	default:
 		if s, left := n.savedMembership.corrects(v, d, since); left {
 			return s
@@ -178,7 +185,7 @@ func (n *node) standing(d id.DirectoryID, since id.Index) cluster.Standing {
 	return s
 }
 
-// certify gets this node a certificate by its join token, if it has none that counts.
+// certify obtains a certificate with the join token, unless this node has a valid one.
 func (n *node) certify(ctx context.Context) error {
 	text, err := n.token()
 	if text == "" {
@@ -192,7 +199,7 @@ func (n *node) certify(ctx context.Context) error {
 		return nil
 	}
 	seeds := slices.Clone(n.cfg.Join)
-	for _, m := range n.raft.Members() { // one that was away while its cluster got certificates
+	for _, m := range n.raft.Members() { // for a member that was down when the cluster enabled TLS
 		if m.ID != n.dir.Directory {
 			seeds = append(seeds, m.Addr)
 		}
@@ -220,7 +227,7 @@ func (n *node) certify(ctx context.Context) error {
 			n.joinProblem.note(fmt.Sprintf("failed to obtain a certificate through %s: %v", seed, err))
 		}
 		registered := n.registered
-		if token.Named() && !token.Expired(time.Now()) { // it may be the way out of a cluster that another one was recovered from
+		if token.Named() && !token.Expired(time.Now()) { // may be needed to move from the old cluster to a recovered one
 			registered = nil
 		}
 		select {
@@ -235,20 +242,20 @@ func (n *node) certify(ctx context.Context) error {
 	}
 }
 
-// token is the configured one. A node that has the secret of the cluster's authority makes its own.
+// token returns the configured join token, or derives one from the cluster secret.
 func (n *node) token() (string, error) {
 	k := n.cluster.Keys()
 	if n.cfg.Token != "" || n.cfg.Secret == "" || k == nil {
 		return n.cfg.Token, nil
 	}
 	a, err := trust.SharedAuthority(n.cfg.ClusterID, n.cfg.Secret)
-	if err != nil || !k.Trusts(trust.Fingerprint(a.Certificate)) { // it has been changed since
+	if err != nil || !k.Trusts(trust.Fingerprint(a.Certificate)) { // the CA has been rotated
 		return "", err
 	}
 	return n.newToken(a, ""), nil
 }
 
-// newToken is for one data directory, or with "" for all that are new.
+// newToken creates a join token for one directory, or for any new node if of is empty.
 func (n *node) newToken(a *trust.Authority, of id.DirectoryID) string {
 	ends := time.Now().Add(trust.TokenLifetime)
 	if of == "" && n.raft.View().Level() < state.ProvedTokenLevel {
@@ -257,7 +264,8 @@ func (n *node) newToken(a *trust.Authority, of id.DirectoryID) string {
 	return a.Token(ends, of).Text()
 }
 
-// certified says whether this node has a certificate that counts. One that was a member before waits until it is registered, or hears that it was unregistered.
+// certified reports whether this node has a valid certificate. On an existing member it blocks
+// until the node registers or a peer reports that it was unregistered.
 func (n *node) certified(ctx context.Context, fingerprint string) bool {
 	switch k := n.cluster.Keys(); {
 	case k == nil || !k.Foreign && !k.Trusts(fingerprint):
@@ -283,7 +291,7 @@ func (n *node) certified(ctx context.Context, fingerprint string) bool {
 	}
 }
 
-// ask makes a key, has it certified, and uses both.
+// requestCertificate generates a key, obtains a certificate through send, and installs both.
 func (n *node) requestCertificate(ctx context.Context, send func(ctx context.Context, key []byte) ([]byte, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, keysLimit)
 	defer cancel()
@@ -315,7 +323,7 @@ func (n *node) requestCertificate(ctx context.Context, send func(ctx context.Con
 	return n.applyGrantLocked(g, key)
 }
 
-// takeLocked uses what was granted.
+// applyGrantLocked installs a grant. key must match g.Own, if set. The caller holds keysMu.
 func (n *node) applyGrantLocked(g certGrant, key crypto.Signer) error {
 	old := n.cluster.Keys()
 	next := &trust.Keys{}
@@ -343,7 +351,7 @@ func (n *node) applyGrantLocked(g certGrant, key crypto.Signer) error {
 		}
 		next.Own = trust.New(key, own, nil).Own
 	}
-	if next.Own.Leaf == nil { // it speaks plain text, and believes everybody until it gets one
+	if next.Own.Leaf == nil { // the node stays on unauthenticated plaintext until it has a certificate
 		return nil
 	}
 	if next.Authorities == nil {
@@ -352,15 +360,16 @@ func (n *node) applyGrantLocked(g certGrant, key crypto.Signer) error {
 	return n.useKeys(next)
 }
 
-// admit answers a node that has no certificate. Who has a wrong token gets no answer.
+// admit serves the request of a joining node, forwarding it to the Raft leader if this node cannot
+// sign. A caller with an invalid token gets no response.
 func (n *node) admit(ctx context.Context, question []byte) ([]byte, error) {
 	var w certRequest
 	if err := json.Unmarshal(question, &w); err != nil || w.Proof == "" {
-		return nil, errors.New("no join token was presented") // passed on, it would be this node's own question
+		return nil, errors.New("no join token was presented") // if forwarded, it would count as this node's request
 	}
 	if k := n.cluster.Keys(); k == nil || !k.Signs() {
 		answer, err := n.cluster.Call(ctx, cluster.ToDirectory(n.raft.Leader().ID), methodCertify, question)
-		if cluster.CodeOf(err) == cluster.CodeInternal { // the Raft leader would not have told it
+		if cluster.CodeOf(err) == cluster.CodeInternal { // the leader would not have disclosed this error
 			err = errors.New(err.Error())
 		}
 		return answer, err
@@ -368,7 +377,6 @@ func (n *node) admit(ctx context.Context, question []byte) ([]byte, error) {
 	return n.sign(ctx, "", question)
 }
 
-// handleCertify answers methodCertify.
 func (n *node) handleCertify(ctx context.Context, p cluster.Peer, question []byte) ([]byte, error) {
 	if !p.Certified {
 		return nil, errors.New("a certificate request needs an existing certificate or a join token")
@@ -376,7 +384,7 @@ func (n *node) handleCertify(ctx context.Context, p cluster.Peer, question []byt
 	return n.sign(ctx, p.Directory, question)
 }
 
-// sign grants a wish of a member, or of a node with a token.
+// sign issues a certificate to the member from, or to a node that proves it has a join token.
 func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) ([]byte, error) {
 	var w certRequest
 	if err := json.Unmarshal(question, &w); err != nil {
@@ -398,7 +406,7 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 		return json.Marshal(certGrant{ClusterID: n.cluster.Self().ClusterID, Own: own.Raw, Authorities: raws(k.Authorities), Plain: k.Plain, Secret: k.Secret()})
 	}
 	if w.Proof == "" {
-		if _, err := n.raft.Prove(ctx); err != nil { // one that has been cut off does not know who was removed
+		if _, err := n.raft.Prove(ctx); err != nil { // an isolated leader may have missed removals
 			return nil, &cluster.Error{Code: cluster.CodeNotLeader, Message: err.Error()}
 		}
 		v := n.raft.View()
@@ -424,7 +432,7 @@ func (n *node) sign(ctx context.Context, from id.DirectoryID, question []byte) (
 	return token.Seal(b), nil
 }
 
-// vacant refuses a token's owner the name of another node: he would be taken for that one.
+// checkDirectoryUnused keeps the holder of a join token from impersonating another node.
 func (n *node) checkDirectoryUnused(ctx context.Context, d id.DirectoryID, token trust.Token) error {
 	if d == "" {
 		return errors.New("the request has no data directory id")
@@ -439,7 +447,7 @@ func (n *node) checkDirectoryUnused(ctx context.Context, d id.DirectoryID, token
 	return nil
 }
 
-// taken says that a data directory is a member's, also on a node that has just started and has no metadata yet.
+// directoryInUse reports whether d belongs to a member, even before metadata is available.
 func (n *node) directoryInUse(d id.DirectoryID) bool {
 	if b, known := n.raft.View().BrokerByDirectory(d); known {
 		return b.Liveness != state.Unregistered
@@ -447,7 +455,7 @@ func (n *node) directoryInUse(d id.DirectoryID) bool {
 	return slices.Contains(n.savedMembership.Members, d) || slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == d })
 }
 
-// isMember says that a data directory belongs to the cluster.
+// isMember reports whether d belongs to a registered broker, live or not.
 func isMember(v *state.View, d id.DirectoryID) bool {
 	b, known := v.BrokerByDirectory(d)
 	return known && b.Liveness != state.Unregistered
@@ -460,7 +468,8 @@ func raws(certs []*x509.Certificate) (out [][]byte) {
 	return out
 }
 
-// keepKeys renews this node's certificate in time, reads an operator's file again, and gets a new voter the authority's key.
+// maintainKeys periodically renews this node's certificate, reloads external ones, fetches the CA
+// key on a voter that lacks it, saves the membership and revalidates connections.
 func (n *node) maintainKeys(ctx context.Context) error {
 	beat := clock.NewBeat(n.clock, keysEvery)
 	defer beat.Stop()
@@ -528,7 +537,7 @@ func (n *node) refreshKeys(ctx context.Context) error {
 		return nil
 	}
 	var noSigner error
-	if !k.Signs() && n.votes() { // first: it may be this node, as Raft leader, that the others wait for
+	if !k.Signs() && n.votes() { // before renewal: this node may be the leader that has to sign
 		noSigner = n.getSigner(ctx)
 	}
 	if k.First() || k.Left(time.Now()) < trust.Lifetime/3 {
@@ -542,7 +551,7 @@ func (n *node) refreshKeys(ctx context.Context) error {
 	return noSigner
 }
 
-// getSigner asks the other voters for the authority's key: any of them may be the last that has it.
+// getSigner asks each other voter for the CA key, since any of them may be the last to have it.
 func (n *node) getSigner(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil {
@@ -569,7 +578,6 @@ func (n *node) getSigner(ctx context.Context) (err error) {
 	return err
 }
 
-// handleSigner answers methodSigner.
 func (n *node) handleSigner(_ context.Context, p cluster.Peer, _ []byte) ([]byte, error) {
 	k := n.cluster.Keys()
 	if k == nil || !k.Signs() {
@@ -581,7 +589,7 @@ func (n *node) handleSigner(_ context.Context, p cluster.Peer, _ []byte) ([]byte
 	return k.Signer.Marshal(), nil
 }
 
-// entrust gives the authority's key to a node that is to vote.
+// sendCAKey sends the CA key to a current or prospective voter.
 func (n *node) sendCAKey(ctx context.Context, d id.DirectoryID) error {
 	k := n.cluster.Keys()
 	if k == nil || k.Foreign || k.Plain == trust.PlainSpoken || d == n.dir.Directory {
@@ -596,7 +604,6 @@ func (n *node) sendCAKey(ctx context.Context, d id.DirectoryID) error {
 	return err
 }
 
-// handleEntrust answers methodEntrust.
 func (n *node) handleEntrust(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
 	if err := n.checkFromLeader(p); err != nil {
 		return nil, err
@@ -608,7 +615,7 @@ func (n *node) handleEntrust(_ context.Context, p cluster.Peer, payload []byte) 
 	return nil, n.saveSigner(a)
 }
 
-// keepSigner remembers the authority's key.
+// saveSigner saves and installs the CA key.
 func (n *node) saveSigner(a *trust.Authority) error {
 	n.keysMu.Lock()
 	defer n.keysMu.Unlock()
@@ -623,7 +630,7 @@ func (n *node) saveSigner(a *trust.Authority) error {
 	return n.useKeys(&next)
 }
 
-// noSigner is why this node signs nothing.
+// noSigner explains why this node cannot sign certificates.
 func (n *node) noSigner() string {
 	if lost := n.authorityLost(); lost != "" {
 		return lost
@@ -631,8 +638,8 @@ func (n *node) noSigner() string {
 	return "this node does not have the CA key yet: retry"
 }
 
-// authorityLost says that nobody can give this node the authority's key: it alone votes, as after `cluster recover`, and had never voted before. "": it is
-// not so.
+// authorityLost describes the loss of the CA key, or returns "". The key is lost if the only voter
+// lacks it, as after `cluster recover` on a node that had never been a voter.
 func (n *node) authorityLost() string {
 	k := n.cluster.Keys()
 	if k == nil || k.Foreign || k.Plain == trust.PlainSpoken || k.Signs() || !n.votes() ||
@@ -642,7 +649,8 @@ func (n *node) authorityLost() string {
 	return "the CA key was lost with the former voters, so no other node can vote or join: run `barnabas cluster certify` on this node"
 }
 
-// JoinToken makes a token with which new nodes join, or the one member comes back that is named. It says through which address.
+// JoinToken returns a token for new nodes, or for the named member to rejoin, and the address to
+// join through. The token is empty unless the cluster manages its own certificates.
 func (n *node) JoinToken(ctx context.Context, member string) (token, join string, err error) {
 	of, err := n.directoryOf(member)
 	if err != nil {
@@ -659,7 +667,7 @@ func (n *node) JoinToken(ctx context.Context, member string) (token, join string
 	return string(b), join, err
 }
 
-// directoryOf is that of a node that an operator names by its broker id, or by that directory.
+// directoryOf resolves an operator's argument: a broker ID or a directory ID.
 func (n *node) directoryOf(name string) (id.DirectoryID, error) {
 	v, d := n.raft.View(), id.DirectoryID(name)
 	if number, err := strconv.ParseInt(name, 10, 32); err == nil {
@@ -673,7 +681,6 @@ func (n *node) directoryOf(name string) (id.DirectoryID, error) {
 	return "", fmt.Errorf("unknown broker or data directory %q: use the directory.id in meta.properties of the node that is rejoining. A new node needs no --for", name)
 }
 
-// handleToken answers methodToken.
 func (n *node) handleToken(_ context.Context, p cluster.Peer, of []byte) ([]byte, error) {
 	if !p.Certified || !isMember(n.raft.View(), p.Directory) {
 		return nil, errors.New("only cluster members can request join tokens")

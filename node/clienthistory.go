@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// methodGuests: no payload; the answer is a list of pages.Guest as JSON.
+// methodGuests returns the callee's client history as a JSON []pages.Guest. It has no payload.
 const methodGuests = "console.guests"
 
 func (d *dataDir) guestsFile() string { return filepath.Join(d.path, "clients.json") }
@@ -21,7 +21,8 @@ func pagesClient(c broker.Client) pages.Client {
 	return pages.Client{ID: c.ID, Host: c.Host, Library: c.Software, Old: c.Old}
 }
 
-// keepGuests begins when this node serves. Sessions that its view has before may have ended long ago.
+// recordClients maintains the history of clients seen. It waits until the node serves, because an
+// earlier view may contain sessions that ended long ago.
 func (n *node) recordClients(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -31,18 +32,18 @@ func (n *node) recordClients(ctx context.Context) error {
 	return nil
 }
 
-// clientLeft and sessionOpened catch those that stay for a moment only.
+// clientLeft, like sessionOpened, records clients too short-lived for periodic sampling.
 func (n *node) clientLeft(c broker.Client) { n.guests.Note(pagesClient(c)) }
 
 func (n *node) sessionOpened(v *state.View, session id.SessionID) {
 	select {
 	case <-n.served:
 		n.guests.Note(pages.SessionClient(v, session))
-	default: // the log is read again
+	default: // the Raft log is being replayed
 	}
 }
 
-// Guests asks all live brokers at a time.
+// Guests collects the client histories of all live brokers concurrently.
 func (s consoleNode) Guests(ctx context.Context) []pages.Guest {
 	all := s.n.guests.Guests()
 	for _, answer := range queryBrokers[[]pages.Guest](ctx, s, methodGuests, nil) {

@@ -12,7 +12,8 @@ var (
 	descClientDropped = prometheus.NewDesc("barnabas_client_metrics_dropped_total", "Values pushed by clients that were dropped because they exceeded a limit or matched no subscription.", nil, nil)
 )
 
-// clientMetrics shows what clients push. One name serves for all their metrics: theirs are of their making, and could be ours.
+// clientMetrics exports the metrics that clients push (KIP-714). All share one Prometheus name,
+// because names chosen by clients could collide with the broker's.
 type clientMetrics struct{ kafka func() *broker.Server }
 
 var _ prometheus.Collector = clientMetrics{}
@@ -26,7 +27,7 @@ func (clientMetrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (m clientMetrics) Collect(ch chan<- prometheus.Metric) {
 	kafka := m.kafka()
-	if kafka == nil { // it does not serve yet
+	if kafka == nil { // not serving yet
 		return
 	}
 	values, dropped := kafka.ClientMetrics()

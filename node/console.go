@@ -24,21 +24,22 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// Nodes ask each other for what the web console shows. A question of an operator goes to the broker that can answer it, as a request of Kafka's protocol, and that
-// one judges his rights.
+// This file collects the web console's data from the cluster. A user's query is forwarded as a
+// Kafka request to the broker that can serve it, and that broker authorizes it.
 
 const (
-	// methodAsk: the payload is a question, as JSON, a newline, and the request's body; the answer is the response's body.
+	// methodAsk forwards a Kafka request. The payload is a JSON forwardedRequest, a newline and the
+	// request body. It returns the response body.
 	methodAsk = "console.ask"
-	// methodHealth: no payload; the answer is a pages.Report as JSON.
+	// methodHealth returns a JSON pages.Report.
 	methodHealth = "console.health"
-	// methodHistory: the payload is a pages.Subject, the answer a list of pages.Sample, both as JSON.
+	// methodHistory takes a pages.Subject and returns []pages.Sample, both as JSON.
 	methodHistory = "console.history"
-	// methodClients: no payload; the answer is a list of pages.Client as JSON.
+	// methodClients returns a JSON []pages.Client.
 	methodClients = "console.clients"
-	// methodWatching: the payload is a path; the answer is a zkcompat.Watching as JSON.
+	// methodWatching takes a znode path and returns a JSON zkcompat.Watching.
 	methodWatching     = "console.watching"
-	brokerQueryTimeout = 2 * time.Second // more than a living node takes
+	brokerQueryTimeout = 2 * time.Second // ample for a healthy node
 	consoleClientID    = "barnabas-console"
 )
 
@@ -47,7 +48,7 @@ type forwardedRequest struct {
 	Key, Version int16
 }
 
-// seat is the node as the web console asks for it.
+// consoleNode adapts the node to pages.Node.
 type consoleNode struct{ n *node }
 
 var (
@@ -122,7 +123,7 @@ func (s consoleNode) Reports(ctx context.Context) []pages.Report {
 	out := []pages.Report{s.n.health()}
 	for b, answer := range queryBrokers[pages.Report](ctx, s, methodHealth, nil) {
 		if wrong := (*cluster.Error)(nil); errors.As(answer.err, &wrong) && wrong.Code == cluster.CodeNoMethod {
-			answer.value = pages.Report{Broker: b, Serves: true, Free: -1} // an older build, of which no more is known than that it is live
+			answer.value = pages.Report{Broker: b, Serves: true, Free: -1} // an older build, only known to be live
 		} else if answer.err != nil {
 			answer.value = pages.Report{Broker: b, Silent: true, Free: -1}
 		}
@@ -132,9 +133,9 @@ func (s consoleNode) Reports(ctx context.Context) []pages.Report {
 	return out
 }
 
-// Histories asks all live brokers at a time.
+// Histories collects the samples of all live brokers.
 func (s consoleNode) Histories(ctx context.Context, of pages.Subject) [][]pages.Sample {
-	subject, _ := json.Marshal(of) // two strings
+	subject, _ := json.Marshal(of) // cannot fail
 	out := [][]pages.Sample{s.n.history.Samples(of)}
 	for _, answer := range queryBrokers[[]pages.Sample](ctx, s, methodHistory, subject) {
 		out = append(out, answer.value)
@@ -150,7 +151,8 @@ func (n *node) handleHistory(_ context.Context, _ cluster.Peer, subject []byte) 
 	return json.Marshal(n.history.Samples(of))
 }
 
-// Clients asks all live brokers at a time. A fenced one may have clients too: perhaps only the others do not reach it.
+// Clients collects the clients of all live brokers. silent lists those that did not respond or are
+// fenced: a fenced broker may still have clients if only its peers cannot reach it.
 func (s consoleNode) Clients(ctx context.Context) (all []pages.Client, silent []id.BrokerID) {
 	all = s.n.clients()
 	answers := queryBrokers[[]pages.Client](ctx, s, methodClients, nil)
@@ -165,7 +167,8 @@ func (s consoleNode) Clients(ctx context.Context) (all []pages.Client, silent []
 	return all, silent
 }
 
-// Watching asks all live brokers at a time. One that does not answer has no sessions for long.
+// Watching collects the watches on path from all live brokers. Failures are ignored, since an
+// unresponsive broker soon loses its sessions.
 func (s consoleNode) Watching(ctx context.Context, path string) []pages.Watching {
 	out := []pages.Watching{pages.Watching(s.n.zk.Watching(path))}
 	for _, answer := range queryBrokers[pages.Watching](ctx, s, methodWatching, []byte(path)) {
@@ -183,7 +186,7 @@ type brokerReply[T any] struct {
 	err   error
 }
 
-// each asks all other live brokers for what a method answers in JSON.
+// queryBrokers calls method on all other live brokers concurrently and decodes the JSON responses.
 func queryBrokers[T any](ctx context.Context, s consoleNode, method string, payload []byte) map[id.BrokerID]brokerReply[T] {
 	call := s.n.cluster.Call
 	if method == methodGuests || method == methodClients { // megabytes would delay heartbeats
@@ -231,7 +234,7 @@ func (n *node) clients() (out []pages.Client) {
 	return out
 }
 
-// health is how this node is.
+// health builds this node's health report.
 func (n *node) health() pages.Report {
 	unready := n.Unready()
 	r := pages.Report{Broker: n.selfID(), Serves: !slices.ContainsFunc(unready, func(r console.Reason) bool { return !r.Serves }),
@@ -247,7 +250,7 @@ func (n *node) health() pages.Report {
 	return r
 }
 
-// measure is what the history is made of.
+// measure samples consumer lag and topic traffic for the console's history.
 func (n *node) measure() map[pages.Subject]pages.Reading {
 	v, stored, ends := n.raft.View(), n.parts.StoredBytes(), map[id.TopicPartition]id.Offset{}
 	self := n.selfID()

@@ -11,8 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition"
 )
 
-// openDisks opens the directories of log.dirs. What is the node's own lies in the first, which is open already; each other has an identity
-// of its own, which names the first as its home. One that cannot be used is lost for this run, with its replicas. An error: log.dirs is wrong.
+// openDisks opens the log.dirs after the first, which holds the node's own state and is already
+// open. Each has its own identity, whose Home names the first. An unusable directory is marked lost
+// for this run, with its replicas. One that is locked or belongs to another node is an error.
 func (d *dataDir) openDisks(dirs []string, adopt bool, mountPoint func(string) string) ([]partition.Dir, error) {
 	out := []partition.Dir{{Path: d.partitions()}}
 	var mounts []string
@@ -39,7 +40,8 @@ func (d *dataDir) openDisks(dirs []string, adopt bool, mountPoint func(string) s
 
 var errNotOurs = errors.New("correct log.dirs")
 
-// openDisk opens one directory after the first. A disk that was there and is not mounted now must not be taken for an empty one.
+// openDisk opens a secondary log directory. It fails if the disk is no longer mounted, so that the
+// bare mount point is not mistaken for an empty disk.
 func (d *dataDir) openDisk(path string, adopt bool, mountPoint func(string) string) (*dataDir, error) {
 	if _, err := d.fs.Stat(path); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return nil, err
@@ -71,7 +73,7 @@ func (d *dataDir) openDisk(path string, adopt bool, mountPoint func(string) stri
 	return nil, errors.Join(err, more.close())
 }
 
-// mountOf is where the file system was mounted that held a directory in the last run; "": not known.
+// mountOf returns the mount point that held path in the last run, or "" if unknown.
 func (d *dataDir) mountOf(path string) (found string) {
 	for m := range strings.SplitSeq(d.Mounts, ",") {
 		if len(m) > len(found) && (path == m || strings.HasPrefix(path, strings.TrimSuffix(m, "/")+"/")) {

@@ -8,15 +8,17 @@ import (
 	"github.com/barnabas-mq/barnabas/cluster"
 )
 
-// A data directory that was copied to another machine holds the same identity as the one it was copied from. Two nodes with one identity take
-// each other's votes and places. So a node that comes up at another address than the last time asks there first.
+// A copied data directory has the same ID as its original, and two nodes with one ID would share a
+// Raft vote and a broker registration. A node whose address has changed therefore checks its
+// previous address before it starts Raft.
 
-// methodWho answers with the directory id of whoever it reaches.
+// methodWho returns the callee's directory ID.
 const methodWho = "node.who"
 
 const whoLimit = 2 * time.Second
 
-// onlyOne returns an error if the node that this data directory belongs to is alive elsewhere.
+// checkNotDuplicate fails if a node with this directory ID is running at the previous address.
+// Otherwise it records the current address.
 func (n *node) checkNotDuplicate(ctx context.Context) error {
 	before, now := n.dir.Address, n.advertised()
 	if before != "" && before != now {

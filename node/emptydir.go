@@ -12,12 +12,13 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// A voter of barnabas.voters with an empty directory is new, or it has lost what it voted for and what it acknowledged. The
-// second may neither vote (it could undo what a majority has committed) nor be taken for the broker that it was (its log
-// would count as in sync). So it asks the other voters before it takes part. Every committed registration is known to one of
-// them; it waits until all have answered.
+// A node of barnabas.voters with an empty directory is either new or has lost its votes and
+// acknowledged writes. In the second case it must neither vote (it could undo committed entries)
+// nor resume its broker identity (its empty logs would count as in sync). It therefore asks the
+// other voters first. At least one knows each committed registration, so it waits for all of them.
 
-// methodKnows asks a voter whether the caller's directory was registered before; the answer is one of the bytes below.
+// methodKnows asks a voter whether the caller's directory has registered before. The response is
+// knows, knowsNot or notYet.
 const methodKnows = "node.knows"
 
 // asInitialVoter is the payload of methodKnows from a node of barnabas.voters. If the Raft configuration
@@ -25,18 +26,18 @@ const methodKnows = "node.knows"
 const asInitialVoter = "v"
 
 const (
-	knowsNot = 'n' // it was not, or there is no cluster yet
+	knowsNot = 'n' // never registered, or no cluster exists yet
 	knows    = 'y'
-	notYet   = 'l' // this node has not caught up
+	notYet   = 'l' // the callee has not caught up
 )
 
 const (
 	knowsPause      = 50 * time.Millisecond
-	knowsLimit      = 2 * time.Second // for one answer
-	unreadyLogDelay = 5 * time.Second // of waiting, a line in the log
+	knowsLimit      = 2 * time.Second // timeout of one call
+	unreadyLogDelay = 5 * time.Second // a longer wait is logged
 )
 
-// isBlank says whether Raft has never run in this directory.
+// isBlank reports whether Raft has never run in this directory.
 func (d *dataDir) isBlank() (bool, error) {
 	names, err := d.fs.ReadDir(d.raft())
 	if err != nil && !errors.Is(err, vfs.ErrNotExist) {
@@ -45,7 +46,6 @@ func (d *dataDir) isBlank() (bool, error) {
 	return len(names) == 0, nil
 }
 
-// handleKnows answers methodKnows.
 func (n *node) handleKnows(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
 	if _, known := n.raft.View().BrokerByDirectory(p.Directory); known || string(payload) == asInitialVoter && n.outsideRaft(p.Directory) {
 		return []byte{knows}, nil
@@ -61,7 +61,8 @@ func (n *node) handleKnows(_ context.Context, p cluster.Peer, payload []byte) ([
 	return []byte{notYet}, nil
 }
 
-// mayVote returns when this node may take part in Raft; its error says why it never may.
+// awaitVotingAllowed blocks until this node may take part in Raft. It fails if the node must not do
+// so under its current ID.
 func (n *node) awaitVotingAllowed(ctx context.Context) error {
 	if !n.blank || n.cfg.DirectoryID == "" {
 		return nil

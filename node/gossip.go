@@ -9,9 +9,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// discover finds peers by gossip: their addresses go into the cluster port's book, so that a node is reached at a new
-// address before its registration tells it, and one that knows a single seed reaches all voters. An address that leads nowhere
-// does not take the place of one that may: it is but what the node was told to say.
+// discover adds gossiped addresses to the cluster port's address book, so that a node that moved is
+// reachable before it registers again, and one seed suffices to reach all voters. An advertised
+// address may be misconfigured, so it replaces a known one only after a successful probe.
 func (n *node) discover(ctx context.Context) error {
 	seeds := append([]string(nil), n.cfg.Join...)
 	for _, v := range n.cfg.Voters {
@@ -51,7 +51,7 @@ func (n *node) discover(ctx context.Context) error {
 	}
 }
 
-// heard are the other nodes that gossip knows to run.
+// gossipPeers returns the other nodes that gossip considers alive.
 func (n *node) gossipPeers() (all []raftmeta.Server) {
 	if g := n.gossip.Load(); g != nil {
 		peers, _ := g.Peers()
@@ -62,19 +62,19 @@ func (n *node) gossipPeers() (all []raftmeta.Server) {
 	return all
 }
 
-// outsideRaft says that this node knows a Raft configuration, and that a directory is not in it.
+// outsideRaft reports whether this node has a Raft configuration and d is not in it.
 func (n *node) outsideRaft(d id.DirectoryID) bool {
 	members := n.raft.Members()
 	return len(members) > 0 && !slices.ContainsFunc(members, func(m raftmeta.Member) bool { return m.ID == d })
 }
 
-// dismissed says that a directory is a broker's, and does not get the metadata log.
+// dismissed reports whether d is a known broker's directory but not in the Raft configuration.
 func (n *node) dismissed(d id.DirectoryID) bool {
 	_, known := n.raft.View().BrokerByDirectory(d)
 	return known && n.outsideRaft(d)
 }
 
-// forgotten says that a directory was unregistered or replaced, and that nobody is to look for it.
+// forgotten reports whether d was unregistered or replaced, so that gossip can stop dialing it.
 func (n *node) forgotten(d id.DirectoryID) bool {
 	return n.outsideRaft(d) && !isMember(n.raft.View(), d)
 }

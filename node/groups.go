@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// newCoordinator is the group coordinator's of one term.
+// newCoordinator builds the group coordinator for one Raft term.
 func (n *node) newCoordinator() core.Coordinator {
 	cfg := groupsConfig(n.cfg.Groups, n.cfg.Topics.MaxMetadataBytes)
 	cfg.Silence = n.controller.Silence
@@ -21,7 +21,7 @@ func (n *node) newCoordinator() core.Coordinator {
 	return coordinator.New(cfg)
 }
 
-// sees is a core.Sight.
+// sees implements core.Sight: it returns a filter for the topics that the client may describe.
 func (n *node) sees(v *state.View, who acl.Client) func(topic string) bool {
 	a := n.authorizer
 	if a == nil {
@@ -31,7 +31,8 @@ func (n *node) sees(v *state.View, who acl.Client) func(topic string) bool {
 	return func(topic string) bool { return a.Allowed(rules, who, acl.Describe, acl.Topic, topic) }
 }
 
-// groupCounts is what the coordinator's terms on this node did, and what its ZooKeeper port did for groups.
+// groupCounts returns this node's coordinator counters over all terms, plus the rebalance gate
+// counters of its Kafka and ZooKeeper ports.
 func (n *node) groupCounts() groupcoord.Counts {
 	c := n.groups.Counts()
 	add := func(g state.Gate, times int64, held time.Duration) {

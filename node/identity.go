@@ -17,14 +17,14 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// identity is what makes a data directory this one: Kafka's meta.properties, with the ids that matter here.
+// identity is the content of a data directory's meta.properties.
 type identity struct {
-	Directory id.DirectoryID // the Raft server id; made with the directory
+	Directory id.DirectoryID // the Raft server ID, assigned at creation
 	ClusterID string         // "" until the directory belongs to a cluster
-	Unsynced  bool           // the disk may lack what was acknowledged out of the page cache (flush.on.ack=false)
-	Address   string         // where the last run was dialled by other nodes
+	Unsynced  bool           // acknowledged writes may be missing from the disk (flush.on.ack=false)
+	Address   string         // advertised cluster address in the last run
 	Mounts    string         // where the disks of the other log.dirs were mounted in the last run, comma-separated
-	Home      id.DirectoryID // of such a directory: the node's first
+	Home      id.DirectoryID // in a secondary log directory, the ID of the node's first one
 	Strict    bool           // created after version 0.1.0, and never run by it: that version drops the field
 	Since03   bool           // created by version 0.3.0 or later, and never run by an older one
 }
@@ -35,7 +35,7 @@ type dataDir struct {
 	path string
 	lock io.Closer
 	identity
-	// keepsLog: whatever was acknowledged before the next registration is here.
+	// keepsLog is true if the disk has every write acknowledged before the next registration.
 	keepsLog bool
 	more     []*dataDir // the other log.dirs in use (disks.go)
 
@@ -47,8 +47,8 @@ func (d *dataDir) partitions() string { return filepath.Join(d.path, "partitions
 func (d *dataDir) metaFile() string   { return filepath.Join(d.path, "meta.properties") }
 func (d *dataDir) metaCopy() string   { return filepath.Join(d.path, "meta.properties.copy") }
 
-// openDataDir locks a directory, making it if need be. want holds ids that are known before the start (dev): a directory
-// with others belongs to something else and is refused.
+// openDataDir creates a directory if necessary, and locks it. want holds the configured IDs, if
+// any; a directory with different ones is rejected.
 func openDataDir(fsys vfs.FS, path string, want identity) (*dataDir, error) {
 	if err := vfs.EnsureDir(fsys, path); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -69,7 +69,8 @@ func openDataDir(fsys vfs.FS, path string, want identity) (*dataDir, error) {
 	return d, nil
 }
 
-// InspectDataDir reports whether path is a node's data directory, and whether version 0.1.0 has run it. It takes no lock and writes nothing.
+// InspectDataDir reports whether path is a node's data directory, and whether version 0.1.0 has run
+// it. It takes no lock and writes nothing.
 func InspectDataDir(path string) (exists, upgraded bool) {
 	i, err := readIdentity(path)
 	return err == nil, err == nil && !i.Strict
@@ -129,15 +130,15 @@ func (d *dataDir) load(want identity) error {
 	}
 	for _, name := range []string{d.metaFile(), d.metaCopy()} {
 		if have, err := vfs.ReadFile(d.fs, name); err != nil || !bytes.Equal(have, d.meta()) {
-			_ = d.save() // the other one will do for now: on a full disk the next start tries again
+			_ = d.save() // one good file suffices; the next start retries
 			break
 		}
 	}
 	return nil
 }
 
-// readMeta reads meta.properties, or its copy if damage of the disk has changed it: without its id a node is a stranger to its cluster. One without
-// a checksum is of an older build, or not ours.
+// readMeta reads meta.properties, or its copy if it is corrupt: a node cannot rejoin its cluster
+// without its ID. A file without a checksum was written by an older build or another program.
 func (d *dataDir) readMeta() ([]byte, error) {
 	b, err := vfs.ReadFile(d.fs, d.metaFile())
 	if err == nil && checksumValid(b) {
@@ -154,7 +155,7 @@ func (d *dataDir) readMeta() ([]byte, error) {
 
 const metaSum = "checksum="
 
-// sealed appends the checksum line.
+// withChecksum appends the checksum line.
 func withChecksum(b []byte) []byte {
 	return fmt.Appendf(b, metaSum+"%08x\n", crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
@@ -164,7 +165,7 @@ func checksumValid(b []byte) bool {
 	return i >= 0 && bytes.Equal(b, withChecksum(b[:i:i]))
 }
 
-// create makes the identity of an empty directory. A directory that holds data without one is not ours to touch.
+// create gives an empty directory an identity. It rejects a directory that holds other data.
 func (d *dataDir) create(want identity) error {
 	names, err := d.fs.ReadDir(d.path)
 	if err != nil {
@@ -182,7 +183,7 @@ func (d *dataDir) create(want identity) error {
 	return d.save()
 }
 
-// joined remembers the cluster that the directory belongs to from now on.
+// setClusterID persists the ID of the directory's cluster.
 func (d *dataDir) setClusterID(clusterID string) error {
 	if d.clusterID() == clusterID {
 		return nil
@@ -193,14 +194,14 @@ func (d *dataDir) setClusterID(clusterID string) error {
 	return d.save()
 }
 
-// clusterID returns ClusterID, and is safe to call concurrently with joined.
+// clusterID returns ClusterID, and is safe to call concurrently with setClusterID.
 func (d *dataDir) clusterID() string {
 	d.clusterMu.Lock()
 	defer d.clusterMu.Unlock()
 	return d.ClusterID
 }
 
-// livesAt remembers where other nodes dial this one.
+// setAddress persists the advertised cluster address.
 func (d *dataDir) setAddress(addr string) error {
 	if d.Address == addr {
 		return nil
@@ -209,7 +210,8 @@ func (d *dataDir) setAddress(addr string) error {
 	return d.save()
 }
 
-// mayLack notes whether this disk may lack what is acknowledged, before it does, so that the next run knows.
+// setUnsynced persists whether acknowledged writes may be missing from the disk. It must be set
+// before the first unsynced acknowledgement, so that the next run knows.
 func (d *dataDir) setUnsynced(acked bool) error {
 	if d.Unsynced == acked {
 		return nil
@@ -218,7 +220,8 @@ func (d *dataDir) setUnsynced(acked bool) error {
 	return d.save()
 }
 
-// told: the cluster knows what this disk lacks. From here on it lacks nothing, unless acks are unsynced.
+// markRegistered records that a registration has reported any possible data loss to the cluster.
+// From now on the disk is complete, unless acknowledgements are unsynced.
 func (d *dataDir) markRegistered(unsynced bool) error {
 	d.keepsLog = true
 	return d.setUnsynced(unsynced)
@@ -237,7 +240,7 @@ func (d *dataDir) meta() []byte {
 	var b bytes.Buffer
 	version := 1
 	if d.Mounts != "" {
-		version = 2 // builds that know one directory only would begin the replicas in the others anew, without their records
+		version = 2 // locks out single-directory builds, which would recreate the other replicas empty
 	}
 	fmt.Fprintf(&b, "version=%d\ndirectory.id=%s\n", version, d.Directory)
 	if d.ClusterID != "" {
@@ -302,7 +305,8 @@ func parseMeta(b []byte) (identity, error) {
 	return i, lines.Err()
 }
 
-// newUUID is 16 random bytes as Kafka writes its ids: base64url without padding, 22 characters, no leading '-'.
+// newUUID is 16 random bytes as Kafka writes its ids: base64url without padding, 22 characters, no
+// leading '-'.
 func newUUID() string {
 	for {
 		var b [16]byte

@@ -16,13 +16,15 @@ import (
 )
 
 const (
-	// methodJoin asks a node, or the leader through it, to take the caller in. The payload is the registration that will follow.
+	// methodJoin asks the Raft leader, through any member, to add the caller to the cluster. The
+	// payload is the RegisterBroker command that the caller will propose.
 	methodJoin = "node.join"
-	// joinPause is between attempts to be taken in.
+	// joinPause is the delay between attempts to join.
 	joinPause = 500 * time.Millisecond
 )
 
-// join asks the nodes named in barnabas.join to be taken into their cluster; a directory that was registered there needs nobody.
+// join obtains a certificate if necessary, and joins the cluster through the nodes in
+// barnabas.join. Initial voters and directories that have registered before need not join.
 func (n *node) join(ctx context.Context) error {
 	if err := n.certify(ctx); err != nil {
 		return err
@@ -38,7 +40,7 @@ func (n *node) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for !n.votes() { // else `cluster init` has made it the first
+	for !n.votes() { // `cluster init` may make it the first voter meanwhile
 		alone := true
 		for _, seed := range n.cfg.Join {
 			err := n.joinThrough(ctx, seed, me)
@@ -71,7 +73,7 @@ func (n *node) join(ctx context.Context) error {
 	return nil
 }
 
-// votes says whether this node is a voter.
+// votes reports whether this node is a voter.
 func (n *node) votes() bool {
 	return slices.ContainsFunc(n.raft.Members(), func(m raftmeta.Member) bool { return m.Voter && m.ID == n.dir.Directory })
 }
@@ -90,12 +92,12 @@ func (n *node) joinThrough(ctx context.Context, seed string, me []byte) error {
 		return fmt.Errorf("%s is unreachable at its advertised address %s: %w: correct cluster.advertised.listener there (if it is not set, advertised.listeners) or check the network",
 			seed, peer.Addr, err)
 	}
-	n.cluster.SetClusterID(peer.ClusterID) // so that the leader's raft streams are let in
+	n.cluster.SetClusterID(peer.ClusterID) // to accept the leader's Raft streams
 	_, err = n.cluster.Call(ctx, cluster.ToAddr(seed), methodJoin, me)
 	return err
 }
 
-// handleJoin answers methodJoin.
+// handleJoin serves methodJoin on the Raft leader, and forwards it elsewhere.
 func (n *node) handleJoin(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	switch lead := n.raft.Leader(); lead.ID {
 	case "":

@@ -11,12 +11,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// lead is this node's work while it is the Raft leader: it founds the state if there is none, says who leads, and runs
-// the controller and the group coordinator. It returns when ctx, the term, has ended.
+// lead runs while this node is the Raft leader; ctx ends with the term. It bootstraps the metadata
+// if necessary, announces the controller, and runs the leader-only components.
 func (n *node) lead(ctx context.Context, term id.Term) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { n.quorum.Run(ctx) }) // first: this node registers only if it is to go on leading
+	wg.Go(func() { n.quorum.Run(ctx) }) // first: registration may depend on whether this node stays leader
 	if !n.bootstrapState(ctx, term) || !n.announce(ctx, term) {
 		return
 	}
@@ -26,7 +26,8 @@ func (n *node) lead(ctx context.Context, term id.Term) {
 	wg.Go(func() { n.runMirrors(ctx, term) })
 }
 
-// deleteTokens deletes delegation tokens that have expired. They let nobody in before that either.
+// deleteTokens periodically deletes expired delegation tokens. Authentication rejects them even
+// before that.
 func (n *node) deleteTokens(ctx context.Context) {
 	for n.cfg.Delegation.Key != "" {
 		select {
@@ -40,13 +41,13 @@ func (n *node) deleteTokens(ctx context.Context) {
 				old[delegation.Path(t.ID)] = version
 			}
 		})
-		for path, version := range old { // what fails is tried again next time
+		for path, version := range old { // failures are retried in the next round
 			_, _ = n.raft.Propose(ctx, &statepb.Command{Body: &statepb.Command_DeleteZnode{DeleteZnode: &statepb.DeleteZnode{Path: path, Version: version}}})
 		}
 	}
 }
 
-// found puts the first command into an empty log; false when the term ended.
+// bootstrapState proposes Bootstrap if the metadata is empty. It returns false if the term ended.
 func (n *node) bootstrapState(ctx context.Context, term id.Term) bool {
 	if n.raft.View().ClusterID() != "" {
 		return true
@@ -54,7 +55,7 @@ func (n *node) bootstrapState(ctx context.Context, term id.Term) bool {
 	return n.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: n.clusterID(), Level: state.MaxLevel}}})
 }
 
-// announce waits until this node is a broker and puts it into /controller.
+// announce waits for this node's registration, then publishes it as the controller.
 func (n *node) announce(ctx context.Context, term id.Term) bool {
 	select {
 	case <-ctx.Done():
@@ -65,7 +66,7 @@ func (n *node) announce(ctx context.Context, term id.Term) bool {
 	return n.proposeInTerm(ctx, term, &statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(self)}}})
 }
 
-// decide proposes a command of this term until it is in the log; false when the term ended.
+// proposeInTerm retries a command until it is committed. It returns false if the term ended.
 func (n *node) proposeInTerm(ctx context.Context, term id.Term, cmd *statepb.Command) bool {
 	for ctx.Err() == nil {
 		res, err := n.raft.ProposeInTerm(ctx, term, cmd)
@@ -84,7 +85,7 @@ func (n *node) proposeInTerm(ctx context.Context, term id.Term, cmd *statepb.Com
 	return false
 }
 
-// clusterID is the id given beforehand (dev), or one made now.
+// clusterID returns the ID to bootstrap with: the configured one, or one generated on first use.
 func (n *node) clusterID() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	leaveLimit     = 2 * time.Second        // for each step that needs the others, who may be stopping too
-	handOverLinger = 200 * time.Millisecond // clients who come so long after the hand-over still hear who leads
+	leaveLimit     = 2 * time.Second        // per step that needs peers, which may be stopping too
+	handOverLinger = 200 * time.Millisecond // lets clients learn the new leaders from this node
 )
 
-// handOver gives this node's leaderships to others while it still serves: those of partitions, then Raft's.
+// handOver transfers partition leadership and then Raft leadership while this node still serves.
 func (n *node) handOver(ctx context.Context) {
 	transferred := n.parts.HandOver(ctx) // has its own timeout
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
@@ -24,7 +24,7 @@ func (n *node) handOver(ctx context.Context) {
 		case <-time.After(handOverLinger):
 		}
 	}
-	n.handOverRaft(ctx) // last: the heirs would hear of their election only from the next Raft leader
+	n.handOverRaft(ctx) // last: an election would delay the notification of new partition leaders
 }
 
 func (n *node) handOverRaft(ctx context.Context) {
@@ -33,7 +33,8 @@ func (n *node) handOverRaft(ctx context.Context) {
 	}
 }
 
-// leave gives up this node's place among the brokers, with all that it still leads, so that nobody waits for it. Partitions and client ports have stopped.
+// leave reports the shutdown to the controller, so that remaining leaderships move without waiting
+// for failure detection. Replication and the client ports have already stopped.
 func (n *node) leave() {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveLimit)
 	defer cancel()

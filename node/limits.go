@@ -15,8 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Of the files that this process may open, logs have a quarter, whatever the number of partitions, Kafka's clients three eighths,
-// ZooKeeper's a quarter, and the operators' port one in thirty-two. The rest is for the other nodes and the metadata.
+// The file descriptor limit is divided as follows: 1/4 for logs, whatever the partition count, 3/8
+// for Kafka clients, 1/4 for ZooKeeper clients and 1/32 for the admin port. The rest is for
+// inter-node connections and metadata.
 const (
 	minLogFiles = 64
 	maxLogFiles = 16384 // more would hardly be used
@@ -54,7 +55,7 @@ func (n *node) kafkaConnections(ctx context.Context) (*connlimit.Limit, error) {
 	return l, nil
 }
 
-// connectionsOf is how many of them one listener may have.
+// connectionsOf returns a listener's connection limit.
 func (n *node) connectionsOf(l config.Listener) int {
 	if most, ok := n.cfg.Network.ListenerConnections[l.Name]; ok {
 		return most
@@ -62,21 +63,21 @@ func (n *node) connectionsOf(l config.Listener) int {
 	return math.MaxInt
 }
 
-// limitKafka takes over what was set while brokers run.
+// limitKafka applies the connection limits, with dynamic broker configs overriding static ones.
 func (n *node) limitKafka(v *state.View) {
 	if l := n.kafkaLimit.Load(); l != nil {
 		self, _ := n.selfEpoch()
 		set, c := v.BrokerSettings(self), n.cfg.Network
 		var ips map[netip.Addr]int
 		if list, ok := set.Get("max.connections.per.ip.overrides"); ok {
-			ips, _ = connlimit.ParseOverrides(list) // a wrong one, written as a znode, is as good as absent
+			ips, _ = connlimit.ParseOverrides(list) // an invalid value, written through ZooKeeper, is ignored
 		}
 		l.Set(min(int(set.Number("max.connections", float64(c.MaxConnections))), openFiles()/8*3),
 			int(set.Number("max.connections.per.ip", float64(c.MaxConnectionsPerIP))), ips)
 	}
 }
 
-// quotas is what the file says of quotas.
+// quotas converts the static quota configuration.
 func quotas(c config.Quotas) broker.Quotas {
 	q := broker.Quotas{Window: c.Window, MutationWindow: c.MutationWindow, Others: map[quota.Kind]float64{}}
 	for kind, rate := range map[quota.Kind]int64{quota.Produced: c.Producer, quota.Consumed: c.Consumer} {
@@ -87,7 +88,7 @@ func quotas(c config.Quotas) broker.Quotas {
 	return q
 }
 
-// zkConnections bounds those of the ZooKeeper port.
+// zkConnections creates the ZooKeeper port's connection limit.
 func (n *node) zkConnections() *connlimit.Limit {
 	all := openFiles() / 4
 	one := n.cfg.Network.ZooKeeperPerIP

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// methodEnds asks a node for the high watermarks of partitions that it leads: the payload is a list of id.TopicPartition, the answer one of id.Offset,
-	// -1 where it cannot tell. Both are JSON.
+	// methodEnds asks a leader for high watermarks. The payload is []id.TopicPartition and the
+	// response []id.Offset, with -1 for unknown. Both are JSON.
 	methodEnds = "partition.ends"
 	endsLimit  = 2 * time.Second
 )
 
-// logEnds is broker.Deps.LogEnds: it asks all leaders at a time.
+// logEnds implements broker.Deps.LogEnds by querying the leaders concurrently.
 func (n *node) logEnds(ctx context.Context, of []id.TopicPartition) []id.Offset {
 	out := make([]id.Offset, len(of))
 	led := map[id.BrokerID][]int{}

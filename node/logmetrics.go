@@ -26,7 +26,8 @@ var (
 	descDiskFree    = prometheus.NewDesc("barnabas_disk_free_bytes", "Bytes available for records in a log directory.", []string{"dir"}, nil)
 )
 
-// logMetrics shows this node's replicas and disks. They are asked at each scrape, so clients' requests pay nothing for labels.
+// logMetrics exports replica and disk metrics. It reads them at scrape time, which keeps label
+// lookups off the request path.
 type logMetrics struct{ parts *partition.Manager }
 
 var _ prometheus.Collector = logMetrics{}

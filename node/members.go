@@ -14,7 +14,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// standing is what the metadata says of a directory that was registered after the entry since; 0: it has come by a join token, and is about to register.
+// standing returns the membership status of d, which is known to have been a member at Raft index
+// since. since is 0 for a node that used a join token and has yet to register.
 func standing(v *state.View, d id.DirectoryID, since id.Index) cluster.Standing {
 	_, known := v.BrokerByDirectory(d)
 	switch {
@@ -28,21 +29,22 @@ func standing(v *state.View, d id.DirectoryID, since id.Index) cluster.Standing 
 	return cluster.Removed
 }
 
-// A node that has just started has no metadata until there is a Raft leader. Meanwhile it would believe whoever was removed before, also as that leader. So it notes on
-// its disk who was. It does not go by who was a member: that may have changed since.
+// A restarted node has no current metadata until there is a Raft leader. Meanwhile it would trust a
+// removed node, even as that leader, so it records removals on disk. The record is a deny list: an
+// allow list would miss members that joined while the node was down.
 
-// leavers are what a node notes.
+// membershipRecord is the persisted list of current and former members.
 type membershipRecord struct {
 	Members []id.DirectoryID
 	Left    map[id.DirectoryID]formerMember
 }
 
 type formerMember struct {
-	Seen     id.Index // the entry after which it was no member
+	Seen     id.Index // Raft index at which it was seen to have left
 	Standing cluster.Standing
 }
 
-// after are the leavers when the metadata is as in the view.
+// after returns a copy of the record, updated from v.
 func (l membershipRecord) after(v *state.View) membershipRecord {
 	next := membershipRecord{Left: maps.Clone(l.Left)}
 	if next.Left == nil {
@@ -65,16 +67,17 @@ func (l membershipRecord) after(v *state.View) membershipRecord {
 	return next
 }
 
-// corrects says what a view that is older than the notes cannot.
+// corrects returns the recorded status of d, and whether that overrides v because d left after both
+// v and the index since.
 func (l membershipRecord) corrects(v *state.View, d id.DirectoryID, since id.Index) (cluster.Standing, bool) {
 	left, noted := l.Left[d]
 	return left.Standing, noted && since > 0 && since <= left.Seen && v.Index() < left.Seen
 }
 
-// noteLeavers writes down who has left, if that has changed.
+// saveMembership persists the membership if it has changed.
 func (n *node) saveMembership(noted *membershipRecord) error {
 	select {
-	case <-n.registered: // the view has all from before the start
+	case <-n.registered: // the view has caught up
 	default:
 		return nil
 	}
@@ -95,7 +98,8 @@ func (n *node) saveMembership(noted *membershipRecord) error {
 
 func (d *dataDir) leaversFile() string { return filepath.Join(d.path, "leavers") }
 
-// leavers reads what noteLeavers wrote. A file that is damaged says nothing: by a wrong one this node might refuse the Raft leader.
+// loadMembership reads what saveMembership wrote. It ignores a corrupt file, which could make this
+// node reject the Raft leader.
 func (d *dataDir) loadMembership() (l membershipRecord) {
 	text, err := vfs.ReadFile(d.fs, d.leaversFile())
 	if err != nil || !checksumValid(text) || json.NewDecoder(bytes.NewReader(text)).Decode(&l) != nil {

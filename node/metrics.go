@@ -17,13 +17,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// maxLegacySeries bounds the series of old clients: client ids are of the clients' making. Those beyond are counted as "other".
+// maxLegacySeries bounds the cardinality of barnabas_legacy_requests_total, since clients choose
+// their IDs. Further clients are counted as "other".
 const maxLegacySeries = 500
 
-// maxClientID is how much of a client id the metrics show: it may have 32 KB.
+// maxClientID is the length in bytes to which labels truncate a client ID, which can be 32 KB.
 const maxClientID = 200
 
-// metrics is what this node counts by itself; what follows from the state is console.StateMetrics.
+// metrics holds this node's own counters. console.StateMetrics exports those derived from metadata.
 type metrics struct {
 	general, perPartition metricsRegistry
 
@@ -142,7 +143,8 @@ func (n *node) registerGauges(reg metricsRegistry) {
 	)
 }
 
-// partitionMetricsByDefault counts the partitions of the whole cluster, so that all nodes agree and sums over them stay complete.
+// partitionMetricsByDefault counts the partitions of the whole cluster, so that all nodes agree and
+// sums over them stay complete.
 func (n *node) partitionMetricsByDefault() bool {
 	left := n.cfg.MetricsMaxPartitions
 	n.raft.View().Topics(func(t *state.Topic) bool {
@@ -152,10 +154,10 @@ func (n *node) partitionMetricsByDefault() bool {
 	return left >= 0
 }
 
-// controls asks Raft and not the view, in which a controller that was cut off still finds itself.
+// isController consults Raft, because an isolated controller's view still names it as controller.
 func (n *node) isController() bool { return n.raft.Leader().ID == n.dir.Directory }
 
-// marks are the ends of the partitions that this node leads.
+// leaderOffsets returns the log start offset and high watermark of each partition led here.
 func (n *node) leaderOffsets() map[id.TopicPartition]console.LogMarks {
 	out := map[id.TopicPartition]console.LogMarks{}
 	for l := range n.parts.Logs(nil) {

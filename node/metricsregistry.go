@@ -23,7 +23,8 @@ func (r metricsRegistry) MustRegister(collectors ...prometheus.Collector) {
 	}
 }
 
-// timedCollector abandons a collection that makes no progress, and starts no other until that one has returned.
+// timedCollector abandons a collection that makes no progress, and starts no other until that one
+// has returned.
 type timedCollector struct {
 	prometheus.Collector
 	abandoned atomic.Int32
@@ -67,7 +68,8 @@ func (c *timedCollector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// computedGauge is evaluated in Collect. A prometheus.GaugeFunc is evaluated later, where the timeout does not apply.
+// computedGauge is evaluated in Collect. A prometheus.GaugeFunc is evaluated later, where the
+// timeout does not apply.
 type computedGauge struct {
 	desc  *prometheus.Desc
 	value func() int

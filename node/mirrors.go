@@ -115,7 +115,8 @@ func (n *node) handleMirror(ctx context.Context, _ cluster.Peer, payload []byte)
 	return json.Marshal(mirrorReply{Response: resp})
 }
 
-// mirrorProgress collects the reports of the current partition leaders. Those of a broker that does not respond are missing.
+// mirrorProgress collects the reports of the current partition leaders. Those of a broker that does
+// not respond are missing.
 func (n *node) mirrorProgress(ctx context.Context, name string) []api.Partition {
 	brokers := state.WithBrokerRole(n.raft.View().LiveBrokers())
 	reports := make([][]api.Partition, len(brokers))

@@ -1,5 +1,17 @@
-// Package node assembles one broker: which room gets which adapter, and in which order they start and stop. It decides
-// nothing about data.
+// Package node wires a broker's components together, and starts and stops them in order. It also
+// implements the node's lifecycle: data directory identity, certificates, joining, registration,
+// health and the admin API. Decisions about records and metadata belong to the components.
+//
+// Run is the entry point; Remains recovers a stopped node after the loss of its quorum. The node
+// type holds the components, and dataDir is a locked data directory, whose ID is also the Raft
+// server ID. Constants named method* are RPCs on the cluster (inter-node) port.
+//
+// The admin port starts first, then the cluster port and Raft. Replicas open only after the
+// metadata has caught up, and the client ports only after registration (read-only ZooKeeper service
+// aside). A graceful shutdown transfers leadership before anything stops.
+//
+// Each background task is a goroutine started by node.work; an error from any of them stops the
+// node. RPC and HTTP handlers run concurrently with them, and read immutable metadata views.
 package node
 
 import (
@@ -44,13 +56,14 @@ import (
 
 const stopLimit = 5 * time.Second // for requests on the admin port during a stop
 
-// registration is this node's incarnation as the cluster knows it.
+// registration is the broker ID and epoch that the cluster assigned to this node.
 type registration struct {
 	Broker id.BrokerID
 	Epoch  id.BrokerEpoch
 }
 
-// node is one broker. Fields are set by assemble and not changed afterwards, but for those behind mu and atomics.
+// node is one broker. Its fields are immutable after startup, except atomics and those guarded by a
+// mutex.
 type node struct {
 	cfg   config.Config
 	log   *slog.Logger
@@ -63,7 +76,7 @@ type node struct {
 	migration *migrate.Node // nil unless the node was adopted from Kafka
 	oldFiles  reason        // the disk space that Kafka's files hold
 
-	bootstrapMu     sync.Mutex  // while this node begins a cluster
+	bootstrapMu     sync.Mutex  // serializes InitCluster
 	autoInitialized atomic.Bool // Config.Init took effect in this run
 
 	cluster *cluster.Cluster
@@ -92,16 +105,16 @@ type node struct {
 
 	blank             bool                         // Raft has not run in this directory; set before anything runs
 	member            bool                         // this directory was registered as a broker's before; set before anything runs
-	savedMembership   membershipRecord             // as the last run knew them; set before anything runs
+	savedMembership   membershipRecord             // saved by the last run; set before anything runs
 	self              atomic.Pointer[registration] // nil until the broker id is known; epoch 0 until registered
 	started           chan struct{}                // closed when Raft runs
 	registered        chan struct{}                // closed at the first registration
 	served            chan struct{}                // closed when the client ports are open
 	stopped           chan struct{}                // closed when this node stops
-	joinProblem       reason                       // why the others do not take this node in
+	joinProblem       reason                       // why this node cannot join or register
 	conflict          reason                       // another cluster is at the address of a member; written by watchConflicts
-	unreachableVoters reason                       // which voters do not answer, while this node serves nobody
-	gone              reason                       // that another directory has the place of this one
+	unreachableVoters reason                       // maintained only while this node is not ready
+	gone              reason                       // this node was replaced or unregistered
 	open              chan struct{}                // closed when the replicas may be opened
 	openOnce          sync.Once
 
@@ -114,24 +127,24 @@ type node struct {
 	scanOutages   func() []partition.Outage // called only through outagesQuery
 	replicasQuery diskQuery[[]console.Reason]
 
-	rotationMu sync.Mutex    // held while this node, as Raft leader, changes the authority of all certificates
-	keysMu     sync.Mutex    // held while keys are replaced by others that are made of them
-	nextKey    crypto.Signer // of the certificate that the Raft leader is about to sign
+	rotationMu sync.Mutex    // held by the Raft leader during a CA rotation
+	keysMu     sync.Mutex    // guards nextKey and read-modify-write updates of the keys
+	nextKey    crypto.Signer // private key for the certificate that the Raft leader is about to sign
 
 	mu      sync.Mutex
 	kafka   atomic.Pointer[broker.Server]  // nil before the first registration
 	mirrors atomic.Pointer[mirror.Service] // nil unless this node leads
 
 	mirrorKeys *keyring.Ring
-	kafkaLimit atomic.Pointer[connlimit.Limit] // of its clients
-	zkLimit    atomic.Pointer[connlimit.Limit] // of ZooKeeper clients
+	kafkaLimit atomic.Pointer[connlimit.Limit] // Kafka connections
+	zkLimit    atomic.Pointer[connlimit.Limit] // ZooKeeper connections
 	zkAlone    atomic.Pointer[zkcompat.Server] // while serveAlone serves
-	serving    bool                            // both ports answer
-	foundID    string                          // cluster id, should this node found the cluster
+	serving    bool                            // the client ports are open; guarded by mu
+	foundID    string                          // cluster ID to bootstrap with; guarded by mu
 }
 
-// Run runs one broker until ctx ends and its shutdown is complete, or until it cannot go on: then the error says why. What only a new start
-// mends is started anew.
+// Run runs one broker until ctx ends and shutdown is complete, or until a fatal error. It restarts
+// the node in-process after errors that only need a restart.
 func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 	limitMemory(cfg.MemoryLimit, log)
 	for {
@@ -146,7 +159,7 @@ func Run(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 	}
 }
 
-// assemble opens the data directory and makes the rooms; nothing runs yet.
+// assemble opens the data directory and builds the components without starting them.
 func assemble(cfg config.Config, log *slog.Logger) (_ *node, err error) {
 	log, logLevels := loglevel.Wrap(log)
 	n := &node{cfg: cfg, log: log, logLevels: logLevels, clock: clock.System{}, started: make(chan struct{}), registered: make(chan struct{}), served: make(chan struct{}), stopped: make(chan struct{}), open: make(chan struct{})}
@@ -230,7 +243,7 @@ func (n *node) assembleComponents() (err error) {
 	return n.assembleAdminPort(registry, ofPartitions)
 }
 
-// newAuthorizer is nil where clients may do everything.
+// newAuthorizer returns nil if authorization is disabled.
 func (n *node) newAuthorizer() *authorizer.Authorizer {
 	if n.cfg.Authorizer == nil {
 		return nil
@@ -238,7 +251,7 @@ func (n *node) newAuthorizer() *authorizer.Authorizer {
 	return authorizer.New(acl.Policy(*n.cfg.Authorizer), n.log.With("component", "authorizer"))
 }
 
-// wire connects the rooms before any of them runs.
+// wire registers RPC handlers and metadata subscribers before any component runs.
 func (n *node) wire() {
 	for method, h := range n.raft.Handlers() {
 		h := func(ctx context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
@@ -287,7 +300,8 @@ func (n *node) wire() {
 	for _, v := range n.cfg.Voters {
 		n.cluster.SetAddress(v.Directory, v.Address)
 	}
-	// A subscriber sees an entry before the new view can be read: leaders are fenced first, then watch events are queued.
+	// A subscriber sees an entry before the new view can be read: leaders are fenced first, then
+	// watch events are queued.
 	n.raft.Subscribe(func(u raftmeta.Update) {
 		if u.Reset {
 			n.learnAddresses(u.View)
@@ -332,7 +346,7 @@ func (n *node) learnAddresses(v *state.View) {
 	})
 }
 
-// run starts the rooms, serves until ctx ends or one of them fails, and stops them in the reverse order.
+// run starts the components, serves until ctx ends or one fails, and stops them in reverse order.
 func (n *node) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, n.dir.close()) }()
 	if n.migration, err = migrate.OpenNode(n.cfg.DataDirs, n.cluster); err != nil {
@@ -362,7 +376,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	}
 	defer n.cluster.Stop()
 	manager := new(systemd)
-	manager.notify("READY=1") // `barnabas cluster init` finds it. Whether clients are served is for sayUnready: that may take long, or a person
+	manager.notify("READY=1") // ready for `cluster init`; serving may take long or need an operator (see reportReadiness)
 	if err := n.checkNotDuplicate(ctx); err != nil {
 		return err
 	}
@@ -386,7 +400,8 @@ func (n *node) run(ctx context.Context) (err error) {
 	return n.work(ctx, manager)
 }
 
-// work runs the rooms above Raft. When ctx ends they go on until others have taken over.
+// work runs the tasks that depend on Raft. After ctx ends, they continue until leadership has been
+// transferred.
 func (n *node) work(ctx context.Context, manager *systemd) error {
 	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
@@ -424,7 +439,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	do("guest book", n.recordClients)
 	do("export of offsets", func(ctx context.Context) error { n.export.Run(ctx, n.raft.View()); return nil })
 	select {
-	case <-work.Done(): // this process may start the node again: systemd is not told, for it would kill it
+	case <-work.Done(): // no STOPPING=1: systemd would kill the process during an in-process restart
 	case <-ctx.Done():
 		manager.notify("STOPPING=1")
 		n.handOver(work)
@@ -438,7 +453,7 @@ func (n *node) work(ctx context.Context, manager *systemd) error {
 	n.leave()
 	<-logsClosed
 	if _, epoch := n.selfEpoch(); epoch != 0 && n.parts.Synced() {
-		_ = n.dir.setUnsynced(false) // else the next run is only more careful than it has to be
+		_ = n.dir.setUnsynced(false) // a failure only makes the next run more cautious
 	}
 	if cause := context.Cause(work); ctx.Err() == nil {
 		return cause
@@ -464,7 +479,7 @@ func (n *node) selfEpoch() (id.BrokerID, id.BrokerEpoch) {
 	return id.NoBroker, 0
 }
 
-// voters are the first members of a cluster that was planned before its start (dev).
+// voters returns the statically configured initial voters.
 func (n *node) voters() (out []raftmeta.Server) {
 	for _, v := range n.cfg.Voters {
 		out = append(out, raftmeta.Server{ID: v.Directory, Addr: v.Address})
@@ -472,7 +487,7 @@ func (n *node) voters() (out []raftmeta.Server) {
 	return out
 }
 
-// incarnation names this run of the process: random, never 0.
+// incarnation returns a random, nonzero ID for this run.
 func incarnation() uint64 {
 	for {
 		var b [8]byte

@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// indexHeader is the record header that tells which Raft index a record of __consumer_offsets covers. Kafka's own readers of the
-	// topic do not look at headers.
+	// indexHeader is the header with the Raft index that a __consumer_offsets record covers.
+	// Kafka's readers of the topic ignore headers.
 	indexHeader = "barnabas.index"
 
-	exportWait   = 10 * time.Second // for the replicas of an append
-	exportFetch  = 12               // versions of Fetch and Produce whose rules hold: magic 2
+	exportWait   = 10 * time.Second // replication timeout of an append
+	exportFetch  = 12               // Fetch version and, below, Produce version; both imply magic 2
 	exportFormat = 9
-	exportRead   = 4 << 20 // bytes at a time
+	exportRead   = 4 << 20 // bytes per fetch
 )
 
-// offsetsLog is the replicas of __consumer_offsets as groupcoord/export asks for them.
+// offsetsLog adapts the local replicas of __consumer_offsets to export.Log.
 type offsetsLog struct {
 	parts *partition.Manager
 	clock clock.Clock

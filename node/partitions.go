@@ -58,7 +58,7 @@ func cleaner(c config.Cleaner) partition.Cleaner {
 		DirtyRatio: max(c.DirtyRatio, 1e-9), DeletesKeptMs: ms(c.DeletesKept), MinLagMs: c.MinLag.Milliseconds(), MaxLagMs: ms(c.MaxLag)}
 }
 
-// limit is a limit of the configuration, in units, as package partition has it: 0 is none.
+// limit converts a configured limit to the given unit for package partition, where 0 is unlimited.
 func limit(n, unit int64) int64 {
 	if n == config.Unlimited {
 		return 0

@@ -9,8 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// portsFree finds out that a port cannot be opened before others count on this node, and names the key that is to be corrected. Those for clients come
-// first: the other ports are on the same address unless they are configured.
+// portsFree checks that every port can be bound before peers depend on this node. Its error names
+// the key to correct. Kafka listeners come first, because the other ports default to their host.
 func portsFree(c config.Config) error {
 	type port struct{ what, key, addr string }
 	var ports []port

@@ -17,18 +17,20 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// A node is of use only where the others reach it, at the address that it tells them. It cannot know that by itself, so nodes
-// dial each other: before one is taken in, before it registers, before it votes, and when one begins to lead.
+// A node cannot verify its own advertised address, so peers probe it: before it joins, registers or
+// becomes a voter, and when a Raft leader takes over.
 
 const (
-	// methodReach has a node dial others: the payload is a list of raftmeta.Server, without an address where the node is to take the
-	// one that it knows; the answer is a control.Reached. Both are JSON.
+	// methodReach asks the callee to probe other nodes. The payload is []raftmeta.Server, where an
+	// empty address means the one that the callee knows. The response is a control.Reached. Both
+	// are JSON.
 	methodReach = "node.reach"
-	reachLimit  = 2 * time.Second // for one node's answer, which dials the others itself
+	reachLimit  = 2 * time.Second // timeout of methodReach, including the callee's probes
 	reachPause  = time.Second
 )
 
-// reason is a sentence for operators about what holds this node up, for log and /readyz; "" for none.
+// reason is an atomically updated description of a problem, for the log and the health endpoints.
+// It is empty if there is no problem.
 type reason struct{ p atomic.Pointer[string] }
 
 func (r *reason) note(why string) { r.p.Store(&why) }
@@ -40,8 +42,8 @@ func (r *reason) text() string {
 	return ""
 }
 
-// dial says whether the directory, and no other, answers at the address; "" is the one that this node knows. Whoever answers there, and
-// not where this node knew him, is looked for there from then on.
+// dial checks that node d responds at addr, or at its known address if addr is empty. It updates
+// the address book if d responds at addr but not at the known address.
 func (n *node) dial(ctx context.Context, d id.DirectoryID, addr string) error {
 	if d == n.dir.Directory {
 		return nil
@@ -65,7 +67,7 @@ func (n *node) dial(ctx context.Context, d id.DirectoryID, addr string) error {
 	return nil
 }
 
-// reach dials others, all at a time.
+// reach probes nodes concurrently, and returns the failures along with this node's status.
 func (n *node) reach(ctx context.Context, others []raftmeta.Server) control.Reached {
 	n.mu.Lock()
 	r := control.Reached{Serves: n.serving, Whole: n.raft.Hole() == "", Index: n.raft.View().Index(), Failed: map[id.DirectoryID]string{}}
@@ -93,7 +95,7 @@ func (n *node) handleReach(ctx context.Context, _ cluster.Peer, payload []byte) 
 	return json.Marshal(n.reach(ctx, others))
 }
 
-// askReach has a node, or this one, dial others.
+// askReach runs reach on the node at, which may be this one.
 func (n *node) askReach(ctx context.Context, at id.DirectoryID, others []raftmeta.Server) (r control.Reached, err error) {
 	if at == n.dir.Directory {
 		return n.reach(ctx, others), nil
@@ -111,8 +113,9 @@ func (n *node) askReach(ctx context.Context, at id.DirectoryID, others []raftmet
 	return r, json.Unmarshal(b, &r)
 }
 
-// awaitReached returns when another voter reaches this node at the address that it advertises, when there is no other, or when this
-// node leads and nobody should in its place. It does not return while this node is withdrawn.
+// awaitReached blocks until another voter reaches this node at its advertised address, there is no
+// other voter, or this node is to remain the Raft leader. It also blocks while the node is
+// withdrawn.
 func (n *node) awaitReached(ctx context.Context) error {
 	for {
 		reached, why := n.reached(ctx)
@@ -127,7 +130,7 @@ func (n *node) awaitReached(ctx context.Context) error {
 		if n.withdrawn.Load() {
 			pause = reachPause
 		}
-		if why != "" { // else nobody answers: what was said before holds
+		if why != "" { // if no voter responded, keep the previous reason
 			pause = reachPause
 			n.joinProblem.note(why)
 		}
@@ -139,7 +142,8 @@ func (n *node) awaitReached(ctx context.Context) error {
 	}
 }
 
-// reached asks the other voters to dial this node, until one does it; why is what the others met.
+// reached reports whether any other voter can dial this node, or there is none. why describes their
+// failures.
 func (n *node) reached(ctx context.Context) (ok bool, why string) {
 	me := raftmeta.Server{ID: n.dir.Directory, Addr: n.advertised()}
 	ctx, cancel := context.WithCancel(ctx)
@@ -180,7 +184,7 @@ func (n *node) reached(ctx context.Context) (ok bool, why string) {
 		me.Addr, strings.Join(whys, "; "))
 }
 
-// learnMembers fills the address book with what the Raft configuration says, for those that nothing newer is known of.
+// learnMembers fills gaps in the address book from the Raft configuration.
 func (n *node) learnMembers() {
 	for _, m := range append(n.raft.Members(), n.raft.FormerMembers()...) {
 		if _, known := n.cluster.Address(m.ID); !known && m.ID != n.dir.Directory {

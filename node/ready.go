@@ -24,12 +24,14 @@ import (
 )
 
 const (
-	readinessInterval = 2 * time.Second // a look at whether there is something to say, after sayAfter
-	// leaseLate is how long a broker may go without a leader's answer before it calls itself cut off: fail-over takes no longer.
+	readinessInterval = 2 * time.Second
+	// leaseLate is how long heartbeats may go unacknowledged before the broker reports itself
+	// unready. A failover takes no longer.
 	leaseLate = 3 * lease.Duration
 )
 
-// Unready lists why clients are not served here, or cannot write; the log says the same (sayUnready, partition.Manager).
+// Unready lists why this node cannot serve clients or accept writes. reportReadiness and
+// partition.Manager log the same reasons.
 func (n *node) Unready() []console.Reason {
 	why := n.stallReasons()
 	if len(why) > 0 && !why[0].Serves {
@@ -60,7 +62,7 @@ func (n *node) Unready() []console.Reason {
 	return why
 }
 
-// waits lists why clients are not served here.
+// notServingReasons lists the membership, quorum and startup problems that prevent service.
 func (n *node) notServingReasons() (why []console.Reason) {
 	say := func(name, format string, args ...any) {
 		why = append(why, console.Reason{Name: name, Detail: fmt.Sprintf(format, args...)})
@@ -107,7 +109,7 @@ func (n *node) notServingReasons() (why []console.Reason) {
 	return why
 }
 
-// removed says that this node has lost its place in the cluster; "" if it has not, or does not know.
+// removed explains that this node was replaced or unregistered, or returns "" if that is not known.
 func (n *node) removed() string {
 	if n.raft.Leader().ID != "" {
 		return ""
@@ -139,8 +141,8 @@ func (n *node) Behind() (why []console.Reason) {
 	return why
 }
 
-// sayUnready puts into the log why this node serves nobody: at once when it waits for a person, else when it has lasted a while;
-// and again when the reasons are others.
+// reportReadiness updates systemd's status and logs why the node is not ready: promptly if an
+// operator must act, otherwise after unreadyLogDelay, and again whenever the reason changes.
 func (n *node) reportReadiness(ctx context.Context) error {
 	beat := clock.NewBeat(n.clock, readinessInterval)
 	defer beat.Stop()
@@ -175,7 +177,7 @@ func (n *node) reportReadiness(ctx context.Context) error {
 	}
 }
 
-// unready is waits in one line; what follows from the first reason is left out.
+// unready returns the first reason for not serving, or "". The others follow from it.
 func (n *node) unready() string {
 	if n.withdrawn.Load() {
 		return "a disk is stalled"
@@ -187,7 +189,8 @@ func (n *node) unready() string {
 	return all[0].Detail
 }
 
-// cutOff says which voters do not answer this node, or that they do not find it: the end of a sentence.
+// describeUnreachable returns a message suffix that names the voters this node cannot reach, or
+// explains that they cannot reach it.
 func (n *node) describeUnreachable(ctx context.Context) string {
 	var gone []string
 	voters := 0
@@ -201,7 +204,7 @@ func (n *node) describeUnreachable(ctx context.Context) string {
 	}
 	if gone != nil {
 		advice := "if they have moved, start this node with --join and the address of one of them"
-		if n.member && n.cluster.Keys() == nil { // it cannot tell whether they have certificates: they close its connections without a word
+		if n.member && n.cluster.Keys() == nil { // peers that require TLS close its connections without explanation
 			advice = fmt.Sprintf("this node has no cluster.pem: if they use certificates, start it once with --token and the output of `barnabas cluster token --for %s` on one of them; otherwise, %s",
 				n.dir.Directory, advice)
 		}
@@ -213,7 +216,8 @@ func (n *node) describeUnreachable(ctx context.Context) string {
 	return ""
 }
 
-// displaced says that the others have given the place of this directory to another one, or do not expect it back; "" if not, or if nobody answers who knows.
+// displaced asks the voters whether this node was replaced or unregistered, and returns an
+// explanation. It returns "" unless one of them confirms it.
 func (n *node) displaced(ctx context.Context) string {
 	if !n.member || n.raft.Leader().ID != "" {
 		return ""
@@ -235,7 +239,7 @@ func (n *node) displaced(ctx context.Context) string {
 	return ""
 }
 
-// member is one of the metadata log's, as this node finds it.
+// member is a Raft member as observed by this node.
 type member struct {
 	broker.QuorumMember
 	addr string
@@ -248,7 +252,8 @@ func (m member) name() string {
 	return fmt.Sprintf("broker %d at %s", m.Broker, m.addr)
 }
 
-// askMembers asks all members whether they are there, and voters whether they vote. Nobody counts on those that were unregistered.
+// askMembers probes all Raft members except unregistered non-voters. A voter that has lost
+// committed entries, and so does not vote, counts as not responding.
 func (n *node) askMembers(ctx context.Context) []member {
 	v := n.raft.View()
 	var wg sync.WaitGroup

@@ -15,21 +15,23 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The Raft leader gives all nodes certificates of a new authority. Each step is done on all nodes before the next begins, so any two of them always
-// believe each other. A step that fails leaves a cluster that works, and the next attempt begins anew.
+// CA rotation: the Raft leader distributes the new CA certificate, reissues the node certificates,
+// and then drops the old CA. Each step completes on all live nodes before the next begins, so any
+// two always trust each other. A failed step leaves a working cluster, and a retry starts over.
 
 const (
-	// methodRecertify has the Raft leader change the authority.
+	// methodRecertify asks the Raft leader to rotate the CA.
 	methodRecertify = "node.recertify"
-	// methodPrepare has a member make a private key; the answer is the public one.
+	// methodPrepare asks a member to generate a key pair and return the public key.
 	methodPrepare = "node.prepare"
-	// methodGrant gives a member what it is to use from then on: a grant.
+	// methodGrant sends a member a certGrant to install.
 	methodGrant = "node.grant"
 
 	recertifyLimit = 25 * time.Second
 )
 
-// Recertify changes the cluster's authority; a cluster without certificates gets them. It returns the nodes that were away, and do not know of it.
+// Recertify rotates the cluster's CA, or enables TLS in a cluster without certificates. It returns
+// the nodes that were down and missed the change.
 func (n *node) Recertify(ctx context.Context) (away []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recertifyLimit)
 	defer cancel()
@@ -54,20 +56,19 @@ func tooOld(err error) error {
 	return err
 }
 
-// handleRecertify answers methodRecertify.
 func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([]byte, error) {
 	if !n.rotationMu.TryLock() {
 		return nil, errors.New("a certificate rotation is already in progress")
 	}
 	defer n.rotationMu.Unlock()
-	// What has begun is better ended, whoever asked for it.
+	// Finish the rotation even if the caller disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recertifyLimit)
 	defer cancel()
 	if _, err := n.raft.Prove(ctx); err != nil {
 		return nil, err
 	}
 	members, away := n.recipients()
-	if err := n.forEachMember(ctx, members, func(ctx context.Context, m member) error { // nothing changes before all have answered
+	if err := n.forEachMember(ctx, members, func(ctx context.Context, m member) error { // change nothing unless all respond
 		_, err := n.cluster.Call(ctx, cluster.ToDirectory(m.Directory), methodPrepare, nil)
 		return err
 	}); err != nil {
@@ -81,7 +82,7 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 	both, plain := []*x509.Certificate{next.Certificate}, trust.PlainSpoken
 	if old != nil {
 		plain = old.Plain
-		both = append(both, old.Authorities...) // several, when the last change was cut off
+		both = append(both, old.Authorities...) // several if the last rotation was interrupted
 		n.log.Info("rotating the cluster CA: distributing the new CA certificate")
 		if err := n.forEachMember(ctx, members, func(ctx context.Context, m member) error {
 			return n.sendGrant(ctx, m, certGrant{Authorities: append(raws(old.Authorities), next.Certificate.Raw), Plain: plain})
@@ -89,7 +90,7 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 			return nil, err
 		}
 	}
-	// Who can sign comes first: the others may ask it at once.
+	// The signer goes first, because the others may send it requests immediately.
 	self, others := members[:0:0], members[:0:0]
 	for _, m := range members {
 		if m.Directory == n.dir.Directory {
@@ -133,7 +134,7 @@ func (n *node) handleRecertify(ctx context.Context, _ cluster.Peer, _ []byte) ([
 	return json.Marshal(away)
 }
 
-// recipients are the members that live, and the names of those that are away. Nobody misses one that was removed.
+// recipients returns the live members and the names of those that are down, unless unregistered.
 func (n *node) recipients() (live []member, away []string) {
 	v := n.raft.View()
 	away = []string{}
@@ -153,7 +154,7 @@ func (n *node) recipients() (live []member, away []string) {
 	return live, away
 }
 
-// each does a step on all members at a time. Whoever fails is named.
+// forEachMember runs step for all members concurrently. The error names those that failed.
 func (n *node) forEachMember(ctx context.Context, members []member, step func(context.Context, member) error) error {
 	errs := make([]error, len(members))
 	var wg sync.WaitGroup
@@ -198,7 +199,6 @@ func (n *node) sendGrant(ctx context.Context, m member, g certGrant) error {
 	return err
 }
 
-// handlePrepare answers methodPrepare.
 func (n *node) handlePrepare(_ context.Context, p cluster.Peer, _ []byte) ([]byte, error) {
 	if err := n.checkFromLeader(p); err != nil {
 		return nil, err
@@ -216,7 +216,6 @@ func (n *node) handlePrepare(_ context.Context, p cluster.Peer, _ []byte) ([]byt
 	return x509.MarshalPKIXPublicKey(key.Public())
 }
 
-// handleGrant answers methodGrant.
 func (n *node) handleGrant(_ context.Context, p cluster.Peer, payload []byte) ([]byte, error) {
 	if err := n.checkFromLeader(p); err != nil {
 		return nil, err
@@ -230,7 +229,8 @@ func (n *node) handleGrant(_ context.Context, p cluster.Peer, payload []byte) ([
 	return nil, n.applyGrantLocked(g, n.nextKey)
 }
 
-// leads refuses who is not the Raft leader.
+// checkFromLeader fails unless p is the Raft leader and the cluster manages this node's
+// certificate.
 func (n *node) checkFromLeader(p cluster.Peer) error {
 	if n.cfg.Certificate != "" {
 		return errors.New("its certificates are managed externally (cluster.certificate), unlike those of the other nodes")

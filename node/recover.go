@@ -19,17 +19,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Backup writes the metadata as it is now.
+// Backup writes a snapshot of the current metadata.
 func (n *node) Backup(ctx context.Context, w io.Writer) error { return n.raft.Backup(ctx, w) }
 
-// Remains is what a node that does not run has of its cluster, whose voters are lost for good.
+// Remains is a stopped node's metadata, opened for recovery after the permanent loss of the quorum.
 type Remains struct {
 	dir *dataDir
 	log *raftmeta.Remains
-	own id.Index // where the node's own metadata ends, whatever a backup says
+	own id.Index // last index of the node's own metadata, regardless of any backup
 }
 
-// OpenRemains opens the first directory of a node's log.dirs. With a backup, Recover goes on with that; the directory may be empty or missing then.
+// OpenRemains opens the first of a node's log.dirs. If backup names a file, Recover restores that
+// instead, and the directory may be empty or missing.
 func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 	if _, err := os.Stat((&dataDir{path: path}).metaFile()); err != nil && backup == "" {
 		return nil, fmt.Errorf("%s is not a data directory: specify the first of a node's log.dirs, or a backup: %w", path, err)
@@ -59,7 +60,8 @@ func OpenRemains(path, backup string, log *slog.Logger) (*Remains, error) {
 	return r, nil
 }
 
-// runs finds another node of the cluster that answers; "" if there is none. A healthy majority would follow this node, and forget what is newer.
+// runningPeer returns the address of a member that accepts connections, or "". Recovery is unsafe
+// while one runs: a healthy majority would follow this node and discard newer metadata.
 func (r *Remains) runningPeer() (addr string) {
 	r.log.View().Brokers(func(b *state.Broker) bool {
 		if b.Directory == r.dir.Directory || b.Cluster.Port == 0 || b.Liveness == state.Unregistered {
@@ -74,17 +76,17 @@ func (r *Remains) runningPeer() (addr string) {
 	return addr
 }
 
-// Account is what Recover goes on with, and without whom.
+// Account summarizes the metadata that Recover would restore and the voters that it would drop.
 type Account struct {
 	Cluster       string // "": there is no metadata
 	Entry         id.Index
-	Own           id.Index // where the node's own metadata ends; with a backup that may be later than Entry
+	Own           id.Index // last index of the node's own metadata; may exceed a backup's Entry
 	Written       time.Time
 	Topics, Nodes int
 	Lost          []string // the other voters
 }
 
-// Account describes it for people.
+// Account returns the summary to show the operator before recovery.
 func (r *Remains) Account() Account {
 	v := r.log.View()
 	a := Account{Cluster: v.ClusterID(), Entry: v.Index(), Own: r.own, Written: time.UnixMilli(v.WallMs())}
@@ -102,7 +104,7 @@ func (r *Remains) Account() Account {
 	return a
 }
 
-// Recover makes this node the only voter of its cluster. known says that it was a node of the cluster before.
+// Recover makes this node the only voter. known reports whether the metadata already lists it.
 func (r *Remains) Recover() (known bool, err error) {
 	if addr := r.runningPeer(); addr != "" {
 		return false, fmt.Errorf("a node is running at %s: no recovery is needed if a majority of voters is alive; otherwise stop all nodes first", addr)
@@ -131,5 +133,5 @@ func (r *Remains) Recover() (known bool, err error) {
 
 func (r *Remains) hasKeys() bool { _, err := os.Stat(r.dir.keysFile()); return err == nil }
 
-// Close lets the node start again.
+// Close closes the metadata log and unlocks the data directory.
 func (r *Remains) Close() error { return errors.Join(r.log.Close(), r.dir.close()) }

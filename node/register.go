@@ -14,11 +14,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// registerPause is between attempts while no leader takes the registration.
+// registerPause is the retry delay while no Raft leader accepts a proposal.
 const registerPause = 50 * time.Millisecond
 
-// register keeps this node registered: a new incarnation at the start, and another whenever the former was fenced. A broker
-// that the cluster knows opens its logs first: from its registration on it may be given leaderships.
+// register registers this broker at startup, and again with a new epoch whenever it is fenced. A
+// known broker opens its logs first, because it may be elected leader as soon as it registers.
 func (n *node) register(ctx context.Context) error {
 	err := n.awaitReached(ctx)
 	if err == nil {
@@ -56,8 +56,8 @@ func (n *node) register(ctx context.Context) error {
 	}
 }
 
-// openKnown waits until the view holds everything that was committed before now, and, if this directory is a broker's
-// already, until its replicas are open.
+// openKnown waits until the view has every entry committed before the call. If the directory
+// belongs to a known broker, it also waits for the replicas to open.
 func (n *node) openKnown(ctx context.Context) error {
 	res, err := n.proposeRaw(ctx, &statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}})
 	if err != nil {
@@ -80,21 +80,22 @@ func (n *node) openKnown(ctx context.Context) error {
 	}
 }
 
-// mayOpen lets the partitions run.
+// mayOpen unblocks runPartitions.
 func (n *node) mayOpen() { n.openOnce.Do(func() { close(n.open) }) }
 
-// registerOnce proposes one incarnation until its outcome is known: repeats carry the same nonce. first: no replica here has led yet.
+// registerOnce proposes one registration until its outcome is known; retries use the same nonce.
+// first is true if no local replica has been a leader in this run.
 func (n *node) registerOnce(ctx context.Context, first bool) (*registration, error) {
 	reg, err := n.registration()
 	if err != nil {
 		return nil, err
 	}
-	if why := n.raft.View().RefusesRole(reg); why != "" { // before version 0.1.0 meets the field in the log
+	if why := n.raft.View().RefusesRole(reg); why != "" { // keep the field out of a log that version 0.1.0 reads
 		return nil, errors.New(why)
 	}
 	reg.Alone = first && reg.KeepsLog && n.parts.Sound()
 	res, err := n.registerAsSuccessor(ctx, reg)
-	for err == nil && res.Code == statepb.Code_ADDRESS_TAKEN { // by one that has moved, perhaps, and is not fenced yet
+	for err == nil && res.Code == statepb.Code_ADDRESS_TAKEN { // perhaps by a broker that moved and is not fenced yet
 		n.joinProblem.note(res.Text)
 		select {
 		case <-ctx.Done():
@@ -126,7 +127,8 @@ func (n *node) registerOnce(ctx context.Context, first bool) (*registration, err
 	return &registration{id.BrokerID(res.Value), id.BrokerEpoch(res.Epoch)}, nil
 }
 
-// succeed registers as the successor of the last known incarnation. It tries again if a late registration was applied first.
+// registerAsSuccessor proposes a registration that supersedes the last known broker epoch. It
+// retries if a delayed registration was applied first.
 func (n *node) registerAsSuccessor(ctx context.Context, reg *statepb.RegisterBroker) (*statepb.Result, error) {
 	for {
 		reg.EndsBelow = n.raft.View().EndsBelow(n.dir.Directory)
@@ -137,7 +139,8 @@ func (n *node) registerAsSuccessor(ctx context.Context, reg *statepb.RegisterBro
 	}
 }
 
-// raw proposes an idempotent command without a sequence until a leader of a founded cluster has settled it.
+// proposeRaw retries an idempotent command, without a sequence number, until the leader of a
+// bootstrapped cluster returns a result.
 func (n *node) proposeRaw(ctx context.Context, cmd *statepb.Command) (*statepb.Result, error) {
 	for {
 		res, err := n.raft.ProposeRaw(ctx, cmd)
@@ -182,7 +185,7 @@ func (n *node) registration() (*statepb.RegisterBroker, error) {
 	return r, nil
 }
 
-// endpointOf splits host:port; an address without a host of its own (it binds every interface) is advertised as host.
+// endpointOf parses host:port, substituting host for an empty or wildcard host.
 func endpointOf(addr, host string) (*statepb.Endpoint, error) {
 	h, p, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// assembleLeading makes what runs on the Raft leader, and what every node reports to it.
+// assembleLeading builds the leader-only components, the failure detector, and the reporter, which
+// sends broker heartbeats to the Raft leader.
 func (n *node) assembleLeading() {
 	n.groups = groupcoord.NewDriver(groupcoord.DriverConfig{
 		Proposer: n.raft, Views: n.raft, Clock: n.clock, NewCoordinator: n.newCoordinator, Sees: n.sees,
@@ -60,7 +61,7 @@ func (n *node) assembleLeading() {
 	})
 	n.reporter = cluster.NewReporter(cluster.ReporterConfig{
 		Caller: n.cluster, Clock: n.clock, Directory: n.dir.Directory, Self: n.reportingEpoch, Vote: n.raft.Vote, Leader: leaders{n.raft}.Leader, Log: n.log.With("component", "cluster"),
-		// Partitions are fenced before a view can be read, so they follow the state up to the view.
+		// Partitions are fenced before a view is published, so they are current up to its index.
 		Applied:  func() id.Index { return n.raft.View().Index() },
 		Sessions: n.touches,
 	})
@@ -89,15 +90,16 @@ func groupsConfig(g config.Groups, maxMetadata int) core.Config {
 	return c
 }
 
-// suspect has a broker probed that the controller has not heard for a while; this one reports to itself less often, and lives.
+// suspect probes a broker whose heartbeats are overdue. It skips this node, which is alive but
+// sends heartbeats to itself less often.
 func (n *node) suspect(b id.BrokerID) {
 	if self, _ := n.selfEpoch(); b != self {
 		n.deaths.Suspect(b)
 	}
 }
 
-// provenDead passes a proof of death on: to leaders that wait, to the controller here, and to the voters' fail-over if it
-// was the Raft leader that died.
+// provenDead reports a broker whose process is known to have ended to the local partition leaders,
+// the controller and Raft, which starts an election if that broker was its leader.
 func (n *node) provenDead(b id.BrokerID, e id.BrokerEpoch, asked time.Duration) {
 	if !n.cfg.Failover.WaitForLease { // a firewall also refuses connections; an early Raft election is safe either way
 		n.parts.ProvenDead(b, e, asked)

@@ -4,5 +4,5 @@ package node
 
 import "net/http"
 
-// routes are admin routes of a special build; this one has none.
+// routes returns extra admin routes, which only test builds have.
 func (n *node) routes() map[string]http.HandlerFunc { return nil }

@@ -98,7 +98,7 @@ func (n *node) serve(ctx context.Context) error {
 	return err
 }
 
-// logins is how clients of a listener log in.
+// saslConfig returns a listener's SASL configuration, or nil if it has none.
 func (n *node) saslConfig(l config.Listener) (*broker.SASL, error) {
 	if l.SASL == nil {
 		return nil, nil
@@ -116,7 +116,7 @@ func (n *node) saslConfig(l config.Listener) (*broker.SASL, error) {
 	return out, err
 }
 
-// acceptor lets in clients with a ticket of Kerberos; nil where there are none.
+// acceptor returns the Kerberos acceptor, or nil if Kerberos is not configured.
 func acceptor(c *kerberos.Config, log *slog.Logger) (*kerberos.Acceptor, error) {
 	if c == nil {
 		return nil, nil
@@ -124,7 +124,7 @@ func acceptor(c *kerberos.Config, log *slog.Logger) (*kerberos.Acceptor, error) 
 	return kerberos.New(*c, log)
 }
 
-// secure reads the files of a port that serves clients with TLS too; nil when it has none.
+// serverTLS loads a port's TLS configuration, or returns nil if it has none.
 func serverTLS(files *tlsfiles.Config, log *slog.Logger) (*tls.Config, error) {
 	if files == nil {
 		return nil, nil
@@ -132,7 +132,7 @@ func serverTLS(files *tlsfiles.Config, log *slog.Logger) (*tls.Config, error) {
 	return tlsfiles.Server(*files, log)
 }
 
-// names are those of clients with a certificate, on a port that may serve them without TLS too.
+// principalRule returns the mapping from client certificates to principals, or nil without TLS.
 func principalRule(files *tlsfiles.Config) authorizer.NameRule {
 	if files == nil {
 		return nil

@@ -17,8 +17,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// A node with a hung disk still responds on the network, so no other node would replace it. It withdraws by itself instead:
-// to the cluster it then looks like a node that is cut off, and the usual failover applies.
+// A node with a hung disk still responds on the network, so no other node would replace it. It
+// withdraws by itself instead: to the cluster it then looks like a node that is cut off, and the
+// usual failover applies.
 
 const (
 	// methodDisks asks whether a node's disks work. The response is disksOK or empty.
@@ -59,7 +60,8 @@ func asPrefix(path string) string {
 	return strings.TrimSuffix(path, string(filepath.Separator)) + string(filepath.Separator)
 }
 
-// diskStalls returns the age of the oldest pending operation of every log directory; 0 if it is under a second.
+// diskStalls returns the age of the oldest pending operation of every log directory; 0 if it is
+// under a second.
 func (n *node) diskStalls() map[string]time.Duration {
 	stalls, ages := n.stalls(time.Second), map[string]time.Duration{}
 	for _, dir := range n.cfg.DataDirs {
@@ -115,7 +117,8 @@ func (n *node) watchDisks(ctx context.Context) error {
 	}
 }
 
-// withdraw takes this node out of service or returns it. Broker heartbeats, registration and replica fetches check n.withdrawn.
+// withdraw takes this node out of service or returns it. Broker heartbeats, registration and
+// replica fetches check n.withdrawn.
 func (n *node) withdraw(withdrawn bool) (changed bool) {
 	changed = n.withdrawn.Swap(withdrawn) != withdrawn
 	n.raft.Withdraw(withdrawn)
@@ -128,7 +131,8 @@ func (n *node) withdraw(withdrawn bool) (changed bool) {
 	return changed
 }
 
-// reportingEpoch is selfEpoch for broker heartbeats. A withdrawn node sends none, so the controller fences it.
+// reportingEpoch is selfEpoch for broker heartbeats. A withdrawn node sends none, so the controller
+// fences it.
 func (n *node) reportingEpoch() (id.BrokerID, id.BrokerEpoch) {
 	if n.withdrawn.Load() {
 		return n.selfID(), 0
@@ -165,7 +169,8 @@ func (n *node) disksWork(ctx context.Context, d id.DirectoryID) bool {
 	return string(response) == disksOK || cluster.CodeOf(err) == cluster.CodeNoMethod
 }
 
-// handleDisks uses half the timeout: when shared storage stalls, the nodes do not all notice at the same moment.
+// handleDisks uses half the timeout: when shared storage stalls, the nodes do not all notice at the
+// same moment.
 func (n *node) handleDisks(context.Context, cluster.Peer, []byte) ([]byte, error) {
 	if len(n.stalls(n.stallTimeout()/2)) > 0 || n.metadataFull() != "" {
 		return nil, nil

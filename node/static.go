@@ -15,7 +15,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// kafkaDefaults are the values at which resolved topic defaults do not count as set: kafka-topics --describe lists every setting that is.
+// kafkaDefaults are the values at which resolved topic defaults do not count as set: kafka-topics
+// --describe lists every setting that is.
 var kafkaDefaults = map[string]string{
 	"unclean.leader.election.enable": "false", "log.segment.delete.delay.ms": "0",
 	"log.segment.bytes": "1073741824", "log.roll.ms": "604800000", "log.index.interval.bytes": "4096", "message.max.bytes": "1048588",
@@ -24,7 +25,8 @@ var kafkaDefaults = map[string]string{
 	"log.cleaner.max.compaction.lag.ms": "9223372036854775807", "log.message.timestamp.before.max.ms": "9223372036854775807", "log.message.timestamp.type": "CreateTime",
 }
 
-// static returns the effective values of the settings that were given, directly or through a synonym such as log.retention.hours.
+// static returns the effective values of the settings that were given, directly or through a
+// synonym such as log.retention.hours.
 func static(c config.Config) map[string]string {
 	resolved := resolvedSettings(c)
 	set := maps.Clone(resolved)

@@ -2,10 +2,10 @@ package node
 
 import "github.com/coreos/go-systemd/v22/daemon"
 
-// systemd hears how this node is, if it has started it: `systemctl status` shows that.
+// systemd reports the node's state through sd_notify, if the process runs under systemd.
 type systemd struct{ last string }
 
-// tell says what is new. Nothing depends on whether it arrives.
+// notify sends state if it has changed. Delivery is best effort.
 func (s *systemd) notify(state string) {
 	if state != s.last {
 		s.last = state

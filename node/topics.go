@@ -13,8 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// clientProposer is the metadata log as the ports for clients ask for it: whatever makes partitions there, by either protocol, carries
-// this broker's limit with it, and a topic that was made is known to all brokers before its maker hears of it.
+// clientProposer proposes commands for the Kafka and ZooKeeper ports. It adds this broker's
+// partition limit and delete delay, and waits for all live brokers to learn of a new topic.
 type clientProposer struct{ n *node }
 
 func (p clientProposer) Propose(ctx context.Context, c *statepb.Command) (*statepb.Result, error) {
@@ -45,16 +45,17 @@ func limitPartitions(c *statepb.Command, most int32) (makesTopic bool) {
 	return makesTopic
 }
 
-// methodApplied answers when the callee's view has reached an index, of 8 bytes.
+// methodApplied returns once the callee has applied the Raft index in the 8-byte payload.
 const methodApplied = "node.applied"
 
 const (
-	othersLimit = 5 * time.Second // a broker that does not answer is no longer live by then
+	othersLimit = 5 * time.Second // an unresponsive broker is fenced by then
 	othersPause = 50 * time.Millisecond
 )
 
-// awaitOthers returns when every broker has applied an entry, or is not live any more: then it shows nothing before it has (see
-// broker.Deps.InTouch). So no client that goes on to another broker meets the state before the entry there.
+// awaitOthers waits until every other broker has applied index or is no longer live, in which case
+// it serves no metadata until it catches up (see broker.Deps.InTouch). A client that switches
+// brokers thus never sees the earlier state.
 func (n *node) awaitOthers(ctx context.Context, index id.Index) {
 	ctx, cancel := context.WithTimeout(ctx, othersLimit)
 	defer cancel()
@@ -85,7 +86,6 @@ func (n *node) awaitOther(ctx context.Context, b *state.Broker, index id.Index) 
 	}
 }
 
-// handleApplied answers methodApplied.
 func (n *node) handleApplied(ctx context.Context, _ cluster.Peer, payload []byte) ([]byte, error) {
 	if len(payload) != 8 {
 		return nil, errors.New("an index has 8 bytes")

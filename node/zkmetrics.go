@@ -15,7 +15,7 @@ var (
 	descZKLatency     = prometheus.NewDesc("barnabas_zk_latency_seconds", "Minimum, average and maximum ZooKeeper request latency since startup or the last srst command.", []string{"stat"}, nil)
 )
 
-// zkMetrics shows what `mntr` tells of this node.
+// zkMetrics exports the statistics of ZooKeeper's `mntr` command.
 type zkMetrics struct{ server func() *zkcompat.Server }
 
 // Describe implements prometheus.Collector.

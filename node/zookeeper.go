@@ -45,8 +45,9 @@ func (n *node) listenZooKeeper() (net.Listener, error) {
 // aloneAfter is how long a node that starts waits for a Raft leader before it serves read-only clients.
 const aloneAfter = 3 * time.Second
 
-// serveAlone shows read-only clients what is on the disk of a node that starts without a quorum, until it is registered. They have a server and an authorizer
-// of their own, since a leader may yet take back the last entries.
+// serveAlone serves read-only clients from the local metadata of a node that starts without a
+// quorum, until it registers. It uses a separate server and authorizer, because a leader may still
+// truncate the last entries.
 func (n *node) serveAlone(ctx context.Context) error {
 	if !n.cfg.ZooKeeperReadOnly || n.cfg.ZooKeeperListen == "" || !n.member {
 		return nil
@@ -92,7 +93,7 @@ func (n *node) serveAlone(ctx context.Context) error {
 	return server.Serve(ctx, l)
 }
 
-// zkAtPort is the server that clients meet now.
+// zkAtPort returns the server that currently owns the ZooKeeper port.
 func (n *node) zkAtPort() *zkcompat.Server { return cmp.Or(n.zkAlone.Load(), n.zk) }
 
 // zkCommands implements console.ZooKeeper.
@@ -104,7 +105,7 @@ func (z zkCommands) Command(ctx context.Context, name string, send func(map[stri
 	z.server().Command(ctx, name, send)
 }
 
-// stored is metadata that nobody can change.
+// stored is a fixed metadata view that rejects proposals.
 type stored struct{ view *state.View }
 
 func (s stored) View() *state.View { return s.view }
