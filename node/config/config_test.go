@@ -127,7 +127,7 @@ func TestEveryFaultAtOnce(t *testing.T) {
 func TestEmptyKeys(t *testing.T) {
 	for _, s := range specs {
 		_, err := Parse(map[string]string{s.name: " "}, "box")
-		if refused := err != nil && strings.Contains(err.Error(), s.name+": has no value"); refused != s.filled() {
+		if refused := err != nil && strings.Contains(err.Error(), s.name+": has no value"); refused != s.requiresValue() {
 			t.Errorf("%s: %v", s.name, err)
 		}
 	}
@@ -455,7 +455,7 @@ func TestEveryKeyOfKafkaIsKnown(t *testing.T) {
 		if key = strings.TrimSpace(key); strings.HasPrefix(key, "#") {
 			continue
 		}
-		if keys++; !known[key] && familyOf(key) == "unknown key" {
+		if keys++; !known[key] && whyIgnored(key) == "unknown key" {
 			t.Errorf("%s is called unknown", key)
 		}
 	}
@@ -463,8 +463,8 @@ func TestEveryKeyOfKafkaIsKnown(t *testing.T) {
 		t.Errorf("only %d keys", keys)
 	}
 	for _, typo := range []string{"log.dris", "unclean.leader.elections", "auto.create.topic.enable", "num.partition", "listener"} {
-		if !known[typo] && familyOf(typo) != "unknown key" {
-			t.Errorf("%s, which nobody knows, passes as %q", typo, familyOf(typo))
+		if !known[typo] && whyIgnored(typo) != "unknown key" {
+			t.Errorf("%s, which nobody knows, passes as %q", typo, whyIgnored(typo))
 		}
 	}
 }

@@ -27,10 +27,10 @@ const (
 )
 
 // familyOf returns the reason why a key that is not in specs has no effect.
-func familyOf(key string) string {
+func whyIgnored(key string) string {
 	listener, key := splitListenerKey(key)
 	if s, ok := known[key]; ok && listener != "" {
-		return cmp.Or(s.unmet, "cannot be set per listener")
+		return cmp.Or(s.ignoredWhy, "cannot be set per listener")
 	}
 	for _, f := range families {
 		if strings.HasPrefix(key, f.prefix) {

@@ -17,14 +17,14 @@ const (
 
 // spec declares one key. A key with unmet set is read and checked, and then named in the warning with that reason.
 type spec struct {
-	name     string
-	kind     kind
-	def      string // in the form of the file
-	min, max int64  // for numbers and durations (in the key's bare unit)
-	help     string
-	unmet    string
-	kafka    string // how the key differs from Kafka's, apart from its default and range
-	clamp    bool   // Kafka accepts values outside [min, max]: the nearest is used, with a warning
+	name       string
+	kind       kind
+	def        string // in the form of the file
+	min, max   int64  // for numbers and durations (in the key's bare unit)
+	help       string
+	ignoredWhy string
+	kafka      string // how the key differs from Kafka's, apart from its default and range
+	clamp      bool   // Kafka accepts values outside [min, max]: the nearest is used, with a warning
 	// perMechanism: listener.name.<name>.<mechanism>. may be before it, as Kafka has it.
 	perMechanism bool
 	oneOf        []string // the valid values of a text
@@ -32,7 +32,7 @@ type spec struct {
 }
 
 // filled says that nothing is no value of the key: it would stand for a default that the file does not show.
-func (s spec) filled() bool { return s.def != "" || s.kind != kText && s.kind != kList }
+func (s spec) requiresValue() bool { return s.def != "" || s.kind != kText && s.kind != kList }
 
 const (
 	maxInt32 = 1<<31 - 1
@@ -80,7 +80,7 @@ var specs = []spec{
 	{name: "listener.security.protocol.map", kind: kList, help: "Security protocol of each listener, as NAME:PROTOCOL with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."},
 	{name: "inter.broker.listener.name", kind: kText, help: "Must name an advertised listener; it has no other effect.",
 		kafka: "Replication uses cluster.port."},
-	{name: "security.inter.broker.protocol", kind: kText, unmet: whyNodes},
+	{name: "security.inter.broker.protocol", kind: kText, ignoredWhy: whyNodes},
 	// TLS of the listeners whose protocol is SSL; listener.name.<name>. before a key sets it for one of them.
 	{name: "ssl.keystore.location", kind: kText, help: "Key store with the broker's private key and certificate chain. Reloaded when the file changes."},
 	{name: "ssl.keystore.password", kind: kText, help: "Password of the key store."},
@@ -116,9 +116,9 @@ var specs = []spec{
 	{name: "sasl.oauthbearer.sub.claim.name", kind: kText, def: "sub", perMechanism: true, help: "Name of the claim that holds an OAuth token's user name."},
 	{name: "sasl.kerberos.service.name", kind: kText, perMechanism: true, help: "Kerberos service name of the broker: kafka for the principal kafka/host@REALM."},
 	{name: "sasl.kerberos.principal.to.local.rules", kind: kList, def: "DEFAULT", perMechanism: true, help: "Rules that map Kerberos principals to user names, in auth_to_local syntax. DEFAULT takes the first component of principals in the broker's realm."},
-	{name: "sasl.server.callback.handler.class", kind: kText, perMechanism: true, unmet: needsMechanism},
+	{name: "sasl.server.callback.handler.class", kind: kText, perMechanism: true, ignoredWhy: needsMechanism},
 	{name: "sasl.oauthbearer.jwt.validator.class", kind: kText, perMechanism: true, help: "OAuth token validator. Only the class names of Kafka's built-in validators are accepted."},
-	{name: "sasl.jaas.config", kind: kText, perMechanism: true, unmet: needsMechanism},
+	{name: "sasl.jaas.config", kind: kText, perMechanism: true, ignoredWhy: needsMechanism},
 	{name: "connections.max.reauth.ms", kind: kMillis, def: "0", min: -1, max: maxInt64, perMechanism: true, clamp: true, help: "Lifetime of a SASL session, after which the client must reauthenticate or reconnect. 0 means no limit."},
 	{name: "connection.failed.authentication.delay.ms", kind: kMillis, def: "100", max: maxInt32, help: "Delay before the response to a failed authentication, to slow down password guessing."},
 	{name: "delegation.token.secret.key", kind: kText, help: "Secret that enables and signs delegation tokens. Must be the same on all nodes."},
@@ -288,16 +288,16 @@ var specs = []spec{
 	{name: "broker.rack", kind: kText, help: "Rack or availability zone of the broker. A partition's replicas are spread over as many racks as possible."},
 
 	// Known and without meaning here.
-	{name: "zookeeper.connect", kind: kText, unmet: "only the chroot path is used; " + whyNoZK},
-	{name: "controller.quorum.voters", kind: kText, unmet: whyQuorum},
-	{name: "controller.quorum.bootstrap.servers", kind: kText, unmet: whyQuorum},
-	{name: "controller.listener.names", kind: kList, unmet: "controller listeners are not opened: nodes communicate over cluster.port"},
-	{name: "num.network.threads", kind: kText, unmet: whyGo},
-	{name: "num.io.threads", kind: kText, unmet: whyGo},
-	{name: "num.recovery.threads.per.data.dir", kind: kText, unmet: whyGo},
-	{name: "num.replica.fetchers", kind: kText, unmet: whyGo},
-	{name: "background.threads", kind: kText, unmet: whyGo},
-	{name: "broker.id.generation.enable", kind: kBool, unmet: "the cluster always assigns an ID if node.id is unset"},
-	{name: "reserved.broker.max.id", kind: kText, unmet: whyNoNeed},
-	{name: "inter.broker.protocol.version", kind: kText, unmet: "the cluster uses feature levels instead: see `barnabas cluster level`"},
+	{name: "zookeeper.connect", kind: kText, ignoredWhy: "only the chroot path is used; " + whyNoZK},
+	{name: "controller.quorum.voters", kind: kText, ignoredWhy: whyQuorum},
+	{name: "controller.quorum.bootstrap.servers", kind: kText, ignoredWhy: whyQuorum},
+	{name: "controller.listener.names", kind: kList, ignoredWhy: "controller listeners are not opened: nodes communicate over cluster.port"},
+	{name: "num.network.threads", kind: kText, ignoredWhy: whyGo},
+	{name: "num.io.threads", kind: kText, ignoredWhy: whyGo},
+	{name: "num.recovery.threads.per.data.dir", kind: kText, ignoredWhy: whyGo},
+	{name: "num.replica.fetchers", kind: kText, ignoredWhy: whyGo},
+	{name: "background.threads", kind: kText, ignoredWhy: whyGo},
+	{name: "broker.id.generation.enable", kind: kBool, ignoredWhy: "the cluster always assigns an ID if node.id is unset"},
+	{name: "reserved.broker.max.id", kind: kText, ignoredWhy: whyNoNeed},
+	{name: "inter.broker.protocol.version", kind: kText, ignoredWhy: "the cluster uses feature levels instead: see `barnabas cluster level`"},
 }

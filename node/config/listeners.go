@@ -79,7 +79,7 @@ func (p *parser) protocolMap() map[string]string {
 // tls reads ssl.* for a listener; listener.name.<name>.ssl.* goes before it.
 func (p *parser) tls(listener string) *tlsfiles.Config {
 	get := func(key string) string {
-		if v, ok := p.given[ofListener(listener)+key]; ok {
+		if v, ok := p.given[listenerKeyPrefix(listener)+key]; ok {
 			return v
 		}
 		return p.given[key]
@@ -103,7 +103,7 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 	versions, ciphers := c.Unsupported()
 	for key, skipped := range map[string][]string{"ssl.enabled.protocols": versions, "ssl.cipher.suites": ciphers} {
 		if len(skipped) > 0 {
-			p.note(p.givenFor(listener, "", key), "skipping unsupported or insecure entries: "+strings.Join(skipped, ", "))
+			p.note(p.mostSpecificKey(listener, "", key), "skipping unsupported or insecure entries: "+strings.Join(skipped, ", "))
 		}
 	}
 	return c
@@ -133,7 +133,7 @@ func (p *parser) authorizer(c *Config) {
 	}
 }
 
-func ofListener(name string) string { return listenerPrefix + strings.ToLower(name) + "." }
+func listenerKeyPrefix(name string) string { return listenerPrefix + strings.ToLower(name) + "." }
 
 // parseListeners reads NAME://host:port items; those of controllers are left out.
 func (p *parser) parseListeners(key string, items []string, byName map[string]string, controllers map[string]bool) []Listener {
@@ -167,7 +167,7 @@ func (p *parser) parseListeners(key string, items []string, byName map[string]st
 			l := Listener{Name: name, Protocol: proto, Host: host, Port: port}
 			if key == "listeners" && protocols[proto].tls {
 				l.TLS = p.tls(name)
-				if own := p.given[ofListener(name)+"ssl.client.auth"]; protocols[proto].sasl && own == "" {
+				if own := p.given[listenerKeyPrefix(name)+"ssl.client.auth"]; protocols[proto].sasl && own == "" {
 					l.TLS.ClientAuth = "" // as in Kafka: who logs in shows a certificate only where the listener's own key wants it
 				}
 			}
@@ -381,7 +381,7 @@ func (p *parser) distinctPorts(c *Config) {
 // listenerConnections reads listener.name.<name>.max.connections.
 func (p *parser) listenerConnections(listeners []Listener) (byName map[string]int) {
 	for _, l := range listeners {
-		if most, ok := p.ints[ofListener(l.Name)+"max.connections"]; ok {
+		if most, ok := p.ints[listenerKeyPrefix(l.Name)+"max.connections"]; ok {
 			if byName == nil {
 				byName = map[string]int{}
 			}

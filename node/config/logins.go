@@ -37,7 +37,7 @@ func (p *parser) listenerLogin(listener, mechanism string) login {
 	if p.JAAS[section] == nil {
 		section = "KafkaServer"
 	}
-	return p.login(ofMechanism(listener, mechanism)+"sasl.jaas.config", section, javaconf.JAAS(p.JAAS).Module(section, mechanism))
+	return p.login(mechanismKeyPrefix(listener, mechanism)+"sasl.jaas.config", section, javaconf.JAAS(p.JAAS).Module(section, mechanism))
 }
 
 func jaasOptions(modules string) map[string]string {
@@ -74,7 +74,7 @@ var builtInHandlers = []string{
 func (p *parser) sasl(listener string) *SASL {
 	const key, jaas, handler = "sasl.enabled.mechanisms", "sasl.jaas.config", "sasl.server.callback.handler.class"
 	s := &SASL{}
-	named, ok := p.given[ofListener(listener)+key]
+	named, ok := p.given[listenerKeyPrefix(listener)+key]
 	if !ok {
 		named = p.given[key]
 	}
@@ -96,7 +96,7 @@ func (p *parser) sasl(listener string) *SASL {
 	plain := p.listenerLogin(listener, "PLAIN")
 	s.Passwords = p.users(plain)
 	for _, m := range mechanisms {
-		of := ofMechanism(listener, m)
+		of := mechanismKeyPrefix(listener, m)
 		switch {
 		case !slices.Contains(s.Mechanisms, m):
 			p.unused("while "+m+" is not among sasl.enabled.mechanisms", of+jaas, of+handler)
@@ -106,7 +106,7 @@ func (p *parser) sasl(listener string) *SASL {
 		case m == gssapi:
 			s.Kerberos = p.kerberos(p.listenerLogin(listener, m), listener)
 		case m == "PLAIN" && plain.modules == "" && len(s.Mechanisms) > 1:
-			p.note(p.givenFor(listener, "", key), "PLAIN has no PlainLoginModule with users, so no client of "+listener+" can use it")
+			p.note(p.mostSpecificKey(listener, "", key), "PLAIN has no PlainLoginModule with users, so no client of "+listener+" can use it")
 		case m == "PLAIN" && len(s.Passwords) == 0:
 			p.fault(plain.source, noUsers)
 		case m != "PLAIN":
@@ -115,7 +115,7 @@ func (p *parser) sasl(listener string) *SASL {
 		if class := p.given[of+handler]; m != oauthBearer && class != "" && !slices.Contains(builtInHandlers, class) {
 			p.refuse(of+handler, "%q is not supported: move its users to SCRAM, OAUTHBEARER or user_NAME options of PlainLoginModule, then remove this key", class)
 		}
-		if d := p.ints[p.givenFor(listener, m, "connections.max.reauth.ms")]; d > 0 {
+		if d := p.ints[p.mostSpecificKey(listener, m, "connections.max.reauth.ms")]; d > 0 {
 			if s.Lifetimes == nil {
 				s.Lifetimes = map[string]time.Duration{}
 			}
@@ -133,7 +133,7 @@ var validators = []string{
 
 // tokens reads which tokens of OAUTHBEARER let a client in.
 func (p *parser) tokens(listener string) *Tokens {
-	name := func(key string) string { return p.givenFor(listener, oauthBearer, key) }
+	name := func(key string) string { return p.mostSpecificKey(listener, oauthBearer, key) }
 	text := func(key string) string { return p.given[name("sasl.oauthbearer."+key)] }
 	number := func(key string) int64 { return p.ints[name("sasl.oauthbearer."+key)] }
 	t := &Tokens{
@@ -147,7 +147,7 @@ func (p *parser) tokens(listener string) *Tokens {
 	if t.SubClaim == "" {
 		t.SubClaim = "sub"
 	}
-	for _, key := range []string{ofMechanism(listener, oauthBearer) + "sasl.server.callback.handler.class", name("sasl.oauthbearer.jwt.validator.class")} {
+	for _, key := range []string{mechanismKeyPrefix(listener, oauthBearer) + "sasl.server.callback.handler.class", name("sasl.oauthbearer.jwt.validator.class")} {
 		if class := p.given[key]; class != "" && !slices.Contains(validators, class) {
 			p.fault(key, "%s is not supported: tokens are verified against a JWKS; remove this key, or set it to %s", class, validators[0])
 		}
@@ -186,22 +186,22 @@ func (p *parser) kerberos(jaas login, listener string) *kerberos.Config {
 		p.fault(jaas.source, `needs a keytab and a service principal: com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/etc/krb5.keytab" principal="service/host@REALM";`)
 	}
 	var err error
-	if c.Names, err = kerberos.ParseNames(p.lists[p.givenFor(listener, gssapi, kerberosNames)]); err != nil {
+	if c.Names, err = kerberos.ParseNames(p.lists[p.mostSpecificKey(listener, gssapi, kerberosNames)]); err != nil {
 		p.fault(kerberosNames, "%v", err)
 	}
-	if asked := p.given[p.givenFor(listener, gssapi, kerberosService)]; listener != "" && asked != "" && !strings.HasPrefix(c.Principal, asked+"/") {
+	if asked := p.given[p.mostSpecificKey(listener, gssapi, kerberosService)]; listener != "" && asked != "" && !strings.HasPrefix(c.Principal, asked+"/") {
 		p.fault(kerberosService, "%s does not match the service principal %s", asked, c.Principal)
 	}
 	return c
 }
 
-func ofMechanism(listener, mechanism string) string {
-	return ofListener(listener) + strings.ToLower(mechanism) + "."
+func mechanismKeyPrefix(listener, mechanism string) string {
+	return listenerKeyPrefix(listener) + strings.ToLower(mechanism) + "."
 }
 
 // givenFor is the name under which a key is given for a mechanism of a listener: for that one alone, for the listener, or for all.
-func (p *parser) givenFor(listener, mechanism, key string) string {
-	for _, before := range []string{ofMechanism(listener, mechanism), ofListener(listener)} {
+func (p *parser) mostSpecificKey(listener, mechanism, key string) string {
+	for _, before := range []string{mechanismKeyPrefix(listener, mechanism), listenerKeyPrefix(listener)} {
 		if p.has(before + key) {
 			return before + key
 		}

@@ -64,7 +64,7 @@ func ParseWith(values map[string]string, o Options) (Config, error) {
 	p.zooKeeperAccess(&c)
 	p.delegation(&c)
 	p.reconcile()
-	p.defaults(&c)
+	p.scalars(&c)
 	p.unusedListenerKeys(&c)
 	if len(p.faults) > 0 {
 		sort.Strings(p.faults)
@@ -251,7 +251,7 @@ func (p *parser) readNearby() bool {
 }
 
 // defaults fills what needs no further thought.
-func (p *parser) defaults(c *Config) {
+func (p *parser) scalars(c *Config) {
 	n := func(key string) int64 { return p.ints[key] }
 	c.Topics = Topics{
 		Partitions: int32(n("num.partitions")), MaxPartitions: int32(n("max.partitions")), MaxMetadataBytes: int(n("max.metadata.bytes")), Replication: int16(n("default.replication.factor")),

@@ -41,7 +41,7 @@ func TestGeneratedReference(t *testing.T) {
 	row := func(cells ...string) { page.WriteString("| " + strings.Join(cells, " | ") + " |\n") }
 	for _, k := range Keys() {
 		s := known[k.Name]
-		if s.unmet != "" {
+		if s.ignoredWhy != "" {
 			inKafka[s.name] = true
 			continue
 		}
@@ -67,7 +67,7 @@ func TestGeneratedReference(t *testing.T) {
 	page.WriteString("\n## Ignored keys\n\nEach of these, and each unknown key, gets one warning at startup.\n\n| Reason | Keys |\n|---|---|\n")
 	ignored := map[string][]string{}
 	for _, key := range slices.Sorted(maps.Keys(inKafka)) {
-		why := cmp.Or(known[key].unmet, familyOf(key))
+		why := cmp.Or(known[key].ignoredWhy, whyIgnored(key))
 		ignored[why] = append(ignored[why], key)
 	}
 	for _, why := range slices.Sorted(maps.Keys(ignored)) {

@@ -61,12 +61,12 @@ func (s spec) fixedDefault() string {
 func (p *parser) settings() []Setting {
 	all := make(map[string]spec, len(specs))
 	for _, s := range specs {
-		if s.unmet == "" {
+		if s.ignoredWhy == "" {
 			all[s.name] = s
 		}
 	}
 	for key := range p.given {
-		if s, ok := ofOneListener(key); ok {
+		if s, ok := listenerKeySpec(key); ok {
 			s.name = key
 			all[key] = s
 		}

@@ -47,7 +47,7 @@ func (p *parser) ignore(key, value string) {
 		}
 		return
 	}
-	p.note(key, familyOf(key))
+	p.note(key, whyIgnored(key))
 }
 
 func (p *parser) isController(listener string) bool {
@@ -59,8 +59,8 @@ func (p *parser) unusedListenerKeys(c *Config) {
 	anyTLS := c.AdminTLS != nil || c.ZooKeeperTLS != nil || slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.TLS != nil })
 	anyOAuth := slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL != nil && l.SASL.Tokens != nil })
 	for key := range p.given {
-		s, perListener := ofOneListener(key)
-		i := slices.IndexFunc(c.Listeners, func(l Listener) bool { return strings.HasPrefix(key, ofListener(l.Name)) })
+		s, perListener := listenerKeySpec(key)
+		i := slices.IndexFunc(c.Listeners, func(l Listener) bool { return strings.HasPrefix(key, listenerKeyPrefix(l.Name)) })
 		switch {
 		case strings.HasPrefix(key, "ssl.") && !anyTLS:
 			p.unused("without a listener whose protocol is SSL or SASL_SSL", key)

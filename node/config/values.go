@@ -16,7 +16,7 @@ var reference = regexp.MustCompile(`\$\{[^}]*\}`)
 // accept stores the text of one key, with references resolved.
 func (p *parser) accept(key, value string) {
 	s, declared := known[key]
-	_, perListener := ofOneListener(key)
+	_, perListener := listenerKeySpec(key)
 	if reference.MatchString(value) {
 		resolved, err := "", errors.New(noExpansion)
 		if p.Resolve != nil {
@@ -31,7 +31,7 @@ func (p *parser) accept(key, value string) {
 	}
 	if value = strings.TrimSpace(value); value != "" {
 		p.given[key] = value
-	} else if s.filled() {
+	} else if s.requiresValue() {
 		p.fault(key, "has no value: set one, or remove the key to use the default")
 	}
 }
@@ -43,8 +43,8 @@ func (p *parser) readAll() {
 			p.readOne(s, def)
 		}
 		if v, ok := p.given[s.name]; ok {
-			if p.readOne(s, v); s.unmet != "" {
-				p.note(s.name, s.unmet)
+			if p.readOne(s, v); s.ignoredWhy != "" {
+				p.note(s.name, s.ignoredWhy)
 			}
 		}
 	}
@@ -52,7 +52,7 @@ func (p *parser) readAll() {
 		if _, ok := known[key]; ok || p.has("config.providers") && strings.HasPrefix(key, "config.providers.") {
 			continue
 		}
-		if s, ok := ofOneListener(key); ok {
+		if s, ok := listenerKeySpec(key); ok {
 			s.name = key
 			p.readOne(s, v)
 		} else {
@@ -74,7 +74,7 @@ func splitListenerKey(key string) (listener, rest string) {
 }
 
 // ofOneListener returns the spec of a key that is set for one listener, or for one of its SASL mechanisms.
-func ofOneListener(key string) (spec, bool) {
+func listenerKeySpec(key string) (spec, bool) {
 	listener, rest := splitListenerKey(key)
 	if listener == "" {
 		return spec{}, false
@@ -86,7 +86,7 @@ func ofOneListener(key string) (spec, bool) {
 		}
 	}
 	s := known[rest]
-	return s, s.unmet == "" && (s.perMechanism || s.name == "max.connections" || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
+	return s, s.ignoredWhy == "" && (s.perMechanism || s.name == "max.connections" || strings.HasPrefix(s.name, "ssl.") || strings.HasPrefix(s.name, "sasl."))
 }
 
 // javaSuffix matches the type suffix that Java allows in 0.5d.

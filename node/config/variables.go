@@ -24,13 +24,13 @@ func KeyOfVariable(name, listeners string) (key string, recognized bool) {
 			}
 			mechanism, bare := cutName(bare, mechanisms...)
 			key = listenerPrefix + listener + mechanism + bare
-			if _, ok := ofOneListener(key); ok {
+			if _, ok := listenerKeySpec(key); ok {
 				break
 			}
 		}
 	}
 	_, recognized = known[key]
-	return key, recognized || familyOf(key) != unknownKey
+	return key, recognized || whyIgnored(key) != unknownKey
 }
 
 // cutName removes one of names and a dot from the start of key, treating all separators alike. It returns that prefix as a file would spell it.
