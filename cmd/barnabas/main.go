@@ -40,7 +40,7 @@ func commands() *cobra.Command {
 }
 
 // sameSignal is how long a second signal is taken for the first: timeout(1) sends each twice.
-const sameSignal = time.Second
+const duplicateSignalWindow = time.Second
 
 // run is main without the exit: 0 for success, 1 for a failure, 2 for wrong usage or configuration, 130 after Ctrl-C, and when SIGTERM
 // came before the work was done. To SIGTERM, servers and consumers are done.
@@ -53,7 +53,7 @@ func run(args []string) int {
 	go func() { // ends with the process
 		interrupted.Store(<-signals == os.Interrupt)
 		cancel()
-		time.Sleep(sameSignal)
+		time.Sleep(duplicateSignalWindow)
 		signal.Stop(signals) // one more ends the process at once
 	}()
 	root := commands()

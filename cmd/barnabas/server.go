@@ -140,7 +140,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	}
 	ctx := cmd.Context()
 	if o.stopWithStdin {
-		ctx = untilEnd(ctx, cmd.InOrStdin())
+		ctx = cancelOnEOF(ctx, cmd.InOrStdin())
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var topics sync.WaitGroup
@@ -154,7 +154,7 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 const gcPercent = 200
 
 // untilEnd returns a context that ends with what in has to say.
-func untilEnd(ctx context.Context, in io.Reader) context.Context {
+func cancelOnEOF(ctx context.Context, in io.Reader) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		_, _ = io.Copy(io.Discard, in)
