@@ -32,7 +32,7 @@ type Access struct {
 }
 
 // wrongTakes is how long a wrong password keeps all others waiting. So strangers can try ten a second, and cost little.
-const wrongTakes = 100 * time.Millisecond
+const failedAuthDelay = 100 * time.Millisecond
 
 var errPassword = errors.New("invalid user name or password")
 
@@ -48,7 +48,7 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 	who := acl.Client{Principal: authorizer.Anonymous}
 	who.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 	if user, password, given := r.BasicAuth(); given {
-		for !isFromHere(r) { // one place in the queue for each address: else one of them could keep all others out
+		for !isLocalRequest(r) { // one place in the queue for each address: else one of them could keep all others out
 			mine := make(chan struct{})
 			other, taken := c.waiting.LoadOrStore(who.Host, mine)
 			if !taken {
@@ -63,17 +63,17 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 			}
 		}
 		select {
-		case c.turn <- struct{}{}:
+		case c.authSlot <- struct{}{}:
 		case <-r.Context().Done():
 			return who, r.Context().Err()
 		}
 		begun := time.Now()
 		if !c.cfg.Access.Password(user, password) {
-			time.Sleep(wrongTakes - time.Since(begun)) // its client too: the time of the check would tell him who is a user
-			<-c.turn
+			time.Sleep(failedAuthDelay - time.Since(begun)) // its client too: the time of the check would tell him who is a user
+			<-c.authSlot
 			return who, errPassword
 		}
-		<-c.turn
+		<-c.authSlot
 		who.Principal = "User:" + user
 		return who, nil
 	}
@@ -92,7 +92,7 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 // may says whether a client has a right. Lists may let nobody in particular do something, but not from elsewhere.
 func (c *Console) may(r *http.Request, who acl.Client, need acl.Need) bool {
 	a, known := c.cfg.Access.Authorizer, who.Principal != authorizer.Anonymous
-	if need.Operation == acl.Alter && (a == nil || !known) && !isFromHere(r) {
+	if need.Operation == acl.Alter && (a == nil || !known) && !isLocalRequest(r) {
 		return false
 	}
 	if a == nil {
@@ -101,7 +101,7 @@ func (c *Console) may(r *http.Request, who acl.Client, need acl.Need) bool {
 	return a.Has(a.Rules(c.cfg.View()), who, need)
 }
 
-const forAnotherSite = "cross-site request rejected: open the console's address directly"
+const crossSiteRejected = "cross-site request rejected: open the console's address directly"
 
 func fromOtherSite(r *http.Request) bool {
 	site := r.Header.Get("Sec-Fetch-Site")
@@ -115,15 +115,15 @@ func isBrowser(r *http.Request) bool {
 }
 
 // forThose serves clients who have a right to something.
-func (c *Console) forThose(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
-	local := c.fromHere(serve)
+func (c *Console) authorized(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
+	local := c.localOnly(serve)
 	return func(w http.ResponseWriter, r *http.Request) {
 		needs := need(r)
 		if needs.Operation == acl.Alter && fromOtherSite(r) { // whatever the method: a profile costs time
-			c.refuse(w, r, http.StatusForbidden, forAnotherSite)
+			c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 			return
 		}
-		if isBrowser(r) && !c.goesBy(r.Host) {
+		if isBrowser(r) && !c.allowsHost(r.Host) {
 			c.refuseName(w, r)
 			return
 		}
@@ -167,7 +167,7 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request, who acl.Client, 
 		serve(w, r)
 		return
 	}
-	answer := &answer{ResponseWriter: w, code: http.StatusOK}
+	answer := &statusRecorder{ResponseWriter: w, code: http.StatusOK}
 	serve(answer, r)
 	if answer.code == http.StatusOK {
 		c.cfg.Log.Info("console: a client changed the cluster", "principal", who.Principal, "address", r.RemoteAddr, "path", r.URL.Path, "query", clip(r.URL.RawQuery))
@@ -175,15 +175,15 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request, who acl.Client, 
 }
 
 // answer remembers how a request ended.
-type answer struct {
+type statusRecorder struct {
 	http.ResponseWriter
 	code int
 }
 
 // Unwrap lets http.ResponseController reach the connection.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (a *statusRecorder) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
-func (a *answer) WriteHeader(code int) {
+func (a *statusRecorder) WriteHeader(code int) {
 	a.code = code
 	a.ResponseWriter.WriteHeader(code)
 }
@@ -216,9 +216,9 @@ func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why s
 func clip(s string) string { return s[:min(len(s), 200)] }
 
 // fromHere serves programs on this machine, no proxy and no browser. Whoever may run one there is trusted with the cluster.
-func (c *Console) fromHere(serve http.HandlerFunc) http.HandlerFunc {
+func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !isFromHere(r) {
+		if !isLocalRequest(r) {
 			c.refuse(w, r, http.StatusForbidden, "this endpoint accepts only local requests: run the command on the node's host and connect to localhost")
 			return
 		}
@@ -226,7 +226,7 @@ func (c *Console) fromHere(serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func isFromHere(r *http.Request) bool {
+func isLocalRequest(r *http.Request) bool {
 	if r.Header.Get("Origin") != "" || isForwarded(r) || !isOwnName(r.Host) || isBrowser(r) && !isMachine(r.Host) {
 		return false
 	}

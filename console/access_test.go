@@ -318,7 +318,7 @@ func TestWrongPasswordsWait(t *testing.T) {
 	if most.Load() > 0 {
 		t.Errorf("%d passwords were checked at once", most.Load())
 	}
-	if took := begun[len(begun)-1].Sub(asked); took < 3*wrongTakes {
+	if took := begun[len(begun)-1].Sub(asked); took < 3*failedAuthDelay {
 		t.Errorf("four wrong passwords were checked within %s", took)
 	}
 }
@@ -382,14 +382,14 @@ func TestCertificates(t *testing.T) {
 // The password of a user takes longer to check than that of a name that is nobody's. The answer does not show it.
 func TestWrongPasswordsTakeTheSameTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, check := range []time.Duration{0, wrongTakes / 5} {
+		for _, check := range []time.Duration{0, failedAuthDelay / 5} {
 			c := New(Config{Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), Access: &Access{Password: func(string, string) bool {
 				time.Sleep(check)
 				return false
 			}}})
 			r, begun := httptest.NewRequest("GET", "/v1/status", nil), time.Now()
 			r.SetBasicAuth("ann", "wrong")
-			if _, err := c.client(r); err == nil || time.Since(begun) != wrongTakes {
+			if _, err := c.client(r); err == nil || time.Since(begun) != failedAuthDelay {
 				t.Errorf("a check of %s is answered after %s: %v", check, time.Since(begun), err)
 			}
 		}

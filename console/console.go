@@ -91,11 +91,11 @@ type Config struct {
 
 // Console is the HTTP port.
 type Console struct {
-	cfg  Config
-	ln   net.Listener
-	srv  *http.Server
-	end  chan struct{}
-	turn chan struct{} // taken while a password is checked
+	cfg      Config
+	ln       net.Listener
+	srv      *http.Server
+	end      chan struct{}
+	authSlot chan struct{} // taken while a password is checked
 
 	waiting sync.Map // by address from which a password waits to be checked: a channel, closed when it was
 	lines   loglimit.Limit[refusal]
@@ -110,13 +110,13 @@ func New(cfg Config) *Console {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Console{cfg: cfg, end: make(chan struct{}), turn: make(chan struct{}, 1)}
+	return &Console{cfg: cfg, end: make(chan struct{}), authSlot: make(chan struct{}, 1)}
 }
 
 // Rights that requests need.
-func toSee(*http.Request) acl.Need    { return acl.OnCluster(acl.Describe) }
-func toChange(*http.Request) acl.Need { return acl.OnCluster(acl.Alter) }
-func toSeeGroup(r *http.Request) acl.Need {
+func describeCluster(*http.Request) acl.Need { return acl.OnCluster(acl.Describe) }
+func alterCluster(*http.Request) acl.Need    { return acl.OnCluster(acl.Alter) }
+func describeGroup(r *http.Request) acl.Need {
 	return acl.Need{Operation: acl.Describe, Type: acl.Group, Name: r.PathValue("group")}
 }
 
@@ -130,30 +130,30 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("GET /readyz", c.readyz)
 	mux.HandleFunc("GET /healthz", c.healthz)
 	mux.HandleFunc("GET /metrics", c.metrics())
-	mux.HandleFunc("POST /v1/cluster/init", c.fromHere(c.init)) // there are no users yet
-	mux.HandleFunc("GET /v1/status", c.forThose(toSee, func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, c.cfg.Node.Status()) }))
-	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.forThose(toSeeGroup, c.rebalances))
-	mux.HandleFunc("POST /v1/cluster/token", c.forThose(toChange, c.token))
-	mux.HandleFunc("POST /v1/cluster/certify", c.forThose(toChange, c.certify))
-	mux.HandleFunc("POST /v1/cluster/level", c.forThose(toChange, c.level))
-	mux.HandleFunc("GET /v1/cluster/backup", c.forThose(toChange, c.backup)) // it has the verifiers of passwords
-	mux.HandleFunc("GET /debug/pprof/", c.forThose(toChange, pprof.Index))   // heap, goroutine, block, ...; they cost time
-	mux.HandleFunc("GET /debug/pprof/profile", c.forThose(toChange, pprof.Profile))
+	mux.HandleFunc("POST /v1/cluster/init", c.localOnly(c.init)) // there are no users yet
+	mux.HandleFunc("GET /v1/status", c.authorized(describeCluster, func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, c.cfg.Node.Status()) }))
+	mux.HandleFunc("GET /v1/groups/{group}/rebalances", c.authorized(describeGroup, c.rebalances))
+	mux.HandleFunc("POST /v1/cluster/token", c.authorized(alterCluster, c.token))
+	mux.HandleFunc("POST /v1/cluster/certify", c.authorized(alterCluster, c.certify))
+	mux.HandleFunc("POST /v1/cluster/level", c.authorized(alterCluster, c.level))
+	mux.HandleFunc("GET /v1/cluster/backup", c.authorized(alterCluster, c.backup)) // it has the verifiers of passwords
+	mux.HandleFunc("GET /debug/pprof/", c.authorized(alterCluster, pprof.Index))   // heap, goroutine, block, ...; they cost time
+	mux.HandleFunc("GET /debug/pprof/profile", c.authorized(alterCluster, pprof.Profile))
 	c.registerMirrors(mux)
 	c.registerRecovery(mux)
 	if c.cfg.ZooKeeper != nil {
 		c.serveCommands(mux)
 	}
 	for pattern, h := range c.cfg.Routes {
-		mux.HandleFunc(pattern, c.forThose(toChange, h))
+		mux.HandleFunc(pattern, c.authorized(alterCluster, h))
 	}
 	if c.cfg.Pages != nil {
 		mux.HandleFunc("GET /assets/", c.cfg.Pages.Files().ServeHTTP)
 		for pattern, page := range c.cfg.Pages.Pages() {
-			mux.HandleFunc(pattern, c.forVisitors(page))
+			mux.HandleFunc(pattern, c.readPage(page))
 		}
 		for pattern, page := range c.cfg.Pages.Changes() {
-			mux.HandleFunc(pattern, c.forChangers(page))
+			mux.HandleFunc(pattern, c.changePage(page))
 		}
 	}
 }
@@ -168,15 +168,15 @@ func (c *Console) Start() error {
 	c.register(mux)
 	own := http.NewCrossOriginProtection() // a browser shows its user's login for any site that asks it to; forThose looks at GET
 	own.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c.refuse(w, r, http.StatusForbidden, forAnotherSite)
+		c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 	}))
 	most := c.cfg.MaxConnections
-	places := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Few: browserPlaces, Mute: muteFor, Idle: restFor, Wait: true, Asks: true, Log: c.cfg.Log})
-	c.ln = tlsfiles.Either(prompt{places.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
+	places := connlimit.New(connlimit.Config{Clients: "admin port", Max: most, PerIP: max(most/2, 1), Few: browserConnections, Mute: firstRequestGrace, Idle: idleGrace, Wait: true, Asks: true, Log: c.cfg.Log})
+	c.ln = tlsfiles.Either(deadlineListener{places.Listener(ln)}, c.cfg.Secure, func(client net.Addr, err error) {
 		host, _, _ := net.SplitHostPort(client.String())
 		c.lines.Log(c.cfg.Log, slog.LevelWarn, refusal{host: host}, time.Now(), "console: TLS handshake failed", "address", client, "error", err)
 	})
-	c.srv = &http.Server{Handler: whole(own.Handler(c.ifMeant(mux))), ConnContext: withConn, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
+	c.srv = &http.Server{Handler: bufferBody(own.Handler(c.checkClusterID(mux))), ConnContext: withConn, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
 	go func() {
 		defer close(c.end)
 		if err := c.srv.Serve(c.ln); !errors.Is(err, http.ErrServerClosed) {
@@ -187,7 +187,7 @@ func (c *Console) Start() error {
 }
 
 // ifMeant refuses requests that name another cluster. Behind a tunnel, -b may lead a verb to the wrong admin port.
-func (c *Console) ifMeant(serve http.Handler) http.Handler {
+func (c *Console) checkClusterID(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {
 			reply(w, http.StatusConflict, map[string]string{"error": "this admin port belongs to another cluster than the broker: specify the correct one with --admin"})

@@ -18,26 +18,26 @@ import (
 
 // The metrics that follow from the metadata state; names are kafka_exporter's where it has one.
 var (
-	descBrokers    = desc("kafka_brokers", "Number of live brokers. Exported by the controller.")
-	descBrokerInfo = desc("kafka_broker_info", "1 for each live broker, with its first advertised address. Exported by the controller.", "id", "address")
-	descOffsetSum  = desc("kafka_consumergroup_current_offset_sum", "Committed offsets of a group summed over a topic's partitions. Exported by the controller.", "consumergroup", "topic")
-	descImbalance  = desc("barnabas_partitions_not_preferred_leader", "Partitions led by a replica other than the preferred one. Exported by the controller.")
-	descController = desc("barnabas_active_controller", "1 if this node is the controller, otherwise 0.")
-	descPartitions = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
-	descOffline    = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. Exported by the controller.")
-	descLacking    = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
-	descPaused     = desc("barnabas_retention_paused", "1 while retention and compaction are paused, as after `cluster recover`, otherwise 0. Exported by the controller.")
-	descMembers    = desc("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
-	descLagSum     = desc("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
-	descRebalances = desc("barnabas_group_rebalances_total", "Rebalances completed by this node's group coordinator.", "reason", "kind")
-	descGates      = desc("barnabas_gate_hold_seconds", "Time for which a rebalance gate delayed requests of ZooKeeper-based consumers. The count includes responses that it changed.", "gate")
-	descSessions   = desc("barnabas_zk_sessions", "Live ZooKeeper sessions in the cluster. Exported by the controller.")
-	descZnodes     = desc("barnabas_zk_znodes", "Znodes visible to ZooKeeper clients. Exported by the controller.")
-	descEphemerals = desc("barnabas_zk_ephemerals", "Ephemeral znodes. Exported by the controller.")
-	descZnodeBytes = desc("barnabas_zk_data_bytes", "Estimated memory used by znodes on each node, limited by zookeeper.max.bytes. Exported by the controller.")
-	descMetadata   = desc("barnabas_metadata_bytes", "Estimated memory used by offsets, groups, transactional IDs and configuration on each node, limited by max.metadata.bytes. Exported by the controller.")
-	descIndex      = desc("barnabas_raft_applied_index", "Index of the last Raft entry applied on this node.")
-	descTerm       = desc("barnabas_raft_term", "Term of the last Raft entry applied on this node.")
+	descBrokers         = desc("kafka_brokers", "Number of live brokers. Exported by the controller.")
+	descBrokerInfo      = desc("kafka_broker_info", "1 for each live broker, with its first advertised address. Exported by the controller.", "id", "address")
+	descOffsetSum       = desc("kafka_consumergroup_current_offset_sum", "Committed offsets of a group summed over a topic's partitions. Exported by the controller.", "consumergroup", "topic")
+	descImbalance       = desc("barnabas_partitions_not_preferred_leader", "Partitions led by a replica other than the preferred one. Exported by the controller.")
+	descController      = desc("barnabas_active_controller", "1 if this node is the controller, otherwise 0.")
+	descPartitions      = desc("kafka_topic_partitions", "Number of partitions of a topic. Exported by the controller.", "topic")
+	descOffline         = desc("barnabas_partitions_offline", "Partitions without a leader, or whose leader does not serve them, for example after a disk failure or `cluster recover`. Exported by the controller.")
+	descUnderReplicated = desc("barnabas_partitions_under_replicated", "Partitions that have a leader and at least one replica outside the ISR. Exported by the controller.")
+	descPaused          = desc("barnabas_retention_paused", "1 while retention and compaction are paused, as after `cluster recover`, otherwise 0. Exported by the controller.")
+	descMembers         = desc("kafka_consumergroup_members", "Members of a group, including ZooKeeper-based consumers. Exported by the controller.", "consumergroup")
+	descLagSum          = desc("kafka_consumergroup_lag_sum", "Lag of a group summed over a topic's partitions; absent while a leader is unreachable. Exported by the controller.", "consumergroup", "topic")
+	descRebalances      = desc("barnabas_group_rebalances_total", "Rebalances completed by this node's group coordinator.", "reason", "kind")
+	descGates           = desc("barnabas_gate_hold_seconds", "Time for which a rebalance gate delayed requests of ZooKeeper-based consumers. The count includes responses that it changed.", "gate")
+	descSessions        = desc("barnabas_zk_sessions", "Live ZooKeeper sessions in the cluster. Exported by the controller.")
+	descZnodes          = desc("barnabas_zk_znodes", "Znodes visible to ZooKeeper clients. Exported by the controller.")
+	descEphemerals      = desc("barnabas_zk_ephemerals", "Ephemeral znodes. Exported by the controller.")
+	descZnodeBytes      = desc("barnabas_zk_data_bytes", "Estimated memory used by znodes on each node, limited by zookeeper.max.bytes. Exported by the controller.")
+	descMetadata        = desc("barnabas_metadata_bytes", "Estimated memory used by offsets, groups, transactional IDs and configuration on each node, limited by max.metadata.bytes. Exported by the controller.")
+	descIndex           = desc("barnabas_raft_applied_index", "Index of the last Raft entry applied on this node.")
+	descTerm            = desc("barnabas_raft_term", "Term of the last Raft entry applied on this node.")
 )
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -74,7 +74,7 @@ var _ prometheus.Collector = StateMetrics{}
 
 // Describe lists the metrics.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descBrokerInfo, descOffsetSum, descImbalance, descController, descPartitions, descOffline, descLacking,
+	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descBrokerInfo, descOffsetSum, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
 		descMembers, descLagSum, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
 		ch <- d
 	}
@@ -144,7 +144,7 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 	})
 	gauge(descImbalance, imbalance)
 	gauge(descOffline, float64(all.Offline))
-	gauge(descLacking, float64(all.UnderReplicated))
+	gauge(descUnderReplicated, float64(all.UnderReplicated))
 }
 
 // groups shows groups' members and lag. A lag of which a part is not known is left out: it would look as if the group had caught up.

@@ -14,9 +14,9 @@ import (
 const mirrorsPath = "/v1/mirrors"
 
 func (c *Console) registerMirrors(mux router) {
-	mux.HandleFunc("GET "+mirrorsPath, c.forThose(toSee, c.mirrors))
-	mux.HandleFunc("GET "+mirrorsPath+"/{name}", c.forThose(toSee, c.mirrors))
-	mux.HandleFunc("POST "+mirrorsPath+"/{name}/{action}", c.forThose(toChange, c.mirrors))
+	mux.HandleFunc("GET "+mirrorsPath, c.authorized(describeCluster, c.mirrors))
+	mux.HandleFunc("GET "+mirrorsPath+"/{name}", c.authorized(describeCluster, c.mirrors))
+	mux.HandleFunc("POST "+mirrorsPath+"/{name}/{action}", c.authorized(alterCluster, c.mirrors))
 }
 
 // readsOwnBody reports whether a request may carry key stores. Such a body is too large to read before authorization.

@@ -14,14 +14,14 @@ import (
 const recoveryTimeout = 25 * time.Second
 
 func (c *Console) registerRecovery(mux router) {
-	mux.HandleFunc("GET /v1/topics/deleted", c.forThose(toSee, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+	mux.HandleFunc("GET /v1/topics/deleted", c.authorized(describeCluster, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
 		return s.DeletedTopics(r.Context())
 	})))
-	mux.HandleFunc("POST /v1/topics/undelete", c.forThose(toChange, c.undelete))
-	mux.HandleFunc("GET /v1/cluster/retention", c.forThose(toSee, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+	mux.HandleFunc("POST /v1/topics/undelete", c.authorized(alterCluster, c.undelete))
+	mux.HandleFunc("GET /v1/cluster/retention", c.authorized(describeCluster, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
 		return s.Retention(r.Context())
 	})))
-	mux.HandleFunc("POST /v1/cluster/retention/resume", c.forThose(toChange, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
+	mux.HandleFunc("POST /v1/cluster/retention/resume", c.authorized(alterCluster, c.recovery(func(s recovery.Service, r *http.Request) (any, error) {
 		return s.ResumeRetention(r.Context(), r.URL.Query().Get("force") == "true")
 	})))
 }

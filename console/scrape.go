@@ -19,9 +19,9 @@ type scrapes struct {
 	of    prometheus.Gatherer
 	begun atomic.Uint64 // gatherings
 
-	mu     sync.Mutex
-	packed []byte
-	err    error
+	mu      sync.Mutex
+	gzipped []byte
+	err     error
 }
 
 func (s *scrapes) serve(w http.ResponseWriter, r *http.Request) {
@@ -48,9 +48,9 @@ func (s *scrapes) next() ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.begun.CompareAndSwap(before, before+1) {
-		s.packed, s.err = s.gather()
+		s.gzipped, s.err = s.gather()
 	}
-	return s.packed, s.err
+	return s.gzipped, s.err
 }
 
 func (s *scrapes) gather() ([]byte, error) {

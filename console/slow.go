@@ -13,24 +13,24 @@ import (
 
 const (
 	// bodyWait is how long a request's body may take, and mostBody how large it may be.
-	bodyWait = 5 * time.Second
-	mostBody = 16 << 10
+	bodyWait     = 5 * time.Second
+	maxBodyBytes = 16 << 10
 	// writeWait is how long a client may take nothing of its answer.
 	writeWait = 10 * time.Second
 	// muteFor is how long a client may have been without a whole request since it came, and keep its place from others. Requests come with their connections.
-	muteFor = 200 * time.Millisecond
+	firstRequestGrace = 200 * time.Millisecond
 	// restFor is how long a client that has had its answer keeps its place from others.
-	restFor = time.Second
+	idleGrace = time.Second
 	// browserPlaces is how many connections an address may have although few places are free: a browser opens six.
-	browserPlaces = 8
+	browserConnections = 8
 )
 
 // whole serves requests whose bodies have come. Go's server has no deadline for a body that does not end with the handler's time too.
-func whole(serve http.Handler) http.Handler {
+func bufferBody(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if readsOwnBody(r) || isProduceForm(r) {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyWait)) // the server drains the body of a rejected request
-		} else if !readBody(w, r, mostBody) {
+		} else if !readBody(w, r, maxBodyBytes) {
 			return
 		}
 		serve.ServeHTTP(w, r)
@@ -59,36 +59,36 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	_ = conn.SetReadDeadline(time.Time{})
-	keepPlace(r.Context().Value(connKey{}))
+	markRequestComplete(r.Context().Value(connKey{}))
 	return true
 }
 
 // keepPlace says that a request of the connection is whole. Who has sent less gives way when there are too many.
-func keepPlace(nc any) {
+func markRequestComplete(nc any) {
 	if place, ok := nc.(interface{ Asked() }); ok {
 		place.Asked()
 	}
 }
 
 // prompt is a listener whose clients have to take what they are told.
-type prompt struct{ net.Listener }
+type deadlineListener struct{ net.Listener }
 
-func (l prompt) Accept() (net.Conn, error) {
+func (l deadlineListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return promptConn{nc}, nil
+	return deadlineConn{nc}, nil
 }
 
-type promptConn struct{ net.Conn }
+type deadlineConn struct{ net.Conn }
 
-func (c promptConn) Asked() { keepPlace(c.Conn) }
+func (c deadlineConn) Asked() { markRequestComplete(c.Conn) }
 
 // writeChunk is the number of bytes that a client must accept within writeWait.
 const writeChunk = 64 << 10
 
-func (c promptConn) Write(b []byte) (written int, err error) {
+func (c deadlineConn) Write(b []byte) (written int, err error) {
 	for chunk := range slices.Chunk(b, writeChunk) {
 		if err := c.SetWriteDeadline(time.Now().Add(writeWait)); err != nil {
 			return written, err

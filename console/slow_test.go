@@ -121,7 +121,7 @@ func TestOnlyWholeRequestsKeepTheirPlaces(t *testing.T) {
 	for end := time.Now().Add(time.Minute); !gaveWay && time.Now().Before(end); { // on a slow machine the stranger's time may be over first, which he is told
 		stranger := say("POST /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n")
 		served := false
-		for ; !served && time.Now().Before(end); time.Sleep(muteFor / 4) {
+		for ; !served && time.Now().Before(end); time.Sleep(firstRequestGrace / 4) {
 			served = answered(say("GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"))
 		}
 		gaveWay = !answered(stranger) && served
@@ -139,7 +139,7 @@ func TestLargeResponseReachesASlowReader(t *testing.T) {
 		server, client := net.Pipe()
 		go func() {
 			defer server.Close()
-			if n, err := (promptConn{server}).Write(make([]byte, 1<<20)); n != 1<<20 || err != nil {
+			if n, err := (deadlineConn{server}).Write(make([]byte, 1<<20)); n != 1<<20 || err != nil {
 				t.Errorf("wrote %d bytes: %v", n, err)
 			}
 		}()

@@ -14,7 +14,7 @@ var (
 )
 
 // mostShown bounds the series of single transactions.
-const mostShown = 10
+const maxTransactionSeries = 10
 
 func transactions(v *state.View, now time.Time, gauge gaugeFunc) {
 	open := 0
@@ -25,9 +25,9 @@ func transactions(v *state.View, now time.Time, gauge gaugeFunc) {
 		}
 		open++
 		at, _ := slices.BinarySearchFunc(oldest, t, func(a, b *state.Transaction) int { return int(a.BeganMs - b.BeganMs) })
-		if at < mostShown {
+		if at < maxTransactionSeries {
 			oldest = slices.Insert(oldest, at, t)
-			oldest = oldest[:min(len(oldest), mostShown)]
+			oldest = oldest[:min(len(oldest), maxTransactionSeries)]
 		}
 		return true
 	})

@@ -43,9 +43,9 @@ type visitorKey struct{}
 func VisitorOf(r *http.Request) Visitor { return r.Context().Value(visitorKey{}).(Visitor) }
 
 // forVisitors serves a page. Where there are logins, it is for those who have logged in, and for all if everybody may describe the cluster.
-func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
+func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if byVerb := strings.HasPrefix(r.URL.Path, "/v1/") && !isBrowser(r); !byVerb && !c.goesBy(r.Host) {
+		if byVerb := strings.HasPrefix(r.URL.Path, "/v1/") && !isBrowser(r); !byVerb && !c.allowsHost(r.Host) {
 			c.refuseName(w, r)
 			return
 		}
@@ -56,7 +56,7 @@ func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 			if !ok {
 				return
 			}
-			if who.Principal == authorizer.Anonymous && !c.may(r, who, toSee(r)) {
+			if who.Principal == authorizer.Anonymous && !c.may(r, who, describeCluster(r)) {
 				c.refuse(w, r, http.StatusUnauthorized, "authentication required: use a password, or a client certificate over HTTPS (--command-config on the command line)")
 				return
 			}
@@ -69,8 +69,8 @@ func (c *Console) forVisitors(page http.HandlerFunc) http.HandlerFunc {
 
 // forChangers serves a page that changes something. Where there are logins, nobody does so without a name, whatever the lists let everybody do; and no other
 // site leads there, with a form that it has filled in.
-func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
-	named := c.forVisitors(func(w http.ResponseWriter, r *http.Request) {
+func (c *Console) changePage(page http.HandlerFunc) http.HandlerFunc {
+	named := c.readPage(func(w http.ResponseWriter, r *http.Request) {
 		if c.cfg.Access != nil && VisitorOf(r).Principal == authorizer.Anonymous {
 			c.refuse(w, r, http.StatusUnauthorized, "changes require authentication: use a password, or a client certificate over HTTPS (--command-config on the command line)")
 			return
@@ -89,7 +89,7 @@ func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case fromOtherSite(r):
-			c.refuse(w, r, http.StatusForbidden, forAnotherSite)
+			c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 		case c.cfg.Access == nil && isForwarded(r):
 			c.refuse(w, r, http.StatusForbidden, "changes through a proxy require authentication: configure SASL or client certificates")
 		case !isMachine(r.Host) && !c.isBroker(r.Host):
@@ -102,7 +102,7 @@ func (c *Console) forChangers(page http.HandlerFunc) http.HandlerFunc {
 
 // goesBy says whether a browser calls this node by a name of its own, or by one that brokers tell their clients. Any other may be a stranger's, whose site
 // would then read the answer.
-func (c *Console) goesBy(host string) bool {
+func (c *Console) allowsHost(host string) bool {
 	return isOwnName(host) || c.isBroker(host)
 }
 

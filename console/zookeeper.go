@@ -28,11 +28,11 @@ func (c *Console) serveCommands(mux router) {
 	run := func(w http.ResponseWriter, r *http.Request) {
 		c.cfg.ZooKeeper.Command(r.Context(), r.PathValue("name"), func(answer map[string]any) { reply(w, http.StatusOK, answer) })
 	}
-	needed := c.forThose(func(r *http.Request) acl.Need {
+	needed := c.authorized(func(r *http.Request) acl.Need {
 		if name := r.PathValue("name"); strings.HasSuffix(name, "_reset") || name == "crst" || name == "srst" {
-			return toChange(r)
+			return alterCluster(r)
 		}
-		return toSee(r)
+		return describeCluster(r)
 	}, run)
 	mux.HandleFunc("GET /commands/{name}", func(w http.ResponseWriter, r *http.Request) {
 		if openCommands[r.PathValue("name")] {
