@@ -25,7 +25,7 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 		return nil, fmt.Errorf("invalid schema: %w", err)
 	}
 	return func(p []byte) ([]byte, error) {
-		walk := avroWalk{rest: p, room: mostDecoded}
+		walk := avroWalk{rest: p, budget: maxDecodedBytes}
 		if walk.value(root, 0); walk.err != nil {
 			return nil, walk.err
 		}
@@ -48,7 +48,7 @@ func withoutDefaults(text string, names *avroNames) (string, error) {
 		return "", err
 	}
 	dropDefaults(schema)
-	if names.add(schema); names.values*names.longest > mostNames {
+	if names.add(schema); names.values*names.longest > maxNameBytes {
 		return "", errSchema
 	}
 	p, err := json.Marshal(schema)

@@ -25,7 +25,7 @@ func compile(ctx context.Context, name string, read func(name string) (string, e
 		if builtin, ok := builtinSource(name); ok && err != nil {
 			return io.NopCloser(strings.NewReader(builtin)), nil
 		}
-		if bytes, ok := namesOfProtobuf(text); !ok || names.Add(bytes) > mostNames {
+		if bytes, ok := namesOfProtobuf(text); !ok || names.Add(bytes) > maxNameBytes {
 			return nil, errSchema
 		}
 		return io.NopCloser(strings.NewReader(text)), err
@@ -50,7 +50,7 @@ func decodeProtobuf(as protoreflect.MessageDescriptor, p []byte) ([]byte, error)
 		return nil, fmt.Errorf("%d bytes are unknown fields of %s", len(unknown), as.Name())
 	}
 	types := anyTypes{protoregistry.GlobalTypes, as.ParentFile()}
-	if left := room(mostDecoded); !left.message(m, types) {
+	if left := budget(maxDecodedBytes); !left.message(m, types) {
 		return nil, errLarge
 	}
 	return protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true, Resolver: types}.Marshal(m)

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	registryWait = 2 * time.Second // for a schema with all that it refers to
-	largest      = 1 << 20         // answer, and schema with all that it refers to
-	mostParts    = 64              // of one schema
+	registryWait   = 2 * time.Second // for a schema with all that it refers to
+	maxSchemaBytes = 1 << 20         // answer, and schema with all that it refers to
+	maxParts       = 64              // of one schema
 )
 
 // part is a schema as the registry has it.
@@ -47,7 +47,7 @@ func (s *Schemas) fromRegistry(ctx context.Context, id uint32) (_ decoder, size 
 	name := fmt.Sprint("schema ", id)
 	asking, cancel := context.WithTimeout(ctx, registryWait)
 	defer cancel()
-	all, err := s.gather(asking, nil, name, fmt.Sprint("/schemas/ids/", id), mostParts)
+	all, err := s.gather(asking, nil, name, fmt.Sprint("/schemas/ids/", id), maxParts)
 	if err != nil {
 		return nil, 0, fmt.Errorf("cannot fetch %s from the Schema Registry: %w", name, err)
 	}
@@ -95,7 +95,7 @@ func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most
 			all, err = s.gather(ctx, all, r.Name, fmt.Sprintf("/subjects/%s/versions/%d", url.PathEscape(r.Subject), r.Version), most-1)
 		}
 	}
-	if all = append(all, p); all.size() > largest {
+	if all = append(all, p); all.size() > maxSchemaBytes {
 		return nil, errors.New("the schema is too large")
 	}
 	return all, err
@@ -115,5 +115,5 @@ func (s *Schemas) get(ctx context.Context, path string, into *part) error {
 	if resp.StatusCode != http.StatusOK {
 		return errors.New(resp.Status)
 	}
-	return json.NewDecoder(io.LimitReader(resp.Body, largest)).Decode(into)
+	return json.NewDecoder(io.LimitReader(resp.Body, maxSchemaBytes)).Decode(into)
 }

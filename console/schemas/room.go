@@ -15,9 +15,9 @@ import (
 
 // A schema can make gigabytes of a few bytes: by values that take no byte, and by long names. So a record is measured before it becomes JSON.
 const (
-	mostDecoded = 1 << 20 // bytes, roughly
-	valueCost   = 32      // of each value, beside its name
-	mostNested  = 100
+	maxDecodedBytes = 1 << 20 // bytes, roughly
+	valueCost       = 32      // of each value, beside its name
+	maxDepth        = 100
 )
 
 var (
@@ -26,7 +26,7 @@ var (
 )
 
 // Parsers give each thing its whole name, with those of all that it is in. So a schema is measured too, before it is parsed.
-const mostNames = 64 << 20 // bytes that these could take at worst
+const maxNameBytes = 64 << 20 // bytes that these could take at worst
 
 var errSchema = errors.New("the schema is nested too deeply or its names are too long in total")
 
@@ -47,7 +47,7 @@ func namesOfProtobuf(text string) (bytes int64, ok bool) {
 			depth = max(depth-1, 0)
 		}
 	}
-	return int64(words) * int64(longest) * int64(deepest), deepest <= mostNested
+	return int64(words) * int64(longest) * int64(deepest), deepest <= maxDepth
 }
 
 // avroNames measures the JSON of a schema.
@@ -71,15 +71,15 @@ func (a *avroNames) add(of any) {
 }
 
 // room is what a record may still take.
-type room int64
+type budget int64
 
-func (r *room) take(n int) bool {
-	*r -= valueCost + room(min(max(n, 0), mostDecoded))
+func (r *budget) take(n int) bool {
+	*r -= valueCost + budget(min(max(n, 0), maxDecodedBytes))
 	return *r >= 0
 }
 
 // message counts fields that are not set too, since they are shown.
-func (r *room) message(m protoreflect.Message, types anyTypes) bool {
+func (r *budget) message(m protoreflect.Message, types anyTypes) bool {
 	if inner, size := types.unpack(m); inner != nil {
 		return r.take(size) && r.message(inner, types)
 	}
@@ -100,7 +100,7 @@ func (r *room) message(m protoreflect.Message, types anyTypes) bool {
 	return *r >= 0
 }
 
-func (r *room) value(f protoreflect.FieldDescriptor, v protoreflect.Value, types anyTypes) bool {
+func (r *budget) value(f protoreflect.FieldDescriptor, v protoreflect.Value, types anyTypes) bool {
 	if f.Message() != nil {
 		return r.message(v.Message(), types)
 	}
@@ -178,9 +178,9 @@ func (all avroTypes) link(n *avro.SchemaNode, space string) error {
 
 // avroWalk goes through a record and keeps nothing of it.
 type avroWalk struct {
-	rest []byte
-	room room
-	err  error // the first
+	rest   []byte
+	budget budget
+	err    error // the first
 }
 
 func (w *avroWalk) check(ok bool, otherwise error) bool {
@@ -190,7 +190,7 @@ func (w *avroWalk) check(ok bool, otherwise error) bool {
 	return w.err == nil
 }
 
-func (w *avroWalk) take(n int) bool { return w.check(w.room.take(n), errLarge) }
+func (w *avroWalk) take(n int) bool { return w.check(w.budget.take(n), errLarge) }
 
 func (w *avroWalk) bytes(n int64) (p []byte) {
 	if w.check(n >= 0 && n <= int64(len(w.rest)), errBroken) {
@@ -212,7 +212,7 @@ func (w *avroWalk) index(among int) (int64, bool) {
 }
 
 func (w *avroWalk) value(n *avro.SchemaNode, depth int) {
-	if !w.take(n.Scale) || !w.check(depth < mostNested, errLarge) {
+	if !w.take(n.Scale) || !w.check(depth < maxDepth, errLarge) {
 		return
 	}
 	switch n.Type {

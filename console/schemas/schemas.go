@@ -29,7 +29,7 @@ type Schemas struct {
 	cfg Config
 
 	mu    sync.Mutex
-	known map[source]found
+	cache map[source]cacheEntry
 	size  int // of the texts of those that came from the registry
 }
 
@@ -43,22 +43,22 @@ type source struct {
 }
 
 // found is kept also if it is an error: a page asks for each record, every 2 s.
-type found struct {
+type cacheEntry struct {
 	decode decoder // nil: there is no schema
 	err    error
 	until  time.Duration // Boot time
 }
 
 const (
-	keptFor       = time.Minute
-	mostKept      = 256
-	mostKeptBytes = 2 << 20
-	longestError  = 500 // it may quote the schema, and a page shows it for each record
-	idBytes       = 5   // what serializers for a registry put first: a zero, and the id of the schema
+	cacheTTL        = time.Minute
+	maxCacheEntries = 256
+	maxCacheBytes   = 2 << 20
+	longestError    = 500 // it may quote the schema, and a page shows it for each record
+	idBytes         = 5   // what serializers for a registry put first: a zero, and the id of the schema
 )
 
 // New reads nothing yet.
-func New(cfg Config) *Schemas { return &Schemas{cfg: cfg, known: map[source]found{}} }
+func New(cfg Config) *Schemas { return &Schemas{cfg: cfg, cache: map[source]cacheEntry{}} }
 
 // JSON decodes a key or a value of a subject, such as orders-value. It returns nil for what has no schema.
 func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []byte, err error) {
@@ -70,7 +70,7 @@ func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []by
 			err = errors.New(strings.ToValidUTF8(err.Error()[:longestError], "") + "…")
 		}
 	}()
-	var f found
+	var f cacheEntry
 	if s.cfg.Folder != "" {
 		f = s.find(ctx, source{subject: subject})
 	}
@@ -95,10 +95,10 @@ func idOf(p []byte) uint32 {
 	return binary.BigEndian.Uint32(p[1:])
 }
 
-func (s *Schemas) find(ctx context.Context, from source) found {
+func (s *Schemas) find(ctx context.Context, from source) cacheEntry {
 	now := s.cfg.Clock.Boot()
 	s.mu.Lock()
-	f := s.known[from]
+	f := s.cache[from]
 	s.mu.Unlock()
 	if now < f.until {
 		return f
@@ -114,12 +114,12 @@ func (s *Schemas) find(ctx context.Context, from source) found {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.size += size; len(s.known) >= mostKept || s.size > mostKeptBytes {
-		clear(s.known)
+	if s.size += size; len(s.cache) >= maxCacheEntries || s.size > maxCacheBytes {
+		clear(s.cache)
 		s.size = size
 	}
-	f.until = now + keptFor
-	s.known[from] = f
+	f.until = now + cacheTTL
+	s.cache[from] = f
 	return f
 }
 

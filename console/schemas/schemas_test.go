@@ -62,7 +62,7 @@ func TestFiles(t *testing.T) {
 	decodes(t, s, "../a", "x", "outside the schema directory")
 	decodes(t, s, "wrong", "\x0e", "invalid schema")
 	write("wrong.avsc", `"int"`)
-	now.boot += keptFor
+	now.boot += cacheTTL
 	decodes(t, s, "wrong", "\x0e", "7")
 }
 
