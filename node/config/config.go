@@ -1,8 +1,12 @@
-// Package config turns the keys of Kafka's server.properties into the typed configuration of one barnabas node.
+// Package config turns the keys of Kafka's server.properties into the typed configuration of one
+// barnabas node.
 //
-// Parsing is pure: it reads no file, no environment and no clock. cmd/barnabas gathers the values (file, environment, flags, in
-// rising precedence) into one map; Parse checks all of them and reports every fault at once. An unsupported setting that affects
-// security or retention is a fault too. Any other key that is ignored or clamped is returned as a Note.
+// cmd/barnabas merges the file, the environment and flags, in rising precedence, into one map.
+// Parse validates it against the key table in keys.go and returns a Config, or Faults with every
+// error at once. An unsupported setting that affects security or retention is an error too. Any
+// other key that is ignored or clamped is returned as a Note.
+//
+// Parsing reads no file, environment or clock, and is safe for concurrent use.
 package config
 
 import (
@@ -20,53 +24,58 @@ import (
 // Unlimited is the value of a size or age that is not limited (-1 in the file).
 const Unlimited = -1
 
-// LeaderSpread are auto.leader.rebalance.enable (false: Every is 0) and leader.imbalance.*.
+// LeaderSpread configures automatic preferred leader election (leader.imbalance.*). Every is 0 if
+// auto.leader.rebalance.enable is false.
 type LeaderSpread struct {
 	Every   time.Duration
 	Percent int
 }
 
-// Config is the checked configuration of one node. Only Parse makes one; it is not changed afterwards.
+// Config is a node's validated configuration, built by Parse. It is read-only once the node runs.
 type Config struct {
-	// Version is the build's, as peers are told; set by cmd after Parse.
+	// Version is the build version reported to peers. The caller sets it after Parse.
 	Version string
-	// NodeID is the broker id asked for; id.NoBroker lets the cluster choose one.
+	// NodeID is the requested broker ID; id.NoBroker lets the cluster assign one.
 	NodeID id.BrokerID
 	// ControllerOnly is process.roles=controller: the node holds no partitions and opens no Kafka listener.
 	ControllerOnly bool
-	// ClusterID is the cluster's id when it is known before the start (dev); empty otherwise.
+	// ClusterID is the preconfigured cluster ID, or empty.
 	ClusterID string
-	// DirectoryID is the data directory's id when it is known before the start (dev); empty lets the node make one.
+	// DirectoryID is the preconfigured ID of the data directory. If empty, the node generates one.
 	DirectoryID id.DirectoryID
-	// Voters is the list that an empty directory bootstraps with (dev); empty: wait for `cluster init` or use Join.
+	// Voters are the initial Raft voters. Without any, a new node uses Join or awaits `cluster
+	// init`.
 	Voters []Voter
-	// Init makes a node that belongs to no cluster initialize one (server --init). It must not be combined with Voters or Join.
+	// Init makes a node that belongs to no cluster initialize one (server --init). It must not be
+	// combined with Voters or Join.
 	Init bool
 	// InitWithoutCertificates makes a cluster that this node initializes accept nodes without a join
 	// token, unless Secret or Certificate is set.
 	InitWithoutCertificates bool
 	// Join holds cluster addresses (host:port) of nodes to join through.
 	Join []string
-	// Token lets a node without a certificate of its cluster ask for one.
+	// Token is the join token with which the node requests its cluster certificate.
 	Token string
-	// Secret is shared by the first nodes of a cluster that is planned before its start (dev), for its certificates.
+	// Secret is the shared secret from which the initial nodes derive the cluster's CA.
 	Secret string
-	// Certificate is a PEM file for the port between nodes, with an operator's own certificates; empty: the cluster makes them.
+	// Certificate is an operator-managed PEM file for the inter-node port. If empty, the cluster
+	// issues its own certificates.
 	Certificate string
-	// Rack is where the broker stands.
+	// Rack is broker.rack.
 	Rack string
-	// LeaderSpread is when leaderships go back to the preferred leaders by themselves.
+	// LeaderSpread controls when leadership returns to preferred replicas.
 	LeaderSpread LeaderSpread
-	// VoterReplaceAfter is for how long a voter may be away before another node gets its vote; 0: for ever.
+	// VoterReplaceAfter is how long a voter may be down before it is replaced; 0 means never.
 	VoterReplaceAfter time.Duration
-	// SnapshotBytes is how much the metadata log grows, at least, between two snapshots.
+	// SnapshotBytes is the minimum growth of the metadata log between snapshots.
 	SnapshotBytes int64
-	// Replace says that the directory that had NodeID, or this node's address, is lost for good.
+	// Replace declares the directory that had NodeID, or this node's address, permanently lost.
 	Replace bool
-	// DataDirs hold the partitions; the first also what is the node's own, such as the metadata log. At least one.
+	// DataDirs is log.dirs, never empty. The first also holds the node's identity and metadata log.
 	DataDirs []string
 
-	// Listeners are the Kafka listeners, Advertised what clients are told, in the same order. At least one.
+	// Listeners are the Kafka listeners to bind, and Advertised those published to clients, in the
+	// same order. Neither is empty.
 	Listeners  []Listener
 	Advertised []Listener
 	// InterBrokerListener is inter.broker.listener.name, or else the name of the first of Advertised.
@@ -75,23 +84,25 @@ type Config struct {
 	ClusterListen, ClusterAdvertise string
 	// ZooKeeperListen and AdminListen are host:port; empty when the port is switched off (port -1).
 	ZooKeeperListen, AdminListen string
-	// Console says that the admin port has the web console.
+	// Console enables the web console on the admin port.
 	Console bool
 	// ConsoleHosts are additional host names under which browsers may open the console.
 	ConsoleHosts []string
-	// ConsoleChanges is barnabas.console.changes; nil: it is not said.
+	// ConsoleChanges is barnabas.console.changes, or nil if unset.
 	ConsoleChanges *bool
-	// Schemas is a folder and SchemaRegistry a URL, by which the console decodes records; empty: there is none.
+	// Schemas (a directory) and SchemaRegistry (a URL) are the console's optional schema sources.
 	Schemas, SchemaRegistry string
-	// Authorizer is nil when everybody may do everything.
+	// Authorizer is nil if authorization is disabled.
 	Authorizer *Authorizer
-	// ZooKeeperTLS and AdminTLS are for clients of these two that speak TLS; others are served too. nil: nobody gave a certificate.
+	// ZooKeeperTLS and AdminTLS enable TLS on those ports, which also accept plaintext. They are
+	// nil without a key store.
 	ZooKeeperTLS, AdminTLS *tlsfiles.Config
-	// ZooKeeperUsers may log in to the ZooKeeper port, with their passwords.
+	// ZooKeeperUsers maps the ZooKeeper port's SASL users to their passwords.
 	ZooKeeperUsers map[string]string
-	// ZooKeeperKerberos is for clients of that port who log in with a ticket; nil: they cannot.
+	// ZooKeeperKerberos enables Kerberos authentication on the ZooKeeper port; nil disables it.
 	ZooKeeperKerberos *kerberos.Config
-	// ZooKeeperChroots are other names of the root for ZooKeeper clients, such as /kafka; sorted, none of them "/".
+	// ZooKeeperChroots are aliases of the root znode, such as /kafka. They are sorted and exclude
+	// "/".
 	ZooKeeperChroots []string
 	// ZooKeeperWords is 4lw.commands.whitelist.
 	ZooKeeperWords []string
@@ -99,11 +110,12 @@ type Config struct {
 	ZooKeeperQuotas bool
 	// ZooKeeperSkipACL and ZooKeeperReadOnly are zookeeper.skipACL and readonlymode.enabled.
 	ZooKeeperSkipACL, ZooKeeperReadOnly bool
-	// ZooKeeperSuperDigest is of the one who passes the lists of all znodes.
+	// ZooKeeperSuperDigest is the digest identity that bypasses znode ACLs.
 	ZooKeeperSuperDigest string
-	// ZooKeeperMaxBytes is zookeeper.max.bytes, of all znodes.
+	// ZooKeeperMaxBytes is zookeeper.max.bytes, the memory limit for all znodes together.
 	ZooKeeperMaxBytes int
-	// ZooKeeperSetACL is zookeeper.set.acl: only administrators may change Kafka's znodes outside /consumers, or read credentials.
+	// ZooKeeperSetACL is zookeeper.set.acl: only administrators may change Kafka's znodes outside
+	// /consumers, or read credentials.
 	ZooKeeperSetACL bool
 	// ZooKeeperAdmins are the principals of those administrators; nil means every authenticated client.
 	ZooKeeperAdmins []string
@@ -132,7 +144,8 @@ type Config struct {
 	Providers map[string]string
 	// Notes are the warnings about given keys, one for each, sorted by key.
 	Notes []Note
-	// Unhonoured are the security and retention settings that are not in force, each with its remedy. Only a data directory of version 0.1.0 starts with any.
+	// Unhonoured are the security and retention settings that are not in force, each with its
+	// remedy. Only a data directory of version 0.1.0 starts with any.
 	Unhonoured []string
 	// Settings are the effective values of all keys, sorted by name.
 	Settings []Setting
@@ -159,23 +172,23 @@ type Listener struct {
 	Protocol string           // a Kafka security protocol
 	Host     string           // empty binds every interface; never empty in Advertised
 	Port     int              // 0 to 65535; 0 lets the system choose
-	TLS      *tlsfiles.Config // nil: plain
-	SASL     *SASL            // nil: nobody logs in
+	TLS      *tlsfiles.Config // nil for plaintext
+	SASL     *SASL            // nil without SASL
 }
 
-// SASL is how clients of a listener say who they are.
+// SASL is a listener's SASL configuration.
 type SASL struct {
 	Mechanisms []string
 	Passwords  map[string]string        // for PLAIN, by user
-	Lifetimes  map[string]time.Duration // connections.max.reauth.ms, by mechanism; without one a login lasts as long as its connection
+	Lifetimes  map[string]time.Duration // connections.max.reauth.ms, by mechanism; absent means no expiry
 	Tokens     *Tokens                  // for OAUTHBEARER
 	Kerberos   *kerberos.Config         // for GSSAPI
 }
 
-// Tokens is sasl.oauthbearer.*: which tokens let a client in.
+// Tokens configures the validation of OAuth tokens (sasl.oauthbearer.*).
 type Tokens struct {
 	Keys                         string         // jwks.endpoint.url: a file: or a URL
-	Trust                        tlsfiles.Store // authorities of the URL's host; empty: those that the system trusts
+	Trust                        tlsfiles.Store // CAs for the JWKS endpoint; empty uses the system's
 	Refresh, Backoff, MaxBackoff time.Duration  // jwks.endpoint.*
 	Audiences                    []string       // expected.audience; nil: any
 	Issuer                       string         // expected.issuer; empty: any
@@ -183,7 +196,8 @@ type Tokens struct {
 	ScopeClaim, SubClaim         string         // scope.claim.name, sub.claim.name
 }
 
-// CheckCertificates reads all key stores, trust stores and keytabs, so that a wrong one stops the start and not the first client.
+// CheckCertificates loads all key stores, trust stores and keytabs, so that an invalid one fails at
+// startup rather than on the first connection.
 func (c Config) CheckCertificates() error {
 	var faults Faults
 	check := func(whose string, files *tlsfiles.Config) {
@@ -217,7 +231,7 @@ func (c Config) CheckCertificates() error {
 	return faults
 }
 
-// Authorizer is who may do what besides what access control lists say.
+// Authorizer holds the authorization settings that apply in addition to ACLs.
 type Authorizer struct {
 	SuperUsers []string
 	Open       bool // allow.everyone.if.no.acl.found
@@ -229,11 +243,11 @@ func (l Listener) Address() string { return net.JoinHostPort(l.Host, strconv.Ito
 // String is Kafka's form NAME://host:port.
 func (l Listener) String() string { return l.Name + "://" + l.Address() }
 
-// Topics holds what a new topic gets.
+// Topics holds topic defaults and limits.
 type Topics struct {
 	Partitions    int32 // num.partitions
 	MaxPartitions int32 // max.partitions, of the cluster
-	// MaxMetadataBytes is max.metadata.bytes, of offsets, groups, transactional ids and settings.
+	// MaxMetadataBytes (max.metadata.bytes) limits offsets, groups, transactional IDs and configs.
 	MaxMetadataBytes int
 	Replication      int16 // default.replication.factor; 0: min(3, brokers)
 	MinISR           int16 // min.insync.replicas; 0: (replication+1)/2
@@ -266,7 +280,7 @@ type Log struct {
 	FlushOnAck         bool          // flush.on.ack: acks=all waits for fsync
 }
 
-// Cleaner is log.cleaner.*: how compacted topics are kept small.
+// Cleaner configures log compaction (log.cleaner.*).
 type Cleaner struct {
 	Enable                      bool
 	Threads                     int
@@ -289,14 +303,14 @@ type Network struct {
 	MaxIdle             time.Duration  // connections.max.idle.ms
 	RefusalDelay        time.Duration  // connection.failed.authentication.delay.ms
 	SlowRequest         time.Duration  // barnabas.slow.request.ms
-	ZooKeeperPerIP      int            // zookeeper.max.client.cnxns; 0: half of all
+	ZooKeeperPerIP      int            // zookeeper.max.client.cnxns; 0 means half of the port's limit
 }
 
-// Quotas is what the quotas of clients do not say.
+// Quotas holds the quota sampling windows, and the rates of clients without a dynamic quota.
 type Quotas struct {
-	Window             time.Duration // quota.window.*: what of it is over
+	Window             time.Duration // quota.window.*: total length of the completed samples
 	MutationWindow     time.Duration // controller.quota.window.*
-	Producer, Consumer int64         // quota.*.default, bytes a second; the largest number: none
+	Producer, Consumer int64         // quota.*.default in bytes per second; MaxInt64 is unlimited
 }
 
 // Groups holds limits of group members that join over the Kafka protocol.
@@ -334,7 +348,7 @@ type Groups struct {
 	OffsetsTopicSegmentBytes int
 }
 
-// Transactions holds how long producers and their transactions may be silent.
+// Transactions holds the transaction timeout limit and the expiry of idle producers.
 type Transactions struct {
 	MaxTimeout     time.Duration // transaction.max.timeout.ms
 	IDExpiry       time.Duration // transactional.id.expiration.ms
@@ -343,7 +357,7 @@ type Transactions struct {
 
 // Delegation is delegation.token.*.
 type Delegation struct {
-	Key                         string // secret.key; empty: there are no such tokens
+	Key                         string // secret.key; empty disables delegation tokens
 	MaxLifetime, Expiry, Delete time.Duration
 }
 
@@ -365,7 +379,7 @@ type Key struct {
 	Name    string // as in server.properties
 	Env     string // its environment variable
 	Type    string // as in Setting
-	Default string // for people; empty: none
+	Default string // for display; empty if none
 	Help    string // one line; empty for keys that are known and not honoured
 }
 
@@ -388,8 +402,8 @@ func Keys() []Key {
 	return out
 }
 
-// CheckText finds what a file of properties may not hold before a codec reads it: `${...}` is expanded to an empty string by
-// the properties codec, so it is refused here, with the line.
+// CheckText rejects each line of a properties file that contains `${`, because viper's properties
+// codec would expand it to an empty string.
 func CheckText(text string) error {
 	var faults Faults
 	for i, line := range strings.Split(text, "\n") {

@@ -26,7 +26,7 @@ const (
 	whyTiered   = "tiered storage is not implemented"
 )
 
-// familyOf returns the reason why a key that is not in specs has no effect.
+// whyIgnored returns the reason why a key that is not in specs has no effect.
 func whyIgnored(key string) string {
 	listener, key := splitListenerKey(key)
 	if s, ok := known[key]; ok && listener != "" {
@@ -43,7 +43,7 @@ func whyIgnored(key string) string {
 	return unknownKey
 }
 
-// families are keys known by their beginning; none of them is honoured.
+// families lists the prefixes of ignored keys. The first match applies.
 var families = []struct{ prefix, why string }{
 	{"ssl.", whyTLS},
 	{"sasl.oauthbearer.", whyNodes},

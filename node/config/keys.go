@@ -1,6 +1,6 @@
 package config
 
-// kind is how the text of a value is read.
+// kind is the syntax of a value.
 type kind int
 
 const (
@@ -12,10 +12,10 @@ const (
 	kHours         // a duration; a bare number is hours
 	kList          // comma-separated, empty items dropped
 	kHostPort      // host:port or :port
-	kNumber        // any number from 0 on, up to max unless that is 0
+	kNumber        // a non-negative float, at most max unless that is 0
 )
 
-// spec declares one key. A key with unmet set is read and checked, and then named in the warning with that reason.
+// spec declares one key. A key with ignoredWhy set is validated, then ignored with that warning.
 type spec struct {
 	name       string
 	kind       kind
@@ -25,13 +25,13 @@ type spec struct {
 	ignoredWhy string
 	kafka      string // how the key differs from Kafka's, apart from its default and range
 	clamp      bool   // Kafka accepts values outside [min, max]: the nearest is used, with a warning
-	// perMechanism: listener.name.<name>.<mechanism>. may be before it, as Kafka has it.
+	// perMechanism allows Kafka's prefix listener.name.<name>.<mechanism>. before the key.
 	perMechanism bool
 	oneOf        []string // the valid values of a text
 	added        bool     // version 0.1.0 ignored the key, so an invalid value must not stop one of its data directories
 }
 
-// filled says that nothing is no value of the key: it would stand for a default that the file does not show.
+// requiresValue reports whether an empty value is an error, as it would silently select a default.
 func (s spec) requiresValue() bool { return s.def != "" || s.kind != kText && s.kind != kList }
 
 const (
@@ -71,7 +71,7 @@ var specs = []spec{
 	{name: "barnabas.voter.replace.after", kind: kMillis, def: "600000", min: 0, max: maxInt64, help: "Time a Raft voter may be unreachable before another node replaces it as a voter. 0 disables replacement."},
 	{name: "barnabas.replace", kind: kBool, def: "false", help: "Start with an empty data directory in place of the permanently lost broker that had this node.id."},
 
-	// Where.
+	// Directories and listeners.
 	{name: "log.dirs", kind: kList, def: DefaultDataDir, help: "Data directories. The first also holds the metadata log.",
 		kafka: "Kafka's data directories must first be adopted with barnabas migrate."},
 	{name: "log.dir", kind: kList, help: "Data directories, if log.dirs is unset."},
@@ -81,7 +81,7 @@ var specs = []spec{
 	{name: "inter.broker.listener.name", kind: kText, help: "Must name an advertised listener; it has no other effect.",
 		kafka: "Replication uses cluster.port."},
 	{name: "security.inter.broker.protocol", kind: kText, ignoredWhy: whyNodes},
-	// TLS of the listeners whose protocol is SSL; listener.name.<name>. before a key sets it for one of them.
+	// TLS. The prefix listener.name.<name>. sets a key for one listener.
 	{name: "ssl.keystore.location", kind: kText, help: "Key store with the broker's private key and certificate chain. Reloaded when the file changes."},
 	{name: "ssl.keystore.password", kind: kText, help: "Password of the key store."},
 	{name: "ssl.keystore.type", kind: kText, help: "Format of the key store: PEM, PKCS12 or JKS. Detected if unset."},
@@ -99,7 +99,7 @@ var specs = []spec{
 	{name: "ssl.cipher.suites", kind: kList, help: "Cipher suites to accept for TLS 1.2. Defaults to those that Go considers secure.",
 		kafka: "Suites that Go lacks or considers insecure are skipped. TLS 1.3 suites are not configurable."},
 	{name: "sasl.enabled.mechanisms", kind: kList, help: "Authentication mechanisms of SASL listeners: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI. Defaults to GSSAPI if a Kerberos login module is configured."},
-	// Tokens of OAUTHBEARER.
+	// OAUTHBEARER.
 	{name: "sasl.oauthbearer.jwks.endpoint.url", kind: kText, perMechanism: true, help: "Location of the identity provider's JSON Web Key Set (JWKS): a file, http or https URL.",
 		kafka: "Required for OAUTHBEARER: unsigned tokens are not accepted."},
 	{name: "sasl.oauthbearer.jwks.endpoint.refresh.ms", kind: kMillis, def: "3600000", min: 1, max: maxInt64, perMechanism: true, help: "Interval between JWKS fetches. A token signed with an unknown key also triggers one."},
@@ -287,7 +287,7 @@ var specs = []spec{
 	{name: "leader.imbalance.per.broker.percentage", kind: kInt, def: "10", min: 0, max: 100, clamp: true, help: "Percentage of a broker's preferred partitions that other brokers may lead before leadership is rebalanced."},
 	{name: "broker.rack", kind: kText, help: "Rack or availability zone of the broker. A partition's replicas are spread over as many racks as possible."},
 
-	// Known and without meaning here.
+	// Kafka keys that have no effect.
 	{name: "zookeeper.connect", kind: kText, ignoredWhy: "only the chroot path is used; " + whyNoZK},
 	{name: "controller.quorum.voters", kind: kText, ignoredWhy: whyQuorum},
 	{name: "controller.quorum.bootstrap.servers", kind: kText, ignoredWhy: whyQuorum},

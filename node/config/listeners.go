@@ -14,7 +14,8 @@ import (
 // protocols are Kafka's security protocols.
 var protocols = map[string]struct{ tls, sasl bool }{"PLAINTEXT": {}, "SSL": {tls: true}, "SASL_PLAINTEXT": {sasl: true}, "SASL_SSL": {tls: true, sasl: true}}
 
-// kafkaListeners reads listeners and advertised.listeners, or the older host.name, port and their advertised forms.
+// kafkaListeners reads listeners and advertised.listeners, or the older host.name, port and their
+// advertised forms.
 func (p *parser) kafkaListeners(c *Config, hostname string) {
 	byName := p.protocolMap()
 	controllers := map[string]bool{}
@@ -76,7 +77,7 @@ func (p *parser) protocolMap() map[string]string {
 	return m
 }
 
-// tls reads ssl.* for a listener; listener.name.<name>.ssl.* goes before it.
+// tls reads a listener's ssl.* keys; listener.name.<name>.ssl.* takes precedence.
 func (p *parser) tls(listener string) *tlsfiles.Config {
 	get := func(key string) string {
 		if v, ok := p.given[listenerKeyPrefix(listener)+key]; ok {
@@ -109,7 +110,8 @@ func (p *parser) tls(listener string) *tlsfiles.Config {
 	return c
 }
 
-// authorizers are the names of Kafka's own, from its releases up to 2.3, from then on to 3.9, and with KRaft. All mean the same lists.
+// authorizers are Kafka's built-in classes: up to 2.3, up to 3.9, and for KRaft. All select the
+// same ACL authorizer.
 var authorizers = []string{"kafka.security.auth.SimpleAclAuthorizer", "kafka.security.authorizer.AclAuthorizer", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
 func (p *parser) authorizer(c *Config) {
@@ -168,7 +170,7 @@ func (p *parser) parseListeners(key string, items []string, byName map[string]st
 			if key == "listeners" && protocols[proto].tls {
 				l.TLS = p.tls(name)
 				if own := p.given[listenerKeyPrefix(name)+"ssl.client.auth"]; protocols[proto].sasl && own == "" {
-					l.TLS.ClientAuth = "" // as in Kafka: who logs in shows a certificate only where the listener's own key wants it
+					l.TLS.ClientAuth = "" // as in Kafka, SASL_SSL ignores the broker-wide ssl.client.auth
 				}
 			}
 			if key == "listeners" && protocols[proto].sasl {
@@ -206,7 +208,7 @@ func (p *parser) match(bind, adv []Listener, hostname string) []Listener {
 	for _, b := range bind {
 		a, ok := byName[b.Name]
 		delete(byName, b.Name)
-		if !ok { // a listener that is bound and not advertised is for those who know it
+		if !ok { // a listener need not be advertised
 			continue
 		}
 		if isWildcard(a.Host) {
@@ -246,8 +248,8 @@ func (p *parser) interBroker(c *Config) {
 	p.fault("inter.broker.listener.name", "%s is not among the advertised listeners", name)
 }
 
-// otherListeners sets the cluster, ZooKeeper and admin addresses. A port without a host binds the host of the first Kafka
-// listener, so that a node made for loopback opens nothing else.
+// otherListeners sets the cluster, ZooKeeper and admin addresses. They default to the host of the
+// first Kafka listener, so that a node configured for loopback exposes no other port.
 func (p *parser) otherListeners(c *Config) {
 	host, public := "", ""
 	if len(c.Listeners) > 0 {
@@ -281,7 +283,7 @@ func (p *parser) otherListeners(c *Config) {
 	}
 	c.Schemas, c.SchemaRegistry = p.given["barnabas.console.schemas"], p.given["barnabas.console.schema.registry"]
 	if u, err := url.Parse(c.SchemaRegistry); c.SchemaRegistry != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https") {
-		p.fault("barnabas.console.schema.registry", "is not an http or https URL") // it may have a password, and is not repeated
+		p.fault("barnabas.console.schema.registry", "is not an http or https URL") // not quoted: it may contain a password
 	}
 	c.ClusterAdvertise = p.given["cluster.advertised.listener"]
 	if c.ClusterAdvertise == "" {
@@ -303,8 +305,8 @@ func (p *parser) otherListeners(c *Config) {
 	p.distinctPorts(c)
 }
 
-// otherTLS lets clients of the ZooKeeper port and the admin port show a certificate where those of Kafka listeners do. Nobody has to: who speaks no TLS
-// shows none either.
+// otherTLS enables TLS on the ZooKeeper and admin ports. They request client certificates if the
+// Kafka listeners do, but never require one, since they also accept plaintext.
 func (p *parser) otherTLS(c *Config) {
 	files := func() *tlsfiles.Config {
 		f := p.tls("")
@@ -312,7 +314,7 @@ func (p *parser) otherTLS(c *Config) {
 		has := func(protocol string) bool {
 			return slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.Protocol == protocol })
 		}
-		trusts = trusts && (has("SSL") || !has("SASL_SSL")) // there a certificate is no login, as in Kafka
+		trusts = trusts && (has("SSL") || !has("SASL_SSL")) // as in Kafka, certificates do not authenticate on SASL_SSL
 		if asked := f.ClientAuth; trusts && asked != "" && asked != "none" {
 			f.ClientAuth = "requested"
 		} else {
@@ -328,8 +330,8 @@ func (p *parser) otherTLS(c *Config) {
 	}
 }
 
-// chroots takes the chroot of zookeeper.connect, which nothing else is used of, and zookeeper.chroots: clients have the same
-// text in their own zookeeper.connect and go on working with it.
+// chroots reads zookeeper.chroots and the chroot of zookeeper.connect, which is otherwise unused,
+// so that clients can keep their connect strings.
 func (p *parser) chroots(c *Config) {
 	set := map[string]bool{}
 	add := func(key, v string) {
@@ -354,7 +356,7 @@ func (p *parser) chroots(c *Config) {
 	sort.Strings(c.ZooKeeperChroots)
 }
 
-// distinctPorts finds two listeners on one address before the system does, and names both keys.
+// distinctPorts reports two listeners on one address, naming both keys, before binding would fail.
 func (p *parser) distinctPorts(c *Config) {
 	type use struct{ host, key string }
 	used := map[int][]use{}

@@ -33,13 +33,17 @@ type parser struct {
 type Options struct {
 	// Hostname is advertised when a listener names no host.
 	Hostname string
-	// JAAS maps each section of the JAAS file to its login modules. Keys ending in sasl.jaas.config override it.
+	// JAAS maps each section of the JAAS file to its login modules. Keys ending in sasl.jaas.config
+	// override it.
 	JAAS map[string][]string
-	// Resolve replaces the ${...} references to config providers in a value. If it is nil, references are refused.
+	// Resolve replaces the ${...} references to config providers in a value. If it is nil,
+	// references are refused.
 	Resolve func(value string) (string, error)
-	// Upgraded is set for a data directory of version 0.1.0, which must still start: what that version ignored is reported in Config.Unhonoured.
+	// Upgraded is set for a data directory of version 0.1.0, which must still start: what that
+	// version ignored is reported in Config.Unhonoured.
 	Upgraded bool
-	// CleanerMemory returns the default of log.cleaner.dedupe.buffer.size for barnabas.memory.limit.bytes. It may be nil.
+	// CleanerMemory returns the default of log.cleaner.dedupe.buffer.size for
+	// barnabas.memory.limit.bytes. It may be nil.
 	CleanerMemory func(limit int64) int64
 }
 
@@ -48,8 +52,9 @@ func Parse(values map[string]string, hostname string) (Config, error) {
 	return ParseWith(values, Options{Hostname: hostname})
 }
 
-// ParseWith validates the values and builds the configuration. values maps keys, in any case, to their text; an absent key takes its default.
-// An empty value counts as absent only for text and list keys that have no default. The error is a Faults with every problem.
+// ParseWith validates the values and builds the configuration. values maps keys, in any case, to
+// their text; an absent key takes its default. An empty value counts as absent only for text and
+// list keys that have no default. The error is a Faults with every problem.
 func ParseWith(values map[string]string, o Options) (Config, error) {
 	p := &parser{Options: o, given: map[string]string{}, provided: map[string]bool{}, ints: map[string]int64{}, numbers: map[string]float64{}, lists: map[string][]string{}}
 	for key, value := range values {
@@ -86,7 +91,8 @@ func (p *parser) fault(key, format string, args ...any) {
 	p.faults = append(p.faults, key+": "+fmt.Sprintf(format, args...))
 }
 
-// refuse is fault for a setting that version 0.1.0 started with.
+// refuse records an error in a setting that version 0.1.0 tolerated. On an upgraded node it is
+// reported in Config.Unhonoured instead of preventing startup.
 func (p *parser) refuse(key, format string, args ...any) {
 	text := key + ": " + fmt.Sprintf(format, args...)
 	if p.Upgraded {
@@ -225,7 +231,7 @@ func splitHostPort(v string) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// migration reads group.consumer.migration.policy, which Kafka takes in any case of letters.
+// migration reads group.consumer.migration.policy, case-insensitively as Kafka does.
 func (p *parser) migration() string {
 	const key, both = "group.consumer.migration.policy", "bidirectional"
 	v, ok := p.given[key]
@@ -240,7 +246,8 @@ func (p *parser) migration() string {
 	return both
 }
 
-// readNearby reads replica.selector.class, which Kafka takes with the name of its package.
+// readNearby reports whether replica.selector.class enables fetching from followers. The class's
+// package name is optional.
 func (p *parser) readNearby() bool {
 	const key, nearby = "replica.selector.class", "RackAwareReplicaSelector"
 	name := strings.TrimPrefix(strings.TrimSpace(p.given[key]), "org.apache.kafka.common.replica.")
@@ -250,7 +257,7 @@ func (p *parser) readNearby() bool {
 	return name == nearby
 }
 
-// defaults fills what needs no further thought.
+// scalars copies the remaining parsed values into c and checks them against each other.
 func (p *parser) scalars(c *Config) {
 	n := func(key string) int64 { return p.ints[key] }
 	c.Topics = Topics{
@@ -402,7 +409,8 @@ func (p *parser) policy() string {
 	return strings.Join(p.lists[key], ",")
 }
 
-// firstDuration is the given key of the finest unit, else the default of the coarsest (as in Kafka).
+// firstDuration returns the first of keys that is set, or the default of the last. As in Kafka,
+// callers list finer units first.
 func (p *parser) firstDuration(keys ...string) time.Duration {
 	for _, k := range keys {
 		if d, ok := p.ints[k]; ok && p.has(k) {

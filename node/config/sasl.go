@@ -17,7 +17,7 @@ const (
 	gssapi      = "GSSAPI"
 )
 
-// mechanisms of SASL that are served.
+// mechanisms are the supported SASL mechanisms.
 var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", oauthBearer, gssapi}
 
 // login is a JAAS configuration, with its source for error messages.
@@ -45,7 +45,8 @@ func jaasOptions(modules string) map[string]string {
 	return options
 }
 
-// jaasUsers are the users that a JAAS configuration names, with their passwords. An empty one lets nobody in, as in Kafka.
+// jaasUsers returns the passwords in a JAAS configuration by user. As in Kafka, a user with an
+// empty password cannot authenticate.
 func jaasUsers(config string) map[string]string {
 	out := map[string]string{}
 	for name, password := range jaasOptions(config) {
@@ -70,7 +71,7 @@ var builtInHandlers = []string{
 	kafkaSecurity + "plain.internals.PlainServerCallbackHandler", kafkaSecurity + "scram.internals.ScramServerCallbackHandler", kafkaSecurity + "authenticator.SaslServerCallbackHandler",
 }
 
-// sasl reads who may log in to a listener, and how.
+// sasl reads a listener's SASL mechanisms and credentials.
 func (p *parser) sasl(listener string) *SASL {
 	const key, jaas, handler = "sasl.enabled.mechanisms", "sasl.jaas.config", "sasl.server.callback.handler.class"
 	s := &SASL{}
@@ -79,7 +80,7 @@ func (p *parser) sasl(listener string) *SASL {
 		named = p.given[key]
 	}
 	if named == "" && p.listenerLogin(listener, gssapi).modules != "" {
-		named = gssapi // which Kafka takes for granted
+		named = gssapi // Kafka's default
 	}
 	for m := range strings.SplitSeq(named, ",") {
 		switch m = strings.ToUpper(strings.TrimSpace(m)); {
@@ -125,13 +126,13 @@ func (p *parser) sasl(listener string) *SASL {
 	return s
 }
 
-// validators are the classes of Kafka's, from each of its releases, that check who signed a token.
+// validators are the classes, across Kafka releases, that verify a token's signature.
 var validators = []string{
 	"org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler", "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
 	"org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
 }
 
-// tokens reads which tokens of OAUTHBEARER let a client in.
+// tokens reads a listener's OAUTHBEARER settings.
 func (p *parser) tokens(listener string) *Tokens {
 	name := func(key string) string { return p.mostSpecificKey(listener, oauthBearer, key) }
 	text := func(key string) string { return p.given[name("sasl.oauthbearer."+key)] }
@@ -157,7 +158,7 @@ func (p *parser) tokens(listener string) *Tokens {
 	case t.Keys == "":
 		p.fault("sasl.oauthbearer.jwks.endpoint.url", "is missing: OAUTHBEARER needs the identity provider's public keys; unsigned tokens are not accepted")
 	case err != nil || !(u.Scheme == "file" && u.Path != "" || (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""):
-		p.fault(name("sasl.oauthbearer.jwks.endpoint.url"), "is neither file:///path nor an http or https URL") // it may have a password, and is not repeated
+		p.fault(name("sasl.oauthbearer.jwks.endpoint.url"), "is neither file:///path nor an http or https URL") // not quoted: it may contain a password
 	}
 	if t.Audiences == nil && number("allow.unverified.audience") == 0 {
 		p.fault("sasl.oauthbearer.expected.audience", "is missing: list the accepted audiences, or set sasl.oauthbearer.allow.unverified.audience=true")
@@ -170,7 +171,7 @@ func (p *parser) tokens(listener string) *Tokens {
 	return t
 }
 
-// serverPrincipal is the name of a server by Kerberos.
+// serverPrincipal matches a Kerberos service principal, service/host@REALM.
 var serverPrincipal = regexp.MustCompile(`^[^/@]+/[^/@]+@[^/@]+$`)
 
 const (
@@ -178,7 +179,8 @@ const (
 	kerberosService = "sasl.kerberos.service.name"
 )
 
-// kerberos reads who a server is, for clients of a listener or of the ZooKeeper port, and how it calls them.
+// kerberos reads the keytab, service principal and name mapping rules of a listener, or of the
+// ZooKeeper port if listener is empty.
 func (p *parser) kerberos(jaas login, listener string) *kerberos.Config {
 	options := jaasOptions(jaas.modules)
 	c := &kerberos.Config{Keytab: options["keyTab"], Principal: options["principal"]}
@@ -199,7 +201,7 @@ func mechanismKeyPrefix(listener, mechanism string) string {
 	return listenerKeyPrefix(listener) + strings.ToLower(mechanism) + "."
 }
 
-// givenFor is the name under which a key is given for a mechanism of a listener: for that one alone, for the listener, or for all.
+// mostSpecificKey returns the form in which key is set: per mechanism, per listener or broker-wide.
 func (p *parser) mostSpecificKey(listener, mechanism, key string) string {
 	for _, before := range []string{mechanismKeyPrefix(listener, mechanism), listenerKeyPrefix(listener)} {
 		if p.has(before + key) {

@@ -7,7 +7,8 @@ import (
 
 const kafkaSecurity = "org.apache.kafka.common.security."
 
-// guarded are the keys that affect security or retention and cannot be honoured. Any value but a harmless one stops the start.
+// guarded are the keys that affect security or retention and cannot be honoured. Any value but a
+// harmless one stops the start.
 var guarded = []struct {
 	key      string
 	harmless []string
@@ -54,7 +55,8 @@ func (p *parser) isController(listener string) bool {
 	return slices.ContainsFunc(p.lists["controller.listener.names"], func(name string) bool { return strings.EqualFold(name, listener) })
 }
 
-// unusedListenerKeys reports the keys of listeners that do not exist, and TLS and SASL keys that no port uses.
+// unusedListenerKeys reports the keys of listeners that do not exist, and TLS and SASL keys that no
+// port uses.
 func (p *parser) unusedListenerKeys(c *Config) {
 	anyTLS := c.AdminTLS != nil || c.ZooKeeperTLS != nil || slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.TLS != nil })
 	anyOAuth := slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.SASL != nil && l.SASL.Tokens != nil })

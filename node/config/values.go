@@ -73,7 +73,7 @@ func splitListenerKey(key string) (listener, rest string) {
 	return listener, rest
 }
 
-// ofOneListener returns the spec of a key that is set for one listener, or for one of its SASL mechanisms.
+// listenerKeySpec returns the spec of a key that is set for one listener or one of its mechanisms.
 func listenerKeySpec(key string) (spec, bool) {
 	listener, rest := splitListenerKey(key)
 	if listener == "" {

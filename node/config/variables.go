@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// KeyOfVariable returns the key that an environment variable sets, given its name without the prefix, and whether Kafka or barnabas has such a key.
-// As in Kafka's container images, _ stands for a dot, __ for an underscore and ___ for a dash. In the name of a SASL mechanism, or of a
+// KeyOfVariable returns the key that an environment variable sets, given its name without the
+// prefix, and whether Kafka or barnabas has such a key. As in Kafka's container images, _ stands
+// for a dot, __ for an underscore and ___ for a dash. In the name of a SASL mechanism, or of a
 // listener in listeners, a single underscore is enough.
 func KeyOfVariable(name, listeners string) (key string, recognized bool) {
 	key = strings.NewReplacer("___", "-", "__", "_", "_", ".").Replace(strings.ToLower(name))
@@ -33,7 +34,8 @@ func KeyOfVariable(name, listeners string) (key string, recognized bool) {
 	return key, recognized || whyIgnored(key) != unknownKey
 }
 
-// cutName removes one of names and a dot from the start of key, treating all separators alike. It returns that prefix as a file would spell it.
+// cutName removes one of names and a dot from the start of key, treating all separators alike. It
+// returns that prefix as a file would spell it.
 func cutName(key string, names ...string) (prefix, rest string) {
 	dotted := strings.NewReplacer("_", ".", "-", ".").Replace
 	for _, name := range names {

@@ -11,7 +11,7 @@ import (
 
 const superDigestKey = "zookeeper.digestauthenticationprovider.superdigest"
 
-// skipACL takes ZooKeeper's yes, and the true of all other keys.
+// skipACL reads zookeeper.skipacl, accepting ZooKeeper's yes and no as well as true and false.
 func (p *parser) skipACL() bool {
 	const key = "zookeeper.skipacl"
 	switch strings.ToLower(p.given[key]) {
@@ -24,7 +24,7 @@ func (p *parser) skipACL() bool {
 	return false
 }
 
-// superDigest does not repeat a wrong value: it may be the password itself.
+// superDigest validates the digest. Its error omits the value, which may be the password itself.
 func (p *parser) superDigest() string {
 	digest := p.given[superDigestKey]
 	_, encoded, _ := strings.Cut(digest, ":")
@@ -98,7 +98,8 @@ func (p *parser) protectsZnodes(c *Config) bool {
 	return on
 }
 
-// brokerIdentity reads the Client section of the JAAS file. Kafka grants its znodes to that identity alone, so administrative tools use it too.
+// brokerIdentity reads the Client section of the JAAS file. Kafka grants its znodes to that
+// identity alone, so administrative tools use it too.
 func (p *parser) brokerIdentity(c *Config) {
 	options := jaasOptions(strings.Join(p.JAAS["Client"], " "))
 	if len(c.ZooKeeperUsers) == 0 && options["username"] != "" && options["password"] != "" {
