@@ -19,8 +19,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// noDelimiter keeps viper and its codec from taking dots apart: with ".", broker.id is lost beside
-// broker.id.generation.enable.
+// noDelimiter keeps viper and its codec from splitting keys at dots, which would lose broker.id
+// when broker.id.generation.enable is also set.
 const noDelimiter = "\x00"
 
 // addKeyFlags gives every configuration key a flag of its name. Only the common ones are shown by --help.
@@ -79,7 +79,8 @@ func (s sources) configure() (config.Config, error) {
 	return g.parse(upgraded)
 }
 
-// gather returns the settings of a node. Those of zoo.cfg and of a migration apply where no source has the key.
+// gather returns the settings of a node. Those of zoo.cfg and of a migration apply where no source
+// has the key.
 func (s sources) gather() (*gathered, error) {
 	g, err := s.merge()
 	if err != nil {
@@ -98,7 +99,8 @@ func (s sources) gather() (*gathered, error) {
 	return g, nil
 }
 
-// merge reads the sources. In rising precedence: overrides that a migration remembers, the file, KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
+// merge reads the sources. In rising precedence: overrides that a migration remembers, the file,
+// KAFKA_, KAFKA_CFG_ and BARNABAS_ variables, flags.
 func (s sources) merge() (*gathered, error) {
 	g := &gathered{values: map[string]string{}, init: s.init}
 	if s.file != "" {
@@ -120,7 +122,8 @@ func (s sources) merge() (*gathered, error) {
 	return g, nil
 }
 
-// applyDefaults applies --default-log-dir. The image of 0.1.0 used that directory regardless of log.dirs, so its nodes stay there until the data is moved.
+// applyDefaults applies --default-log-dir. The image of 0.1.0 used that directory regardless of
+// log.dirs, so its nodes stay there until the data is moved.
 func (s sources) applyDefaults(g *gathered) {
 	if s.defaultLogDir == "" {
 		return
@@ -169,7 +172,8 @@ func (s sources) explicit() (map[string]string, error) {
 
 func (g *gathered) note(key, why string) { g.notes = append(g.notes, config.Note{Key: key, Why: why}) }
 
-// get returns a value that is needed before validation, which reports references that cannot be resolved.
+// get returns a value before validation. It ignores unresolvable references; validation reports
+// them.
 func (g *gathered) get(key string) string {
 	value, _ := javaconf.Providers(g.values).Resolve(g.values[key])
 	return strings.TrimSpace(value)

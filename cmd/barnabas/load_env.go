@@ -17,12 +17,14 @@ import (
 const (
 	kafkaPrefix   = "KAFKA_"     // the images of Apache, Confluent and wurstmeister
 	bitnamiPrefix = "KAFKA_CFG_" // Bitnami's image
-	// imageSecrets is where the images of Apache and Confluent find the files that _FILENAME and _CREDENTIALS variables name.
+	// imageSecrets is where the images of Apache and Confluent find the files that _FILENAME and
+	// _CREDENTIALS variables name.
 	imageSecrets = "/etc/kafka/secrets"
 )
 
 var (
-	// processVariable matches variables that configure the process, the client commands or a JVM, not the broker.
+	// processVariable matches variables that configure the process, the client commands or a JVM,
+	// not the broker.
 	processVariable = regexp.MustCompile(`^BARNABAS_(CONFIG|LOG_LEVEL|LOG_FORMAT|TOOLS|PROFILE|BOOTSTRAP_SERVER|ZOOKEEPER|ADMIN|COMMAND_CONFIG|CLIENT_(SECURITY|SASL|SSL)_.*)$|^KAFKA_((.*_)?OPTS|HOME|VERSION|DEBUG|CREATE_TOPICS(_SEPARATOR)?|JMX_.*|(TOOLS_)?LOG4J_.*)$`)
 	// serviceLink matches what Kubernetes sets in every pod for a service called kafka or barnabas.
 	serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)`)
@@ -54,7 +56,8 @@ func getenv(environ []string, name string) string {
 	return ""
 }
 
-// variables returns those with a prefix. Empty ones count as unset: Compose files pass on variables that nobody has set.
+// variables returns the environment variables with a prefix. Empty ones count as unset, because
+// Compose passes undefined variables as empty.
 func (g *gathered) variables(environ []string, prefix string) (out []variable) {
 	listeners := cmp.Or(g.get("listeners"), getenv(environ, kafkaPrefix+"ADVERTISED_LISTENERS"))
 	for _, kv := range slices.Sorted(slices.Values(environ)) {
@@ -84,7 +87,7 @@ func systemProperties(environ []string) map[string]string {
 // readEnvironment applies the variables, and then the explicit values.
 func (g *gathered) readEnvironment(environ []string, explicit map[string]string) error {
 	g.system = systemProperties(environ)
-	// The names of the listeners are needed to take the other variables' names apart.
+	// Listener names are needed to parse the names of per-listener variables.
 	if listeners := cmp.Or(explicit["listeners"], getenv(environ, bitnamiPrefix+"LISTENERS"), getenv(environ, kafkaPrefix+"LISTENERS")); listeners != "" {
 		g.values["listeners"] = listeners
 	}

@@ -107,7 +107,8 @@ func unalias(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// yamlText returns a value as it is written, so that a password such as 012345 stays intact. Only integer keys accept YAML's 1_000, 0x10 and 1e6.
+// yamlText returns a value as it is written, so that a password such as 012345 stays intact. Only
+// integer keys accept YAML's 1_000, 0x10 and 1e6.
 func yamlText(key string, value *yaml.Node) (string, error) {
 	if value.Kind == yaml.SequenceNode {
 		items := make([]string, len(value.Content))

@@ -19,8 +19,9 @@ import (
 
 const strictKey = "barnabas.config.strict"
 
-// configureUpgraded returns the configuration of a node that version 0.1.0 has run; ok is false for any other. Such a node must start as the same broker
-// on the same data, although that version ignored KAFKA_ variables and misread some files.
+// configureUpgraded returns the configuration of a node that version 0.1.0 has run; ok is false for
+// any other. Such a node must start as the same broker on the same data, although that version
+// ignored KAFKA_ variables and misread some files.
 func (s sources) configureUpgraded() (c config.Config, ok bool) {
 	old, err := s.gatherAs010()
 	if err != nil || old.strict() {
@@ -104,7 +105,8 @@ func readAs010(file string) (map[string]string, error) {
 	return values, nil
 }
 
-// flatten joins the names of nested maps with dots and the items of lists with commas: `log: {dirs: [/a]}` is log.dirs=/a.
+// flatten joins the names of nested maps with dots and the items of lists with commas: `log: {dirs:
+// [/a]}` is log.dirs=/a.
 func flatten(into map[string]string, prefix string, node map[string]any) error {
 	for _, k := range slices.Sorted(maps.Keys(node)) {
 		key := prefix + k

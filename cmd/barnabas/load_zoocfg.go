@@ -41,7 +41,8 @@ func (z zooCfg) take(key string) string {
 	return strings.TrimSpace(z[key])
 }
 
-// readZooCfg translates the keys of ZooKeeper, in the main file and in zookeeper.config.file. Broker keys take precedence.
+// readZooCfg translates the keys of ZooKeeper, in the main file and in zookeeper.config.file.
+// Broker keys take precedence.
 func (g *gathered) readZooCfg() error {
 	if cmp.Or(g.values["clientport"], g.values["ticktime"], g.values["datadir"]) != "" {
 		if err := g.translateZooCfg(g.values); err != nil {

@@ -1,7 +1,12 @@
 // `go install MODULE@VERSION` ignores the godebug settings of go.mod, so they are repeated here.
 //go:debug x509negativeserial=1
 
-// Command barnabas is the one binary: a broker, the supervisor of a local cluster, and their tools.
+// Command barnabas runs a broker, a local development cluster, and the command-line tools.
+//
+// This package adds `server`, `migrate` and `cluster recover` to the subcommands of package cli. It
+// also loads the configuration: sources names the file, environment and flags, and gathered is
+// their merged content, which node/config validates before a node starts. SIGINT and SIGTERM cancel
+// the context of the running subcommand.
 package main
 
 import (
@@ -25,7 +30,7 @@ var version string
 
 func main() { os.Exit(run(os.Args[1:])) }
 
-// commands is the whole command line.
+// commands builds the command tree.
 func commands() *cobra.Command {
 	root := cli.New(cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}, version)
 	server, recovery, migration := serverCommand(), recoverCommand(), migrateCommand()
@@ -39,11 +44,12 @@ func commands() *cobra.Command {
 	return root
 }
 
-// sameSignal is how long a second signal is taken for the first: timeout(1) sends each twice.
+// duplicateSignalWindow is how long further signals are ignored: timeout(1) sends each twice.
 const duplicateSignalWindow = time.Second
 
-// run is main without the exit: 0 for success, 1 for a failure, 2 for wrong usage or configuration, 130 after Ctrl-C, and when SIGTERM
-// came before the work was done. To SIGTERM, servers and consumers are done.
+// run returns the exit status: 0 for success, 1 for a failure, 2 for invalid usage or
+// configuration, and 130 after Ctrl-C or if SIGTERM interrupted the work. Servers and consumers
+// treat SIGTERM as normal completion.
 func run(args []string) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -149,11 +149,11 @@ func runServer(cmd *cobra.Command, o serverOptions) error {
 	return serve(ctx, c, log)
 }
 
-// gcPercent lets garbage come to twice what lives: a busy node whose state is small is collected half as often, which is worth a twentieth of
-// its work. It costs an idle one nothing. GOGC in the environment wins.
+// gcPercent is the default GOGC. It halves the collections of a busy node with a small heap, which
+// saves about 5% of its CPU time, and costs an idle node nothing.
 const gcPercent = 200
 
-// untilEnd returns a context that ends with what in has to say.
+// cancelOnEOF returns a context that is canceled when in reaches EOF or fails.
 func cancelOnEOF(ctx context.Context, in io.Reader) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
@@ -163,7 +163,7 @@ func cancelOnEOF(ctx context.Context, in io.Reader) context.Context {
 	return ctx
 }
 
-// serve runs the node; a stop that was asked for is a success.
+// serve runs the node. A requested shutdown is not an error.
 func serve(ctx context.Context, c config.Config, log *slog.Logger) error {
 	err := node.Run(ctx, c, log)
 	if ctx.Err() != nil && (err == nil || err == ctx.Err()) {
@@ -172,7 +172,7 @@ func serve(ctx context.Context, c config.Config, log *slog.Logger) error {
 	return err
 }
 
-// maxLogged bounds each part of a line in the log: some come from strangers.
+// maxLogged limits each log attribute, in bytes: some come from unauthenticated clients.
 const maxLogged = 4 << 10
 
 func shorten(_ []string, a slog.Attr) slog.Attr {

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/node/config"
 )
 
-// containerID matches the host name that Docker and Podman generate. It does not resolve on the container's host.
+// containerID matches the host name that Docker and Podman generate. It does not resolve on the
+// container's host.
 var containerID = regexp.MustCompile(`^[0-9a-f]{12}$`)
 
 // defaultHost returns the host that is advertised when none is configured.
