@@ -15,40 +15,42 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-// Health and metrics are for everybody. What shows more or changes something is for those who have the right to it, as on the Kafka port. Without an
-// authorizer nobody has been given the cluster: who has logged in, or everybody if there are no logins, may look, and only programs on the node's own
-// machine change things.
+// Health checks and metrics are public. Other endpoints require ACLs, as on the Kafka port. Without
+// an authorizer, any authenticated client may read (or anyone, if authentication is off), but only
+// programs on the node's own machine may make changes through the admin API.
 
-// Access is who may do what.
+// Access configures authentication and authorization.
 type Access struct {
-	// Password says whether it is the user's. It may take some milliseconds of a processor.
+	// Password verifies a user's password. It may take milliseconds of CPU time.
 	Password func(user, password string) bool
-	// IsUser says whether somebody has the name. Only such names come into the log: another one may be a password. nil: nobody has.
+	// IsUser reports whether a user exists. Other names are not logged, since they may be mistyped
+	// passwords. If it is nil, none are logged.
 	IsUser func(user string) bool
-	// Names of clients with a certificate.
+	// Names maps client certificates to user names.
 	Names authorizer.NameRule
-	// Authorizer is that of the other ports; nil: there is none.
+	// Authorizer is shared with the other ports. It may be nil.
 	Authorizer *authorizer.Authorizer
 }
 
-// wrongTakes is how long a wrong password keeps all others waiting. So strangers can try ten a second, and cost little.
+// failedAuthDelay is how long a wrong password blocks all other password checks. It limits guessing
+// to ten attempts per second, which also bounds the CPU cost.
 const failedAuthDelay = 100 * time.Millisecond
 
 var errPassword = errors.New("invalid user name or password")
 
-// connKey finds a request's connection in its context.
+// connKey is the context key of a request's net.Conn.
 type connKey struct{}
 
 func withConn(ctx context.Context, nc net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, nc)
 }
 
-// client is who asks: a name with its password counts before a certificate.
+// client authenticates a request. Basic authentication takes precedence over a client certificate.
 func (c *Console) client(r *http.Request) (acl.Client, error) {
 	who := acl.Client{Principal: authorizer.Anonymous}
 	who.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 	if user, password, given := r.BasicAuth(); given {
-		for !isLocalRequest(r) { // one place in the queue for each address: else one of them could keep all others out
+		for !isLocalRequest(r) { // queue one check per remote address, so that none starves the others
 			mine := make(chan struct{})
 			other, taken := c.waiting.LoadOrStore(who.Host, mine)
 			if !taken {
@@ -69,7 +71,7 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 		}
 		begun := time.Now()
 		if !c.cfg.Access.Password(user, password) {
-			time.Sleep(failedAuthDelay - time.Since(begun)) // its client too: the time of the check would tell him who is a user
+			time.Sleep(failedAuthDelay - time.Since(begun)) // also hides the check's duration, which reveals whether the user exists
 			<-c.authSlot
 			return who, errPassword
 		}
@@ -89,7 +91,8 @@ func (c *Console) client(r *http.Request) (acl.Client, error) {
 	return who, nil
 }
 
-// may says whether a client has a right. Lists may let nobody in particular do something, but not from elsewhere.
+// may reports whether a client has a permission. Anonymous changes must be local, even if ACLs
+// allow them.
 func (c *Console) may(r *http.Request, who acl.Client, need acl.Need) bool {
 	a, known := c.cfg.Access.Authorizer, who.Principal != authorizer.Anonymous
 	if need.Operation == acl.Alter && (a == nil || !known) && !isLocalRequest(r) {
@@ -108,18 +111,19 @@ func fromOtherSite(r *http.Request) bool {
 	return site == "cross-site" || site == "same-site"
 }
 
-// isBrowser tells browsers from monitors and verbs, which may call a node by any name. Without TLS no Sec-Fetch-Site is sent. A site's script may change
-// User-Agent in some browsers, and Accept-Language in all, but it cannot take a header away.
+// isBrowser distinguishes browsers from monitors and the CLI, which may use any host name. Browsers
+// send no Sec-Fetch-Site without TLS. A script can change Accept-Language, and sometimes
+// User-Agent, but cannot remove a header.
 func isBrowser(r *http.Request) bool {
 	return r.Header["Accept-Language"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 }
 
-// forThose serves clients who have a right to something.
+// authorized wraps an API handler with cross-site, host name and permission checks.
 func (c *Console) authorized(need func(*http.Request) acl.Need, serve http.HandlerFunc) http.HandlerFunc {
 	local := c.localOnly(serve)
 	return func(w http.ResponseWriter, r *http.Request) {
 		needs := need(r)
-		if needs.Operation == acl.Alter && fromOtherSite(r) { // whatever the method: a profile costs time
+		if needs.Operation == acl.Alter && fromOtherSite(r) { // GET too: profiling is expensive
 			c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 			return
 		}
@@ -148,7 +152,7 @@ func (c *Console) authorized(need func(*http.Request) acl.Need, serve http.Handl
 	}
 }
 
-// identify is client, and refuses who fails to show who he is.
+// identify authenticates a request. On failure it responds with 401 and returns false.
 func (c *Console) identify(w http.ResponseWriter, r *http.Request) (acl.Client, bool) {
 	who, err := c.client(r)
 	if err != nil {
@@ -161,7 +165,7 @@ func (c *Console) identify(w http.ResponseWriter, r *http.Request) (acl.Client, 
 	return who, err == nil
 }
 
-// serve has the log say who changed what.
+// serve runs a handler, and logs the principal of each successful POST.
 func (c *Console) serve(w http.ResponseWriter, r *http.Request, who acl.Client, serve http.HandlerFunc) {
 	if r.Method != http.MethodPost {
 		serve(w, r)
@@ -174,7 +178,7 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request, who acl.Client, 
 	}
 }
 
-// answer remembers how a request ended.
+// statusRecorder records the status code of a response.
 type statusRecorder struct {
 	http.ResponseWriter
 	code int
@@ -188,7 +192,7 @@ func (a *statusRecorder) WriteHeader(code int) {
 	a.ResponseWriter.WriteHeader(code)
 }
 
-// refusal is the kind of a line in the log.
+// refusal is the key by which log lines about rejected requests are rate-limited.
 type refusal struct {
 	host string
 	code int
@@ -212,10 +216,11 @@ func (c *Console) refuse(w http.ResponseWriter, r *http.Request, code int, why s
 	reply(w, code, map[string]string{"error": why})
 }
 
-// clip keeps a line of the log short.
+// clip truncates client input for logs and messages.
 func clip(s string) string { return s[:min(len(s), 200)] }
 
-// fromHere serves programs on this machine, no proxy and no browser. Whoever may run one there is trusted with the cluster.
+// localOnly accepts only programs on this machine, not proxies or pages in a browser. Anyone who
+// can run a program here is trusted with the cluster.
 func (c *Console) localOnly(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !isLocalRequest(r) {
@@ -240,13 +245,14 @@ func isLocalRequest(r *http.Request) bool {
 	return err == nil && ip != nil && (ip.IsLoopback() || ip.Equal(net.ParseIP(host)))
 }
 
-// isForwarded says that a proxy asks for somebody else.
+// isForwarded reports whether a request has a proxy's forwarding headers.
 func isForwarded(r *http.Request) bool {
 	return r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("X-Real-IP") != ""
 }
 
-// isOwnName says whether a client calls this machine by its address, or by a name that nobody elsewhere can give it. A browser here may be led to this port
-// by the name of a stranger's site, which then reads the answer as its own.
+// isOwnName reports whether a Host header is an IP address or a name that an outside attacker
+// cannot point at this machine. It prevents DNS rebinding, which would let a foreign site read
+// responses.
 func isOwnName(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -254,7 +260,8 @@ func isOwnName(host string) bool {
 	return !strings.Contains(host, ".") || isMachine(host)
 }
 
-// isMachine is stricter: in the same network a stranger can give this machine a name without a dot.
+// isMachine accepts only localhost, IP addresses and this machine's host name. It is stricter than
+// isOwnName, because an attacker on the local network can claim a name without a dot.
 func isMachine(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

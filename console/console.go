@@ -1,6 +1,12 @@
-// Package console is the operator's HTTP port: health, metrics, and the few actions that must work before Kafka's port does.
+// Package console serves the HTTP admin port: health checks, metrics, the web console, and the
+// admin API, including the operations that must work before the Kafka port opens.
 //
-// Goroutines: Start begins the HTTP server, Stop ends it and waits for requests that run.
+// Console is the server. It reaches the broker through Node and renders HTML through Pages.
+// StateMetrics and PartitionMetrics are Prometheus collectors over the metadata. Health checks and
+// metrics are public; access.go and visitor.go guard the API and the pages.
+//
+// Start launches the server's goroutine, and Stop waits for running requests. Handlers run
+// concurrently, so everything in Config must be safe for concurrent use.
 package console
 
 import (
@@ -34,54 +40,58 @@ import (
 type Reason struct {
 	Name   string `json:"name"`
 	Detail string `json:"detail"`
-	// Serves: the node is ready all the same, but not healthy.
+	// Serves is true if the problem makes the node unhealthy but leaves it ready.
 	Serves bool `json:"-"`
 }
 
 func (r Reason) stops() bool { return !r.Serves }
 
-// Node is what the console shows and asks; the node fills it in.
+// Node is the broker as the admin port uses it. Package node implements it.
 type Node interface {
-	// Unready lists why this node does not serve clients yet, or not all of them; empty: it does.
+	// Unready lists why this node cannot serve some or all clients.
 	Unready() []Reason
-	// Behind lists what keeps this node from having all records that it is to have.
+	// Behind lists why this node has not caught up with the cluster.
 	Behind() []Reason
 	// Unhealthy lists what an operator should look at, whether it serves or not.
 	Unhealthy() []Reason
 	// Status is shown as JSON.
 	Status() any
-	// InitCluster founds a cluster on this node and returns its id, when it serves clients or ctx ends. With a user, he is its first one.
+	// InitCluster bootstraps a cluster on this node and returns its ID once it serves clients or
+	// ctx ends. If user is not empty, it is created as the first user.
 	InitCluster(ctx context.Context, user, password string) (clusterID string, err error)
-	// JoinToken makes a token with which new nodes join through the address; empty if they need none. With a broker id or a data directory it is for that member alone.
+	// JoinToken returns a join token, empty if none is needed, and the address to join through.
+	// member, a broker or directory ID, restricts the token to that node.
 	JoinToken(ctx context.Context, member string) (token, address string, err error)
-	// Recertify gives all nodes certificates of a new authority, and returns those that were away.
+	// Recertify rotates the cluster's CA and returns the nodes that were down.
 	Recertify(ctx context.Context) (away []string, err error)
-	// RaiseLevel raises the cluster's feature level; level 0 means the highest that all live brokers serve. It returns
-	// the level after that.
+	// RaiseLevel raises the cluster's feature level; level 0 means the highest that all live
+	// brokers serve. It returns the level after that.
 	RaiseLevel(ctx context.Context, level uint32) (uint32, error)
-	// Backup writes the metadata as it is now.
+	// Backup writes a snapshot of the current metadata.
 	Backup(ctx context.Context, w io.Writer) error
 }
 
 // Config is what a Console needs.
 type Config struct {
 	Listen string // host:port; port 0 lets the system choose
-	// MaxConnections is how many there may be, half of them from one address. Those without a whole request, or that have had their answer, give way
-	// to new ones. Default 128.
+	// MaxConnections limits connections (default 128); one address may use half. Idle connections
+	// and those without a complete request are evicted for new ones.
 	MaxConnections int
 	// Hosts are names under which browsers may reach this port, besides those that the brokers advertise.
 	Hosts []string
-	// Secure serves clients with TLS too; nil: it does not.
+	// Secure enables TLS alongside plaintext; nil disables it.
 	Secure *tls.Config
-	// Access is who may do more than look at health and metrics; nil: all may look, and programs on the node's own machine may do everything.
+	// Access controls everything except health checks and metrics. If it is nil, anyone may read,
+	// and local programs may do everything.
 	Access     *Access
 	Node       Node
 	Metrics    prometheus.Gatherer
 	Partitions prometheus.Gatherer // more metrics, for /metrics?partitions=true
-	// PartitionsByDefault reports whether /metrics includes Partitions when the request does not specify it; nil: no.
+	// PartitionsByDefault reports whether /metrics includes Partitions when the request does not
+	// specify it; nil: no.
 	PartitionsByDefault func() bool
 
-	View      func() *state.View          // the node's newest; nil: an empty one
+	View      func() *state.View          // the latest metadata; nil means empty
 	Pages     Pages                       // for browsers; nil: none
 	ZooKeeper ZooKeeper                   // nil: this node has no ZooKeeper port
 	Routes    map[string]http.HandlerFunc // more routes, by pattern; nil: none
@@ -97,11 +107,11 @@ type Console struct {
 	end      chan struct{}
 	authSlot chan struct{} // taken while a password is checked
 
-	waiting sync.Map // by address from which a password waits to be checked: a channel, closed when it was
+	waiting sync.Map // client address -> channel closed when its pending password check ends
 	lines   loglimit.Limit[refusal]
 }
 
-// New starts nothing.
+// New returns a Console that is not listening yet.
 func New(cfg Config) *Console {
 	cfg.MaxConnections = cmp.Or(cfg.MaxConnections, 128)
 	if cfg.View == nil {
@@ -113,7 +123,7 @@ func New(cfg Config) *Console {
 	return &Console{cfg: cfg, end: make(chan struct{}), authSlot: make(chan struct{}, 1)}
 }
 
-// Rights that requests need.
+// describeCluster, alterCluster and describeGroup return the permission that a request needs.
 func describeCluster(*http.Request) acl.Need { return acl.OnCluster(acl.Describe) }
 func alterCluster(*http.Request) acl.Need    { return acl.OnCluster(acl.Alter) }
 func describeGroup(r *http.Request) acl.Need {
@@ -136,8 +146,8 @@ func (c *Console) register(mux router) {
 	mux.HandleFunc("POST /v1/cluster/token", c.authorized(alterCluster, c.token))
 	mux.HandleFunc("POST /v1/cluster/certify", c.authorized(alterCluster, c.certify))
 	mux.HandleFunc("POST /v1/cluster/level", c.authorized(alterCluster, c.level))
-	mux.HandleFunc("GET /v1/cluster/backup", c.authorized(alterCluster, c.backup)) // it has the verifiers of passwords
-	mux.HandleFunc("GET /debug/pprof/", c.authorized(alterCluster, pprof.Index))   // heap, goroutine, block, ...; they cost time
+	mux.HandleFunc("GET /v1/cluster/backup", c.authorized(alterCluster, c.backup)) // contains password verifiers
+	mux.HandleFunc("GET /debug/pprof/", c.authorized(alterCluster, pprof.Index))   // profiling is expensive
 	mux.HandleFunc("GET /debug/pprof/profile", c.authorized(alterCluster, pprof.Profile))
 	c.registerMirrors(mux)
 	c.registerRecovery(mux)
@@ -166,7 +176,7 @@ func (c *Console) Start() error {
 	}
 	mux := http.NewServeMux()
 	c.register(mux)
-	own := http.NewCrossOriginProtection() // a browser shows its user's login for any site that asks it to; forThose looks at GET
+	own := http.NewCrossOriginProtection() // against CSRF; Console.authorized covers GET requests
 	own.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.refuse(w, r, http.StatusForbidden, crossSiteRejected)
 	}))
@@ -186,7 +196,8 @@ func (c *Console) Start() error {
 	return nil
 }
 
-// ifMeant refuses requests that name another cluster. Behind a tunnel, -b may lead a verb to the wrong admin port.
+// checkClusterID rejects requests meant for another cluster. Behind a tunnel, the CLI's -b flag can
+// lead it to the wrong admin port.
 func (c *Console) checkClusterID(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if meant := r.Header.Get("Barnabas-Cluster"); meant != "" && meant != c.cfg.View().ClusterID() {
@@ -200,13 +211,13 @@ func (c *Console) checkClusterID(serve http.Handler) http.Handler {
 // Addr is the bound address, after Start.
 func (c *Console) Addr() net.Addr { return c.ln.Addr() }
 
-// Stop closes the port; requests that run get until ctx ends.
+// Stop closes the port and waits for running requests until ctx ends.
 func (c *Console) Stop(ctx context.Context) {
 	if c.srv == nil {
 		return
 	}
 	if err := c.srv.Shutdown(ctx); err != nil {
-		_ = c.srv.Close() // what still runs has had its time
+		_ = c.srv.Close() // the grace period is over
 	}
 	<-c.end
 }
@@ -243,7 +254,7 @@ func (c *Console) healthz(w http.ResponseWriter, r *http.Request) {
 	verdict(w, "healthy", len(reasons) == 0, reasons)
 }
 
-// initLimit is how long a new cluster may take until it serves clients. The command line waits for 30 s.
+// initLimit bounds the wait for a new cluster to serve clients. It is below the CLI's 30 s timeout.
 const initLimit = 20 * time.Second
 
 // init takes the first user as {"user": ..., "password": ...}, or nothing.
@@ -262,7 +273,7 @@ func (c *Console) init(w http.ResponseWriter, r *http.Request) {
 	}
 	token, address, err := c.cfg.Node.JoinToken(r.Context(), "")
 	if err != nil {
-		c.cfg.Log.Warn("failed to create a join token", "error", err) // the cluster has begun: `cluster token` makes one
+		c.cfg.Log.Warn("failed to create a join token", "error", err) // not fatal: `cluster token` can create one later
 	}
 	answer := map[string]string{"clusterId": clusterID, "join": address, "token": token}
 	reasons := c.cfg.Node.Unready()
@@ -292,12 +303,12 @@ func (c *Console) certify(w http.ResponseWriter, r *http.Request) {
 
 func (c *Console) backup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
-	if err := c.cfg.Node.Backup(r.Context(), w); err != nil { // whoever reads it finds out by its checksum if it ends early
+	if err := c.cfg.Node.Backup(r.Context(), w); err != nil { // the checksum exposes a truncated backup
 		reply(w, http.StatusServiceUnavailable, map[string]string{"error": err.Error()})
 	}
 }
 
-// level takes ?level=n; without it the highest that all live brokers serve.
+// level raises the feature level to ?level=n, by default the highest that all live brokers support.
 func (c *Console) level(w http.ResponseWriter, r *http.Request) {
 	level := uint64(0)
 	if text := r.URL.Query().Get("level"); text != "" {
@@ -326,5 +337,5 @@ func verdict(w http.ResponseWriter, word string, good bool, reasons []Reason) {
 func reply(w http.ResponseWriter, code int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(body) // the client may be gone; nothing else can be told
+	_ = json.NewEncoder(w).Encode(body) // the client may be gone
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// rebalance is one explained rebalance, oldest first in the answer.
+// rebalance describes one rebalance and its cause.
 type rebalance struct {
 	Time       time.Time `json:"time"`
 	Generation int32     `json:"generation"`
@@ -17,11 +17,11 @@ type rebalance struct {
 	Left       []string  `json:"left,omitempty"`
 	WaitedMs   int64     `json:"waitedMs"`
 	WaitedFor  string    `json:"waitedFor,omitempty"`
-	Kind       string    `json:"kind,omitempty"`  // legacy: of znode consumers
-	Holds      []string  `json:"holds,omitempty"` // requests that were held for it
+	Kind       string    `json:"kind,omitempty"`  // "legacy" for ZooKeeper-based consumers
+	Holds      []string  `json:"holds,omitempty"` // requests delayed by this rebalance
 }
 
-// rebalances answers how a group's last generations came about, from this node's state.
+// rebalances serves a group's recent rebalances, oldest first, from the local metadata.
 func (c *Console) rebalances(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("group")
 	row, ok := c.cfg.View().Group(name)

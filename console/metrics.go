@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// The metrics that follow from the metadata state; names are kafka_exporter's where it has one.
+// Metrics derived from the metadata. Names match kafka_exporter's where it has an equivalent.
 var (
 	descBrokers         = desc("kafka_brokers", "Number of live brokers. Exported by the controller.")
 	descBrokerInfo      = desc("kafka_broker_info", "1 for each live broker, with its first advertised address. Exported by the controller.", "id", "address")
@@ -44,7 +44,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, labels, nil)
 }
 
-// gaugeFunc shows one series.
+// gaugeFunc emits one gauge series.
 type gaugeFunc func(d *prometheus.Desc, value float64, labels ...string)
 
 func gaugesTo(ch chan<- prometheus.Metric) gaugeFunc {
@@ -60,19 +60,20 @@ func oneIf(b bool) float64 {
 	return 0
 }
 
-// StateMetrics shows the metadata state of a node, and what its coordinator did. The functions are called at each scrape. What all nodes know alike
-// comes from the controller alone: sums over the nodes are true. Without Controls (nil) all is shown that the state has.
+// StateMetrics exports metadata and group coordinator metrics, calling its functions at each
+// scrape. Only the controller exports cluster-wide series, so that sums across nodes are correct.
+// If Controls is nil, the node counts as the controller.
 type StateMetrics struct {
 	View     func() *state.View
 	Controls func() bool                                            // this node is the controller, and so the coordinator
-	Ends     func(context.Context, []id.TopicPartition) []id.Offset // high watermarks, -1 where no leader tells; nil: no lag is shown
+	Ends     func(context.Context, []id.TopicPartition) []id.Offset // high watermarks, -1 if unknown; nil disables lag metrics
 	Counts   func() groupcoord.Counts                               // of this node's coordinator
 	Unserved func(context.Context) []id.TopicPartition              // partitions whose leaders do not serve them; may be nil
 }
 
 var _ prometheus.Collector = StateMetrics{}
 
-// Describe lists the metrics.
+// Describe implements prometheus.Collector.
 func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descBrokers, descPaused, descBrokerInfo, descOffsetSum, descImbalance, descController, descPartitions, descOffline, descUnderReplicated,
 		descMembers, descLagSum, descRebalances, descGates, descSessions, descZnodes, descEphemerals, descZnodeBytes, descMetadata, descIndex, descTerm, descTransactions, descOpenFor} {
@@ -80,7 +81,7 @@ func (StateMetrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect reads one view.
+// Collect implements prometheus.Collector, using a single metadata view.
 func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 	v := m.View()
 	gauge := gaugesTo(ch)
@@ -105,7 +106,7 @@ func (m StateMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// wholeCluster shows what all nodes know alike.
+// wholeCluster emits the cluster-wide series.
 func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 	gauge(descBrokers, float64(len(state.WithBrokerRole(v.LiveBrokers()))))
 	for _, b := range state.WithBrokerRole(v.LiveBrokers()) {
@@ -147,7 +148,8 @@ func (m StateMetrics) wholeCluster(v *state.View, gauge gaugeFunc) {
 	gauge(descUnderReplicated, float64(all.UnderReplicated))
 }
 
-// groups shows groups' members and lag. A lag of which a part is not known is left out: it would look as if the group had caught up.
+// groups emits member counts, offsets and lag. It omits a topic's lag if any partition's is
+// unknown, because a partial sum would look as if the group had caught up.
 func (m StateMetrics) groups(v *state.View, gauge gaugeFunc) {
 	ends := m.endsRead(v)
 	v.Groups(func(g *state.Group) bool {
@@ -174,7 +176,7 @@ func (m StateMetrics) groups(v *state.View, gauge gaugeFunc) {
 	})
 }
 
-// endsRead asks where the partitions end that groups read.
+// endsRead returns the high watermarks of the partitions for which any group has an offset.
 func (m StateMetrics) endsRead(v *state.View) map[id.TopicPartition]id.Offset {
 	if m.Ends == nil {
 		return nil
@@ -182,7 +184,7 @@ func (m StateMetrics) endsRead(v *state.View) map[id.TopicPartition]id.Offset {
 	ends := map[id.TopicPartition]id.Offset{}
 	v.Groups(func(g *state.Group) bool {
 		v.Positions(g.Name, func(p state.Position) {
-			if _, ok := v.Partition(p.Topic, p.Partition); ok { // a group may have offsets of one that is gone
+			if _, ok := v.Partition(p.Topic, p.Partition); ok { // offsets can outlive their partition
 				ends[p.TopicPartition] = -1
 			}
 		})

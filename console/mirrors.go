@@ -19,7 +19,8 @@ func (c *Console) registerMirrors(mux router) {
 	mux.HandleFunc("POST "+mirrorsPath+"/{name}/{action}", c.authorized(alterCluster, c.mirrors))
 }
 
-// readsOwnBody reports whether a request may carry key stores. Such a body is too large to read before authorization.
+// readsOwnBody reports whether a request may carry key stores. Such a body is too large to read
+// before authorization.
 func readsOwnBody(r *http.Request) bool {
 	return r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, mirrorsPath+"/")
 }

@@ -22,25 +22,25 @@ var (
 	descLag       = desc("kafka_consumergroup_lag", "Records between a group's committed offset and the high watermark. Exported by the partition leader.", "consumergroup", "topic", "partition")
 )
 
-// LogMarks are the ends of a partition that this node leads.
+// LogMarks are the log start offset and high watermark of a partition that this node leads.
 type LogMarks struct{ Start, HighWatermark id.Offset }
 
-// PartitionMetrics are kafka_exporter's series of each partition. Ends and offsets come from the
-// partition's leader alone, and replicas from the controller.
+// PartitionMetrics exports kafka_exporter's per-partition series. The partition leader exports
+// offsets and lag, and the controller exports replica state.
 type PartitionMetrics struct {
 	View     func() *state.View
 	Controls func() bool
 	Logs     func() map[id.TopicPartition]LogMarks // of the partitions that this node leads
 }
 
-// Describe lists the metrics.
+// Describe implements prometheus.Collector.
 func (PartitionMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descLeader, descPreferred, descZKLag, descReplicas, descISR, descUnder, descEnd, descStart, descCommitted, descLag} {
 		ch <- d
 	}
 }
 
-// Collect reads one view.
+// Collect implements prometheus.Collector, using a single metadata view.
 func (m PartitionMetrics) Collect(ch chan<- prometheus.Metric) {
 	v, logs, controls, gauge := m.View(), m.Logs(), m.Controls(), gaugesTo(ch)
 	if controls {

@@ -13,11 +13,11 @@ import (
 	"github.com/prometheus/common/expfmt"
 )
 
-// scrapes serves metrics. Everybody may ask for them, and to gather them may take many megabytes. So it is done once for all who wait. A client that is slow to
-// take its answer holds only the packed text, and keeps nobody waiting.
+// scrapes serves /metrics. The endpoint is public and a collection can allocate many megabytes, so
+// waiting requests share one. A slow client holds only the gzipped text and blocks no other.
 type scrapes struct {
 	of    prometheus.Gatherer
-	begun atomic.Uint64 // gatherings
+	begun atomic.Uint64 // number of collections started
 
 	mu      sync.Mutex
 	gzipped []byte
@@ -42,7 +42,7 @@ func (s *scrapes) serve(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(w, text) // the client may be gone
 }
 
-// next is the outcome of a gathering that begins after the call.
+// next returns the result of a collection that started after the call.
 func (s *scrapes) next() ([]byte, error) {
 	before := s.begun.Load()
 	s.mu.Lock()

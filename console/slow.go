@@ -9,23 +9,25 @@ import (
 	"time"
 )
 
-// Each connection takes a place from others, so none may be slow for ever.
+// Connection slots are limited, so deadlines keep slow clients from holding them indefinitely.
 
 const (
-	// bodyWait is how long a request's body may take, and mostBody how large it may be.
+	// bodyWait and maxBodyBytes limit the read time and the size of a request body.
 	bodyWait     = 5 * time.Second
 	maxBodyBytes = 16 << 10
-	// writeWait is how long a client may take nothing of its answer.
+	// writeWait is the write timeout for each writeChunk of a response.
 	writeWait = 10 * time.Second
-	// muteFor is how long a client may have been without a whole request since it came, and keep its place from others. Requests come with their connections.
+	// firstRequestGrace is how long a new connection without a complete request is safe from
+	// eviction. Clients normally send a request as soon as they connect.
 	firstRequestGrace = 200 * time.Millisecond
-	// restFor is how long a client that has had its answer keeps its place from others.
+	// idleGrace is how long a connection is safe from eviction after a response.
 	idleGrace = time.Second
-	// browserPlaces is how many connections an address may have although few places are free: a browser opens six.
+	// browserConnections is the allowance per address when slots are scarce. A browser opens six.
 	browserConnections = 8
 )
 
-// whole serves requests whose bodies have come. Go's server has no deadline for a body that does not end with the handler's time too.
+// bufferBody reads the body under a deadline before calling the handler; http.Server's ReadTimeout
+// would limit the handler too. Handlers of large bodies read them after authentication.
 func bufferBody(serve http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if readsOwnBody(r) || isProduceForm(r) {
@@ -51,7 +53,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
 	if r.ContentLength != 0 {
 		_ = conn.SetReadDeadline(time.Now().Add(bodyWait))
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
-		if err != nil { // the deadline stays: the server wants to read the rest
+		if err != nil { // keep the deadline: the server drains the rest
 			w.Header().Set("Connection", "close")
 			reply(w, http.StatusBadRequest, map[string]string{"error": "the request body is too large or timed out"})
 			return false
@@ -63,14 +65,14 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64) bool {
 	return true
 }
 
-// keepPlace says that a request of the connection is whole. Who has sent less gives way when there are too many.
+// markRequestComplete protects a connection from eviction now that it has sent a complete request.
 func markRequestComplete(nc any) {
 	if place, ok := nc.(interface{ Asked() }); ok {
 		place.Asked()
 	}
 }
 
-// prompt is a listener whose clients have to take what they are told.
+// deadlineListener applies write deadlines to its connections.
 type deadlineListener struct{ net.Listener }
 
 func (l deadlineListener) Accept() (net.Conn, error) {

@@ -13,12 +13,12 @@ var (
 	descOpenFor      = desc("barnabas_transaction_open_seconds", "Age of each of the ten oldest open transactions. Exported by the controller.", "transactional_id", "producer_id")
 )
 
-// mostShown bounds the series of single transactions.
+// maxTransactionSeries limits the number of per-transaction series.
 const maxTransactionSeries = 10
 
 func transactions(v *state.View, now time.Time, gauge gaugeFunc) {
 	open := 0
-	var oldest []*state.Transaction // by begin
+	var oldest []*state.Transaction // sorted by start time
 	v.Transactions(func(t *state.Transaction) bool {
 		if t.Phase != state.Ongoing && !t.MarkersMissing() {
 			return true

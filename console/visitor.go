@@ -12,37 +12,38 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Pages are what a browser shows (console/pages).
+// Pages is the web console's user interface, implemented by console/pages.
 type Pages interface {
-	// Pages by their patterns. Each shows its visitor what he may see.
+	// Pages returns the read-only handlers by URL pattern. Each applies the Visitor's permissions.
 	Pages() map[string]http.HandlerFunc
-	// Changes are the pages that change something, by their patterns.
+	// Changes returns the handlers that modify the cluster, by URL pattern.
 	Changes() map[string]http.HandlerFunc
-	// Files are what pages look like; everybody gets them, below /assets/.
+	// Files serves the public static files under /assets/.
 	Files() http.Handler
-	// Refuse tells a browser why it gets nothing.
+	// Refuse renders an error page for a rejected request.
 	Refuse(w http.ResponseWriter, r *http.Request, code int, why string)
 }
 
-// Visitor is who looks at a page.
+// Visitor is the client that requested a page.
 type Visitor struct {
 	acl.Client
-	Authorizer *authorizer.Authorizer // nil: he may see everything
-	// Refused has the log say why a page refuses him.
+	Authorizer *authorizer.Authorizer // nil allows everything
+	// Refused logs why a page denied access.
 	Refused func(why string)
 }
 
-// May says whether he has a right.
+// May reports whether the visitor has a permission.
 func (v *Visitor) May(view *state.View, need acl.Need) bool {
 	return v.Authorizer == nil || v.Authorizer.Has(v.Authorizer.Rules(view), v.Client, need)
 }
 
 type visitorKey struct{}
 
-// VisitorOf is who asks for a page.
+// VisitorOf returns a request's Visitor. It panics outside the handlers of Pages.
 func VisitorOf(r *http.Request) Visitor { return r.Context().Value(visitorKey{}).(Visitor) }
 
-// forVisitors serves a page. Where there are logins, it is for those who have logged in, and for all if everybody may describe the cluster.
+// readPage wraps a page handler and supplies its Visitor. With access control, it requires
+// authentication unless anonymous clients may describe the cluster.
 func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if byVerb := strings.HasPrefix(r.URL.Path, "/v1/") && !isBrowser(r); !byVerb && !c.allowsHost(r.Host) {
@@ -67,8 +68,8 @@ func (c *Console) readPage(page http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// forChangers serves a page that changes something. Where there are logins, nobody does so without a name, whatever the lists let everybody do; and no other
-// site leads there, with a form that it has filled in.
+// changePage wraps a page that modifies the cluster. With access control, it rejects anonymous
+// clients regardless of ACLs. It also rejects links from other sites, which could prefill a form.
 func (c *Console) changePage(page http.HandlerFunc) http.HandlerFunc {
 	named := c.readPage(func(w http.ResponseWriter, r *http.Request) {
 		if c.cfg.Access != nil && VisitorOf(r).Principal == authorizer.Anonymous {
@@ -100,8 +101,8 @@ func (c *Console) changePage(page http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// goesBy says whether a browser calls this node by a name of its own, or by one that brokers tell their clients. Any other may be a stranger's, whose site
-// would then read the answer.
+// allowsHost reports whether a Host header names this machine, a broker or a configured host. Any
+// other name may be a DNS rebinding attack.
 func (c *Console) allowsHost(host string) bool {
 	return isOwnName(host) || c.isBroker(host)
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/barnabas-mq/barnabas/authorizer/acl"
 )
 
-// ZooKeeper answers the commands that monitoring sends to the admin server of a ZooKeeper.
+// ZooKeeper serves the commands of ZooKeeper's AdminServer, for monitoring tools.
 type ZooKeeper interface {
 	CommandNames() []string
 	Command(ctx context.Context, name string, send func(map[string]any))
 }
 
-// openCommands are for everybody, as health and metrics are.
+// openCommands need no authentication, like health checks and metrics.
 var openCommands = map[string]bool{"ruok": true, "is_read_only": true, "isro": true, "monitor": true, "mntr": true, "server_stats": true, "srvr": true}
 
 func (c *Console) serveCommands(mux router) {
