@@ -10,7 +10,8 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// anyTypes resolves the type in a google.protobuf.Any: among those visible in the schema, then among the well-known types.
+// anyTypes resolves the type in a google.protobuf.Any: among those visible in the schema, then
+// among the well-known types.
 type anyTypes struct {
 	*protoregistry.Types
 	schema protoreflect.FileDescriptor
@@ -26,7 +27,8 @@ func (t anyTypes) FindMessageByURL(url string) (protoreflect.MessageType, error)
 	return t.Types.FindMessageByURL(url)
 }
 
-// unpack returns the message in an Any and its encoded size. It returns nil for other messages, and for an invalid Any, which protojson reports.
+// unpack returns the message in an Any and its encoded size. It returns nil for other messages, and
+// for an invalid Any, which protojson reports.
 func (t anyTypes) unpack(m protoreflect.Message) (protoreflect.Message, int) {
 	if m.Descriptor().FullName() != "google.protobuf.Any" {
 		return nil, 0

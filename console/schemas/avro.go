@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/avro"
 )
 
-// avroDecoder decodes by the last schema, which may use the types of those before it.
+// avroDecoder returns a decoder for the last schema, which may use types from the earlier ones.
 func avroDecoder(texts ...string) (_ decoder, err error) {
 	var types avro.SchemaCache
 	var schema *avro.Schema
@@ -41,7 +41,8 @@ func avroDecoder(texts ...string) (_ decoder, err error) {
 	}, nil
 }
 
-// withoutDefaults leaves out what only writers need. The parser writes each default out, with the defaults in it: some lines can make gigabytes.
+// withoutDefaults strips default values, which decoding does not need, and checks maxNameBytes. The
+// parser expands nested defaults, so a few lines could take gigabytes.
 func withoutDefaults(text string, names *avroNames) (string, error) {
 	var schema any
 	if err := json.Unmarshal([]byte(text), &schema); err != nil {

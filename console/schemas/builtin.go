@@ -5,13 +5,15 @@ import (
 	"strings"
 )
 
-// builtinSource returns a file that the Schema Registry lets schemas import without a reference. protocompile supplies google/protobuf/*.
+// builtinSource returns a file that the Schema Registry lets schemas import without a reference.
+// protocompile supplies google/protobuf/*.
 func builtinSource(name string) (string, bool) {
 	definitions, ok := builtins[name]
 	return `syntax = "proto3"; package ` + strings.ReplaceAll(path.Dir(name), "/", ".") + "; " + definitions, ok
 }
 
-// builtins holds the field names, types and numbers of Confluent's types and of Google's common types, by import path.
+// builtins holds the field names, types and numbers of Confluent's types and of Google's common
+// types, by import path.
 var builtins = map[string]string{
 	"confluent/meta.proto": `import "google/protobuf/descriptor.proto";
 		message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }

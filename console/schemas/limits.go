@@ -13,10 +13,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// A schema can make gigabytes of a few bytes: by values that take no byte, and by long names. So a record is measured before it becomes JSON.
+// Zero-length values and long field names can expand a few bytes into gigabytes of JSON, so a
+// record's decoded size is estimated first.
 const (
 	maxDecodedBytes = 1 << 20 // bytes, roughly
-	valueCost       = 32      // of each value, beside its name
+	valueCost       = 32      // bytes charged per value, in addition to its name
 	maxDepth        = 100
 )
 
@@ -25,16 +26,18 @@ var (
 	errBroken = errors.New("truncated data or an invalid number")
 )
 
-// Parsers give each thing its whole name, with those of all that it is in. So a schema is measured too, before it is parsed.
-const maxNameBytes = 64 << 20 // bytes that these could take at worst
+// maxNameBytes limits the worst-case size of the fully qualified names that a parser builds for a
+// schema. It is checked before parsing.
+const maxNameBytes = 64 << 20
 
 var errSchema = errors.New("the schema is nested too deeply or its names are too long in total")
 
-// namesOfProtobuf is what the names of a file could take at worst; false: it is nested too deeply.
+// namesOfProtobuf estimates the worst-case size of a file's fully qualified names. ok is false if
+// the file is nested too deeply.
 func namesOfProtobuf(text string) (bytes int64, ok bool) {
 	var s scanner.Scanner
 	s.Init(strings.NewReader(text))
-	s.Mode, s.Error = scanner.GoTokens&^scanner.ScanRawStrings, func(*scanner.Scanner, string) {} // the parser says what is wrong
+	s.Mode, s.Error = scanner.GoTokens&^scanner.ScanRawStrings, func(*scanner.Scanner, string) {} // the parser reports syntax errors
 	words, longest, depth, deepest := 0, 0, 0, 0
 	for token := s.Scan(); token != scanner.EOF; token = s.Scan() {
 		switch token {
@@ -50,7 +53,7 @@ func namesOfProtobuf(text string) (bytes int64, ok bool) {
 	return int64(words) * int64(longest) * int64(deepest), deepest <= maxDepth
 }
 
-// avroNames measures the JSON of a schema.
+// avroNames tracks the number of JSON values in a schema and the length of its longest name.
 type avroNames struct{ values, longest int64 }
 
 func (a *avroNames) add(of any) {
@@ -70,7 +73,7 @@ func (a *avroNames) add(of any) {
 	}
 }
 
-// room is what a record may still take.
+// budget is the number of decoded bytes that a record may still use.
 type budget int64
 
 func (r *budget) take(n int) bool {
@@ -78,7 +81,7 @@ func (r *budget) take(n int) bool {
 	return *r >= 0
 }
 
-// message counts fields that are not set too, since they are shown.
+// message charges for m and reports whether it fits. Unset fields count, since they are rendered.
 func (r *budget) message(m protoreflect.Message, types anyTypes) bool {
 	if inner, size := types.unpack(m); inner != nil {
 		return r.take(size) && r.message(inner, types)
@@ -112,7 +115,7 @@ func (r *budget) value(f protoreflect.FieldDescriptor, v protoreflect.Value, typ
 	return true
 }
 
-// avroTypes are those with a name, by the whole of it.
+// avroTypes holds named types by full name.
 type avroTypes map[avroName]*avro.SchemaNode
 
 type avroName struct{ space, name string }
@@ -133,7 +136,8 @@ func isKind(word string) bool {
 	return slices.Contains(namedKinds, word) || slices.Contains(otherKinds, word)
 }
 
-// link puts in the place of each name the type that it means. What the decoder might take for something else is refused.
+// link replaces each type reference with its definition. It rejects names that the decoder might
+// resolve differently.
 func (all avroTypes) link(n *avro.SchemaNode, space string) error {
 	if !isKind(n.Type) {
 		meant := cmp.Or(all[nameIn(space, n.Type)], all[nameIn("", n.Type)])
@@ -176,11 +180,11 @@ func (all avroTypes) link(n *avro.SchemaNode, space string) error {
 	return nil
 }
 
-// avroWalk goes through a record and keeps nothing of it.
+// avroWalk scans an Avro record to check its decoded size, without building values.
 type avroWalk struct {
 	rest   []byte
 	budget budget
-	err    error // the first
+	err    error // the first error
 }
 
 func (w *avroWalk) check(ok bool, otherwise error) bool {
@@ -227,7 +231,7 @@ func (w *avroWalk) value(n *avro.SchemaNode, depth int) {
 	case "int", "long":
 		w.number()
 	case "string", "bytes":
-		if in := (avroWalk{rest: w.bytes(w.number())}); n.LogicalType == "big-decimal" { // its digits, then its scale
+		if in := (avroWalk{rest: w.bytes(w.number())}); n.LogicalType == "big-decimal" { // unscaled value, then scale
 			in.bytes(in.number())
 			scale := int(in.number())
 			w.take(max(scale, -scale))
@@ -255,7 +259,7 @@ func (w *avroWalk) blocks(item func()) {
 	for count := w.number(); count != 0 && w.err == nil; count = w.number() {
 		if count < 0 {
 			count = -count
-			w.number() // its size
+			w.number() // block size in bytes
 		}
 		for ; count != 0 && w.err == nil; count-- {
 			item()

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// compile returns the messages of a file, at least one. read gives the file and what it imports.
+// compile returns the messages of a .proto file, at least one. read supplies it and its imports.
 func compile(ctx context.Context, name string, read func(name string) (string, error)) (protoreflect.MessageDescriptors, error) {
 	var names atomic.Int64
 	open := func(name string) (io.ReadCloser, error) {
@@ -58,7 +58,8 @@ func decodeProtobuf(as protoreflect.MessageDescriptor, p []byte) ([]byte, error)
 
 var errNoMessage = errors.New("message index not found in the schema")
 
-// decodeIndexed decodes what begins with the way to its message: how many steps, and the index of each. No steps mean the first message.
+// decodeIndexed decodes a payload prefixed with Confluent's message indexes: a count, then one
+// index per nesting level. A count of 0 selects the first message.
 func decodeIndexed(among protoreflect.MessageDescriptors, p []byte) ([]byte, error) {
 	steps, n := binary.Varint(p)
 	if n <= 0 || steps < 0 {

@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	registryWait   = 2 * time.Second // for a schema with all that it refers to
-	maxSchemaBytes = 1 << 20         // answer, and schema with all that it refers to
-	maxParts       = 64              // of one schema
+	registryWait   = 2 * time.Second // for a schema and all its references
+	maxSchemaBytes = 1 << 20         // per response, and per schema with its references
+	maxParts       = 64              // per schema with its references
 )
 
-// part is a schema as the registry has it.
+// part is one schema as the Schema Registry returns it.
 type part struct {
 	Schema, SchemaType string
 	References         []struct {
 		Name, Subject string
 		Version       int
 	}
-	name string // by which others refer to it
+	name string // the name used in references
 }
 
-// parts are a schema, which is the last, and before each one what it refers to.
+// parts is a schema and its transitive references in dependency order, with the root last.
 type parts []part
 
 func (all parts) index(name string) int {
@@ -80,7 +80,7 @@ func (all parts) decoder(ctx context.Context, name string) (decoder, error) {
 	return avroDecoder(texts...)
 }
 
-// gather adds what a schema refers to, and then the schema.
+// gather fetches a schema and appends it to all, after its references.
 func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most int) (parts, error) {
 	if all.index(name) >= 0 {
 		return all, nil
@@ -101,7 +101,7 @@ func (s *Schemas) gather(ctx context.Context, all parts, name, path string, most
 	return all, err
 }
 
-// get leaves the URL out of its errors: visitors read them.
+// get fetches one schema. Its errors omit the URL, because console users see them.
 func (s *Schemas) get(ctx context.Context, path string, into *part) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(s.cfg.Registry, "/")+path, nil)
 	if err != nil {
@@ -109,7 +109,7 @@ func (s *Schemas) get(ctx context.Context, path string, into *part) error {
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return errors.Unwrap(err) // of a *url.Error
+		return errors.Unwrap(err) // strips the *url.Error
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {

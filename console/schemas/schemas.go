@@ -1,5 +1,7 @@
-// Package schemas makes JSON of records in Avro and Protobuf, for people to read. Schemas come from files or from a Schema Registry, and only when a
-// record is looked at.
+// Package schemas renders Avro and Protobuf records as JSON for the web console.
+//
+// Schemas loads schemas on demand, from files or a Schema Registry, and caches them. It is safe for
+// concurrent use. Schemas and records are untrusted, so limits.go bounds their expansion.
 package schemas
 
 import (
@@ -16,37 +18,38 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// Config says where schemas are. Without a folder and a registry there are none.
+// Config locates schemas. If Folder and Registry are both empty, nothing is decoded.
 type Config struct {
 	Folder   string // has SUBJECT.avsc and SUBJECT.proto
-	Registry string // a URL, which may have a user and his password
+	Registry string // a URL, optionally with a user and password
 	FS       vfs.FS
 	Clock    clock.Clock
 }
 
-// Schemas may be used by any goroutine.
+// Schemas decodes records and caches their schemas. It is safe for concurrent use.
 type Schemas struct {
 	cfg Config
 
 	mu    sync.Mutex
 	cache map[source]cacheEntry
-	size  int // of the texts of those that came from the registry
+	size  int // bytes of cached schema text from the registry
 }
 
-// decoder makes JSON.
+// decoder converts an encoded key or value to JSON.
 type decoder func([]byte) ([]byte, error)
 
-// source is a subject that may have a file, or an id of the registry.
+// source is a cache key: a subject for a schema file, or a Schema Registry ID.
 type source struct {
 	subject string
 	id      uint32
 }
 
-// found is kept also if it is an error: a page asks for each record, every 2 s.
+// cacheEntry is the result of a schema lookup. Errors are cached too, because a page looks up every
+// record every 2 s.
 type cacheEntry struct {
 	decode decoder // nil: there is no schema
 	err    error
-	until  time.Duration // Boot time
+	until  time.Duration // expiry, on Clock.Boot
 }
 
 const (
@@ -54,16 +57,16 @@ const (
 	maxCacheEntries = 256
 	maxCacheBytes   = 2 << 20
 	longestError    = 500 // it may quote the schema, and a page shows it for each record
-	idBytes         = 5   // what serializers for a registry put first: a zero, and the id of the schema
+	idBytes         = 5   // Confluent's wire format prefix: a zero byte and the schema ID
 )
 
-// New reads nothing yet.
+// New returns a Schemas with an empty cache. It does no I/O.
 func New(cfg Config) *Schemas { return &Schemas{cfg: cfg, cache: map[source]cacheEntry{}} }
 
-// JSON decodes a key or a value of a subject, such as orders-value. It returns nil for what has no schema.
+// JSON decodes a key or value of a subject, such as orders-value. It returns nil without a schema.
 func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []byte, err error) {
 	defer func() {
-		if why := recover(); why != nil { // as by a message that only has the name of a well-known one
+		if why := recover(); why != nil { // for example, on a message that only shares a well-known type's name
 			text, err = nil, fmt.Errorf("invalid schema: %v", why)
 		}
 		if err != nil && len(err.Error()) > longestError {
@@ -87,7 +90,7 @@ func (s *Schemas) JSON(ctx context.Context, subject string, p []byte) (text []by
 	return text, err
 }
 
-// idOf is 0 for bytes that begin with none.
+// idOf returns the schema ID in the wire format prefix, or 0 if there is none.
 func idOf(p []byte) uint32 {
 	if len(p) < idBytes || p[0] != 0 {
 		return 0
@@ -109,7 +112,7 @@ func (s *Schemas) find(ctx context.Context, from source) cacheEntry {
 	} else {
 		f.decode, f.err = s.fromFile(ctx, from.subject)
 	}
-	if ctx.Err() != nil { // that says nothing of the schema
+	if ctx.Err() != nil { // do not cache a cancellation
 		return f
 	}
 	s.mu.Lock()
