@@ -104,7 +104,7 @@ func (b *bench) count(want int) {
 }
 
 // TestSilentOnesGiveWay: whoever connects and says nothing does not keep others out, and who talks keeps its place.
-func TestSilentOnesGiveWay(t *testing.T) {
+func TestMuteConnectionsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, Config{Max: 10, PerIP: 100, Wait: true})
 		talker := b.dial("10.0.0.1")
@@ -164,7 +164,7 @@ func TestQueueOfSilentOnes(t *testing.T) {
 }
 
 // TestIdleOnesGiveWay: not those that wait for an answer.
-func TestIdleOnesGiveWay(t *testing.T) {
+func TestIdleConnectionsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, Config{Max: 2, PerIP: 2})
 		idle, waits := b.dial("10.0.0.1"), b.dial("10.0.0.1")
@@ -246,7 +246,7 @@ func TestLimitsByAddress(t *testing.T) {
 }
 
 // TestHalfRequestsGiveWay: a byte that is no request keeps nobody out, neither at first nor later.
-func TestHalfRequestsGiveWay(t *testing.T) {
+func TestPartialRequestsDoNotPreventEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(Config{Max: 1, PerIP: 1, Asks: true, Log: slog.New(slog.DiscardHandler), Clients: "test"})
 		ln := l.Listener(&port{}).(*listener)
@@ -279,7 +279,7 @@ func TestHalfRequestsGiveWay(t *testing.T) {
 }
 
 // TestSeveralAddressesLeavePlaces: a few addresses with many connections that talk take neither all places nor the queue for them.
-func TestSeveralAddressesLeavePlaces(t *testing.T) {
+func TestSeveralAddressesLeaveFreeSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, Config{Max: 64, PerIP: 32, Few: 4, Wait: true})
 		defer b.ln.Close()
@@ -350,7 +350,7 @@ func TestListenersLeavePlacesForEachOther(t *testing.T) {
 }
 
 // A connection gives way only if the new one may have its place.
-func TestNobodyGivesWayInVain(t *testing.T) {
+func TestNoUselessEvictions(t *testing.T) {
 	for _, most := range []int{math.MaxInt, 2} { // the other's place is kept for its listener; the crowd has all that its own may have
 		synctest.Test(t, func(t *testing.T) {
 			l := New(Config{Max: 8, PerIP: 100, Log: slog.New(slog.DiscardHandler)})
@@ -397,7 +397,7 @@ func TestOneAddressDoesNotHoldUpTheLine(t *testing.T) {
 }
 
 // Slow clients of one address keep their places while others wait: beside a few silent ones, and some time after many.
-func TestSlowClientsOfOneAddressKeepTheirPlaces(t *testing.T) {
+func TestSlowClientsOfOneAddressKeepTheirSlots(t *testing.T) {
 	for silent, pause := range map[int]time.Duration{5: 0, 50: time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(t, Config{Max: 10, PerIP: 1000, Wait: true})

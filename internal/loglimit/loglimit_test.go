@@ -42,7 +42,7 @@ func TestLinesAreLimitedPerFault(t *testing.T) {
 	}
 }
 
-func TestALineTellsWhatWasLeftOut(t *testing.T) {
+func TestSuppressedLinesAreCounted(t *testing.T) {
 	var out bytes.Buffer
 	var l Limit[string]
 	log, now := slog.New(slog.NewTextHandler(&out, nil)), time.Unix(1000, 0)

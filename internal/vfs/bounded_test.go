@@ -130,7 +130,7 @@ func TestBounded(t *testing.T) {
 }
 
 // A sync that fails when a file is closed for another is told to whoever relies on the file.
-func TestBoundedTellsOfLostWrites(t *testing.T) {
+func TestBoundedReportsLostWrites(t *testing.T) {
 	for name, notice := range map[string]func(File) error{
 		"sync":     func(f File) error { return f.Sync() },
 		"write":    func(f File) error { _, err := f.WriteAt([]byte("more"), 4); return err },
