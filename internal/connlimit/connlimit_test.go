@@ -103,7 +103,7 @@ func (b *bench) count(want int) {
 	}
 }
 
-// TestSilentOnesGiveWay: whoever connects and says nothing does not keep others out, and who talks keeps its place.
+// Clients that send nothing cannot lock others out, and active ones keep their slots.
 func TestMuteConnectionsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, Config{Max: 10, PerIP: 100, Wait: true})
@@ -163,7 +163,7 @@ func TestQueueOfSilentOnes(t *testing.T) {
 	})
 }
 
-// TestIdleOnesGiveWay: not those that wait for an answer.
+// Connections that await a response do not count as idle.
 func TestIdleConnectionsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, Config{Max: 2, PerIP: 2})
@@ -245,7 +245,7 @@ func TestLimitsByAddress(t *testing.T) {
 	})
 }
 
-// TestHalfRequestsGiveWay: a byte that is no request keeps nobody out, neither at first nor later.
+// An incomplete request does not count as activity, whether it is the first or a later one.
 func TestPartialRequestsDoNotPreventEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(Config{Max: 1, PerIP: 1, Asks: true, Log: slog.New(slog.DiscardHandler), Clients: "test"})
@@ -278,7 +278,7 @@ func TestPartialRequestsDoNotPreventEviction(t *testing.T) {
 	})
 }
 
-// TestSeveralAddressesLeavePlaces: a few addresses with many connections that talk take neither all places nor the queue for them.
+// A few addresses with many active connections fill neither all slots nor the accept queue.
 func TestSeveralAddressesLeaveFreeSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, Config{Max: 64, PerIP: 32, Few: 4, Wait: true})
