@@ -93,7 +93,7 @@ func TestOneAddressHasHalfThePlaces(t *testing.T) {
 }
 
 // A request keeps its place when it is whole, and not before: a stranger who begins many keeps nobody out, not even those of his own address.
-func TestOnlyWholeRequestsKeepTheirPlaces(t *testing.T) {
+func TestIncompleteRequestsAreEvicted(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
 	c := New(Config{Listen: "127.0.0.1:0", Node: &fakeNode{}, Metrics: prometheus.NewRegistry(), MaxConnections: 4,
 		Routes: map[string]http.HandlerFunc{"GET /long": func(http.ResponseWriter, *http.Request) { close(entered); <-leave }}})

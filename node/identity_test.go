@@ -32,7 +32,7 @@ func TestIdentitySurvivesARestart(t *testing.T) {
 }
 
 // Whatever happens to one of the two files that hold it, a node knows who it is, and both are good again.
-func TestIdentitySurvivesWounds(t *testing.T) {
+func TestIdentitySurvivesCorruption(t *testing.T) {
 	files := []string{"/data/meta.properties", "/data/meta.properties.copy"}
 	whole := vfs.NewMem(time.Now)
 	d, err := openDataDir(whole, "/data", identity{})

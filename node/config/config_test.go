@@ -41,7 +41,7 @@ func notes(c Config) (keys []string) {
 	return keys
 }
 
-func TestNothingGiven(t *testing.T) {
+func TestDefaults(t *testing.T) {
 	c := parse(t)
 	c.Settings = nil // see TestSettings
 	want := Config{
@@ -257,7 +257,7 @@ func TestNamesOfCertificates(t *testing.T) {
 }
 
 // A certificate that all SSL listeners want is not wanted of clients who log in, as in Kafka, unless their listener's own key says so.
-func TestWhoLogsInNeedsNoCertificate(t *testing.T) {
+func TestSASLClientsNeedNoCertificate(t *testing.T) {
 	c := parse(t, "listeners=SSL://:9092,SASL_SSL://:9093,PARTNERS://:9094", "listener.security.protocol.map=PARTNERS:SASL_SSL", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"ssl.keystore.location=/k", "ssl.client.auth=required", "listener.name.partners.ssl.client.auth=requested")
 	for i, want := range []string{"required", "", "requested"} {
@@ -324,7 +324,7 @@ func TestListenersWithKerberos(t *testing.T) {
 }
 
 // How long logins last is set for all, for a listener, or for one mechanism of it.
-func TestLoginsThatExpire(t *testing.T) {
+func TestSASLSessionLifetimes(t *testing.T) {
 	c := parse(t, "listeners=SASL_PLAINTEXT://:9092,PARTNERS://:9093,GUESTS://:9094", "listener.security.protocol.map=PARTNERS:SASL_PLAINTEXT,GUESTS:SASL_PLAINTEXT",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512", "connections.max.reauth.ms=1h", "listener.name.partners.scram-sha-256.connections.max.reauth.ms=60000",
 		"listener.name.guests.connections.max.reauth.ms=0", "listener.name.guests.scram-sha-512.connections.max.reauth.ms=5000")
