@@ -59,11 +59,11 @@ func fetchBatches(ctx context.Context, v *visit, tp id.TopicPartition, at id.Off
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	resp, err := v.node.Ask(ctx, partition.Leader, v.Client, req)
 	if err != nil {
-		return nil, &silence{partition.Leader, err}
+		return nil, &requestError{partition.Leader, err}
 	}
 	for _, t := range resp.(*kmsg.FetchResponse).Topics {
 		for _, p := range t.Partitions {
-			if err := refusal(p.ErrorCode); err != nil {
+			if err := readError(p.ErrorCode); err != nil {
 				return nil, err
 			}
 			for rest := p.RecordBatches; len(rest) > 0; {

@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var brokerPage = page{"GET /brokers/{broker}", "broker", inTurn(showBroker)}
+var brokerPage = page{"GET /brokers/{broker}", "broker", limitConcurrency(showBroker)}
 
 type brokerConfig = kmsg.DescribeConfigsResponseResourceConfig
 
@@ -38,19 +38,19 @@ func showBroker(v *visit) (string, any, error) {
 	}
 	slices.SortStableFunc(configs, func(x, y brokerConfig) int { return cmp.Compare(x.Source, y.Source) })
 	columns := append([]column[brokerConfig]{
-		{name: "Setting", says: func(c *brokerConfig) cell { return text(c.Name).and(orEmpty(c.Documentation)) }},
-		{name: "Value", class: "setting", says: func(c *brokerConfig) cell {
+		{name: "Setting", render: func(c *brokerConfig) cell { return text(c.Name).and(orEmpty(c.Documentation)) }},
+		{name: "Value", class: "setting", render: func(c *brokerConfig) cell {
 			if c.IsSensitive {
 				return textOr("", "hidden")
 			}
 			return textOr(orEmpty(c.Value), "not set")
 		}},
-		{name: "Source", class: "n wide", says: func(c *brokerConfig) cell { return text(configSources[c.Source]) }},
-	}, deeds(v, func(c *brokerConfig) cell {
+		{name: "Source", class: "n wide", render: func(c *brokerConfig) cell { return text(configSources[c.Source]) }},
+	}, actionColumn(v, func(c *brokerConfig) cell {
 		if !editable(c) {
 			return nil
 		}
-		return cell{deed("Change", setBroker, c.Name, "broker", fmt.Sprint(broker), "setting", c.Name)}
+		return cell{actionLink("Change", setBroker, c.Name, "broker", fmt.Sprint(broker), "setting", c.Name)}
 	})...)
 	searched := func(c *brokerConfig) string { return c.Name + " " + configSources[c.Source] }
 	return fmt.Sprint("Broker ", broker), &brokerBody{broker, newList(v, "", "Settings", configs, searched, columns)}, nil
@@ -74,7 +74,7 @@ func brokerConfigs(v *visit, name string) (id.BrokerID, []brokerConfig, error) {
 	n, err := strconv.ParseInt(name, 10, 32)
 	b, ok := v.view.Broker(id.BrokerID(n))
 	if err != nil || !ok || b.Liveness == state.Unregistered || b.ControllerOnly {
-		return 0, nil, &fault{http.StatusNotFound, "Unknown broker " + name, "The cluster page lists the registered brokers."}
+		return 0, nil, &pageError{http.StatusNotFound, "Unknown broker " + name, "The cluster page lists the registered brokers."}
 	}
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.SetVersion(4)
@@ -88,5 +88,5 @@ func brokerConfigs(v *visit, name string) (id.BrokerID, []brokerConfig, error) {
 		return 0, nil, fmt.Errorf("broker %d returned no settings", b.ID)
 	}
 	r := resp.Resources[0]
-	return b.ID, r.Configs, answered(r.ErrorCode, r.ErrorMessage)
+	return b.ID, r.Configs, changeError(r.ErrorCode, r.ErrorMessage)
 }

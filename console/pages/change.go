@@ -24,25 +24,25 @@ import (
 type change struct {
 	name  string // in its address
 	title string
-	up    func(said) place // the page from which the visitor comes
+	up    func(formValues) pageLink // the page from which the visitor comes
 	// form asks for what the change needs to know. It may look at what was said already.
-	form func(*visit, said) ([]input, error)
+	form func(*visit, formValues) ([]input, error)
 	// plan makes of it what will be done. An error that is no fault is told above the form.
-	plan func(*visit, said) (*plan, error)
+	plan func(*visit, formValues) (*plan, error)
 }
 
-var changes = []change{createTopic, setTopic, deleteTopic, writeRecord, resetOffsets, deleteGroup, setBroker, setUser, deleteUser, addRight, deleteRight, setQuota, abortTransaction}
+var changes = []change{createTopic, setTopic, deleteTopic, writeRecord, resetOffsets, deleteGroup, setBroker, setUser, deleteUser, addACL, deleteACL, setQuota, abortTransaction}
 
-func toTopic(s said) place { return place{s.get("topic"), link("topics", s.get("topic"))} }
-func toGroup(s said) place { return place{s.get("group"), link("groups", s.get("group"))} }
+func toTopic(s formValues) pageLink { return pageLink{s.get("topic"), link("topics", s.get("topic"))} }
+func toGroup(s formValues) pageLink { return pageLink{s.get("group"), link("groups", s.get("group"))} }
 
 // said is what the visitor wrote into a form, or what the link to it says, by input.
-type said url.Values
+type formValues url.Values
 
-func (s said) get(name string) string { return url.Values(s).Get(name) }
+func (s formValues) get(name string) string { return url.Values(s).Get(name) }
 
 // trim takes the spaces off what he has just written. A link may be about a name that has some.
-func (s said) trim(inputs []input) {
+func (s formValues) trim(inputs []input) {
 	for _, i := range inputs {
 		if !i.Given && !i.Password && !i.Exact {
 			url.Values(s).Set(i.Name, strings.TrimSpace(s.get(i.Name)))
@@ -71,16 +71,16 @@ type plan struct {
 	Destroys bool
 	Command  command
 	Button   string
-	Done     string // how it ended, in a sentence
-	Next     place  // where the visitor sees it
+	Done     string   // how it ended, in a sentence
+	Next     pageLink // where the visitor sees it
 
-	do  func() error
-	try func() error // finds out whether it can be done; nil: brokers do not tell before
+	do     func() error
+	dryRun func() error // finds out whether it can be done; nil: brokers do not tell before
 }
 
 // tried is a plan whose request can be tried before.
-func (p *plan) tried(ask func(trial bool) error) *plan {
-	p.try, p.do = func() error { return ask(true) }, func() error { return ask(false) }
+func (p *plan) withDryRun(ask func(trial bool) error) *plan {
+	p.dryRun, p.do = func() error { return ask(true) }, func() error { return ask(false) }
 	return p
 }
 
@@ -88,7 +88,7 @@ func (p *plan) tried(ask func(trial bool) error) *plan {
 type detail struct{ What, Now, Then string }
 
 // place is a page.
-type place struct{ Title, Path string }
+type pageLink struct{ Title, Path string }
 
 // command is what does the same in a terminal.
 type command struct {
@@ -119,7 +119,7 @@ func quoted(word string) string {
 }
 
 // verb is the command without its input.
-func (c command) verb() string {
+func (c command) commandLine() string {
 	out := "barnabas"
 	for _, a := range c.args {
 		out += " " + quoted(a)
@@ -127,13 +127,13 @@ func (c command) verb() string {
 	return out
 }
 
-func (c command) String() string { return c.before + c.verb() + c.after }
+func (c command) String() string { return c.before + c.commandLine() + c.after }
 
 // changeBody is what a page of a change shows: the form, the plan, or how it ended.
 type changeBody struct {
 	Title  string
 	Path   string
-	Up     place
+	Up     pageLink
 	Inputs []input
 	Wrong  string // what is wrong with the form
 	Plan   *plan  // nil: the form is not filled in
@@ -166,7 +166,7 @@ func (b *changeBody) Open() bool {
 }
 
 // changeWait is how long brokers may take for a change.
-const changeWait = 30 * time.Second
+const changeTimeout = 30 * time.Second
 
 // Changes implements console.Pages.
 func (p *Pages) Changes() map[string]http.HandlerFunc {
@@ -181,7 +181,7 @@ func (p *Pages) Changes() map[string]http.HandlerFunc {
 func (c *change) path() string { return "/change/" + c.name }
 
 // deed is a link to a change of something. about fills in the form.
-func deed(title string, c change, of string, about ...string) piece {
+func actionLink(title string, c change, of string, about ...string) piece {
 	q := url.Values{}
 	for i := 0; i < len(about); i += 2 {
 		q.Set(about[i], about[i+1])
@@ -190,36 +190,36 @@ func deed(title string, c change, of string, about ...string) piece {
 }
 
 // deeds are a column of what can be done with each row, where the console changes things.
-func deeds[T any](v *visit, of func(*T) cell) []column[T] {
+func actionColumn[T any](v *visit, of func(*T) cell) []column[T] {
 	if !v.changes {
 		return nil
 	}
-	return []column[T]{{name: "Change", class: "deeds", says: of}}
+	return []column[T]{{name: "Change", class: "deeds", render: of}}
 }
 
 func (p *Pages) change(c *change, w http.ResponseWriter, r *http.Request) {
 	if p.readOnly {
 		console.VisitorOf(r).Refused("the console is read-only (barnabas.console.changes)")
-		p.draw(w, r, http.StatusForbidden, "refused", "The console is read-only", "Changes are disabled on this node: see barnabas.console.changes.")
+		p.render(w, r, http.StatusForbidden, "refused", "The console is read-only", "Changes are disabled on this node: see barnabas.console.changes.")
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), changeWait)
+	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
 	v := p.visit(ctx, r)
-	b, err := p.follow(c, v)
+	b, err := p.advanceChange(c, v)
 	if err != nil {
-		p.explain(w, r, err)
+		p.renderError(w, r, err)
 		return
 	}
-	p.draw(w, r, http.StatusOK, "change", b.Title, b)
+	p.render(w, r, http.StatusOK, "change", b.Title, b)
 }
 
 // follow goes one step: from nothing to the form, from there to the plan, and from the plan to its end.
-func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
+func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 	if err := v.ParseForm(); err != nil {
-		return nil, &fault{http.StatusBadRequest, "Invalid form data", err.Error()}
+		return nil, &pageError{http.StatusBadRequest, "Invalid form data", err.Error()}
 	}
-	s, step := said(v.Form), v.PostForm.Get("step")
+	s, step := formValues(v.Form), v.PostForm.Get("step")
 	inputs, err := c.form(v, s)
 	if err != nil {
 		return nil, err
@@ -243,18 +243,18 @@ func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
 	plan, err := c.plan(v, s)
 	if err == nil && step == "do" {
 		err = plan.do()
-		p.note(v, plan, err)
-		if unheard := (*silence)(nil); errors.As(err, &unheard) {
-			return nil, &fault{http.StatusServiceUnavailable, "The outcome is unknown", "Check whether the change was applied before you retry: " + err.Error() + "."}
+		p.logChange(v, plan, err)
+		if unheard := (*requestError)(nil); errors.As(err, &unheard) {
+			return nil, &pageError{http.StatusServiceUnavailable, "The outcome is unknown", "Check whether the change was applied before you retry: " + err.Error() + "."}
 		}
-	} else if err == nil && plan.try != nil {
-		err = plan.try()
+	} else if err == nil && plan.dryRun != nil {
+		err = plan.dryRun()
 	}
-	switch f := (*fault)(nil); {
+	switch f := (*pageError)(nil); {
 	case errors.As(err, &f):
 		return nil, err
 	case err != nil:
-		b.Wrong = inFull(err.Error())
+		b.Wrong = asSentence(err.Error())
 	default:
 		b.Plan, b.Ended = plan, step == "do"
 	}
@@ -262,8 +262,8 @@ func (p *Pages) follow(c *change, v *visit) (*changeBody, error) {
 }
 
 // note has the log say who changed what, or may have.
-func (p *Pages) note(v *visit, done *plan, err error) {
-	about := []any{"principal", v.Principal, "address", v.RemoteAddr, "command", done.Command.verb()}
+func (p *Pages) logChange(v *visit, done *plan, err error) {
+	about := []any{"principal", v.Principal, "address", v.RemoteAddr, "command", done.Command.commandLine()}
 	if err != nil {
 		p.log.Warn("console: change failed", append(about, "error", err)...)
 		return
@@ -275,7 +275,7 @@ func (p *Pages) note(v *visit, done *plan, err error) {
 var word = regexp.MustCompile(`^[a-z]+[ :]`)
 
 // inFull makes a sentence of an error.
-func inFull(text string) string {
+func asSentence(text string) string {
 	if word.MatchString(text) {
 		text = strings.ToUpper(text[:1]) + text[1:]
 	}
@@ -286,7 +286,7 @@ func inFull(text string) string {
 const changeMillis = 15000
 
 // first is the first error that an answer has.
-func first[T any](of []T, err func(*T) error) error {
+func firstError[T any](of []T, err func(*T) error) error {
 	for i := range of {
 		if err := err(&of[i]); err != nil {
 			return err
@@ -296,13 +296,13 @@ func first[T any](of []T, err func(*T) error) error {
 }
 
 // answered is why a broker did not do it; nil: it did.
-func answered(code int16, why *string) error {
+func changeError(code int16, why *string) error {
 	err := kerr.TypedErrorForCode(code)
 	if err == nil {
 		return nil
 	}
 	if strings.HasSuffix(err.Message, "_AUTHORIZATION_FAILED") {
-		return &fault{http.StatusForbidden, "Permission denied", "You are not authorized to do this. The broker's log names the missing permission."}
+		return &pageError{http.StatusForbidden, "Permission denied", "You are not authorized to do this. The broker's log names the missing permission."}
 	}
 	if why != nil && *why != "" {
 		return errors.New(*why)

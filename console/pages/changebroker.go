@@ -10,12 +10,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-func toBroker(s said) place {
-	return place{"Broker " + s.get("broker"), link("brokers", s.get("broker"))}
+func toBroker(s formValues) pageLink {
+	return pageLink{"Broker " + s.get("broker"), link("brokers", s.get("broker"))}
 }
 
 var setBroker = change{name: "set-broker", title: "Change a broker setting", up: toBroker,
-	form: func(v *visit, s said) ([]input, error) {
+	form: func(v *visit, s formValues) ([]input, error) {
 		_, configs, err := brokerConfigs(v, s.get("broker"))
 		if err != nil {
 			return nil, err
@@ -42,7 +42,7 @@ var setBroker = change{name: "set-broker", title: "Change a broker setting", up:
 	},
 	plan: planBrokerSetting}
 
-func planBrokerSetting(v *visit, s said) (*plan, error) {
+func planBrokerSetting(v *visit, s formValues) (*plan, error) {
 	broker, configs, err := brokerConfigs(v, s.get("broker"))
 	if err != nil {
 		return nil, err
@@ -59,13 +59,13 @@ func planBrokerSetting(v *visit, s said) (*plan, error) {
 	}
 	p := &plan{Does: fmt.Sprintf("%s will be set to %s for %s.", key, value, target), Done: fmt.Sprintf("%s was set to %s for %s.", key, value, target),
 		Command: command{args: []string{"config", "set", "broker", cmp.Or(resource, "all"), key + "=" + value}},
-		Button:  "Apply", Next: place{"Back to the broker", toBroker(s).Path}}
+		Button:  "Apply", Next: pageLink{"Back to the broker", toBroker(s).Path}}
 	if value == "" {
 		override := fmt.Sprintf("The override of %s for %s", key, target)
 		p.Does, p.Done = override+" will be removed.", override+" was removed."
 		p.Command.args = []string{"config", "unset", "broker", cmp.Or(resource, "all"), key}
 	}
-	return p.tried(alterConfig(v, broker, kmsg.ConfigResourceTypeBroker, resource, key, value)), nil
+	return p.withDryRun(alterConfig(v, broker, kmsg.ConfigResourceTypeBroker, resource, key, value)), nil
 }
 
 // alterConfig returns a function that sets one key of a resource, or deletes it if value is empty.
@@ -84,8 +84,8 @@ func alterConfig(v *visit, at id.BrokerID, typ kmsg.ConfigResourceType, name, ke
 		if err != nil {
 			return err
 		}
-		return first(resp.Resources, func(r *kmsg.IncrementalAlterConfigsResponseResource) error {
-			return answered(r.ErrorCode, r.ErrorMessage)
+		return firstError(resp.Resources, func(r *kmsg.IncrementalAlterConfigsResponseResource) error {
+			return changeError(r.ErrorCode, r.ErrorMessage)
 		})
 	}
 }

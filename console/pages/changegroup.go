@@ -15,7 +15,7 @@ import (
 )
 
 var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", up: toGroup,
-	form: func(v *visit, s said) ([]input, error) {
+	form: func(v *visit, s formValues) ([]input, error) {
 		g, err := groupNamed(v, s.get("group"))
 		if err != nil {
 			return nil, err
@@ -33,7 +33,7 @@ var resetOffsets = change{name: "reset-offsets", title: "Reset group offsets", u
 	},
 	plan: planReset}
 
-func planReset(v *visit, s said) (*plan, error) {
+func planReset(v *visit, s formValues) (*plan, error) {
 	group, topic, some := s.get("group"), s.get("topic"), strings.ReplaceAll(s.get("partitions"), " ", "")
 	if g, ok := v.view.Group(group); ok && len(memberKinds(v.view, g)) > 0 {
 		return nil, fmt.Errorf("the group has %s: stop them first", tell.Count(len(memberKinds(v.view, g)), "member"))
@@ -80,12 +80,12 @@ func planReset(v *visit, s said) (*plan, error) {
 		where += ":" + some
 	}
 	p := &plan{Does: fmt.Sprintf("The offsets of group %s will be reset:", group), Details: &list[detail]{Name: "Partitions", Rows: moves, columns: []column[detail]{
-		{name: "Partition", says: func(d *detail) cell { return text(d.What) }},
-		{name: "Current offset", class: "n", says: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
-		{name: "New offset", class: "n", says: func(d *detail) cell { return text(d.Then) }},
+		{name: "Partition", render: func(d *detail) cell { return text(d.What) }},
+		{name: "Current offset", class: "n", render: func(d *detail) cell { return textOr(d.Now, "nothing committed") }},
+		{name: "New offset", class: "n", render: func(d *detail) cell { return text(d.Then) }},
 	}},
 		Command: command{args: []string{"group", "reset-offsets", group, "--topic", where, "--to", s.get("to")}}, Button: "Reset offsets",
-		Done: fmt.Sprintf("The offsets of group %s were reset.", group), Next: place{"Back to the group", link("groups", group)}}
+		Done: fmt.Sprintf("The offsets of group %s were reset.", group), Next: pageLink{"Back to the group", link("groups", group)}}
 	p.do = func() error {
 		coordinator, _ := v.view.Controller()
 		req := kmsg.NewPtrOffsetCommitRequest()
@@ -97,7 +97,7 @@ func planReset(v *visit, s said) (*plan, error) {
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				if err := answered(p.ErrorCode, nil); err != nil {
+				if err := changeError(p.ErrorCode, nil); err != nil {
 					return fmt.Errorf("partition %d: %w", p.Partition, err)
 				}
 			}

@@ -13,8 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var createTopic = change{name: "create-topic", title: "Create a topic", up: func(said) place { return place{"Topics", link("topics")} },
-	form: func(_ *visit, s said) ([]input, error) {
+var createTopic = change{name: "create-topic", title: "Create a topic", up: func(formValues) pageLink { return pageLink{"Topics", link("topics")} },
+	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{
 			{Name: "topic", Label: "Name", Value: s.get("topic")},
 			{Name: "partitions", Label: "Partitions", Value: s.get("partitions"), Optional: true, Help: "Leave empty for the broker default."},
@@ -36,7 +36,7 @@ func wholeNumber(text, what string, bits int) (int64, error) {
 	return n, nil
 }
 
-func planTopic(v *visit, s said) (*plan, error) {
+func planTopic(v *visit, s formValues) (*plan, error) {
 	name := s.get("topic")
 	partitions, err := wholeNumber(s.get("partitions"), "partitions", 32)
 	if err != nil {
@@ -62,8 +62,8 @@ func planTopic(v *visit, s said) (*plan, error) {
 		}
 		t.Configs, args = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value}), append(args, "--config", kv)
 	}
-	p := &plan{Command: command{args: args}, Button: "Create the topic", Done: "The topic " + name + " was created.", Next: place{"Open the topic", link("topics", name)}}
-	return p.tried(func(trial bool) error {
+	p := &plan{Command: command{args: args}, Button: "Create the topic", Done: "The topic " + name + " was created.", Next: pageLink{"Open the topic", link("topics", name)}}
+	return p.withDryRun(func(trial bool) error {
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.SetVersion(7)
 		req.Topics, req.ValidateOnly, req.TimeoutMillis = append(req.Topics, t), trial, changeMillis
@@ -72,7 +72,7 @@ func planTopic(v *visit, s said) (*plan, error) {
 			return err
 		}
 		for _, t := range resp.Topics {
-			if err := answered(t.ErrorCode, t.ErrorMessage); err != nil {
+			if err := changeError(t.ErrorCode, t.ErrorMessage); err != nil {
 				return err
 			}
 			if p.Does = "This creates the topic " + name; t.NumPartitions > 0 { // else the visitor may not know
@@ -85,12 +85,12 @@ func planTopic(v *visit, s said) (*plan, error) {
 }
 
 // topicInput is the topic that a change is about.
-func topicInput(s said) input {
+func topicInput(s formValues) input {
 	return input{Name: "topic", Label: "Topic", Value: s.get("topic"), Given: true}
 }
 
 var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
-	form: func(v *visit, s said) ([]input, error) {
+	form: func(v *visit, s formValues) ([]input, error) {
 		t, err := topicNamed(v, s.get("topic"))
 		if err != nil {
 			return nil, err
@@ -106,26 +106,26 @@ var setTopic = change{name: "set-topic", title: "Change a setting", up: toTopic,
 		}
 		return []input{topicInput(s), in, value}, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		topic, key, value := s.get("topic"), s.get("setting"), s.get("value")
 		p := &plan{Does: fmt.Sprintf("%s of the topic %s will be %s.", key, topic, value), Command: command{args: []string{"config", "set", "topic", topic, key + "=" + value}},
-			Button: "Apply", Done: fmt.Sprintf("%s of the topic %s is %s.", key, topic, value), Next: place{"Back to the topic", link("topics", topic)}}
+			Button: "Apply", Done: fmt.Sprintf("%s of the topic %s is %s.", key, topic, value), Next: pageLink{"Back to the topic", link("topics", topic)}}
 		if value == "" {
 			p.Command.args = []string{"config", "unset", "topic", topic, key}
 			p.Does, p.Done = fmt.Sprintf("%s of the topic %s will be reset to the broker default.", key, topic), fmt.Sprintf("%s of the topic %s was reset to the broker default.", key, topic)
 		}
-		return p.tried(alterConfig(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, topic, key, value)), nil
+		return p.withDryRun(alterConfig(v, v.node.Self(), kmsg.ConfigResourceTypeTopic, topic, key, value)), nil
 	}}
 
 var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTopic,
-	form: func(v *visit, s said) ([]input, error) {
+	form: func(v *visit, s formValues) ([]input, error) {
 		_, err := topicNamed(v, s.get("topic"))
 		return []input{topicInput(s)}, err
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		name := s.get("topic")
 		p := &plan{Does: fmt.Sprintf("The topic %s will be permanently deleted, with %s and all its committed offsets.", name, recordsIn(v, name)), Destroys: true,
-			Command: command{args: []string{"topic", "delete", name}}, Button: "Delete the topic " + name, Done: "The topic " + name + " was deleted.", Next: place{"Back to topics", link("topics")}}
+			Command: command{args: []string{"topic", "delete", name}}, Button: "Delete the topic " + name, Done: "The topic " + name + " was deleted.", Next: pageLink{"Back to topics", link("topics")}}
 		p.do = func() error {
 			req, t := kmsg.NewPtrDeleteTopicsRequest(), kmsg.NewDeleteTopicsRequestTopic()
 			req.SetVersion(6)
@@ -135,7 +135,7 @@ var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTo
 			if err != nil {
 				return err
 			}
-			return first(resp.Topics, func(t *kmsg.DeleteTopicsResponseTopic) error { return answered(t.ErrorCode, t.ErrorMessage) })
+			return firstError(resp.Topics, func(t *kmsg.DeleteTopicsResponseTopic) error { return changeError(t.ErrorCode, t.ErrorMessage) })
 		}
 		return p, nil
 	}}

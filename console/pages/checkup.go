@@ -17,7 +17,7 @@ import (
 )
 
 // note is the mood of what may stay as it is.
-const note = "note"
+const severityNote = "note"
 
 // MetadataProber is implemented by a Node that can test the write path of the metadata log.
 type MetadataProber interface {
@@ -33,14 +33,14 @@ type diagnosis struct {
 	Brokers       int       `json:"brokers"`
 	Topics        int       `json:"topics"`
 	MetadataWrite string    `json:"metadataWrite,omitempty"` // committed or failed; "": not tested
-	Found         []trouble `json:"found"`
+	Found         []finding `json:"found"`
 }
 
 // checkup serves `barnabas cluster doctor`: the problems on the cluster page, and risks that do not affect clients yet.
 func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
 	d, err := p.diagnose(r)
 	code, answer := http.StatusOK, any(d)
-	if f := (*fault)(nil); errors.As(err, &f) {
+	if f := (*pageError)(nil); errors.As(err, &f) {
 		code, answer = f.code, map[string]string{"error": f.text}
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -55,7 +55,7 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 	}
 	// Write first: by the time that a write has timed out, the node with the hung disk has detected it.
 	d := p.probe(r.Context())
-	ctx, cancel := context.WithTimeout(r.Context(), answerWait)
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
 	v, begun := p.visit(ctx, r), time.Now()
 	b, reports, err := examine(v)
@@ -84,20 +84,20 @@ func (p *Pages) diagnose(r *http.Request) (*diagnosis, error) {
 func (p *Pages) probe(ctx context.Context) *diagnosis {
 	prober, ok := p.node.(MetadataProber)
 	if !ok {
-		return &diagnosis{Found: []trouble{}}
+		return &diagnosis{Found: []finding{}}
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	err := prober.ProbeMetadata(ctx)
 	if err == nil {
-		return &diagnosis{MetadataWrite: "committed", Found: []trouble{}}
+		return &diagnosis{MetadataWrite: "committed", Found: []finding{}}
 	}
 	what := fmt.Sprintf("A test write through this node failed: %v.", err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		what = fmt.Sprintf("A test write through this node did not complete within %s. Offset commits, rebalances and leader elections depend on such writes. "+
 			"Check the disks and network of this node and of the voters.", probeTimeout)
 	}
-	return &diagnosis{MetadataWrite: "failed", Found: []trouble{{bad, "Metadata", what}}}
+	return &diagnosis{MetadataWrite: "failed", Found: []finding{{severityError, "Metadata", what}}}
 }
 
 // advice is what it would be better to change.
@@ -105,11 +105,11 @@ type advice struct {
 	view         *state.View
 	self         id.BrokerID
 	begun, ended time.Time // the reports were made in between
-	all          []trouble
+	all          []finding
 }
 
-func (a *advice) say(mood, where, format string, args ...any) {
-	a.all = append(a.all, trouble{mood, where, fmt.Sprintf(format, args...)})
+func (a *advice) add(mood, where, format string, args ...any) {
+	a.all = append(a.all, finding{mood, where, fmt.Sprintf(format, args...)})
 }
 
 const (
@@ -122,39 +122,39 @@ func (a *advice) brokers(reports []Report) {
 	for _, r := range reports {
 		where := fmt.Sprintf("Broker %d", r.Broker)
 		if r.OldFiles != "" {
-			a.say(note, where, "%s", r.OldFiles)
+			a.add(severityNote, where, "%s", r.OldFiles)
 		}
 		for _, finding := range r.Withheld {
-			a.say(care, where, "%s", finding)
+			a.add(severityWarning, where, "%s", finding)
 		}
 		for _, warning := range r.Warnings {
-			a.say(care, where, "configuration: %s.", strings.TrimSuffix(warning, "."))
+			a.add(severityWarning, where, "configuration: %s.", strings.TrimSuffix(warning, "."))
 		}
 		for _, d := range r.Disks {
 			if d.Total > 0 && d.Free > 0 && d.Free < d.Total/10 {
-				a.say(care, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.", d.Dir, inBytes(d.Free), inBytes(d.Total))
+				a.add(severityWarning, where, "%s has %s free of %s. Reduce retention (retention.bytes, retention.ms) or add a disk.", d.Dir, inBytes(d.Free), inBytes(d.Total))
 			}
 		}
 		if r.Clock > 0 {
 			said := time.UnixMilli(r.Clock)
 			if ahead := said.Sub(a.ended); ahead > clockMayDiffer {
-				a.say(care, where, "Its clock is %s ahead of that of broker %d. Synchronize both with NTP: record timestamps depend on it.", ahead.Round(time.Second), a.self)
+				a.add(severityWarning, where, "Its clock is %s ahead of that of broker %d. Synchronize both with NTP: record timestamps depend on it.", ahead.Round(time.Second), a.self)
 			} else if behind := a.begun.Sub(said); behind > clockMayDiffer {
-				a.say(care, where, "Its clock is %s behind that of broker %d. Synchronize both with NTP: record timestamps depend on it.", behind.Round(time.Second), a.self)
+				a.add(severityWarning, where, "Its clock is %s behind that of broker %d. Synchronize both with NTP: record timestamps depend on it.", behind.Round(time.Second), a.self)
 			}
 		}
 		if r.Files > 0 && r.Files < enoughFiles {
-			a.say(care, where, "The open file limit is %s, and each connection uses one file descriptor. Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", number(r.Files))
+			a.add(severityWarning, where, "The open file limit is %s, and each connection uses one file descriptor. Raise it (ulimit -n, or LimitNOFILE= in the systemd unit).", number(r.Files))
 		}
-		a.room(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), "max.metadata.bytes", r.MaxMetadata)
-		a.room(where, "Znodes", a.view.ZnodeBytes(), "zookeeper.max.bytes", r.MaxZnodes)
+		a.checkUsage(where, "Offsets, groups, transactional ids and settings", a.view.ClientBytes(), "max.metadata.bytes", r.MaxMetadata)
+		a.checkUsage(where, "Znodes", a.view.ZnodeBytes(), "zookeeper.max.bytes", r.MaxZnodes)
 	}
 }
 
 // room tells of a limit that is nearly reached.
-func (a *advice) room(where, what string, taken int, setting string, most int) {
+func (a *advice) checkUsage(where, what string, taken int, setting string, most int) {
 	if most > 0 && taken > most/10*9 {
-		a.say(care, where, "%s use %s; new ones are rejected above %s. Delete some, or raise %s.", what, inBytes(int64(taken)), inBytes(int64(most)), setting)
+		a.add(severityWarning, where, "%s use %s; new ones are rejected above %s. Delete some, or raise %s.", what, inBytes(int64(taken)), inBytes(int64(most)), setting)
 	}
 }
 
@@ -175,10 +175,10 @@ func (a *advice) versions() {
 			each = append(each, fmt.Sprintf("%s on %s", build, strings.Join(of, ", ")))
 		}
 		slices.Sort(each)
-		a.say(care, "Versions", "Brokers run different versions: %s. Complete the upgrade.", strings.Join(each, "; "))
+		a.add(severityWarning, "Versions", "Brokers run different versions: %s. Complete the upgrade.", strings.Join(each, "; "))
 	}
 	if level > a.view.Level() {
-		a.say(note, "Versions", "All brokers support feature level %d, and the cluster is at %d. Run `barnabas cluster level` to enable the new features. This rules out a rollback.", level, a.view.Level())
+		a.add(severityNote, "Versions", "All brokers support feature level %d, and the cluster is at %d. Run `barnabas cluster level` to enable the new features. This rules out a rollback.", level, a.view.Level())
 	}
 }
 
@@ -208,11 +208,11 @@ func (a *advice) topics() {
 		return true
 	})
 	if len(single) > 0 {
-		a.say(care, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with kafka-reassign-partitions.sh.", tell.Count(len(single), "topic"), some(single))
+		a.add(severityWarning, "Topics", "%s with replication factor 1, where a disk failure loses records: %s. Add replicas with kafka-reassign-partitions.sh.", tell.Count(len(single), "topic"), abbreviate(single))
 	}
 	if len(strict) > 0 {
-		a.say(care, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas.",
-			tell.Count(len(strict), "topic"), some(strict))
+		a.add(severityWarning, "Topics", "%s with min.insync.replicas equal to the replication factor, where acks=all writes fail during any broker restart: %s. Lower min.insync.replicas or add replicas.",
+			tell.Count(len(strict), "topic"), abbreviate(strict))
 	}
 }
 
@@ -230,12 +230,12 @@ func (a *advice) clients(all []Client) {
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		a.say(note, "Clients", "%s that Apache Kafka 4 does not support: %s. See the Clients page of the console.", tell.Count(len(names), "client"), some(names))
+		a.add(severityNote, "Clients", "%s that Apache Kafka 4 does not support: %s. See the Clients page of the console.", tell.Count(len(names), "client"), abbreviate(names))
 	}
 }
 
 // some names a few of many.
-func some(names []string) string {
+func abbreviate(names []string) string {
 	if len(names) <= 5 {
 		return strings.Join(names, ", ")
 	}

@@ -36,8 +36,8 @@ func (a *advice) racks() {
 		return true
 	})
 	if len(confined) > 0 {
-		a.say(care, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. Spread the replicas with `barnabas cluster balance`.",
-			tell.Count(len(confined), "partition"), some(confined))
+		a.add(severityWarning, "Racks", "%s with all replicas in one rack, unavailable if that rack fails: %s. Spread the replicas with `barnabas cluster balance`.",
+			tell.Count(len(confined), "partition"), abbreviate(confined))
 	}
 }
 
@@ -60,12 +60,12 @@ func (a *advice) legacyEndpoints() {
 	if len(hidden) == 0 || !servesZooKeeper {
 		return
 	}
-	mood := note
+	mood := severityNote
 	if len(hidden) < len(state.WithBrokerRole(live)) || hasLegacyConsumers(a.view) {
-		mood = care
+		mood = severityWarning
 	}
-	a.say(mood, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
-		tell.Count(len(hidden), "broker"), some(hidden), remedy)
+	a.add(mood, "Listeners", "ZooKeeper-based consumers (Kafka 0.8 to 1.1) cannot reach %s without a PLAINTEXT endpoint in /brokers/ids: %s. %s",
+		tell.Count(len(hidden), "broker"), abbreviate(hidden), remedy)
 }
 
 func hasLegacyConsumers(view *state.View) bool {

@@ -10,7 +10,7 @@ import (
 // recovery reports what a metadata recovery or an unclean election has left to the operator.
 func (a *advice) recovery() {
 	if a.view.RetentionPaused() {
-		a.say(care, "Retention", "Retention and compaction are paused, as after every recovery, so disks are filling. "+
+		a.add(severityWarning, "Retention", "Retention and compaction are paused, as after every recovery, so disks are filling. "+
 			"Run `barnabas cluster retention` to see what they would delete, then add --resume.")
 	}
 	a.view.Groups(func(g *state.Group) bool {
@@ -24,7 +24,7 @@ func (a *advice) recovery() {
 			return true
 		})
 		if lowered > 0 {
-			a.say(care, "Group "+g.Name, "It had consumed records that were lost, so its offset was lowered to the log end in %s (%s). "+
+			a.add(severityWarning, "Group "+g.Name, "It had consumed records that were lost, so its offset was lowered to the log end in %s (%s). "+
 				"This warning ends with its next commit.", tell.Count(lowered, "partition"), first)
 		}
 		return true

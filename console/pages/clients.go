@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var clientsPage = page{"GET /clients", "clients", inTurn(showClients)}
+var clientsPage = page{"GET /clients", "clients", limitConcurrency(showClients)}
 
 type clientsBody struct {
 	Mood, Verdict string
@@ -25,13 +25,13 @@ type clientsBody struct {
 }
 
 // age is 1 for a client that needs old protocols, and else 0.
-func (c Client) age() int64 { return int64(min(len(c.Old), 1)) }
+func (c Client) legacyRank() int64 { return int64(min(len(c.Old), 1)) }
 
 func (g *Guest) needs() cell {
 	if g.Old == "" {
 		return textOr("", "nothing")
 	}
-	return inState(care, g.Old)
+	return inState(severityWarning, g.Old)
 }
 
 // showClients tells who is connected or was, and who keeps a team from leaving the old protocols.
@@ -50,21 +50,21 @@ func showClients(v *visit) (string, any, error) {
 	}
 	old := int64(0)
 	for _, r := range rows {
-		old += r.age()
+		old += r.legacyRank()
 	}
-	b := &clientsBody{Mood: good, Verdict: "No client needs legacy protocols", Silent: silent}
+	b := &clientsBody{Mood: severityOK, Verdict: "No client needs legacy protocols", Silent: silent}
 	if len(silent) > 0 {
-		b.Mood, b.Verdict = care, "No known client needs legacy protocols"
+		b.Mood, b.Verdict = severityWarning, "No known client needs legacy protocols"
 	}
 	if old > 0 {
-		b.Mood, b.Verdict = care, fmt.Sprintf("%s of %s legacy protocols", number(old), tell.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
+		b.Mood, b.Verdict = severityWarning, fmt.Sprintf("%s of %s legacy protocols", number(old), tell.Count(len(rows), "client")+map[bool]string{true: " needs", false: " need"}[old == 1])
 	}
 	b.Clients = newList(v, "", "Clients", rows, func(g *Guest) string { return fmt.Sprint(g.ID, " ", g.Host, " ", g.Library, " ", g.Old) }, []column[Guest]{
-		{name: "Client", says: func(g *Guest) cell { return textOr(g.ID, "no client ID") }},
-		{name: "Address", says: func(g *Guest) cell { return text(g.Host) }},
-		{name: "Library", class: "wide", says: func(g *Guest) cell { return textOr(g.Library, "not reported") }},
-		{name: "Legacy protocols used", help: "Shows the oldest version used of each request", says: (*Guest).needs, sort: "old", by: (*Guest).age},
-		{name: "Last seen", class: "n", sort: "seen", by: func(g *Guest) int64 { return g.Seen }, says: func(g *Guest) cell {
+		{name: "Client", render: func(g *Guest) cell { return textOr(g.ID, "no client ID") }},
+		{name: "Address", render: func(g *Guest) cell { return text(g.Host) }},
+		{name: "Library", class: "wide", render: func(g *Guest) cell { return textOr(g.Library, "not reported") }},
+		{name: "Legacy protocols used", help: "Shows the oldest version used of each request", render: (*Guest).needs, sort: "old", by: (*Guest).legacyRank},
+		{name: "Last seen", class: "n", sort: "seen", by: func(g *Guest) int64 { return g.Seen }, render: func(g *Guest) cell {
 			if g.Seen >= now {
 				return text("now")
 			}
@@ -80,7 +80,7 @@ func merged(all []Guest) (out []Guest) {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Library, b.Library))
 	}
 	oldFirst := func(a, b Guest) int {
-		return cmp.Or(order(a, b), cmp.Compare(b.age(), a.age()), cmp.Compare(b.Seen, a.Seen))
+		return cmp.Or(order(a, b), cmp.Compare(b.legacyRank(), a.legacyRank()), cmp.Compare(b.Seen, a.Seen))
 	}
 	for _, g := range slices.SortedFunc(slices.Values(all), oldFirst) {
 		switch last := len(out) - 1; {

@@ -20,9 +20,9 @@ var clusterPage = page{"GET /{$}", "cluster", showCluster}
 
 // Moods give a state its colour.
 const (
-	good = "good"
-	care = "care" // somebody should look
-	bad  = "bad"  // clients notice
+	severityOK      = "good"
+	severityWarning = "care" // somebody should look
+	severityError   = "bad"  // clients notice
 )
 
 // States of brokers that are out of service.
@@ -35,7 +35,7 @@ const (
 // clusterBody is what the page of the cluster shows.
 type clusterBody struct {
 	Mood, Verdict string
-	Troubles      []trouble
+	Troubles      []finding
 	Figures       []figure
 	Brokers       *list[brokerRow]
 	Moves         *list[move]
@@ -46,13 +46,13 @@ type clusterBody struct {
 	Level         uint32
 	Index         id.Index
 
-	brokers []brokerRow
-	tooFew  []string // partitions that have a leader, and too few replicas in sync for acks=all
-	removed bool     // the node that shows it
+	brokers     []brokerRow
+	underMinISR []string // partitions that have a leader, and too few replicas in sync for acks=all
+	removed     bool     // the node that shows it
 }
 
 // trouble is one thing that somebody should look at.
-type trouble struct {
+type finding struct {
 	Mood  string `json:"mood"`
 	Where string `json:"where"`
 	What  string `json:"what"`
@@ -77,15 +77,15 @@ func showCluster(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	b.Brokers = newList(v, "", "Brokers", b.brokers, func(r *brokerRow) string { return fmt.Sprint(r.ID, " ", r.Address, " ", r.Rack, " ", r.State) }, []column[brokerRow]{
-		{name: "Broker", says: (*brokerRow).who},
-		{name: "State", says: func(r *brokerRow) cell { return inState(r.Mood, r.State).and(r.role()) }},
-		{name: "Leaders", help: "Partitions that this broker leads", class: "n", says: func(r *brokerRow) cell { return text(number(r.Leads)) }},
-		{name: "In sync", help: "In-sync replicas on this broker", class: "n wide", says: func(r *brokerRow) cell { return text(number(r.InSync)) }},
-		{name: "Bytes in", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Written) }},
-		{name: "Bytes out", class: "n wide", says: func(r *brokerRow) cell { return eachSecond(r.Read) }},
-		{name: "Size", class: "n", says: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
-		{name: "Free", class: "n wide", says: func(r *brokerRow) cell { return bytesOr(r.Free, "–") }},
-		{name: "Version", class: "wide", says: func(r *brokerRow) cell { return cell{}.and(r.Build) }},
+		{name: "Broker", render: (*brokerRow).who},
+		{name: "State", render: func(r *brokerRow) cell { return inState(r.Mood, r.State).and(r.role()) }},
+		{name: "Leaders", help: "Partitions that this broker leads", class: "n", render: func(r *brokerRow) cell { return text(number(r.Leads)) }},
+		{name: "In sync", help: "In-sync replicas on this broker", class: "n wide", render: func(r *brokerRow) cell { return text(number(r.InSync)) }},
+		{name: "Bytes in", class: "n wide", render: func(r *brokerRow) cell { return eachSecond(r.Written) }},
+		{name: "Bytes out", class: "n wide", render: func(r *brokerRow) cell { return eachSecond(r.Read) }},
+		{name: "Size", class: "n", render: func(r *brokerRow) cell { return bytesOr(r.Stored, "–") }},
+		{name: "Free", class: "n wide", render: func(r *brokerRow) cell { return bytesOr(r.Free, "–") }},
+		{name: "Version", class: "wide", render: func(r *brokerRow) cell { return cell{}.and(r.Build) }},
 	})
 	b.Moves = listMoves(v)
 	var histories [][]Sample
@@ -115,8 +115,8 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	b.findTroubles(quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
 		// The others do not answer it, and its metadata is old: what it finds wrong with them is not so.
-		b.removed, b.Troubles = true, []trouble{{bad, "This node", "membership: " + reports[i].Removed + "."}}
-		b.Mood, b.Verdict = bad, "This node is no longer a member of the cluster"
+		b.removed, b.Troubles = true, []finding{{severityError, "This node", "membership: " + reports[i].Removed + "."}}
+		b.Mood, b.Verdict = severityError, "This node is no longer a member of the cluster"
 	}
 	b.Size = len(state.WithBrokerRole(v.view.RegisteredBrokers()))
 	return b, reports, nil
@@ -131,7 +131,7 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 			if p.Leader == id.NoBroker {
 				offline = append(offline, fmt.Sprintf("%s-%d", t.Name, n))
 			} else if len(p.ISR) < len(p.Replicas) && len(p.ISR) < v.MinISR(t.Name, p) {
-				b.tooFew = append(b.tooFew, fmt.Sprintf("%s-%d", t.Name, n))
+				b.underMinISR = append(b.underMinISR, fmt.Sprintf("%s-%d", t.Name, n))
 			}
 			return true
 		})
@@ -170,17 +170,17 @@ func (b *clusterBody) listBrokers(v *state.View, reports []Report, quorum *kmsg.
 		i := slices.IndexFunc(reports, func(r Report) bool { return r.Broker == row.ID })
 		switch {
 		case row.Liveness == state.Left:
-			r.Mood, r.State = care, stopped
+			r.Mood, r.State = severityWarning, stopped
 		case i < 0 || reports[i].Silent:
-			r.Mood, r.State = bad, silent
+			r.Mood, r.State = severityError, silent
 		case row.Liveness != state.Live:
-			r.Mood, r.State = bad, fenced
+			r.Mood, r.State = severityError, fenced
 		case !reports[i].Serves:
-			r.Mood, r.State = bad, "Not ready"
+			r.Mood, r.State = severityError, "Not ready"
 		case len(reports[i].Reasons) > 0:
-			r.Mood, r.State = care, "Degraded"
+			r.Mood, r.State = severityWarning, "Degraded"
 		default:
-			r.Mood, r.State = good, "Healthy"
+			r.Mood, r.State = severityOK, "Healthy"
 		}
 		if i >= 0 {
 			r.measure(&reports[i])
@@ -234,32 +234,32 @@ func (r *brokerRow) measure(of *Report) {
 // findTroubles lists what somebody should look at, the worst first, and says it all in one sentence.
 func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
 	say := func(mood, where, format string, args ...any) {
-		b.Troubles = append(b.Troubles, trouble{mood, where, fmt.Sprintf(format, args...)})
+		b.Troubles = append(b.Troubles, finding{mood, where, fmt.Sprintf(format, args...)})
 	}
 	if quorum != nil {
 		q := tell.QuorumOf(quorum)
 		b.Quorum = q.String()
 		if q.MayFail < 0 {
-			say(bad, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored.", b.Quorum)
+			say(severityError, "Metadata", "%s. Topics, groups and leaders cannot change until the quorum is restored.", b.Quorum)
 		} else if q.MayFail == 0 && q.Voters > 1 {
-			say(care, "Metadata", "%s.", b.Quorum)
+			say(severityWarning, "Metadata", "%s.", b.Quorum)
 		}
 	}
 	if n := len(offline); n > 0 {
-		say(bad, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. "+
-			"If that replica is permanently lost, kafka-leader-election.sh --election-type unclean resumes with the remaining records.", tell.Count(n, "partition"), some(offline))
+		say(severityError, "Partitions", "%s without a leader, offline until a replica with all committed records returns: %s. "+
+			"If that replica is permanently lost, kafka-leader-election.sh --election-type unclean resumes with the remaining records.", tell.Count(n, "partition"), abbreviate(offline))
 	}
-	if n := len(b.tooFew); n > 0 {
-		say(bad, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. Start or replace the offline brokers.",
-			tell.Count(n, "partition"), some(b.tooFew))
+	if n := len(b.underMinISR); n > 0 {
+		say(severityError, "Partitions", "%s with fewer in-sync replicas than min.insync.replicas, where acks=all writes fail: %s. Start or replace the offline brokers.",
+			tell.Count(n, "partition"), abbreviate(b.underMinISR))
 	}
-	if n := b.Partitions.UnderReplicated - len(b.tooFew); n > 0 {
-		say(care, "Partitions", "%s under-replicated but available. Replicas catch up automatically when their brokers return.", tell.Count(n, "partition"))
+	if n := b.Partitions.UnderReplicated - len(b.underMinISR); n > 0 {
+		say(severityWarning, "Partitions", "%s under-replicated but available. Replicas catch up automatically when their brokers return.", tell.Count(n, "partition"))
 	}
 	for _, r := range b.brokers {
 		if r.ControllerOnly {
 			if r.State == stopped || r.State == fenced || r.State == silent {
-				say(care, fmt.Sprintf("Node %d", r.ID), "The controller-only node is out of service. It holds no partitions, but ZooKeeper clients may depend on its address.")
+				say(severityWarning, fmt.Sprintf("Node %d", r.ID), "The controller-only node is out of service. It holds no partitions, but ZooKeeper clients may depend on its address.")
 			}
 			continue
 		}
@@ -278,20 +278,20 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 			where = "This node"
 		}
 		for _, why := range r.Reasons {
-			mood := care
+			mood := severityWarning
 			switch {
 			case why.Name == tell.ReasonNoLeader, why.Name == tell.ReasonMinISR:
 				continue // reported above for the whole cluster
 			case !r.Serves, why.Name == "recovery", why.Name == tell.ReasonUnavailable, why.Name == tell.ReasonConflict:
-				mood = bad
+				mood = severityError
 			}
 			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
 		}
 	}
-	slices.SortStableFunc(b.Troubles, func(x, y trouble) int { return cmp.Compare(x.Mood, y.Mood) }) // bad before care
+	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Mood, y.Mood) }) // bad before care
 	switch n := len(b.Troubles); {
 	case n == 0:
-		b.Mood, b.Verdict = good, "The cluster is healthy"
+		b.Mood, b.Verdict = severityOK, "The cluster is healthy"
 	case n == 1:
 		b.Mood, b.Verdict = b.Troubles[0].Mood, "1 problem needs attention"
 	default:

@@ -9,10 +9,10 @@ import (
 )
 
 var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGroup,
-	form: func(_ *visit, s said) ([]input, error) {
+	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{{Name: "group", Label: "Group", Value: s.get("group"), Given: true}}, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		g, err := groupNamed(v, s.get("group"))
 		if err != nil {
 			return nil, err
@@ -22,7 +22,7 @@ var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGr
 		}
 		p := &plan{Does: fmt.Sprintf("The group %s will be permanently deleted, with all its committed offsets.", g.Name), Destroys: true,
 			Command: command{args: []string{"group", "delete", g.Name}}, Button: "Delete the group",
-			Done: "The group " + g.Name + " was deleted.", Next: place{"Back to groups", link("groups")}}
+			Done: "The group " + g.Name + " was deleted.", Next: pageLink{"Back to groups", link("groups")}}
 		p.do = func() error {
 			coordinator, _ := v.view.Controller()
 			req := kmsg.NewPtrDeleteGroupsRequest()
@@ -32,7 +32,7 @@ var deleteGroup = change{name: "delete-group", title: "Delete a group", up: toGr
 			if err != nil {
 				return err
 			}
-			return first(resp.Groups, func(g *kmsg.DeleteGroupsResponseGroup) error { return answered(g.ErrorCode, nil) })
+			return firstError(resp.Groups, func(g *kmsg.DeleteGroupsResponseGroup) error { return changeError(g.ErrorCode, nil) })
 		}
 		return p, nil
 	}}

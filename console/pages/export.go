@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	mostExports         = 4           // at a time, half of them for one address
-	exportStep          = time.Minute // for one fetch
-	mostExportedHeaders = 10_000      // of one record
+	maxExports         = 4           // at a time, half of them for one address
+	exportStep         = time.Minute // for one fetch
+	maxExportedHeaders = 10_000      // of one record
 )
 
 // export is a file of records, one partition after the other. It is sent while it is read, so it may have any size.
@@ -39,7 +39,7 @@ func writeLine(w *bufio.Writer, tp id.TopicPartition, r *record.Record) error {
 	writeLossless(w, []byte(tp.Topic))
 	fmt.Fprintf(w, `,"partition":%d,"offset":%d,"timestamp":%d,`, tp.Partition, r.Offset, r.Timestamp)
 	writePair(w, r.Key, r.Value)
-	headers, before := r.FirstHeaders(mostExportedHeaders), `,"headers":[{`
+	headers, before := r.FirstHeaders(maxExportedHeaders), `,"headers":[{`
 	for _, h := range headers {
 		w.WriteString(before)
 		writePair(w, []byte(h.Key), h.Value)
@@ -106,7 +106,7 @@ func (d *downloaders) enter(host string) error {
 			own++
 		}
 	}
-	if len(d.hosts) == mostExports || own == mostExports/2 {
+	if len(d.hosts) == maxExports || own == maxExports/2 {
 		return fmt.Errorf("too many downloads in progress (%d on this node, %d to your address): wait for one to finish, or use another node", len(d.hosts), own)
 	}
 	d.hosts = append(d.hosts, host)

@@ -42,7 +42,7 @@ func (p *pieces) Write(b []byte) (int, error) {
 func TestLargeRecordIsExportedInPieces(t *testing.T) {
 	text, binary := strings.Repeat("\x01€😀\"<", 100_000), bytes.Repeat([]byte{0xff, 1}, 100_000)
 	r := record.Record{Key: binary, Value: []byte(text)}
-	r.SetHeaders(slices.Repeat([]record.Header{{Key: "h", Value: []byte{}}}, mostExportedHeaders+3))
+	r.SetHeaders(slices.Repeat([]record.Header{{Key: "h", Value: []byte{}}}, maxExportedHeaders+3))
 	var out pieces
 	w := bufio.NewWriter(&out)
 	if err := writeLine(w, id.TopicPartition{Topic: "t"}, &r); err != nil || w.Flush() != nil {
@@ -54,7 +54,7 @@ func TestLargeRecordIsExportedInPieces(t *testing.T) {
 		Headers        []struct{ Key string }
 		HeadersLeftOut int
 	}
-	if err := json.Unmarshal(out.all, &got); err != nil || got.Value != text || !bytes.Equal(got.Key.Base64, binary) || len(got.Headers) != mostExportedHeaders || got.HeadersLeftOut != 3 {
+	if err := json.Unmarshal(out.all, &got); err != nil || got.Value != text || !bytes.Equal(got.Key.Base64, binary) || len(got.Headers) != maxExportedHeaders || got.HeadersLeftOut != 3 {
 		t.Errorf("another record comes back: %v", err)
 	}
 	if out.largest > 6*exportPiece {

@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var groupPage = page{"GET /groups/{group}", "group", inTurn(showGroup)}
+var groupPage = page{"GET /groups/{group}", "group", limitConcurrency(showGroup)}
 
 type groupBody struct {
 	Name, Kind  string
@@ -60,13 +60,13 @@ type rebalance struct {
 }
 
 // random is what clients or the coordinator put behind a name to make it a member's id.
-var random = regexp.MustCompile(`-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+var uuidSuffix = regexp.MustCompile(`-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
 // opening is how explanations begin that do not begin with a name.
 var opening = regexp.MustCompile(`^(members?|the|its|topics) `)
 
 // brief is a text with the names of members instead of their ids.
-func brief(text string) string { return random.ReplaceAllString(text, "") }
+func brief(text string) string { return uuidSuffix.ReplaceAllString(text, "") }
 
 func sentence(text string) string {
 	if opening.MatchString(text) {
@@ -92,7 +92,7 @@ func groupNamed(v *visit, name string) (*state.Group, error) {
 	}
 	g, ok := v.view.Group(name)
 	if !ok {
-		return nil, &fault{http.StatusNotFound, "Unknown group " + name, "It may have been deleted, or its last offset has expired."}
+		return nil, &pageError{http.StatusNotFound, "Unknown group " + name, "It may have been deleted, or its last offset has expired."}
 	}
 	return g, nil
 }
@@ -104,7 +104,7 @@ func showGroup(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	name := g.Name
-	b := &groupBody{Name: name, Kind: tell.GroupKind(memberKinds(v.view, g), g.ProtocolType, g.Consumer), Rebalances: explained(v, g)}
+	b := &groupBody{Name: name, Kind: tell.GroupKind(memberKinds(v.view, g), g.ProtocolType, g.Consumer), Rebalances: recentRebalances(v, g)}
 	if g.Share {
 		b.describeShare(v, g)
 	} else if err = b.describe(v, g); err != nil {
@@ -117,11 +117,11 @@ func showGroup(v *visit) (string, any, error) {
 	b.Members = newList(v, "member-", "Members", slices.Clone(b.members), func(m *memberRow) string {
 		return fmt.Sprint(m.Client, " ", m.ID, " ", m.Host, " ", m.Library, " ", m.Kind)
 	}, []column[memberRow]{
-		{name: "Client", says: (*memberRow).who},
-		{name: "Address", says: func(m *memberRow) cell { return text(m.Host) }},
-		{name: "Library", class: "wide", says: func(m *memberRow) cell { return textOr(m.Library, "not reported") }},
-		{name: "Type", class: "wide", says: func(m *memberRow) cell { return text(m.Kind) }},
-		{name: "Partitions", says: (*memberRow).reads},
+		{name: "Client", render: (*memberRow).who},
+		{name: "Address", render: func(m *memberRow) cell { return text(m.Host) }},
+		{name: "Library", class: "wide", render: func(m *memberRow) cell { return textOr(m.Library, "not reported") }},
+		{name: "Type", class: "wide", render: func(m *memberRow) cell { return text(m.Kind) }},
+		{name: "Partitions", render: (*memberRow).reads},
 	})
 	all := positions(v, name, endsFor(v, name))
 	b.Lag = lagOf(v, all)
@@ -137,13 +137,13 @@ func showGroup(v *visit) (string, any, error) {
 	}
 	b.Topics = len(topics)
 	b.Partitions = newList(v, "", "Partitions", all, func(p *position) string { return fmt.Sprint(p.Topic, " ", p.Partition, " ", p.Reader) }, []column[position]{
-		{name: "Partition", says: func(p *position) cell {
+		{name: "Partition", render: func(p *position) cell {
 			return cell{{Text: p.Topic}, {Text: fmt.Sprint(p.Partition), Small: true, Class: "beside"}}
 		}},
-		{name: "Committed offset", class: "n", says: func(p *position) cell { return text(number(p.At)) }},
-		{name: "End offset", class: "n wide", says: func(p *position) cell { return numberOr(p.End, "unknown") }},
-		{name: "Lag", class: "n", says: func(p *position) cell { return numberOr(p.Lag(), "unknown") }, sort: "lag", by: (*position).Lag},
-		{name: "Consumer", class: "wide", says: func(p *position) cell { return text(p.Reader) }},
+		{name: "Committed offset", class: "n", render: func(p *position) cell { return text(number(p.At)) }},
+		{name: "End offset", class: "n wide", render: func(p *position) cell { return numberOr(p.End, "unknown") }},
+		{name: "Lag", class: "n", render: func(p *position) cell { return numberOr(p.Lag(), "unknown") }, sort: "lag", by: (*position).Lag},
+		{name: "Consumer", class: "wide", render: func(p *position) cell { return text(p.Reader) }},
 	})
 	return name, b, nil
 }
@@ -162,7 +162,7 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 		return fmt.Errorf("the coordinator returned no description of group %s", g.Name)
 	}
 	got := &resp.Groups[0]
-	if err := refusal(got.ErrorCode); err != nil {
+	if err := readError(got.ErrorCode); err != nil {
 		return err
 	}
 	b.Mood, b.State = groupState(got.State)
@@ -274,7 +274,7 @@ func (b *groupBody) findReaders(all []position) {
 }
 
 // explained are the last rebalances of a group, newest first.
-func explained(v *visit, g *state.Group) (out []rebalance) {
+func recentRebalances(v *visit, g *state.Group) (out []rebalance) {
 	longest := int64(1)
 	for _, r := range g.Rebalances {
 		longest = max(longest, r.WaitedMs)

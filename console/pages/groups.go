@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var groupsPage = page{"GET /groups", "groups", inTurn(showGroups)}
+var groupsPage = page{"GET /groups", "groups", limitConcurrency(showGroups)}
 
 type groupRow struct {
 	Name, Kind  string
@@ -60,12 +60,12 @@ func showGroups(v *visit) (string, any, error) {
 		findLags(v, rows)
 	}
 	l := newList(v, "", "Groups", rows, func(r *groupRow) string { return r.Name + " " + r.Kind + " " + r.State }, []column[groupRow]{
-		{name: "Group", says: func(r *groupRow) cell { return linked(r.Name, link("groups", r.Name)) }},
-		{name: "State", says: func(r *groupRow) cell { return inState(r.Mood, r.State) }},
-		{name: "Type", help: "Group protocol used by the members", class: "wide", says: func(r *groupRow) cell { return text(r.Kind) }},
-		{name: "Members", class: "n", says: func(r *groupRow) cell { return text(number(r.Members)) }, sort: "members", by: func(r *groupRow) int64 { return int64(r.Members) }},
-		{name: "Lag", class: "n", says: func(r *groupRow) cell { return text(r.Lag.Number()) }, sort: "lag", by: func(r *groupRow) int64 { return r.Lag.sum }},
-		{name: "Last rebalance", class: "wide", says: (*groupRow).rebalance, sort: "rebalance", by: func(r *groupRow) int64 { return r.rebalancedAt }},
+		{name: "Group", render: func(r *groupRow) cell { return linked(r.Name, link("groups", r.Name)) }},
+		{name: "State", render: func(r *groupRow) cell { return inState(r.Mood, r.State) }},
+		{name: "Type", help: "Group protocol used by the members", class: "wide", render: func(r *groupRow) cell { return text(r.Kind) }},
+		{name: "Members", class: "n", render: func(r *groupRow) cell { return text(number(r.Members)) }, sort: "members", by: func(r *groupRow) int64 { return int64(r.Members) }},
+		{name: "Lag", class: "n", render: func(r *groupRow) cell { return text(r.Lag.Number()) }, sort: "lag", by: func(r *groupRow) int64 { return r.Lag.sum }},
+		{name: "Last rebalance", class: "wide", render: (*groupRow).rebalance, sort: "rebalance", by: func(r *groupRow) int64 { return r.rebalancedAt }},
 	})
 	if !byLag {
 		findLags(v, l.Rows)
@@ -97,20 +97,20 @@ func groupStates(v *visit) (map[string]string, error) {
 	for _, g := range resp.Groups {
 		out[g.Group] = g.GroupState
 	}
-	return out, refusal(resp.ErrorCode)
+	return out, readError(resp.ErrorCode)
 }
 
 // groupState says how a group is, by Kafka's word for it.
 func groupState(word string) (mood, text string) {
 	switch word {
 	case "Stable":
-		return good, word
+		return severityOK, word
 	case "Empty", "Dead":
 		return "", word
 	case "":
-		return care, "Unknown"
+		return severityWarning, "Unknown"
 	}
-	return care, "Rebalancing"
+	return severityWarning, "Rebalancing"
 }
 
 // memberKinds are the kinds of all members of a group.

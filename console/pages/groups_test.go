@@ -117,15 +117,15 @@ func TestDearPagesWaitForAPlace(t *testing.T) {
 	for _, pg := range all {
 		r := httptest.NewRequestWithContext(gone, http.MethodGet, "/", nil)
 		r.SetPathValue("topic", "t")
-		v := &visit{Request: r, node: n, view: n.View(), places: make(places, 1), values: make(places, 1)}
-		v.places <- struct{}{}
+		v := &visit{Request: r, node: n, view: n.View(), heavy: make(semaphore, 1), values: make(semaphore, 1)}
+		v.heavy <- struct{}{}
 		if _, _, err := pg.show(v); errors.Is(err, context.Canceled) != (pg.name != clusterPage.name) {
 			t.Errorf("%s without a place: %v", pg.name, err)
 		}
-		<-v.places
+		<-v.heavy
 		v.Request = r.WithContext(t.Context())
-		if _, _, err := pg.show(v); errors.Is(err, context.Canceled) || len(v.places) > 0 {
-			t.Errorf("%s with a place: %v; %d are taken", pg.name, err, len(v.places))
+		if _, _, err := pg.show(v); errors.Is(err, context.Canceled) || len(v.heavy) > 0 {
+			t.Errorf("%s with a place: %v; %d are taken", pg.name, err, len(v.heavy))
 		}
 	}
 }

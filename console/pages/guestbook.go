@@ -17,7 +17,7 @@ import (
 
 const (
 	guestsKept  = 90 * 24 * time.Hour
-	mostGuests  = 4000 // names are of the clients' making
+	maxGuests   = 4000 // names are of the clients' making
 	longestName = 200
 	lookEvery   = time.Minute // at who is connected
 	saveEvery   = time.Hour   // unless somebody is new
@@ -36,9 +36,9 @@ type GuestBook struct {
 	clock clock.Clock
 	log   *slog.Logger
 
-	mu   sync.Mutex
-	seen map[Client]int64
-	news bool // somebody is not in the file yet
+	mu    sync.Mutex
+	seen  map[Client]int64
+	dirty bool // somebody is not in the file yet
 }
 
 // OpenGuestBook reads the file. One that cannot be read does not keep a broker from serving.
@@ -72,19 +72,21 @@ func (b *GuestBook) Note(clients ...Client) {
 	defer b.mu.Unlock()
 	for _, c := range clients {
 		c = c.shortened()
-		b.news = b.news || b.seen[c] == 0
+		b.dirty = b.dirty || b.seen[c] == 0
 		b.seen[c] = now
 	}
-	if len(b.seen) > mostGuests {
-		b.makeRoomLocked()
+	if len(b.seen) > maxGuests {
+		b.evictLocked()
 	}
 }
 
 // makeRoomLocked forgets a quarter: first those that need nothing old, and of these first who has been away longest.
-func (b *GuestBook) makeRoomLocked() {
+func (b *GuestBook) evictLocked() {
 	all := b.guestsLocked()
-	slices.SortFunc(all, func(x, y Guest) int { return cmp.Or(cmp.Compare(y.age(), x.age()), cmp.Compare(y.Seen, x.Seen)) })
-	for _, g := range all[min(len(all), mostGuests*3/4):] {
+	slices.SortFunc(all, func(x, y Guest) int {
+		return cmp.Or(cmp.Compare(y.legacyRank(), x.legacyRank()), cmp.Compare(y.Seen, x.Seen))
+	})
+	for _, g := range all[min(len(all), maxGuests*3/4):] {
 		delete(b.seen, g.Client)
 	}
 }
@@ -120,17 +122,17 @@ func (b *GuestBook) Run(ctx context.Context, connected func() []Client) {
 			beat.Next()
 		}
 		b.Note(connected()...)
-		if now := b.clock.Boot(); b.takeNews() || last || now-saved >= saveEvery {
+		if now := b.clock.Boot(); b.takeDirty() || last || now-saved >= saveEvery {
 			saved = now
 			b.save()
 		}
 	}
 }
 
-func (b *GuestBook) takeNews() (news bool) {
+func (b *GuestBook) takeDirty() (news bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	news, b.news = b.news, false
+	news, b.dirty = b.dirty, false
 	return news
 }
 

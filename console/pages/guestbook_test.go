@@ -49,10 +49,10 @@ func TestGuestsAreRemembered(t *testing.T) {
 func TestManyNamesLeaveOldClientsInTheBook(t *testing.T) {
 	b, old := openBook(vfs.NewMem(nil)), Client{ID: "old", Old: "Fetch 0"}
 	b.Note(old)
-	for n := range 3 * mostGuests {
+	for n := range 3 * maxGuests {
 		b.Note(Client{ID: strconv.Itoa(n)})
 	}
-	if all := b.Guests(); len(all) > mostGuests || !slices.ContainsFunc(all, func(g Guest) bool { return g.Client == old }) {
+	if all := b.Guests(); len(all) > maxGuests || !slices.ContainsFunc(all, func(g Guest) bool { return g.Client == old }) {
 		t.Errorf("%d guests, or the old one is not among them", len(all))
 	}
 }

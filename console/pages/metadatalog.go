@@ -36,19 +36,19 @@ func listLog(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) *list[logMe
 		rows = append(rows, r)
 	}
 	return newList(v, "log-", "Metadata log replicas", rows, func(r *logMember) string { return fmt.Sprint(r.broker, " ", r.role) }, []column[logMember]{
-		{name: "Broker", says: func(r *logMember) cell {
+		{name: "Broker", render: func(r *logMember) cell {
 			if r.broker < 0 {
 				return textOr("", "none")
 			}
 			return text(fmt.Sprint(r.broker))
 		}},
-		{name: "Role", says: func(r *logMember) cell {
+		{name: "Role", render: func(r *logMember) cell {
 			if r.role == silent {
-				return inState(bad, r.role)
+				return inState(severityError, r.role)
 			}
-			return inState(good, r.role)
+			return inState(severityOK, r.role)
 		}},
-		{name: "Applied index", help: "Last log entry applied by this node", class: "n", says: func(r *logMember) cell { return numberOr(r.entry, "–") }},
-		{name: "Lag", help: "Entries behind the most advanced node", class: "n", says: func(r *logMember) cell { return numberOr(r.behind, "–") }},
+		{name: "Applied index", help: "Last log entry applied by this node", class: "n", render: func(r *logMember) cell { return numberOr(r.entry, "–") }},
+		{name: "Lag", help: "Entries behind the most advanced node", class: "n", render: func(r *logMember) cell { return numberOr(r.behind, "–") }},
 	})
 }

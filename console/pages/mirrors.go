@@ -10,8 +10,8 @@ import (
 )
 
 var (
-	mirrorsPage = page{"GET /mirrors", "mirrors", inTurn(showMirrors)}
-	mirrorPage  = page{"GET /mirrors/{mirror}", "mirror", inTurn(showMirror)}
+	mirrorsPage = page{"GET /mirrors", "mirrors", limitConcurrency(showMirrors)}
+	mirrorPage  = page{"GET /mirrors/{mirror}", "mirror", limitConcurrency(showMirror)}
 )
 
 // mirrorLagWarning is the lag, in seconds, that the cluster page and doctor report.
@@ -40,20 +40,20 @@ func describeMirrors(v *visit, name string) ([]api.Mirror, error) {
 
 func mirrorState(s string) cell {
 	if s == api.Mirroring || s == api.Promoted {
-		return inState(good, s)
+		return inState(severityOK, s)
 	}
-	return inState(care, s)
+	return inState(severityWarning, s)
 }
 
 func showMirrors(v *visit) (string, any, error) {
 	rows, err := describeMirrors(v, "")
 	return "Mirrors", newList(v, "", "Mirrors", rows, func(m *api.Mirror) string { return m.Name }, []column[api.Mirror]{
-		{name: "Mirror", says: func(m *api.Mirror) cell { return linked(m.Name, link("mirrors", m.Name)) }},
-		{name: "State", says: func(m *api.Mirror) cell { return mirrorState(m.State) }},
-		{name: "Source", class: "wide", says: func(m *api.Mirror) cell { return text(*m.Settings.From) }},
-		{name: "Topics", class: "n wide", says: func(m *api.Mirror) cell { return text(number(m.Topics)) }},
-		{name: "Lag", class: "n", says: func(m *api.Mirror) cell { return numberOr(m.LagRecords, "–") }},
-		{name: "Time lag", class: "n", says: func(m *api.Mirror) cell { return text(api.Seconds(m.LagSeconds)) }},
+		{name: "Mirror", render: func(m *api.Mirror) cell { return linked(m.Name, link("mirrors", m.Name)) }},
+		{name: "State", render: func(m *api.Mirror) cell { return mirrorState(m.State) }},
+		{name: "Source", class: "wide", render: func(m *api.Mirror) cell { return text(*m.Settings.From) }},
+		{name: "Topics", class: "n wide", render: func(m *api.Mirror) cell { return text(number(m.Topics)) }},
+		{name: "Lag", class: "n", render: func(m *api.Mirror) cell { return numberOr(m.LagRecords, "–") }},
+		{name: "Time lag", class: "n", render: func(m *api.Mirror) cell { return text(api.Seconds(m.LagSeconds)) }},
 	}), err
 }
 
@@ -70,25 +70,25 @@ func showMirror(v *visit) (string, any, error) {
 		return "", nil, err
 	}
 	if len(found) == 0 {
-		return "", nil, &fault{code: http.StatusNotFound, title: "Mirror not found", text: "This cluster has no mirror with that name."}
+		return "", nil, &pageError{code: http.StatusNotFound, title: "Mirror not found", text: "This cluster has no mirror with that name."}
 	}
 	m := found[0]
 	return m.Name, mirrorBody{m, mirrorState(m.State), api.Seconds(m.SyncSeconds),
 		newList(v, "", "Partitions", m.Partitions, func(p *api.Partition) string { return p.Name() + " " + p.State }, []column[api.Partition]{
-			{name: "Partition", says: func(p *api.Partition) cell { return linked(p.Name(), link("topics", p.Topic)) }},
-			{name: "State", says: func(p *api.Partition) cell { return mirrorState(p.State) }},
-			{name: "End offset", class: "n wide", says: func(p *api.Partition) cell { return numberOr(p.End, "–") }},
-			{name: "Source end offset", class: "n wide", says: func(p *api.Partition) cell { return numberOr(p.SourceEnd, "–") }},
-			{name: "Lag", class: "n", sort: "lag", by: func(p *api.Partition) int64 { return p.LagRecords }, says: func(p *api.Partition) cell { return numberOr(p.LagRecords, "–") }},
-			{name: "Time lag", help: "Time since the copy had all of the source's records", class: "n", says: func(p *api.Partition) cell { return text(api.Seconds(p.LagSeconds)) }},
+			{name: "Partition", render: func(p *api.Partition) cell { return linked(p.Name(), link("topics", p.Topic)) }},
+			{name: "State", render: func(p *api.Partition) cell { return mirrorState(p.State) }},
+			{name: "End offset", class: "n wide", render: func(p *api.Partition) cell { return numberOr(p.End, "–") }},
+			{name: "Source end offset", class: "n wide", render: func(p *api.Partition) cell { return numberOr(p.SourceEnd, "–") }},
+			{name: "Lag", class: "n", sort: "lag", by: func(p *api.Partition) int64 { return p.LagRecords }, render: func(p *api.Partition) cell { return numberOr(p.LagRecords, "–") }},
+			{name: "Time lag", help: "Time since the copy had all of the source's records", class: "n", render: func(p *api.Partition) cell { return text(api.Seconds(p.LagSeconds)) }},
 		})}, nil
 }
 
 // mirrorTroubles lists the mirrors that would lose data in a failover.
-func mirrorTroubles(v *visit) (found []trouble) {
+func mirrorTroubles(v *visit) (found []finding) {
 	mirrors, err := describeMirrors(v, "")
 	if err != nil {
-		return []trouble{{care, "Mirrors", fmt.Sprintf("Their state is unknown: %v.", err)}}
+		return []finding{{severityWarning, "Mirrors", fmt.Sprintf("Their state is unknown: %v.", err)}}
 	}
 	for _, m := range mirrors {
 		problems := m.Problems
@@ -98,7 +98,7 @@ func mirrorTroubles(v *visit) (found []trouble) {
 			problems = []string{"The copy is " + api.Seconds(m.LagSeconds) + " behind. Check the rate limit and the network"}
 		}
 		for _, p := range problems {
-			found = append(found, trouble{care, "Mirror " + m.Name, p + "."})
+			found = append(found, finding{severityWarning, "Mirror " + m.Name, p + "."})
 		}
 	}
 	return found

@@ -28,10 +28,10 @@ func listMoves(v *visit) *list[move] {
 	})
 	sizes := map[replica]int64{} // of the rows that are shown
 	l := newList(v, "move-", "Reassignments in progress", all, (*move).name, []column[move]{
-		{name: "Partition", says: func(m *move) cell { return linked(m.name(), link("topics", m.Topic)) }},
-		{name: "Removing", says: func(m *move) cell { return brokersCell(m.row.Removing) }},
-		{name: "Adding", says: func(m *move) cell { return brokersCell(m.row.Arriving()) }},
-		{name: "Copied", help: "Progress of the slowest new replica", class: "n", says: func(m *move) cell { return m.copied(sizes) }},
+		{name: "Partition", render: func(m *move) cell { return linked(m.name(), link("topics", m.Topic)) }},
+		{name: "Removing", render: func(m *move) cell { return brokersCell(m.row.Removing) }},
+		{name: "Adding", render: func(m *move) cell { return brokersCell(m.row.Arriving()) }},
+		{name: "Copied", help: "Progress of the slowest new replica", class: "n", render: func(m *move) cell { return m.copied(sizes) }},
 	})
 	var topics []string
 	for _, m := range l.Rows {
@@ -54,7 +54,7 @@ func (m *move) copied(sizes map[replica]int64) cell {
 	for _, b := range m.row.Arriving() {
 		size, known := sizes[replica{m.TopicPartition, b}]
 		if !known {
-			return inState(care, fmt.Sprint("Waiting for broker ", b))
+			return inState(severityWarning, fmt.Sprint("Waiting for broker ", b))
 		}
 		least = min(least, size)
 	}

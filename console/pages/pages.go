@@ -90,7 +90,7 @@ type page struct {
 	show    func(*visit) (title string, body any, err error)
 }
 
-var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, rightsPage, quotasPage, zookeeperPage}
+var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, aclsPage, quotasPage, zookeeperPage}
 
 // entry is one of the navigation.
 type entry struct{ Path, Title string }
@@ -103,13 +103,13 @@ var files embed.FS
 
 // Pages implements console.Pages.
 type Pages struct {
-	node     Node
-	readOnly bool
-	log      *slog.Logger
-	drawn    map[string]*template.Template
+	node      Node
+	readOnly  bool
+	log       *slog.Logger
+	templates map[string]*template.Template
 
-	places  places // of visitors for whom records are unpacked, or all there are of something gone through
-	values  places // one: a value is read whole before it is known whether it has a place among the downloads
+	heavy   semaphore // of visitors for whom records are unpacked, or all there are of something gone through
+	values  semaphore // one: a value is read whole before it is known whether it has a place among the downloads
 	exports downloaders
 
 	searchStep time.Duration
@@ -119,10 +119,10 @@ var _ console.Pages = (*Pages)(nil)
 
 // New reads the templates.
 func New(node Node, readOnly bool, log *slog.Logger) *Pages {
-	p := &Pages{node: node, readOnly: readOnly, log: log, drawn: map[string]*template.Template{}, places: make(places, mostPlaces), values: make(places, 1), searchStep: searchStep}
-	frame := template.Must(template.New("").Funcs(words).ParseFS(files, "frame.html"))
+	p := &Pages{node: node, readOnly: readOnly, log: log, templates: map[string]*template.Template{}, heavy: make(semaphore, maxHeavyRequests), values: make(semaphore, 1), searchStep: searchStep}
+	frame := template.Must(template.New("").Funcs(templateFuncs).ParseFS(files, "frame.html"))
 	for _, name := range append(names(), "change", "refused") {
-		p.drawn[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))
+		p.templates[name] = template.Must(template.Must(frame.Clone()).ParseFS(files, name+".html"))
 	}
 	return p
 }
@@ -152,8 +152,8 @@ type visit struct {
 	view       *state.View
 	now        time.Time
 	changes    bool // may be made here
-	places     places
-	values     places
+	heavy      semaphore
+	values     semaphore
 	partitions int // about which brokers were asked
 
 	searchStep time.Duration
@@ -167,11 +167,11 @@ const pauseHeader = "Barnabas-Pause"
 func (v *visit) pause() int { return min(max(v.partitions/1000, 2), 10) }
 
 // places are for visitors who need much memory or time. The others wait.
-type places chan struct{}
+type semaphore chan struct{}
 
-const mostPlaces = 4
+const maxHeavyRequests = 4
 
-func (p places) enter(ctx context.Context) (leave func(), err error) {
+func (p semaphore) enter(ctx context.Context) (leave func(), err error) {
 	select {
 	case p <- struct{}{}:
 		return func() { <-p }, nil
@@ -181,9 +181,9 @@ func (p places) enter(ctx context.Context) (leave func(), err error) {
 }
 
 // inTurn has the visitors of a page wait for a place.
-func inTurn(show func(*visit) (string, any, error)) func(*visit) (string, any, error) {
+func limitConcurrency(show func(*visit) (string, any, error)) func(*visit) (string, any, error) {
 	return func(v *visit) (string, any, error) {
-		leave, err := v.places.enter(v.Context())
+		leave, err := v.heavy.enter(v.Context())
 		if err != nil {
 			return "", nil, err
 		}
@@ -193,29 +193,29 @@ func inTurn(show func(*visit) (string, any, error)) func(*visit) (string, any, e
 }
 
 // answerWait is how long other nodes may take for what a page shows.
-const answerWait = 5 * time.Second
+const pageTimeout = 5 * time.Second
 
 func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), answerWait)
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
 	v := p.visit(ctx, r)
 	if pg.pattern == recordsPage.pattern && r.URL.Query().Has("download") { // before its first read, which takes memory too
 		if err := p.exports.enter(v.Client.Host); err != nil {
-			p.explain(w, r, err)
+			p.renderError(w, r, err)
 			return
 		}
 		defer p.exports.leave(v.Client.Host)
 	}
 	title, body, err := pg.show(v)
 	if err != nil {
-		p.explain(w, r, err)
+		p.renderError(w, r, err)
 		return
 	}
 	switch body := body.(type) {
 	case *download:
 		if len(body.data) > smallDownload {
 			if err := p.exports.enter(v.Client.Host); err != nil {
-				p.explain(w, r, err)
+				p.renderError(w, r, err)
 				return
 			}
 			defer p.exports.leave(v.Client.Host)
@@ -225,7 +225,7 @@ func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 		p.sendExport(w, r, body)
 	default:
 		w.Header().Set(pauseHeader, strconv.Itoa(v.pause()))
-		p.draw(w, r, http.StatusOK, pg.name, title, body)
+		p.render(w, r, http.StatusOK, pg.name, title, body)
 	}
 }
 
@@ -239,7 +239,7 @@ type download struct {
 }
 
 func (d *download) send(w http.ResponseWriter) {
-	guard(w.Header())
+	setSecurityHeaders(w.Header())
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": d.name}))
 	w.Header().Set("Cache-Control", "no-store")
@@ -247,15 +247,15 @@ func (d *download) send(w http.ResponseWriter) {
 }
 
 func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
-	return &visit{Request: r.WithContext(ctx), Visitor: console.VisitorOf(r), node: p.node, view: p.node.View(), now: time.Now(), changes: !p.readOnly, places: p.places, values: p.values,
+	return &visit{Request: r.WithContext(ctx), Visitor: console.VisitorOf(r), node: p.node, view: p.node.View(), now: time.Now(), changes: !p.readOnly, heavy: p.heavy, values: p.values,
 		searchStep: p.searchStep, untimed: r.Context()}
 }
 
 // explain says why there is no such page now.
-func (p *Pages) explain(w http.ResponseWriter, r *http.Request, err error) {
-	f := &fault{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: err.Error()}
+func (p *Pages) renderError(w http.ResponseWriter, r *http.Request, err error) {
+	f := &pageError{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: err.Error()}
 	errors.As(err, &f)
-	p.draw(w, r, f.code, "refused", f.title, f.text)
+	p.render(w, r, f.code, "refused", f.title, f.text)
 }
 
 // may says whether the visitor has a right.
@@ -269,47 +269,49 @@ func (v *visit) mayDescribeCluster() bool { return v.May(v.view, acl.OnCluster(a
 func ask[R kmsg.Response](v *visit, at id.BrokerID, req kmsg.Request) (resp R, err error) {
 	got, err := v.node.Ask(v.Context(), at, v.Client, req)
 	if err != nil {
-		return resp, &silence{at, err}
+		return resp, &requestError{at, err}
 	}
 	return got.(R), nil
 }
 
 // silence is that of a broker that was asked.
-type silence struct {
+type requestError struct {
 	of  id.BrokerID
 	why error
 }
 
-func (s *silence) Error() string { return fmt.Sprintf("request to broker %d failed: %v", s.of, s.why) }
+func (s *requestError) Error() string {
+	return fmt.Sprintf("request to broker %d failed: %v", s.of, s.why)
+}
 
 // since says how long ago something was, by the wall clock.
-func (v *visit) since(ms int64) string { return took(max(v.now.Sub(time.UnixMilli(ms)), 0)) }
+func (v *visit) since(ms int64) string { return formatDuration(max(v.now.Sub(time.UnixMilli(ms)), 0)) }
 
 // refusal is the error that a broker answered with, if any.
-func refusal(code int16) error {
+func readError(code int16) error {
 	switch err := kerr.ErrorForCode(code); err {
 	case nil:
 		return nil
 	case kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed:
-		return &fault{http.StatusForbidden, "Access denied", "You are not authorized to view this page."}
+		return &pageError{http.StatusForbidden, "Access denied", "You are not authorized to view this page."}
 	default:
 		return err
 	}
 }
 
 // fault is why a page cannot be shown.
-type fault struct {
+type pageError struct {
 	code        int
 	title, text string
 }
 
-func (f *fault) Error() string { return f.text }
+func (f *pageError) Error() string { return f.text }
 
 // forbidden tells the visitor and the log which right is missing.
 func forbidden(v *visit, need acl.Need) error {
 	why := v.Principal + " lacks the permission " + need.String()
 	v.Refused(why)
-	return &fault{http.StatusForbidden, "Access denied", why + "."}
+	return &pageError{http.StatusForbidden, "Access denied", why + "."}
 }
 
 // Refuse implements console.Pages.
@@ -321,7 +323,7 @@ func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why str
 	case http.StatusRequestEntityTooLarge:
 		title = "The record is too large"
 	}
-	p.draw(w, r, code, "refused", title, why)
+	p.render(w, r, code, "refused", title, why)
 }
 
 // frame is what surrounds a page.
@@ -345,7 +347,7 @@ type other struct {
 // partHeader asks for the page without its frame.
 const partHeader = "Barnabas-Part"
 
-func (p *Pages) draw(w http.ResponseWriter, r *http.Request, code int, name, title string, body any) {
+func (p *Pages) render(w http.ResponseWriter, r *http.Request, code int, name, title string, body any) {
 	top, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	if top == "brokers" {
 		top = ""
@@ -358,12 +360,12 @@ func (p *Pages) draw(w http.ResponseWriter, r *http.Request, code int, name, tit
 		}
 	}
 	var b bytes.Buffer
-	if err := p.drawn[name].ExecuteTemplate(&b, part, f); err != nil {
+	if err := p.templates[name].ExecuteTemplate(&b, part, f); err != nil {
 		p.log.Error("console: failed to render a page", "page", name, "error", err)
 		http.Error(w, "failed to render this page: see the node's log", http.StatusInternalServerError)
 		return
 	}
-	guard(w.Header())
+	setSecurityHeaders(w.Header())
 	if r.Header.Get("Sec-Fetch-Site") != "" { // sent by https and to localhost alone: elsewhere browsers ignore this policy, and log an error
 		w.Header().Set("Cross-Origin-Opener-Policy", "same-origin")
 	}
@@ -389,7 +391,7 @@ func others(v *state.View, self id.BrokerID, path string) (out []other) {
 }
 
 // guard keeps a page to itself: it runs no script but ours, asks no other host, and is shown in no other site's frame.
-func guard(h http.Header) {
+func setSecurityHeaders(h http.Header) {
 	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("Referrer-Policy", "same-origin")
@@ -415,7 +417,7 @@ func (p *Pages) Files() http.Handler {
 	}
 	serve := http.StripPrefix("/assets/", http.FileServerFS(assets))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		guard(w.Header())
+		setSecurityHeaders(w.Header())
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 		serve.ServeHTTP(w, r)
 	})

@@ -220,7 +220,7 @@ func TestCheckup(t *testing.T) {
 		got := serve(t, n, nil)("/v1/checkup", "")
 		var answer struct {
 			Brokers int
-			Found   []trouble
+			Found   []finding
 		}
 		if err := json.Unmarshal(got.Body.Bytes(), &answer); err != nil || got.Code != http.StatusOK || answer.Brokers != 2 {
 			t.Fatalf("%s: %d %s: %v", c.want, got.Code, got.Body, err)

@@ -17,7 +17,7 @@ import (
 )
 
 var writeRecord = change{name: "write-record", title: "Produce a record", up: toTopic,
-	form: func(v *visit, s said) ([]input, error) {
+	form: func(v *visit, s formValues) ([]input, error) {
 		_, err := topicNamed(v, s.get("topic"))
 		return []input{
 			topicInput(s),
@@ -30,7 +30,7 @@ var writeRecord = change{name: "write-record", title: "Produce a record", up: to
 	},
 	plan: planRecord}
 
-func planRecord(v *visit, s said) (*plan, error) {
+func planRecord(v *visit, s formValues) (*plan, error) {
 	t, err := topicNamed(v, s.get("topic"))
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func planRecord(v *visit, s said) (*plan, error) {
 		kind = "tombstone"
 	}
 	p := &plan{Does: fmt.Sprintf("The %s will be written to partition %d of %s.", kind, to, t.Name), Details: previewRecord(&r),
-		Command: produceCommand(t.Name, to, &r), Button: "Produce", Next: place{"Browse records", link("topics", t.Name, "records")}}
+		Command: produceCommand(t.Name, to, &r), Button: "Produce", Next: pageLink{"Browse records", link("topics", t.Name, "records")}}
 	p.do = func() error {
 		batch, err := record.NewCodecs(0).Build(nil, record.PlainHeader(), []record.Record{r})
 		if err != nil {
@@ -65,10 +65,10 @@ func planRecord(v *visit, s said) (*plan, error) {
 		if err != nil {
 			return err
 		}
-		return first(resp.Topics, func(t *kmsg.ProduceResponseTopic) error {
-			return first(t.Partitions, func(in *kmsg.ProduceResponseTopicPartition) error {
+		return firstError(resp.Topics, func(t *kmsg.ProduceResponseTopic) error {
+			return firstError(t.Partitions, func(in *kmsg.ProduceResponseTopicPartition) error {
 				p.Done = fmt.Sprintf("The record is at offset %s of partition %d.", number(in.BaseOffset), to)
-				return answered(in.ErrorCode, in.ErrorMessage)
+				return changeError(in.ErrorCode, in.ErrorMessage)
 			})
 		})
 	}
@@ -76,7 +76,7 @@ func planRecord(v *visit, s said) (*plan, error) {
 }
 
 // parseRecord reads the form. Browsers submit every line break as CRLF; the record gets LF.
-func parseRecord(s said) (r record.Record, err error) {
+func parseRecord(s formValues) (r record.Record, err error) {
 	lines := func(name string) string { return strings.ReplaceAll(s.get(name), "\r\n", "\n") }
 	key, value := s.get("key"), lines("value")
 	if !utf8.ValidString(key) || !utf8.ValidString(value) || !utf8.ValidString(s.get("headers")) {
@@ -102,8 +102,8 @@ func parseRecord(s said) (r record.Record, err error) {
 		if name = strings.TrimSpace(name); !ok || name == "" {
 			return r, fmt.Errorf("headers: line %d is not name=value", i+1)
 		}
-		if len(headers) == mostHeaders {
-			return r, fmt.Errorf("the form accepts %d headers: use barnabas produce for more", mostHeaders)
+		if len(headers) == maxHeaders {
+			return r, fmt.Errorf("the form accepts %d headers: use barnabas produce for more", maxHeaders)
 		}
 		headers = append(headers, record.Header{Key: name, Value: []byte(value)})
 	}
@@ -123,9 +123,9 @@ func previewRecord(r *record.Record) *list[detail] {
 		rows = append(rows, part("Header "+h.Key, h.Value))
 	}
 	return &list[detail]{Name: "Record", Rows: rows, columns: []column[detail]{
-		{name: "Part", says: func(d *detail) cell { return text(d.What) }},
-		{name: "Content", class: "verbatim", says: func(d *detail) cell { return text(d.Then) }},
-		{name: "Size", class: "n", says: func(d *detail) cell { return text(d.Now) }},
+		{name: "Part", render: func(d *detail) cell { return text(d.What) }},
+		{name: "Content", class: "verbatim", render: func(d *detail) cell { return text(d.Then) }},
+		{name: "Size", class: "n", render: func(d *detail) cell { return text(d.Now) }},
 	}}
 }
 

@@ -17,7 +17,7 @@ func TestProduceForm(t *testing.T) {
 		{"value=v&tombstone=on", "A tombstone has no value"},
 		{"tombstone=false", "neither on nor empty"},
 		{"headers=a=1%0Ab", "line 2 is not name=value"},
-		{"headers=" + strings.Repeat("a=1%0A", mostHeaders+1), "accepts 100 headers"},
+		{"headers=" + strings.Repeat("a=1%0A", maxHeaders+1), "accepts 100 headers"},
 		{"value=%FF", "only UTF-8"},
 	} {
 		has(t, c.want, send("POST", "/change/write-record", "step=plan&topic=t&"+c.form, ""), 200, html.EscapeString(c.want))

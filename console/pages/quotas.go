@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
-var quotasPage = page{"GET /quotas", "quotas", inTurn(showQuotas)}
+var quotasPage = page{"GET /quotas", "quotas", limitConcurrency(showQuotas)}
 
 type quotaRow struct {
 	Whose request.Whose
@@ -41,7 +41,7 @@ func showQuotas(v *visit) (string, any, error) {
 	req.SetVersion(1)
 	resp, err := ask[*kmsg.DescribeClientQuotasResponse](v, v.node.Self(), req)
 	if err == nil {
-		err = refusal(resp.ErrorCode)
+		err = readError(resp.ErrorCode)
 	}
 	if err != nil {
 		return "", nil, err
@@ -52,12 +52,12 @@ func showQuotas(v *visit) (string, any, error) {
 			rows = append(rows, quotaRow{request.WhoseOf(&resp.Entries[i]), q.Key, q.Value})
 		}
 	}
-	return "Quotas", newList(v, "", "Quotas", rows, func(r *quotaRow) string { return whose(r.Whose) + " " + r.Key + " " + kindOf(r.Key).title }, append([]column[quotaRow]{
-		{name: "Entity", says: func(r *quotaRow) cell { return text(whose(r.Whose)) }},
-		{name: "Quota", says: func(r *quotaRow) cell { return cell{{Text: kindOf(r.Key).title, Help: r.Key}} }},
-		{name: "Limit", help: "Per broker. A request time of 100 % is one CPU.", class: "n", says: (*quotaRow).most},
-	}, deeds(v, func(r *quotaRow) cell {
-		return cell{deed("Change", setQuota, r.Key+" of "+whose(r.Whose), "user", r.Whose.User, "client", r.Whose.ClientID, "ip", r.Whose.IP, "key", r.Key, "rate", inDigits(r.Rate))}
+	return "Quotas", newList(v, "", "Quotas", rows, func(r *quotaRow) string { return quotaEntity(r.Whose) + " " + r.Key + " " + kindOf(r.Key).title }, append([]column[quotaRow]{
+		{name: "Entity", render: func(r *quotaRow) cell { return text(quotaEntity(r.Whose)) }},
+		{name: "Quota", render: func(r *quotaRow) cell { return cell{{Text: kindOf(r.Key).title, Help: r.Key}} }},
+		{name: "Limit", help: "Per broker. A request time of 100 % is one CPU.", class: "n", render: (*quotaRow).most},
+	}, actionColumn(v, func(r *quotaRow) cell {
+		return cell{actionLink("Change", setQuota, r.Key+" of "+quotaEntity(r.Whose), "user", r.Whose.User, "client", r.Whose.ClientID, "ip", r.Whose.IP, "key", r.Key, "rate", inDigits(r.Rate))}
 	})...)), nil
 }
 
@@ -72,7 +72,7 @@ func (r *quotaRow) most() cell {
 }
 
 // whose says for whom a quota is.
-func whose(w request.Whose) string {
+func quotaEntity(w request.Whose) string {
 	say := func(what, name string) string {
 		if name == request.Each {
 			return "default " + what
@@ -90,8 +90,8 @@ func whose(w request.Whose) string {
 	return say("user", w.User) + ", " + say("client id", w.ClientID)
 }
 
-var setQuota = change{name: "set-quota", title: "Set a quota", up: func(said) place { return place{"Quotas", link("quotas")} },
-	form: func(_ *visit, s said) ([]input, error) {
+var setQuota = change{name: "set-quota", title: "Set a quota", up: func(formValues) pageLink { return pageLink{"Quotas", link("quotas")} },
+	form: func(_ *visit, s formValues) ([]input, error) {
 		key := input{Name: "key", Label: "Quota", Value: s.get("key"), Choices: []choice{{"", "Choose one", false}}}
 		for _, k := range quotaKinds {
 			key.Choices = append(key.Choices, choice{k.key, k.title, k.key == key.Value})
@@ -104,7 +104,7 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(said) pl
 			{Name: "rate", Label: "Limit", Value: s.get("rate"), Optional: true, Help: "Per second and broker. A request time of 100 is one CPU. Leave empty to remove the quota."},
 		}, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		w, key, rates := request.Whose{User: s.get("user"), ClientID: s.get("client"), IP: s.get("ip")}, s.get("key"), map[string]*float64{}
 		verb, setting := "unset", key
 		rates[key] = nil
@@ -125,17 +125,17 @@ var setQuota = change{name: "set-quota", title: "Set a quota", up: func(said) pl
 				args = append(args, of[0], of[1])
 			}
 		}
-		p := &plan{Does: fmt.Sprintf("This sets a quota for %s: %s.", whose(w), setting), Command: command{args: append(args, setting)}, Button: "Set the quota", Done: "The quota was set.", Next: place{"Quotas", link("quotas")}}
+		p := &plan{Does: fmt.Sprintf("This sets a quota for %s: %s.", quotaEntity(w), setting), Command: command{args: append(args, setting)}, Button: "Set the quota", Done: "The quota was set.", Next: pageLink{"Quotas", link("quotas")}}
 		if verb == "unset" {
-			p.Does, p.Button, p.Done = fmt.Sprintf("This removes a quota for %s: %s.", whose(w), key), "Remove the quota", "The quota was removed."
+			p.Does, p.Button, p.Done = fmt.Sprintf("This removes a quota for %s: %s.", quotaEntity(w), key), "Remove the quota", "The quota was removed."
 		}
-		return p.tried(func(trial bool) error {
+		return p.withDryRun(func(trial bool) error {
 			req.SetVersion(1)
 			req.ValidateOnly = trial
 			resp, err := ask[*kmsg.AlterClientQuotasResponse](v, v.node.Self(), req)
 			if err != nil {
 				return err
 			}
-			return first(resp.Entries, func(e *kmsg.AlterClientQuotasResponseEntry) error { return answered(e.ErrorCode, e.ErrorMessage) })
+			return firstError(resp.Entries, func(e *kmsg.AlterClientQuotasResponseEntry) error { return changeError(e.ErrorCode, e.ErrorMessage) })
 		}), nil
 	}}

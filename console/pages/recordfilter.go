@@ -112,7 +112,7 @@ func (m *matcher) matchesBytes(p []byte) bool {
 }
 
 func (m *matcher) matchesHeader(r *record.Record) bool {
-	return slices.ContainsFunc(r.FirstHeaders(mostExportedHeaders), func(h record.Header) bool {
+	return slices.ContainsFunc(r.FirstHeaders(maxExportedHeaders), func(h record.Header) bool {
 		if m.Name != "" {
 			return h.Key == m.Name && m.matchesBytes(h.Value)
 		}
@@ -122,7 +122,7 @@ func (m *matcher) matchesHeader(r *record.Record) bool {
 
 // matchesField compares strings unescaped, and other JSON values as they are written.
 func (m *matcher) matchesField(value []byte) bool {
-	if len(value) <= mostShown {
+	if len(value) <= maxShownBytes {
 		if decoded, err := m.decode(value); err == nil && decoded != nil {
 			value = decoded
 		}

@@ -26,19 +26,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var recordsPage = page{"GET /topics/{topic}/records", "records", inTurn(showRecords)}
+var recordsPage = page{"GET /topics/{topic}/records", "records", limitConcurrency(showRecords)}
 
 const (
-	mostRecords   = 50
-	fetchBytes    = 1 << 20 // of one partition; a larger batch comes all the same
-	readBytes     = 8 << 20 // of all, after which no more is read
-	unpackedBytes = 16 << 20
-	mostShown     = 8 << 10 // of one value, and of all headers of a record
-	mostHeaders   = 100     // of one record
-	mostNested    = 50      // levels of JSON: each makes all lines within it longer
-	mostIndented  = 8       // indenting may make JSON this many times as long
-	allPartitions = 64      // of a topic with more, one partition is shown
-	mostFetches   = 8       // until the newest are found behind large ones
+	maxRecords      = 50
+	fetchBytes      = 1 << 20 // of one partition; a larger batch comes all the same
+	readBytes       = 8 << 20 // of all, after which no more is read
+	unpackedBytes   = 16 << 20
+	maxShownBytes   = 8 << 10 // of one value, and of all headers of a record
+	maxHeaders      = 100     // of one record
+	maxJSONDepth    = 50      // levels of JSON: each makes all lines within it longer
+	maxIndentGrowth = 8       // indenting may make JSON this many times as long
+	allPartitions   = 64      // of a topic with more, one partition is shown
+	maxFetches      = 8       // until the newest are found behind large ones
 )
 
 type recordsBody struct {
@@ -84,7 +84,7 @@ type recordRow struct {
 	Key, Value shown
 	Headers    []header
 	Left       int // headers that are not shown
-	is         rawRecord
+	raw        rawRecord
 }
 
 // rawRecord is what is kept of a record until it is clear which are shown.
@@ -101,7 +101,7 @@ type rawBytes struct {
 }
 
 func beginning(p []byte) rawBytes {
-	return rawBytes{slices.Clone(p[:min(len(p), mostShown)]), len(p)}
+	return rawBytes{slices.Clone(p[:min(len(p), maxShownBytes)]), len(p)}
 }
 
 type header struct {
@@ -148,10 +148,10 @@ func showRecords(v *visit) (string, any, error) {
 	}
 	if len(of) == 0 {
 		if q.Has("download") {
-			return "", nil, &fault{http.StatusNotFound, "There is nothing to download", "The topic has no partition " + b.Partition + "."}
+			return "", nil, &pageError{http.StatusNotFound, "There is nothing to download", "The topic has no partition " + b.Partition + "."}
 		}
 		if searching {
-			return "", nil, &fault{http.StatusNotFound, "There is nothing to search", "The topic has no partition " + b.Partition + "."}
+			return "", nil, &pageError{http.StatusNotFound, "There is nothing to search", "The topic has no partition " + b.Partition + "."}
 		}
 		b.Partition, of = "0", []id.TopicPartition{{Topic: t.Name}}
 		q.Set("partition", b.Partition)
@@ -167,9 +167,9 @@ func showRecords(v *visit) (string, any, error) {
 		}
 	}
 	b.Starts = choices(b.From, "newest", "the newest", "oldest", "the oldest", "offset", "an offset", "time", "a time")
-	from, wrong := b.begin(v, of, starts, ends)
+	from, wrong := b.startOffsets(v, of, starts, ends)
 	if err := b.validate(); err != nil {
-		wrong = inFull(err.Error())
+		wrong = asSentence(err.Error())
 	}
 	b.Wrong, b.Still = wrong, b.From != "newest"
 	if wrong == "" && searching {
@@ -181,13 +181,13 @@ func showRecords(v *visit) (string, any, error) {
 			return "", nil, err
 		}
 		if len(of) == 1 {
-			b.turn(v, of[0], from, starts, ends)
+			b.setPageLinks(v, of[0], from, starts, ends)
 		}
 	}
 	if q.Has("download") { // after a first read, which the visitor had the right to
 		switch {
 		case wrong != "":
-			return "", nil, &fault{http.StatusBadRequest, "There is nothing to download", wrong}
+			return "", nil, &pageError{http.StatusBadRequest, "There is nothing to download", wrong}
 		case len(b.Unread) > 0:
 			return "", nil, errors.New("a partition has no reachable leader, so the download would be incomplete")
 		}
@@ -203,7 +203,7 @@ func showRecords(v *visit) (string, any, error) {
 }
 
 // begin finds the offset from which each partition is read.
-func (b *recordsBody) begin(v *visit, of []id.TopicPartition, starts, ends map[id.TopicPartition]id.Offset) (from map[id.TopicPartition]id.Offset, wrong string) {
+func (b *recordsBody) startOffsets(v *visit, of []id.TopicPartition, starts, ends map[id.TopicPartition]id.Offset) (from map[id.TopicPartition]id.Offset, wrong string) {
 	from = map[id.TopicPartition]id.Offset{}
 	times := map[id.TopicPartition]id.Offset{}
 	offset := int64(0)
@@ -230,7 +230,7 @@ func (b *recordsBody) begin(v *visit, of []id.TopicPartition, starts, ends map[i
 		at := start
 		switch b.From {
 		case "newest":
-			at = end - mostRecords
+			at = end - maxRecords
 		case "offset":
 			at = id.Offset(offset)
 		case "time":
@@ -263,7 +263,7 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 // read fetches one page of records. Only for the newest does it continue to the end offsets.
 func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPartition]id.Offset) error {
 	size := 0
-	for range mostFetches {
+	for range maxFetches {
 		some, next, n, err := fetch(v, t, from, func(*record.Record) bool { return true })
 		if err != nil {
 			return err
@@ -315,7 +315,7 @@ func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wante
 		for _, t := range resp.Topics {
 			for i := range t.Partitions {
 				p := &t.Partitions[i]
-				if refused := refusal(p.ErrorCode); refused != nil {
+				if refused := readError(p.ErrorCode); refused != nil {
 					err = refused
 					return
 				}
@@ -324,7 +324,7 @@ func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wante
 				next[tp] = end
 				size += len(p.RecordBatches)
 				if out = append(out, some...); wrong != nil {
-					err = &fault{http.StatusServiceUnavailable, "Cannot decode a record batch", fmt.Sprintf("%s-%d: %v", t.Topic, p.Partition, wrong)}
+					err = &pageError{http.StatusServiceUnavailable, "Cannot decode a record batch", fmt.Sprintf("%s-%d: %v", t.Topic, p.Partition, wrong)}
 				}
 			}
 		}
@@ -336,7 +336,7 @@ func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wante
 func unpack(ctx context.Context, p *kmsg.FetchResponseTopicPartition, from id.Offset, wanted func(*record.Record) bool) (out []recordRow, next id.Offset, err error) {
 	codecs := record.NewCodecs(unpackedBytes)
 	next = from
-	for rest := p.RecordBatches; len(rest) > 0 && len(out) < mostRecords; {
+	for rest := p.RecordBatches; len(rest) > 0 && len(out) < maxRecords; {
 		if ctx.Err() != nil { // few bytes may unpack to very many
 			return out, next, context.Cause(ctx)
 		}
@@ -353,7 +353,7 @@ func unpack(ctx context.Context, p *kmsg.FetchResponseTopicPartition, from id.Of
 			return out, next, err
 		}
 		var r record.Record
-		for len(out) < mostRecords {
+		for len(out) < maxRecords {
 			more, err := records.Next(&r)
 			if err != nil {
 				return out, next, err
@@ -371,25 +371,25 @@ func unpack(ctx context.Context, p *kmsg.FetchResponseTopicPartition, from id.Of
 }
 
 func row(partition int32, r *record.Record) recordRow {
-	m := recordRow{Partition: partition, Offset: r.Offset, is: rawRecord{at: r.Timestamp, key: beginning(r.Key), value: beginning(r.Value)}}
+	m := recordRow{Partition: partition, Offset: r.Offset, raw: rawRecord{at: r.Timestamp, key: beginning(r.Key), value: beginning(r.Value)}}
 	size := 0
-	for _, h := range r.FirstHeaders(mostHeaders) {
-		if size += len(h.Key) + len(h.Value); size > mostShown {
+	for _, h := range r.FirstHeaders(maxHeaders) {
+		if size += len(h.Key) + len(h.Value); size > maxShownBytes {
 			break
 		}
-		m.is.headers = append(m.is.headers, record.Header{Key: h.Key, Value: slices.Clone(h.Value)})
+		m.raw.headers = append(m.raw.headers, record.Header{Key: h.Key, Value: slices.Clone(h.Value)})
 	}
-	m.Left = r.HeaderCount() - len(m.is.headers)
+	m.Left = r.HeaderCount() - len(m.raw.headers)
 	return m
 }
 
 // write writes a record as people read it.
 func (m *recordRow) write(v *visit, topic, as string) {
-	if m.is.at != record.NoTimestamp {
-		m.Time = time.UnixMilli(m.is.at).UTC().Format("2006-01-02 15:04:05.000 MST")
+	if m.raw.at != record.NoTimestamp {
+		m.Time = time.UnixMilli(m.raw.at).UTC().Format("2006-01-02 15:04:05.000 MST")
 	}
-	m.Key, m.Value = decoded(v, topic+"-key", m.is.key, as), decoded(v, topic+"-value", m.is.value, as)
-	for _, h := range m.is.headers {
+	m.Key, m.Value = decoded(v, topic+"-key", m.raw.key, as), decoded(v, topic+"-value", m.raw.value, as)
+	for _, h := range m.raw.headers {
 		m.Headers = append(m.Headers, header{h.Key, readable(beginning(h.Value), as)})
 	}
 }
@@ -397,16 +397,16 @@ func (m *recordRow) write(v *visit, topic, as string) {
 // choose keeps those that were asked for: the newest come first, others in their order.
 func (b *recordsBody) choose() {
 	slices.SortStableFunc(b.Records, func(x, y recordRow) int {
-		return cmp.Or(cmp.Compare(x.is.at, y.is.at), cmp.Compare(x.Partition, y.Partition), cmp.Compare(x.Offset, y.Offset))
+		return cmp.Or(cmp.Compare(x.raw.at, y.raw.at), cmp.Compare(x.Partition, y.Partition), cmp.Compare(x.Offset, y.Offset))
 	})
 	if b.From == "newest" {
 		slices.Reverse(b.Records)
 	}
-	b.Records = b.Records[:min(len(b.Records), mostRecords)]
+	b.Records = b.Records[:min(len(b.Records), maxRecords)]
 }
 
 // turn finds what comes before and after, in one partition.
-func (b *recordsBody) turn(v *visit, of id.TopicPartition, from, starts, ends map[id.TopicPartition]id.Offset) {
+func (b *recordsBody) setPageLinks(v *visit, of id.TopicPartition, from, starts, ends map[id.TopicPartition]id.Offset) {
 	first, next := ends[of], ends[of]
 	if len(b.Records) > 0 {
 		byOffset := func(x, y recordRow) int { return cmp.Compare(x.Offset, y.Offset) }
@@ -436,7 +436,7 @@ func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, s
 		return nil // begin says so
 	}
 	before := min(id.Offset(asked), end)
-	low, at, step, last := start, max(before-mostRecords, start), id.Offset(1), start
+	low, at, step, last := start, max(before-maxRecords, start), id.Offset(1), start
 	for low < at {
 		lower := max(at-step, low)
 		some, next, _, err := fetch(v, t, map[id.TopicPartition]id.Offset{of: lower}, func(*record.Record) bool { return true })
@@ -449,7 +449,7 @@ func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, s
 				older, last = older+1, max(last, r.Offset)
 			}
 		}
-		if older < mostRecords && (older < len(some) || next[of] >= before) { // a page has room for all from there on
+		if older < maxRecords && (older < len(some) || next[of] >= before) { // a page has room for all from there on
 			at, step = lower, 2*step
 		} else {
 			low, step = lower+1, (at-lower)/2
@@ -482,9 +482,9 @@ func readable(of rawBytes, as string) shown {
 	case len(p) == 0:
 		return shown{Kind: "empty"}
 	}
-	if as == "auto" && (p[0] == '{' || p[0] == '[') && more == 0 && depth(p) <= mostNested {
+	if as == "auto" && (p[0] == '{' || p[0] == '[') && more == 0 && depth(p) <= maxJSONDepth {
 		var b bytes.Buffer
-		if json.Indent(&b, p, "", "  ") == nil && b.Len() <= mostIndented*len(p) {
+		if json.Indent(&b, p, "", "  ") == nil && b.Len() <= maxIndentGrowth*len(p) {
 			return shown{Kind: "json", Text: b.String()}
 		}
 	}

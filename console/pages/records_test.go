@@ -136,8 +136,8 @@ func TestPagesOfOddRecords(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	open := serve(t, n, nil)
 	headers := make([]record.Header, 1_000_000)
-	nested := strings.Repeat("[", mostShown/2) + strings.Repeat("]", mostShown/2)
-	wide := []byte(strings.Repeat("[", mostNested) + strings.Repeat("1,", 4000) + "1" + strings.Repeat("]", mostNested))
+	nested := strings.Repeat("[", maxShownBytes/2) + strings.Repeat("]", maxShownBytes/2)
+	wide := []byte(strings.Repeat("[", maxJSONDepth) + strings.Repeat("1,", 4000) + "1" + strings.Repeat("]", maxJSONDepth))
 	for name, r := range map[string]record.Record{
 		"headers":          {},
 		"nested JSON":      {Value: []byte(nested)},
@@ -156,12 +156,12 @@ func TestPagesOfOddRecords(t *testing.T) {
 }
 
 func TestReadable(t *testing.T) {
-	long := strings.Repeat("ü", mostShown)
+	long := strings.Repeat("ü", maxShownBytes)
 	for _, c := range []struct {
 		in, as, kind string
 		more         int
 	}{{"plain\ttext\n", "auto", "text", 0}, {`{"a":`, "auto", "text", 0}, {`{"a":1}`, "text", "text", 0}, {"\x00", "auto", "hex", 0}, {"\x00", "text", "text", 0}, {"", "auto", "empty", 0},
-		{long, "auto", "text", len(long) - mostShown}, {"a" + long, "auto", "text", 1 + len(long) - mostShown}} {
+		{long, "auto", "text", len(long) - maxShownBytes}, {"a" + long, "auto", "text", 1 + len(long) - maxShownBytes}} {
 		if got := readable(beginning([]byte(c.in)), c.as); got.Kind != c.kind || got.More != int64(c.more) {
 			t.Errorf("%.20q as %s: %s, %d more", c.in, c.as, got.Kind, got.More)
 		}
@@ -182,12 +182,12 @@ func TestParseTime(t *testing.T) {
 func TestSearchingRecords(t *testing.T) {
 	n := newNode(t, topic("t", 1))
 	var batches [][]record.Record
-	for o := range id.Offset(mostFetches + 2) {
+	for o := range id.Offset(maxFetches + 2) {
 		batches = append(batches, []record.Record{{Offset: o, Value: []byte("hay")}})
 	}
 	batches[2][0].Key = []byte("a needle")
-	batches[4][0].Value = []byte(strings.Repeat(".", mostShown) + "needle")
-	batches[mostFetches+1][0].SetHeaders([]record.Header{{Key: "h", Value: []byte("needle")}})
+	batches[4][0].Value = []byte(strings.Repeat(".", maxShownBytes) + "needle")
+	batches[maxFetches+1][0].SetHeaders([]record.Header{{Key: "h", Value: []byte("needle")}})
 	n.log(t, batches...)
 	open := serveSearch(t, n, time.Hour)
 	has(t, "all", open("/topics/t/records?from=oldest&with=needle", ""), 200, "0 / 2", "0 / 4", "0 / 9", "Found 3 in 10 records. Search complete.")
@@ -196,7 +196,7 @@ func TestSearchingRecords(t *testing.T) {
 
 func TestDownloadOfAValue(t *testing.T) {
 	n := newNode(t, topic("t", 1))
-	value := strings.Repeat("<html>\xff", mostShown)
+	value := strings.Repeat("<html>\xff", maxShownBytes)
 	n.log(t, []record.Record{{Offset: 0}, {Offset: 2, Value: []byte(value)}, {Offset: 3}})
 	open := serve(t, n, nil)
 	has(t, "the link", open("/topics/t/records", ""), 200, `href="/topics/t/records/0/2"`)
@@ -214,7 +214,7 @@ func TestLargeValuesCountAsDownloads(t *testing.T) {
 	n.log(t, []record.Record{{Offset: 0, Value: make([]byte, 2<<20)}, {Offset: 1, Value: []byte("small")}})
 	p := New(n, true, slog.New(slog.DiscardHandler))
 	send := startWith(t, n, nil, p)
-	for range mostExports / 2 {
+	for range maxExports / 2 {
 		if err := p.exports.enter("127.0.0.1"); err != nil {
 			t.Fatal(err)
 		}
@@ -238,7 +238,7 @@ func TestRefusedDownloadReadsNothing(t *testing.T) {
 		return nil
 	}
 	p := New(n, true, slog.New(slog.DiscardHandler))
-	for range mostExports / 2 {
+	for range maxExports / 2 {
 		if err := p.exports.enter("127.0.0.1"); err != nil {
 			t.Fatal(err)
 		}
@@ -307,10 +307,10 @@ func TestDownloadTakesTheMemoryOfOneBatch(t *testing.T) {
 
 func TestDownloadOfRecords(t *testing.T) {
 	n := newNode(t, topic("t", 1))
-	batches := make([][]record.Record, 2*mostFetches)
-	all := len(batches) * 2 * mostRecords
+	batches := make([][]record.Record, 2*maxFetches)
+	all := len(batches) * 2 * maxRecords
 	for o := range all {
-		b := &batches[o/(2*mostRecords)]
+		b := &batches[o/(2*maxRecords)]
 		*b = append(*b, record.Record{Offset: id.Offset(o), Value: fmt.Appendf(nil, "is %d.", o)})
 	}
 	batches[0][7].Key = []byte{0xff}

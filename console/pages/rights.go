@@ -14,10 +14,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
-var rightsPage = page{"GET /rights", "rights", inTurn(showRights)}
+var aclsPage = page{"GET /rights", "rights", limitConcurrency(showACLs)}
 
 // right is one that a list gives or denies.
-type right struct {
+type aclRow struct {
 	Type, Name      string
 	Prefixed        bool
 	Principal, Host string
@@ -25,7 +25,7 @@ type right struct {
 }
 
 // showRights lists who may do what, as `barnabas acl list` does.
-func showRights(v *visit) (string, any, error) {
+func showACLs(v *visit) (string, any, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.SetVersion(3)
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
@@ -35,49 +35,49 @@ func showRights(v *visit) (string, any, error) {
 		return "ACLs", nil, nil
 	}
 	if err == nil {
-		err = refusal(resp.ErrorCode)
+		err = readError(resp.ErrorCode)
 	}
 	if err != nil {
 		return "", nil, err
 	}
-	var rows []right
+	var rows []aclRow
 	for _, r := range resp.Resources {
 		for _, e := range r.ACLs {
-			rows = append(rows, right{request.Word(r.ResourceType), r.ResourceName, r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed, e.Principal, e.Host, request.Word(e.PermissionType), request.Word(e.Operation)})
+			rows = append(rows, aclRow{request.Word(r.ResourceType), r.ResourceName, r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed, e.Principal, e.Host, request.Word(e.PermissionType), request.Word(e.Operation)})
 		}
 	}
-	slices.SortFunc(rows, func(x, y right) int {
+	slices.SortFunc(rows, func(x, y aclRow) int {
 		return cmp.Or(cmp.Compare(x.Principal, y.Principal), cmp.Compare(x.Type, y.Type), cmp.Compare(x.Name, y.Name), cmp.Compare(x.Operation, y.Operation), cmp.Compare(x.Host, y.Host), cmp.Compare(x.Rule, y.Rule))
 	})
-	return "ACLs", newList(v, "", "ACLs", rows, func(r *right) string { return fmt.Sprint(*r) }, append([]column[right]{
-		{name: "Principal", says: (*right).who},
-		{name: "Operation", says: (*right).may},
-		{name: "Resource", says: (*right).with},
-	}, deeds(v, func(r *right) cell {
+	return "ACLs", newList(v, "", "ACLs", rows, func(r *aclRow) string { return fmt.Sprint(*r) }, append([]column[aclRow]{
+		{name: "Principal", render: (*aclRow).who},
+		{name: "Operation", render: (*aclRow).may},
+		{name: "Resource", render: (*aclRow).with},
+	}, actionColumn(v, func(r *aclRow) cell {
 		name := r.Name
 		if r.Type == "cluster" {
 			name = ""
 		}
-		return cell{deed("Delete", deleteRight, strings.Join([]string{r.Principal, r.Operation, r.Type, r.Name}, " "),
+		return cell{actionLink("Delete", deleteACL, strings.Join([]string{r.Principal, r.Operation, r.Type, r.Name}, " "),
 			"who", r.Principal, "host", r.Host, "operations", r.Operation, "type", r.Type, "name", name, "prefixed", yes(r.Prefixed), "rule", r.Rule)}
 	})...)), nil
 }
 
-func (r *right) who() cell {
+func (r *aclRow) who() cell {
 	if r.Host == "*" {
 		return text(r.Principal)
 	}
 	return text(r.Principal).and("from " + r.Host)
 }
 
-func (r *right) may() cell {
+func (r *aclRow) may() cell {
 	if r.Rule != "deny" {
 		return text(r.Operation)
 	}
-	return inState(bad, "deny "+r.Operation)
+	return inState(severityError, "deny "+r.Operation)
 }
 
-func (r *right) with() cell {
+func (r *aclRow) with() cell {
 	switch {
 	case r.Type == "cluster":
 		return text("the cluster")
@@ -96,7 +96,7 @@ func yes(is bool) string {
 	return ""
 }
 
-func toRights(said) place { return place{"ACLs", link("rights")} }
+func toACLs(formValues) pageLink { return pageLink{"ACLs", link("rights")} }
 
 // named are choices whose values people can read.
 func named(chosen string, values ...string) (out []choice) {
@@ -107,7 +107,7 @@ func named(chosen string, values ...string) (out []choice) {
 }
 
 // ruleOf reads a form for a right, and returns it as the command line has it.
-func ruleOf(s said) (r request.Rule, args []string, err error) {
+func ruleOf(s formValues) (r request.Rule, args []string, err error) {
 	r.Host, r.Prefixed = cmp.Or(s.get("host"), "*"), s.get("prefixed") != ""
 	if err := r.Parse(s.get("who"), s.get("operations"), s.get("type"), s.get("name")); err != nil {
 		return r, nil, err
@@ -125,8 +125,8 @@ func ruleOf(s said) (r request.Rule, args []string, err error) {
 	return r, args, nil
 }
 
-var addRight = change{name: "add-right", title: "Add an ACL", up: toRights,
-	form: func(_ *visit, s said) ([]input, error) {
+var addACL = change{name: "add-right", title: "Add an ACL", up: toACLs,
+	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{
 			{Name: "rule", Label: "Permission", Value: cmp.Or(s.get("rule"), "allow"), Choices: choices(s.get("rule"), "allow", "Allow", "deny", "Deny (overrides allow)")},
 			{Name: "who", Label: "Principal", Value: s.get("who"), Help: "User:alice, User:ANONYMOUS for unauthenticated clients, or User:* for all"},
@@ -137,7 +137,7 @@ var addRight = change{name: "add-right", title: "Add an ACL", up: toRights,
 			{Name: "host", Label: "Host", Value: s.get("host"), Optional: true, Help: "Leave empty for any host."},
 		}, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		r, args, err := ruleOf(s)
 		if err != nil {
 			return nil, err
@@ -147,7 +147,7 @@ var addRight = change{name: "add-right", title: "Add an ACL", up: toRights,
 			permission, verb = kmsg.ACLPermissionTypeDeny, "deny"
 		}
 		p := &plan{Does: fmt.Sprintf("This adds %s for %s, effective on all ports within a second.", tell.Count(r.Len(), "ACL"), r.Principal), Command: command{args: append([]string{"acl", verb}, args...)},
-			Button: map[string]string{"allow": "Allow", "deny": "Deny"}[verb], Done: "The ACLs were added.", Next: toRights(s)}
+			Button: map[string]string{"allow": "Allow", "deny": "Deny"}[verb], Done: "The ACLs were added.", Next: toACLs(s)}
 		p.do = func() error {
 			req := r.Add(permission)
 			req.SetVersion(3)
@@ -155,19 +155,19 @@ var addRight = change{name: "add-right", title: "Add an ACL", up: toRights,
 			if err != nil {
 				return err
 			}
-			return first(resp.Results, func(r *kmsg.CreateACLsResponseResult) error { return answered(r.ErrorCode, r.ErrorMessage) })
+			return firstError(resp.Results, func(r *kmsg.CreateACLsResponseResult) error { return changeError(r.ErrorCode, r.ErrorMessage) })
 		}
 		return p, nil
 	}}
 
-var deleteRight = change{name: "delete-right", title: "Delete an ACL", up: toRights,
-	form: func(_ *visit, s said) (out []input, err error) {
+var deleteACL = change{name: "delete-right", title: "Delete an ACL", up: toACLs,
+	form: func(_ *visit, s formValues) (out []input, err error) {
 		for _, name := range []string{"who", "host", "operations", "type", "name", "prefixed", "rule"} {
 			out = append(out, input{Name: name, Value: s.get(name), Given: true, Optional: true})
 		}
 		return out, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		r, args, err := ruleOf(s)
 		if err != nil {
 			return nil, err
@@ -178,7 +178,7 @@ var deleteRight = change{name: "delete-right", title: "Delete an ACL", up: toRig
 		}
 		p := &plan{Does: fmt.Sprintf("This deletes the %s ACL of %s: %s", does, r.Principal, strings.Join(args[1:], " ")), Destroys: true,
 			Command: command{args: append(append([]string{"acl", "delete"}, args...), "--rule", does)},
-			Button:  "Delete the ACL", Done: "The ACL was deleted.", Next: toRights(s)}
+			Button:  "Delete the ACL", Done: "The ACL was deleted.", Next: toACLs(s)}
 		p.do = func() error {
 			req := r.Delete(permission)
 			req.SetVersion(3)
@@ -190,7 +190,7 @@ var deleteRight = change{name: "delete-right", title: "Delete an ACL", up: toRig
 			for _, f := range resp.Results {
 				gone += len(f.MatchingACLs)
 			}
-			err = first(resp.Results, func(r *kmsg.DeleteACLsResponseResult) error { return answered(r.ErrorCode, r.ErrorMessage) })
+			err = firstError(resp.Results, func(r *kmsg.DeleteACLsResponseResult) error { return changeError(r.ErrorCode, r.ErrorMessage) })
 			if err == nil && gone == 0 {
 				return errors.New("no matching ACL")
 			}

@@ -36,7 +36,7 @@ func parseCursor(text string) (c searchCursor, err error) {
 	}
 	_, err = fmt.Sscanf(text, cursorFormat, &c.partition, &c.offset, &c.end, &c.Scanned, &c.Found, &c.NotJSON, &c.Skipped)
 	if err != nil || c.encode() != text || min(int64(c.partition), int64(c.offset), int64(c.end), c.Scanned, c.Found, c.NotJSON, c.Skipped) < 0 {
-		return c, &fault{http.StatusBadRequest, "Invalid search link", "Its cursor is malformed. Start the search again."}
+		return c, &pageError{http.StatusBadRequest, "Invalid search link", "Its cursor is malformed. Start the search again."}
 	}
 	return c, nil
 }
@@ -69,7 +69,7 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 	s := &search{searchCursor: cursor, matcher: newMatcher(v.Context(), v.node, b.Topic, b.recordFilter),
 		codecs: record.NewCodecs(unpackedBytes), deadline: time.Now().Add(v.searchStep)}
 	complete, err := s.scan(v, of, from, ends, b.Unread)
-	if denied := (*fault)(nil); errors.As(err, &denied) {
+	if denied := (*pageError)(nil); errors.As(err, &denied) {
 		return err
 	}
 	s.NotJSON += s.matcher.notJSON
@@ -93,7 +93,7 @@ func (b *recordsBody) search(v *visit, of []id.TopicPartition, from, ends map[id
 		after := s.searchCursor
 		after.enter(s.partition + 1)
 		after.Skipped++
-		s.Problem, s.Skip = inFull(fmt.Sprintf("cannot search partition %d: %v", s.partition, err)), resume(after)
+		s.Problem, s.Skip = asSentence(fmt.Sprintf("cannot search partition %d: %v", s.partition, err)), resume(after)
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (s *search) scanBatch(b record.Batch) error {
 			if s.matcher.matches(&r) {
 				s.rows = append(s.rows, row(s.partition, &r))
 				s.Found++
-				if s.PageFull = s.Found%mostRecords == 0; s.PageFull {
+				if s.PageFull = s.Found%maxRecords == 0; s.PageFull {
 					return nil
 				}
 			}

@@ -120,7 +120,7 @@ func TestSearchFindsEveryMatchOnce(t *testing.T) {
 				for _, m := range position.FindAllStringSubmatch(page.Body.String(), -1) {
 					got = append(got, m[1])
 				}
-				if len(got) > pages*mostRecords {
+				if len(got) > pages*maxRecords {
 					t.Fatalf("seed %d: %d matches on %d pages", seed, len(got), pages)
 				}
 				if next = searchLink(page, "Continue"); next == "" {

@@ -4,12 +4,12 @@ import "strings"
 
 // column is one of a table. The first one names the row.
 type column[T any] struct {
-	name  string
-	help  string // what that means, where the name is not enough
-	class string // n: numbers; wide: only where there is room
-	says  func(*T) cell
-	sort  string // what the address calls it; "": it sorts nothing
-	by    func(*T) int64
+	name   string
+	help   string // what that means, where the name is not enough
+	class  string // n: numbers; wide: only where there is room
+	render func(*T) cell
+	sort   string // what the address calls it; "": it sorts nothing
+	by     func(*T) int64
 }
 
 // cell is what a row says in a column, in pieces.
@@ -114,7 +114,7 @@ func (l *list[T]) Lines() (out [][]field) {
 	for i := range l.Rows {
 		var line []field
 		for _, c := range l.columns {
-			line = append(line, field{c.class, c.says(&l.Rows[i]).clipped()})
+			line = append(line, field{c.class, c.render(&l.Rows[i]).clipped()})
 		}
 		out = append(out, line)
 	}

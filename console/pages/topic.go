@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var topicPage = page{"GET /topics/{topic}", "topic", inTurn(showTopic)}
+var topicPage = page{"GET /topics/{topic}", "topic", limitConcurrency(showTopic)}
 
 type topicBody struct {
 	Name        string
@@ -76,7 +76,7 @@ func topicNamed(v *visit, name string) (*state.Topic, error) {
 	}
 	t, ok := v.view.Topic(name)
 	if !ok {
-		return nil, &fault{http.StatusNotFound, "Unknown topic " + name, "It may have been deleted."}
+		return nil, &pageError{http.StatusNotFound, "Unknown topic " + name, "It may have been deleted."}
 	}
 	return t, nil
 }
@@ -114,16 +114,16 @@ func showTopic(v *visit) (string, any, error) {
 		b.Shape += " · read-only copy of mirror " + t.Mirror
 	}
 	b.Partitions = newList(v, "", "Partitions", rows, func(r *partitionRow) string { return strconv.Itoa(int(r.Number)) + " " + r.State }, []column[partitionRow]{
-		{name: "Partition", says: func(r *partitionRow) cell {
+		{name: "Partition", render: func(r *partitionRow) cell {
 			n := strconv.Itoa(int(r.Number))
 			return linked(n, link("topics", t.Name, "records")+"?partition="+n)
 		}},
-		{name: "State", says: func(r *partitionRow) cell { return inState(r.Mood, r.State) }},
-		{name: "Leader", says: func(r *partitionRow) cell { return numberOr(r.Leader, "none") }},
-		{name: "Replicas", help: "Brokers that host a replica. Those in brackets are out of sync.", says: (*partitionRow).copies},
-		{name: "Start offset", class: "n wide", says: func(r *partitionRow) cell { return numberOr(r.Start, "–") }},
-		{name: "End offset", class: "n", says: func(r *partitionRow) cell { return numberOr(r.End, "–") }},
-		{name: "Size", class: "n wide", says: func(r *partitionRow) cell { return bytesOr(r.Size, "–") }},
+		{name: "State", render: func(r *partitionRow) cell { return inState(r.Mood, r.State) }},
+		{name: "Leader", render: func(r *partitionRow) cell { return numberOr(r.Leader, "none") }},
+		{name: "Replicas", help: "Brokers that host a replica. Those in brackets are out of sync.", render: (*partitionRow).copies},
+		{name: "Start offset", class: "n wide", render: func(r *partitionRow) cell { return numberOr(r.Start, "–") }},
+		{name: "End offset", class: "n", render: func(r *partitionRow) cell { return numberOr(r.End, "–") }},
+		{name: "Size", class: "n wide", render: func(r *partitionRow) cell { return bytesOr(r.Size, "–") }},
 	})
 	b.measure(v)
 	histories := v.node.Histories(v.Context(), Subject{Topic: t.Name})

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var topicsPage = page{"GET /topics", "topics", inTurn(showTopics)}
+var topicsPage = page{"GET /topics", "topics", limitConcurrency(showTopics)}
 
 type topicRow struct {
 	Name        string
@@ -44,11 +44,11 @@ func showTopics(v *visit) (string, any, error) {
 		return true
 	})
 	l := newList(v, "", "Topics", rows, func(r *topicRow) string { return r.Name }, []column[topicRow]{
-		{name: "Topic", says: func(r *topicRow) cell { return linked(r.Name, link("topics", r.Name)) }},
-		{name: "State", says: func(r *topicRow) cell { return inState(r.Mood, r.State) }},
-		{name: "Partitions", class: "n", says: func(r *topicRow) cell { return text(number(r.Partitions)) }, sort: "partitions", by: func(r *topicRow) int64 { return int64(r.Partitions) }},
-		{name: "Replication factor", class: "n wide", says: func(r *topicRow) cell { return text(number(r.Copies)) }},
-		{name: "Size", help: "Total of all replicas", class: "n", says: func(r *topicRow) cell {
+		{name: "Topic", render: func(r *topicRow) cell { return linked(r.Name, link("topics", r.Name)) }},
+		{name: "State", render: func(r *topicRow) cell { return inState(r.Mood, r.State) }},
+		{name: "Partitions", class: "n", render: func(r *topicRow) cell { return text(number(r.Partitions)) }, sort: "partitions", by: func(r *topicRow) int64 { return int64(r.Partitions) }},
+		{name: "Replication factor", class: "n wide", render: func(r *topicRow) cell { return text(number(r.Copies)) }},
+		{name: "Size", help: "Total of all replicas", class: "n", render: func(r *topicRow) cell {
 			if r.Stored == nil {
 				return text("–")
 			}
@@ -62,11 +62,11 @@ func showTopics(v *visit) (string, any, error) {
 func partitionsState(p *tell.Partitions) (mood, text string) {
 	switch {
 	case p.Offline > 0:
-		return bad, fmt.Sprintf("%d without a leader", p.Offline)
+		return severityError, fmt.Sprintf("%d without a leader", p.Offline)
 	case p.UnderReplicated > 0:
-		return care, fmt.Sprintf("%d under-replicated", p.UnderReplicated)
+		return severityWarning, fmt.Sprintf("%d under-replicated", p.UnderReplicated)
 	}
-	return good, "Healthy"
+	return severityOK, "Healthy"
 }
 
 // replica is a copy of a partition.

@@ -13,7 +13,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-var transactionsPage = page{"GET /transactions", "transactions", inTurn(showTransactions)}
+var transactionsPage = page{"GET /transactions", "transactions", limitConcurrency(showTransactions)}
 
 type transactionRow struct {
 	*state.Transaction
@@ -36,17 +36,21 @@ func showTransactions(v *visit) (string, any, error) {
 	})
 	slices.SortStableFunc(rows, func(x, y transactionRow) int { return cmp.Compare(y.open, x.open) })
 	return "Transactions", newList(v, "", "Transactions", rows, func(r *transactionRow) string { return r.ID + " " + r.String() }, append([]column[transactionRow]{
-		{name: "Transactional ID", says: func(r *transactionRow) cell { return text(r.ID) }},
-		{name: "State", says: func(r *transactionRow) cell { return inState(map[bool]string{true: good}[r.open > 0], r.String()) }},
-		{name: "Open for", class: "n", says: (*transactionRow).openFor},
-		{name: "Timeout", help: "The transaction is aborted when it times out", class: "n wide", says: func(r *transactionRow) cell { return text(took(time.Duration(r.TimeoutMs) * time.Millisecond)) }},
-		{name: "Producer", help: "Producer ID and epoch", class: "n wide", says: func(r *transactionRow) cell { return text(fmt.Sprint(r.Producer.ID)).and(fmt.Sprint(r.Producer.Epoch)) }},
-		{name: "Partitions", class: "wide", says: func(r *transactionRow) cell { return r.waiting }},
-	}, deeds(v, func(r *transactionRow) cell {
+		{name: "Transactional ID", render: func(r *transactionRow) cell { return text(r.ID) }},
+		{name: "State", render: func(r *transactionRow) cell {
+			return inState(map[bool]string{true: severityOK}[r.open > 0], r.String())
+		}},
+		{name: "Open for", class: "n", render: (*transactionRow).openFor},
+		{name: "Timeout", help: "The transaction is aborted when it times out", class: "n wide", render: func(r *transactionRow) cell {
+			return text(formatDuration(time.Duration(r.TimeoutMs) * time.Millisecond))
+		}},
+		{name: "Producer", help: "Producer ID and epoch", class: "n wide", render: func(r *transactionRow) cell { return text(fmt.Sprint(r.Producer.ID)).and(fmt.Sprint(r.Producer.Epoch)) }},
+		{name: "Partitions", class: "wide", render: func(r *transactionRow) cell { return r.waiting }},
+	}, actionColumn(v, func(r *transactionRow) cell {
 		if r.Phase != state.Ongoing {
 			return nil
 		}
-		return cell{deed("Abort", abortTransaction, r.ID, "id", r.ID)}
+		return cell{actionLink("Abort", abortTransaction, r.ID, "id", r.ID)}
 	})...)), nil
 }
 
@@ -54,7 +58,7 @@ func (r *transactionRow) openFor() cell {
 	if r.open == 0 {
 		return text("–")
 	}
-	return text(took(r.open))
+	return text(formatDuration(r.open))
 }
 
 func waitingFor(v *visit, t *state.Transaction) (c cell) {
@@ -81,11 +85,11 @@ func waitingFor(v *visit, t *state.Transaction) (c cell) {
 	return c
 }
 
-var abortTransaction = change{name: "abort-transaction", title: "Abort a transaction", up: func(said) place { return place{"Transactions", link("transactions")} },
-	form: func(_ *visit, s said) ([]input, error) {
+var abortTransaction = change{name: "abort-transaction", title: "Abort a transaction", up: func(formValues) pageLink { return pageLink{"Transactions", link("transactions")} },
+	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{{Name: "id", Label: "Transactional ID", Value: s.get("id"), Given: true}}, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		name := s.get("id")
 		t, ok := v.view.Transaction(name)
 		if !ok || !v.may(acl.Describe, acl.TransactionalID, name) {
@@ -96,7 +100,7 @@ var abortTransaction = change{name: "abort-transaction", title: "Abort a transac
 			return nil, err
 		}
 		p := &plan{Does: fmt.Sprintf("This aborts the open transaction of %s and fences its producer. Consumers with read_committed will skip its records.", name), Destroys: true,
-			Command: command{args: []string{"txn", "abort", name}}, Button: "Abort the transaction", Done: "The transaction of " + name + " was aborted.", Next: place{"Transactions", link("transactions")}}
+			Command: command{args: []string{"txn", "abort", name}}, Button: "Abort the transaction", Done: "The transaction of " + name + " was aborted.", Next: pageLink{"Transactions", link("transactions")}}
 		p.do = func() error {
 			coordinator, _ := v.view.Controller()
 			req.SetVersion(4)
@@ -104,7 +108,7 @@ var abortTransaction = change{name: "abort-transaction", title: "Abort a transac
 			if err != nil {
 				return err
 			}
-			return answered(resp.ErrorCode, nil)
+			return changeError(resp.ErrorCode, nil)
 		}
 		return p, nil
 	}}

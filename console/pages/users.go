@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/request"
 )
 
-var usersPage = page{"GET /users", "users", inTurn(showUsers)}
+var usersPage = page{"GET /users", "users", limitConcurrency(showUsers)}
 
 type userRow struct{ Name, Mechanisms string }
 
@@ -32,10 +32,10 @@ func showUsers(v *visit) (string, any, error) {
 	}
 	slices.SortFunc(rows, func(x, y userRow) int { return cmp.Compare(x.Name, y.Name) })
 	return "Users", newList(v, "", "Users", rows, func(r *userRow) string { return r.Name }, append([]column[userRow]{
-		{name: "User", says: func(r *userRow) cell { return text(r.Name) }},
-		{name: "SASL mechanisms", class: "wide", says: func(r *userRow) cell { return text(r.Mechanisms) }},
-	}, deeds(v, func(r *userRow) cell {
-		return cell{deed("Change the password", setUser, r.Name, "user", r.Name), deed("Delete", deleteUser, r.Name, "user", r.Name)}
+		{name: "User", render: func(r *userRow) cell { return text(r.Name) }},
+		{name: "SASL mechanisms", class: "wide", render: func(r *userRow) cell { return text(r.Mechanisms) }},
+	}, actionColumn(v, func(r *userRow) cell {
+		return cell{actionLink("Change the password", setUser, r.Name, "user", r.Name), actionLink("Delete", deleteUser, r.Name, "user", r.Name)}
 	})...)), nil
 }
 
@@ -48,16 +48,16 @@ func describeUsers(v *visit, names ...string) ([]kmsg.DescribeUserSCRAMCredentia
 	if err != nil {
 		return nil, err
 	}
-	return resp.Results, refusal(resp.ErrorCode)
+	return resp.Results, readError(resp.ErrorCode)
 }
 
-func toUsers(said) place { return place{"Users", link("users")} }
+func toUsers(formValues) pageLink { return pageLink{"Users", link("users")} }
 
 var setUser = change{name: "set-user", title: "Set a user's password", up: toUsers,
-	form: func(_ *visit, s said) ([]input, error) {
+	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{{Name: "user", Label: "User", Value: s.get("user")}, {Name: "password", Label: "Password", Value: s.get("password"), Password: true}}, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		name := s.get("user")
 		has, err := describeUsers(v, name)
 		if err != nil {
@@ -79,10 +79,10 @@ var setUser = change{name: "set-user", title: "Set a user's password", up: toUse
 	}}
 
 var deleteUser = change{name: "delete-user", title: "Delete a user", up: toUsers,
-	form: func(_ *visit, s said) ([]input, error) {
+	form: func(_ *visit, s formValues) ([]input, error) {
 		return []input{{Name: "user", Label: "User", Value: s.get("user"), Given: true}}, nil
 	},
-	plan: func(v *visit, s said) (*plan, error) {
+	plan: func(v *visit, s formValues) (*plan, error) {
 		name := s.get("user")
 		has, err := describeUsers(v, name)
 		switch {
@@ -101,8 +101,8 @@ func changeUser(v *visit, changes []*kmsg.AlterUserSCRAMCredentialsRequest) erro
 	for _, req := range changes {
 		resp, err := ask[*kmsg.AlterUserSCRAMCredentialsResponse](v, v.node.Self(), req)
 		if err == nil {
-			err = first(resp.Results, func(r *kmsg.AlterUserSCRAMCredentialsResponseResult) error {
-				return answered(r.ErrorCode, r.ErrorMessage)
+			err = firstError(resp.Results, func(r *kmsg.AlterUserSCRAMCredentialsResponseResult) error {
+				return changeError(r.ErrorCode, r.ErrorMessage)
 			})
 		}
 		if err != nil {

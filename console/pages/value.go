@@ -19,7 +19,7 @@ var valuePage = page{"GET /topics/{topic}/records/{partition}/{offset}", "record
 		return "", nil, err
 	}
 	defer leave()
-	return inTurn(downloadValue)(v)
+	return limitConcurrency(downloadValue)(v)
 }}
 
 // downloadValue gives the value of one record as it was written, whatever a page would leave out.
@@ -28,7 +28,7 @@ func downloadValue(v *visit) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	missing := &fault{http.StatusNotFound, "Record not found", "It may have been deleted, or its partition has no leader."}
+	missing := &pageError{http.StatusNotFound, "Record not found", "It may have been deleted, or its partition has no leader."}
 	in, at := id.TopicPartition{Topic: t.Name}, id.Offset(0)
 	if _, err := fmt.Sscanf(v.PathValue("partition")+" "+v.PathValue("offset"), "%d %d\n", &in.Partition, &at); err != nil {
 		return "", nil, missing

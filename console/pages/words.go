@@ -16,8 +16,8 @@ import (
 )
 
 // words are what templates write numbers and times with.
-var words = template.FuncMap{
-	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": took, "link": link, "quoted": quoted,
+var templateFuncs = template.FuncMap{
+	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "quoted": quoted,
 }
 
 func number(n any) string             { return tell.Thousands(integer(n)) }
@@ -74,7 +74,7 @@ func inBytes(n int64) string {
 }
 
 // took writes a time as people say it.
-func took(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	switch {
 	case d < time.Second:
 		return fmt.Sprintf("%d ms", d.Milliseconds())

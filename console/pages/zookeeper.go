@@ -15,7 +15,7 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-var zookeeperPage = page{"GET /zookeeper", "zookeeper", inTurn(showZooKeeper)}
+var zookeeperPage = page{"GET /zookeeper", "zookeeper", limitConcurrency(showZooKeeper)}
 
 type zookeeperBody struct {
 	Path     string
@@ -45,16 +45,16 @@ type sessionRow struct {
 }
 
 const (
-	mostHeld     = 3  // nodes of a session that are named
-	mostSteps    = 20 // of a path that are named: each has a link with all before it
-	mostWatchers = 20 // of a node that are named
+	maxEphemerals  = 3  // nodes of a session that are named
+	maxBreadcrumbs = 20 // of a path that are named: each has a link with all before it
+	maxWatchers    = 20 // of a node that are named
 )
 
-func held(paths []string) (c cell) {
-	for _, path := range paths[:min(len(paths), mostHeld)] {
+func ephemeralsCell(paths []string) (c cell) {
+	for _, path := range paths[:min(len(paths), maxEphemerals)] {
 		c = append(c, piece{Text: path, Link: nodeAt(path), Class: "path"})
 	}
-	if more := len(paths) - mostHeld; more > 0 {
+	if more := len(paths) - maxEphemerals; more > 0 {
 		return c.and("and " + tell.Count(more, "more znode"))
 	}
 	if c == nil {
@@ -75,7 +75,7 @@ type Watching struct {
 // showZooKeeper shows what `barnabas zk` tells, and who is connected.
 func showZooKeeper(v *visit) (string, any, error) {
 	if self, ok := v.view.Broker(v.node.Self()); !ok || self.ZooKeeper.Port == 0 {
-		return "", nil, &fault{http.StatusNotFound, "The ZooKeeper port is disabled", "This broker has zookeeper.port=-1."}
+		return "", nil, &pageError{http.StatusNotFound, "The ZooKeeper port is disabled", "This broker has zookeeper.port=-1."}
 	}
 	tree := ztree.New(v.view)
 	b := &zookeeperBody{Path: cmp.Or(v.URL.Query().Get("path"), "/")}
@@ -88,10 +88,10 @@ func showZooKeeper(v *visit) (string, any, error) {
 		ok = false
 	}
 	if !ok {
-		return "", nil, &fault{http.StatusNotFound, "Unknown znode " + b.Path, "It may have been deleted, or you may lack permission to see it."}
+		return "", nil, &pageError{http.StatusNotFound, "Unknown znode " + b.Path, "It may have been deleted, or you may lack permission to see it."}
 	}
-	b.climb()
-	b.look(v, tree, &n)
+	b.buildBreadcrumbs()
+	b.describeZnode(v, tree, &n)
 	watching := v.node.Watching(v.Context(), b.Path)
 	for _, w := range watching {
 		for _, s := range w.Data {
@@ -102,22 +102,22 @@ func showZooKeeper(v *visit) (string, any, error) {
 		}
 	}
 	slices.SortFunc(b.Watchers, func(x, y watcher) int { return cmp.Or(cmp.Compare(x.Session, y.Session), cmp.Compare(x.For, y.For)) })
-	if more := len(b.Watchers) - mostWatchers; more > 0 {
-		b.Watchers = append(b.Watchers[:mostWatchers:mostWatchers], watcher{For: "and " + number(more) + " more"})
+	if more := len(b.Watchers) - maxWatchers; more > 0 {
+		b.Watchers = append(b.Watchers[:maxWatchers:maxWatchers], watcher{For: "and " + number(more) + " more"})
 	}
 	if v.mayDescribeCluster() {
 		b.Sessions = newList(v, "session-", "Sessions", sessions(v, watching), func(s *sessionRow) string {
 			return fmt.Sprint(sessionName(s.ID), " ", s.Host, " ", v.view.Ephemerals(s.ID))
 		}, []column[sessionRow]{
-			{name: "Session", says: func(s *sessionRow) cell { return text(sessionName(s.ID)) }},
-			{name: "Client", says: func(s *sessionRow) cell { return text(s.Host) }},
-			{name: "Broker", class: "wide", says: func(s *sessionRow) cell { return text(number(s.Broker)) }},
-			{name: "Timeout", help: "The session expires after this long without a heartbeat", class: "n wide", says: func(s *sessionRow) cell { return text(took(time.Duration(s.TimeoutMs) * time.Millisecond)) }},
-			{name: "Watches", class: "n", says: func(s *sessionRow) cell { return text(number(s.Watches)) }, sort: "watches", by: func(s *sessionRow) int64 { return int64(s.Watches) }},
-			{name: "Ephemeral znodes", class: "wide", says: func(s *sessionRow) cell { return s.Holds }},
+			{name: "Session", render: func(s *sessionRow) cell { return text(sessionName(s.ID)) }},
+			{name: "Client", render: func(s *sessionRow) cell { return text(s.Host) }},
+			{name: "Broker", class: "wide", render: func(s *sessionRow) cell { return text(number(s.Broker)) }},
+			{name: "Timeout", help: "The session expires after this long without a heartbeat", class: "n wide", render: func(s *sessionRow) cell { return text(formatDuration(time.Duration(s.TimeoutMs) * time.Millisecond)) }},
+			{name: "Watches", class: "n", render: func(s *sessionRow) cell { return text(number(s.Watches)) }, sort: "watches", by: func(s *sessionRow) int64 { return int64(s.Watches) }},
+			{name: "Ephemeral znodes", class: "wide", render: func(s *sessionRow) cell { return s.Holds }},
 		})
 		for i := range b.Sessions.Rows {
-			b.Sessions.Rows[i].Holds = held(v.view.Ephemerals(b.Sessions.Rows[i].ID))
+			b.Sessions.Rows[i].Holds = ephemeralsCell(v.view.Ephemerals(b.Sessions.Rows[i].ID))
 		}
 	}
 	return "ZooKeeper " + b.Path, b, nil
@@ -134,7 +134,7 @@ func (v *visit) mayZnode(tree ztree.View, want ztree.Access, path string) bool {
 	return tree.May(&by, want, path)
 }
 
-func (b *zookeeperBody) climb() {
+func (b *zookeeperBody) buildBreadcrumbs() {
 	b.Steps = []step{{"/", "/"}}
 	for i := 1; i < len(b.Path); {
 		end := len(b.Path)
@@ -144,12 +144,12 @@ func (b *zookeeperBody) climb() {
 		b.Steps = append(b.Steps, step{b.Path[i:end], b.Path[:end]})
 		i = end + 1
 	}
-	if above := len(b.Steps) - mostSteps; above > 1 {
+	if above := len(b.Steps) - maxBreadcrumbs; above > 1 {
 		b.Steps = slices.Replace(b.Steps, 1, above+1, step{"…", b.Steps[above].Path})
 	}
 }
 
-func (b *zookeeperBody) look(v *visit, tree ztree.View, n *ztree.Node) {
+func (b *zookeeperBody) describeZnode(v *visit, tree ztree.View, n *ztree.Node) {
 	b.Hidden = !v.mayZnode(tree, ztree.Read, b.Path)
 	var names []string
 	path := func(name string) string { return strings.TrimSuffix(b.Path, "/") + "/" + name }
@@ -160,8 +160,8 @@ func (b *zookeeperBody) look(v *visit, tree ztree.View, n *ztree.Node) {
 		slices.Sort(names)
 	}
 	b.Children = newList(v, "", "Children", names, func(name *string) string { return *name }, []column[string]{
-		{name: "Znode", says: func(name *string) cell { return linked(*name, nodeAt(path(*name))) }},
-		{name: "Children", class: "n", says: func(name *string) cell {
+		{name: "Znode", render: func(name *string) cell { return linked(*name, nodeAt(path(*name))) }},
+		{name: "Children", class: "n", render: func(name *string) cell {
 			below, ok := tree.Node(path(*name), ztree.Observer{})
 			if !ok || below.Stat.NumChildren == 0 {
 				return nil
