@@ -16,7 +16,7 @@ import (
 
 var aclsPage = page{"GET /rights", "rights", limitConcurrency(showACLs)}
 
-// right is one that a list gives or denies.
+// aclRow is one ACL binding.
 type aclRow struct {
 	Type, Name      string
 	Prefixed        bool
@@ -24,7 +24,7 @@ type aclRow struct {
 	Rule, Operation string
 }
 
-// showRights lists who may do what, as `barnabas acl list` does.
+// showACLs lists who may do what, as `barnabas acl list` does.
 func showACLs(v *visit) (string, any, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.SetVersion(3)
@@ -98,7 +98,7 @@ func yes(is bool) string {
 
 func toACLs(formValues) pageLink { return pageLink{"ACLs", link("rights")} }
 
-// named are choices whose values people can read.
+// named builds options that are labelled with their values.
 func named(chosen string, values ...string) (out []choice) {
 	for _, v := range values {
 		out = append(out, choice{v, v, v == chosen})
@@ -106,7 +106,7 @@ func named(chosen string, values ...string) (out []choice) {
 	return out
 }
 
-// ruleOf reads a form for a right, and returns it as the command line has it.
+// ruleOf parses an ACL form into a rule and the equivalent CLI arguments.
 func ruleOf(s formValues) (r request.Rule, args []string, err error) {
 	r.Host, r.Prefixed = cmp.Or(s.get("host"), "*"), s.get("prefixed") != ""
 	if err := r.Parse(s.get("who"), s.get("operations"), s.get("type"), s.get("name")); err != nil {

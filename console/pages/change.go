@@ -17,17 +17,18 @@ import (
 	"github.com/barnabas-mq/barnabas/console"
 )
 
-// Every change goes the same way: a form, what will be done with the command that does the same, and how it ended. Brokers are asked by the requests that the
-// command sends, and judge the visitor's rights as they judge those of any client.
+// Every change has three steps: a form, a preview with the equivalent CLI command, and the result.
+// The console sends the same Kafka requests as the CLI, and brokers authorize them as for any
+// client.
 
-// change is one kind of them.
+// change defines one administrative operation.
 type change struct {
-	name  string // in its address
+	name  string // last element of the URL path
 	title string
-	up    func(formValues) pageLink // the page from which the visitor comes
-	// form asks for what the change needs to know. It may look at what was said already.
+	up    func(formValues) pageLink // parent page
+	// form returns the form's inputs, which may depend on the values entered so far.
 	form func(*visit, formValues) ([]input, error)
-	// plan makes of it what will be done. An error that is no fault is told above the form.
+	// plan prepares the operation. Errors other than a pageError are shown above the form.
 	plan func(*visit, formValues) (*plan, error)
 }
 
@@ -36,12 +37,13 @@ var changes = []change{createTopic, setTopic, deleteTopic, writeRecord, resetOff
 func toTopic(s formValues) pageLink { return pageLink{s.get("topic"), link("topics", s.get("topic"))} }
 func toGroup(s formValues) pageLink { return pageLink{s.get("group"), link("groups", s.get("group"))} }
 
-// said is what the visitor wrote into a form, or what the link to it says, by input.
+// formValues holds the submitted form fields and query parameters, by input name.
 type formValues url.Values
 
 func (s formValues) get(name string) string { return url.Values(s).Get(name) }
 
-// trim takes the spaces off what he has just written. A link may be about a name that has some.
+// trim trims spaces from typed values. Values from a link are kept, since resource names may
+// contain spaces.
 func (s formValues) trim(inputs []input) {
 	for _, i := range inputs {
 		if !i.Given && !i.Password && !i.Exact {
@@ -50,56 +52,56 @@ func (s formValues) trim(inputs []input) {
 	}
 }
 
-// input is one of a form.
+// input is a form field.
 type input struct {
 	Name, Label, Help string
 	Value             string
-	Choices           []choice // nil: anything may be written
-	Given             bool     // by the link: it is what the change is about
+	Choices           []choice // nil for free text
+	Given             bool     // fixed by the link; identifies the target
 	Optional          bool
-	Password          bool // asked for last, so that no page has it
+	Password          bool // entered in the last step, so it is never rendered
 	Wide              bool
-	Exact             bool // spaces around it count
+	Exact             bool // surrounding spaces are significant
 	Rows              int  // height of a multi-line input; 0 for a single line
 	Checkbox          bool
 }
 
-// plan is what a change will do.
+// plan is a prepared change: its preview and the function that applies it.
 type plan struct {
-	Does     string // in a sentence
+	Does     string // preview sentence
 	Details  *list[detail]
 	Destroys bool
 	Command  command
 	Button   string
-	Done     string   // how it ended, in a sentence
-	Next     pageLink // where the visitor sees it
+	Done     string   // success message
+	Next     pageLink // page that shows the result
 
 	do     func() error
-	dryRun func() error // finds out whether it can be done; nil: brokers do not tell before
+	dryRun func() error // nil if the API has no validate-only mode
 }
 
-// tried is a plan whose request can be tried before.
+// withDryRun sets do and dryRun from a request function with a validate-only flag.
 func (p *plan) withDryRun(ask func(trial bool) error) *plan {
 	p.dryRun, p.do = func() error { return ask(true) }, func() error { return ask(false) }
 	return p
 }
 
-// detail is a line of what a change will do.
+// detail is a row of the preview table.
 type detail struct{ What, Now, Then string }
 
-// place is a page.
 type pageLink struct{ Title, Path string }
 
-// command is what does the same in a terminal.
+// command is the CLI equivalent of a change.
 type command struct {
 	args          []string
-	before, after string // where its input comes from
+	before, after string // shell text that supplies standard input
 }
 
 // plainWord needs no quotes in a shell.
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
 
-// quoted is a word as a shell takes it. What a terminal would take for a key press is written out: names may come from strangers.
+// quoted quotes a word for the shell. It escapes control characters, which a terminal would
+// interpret, because names may come from untrusted clients.
 func quoted(word string) string {
 	if plainWord.MatchString(word) {
 		return word
@@ -118,7 +120,7 @@ func quoted(word string) string {
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// verb is the command without its input.
+// commandLine is the command without its input.
 func (c command) commandLine() string {
 	out := "barnabas"
 	for _, a := range c.args {
@@ -129,18 +131,18 @@ func (c command) commandLine() string {
 
 func (c command) String() string { return c.before + c.commandLine() + c.after }
 
-// changeBody is what a page of a change shows: the form, the plan, or how it ended.
+// changeBody is the template data for the form, the preview or the result.
 type changeBody struct {
 	Title  string
 	Path   string
 	Up     pageLink
 	Inputs []input
-	Wrong  string // what is wrong with the form
+	Wrong  string // validation error
 	Plan   *plan  // nil: the form is not filled in
 	Ended  bool
 }
 
-// Asked are the inputs that the visitor fills in on this page.
+// Asked returns the inputs to fill in at this step.
 func (b *changeBody) Asked() (out []input) {
 	for _, i := range b.Inputs {
 		if !i.Given && i.Password == (b.Plan != nil) {
@@ -150,7 +152,7 @@ func (b *changeBody) Asked() (out []input) {
 	return out
 }
 
-// Kept are those that he has filled in, or need not.
+// Kept returns the inputs that are carried along as hidden fields.
 func (b *changeBody) Kept() (out []input) {
 	for _, i := range b.Inputs {
 		if !i.Password && (i.Given || b.Plan != nil) {
@@ -160,12 +162,12 @@ func (b *changeBody) Kept() (out []input) {
 	return out
 }
 
-// Open says that there was a form, to which the visitor can go back.
+// Open reports whether the change has an editable form to go back to.
 func (b *changeBody) Open() bool {
 	return slices.ContainsFunc(b.Inputs, func(i input) bool { return !i.Given && !i.Password })
 }
 
-// changeWait is how long brokers may take for a change.
+// changeTimeout is how long brokers may take for a change.
 const changeTimeout = 30 * time.Second
 
 // Changes implements console.Pages.
@@ -180,7 +182,8 @@ func (p *Pages) Changes() map[string]http.HandlerFunc {
 
 func (c *change) path() string { return "/change/" + c.name }
 
-// deed is a link to a change of something. about fills in the form.
+// actionLink links to a change of the resource named of. about holds name-value pairs that prefill
+// the form.
 func actionLink(title string, c change, of string, about ...string) piece {
 	q := url.Values{}
 	for i := 0; i < len(about); i += 2 {
@@ -189,7 +192,7 @@ func actionLink(title string, c change, of string, about ...string) piece {
 	return piece{Text: title, Link: c.path() + "?" + q.Encode(), Help: title + ": " + of}
 }
 
-// deeds are a column of what can be done with each row, where the console changes things.
+// actionColumn returns a column of per-row actions, or nil if the console is read-only.
 func actionColumn[T any](v *visit, of func(*T) cell) []column[T] {
 	if !v.changes {
 		return nil
@@ -214,7 +217,7 @@ func (p *Pages) change(c *change, w http.ResponseWriter, r *http.Request) {
 	p.render(w, r, http.StatusOK, "change", b.Title, b)
 }
 
-// follow goes one step: from nothing to the form, from there to the plan, and from the plan to its end.
+// advanceChange runs the requested step: show the form, preview the plan, or apply it.
 func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 	if err := v.ParseForm(); err != nil {
 		return nil, &pageError{http.StatusBadRequest, "Invalid form data", err.Error()}
@@ -261,7 +264,7 @@ func (p *Pages) advanceChange(c *change, v *visit) (*changeBody, error) {
 	return b, nil
 }
 
-// note has the log say who changed what, or may have.
+// logChange writes the audit log entry. Failures are logged too, since they may have taken effect.
 func (p *Pages) logChange(v *visit, done *plan, err error) {
 	about := []any{"principal", v.Principal, "address", v.RemoteAddr, "command", done.Command.commandLine()}
 	if err != nil {
@@ -271,10 +274,10 @@ func (p *Pages) logChange(v *visit, done *plan, err error) {
 	p.log.Info("console: a user changed the cluster", about...)
 }
 
-// word is one that is no name.
+// word matches a leading plain word, which unlike an identifier may be capitalized.
 var word = regexp.MustCompile(`^[a-z]+[ :]`)
 
-// inFull makes a sentence of an error.
+// asSentence makes a sentence of an error.
 func asSentence(text string) string {
 	if word.MatchString(text) {
 		text = strings.ToUpper(text[:1]) + text[1:]
@@ -282,10 +285,9 @@ func asSentence(text string) string {
 	return strings.TrimSuffix(text, ".") + "."
 }
 
-// changeMillis is how long the broker itself may take.
+// changeMillis is the timeout sent in admin and Produce requests.
 const changeMillis = 15000
 
-// first is the first error that an answer has.
 func firstError[T any](of []T, err func(*T) error) error {
 	for i := range of {
 		if err := err(&of[i]); err != nil {
@@ -295,7 +297,7 @@ func firstError[T any](of []T, err func(*T) error) error {
 	return nil
 }
 
-// answered is why a broker did not do it; nil: it did.
+// changeError converts the error code and message of a write response to an error, or nil.
 func changeError(code int16, why *string) error {
 	err := kerr.TypedErrorForCode(code)
 	if err == nil {

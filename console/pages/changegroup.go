@@ -63,7 +63,7 @@ func planReset(v *visit, s formValues) (*plan, error) {
 		if err := to.Check(int64(end)); err != nil {
 			return nil, err
 		}
-		if at < 0 { // nothing is that new
+		if at < 0 { // no record at or after the timestamp
 			at = end
 		}
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
@@ -107,7 +107,7 @@ func planReset(v *visit, s formValues) (*plan, error) {
 	return p, nil
 }
 
-// partitionsOf are some of a topic: 0,3, or all of them for "".
+// partitionsOf parses a partition list such as "0,3". An empty list selects all partitions.
 func partitionsOf(v *visit, topic, some string) (out []id.TopicPartition, err error) {
 	if some == "" {
 		v.view.Partitions(topic, func(n int32, _ *state.Partition) bool {

@@ -24,7 +24,7 @@ var createTopic = change{name: "create-topic", title: "Create a topic", up: func
 	},
 	plan: planTopic}
 
-// wholeNumber reads what may be left out.
+// wholeNumber parses an optional positive integer. It returns -1 for empty text.
 func wholeNumber(text, what string, bits int) (int64, error) {
 	if text == "" {
 		return -1, nil
@@ -75,7 +75,7 @@ func planTopic(v *visit, s formValues) (*plan, error) {
 			if err := changeError(t.ErrorCode, t.ErrorMessage); err != nil {
 				return err
 			}
-			if p.Does = "This creates the topic " + name; t.NumPartitions > 0 { // else the visitor may not know
+			if p.Does = "This creates the topic " + name; t.NumPartitions > 0 { // omitted if the user lacks permission to see it
 				p.Does += " with " + shape(int(t.NumPartitions), int(t.ReplicationFactor))
 			}
 			p.Does += "."
@@ -140,7 +140,7 @@ var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTo
 		return p, nil
 	}}
 
-// recordsIn says how many records a topic has, as far as their leaders tell.
+// recordsIn describes a topic's record count, estimated from the offsets of reachable leaders.
 func recordsIn(v *visit, topic string) string {
 	var of []id.TopicPartition
 	v.view.Partitions(topic, func(n int32, _ *state.Partition) bool {

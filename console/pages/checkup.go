@@ -16,7 +16,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// note is the mood of what may stay as it is.
+// severityNote marks a finding that needs no action.
 const severityNote = "note"
 
 // MetadataProber is implemented by a Node that can test the write path of the metadata log.
@@ -36,7 +36,8 @@ type diagnosis struct {
 	Found         []finding `json:"found"`
 }
 
-// checkup serves `barnabas cluster doctor`: the problems on the cluster page, and risks that do not affect clients yet.
+// checkup serves `barnabas cluster doctor`: the problems on the cluster page, and risks that do not
+// affect clients yet.
 func (p *Pages) checkup(w http.ResponseWriter, r *http.Request) {
 	d, err := p.diagnose(r)
 	code, answer := http.StatusOK, any(d)
@@ -100,11 +101,11 @@ func (p *Pages) probe(ctx context.Context) *diagnosis {
 	return &diagnosis{MetadataWrite: "failed", Found: []finding{{severityError, "Metadata", what}}}
 }
 
-// advice is what it would be better to change.
+// advice collects the findings of a checkup.
 type advice struct {
 	view         *state.View
 	self         id.BrokerID
-	begun, ended time.Time // the reports were made in between
+	begun, ended time.Time // interval in which the reports were collected
 	all          []finding
 }
 
@@ -151,17 +152,17 @@ func (a *advice) brokers(reports []Report) {
 	}
 }
 
-// room tells of a limit that is nearly reached.
+// checkUsage warns when usage exceeds 90% of a limit.
 func (a *advice) checkUsage(where, what string, taken int, setting string, most int) {
 	if most > 0 && taken > most/10*9 {
 		a.add(severityWarning, where, "%s use %s; new ones are rejected above %s. Delete some, or raise %s.", what, inBytes(int64(taken)), inBytes(int64(most)), setting)
 	}
 }
 
-// versions looks for an upgrade that was begun and not ended.
+// versions reports an incomplete upgrade.
 func (a *advice) versions() {
 	builds, level := map[string][]string{}, uint32(0)
-	for i, b := range a.view.RegisteredBrokers() { // one that is away could not come back if its build does not know the level
+	for i, b := range a.view.RegisteredBrokers() { // includes offline brokers, which must support the level to rejoin
 		if b.Directory != "" { // else a migration left it out, and it has never run
 			builds[b.Build] = append(builds[b.Build], fmt.Sprint(b.ID))
 		}
@@ -182,7 +183,7 @@ func (a *advice) versions() {
 	}
 }
 
-// topics looks for those that a single broker takes away from their clients.
+// topics reports topics that cannot tolerate the loss of one broker.
 func (a *advice) topics() {
 	if len(state.WithBrokerRole(a.view.LiveBrokers())) < 2 {
 		return
@@ -216,7 +217,7 @@ func (a *advice) topics() {
 	}
 }
 
-// clients counts those that an Apache Kafka of today would not serve.
+// clients reports clients that Apache Kafka 4 does not support.
 func (a *advice) clients(all []Client) {
 	old := map[string]bool{}
 	for _, c := range all {
@@ -234,7 +235,7 @@ func (a *advice) clients(all []Client) {
 	}
 }
 
-// some names a few of many.
+// abbreviate lists up to five names and counts the rest.
 func abbreviate(names []string) string {
 	if len(names) <= 5 {
 		return strings.Join(names, ", ")

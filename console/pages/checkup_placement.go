@@ -41,8 +41,9 @@ func (a *advice) racks() {
 	}
 }
 
-// legacyEndpoints reports brokers that have no host in /brokers/ids, where ZooKeeper-based consumers look for them.
-// A cluster may be closed to those consumers on purpose, so this is only a note until one registers or the brokers disagree.
+// legacyEndpoints reports brokers that have no host in /brokers/ids, where ZooKeeper-based
+// consumers look for them. A cluster may be closed to those consumers on purpose, so this is only a
+// note until one registers or the brokers disagree.
 func (a *advice) legacyEndpoints() {
 	live := a.view.LiveBrokers()
 	var hidden []string

@@ -17,19 +17,20 @@ import (
 
 const (
 	guestsKept  = 90 * 24 * time.Hour
-	maxGuests   = 4000 // names are of the clients' making
+	maxGuests   = 4000 // bounded because clients choose their names
 	longestName = 200
-	lookEvery   = time.Minute // at who is connected
-	saveEvery   = time.Hour   // unless somebody is new
+	lookEvery   = time.Minute // interval for polling connected clients
+	saveEvery   = time.Hour   // a new client is saved at the next poll
 )
 
-// Guest is a client that was here.
+// Guest is an entry of the client history.
 type Guest struct {
 	Client
-	Seen int64 // last, in milliseconds since 1970
+	Seen int64 // last seen, in Unix milliseconds
 }
 
-// GuestBook is what a node remembers of clients, over restarts. A job that runs once a month would break too.
+// GuestBook is a node's client history. It persists across restarts, so that rare clients such as
+// monthly jobs are known before legacy protocols are dropped. It is safe for concurrent use.
 type GuestBook struct {
 	fs    vfs.FS
 	file  string
@@ -38,10 +39,10 @@ type GuestBook struct {
 
 	mu    sync.Mutex
 	seen  map[Client]int64
-	dirty bool // somebody is not in the file yet
+	dirty bool // a client has not been saved yet
 }
 
-// OpenGuestBook reads the file. One that cannot be read does not keep a broker from serving.
+// OpenGuestBook loads the history. An unreadable file is only logged, so the broker still starts.
 func OpenGuestBook(fs vfs.FS, file string, c clock.Clock, log *slog.Logger) *GuestBook {
 	b := &GuestBook{fs: fs, file: file, clock: c, log: log, seen: map[Client]int64{}}
 	var all []Guest
@@ -58,14 +59,14 @@ func OpenGuestBook(fs vfs.FS, file string, c clock.Clock, log *slog.Logger) *Gue
 	return b
 }
 
-// shortened has names that a file and a page can bear.
+// shortened truncates the client's names and makes them valid UTF-8.
 func (c Client) shortened() Client {
 	short := func(s string) string { return strings.Clone(strings.ToValidUTF8(s[:min(len(s), longestName)], "?")) }
 	c.ID, c.Library = short(c.ID), short(c.Library)
 	return c
 }
 
-// Note says that clients are here now. It does not wait for the disk.
+// Note records the clients as seen now. It does no I/O.
 func (b *GuestBook) Note(clients ...Client) {
 	now := b.clock.Now().UnixMilli()
 	b.mu.Lock()
@@ -80,7 +81,8 @@ func (b *GuestBook) Note(clients ...Client) {
 	}
 }
 
-// makeRoomLocked forgets a quarter: first those that need nothing old, and of these first who has been away longest.
+// evictLocked shrinks the history to three quarters of its limit. It evicts modern clients before
+// legacy ones, least recently seen first.
 func (b *GuestBook) evictLocked() {
 	all := b.guestsLocked()
 	slices.SortFunc(all, func(x, y Guest) int {
@@ -91,7 +93,7 @@ func (b *GuestBook) evictLocked() {
 	}
 }
 
-// Guests are those of the last 90 days, in no order.
+// Guests returns the clients seen in the last 90 days, unordered.
 func (b *GuestBook) Guests() []Guest {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -110,7 +112,8 @@ func (b *GuestBook) guestsLocked() (all []Guest) {
 	return all
 }
 
-// Run notes who is connected and writes the file, the last time when ctx has ended.
+// Run periodically records the connected clients and saves the history, with a final save when ctx
+// ends.
 func (b *GuestBook) Run(ctx context.Context, connected func() []Client) {
 	beat := clock.NewBeat(b.clock, lookEvery)
 	defer beat.Stop()

@@ -20,11 +20,11 @@ var clientsPage = page{"GET /clients", "clients", limitConcurrency(showClients)}
 
 type clientsBody struct {
 	Mood, Verdict string
-	Silent        []id.BrokerID // they do not say who is connected
+	Silent        []id.BrokerID // brokers that did not report their clients
 	Clients       *list[Guest]
 }
 
-// age is 1 for a client that needs old protocols, and else 0.
+// legacyRank is 1 for a client that needs old protocols, and else 0.
 func (c Client) legacyRank() int64 { return int64(min(len(c.Old), 1)) }
 
 func (g *Guest) needs() cell {
@@ -34,7 +34,7 @@ func (g *Guest) needs() cell {
 	return inState(severityWarning, g.Old)
 }
 
-// showClients tells who is connected or was, and who keeps a team from leaving the old protocols.
+// showClients lists current and past clients, and flags those that need legacy protocols.
 func showClients(v *visit) (string, any, error) {
 	if need := acl.OnCluster(acl.Describe); !v.May(v.view, need) {
 		return "", nil, forbidden(v, need)
@@ -74,7 +74,8 @@ func showClients(v *visit) (string, any, error) {
 	return "Clients", b, nil
 }
 
-// merged makes one row of a client's connections to all brokers. One that has gone on for an hour without old requests has a second row: it may be upgraded.
+// merged combines a client's entries from all brokers into one row. A client seen over an hour
+// after its last legacy request gets a second row, since it may have been upgraded.
 func merged(all []Guest) (out []Guest) {
 	order := func(a, b Guest) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Library, b.Library))
@@ -93,14 +94,15 @@ func merged(all []Guest) (out []Guest) {
 	return out
 }
 
-// oldest joins two lists such as "Fetch 0, Produce 1". Old versions have one digit.
+// oldest merges two lists such as "Fetch 0, Produce 1", keeping the lowest version of each API.
+// Legacy versions have one digit, so string order suffices.
 func oldest(a, b string) string {
 	api := func(request string) string { name, _, _ := strings.Cut(request, " "); return name }
 	all := slices.Sorted(strings.SplitSeq(a+", "+b, ", "))
 	return strings.Join(slices.CompactFunc(all, func(x, y string) bool { return api(x) == api(y) }), ", ")
 }
 
-// clientsFile says in its name whose clients it lacks.
+// clientsFile returns the clients as CSV. The file name lists the brokers that did not respond.
 func clientsFile(all []Guest, silent []id.BrokerID) *download {
 	name := "clients"
 	for _, b := range silent {
@@ -115,10 +117,11 @@ func clientsFile(all []Guest, silent []id.BrokerID) *download {
 	return &download{name + ".csv", b.Bytes()}
 }
 
-// formula matches the first character of a formula wherever a cell may begin. In many countries a spreadsheet splits lines at semicolons.
+// formula matches the first character of a formula wherever a cell may begin. In many countries a
+// spreadsheet splits lines at semicolons.
 var formula = regexp.MustCompile(`(^|[;\t\r\n])([-=+@" ])`)
 
-// noFormula keeps a spreadsheet from running what a client has called itself.
+// noFormula escapes a client-chosen name against spreadsheet formula injection.
 func noFormula(name string) string { return formula.ReplaceAllString(name, "$1'$2") }
 
 // SessionClient is the client of a ZooKeeper session, of which only the address is known.
@@ -130,7 +133,7 @@ func SessionClient(v *state.View, session id.SessionID) Client {
 	return c
 }
 
-// ZooKeeperClients are the addresses that have sessions, and the consumers that live there.
+// ZooKeeperClients returns an entry for each ZooKeeper session and each ZooKeeper-based consumer.
 func ZooKeeperClients(v *state.View) (out []Client) {
 	v.Sessions(func(s *state.Session) bool { out = append(out, SessionClient(v, s.ID)); return true })
 	v.Groups(func(g *state.Group) bool {

@@ -18,11 +18,11 @@ import (
 
 var clusterPage = page{"GET /{$}", "cluster", showCluster}
 
-// Moods give a state its colour.
+// Severities, which are stored in Mood fields and used as CSS classes.
 const (
 	severityOK      = "good"
-	severityWarning = "care" // somebody should look
-	severityError   = "bad"  // clients notice
+	severityWarning = "care" // needs attention
+	severityError   = "bad"  // affects clients
 )
 
 // States of brokers that are out of service.
@@ -39,19 +39,19 @@ type clusterBody struct {
 	Figures       []figure
 	Brokers       *list[brokerRow]
 	Moves         *list[move]
-	Log           *list[logMember] // nil: this node cannot say
-	Size, Topics  int              // of the cluster: brokers, and topics
+	Log           *list[logMember] // nil if the quorum is unknown
+	Size, Topics  int              // numbers of brokers and topics
 	Partitions    tell.Partitions
-	Quorum        string // "": this node cannot say
+	Quorum        string // empty if unknown
 	Level         uint32
 	Index         id.Index
 
 	brokers     []brokerRow
 	underMinISR []string // partitions that have a leader, and too few replicas in sync for acks=all
-	removed     bool     // the node that shows it
+	removed     bool     // this node was removed from the cluster
 }
 
-// trouble is one thing that somebody should look at.
+// finding is a problem or risk reported to the operator.
 type finding struct {
 	Mood  string `json:"mood"`
 	Where string `json:"where"`
@@ -70,7 +70,7 @@ type brokerRow struct {
 	Free                  int64 // on all of its disks; -1: unknown
 }
 
-// showCluster shows what `barnabas cluster status` tells, with the health of each node, and how busy they are.
+// showCluster is the equivalent of `barnabas cluster status`, plus each node's health and load.
 func showCluster(v *visit) (string, any, error) {
 	b, reports, err := examine(v)
 	if err != nil {
@@ -96,7 +96,7 @@ func showCluster(v *visit) (string, any, error) {
 	return "Cluster", b, nil
 }
 
-// examine finds out how the cluster is.
+// examine collects the node reports and derives the cluster's health.
 func examine(v *visit) (*clusterBody, []Report, error) {
 	if need := acl.OnCluster(acl.Describe); !v.May(v.view, need) {
 		return nil, nil, forbidden(v, need)
@@ -114,7 +114,7 @@ func examine(v *visit) (*clusterBody, []Report, error) {
 	}
 	b.findTroubles(quorum, offline, reports)
 	if i := slices.IndexFunc(reports, func(r Report) bool { return r.Removed != "" && r.Broker == v.node.Self() }); i >= 0 {
-		// The others do not answer it, and its metadata is old: what it finds wrong with them is not so.
+		// Peers ignore a removed node and its metadata is stale, so its other findings are invalid.
 		b.removed, b.Troubles = true, []finding{{severityError, "This node", "membership: " + reports[i].Removed + "."}}
 		b.Mood, b.Verdict = severityError, "This node is no longer a member of the cluster"
 	}
@@ -140,7 +140,7 @@ func (b *clusterBody) count(v *state.View) (offline []string) {
 	return offline
 }
 
-// askQuorum asks who decides about the metadata; nil: this node cannot say.
+// askQuorum describes the metadata quorum, or returns nil on failure.
 func askQuorum(v *visit) *kmsg.DescribeQuorumResponseTopicPartition {
 	resp, err := ask[*kmsg.DescribeQuorumResponse](v, v.node.Self(), request.Quorum())
 	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
@@ -231,7 +231,7 @@ func (r *brokerRow) measure(of *Report) {
 	r.Free = of.Free
 }
 
-// findTroubles lists what somebody should look at, the worst first, and says it all in one sentence.
+// findTroubles lists the findings, most severe first, and sets the verdict.
 func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicPartition, offline []string, reports []Report) {
 	say := func(mood, where, format string, args ...any) {
 		b.Troubles = append(b.Troubles, finding{mood, where, fmt.Sprintf(format, args...)})
@@ -288,7 +288,7 @@ func (b *clusterBody) findTroubles(quorum *kmsg.DescribeQuorumResponseTopicParti
 			say(mood, where, "%s: %s.", why.Name, strings.TrimSuffix(why.Detail, "."))
 		}
 	}
-	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Mood, y.Mood) }) // bad before care
+	slices.SortStableFunc(b.Troubles, func(x, y finding) int { return cmp.Compare(x.Mood, y.Mood) }) // "bad" sorts before "care"
 	switch n := len(b.Troubles); {
 	case n == 0:
 		b.Mood, b.Verdict = severityOK, "The cluster is healthy"

@@ -8,23 +8,23 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/tell"
 )
 
-// curve is a line over time, as paths of an SVG of curveWide by curveHigh.
+// curve is a time-series chart, as SVG paths in a box of curveWide by curveHigh.
 type curve struct {
 	Line, Area string
 	Now, Peak  int64
-	Span       string // what time it shows
+	Span       string // label of the time range
 }
 
 const (
 	curveWide = 360.0
 	curveHigh = 72.0
-	edge      = 2.0 // so that a thick line is whole at the top
+	edge      = 2.0 // margin that keeps the stroke from being clipped
 )
 
-// spans are the times that curves show: the first that holds all.
+// spans are the possible time ranges. A chart uses the shortest that covers its samples.
 var spans = []time.Duration{5 * time.Minute, 15 * time.Minute, 30 * time.Minute, time.Hour}
 
-// figure is a number of bytes, and how it came about.
+// figure is a labelled chart of a size or byte rate.
 type figure struct {
 	Name, Unit string
 	Curve      curve
@@ -42,7 +42,8 @@ func storage(of [][]Sample) figure {
 	return figure{"Size of all replicas", "", sum(of, func(s Sample) int64 { return s.Stored })}
 }
 
-// sum draws the sum over all nodes. A node's sample stands until its next one, or for a missed one at most.
+// sum charts the total over all nodes. A sample counts until the node's next one, and bridges at
+// most one missed sample.
 func sum(of [][]Sample, value func(Sample) int64) curve {
 	first, last := int64(0), int64(0)
 	for _, samples := range of {
@@ -64,7 +65,7 @@ func sum(of [][]Sample, value func(Sample) int64) curve {
 		}
 	}
 	steps := int64(span / sampleEvery)
-	values := make([]int64, 0, steps+1) // of the newest
+	values := make([]int64, 0, steps+1)
 	next := make([]int, len(of))
 	for at := max(first, last-steps); at <= last; at++ {
 		all := int64(0)
@@ -79,7 +80,7 @@ func sum(of [][]Sample, value func(Sample) int64) curve {
 		values = append(values, all)
 	}
 	c := draw(values, int(steps))
-	for _, samples := range of { // also of a node whose clock is behind
+	for _, samples := range of { // includes nodes whose clocks are behind
 		if n := len(samples); n > 0 {
 			c.Now += value(samples[n-1])
 		}

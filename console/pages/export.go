@@ -20,12 +20,13 @@ import (
 )
 
 const (
-	maxExports         = 4           // at a time, half of them for one address
+	maxExports         = 4           // concurrent; one client address may use half
 	exportStep         = time.Minute // for one fetch
 	maxExportedHeaders = 10_000      // of one record
 )
 
-// export is a file of records, one partition after the other. It is sent while it is read, so it may have any size.
+// export is a download of records, partition by partition. It is streamed, so its size is
+// unlimited.
 type export struct {
 	topic      *state.Topic
 	of         []id.TopicPartition
@@ -33,7 +34,8 @@ type export struct {
 	wanted     func(*record.Record) bool
 }
 
-// writeLine writes a record as `barnabas consume --format json` does. It goes piece by piece: as JSON a value may be six times as long.
+// writeLine writes a record as `barnabas consume --format json` does. It goes piece by piece: as
+// JSON a value may be six times as long.
 func writeLine(w *bufio.Writer, tp id.TopicPartition, r *record.Record) error {
 	w.WriteString(`{"topic":`)
 	writeLossless(w, []byte(tp.Topic))
@@ -62,10 +64,10 @@ func writePair(w *bufio.Writer, key, value []byte) {
 	writeLossless(w, value)
 }
 
-// exportPiece is how much of a text is made JSON at a time.
+// exportPiece is the number of bytes that are JSON-encoded at a time.
 const exportPiece = 8 << 10
 
-// writeLossless writes null, a text, or {"base64": ...} for bytes that are no UTF-8.
+// writeLossless writes null, a string, or {"base64": ...} for invalid UTF-8.
 func writeLossless(w *bufio.Writer, p []byte) {
 	switch {
 	case p == nil:
@@ -91,7 +93,8 @@ func writeLossless(w *bufio.Writer, p []byte) {
 	}
 }
 
-// downloaders are the addresses to which exports are being sent. That may take long, so nobody waits for a place.
+// downloaders limits concurrent downloads. They may take long, so excess requests fail instead of
+// queueing.
 type downloaders struct {
 	mu    sync.Mutex
 	hosts []string
@@ -120,7 +123,8 @@ func (d *downloaders) leave(host string) {
 	d.hosts = slices.Delete(d.hosts, i, i+1)
 }
 
-// sendExport breaks the connection off when it cannot go on, so that nobody takes a part for the whole.
+// sendExport streams the export. On error it aborts the connection, so that a partial file does not
+// look complete.
 func (p *Pages) sendExport(w http.ResponseWriter, r *http.Request, e *export) {
 	var err error
 	(&download{name: e.topic.Name + ".jsonl"}).send(w)
@@ -137,7 +141,7 @@ func (p *Pages) sendExport(w http.ResponseWriter, r *http.Request, e *export) {
 	}
 }
 
-// step writes what one fetch brings, and returns where the next one begins.
+// step writes the records of one fetch and returns the next offset.
 func (e *export) step(v *visit, w io.Writer, tp id.TopicPartition, at id.Offset) (id.Offset, error) {
 	lines := bufio.NewWriter(w)
 	var unsent error

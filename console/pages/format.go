@@ -15,7 +15,6 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// words are what templates write numbers and times with.
 var templateFuncs = template.FuncMap{
 	"asset": asset, "bytes": inBytes, "number": number, "count": count, "took": formatDuration, "link": link, "quoted": quoted,
 }
@@ -23,7 +22,7 @@ var templateFuncs = template.FuncMap{
 func number(n any) string             { return tell.Thousands(integer(n)) }
 func count(n any, what string) string { return tell.Count(int(integer(n)), what) }
 
-// integer takes one of any type.
+// integer converts any integer type to int64.
 func integer(n any) int64 {
 	v := reflect.ValueOf(n)
 	if v.CanUint() {
@@ -32,13 +31,13 @@ func integer(n any) int64 {
 	return v.Int()
 }
 
-// total is what several have together, of whom some may not have said theirs.
+// total is a sum in which some terms may be unknown.
 type total struct {
 	sum     int64
 	missing bool
 }
 
-// add takes a part; -1: it is not known.
+// add adds a term. A negative term is unknown.
 func (t *total) add(part int64) {
 	t.sum += max(part, 0)
 	t.missing = t.missing || part < 0
@@ -73,7 +72,7 @@ func inBytes(n int64) string {
 	return fmt.Sprintf("%.0f %cB", v, units[unit])
 }
 
-// took writes a time as people say it.
+// formatDuration rounds d to a single suitable unit.
 func formatDuration(d time.Duration) string {
 	switch {
 	case d < time.Second:
@@ -90,7 +89,7 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%.0f days", d.Hours()/24)
 }
 
-// link is a path whose parts may hold anything.
+// link builds a URL path, escaping each segment.
 func link(parts ...string) string {
 	var b strings.Builder
 	for _, p := range parts {

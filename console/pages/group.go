@@ -21,9 +21,9 @@ var groupPage = page{"GET /groups/{group}", "group", limitConcurrency(showGroup)
 type groupBody struct {
 	Name, Kind  string
 	Mood, State string
-	Strategy    string // by which partitions are shared out; "": there is none now
+	Strategy    string // current assignor, if any
 	Size        int    // members
-	Movable     bool   // its offsets can be
+	Movable     bool   // its offsets can be reset
 	Members     *list[memberRow]
 	Lag         total
 	LagCurve    curve
@@ -47,25 +47,25 @@ type reads struct {
 	Partitions []int32
 }
 
-// rebalance is why a generation came about.
+// rebalance explains one generation change.
 type rebalance struct {
 	*state.Rebalance
 	Ago          string
 	At           time.Time
-	Why          string // Text for people
+	Why          string // Text, formatted for display
 	WaitedFor    string
 	Joined, Left []string // those that Why does not name
 	Waited       time.Duration
 	Share        int // of the longest wait, in percent
 }
 
-// random is what clients or the coordinator put behind a name to make it a member's id.
+// uuidSuffix matches the suffix that turns a client name into a member ID.
 var uuidSuffix = regexp.MustCompile(`-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
-// opening is how explanations begin that do not begin with a name.
+// opening matches explanations that start with a plain word, which may be capitalized.
 var opening = regexp.MustCompile(`^(members?|the|its|topics) `)
 
-// brief is a text with the names of members instead of their ids.
+// brief strips the UUIDs from the member IDs in text.
 func brief(text string) string { return uuidSuffix.ReplaceAllString(text, "") }
 
 func sentence(text string) string {
@@ -97,7 +97,7 @@ func groupNamed(v *visit, name string) (*state.Group, error) {
 	return g, nil
 }
 
-// showGroup shows what `barnabas group describe` and `barnabas group explain` tell.
+// showGroup is the equivalent of `barnabas group describe` and `barnabas group explain`.
 func showGroup(v *visit) (string, any, error) {
 	g, err := groupNamed(v, v.PathValue("group"))
 	if err != nil {
@@ -127,7 +127,7 @@ func showGroup(v *visit) (string, any, error) {
 	b.Lag = lagOf(v, all)
 	has := 0
 	v.view.Positions(name, func(state.Position) { has++ })
-	if len(all) == has { // else the curve would tell of topics that the visitor may not see
+	if len(all) == has { // otherwise the chart would leak the lag of unauthorized topics
 		b.LagCurve = sum(v.node.Histories(v.Context(), Subject{Group: name}), func(s Sample) int64 { return s.Lag })
 	}
 	b.findReaders(all)
@@ -179,7 +179,7 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 			r.Kind = memberKind(row)
 		}
 		var has kmsg.ConsumerMemberAssignment
-		if has.ReadFrom(m.MemberAssignment) == nil { // else it is no consumer's
+		if has.ReadFrom(m.MemberAssignment) == nil { // fails for non-consumer protocols
 			for _, t := range has.Topics {
 				r.add(t.Topic, t.Partitions)
 			}
@@ -189,7 +189,7 @@ func (b *groupBody) describe(v *visit, g *state.Group) error {
 	return nil
 }
 
-// describeShare reads the members of a share group, which are like no others.
+// describeShare reads a share group's members from the metadata.
 func (b *groupBody) describeShare(v *visit, g *state.Group) {
 	b.Kind, b.Strategy = tell.Share, g.Protocol
 	b.Mood, b.State = groupState(map[bool]string{true: "Stable", false: "Empty"}[len(g.Members) > 0])
@@ -227,7 +227,8 @@ func (r *memberRow) add(topic string, partitions []int32) {
 	r.Partitions += len(partitions)
 }
 
-// findLibraries looks for the members among the connected clients. Consumers by ZooKeeper are told apart by what they write there.
+// findLibraries finds each member's library by matching it to the connected clients.
+// ZooKeeper-based consumers are identified by the format of their registration znode.
 func (b *groupBody) findLibraries(v *visit) {
 	type program struct{ id, host string }
 	known := map[program][]string{}
@@ -247,10 +248,10 @@ func (b *groupBody) findLibraries(v *visit) {
 	}
 }
 
-// dialects are the libraries of consumers by ZooKeeper.
+// dialects names the libraries of ZooKeeper-based consumers.
 var dialects = map[state.Dialect]string{state.DialectJVM: "Kafka's Java consumer, 0.8 to 1.1", state.DialectKafkaNode: "kafka-node", state.DialectPykafka: "pykafka", state.DialectWvanbergen: "wvanbergen/kafka"}
 
-// findReaders names who has each partition. Members of a share group have none to themselves.
+// findReaders fills in each partition's assignee. In a share group there may be several.
 func (b *groupBody) findReaders(all []position) {
 	type place struct {
 		topic string
@@ -273,7 +274,7 @@ func (b *groupBody) findReaders(all []position) {
 	}
 }
 
-// explained are the last rebalances of a group, newest first.
+// recentRebalances returns a group's recorded rebalances, newest first.
 func recentRebalances(v *visit, g *state.Group) (out []rebalance) {
 	longest := int64(1)
 	for _, r := range g.Rebalances {

@@ -39,7 +39,7 @@ func showGroups(v *visit) (string, any, error) {
 	var rows []groupRow
 	v.view.Groups(func(g *state.Group) bool {
 		st, listed := states[g.Name]
-		if !listed && (err == nil || !v.may(acl.Describe, acl.Group, g.Name)) { // without a coordinator the metadata says which there are
+		if !listed && (err == nil || !v.may(acl.Describe, acl.Group, g.Name)) { // fall back to the metadata if the coordinator failed
 			return true
 		}
 		kinds := memberKinds(v.view, g)
@@ -100,7 +100,7 @@ func groupStates(v *visit) (map[string]string, error) {
 	return out, readError(resp.ErrorCode)
 }
 
-// groupState says how a group is, by Kafka's word for it.
+// groupState maps a Kafka group state to a severity and label.
 func groupState(word string) (mood, text string) {
 	switch word {
 	case "Stable":
@@ -134,7 +134,7 @@ func memberKind(m *state.Member) string {
 	return tell.Consumer
 }
 
-// position is how far a group is in a partition.
+// position is a group's progress in one partition.
 type position struct {
 	state.Position
 	End    id.Offset // -1: not known
@@ -149,7 +149,7 @@ func (p *position) Lag() int64 {
 	return p.Behind(p.End)
 }
 
-// positions are those of a group in the topics that the visitor may see.
+// positions returns a group's positions in the topics that the user may describe.
 func positions(v *visit, group string, ends map[id.TopicPartition]id.Offset) (out []position) {
 	may := map[string]bool{}
 	v.view.Positions(group, func(p state.Position) {
@@ -167,7 +167,7 @@ func positions(v *visit, group string, ends map[id.TopicPartition]id.Offset) (ou
 	return out
 }
 
-// Lags are those of all groups, in the partitions whose ends are given.
+// Lags returns each group's total lag over the partitions in ends.
 func Lags(v *state.View, ends map[id.TopicPartition]id.Offset) map[Subject]Reading {
 	out := map[Subject]Reading{}
 	v.Groups(func(g *state.Group) bool {
@@ -184,7 +184,7 @@ func Lags(v *state.View, ends map[id.TopicPartition]id.Offset) map[Subject]Readi
 	return out
 }
 
-// endsFor asks where the partitions end that groups read.
+// endsFor fetches the end offsets of the partitions that the groups consume.
 func endsFor(v *visit, groups ...string) map[id.TopicPartition]id.Offset {
 	of := map[id.TopicPartition]bool{}
 	for _, g := range groups {
@@ -197,7 +197,7 @@ func endsFor(v *visit, groups ...string) map[id.TopicPartition]id.Offset {
 
 func lagOf(v *visit, of []position) (lag total) {
 	for i := range of {
-		if _, ok := v.view.Partition(of[i].Topic, of[i].Partition); ok { // a group may have offsets of one that is gone
+		if _, ok := v.view.Partition(of[i].Topic, of[i].Partition); ok { // offsets may outlive their partition
 			lag.add(of[i].Lag())
 		}
 	}

@@ -9,52 +9,53 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
-// A node remembers the last hour of itself, in as many samples.
+// Each node keeps one hour of samples.
 const (
 	sampleEvery = 10 * time.Second
 	samples     = int(time.Hour / sampleEvery)
-	// finelySampled topics and groups get as many each. Twice that many get half as many, so the memory stays the same.
+	// finelySampled is the number of topics and groups at which their sampling rate starts to drop
+	// proportionally, to bound memory.
 	finelySampled = 200
 )
 
 // Subject is a topic or a group. The zero value is the whole node.
 type Subject struct{ Topic, Group string }
 
-// Reading is this node's part of a subject at one moment.
+// Reading is a snapshot of this node's counters for a Subject.
 type Reading struct {
-	Written, Read int64 // bytes of records by clients, since the start
+	Written, Read int64 // record bytes produced and consumed since startup
 	Stored, Lag   int64
 }
 
-// Sample is what a node did since the sample before.
+// Sample is a node's activity since the previous sample.
 type Sample struct {
-	At            int64 // when it ended, in sampleEvery since 1970: alike on all nodes
-	For           int64 `json:",omitempty"` // how much later the next one is due; 0 is 1
-	Written, Read int64 // bytes of records by clients, each second
+	At            int64 // end of the interval, in units of sampleEvery since the Unix epoch
+	For           int64 `json:",omitempty"` // intervals until the next sample; 0 means 1
+	Written, Read int64 // record bytes produced and consumed per second
 	Stored        int64 // bytes of logs
 	Lag           int64 `json:",omitempty"` // of a group, in the partitions that the node leads
 }
 
-// History is what a node remembers of itself.
+// History holds a node's samples of the last hour. Samples may be called concurrently with Run.
 type History struct {
 	mu     sync.Mutex
 	tracks map[Subject][]Sample // oldest first
 
 	// Only Run uses these.
-	whole, parts readings // as they were at the newest samples
-	wait         int64    // beats until topics and groups are sampled again
+	whole, parts readings // baselines of the node's and the subjects' latest samples
+	wait         int64    // ticks until topics and groups are sampled again
 }
 
-// readings are those of all topics and groups at a Boot time.
+// readings holds the Reading of every subject at one time on the boot clock.
 type readings struct {
 	of map[Subject]Reading
 	at time.Duration
 }
 
-// since is what a subject has done from one reading to another.
+// since computes a subject's sample from two readings.
 func (r readings) since(before readings, s Subject) Sample {
 	is, was, took := r.of[s], before.of[s], max((r.at-before.at).Seconds(), 1)
-	rate := func(more int64) int64 { return int64(float64(max(more, 0)) / took) } // less: the topic was made anew
+	rate := func(more int64) int64 { return int64(float64(max(more, 0)) / took) } // negative if the topic was recreated
 	return Sample{Written: rate(is.Written - was.Written), Read: rate(is.Read - was.Read), Stored: is.Stored, Lag: is.Lag}
 }
 
@@ -100,7 +101,7 @@ func (h *History) add(at int64, now readings) {
 	h.parts = now
 }
 
-// forget forgets what is an hour old, and what lies ahead of a clock that was set back.
+// forget drops samples that are an hour old, or in the future after the clock was set back.
 func (h *History) forget(now int64) {
 	for s, track := range h.tracks {
 		h.tracks[s] = slices.DeleteFunc(track, func(x Sample) bool { return x.At <= now-int64(samples) || x.At >= now })
@@ -110,7 +111,7 @@ func (h *History) forget(now int64) {
 	}
 }
 
-// Samples are the last hour's, oldest first.
+// Samples returns the last hour's samples, oldest first.
 func (h *History) Samples(of Subject) []Sample {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -8,7 +8,8 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// byLeader calls ask for the partitions of each leader, all at a time.
+// byLeader groups partitions by leader and calls ask concurrently for each. It skips leaderless
+// partitions.
 func byLeader(v *visit, of []id.TopicPartition, ask func(leader id.BrokerID, led []id.TopicPartition)) {
 	led := map[id.BrokerID][]id.TopicPartition{}
 	for _, tp := range of {
@@ -23,7 +24,8 @@ func byLeader(v *visit, of []id.TopicPartition, ask func(leader id.BrokerID, led
 	wg.Wait()
 }
 
-// offsetsAt asks for the first offset at or after a time, in ms; -1: nothing is that new. Partitions whose leaders do not tell are left out.
+// offsetsAt returns each partition's first offset at or after timestamp ms, or -1 if there is none.
+// Partitions whose lookup fails are omitted.
 func offsetsAt(v *visit, of []id.TopicPartition, ms int64) map[id.TopicPartition]id.Offset {
 	v.partitions += len(of)
 	out := make(map[id.TopicPartition]id.Offset, len(of))

@@ -9,12 +9,13 @@ import (
 	"strings"
 )
 
-// list is a table that its page's address filters, sorts and turns over: ?q=text&sort=column&page=2. A second list of a page has a prefix before these keys.
+// list is a table that is filtered, sorted and paginated by the query ?q=text&sort=column&page=2.
+// Further lists on the same page prefix these keys.
 type list[T any] struct {
 	Name     string // what it lists
 	Rows     []T
-	All      int // that the filter leaves
-	From, To int // of them, from 1
+	All      int // number of rows that match the filter
+	From, To int // range shown, 1-based
 	Filter   string
 	Sort     string // a column; "": by name
 	prefix   string
@@ -25,7 +26,8 @@ type list[T any] struct {
 // listRows is how many rows a page has.
 const listRows = 100
 
-// newList takes rows that are in their own order. The filter looks for its words in what searched makes of a row.
+// newList builds a list from rows in their default order. A row matches the filter if searched(row)
+// contains all its words.
 func newList[T any](v *visit, prefix, name string, rows []T, searched func(*T) string, columns []column[T]) *list[T] {
 	q := v.URL.Query()
 	l := &list[T]{Name: name, columns: columns, prefix: prefix, address: q, Filter: q.Get(prefix + "q"), Sort: q.Get(prefix + "sort")}
@@ -41,7 +43,7 @@ func newList[T any](v *visit, prefix, name string, rows []T, searched func(*T) s
 	page, _ := strconv.Atoi(q.Get(prefix + "page"))
 	l.All = len(rows)
 	from := min(max(page-1, 0), max(len(rows)-1, 0)/listRows) * listRows
-	l.Rows = slices.Clone(rows[from:min(from+listRows, len(rows))]) // the others are not kept until the page is drawn
+	l.Rows = slices.Clone(rows[from:min(from+listRows, len(rows))]) // frees the other rows before rendering
 	l.From, l.To = from+1, from+len(l.Rows)
 	return l
 }
@@ -55,16 +57,16 @@ func (l *list[T]) with(key, value string) string {
 	return "?" + to.Encode()
 }
 
-// Any says that there is something to list, or was before the filter.
+// Any reports whether the list has rows or an active filter.
 func (l *list[T]) Any() bool { return l.All > 0 || l.Filter != "" }
 
-// Long says that a filter helps.
+// Long reports whether to show the filter box.
 func (l *list[T]) Long() bool { return l.All > 10 || l.Filter != "" }
 
-// Key is what the address calls the filter.
+// Key returns the name of the filter's query parameter.
 func (l *list[T]) Key() string { return l.prefix + "q" }
 
-// Kept are the other keys of the address, which a filter leaves as they are.
+// Kept returns the query parameters to preserve when the filter changes.
 func (l *list[T]) Kept() map[string]string {
 	out := map[string]string{}
 	for k := range l.address {
@@ -75,7 +77,7 @@ func (l *list[T]) Kept() map[string]string {
 	return out
 }
 
-// Earlier and Later are the addresses of the pages around this one; "": there is none.
+// Earlier returns the URL of the previous page, or "".
 func (l *list[T]) Earlier() string {
 	if l.From <= listRows {
 		return ""
@@ -83,7 +85,7 @@ func (l *list[T]) Earlier() string {
 	return l.with("page", strconv.Itoa(l.From/listRows))
 }
 
-// Later is the next page.
+// Later returns the URL of the next page, or "".
 func (l *list[T]) Later() string {
 	if l.To >= l.All {
 		return ""

@@ -11,12 +11,12 @@ import (
 
 // logMember is a node that has a copy of the metadata log.
 type logMember struct {
-	broker        int32 // -1: it is none
+	broker        int32 // -1 if the node is not a broker
 	role          string
-	entry, behind int64 // -1: it does not answer
+	entry, behind int64 // -1 if unreachable
 }
 
-// listLog tells who has the metadata log, and how far.
+// listLog lists the voters and observers with their progress.
 func listLog(v *visit, q *kmsg.DescribeQuorumResponseTopicPartition) *list[logMember] {
 	members, newest := slices.Concat(q.CurrentVoters, q.Observers), int64(0)
 	for _, m := range members {

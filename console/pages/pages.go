@@ -1,5 +1,15 @@
-// Package pages is the web console. It shows in a browser what the verbs of the command line tell, with the same rights. Each kind of page has a file and a
-// template of its own. The server draws all of it; the one script fetches what has changed. Nothing comes from another host.
+// Package pages implements the web console, the browser equivalent of the CLI. Each page has a Go
+// file and a template. Pages are rendered on the server, one script refreshes them, and nothing is
+// loaded from another host.
+//
+// Pages holds the HTTP handlers, which reach the cluster through Node. A visit is one request, with
+// its user (the visitor) and one immutable metadata view. A change is a form that modifies the
+// cluster, and a list is a paginated table. History and GuestBook record a node's load and clients.
+//
+// Users have the same permissions as on the Kafka port: requests to brokers carry their principal,
+// and pages check ACLs before showing metadata directly.
+//
+// Handlers run concurrently. Expensive pages and downloads have concurrency limits to bound memory.
 package pages
 
 import (
@@ -28,62 +38,63 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Node is what the pages read.
+// Node is the console's interface to the local node and the cluster.
 type Node interface {
 	View() *state.View
-	Self() id.BrokerID // id.NoBroker: this node is none yet
-	// Ask has a broker answer a request of Kafka's protocol, with the rights of the client.
+	Self() id.BrokerID // id.NoBroker until this node is a broker
+	// Ask sends a Kafka request to a broker, authorized as who.
 	Ask(ctx context.Context, at id.BrokerID, who acl.Client, req kmsg.Request) (kmsg.Response, error)
 	// Reports returns the health of this node and of all live and fenced brokers.
 	Reports(ctx context.Context) []Report
-	// Histories are what each live broker remembers of a topic or a group.
+	// Histories returns each live broker's samples for a topic or group.
 	Histories(ctx context.Context, of Subject) [][]Sample
-	// Clients are those that are connected to any broker but the silent ones, which do not say who is.
+	// Clients returns the connected clients, and the brokers that did not report theirs.
 	Clients(ctx context.Context) (all []Client, silent []id.BrokerID)
-	// Guests are the clients that the live brokers remember.
+	// Guests returns the client histories of the live brokers.
 	Guests(ctx context.Context) []Guest
-	// Decode makes JSON of a key or a value of a subject, such as orders-value; nil: it has no schema.
+	// Decode converts a key or value of a schema subject, such as orders-value, to JSON. It returns
+	// nil if there is no schema.
 	Decode(ctx context.Context, subject string, p []byte) ([]byte, error)
-	// Watching is what ZooKeeper sessions wait for at a path, by broker.
+	// Watching returns each broker's ZooKeeper watches on path.
 	Watching(ctx context.Context, path string) []Watching
-	// SkipsACL says that the lists of znodes keep nobody out.
+	// SkipsACL reports whether znode ACL checks are disabled.
 	SkipsACL() bool
 }
 
-// Client is a program that is connected, as far as it says who it is.
+// Client identifies a connected client. ID and Library are self-reported.
 type Client struct {
 	ID, Host string
-	Library  string // with its version; "": it does not say
+	Library  string // name and version; empty if not reported
 	Old      string // requests that Apache Kafka 4 does not serve; "": there was none
 }
 
-// Report is what a node says of itself.
+// Report describes one node's health and resources.
 type Report struct {
-	Broker  id.BrokerID // id.NoBroker: it is none yet
-	Silent  bool        // it says nothing
+	Broker  id.BrokerID // id.NoBroker until the node is a broker
+	Silent  bool        // the node did not respond
 	Serves  bool
-	Reasons []console.Reason // why it does not serve, or should be looked at
+	Reasons []console.Reason // why it is not ready, or degraded
 	Free    int64            // bytes on all of its disks; -1: unknown
 	History []Sample
 	Disks   []Disk
-	Clock   int64  // its wall clock when it said this, in milliseconds since 1970; 0: an older build, which does not say
-	Files   int    // that it may have open; 0: unknown
-	Removed string // why it is no member any more; "": it is one
+	Clock   int64  // time of the report in Unix milliseconds; 0 from older builds
+	Files   int    // open file limit; 0 if unknown
+	Removed string // why it was removed from the cluster; empty for a member
 
 	Warnings []string // settings that are not in force, each with its remedy
 	Withheld []string // partitions that a rebalance gate is withholding, with the remedy
 	OldFiles string   // the disk space that an unfinished migration holds, with the remedy
 
-	MaxMetadata, MaxZnodes int // bytes that it lets clients make; 0: no limit, or unknown
+	MaxMetadata, MaxZnodes int // limits on client-created bytes; 0 if unlimited or unknown
 }
 
 // Disk is one of log.dirs.
 type Disk struct {
 	Dir         string
-	Total, Free int64 // bytes, and how many of them records may take; -1: unknown
+	Total, Free int64 // bytes in total and available for records; -1 if unknown
 }
 
-// page is one kind of page.
+// page binds a route to a template and the function that supplies its data.
 type page struct {
 	pattern string
 	name    string // of its template
@@ -92,7 +103,7 @@ type page struct {
 
 var all = []page{clusterPage, brokerPage, groupsPage, groupPage, topicsPage, topicPage, recordsPage, valuePage, transactionsPage, mirrorsPage, mirrorPage, clientsPage, usersPage, aclsPage, quotasPage, zookeeperPage}
 
-// entry is one of the navigation.
+// entry is a navigation link.
 type entry struct{ Path, Title string }
 
 var navigation = []entry{{"/", "Cluster"}, {"/groups", "Groups"}, {"/topics", "Topics"}, {"/transactions", "Transactions"}, {"/mirrors", "Mirrors"}, {"/clients", "Clients"}, {"/users", "Users"}, {"/rights", "ACLs"}, {"/quotas", "Quotas"},
@@ -108,8 +119,8 @@ type Pages struct {
 	log       *slog.Logger
 	templates map[string]*template.Template
 
-	heavy   semaphore // of visitors for whom records are unpacked, or all there are of something gone through
-	values  semaphore // one: a value is read whole before it is known whether it has a place among the downloads
+	heavy   semaphore // limits requests that decompress records or scan all resources of a type
+	values  semaphore // one slot: a value is read in full before the download limit can be checked
 	exports downloaders
 
 	searchStep time.Duration
@@ -134,7 +145,7 @@ func names() (out []string) {
 	return out
 }
 
-// Pages by their patterns.
+// Pages returns the page handlers by route pattern.
 func (p *Pages) Pages() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{}
 	for _, pg := range all {
@@ -151,22 +162,23 @@ type visit struct {
 	node       Node
 	view       *state.View
 	now        time.Time
-	changes    bool // may be made here
+	changes    bool // changes are enabled on this node
 	heavy      semaphore
 	values     semaphore
-	partitions int // about which brokers were asked
+	partitions int // number of partitions queried, for pause
 
 	searchStep time.Duration
 	untimed    context.Context // the request's context without the page deadline, for downloads
 }
 
-// pauseHeader tells the script after how many seconds it asks again.
+// pauseHeader carries the script's refresh interval in seconds.
 const pauseHeader = "Barnabas-Pause"
 
-// pause is a second for each thousand partitions, so that an open page costs about the same whatever it adds up.
+// pause returns the refresh interval: one second per 1,000 partitions queried, from 2 to 10. This
+// keeps the load of an open page roughly constant.
 func (v *visit) pause() int { return min(max(v.partitions/1000, 2), 10) }
 
-// places are for visitors who need much memory or time. The others wait.
+// semaphore bounds the number of concurrent expensive requests.
 type semaphore chan struct{}
 
 const maxHeavyRequests = 4
@@ -180,7 +192,7 @@ func (p semaphore) enter(ctx context.Context) (leave func(), err error) {
 	}
 }
 
-// inTurn has the visitors of a page wait for a place.
+// limitConcurrency makes show wait for a slot in the semaphore for heavy requests.
 func limitConcurrency(show func(*visit) (string, any, error)) func(*visit) (string, any, error) {
 	return func(v *visit) (string, any, error) {
 		leave, err := v.heavy.enter(v.Context())
@@ -192,7 +204,7 @@ func limitConcurrency(show func(*visit) (string, any, error)) func(*visit) (stri
 	}
 }
 
-// answerWait is how long other nodes may take for what a page shows.
+// pageTimeout bounds the time spent collecting a page's data.
 const pageTimeout = 5 * time.Second
 
 func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
@@ -229,10 +241,11 @@ func (p *Pages) serve(pg page, w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// smallDownload is what all visitors may get at a time. A larger one counts as an export: it is held until its visitor has taken it.
+// smallDownload is the size in bytes above which a download counts against the export limit, since
+// it stays in memory until the client has read it.
 const smallDownload = 1 << 20
 
-// download is a body that a browser saves and never shows: clients have made what is in it.
+// download is a response that is always sent as an attachment, because its content is untrusted.
 type download struct {
 	name string
 	data []byte
@@ -251,21 +264,21 @@ func (p *Pages) visit(ctx context.Context, r *http.Request) *visit {
 		searchStep: p.searchStep, untimed: r.Context()}
 }
 
-// explain says why there is no such page now.
+// renderError renders an error page, with status 503 unless err is a pageError.
 func (p *Pages) renderError(w http.ResponseWriter, r *http.Request, err error) {
 	f := &pageError{code: http.StatusServiceUnavailable, title: "Temporarily unavailable", text: err.Error()}
 	errors.As(err, &f)
 	p.render(w, r, f.code, "refused", f.title, f.text)
 }
 
-// may says whether the visitor has a right.
+// may reports whether the user is authorized for the operation.
 func (v *visit) may(op acl.Operation, typ kmsg.ACLResourceType, name string) bool {
 	return v.May(v.view, acl.Need{Operation: op, Type: typ, Name: name})
 }
 
 func (v *visit) mayDescribeCluster() bool { return v.May(v.view, acl.OnCluster(acl.Describe)) }
 
-// ask has a broker answer a request; R is the kind of its response.
+// ask sends a request to a broker as the user. R is the response type.
 func ask[R kmsg.Response](v *visit, at id.BrokerID, req kmsg.Request) (resp R, err error) {
 	got, err := v.node.Ask(v.Context(), at, v.Client, req)
 	if err != nil {
@@ -274,7 +287,7 @@ func ask[R kmsg.Response](v *visit, at id.BrokerID, req kmsg.Request) (resp R, e
 	return got.(R), nil
 }
 
-// silence is that of a broker that was asked.
+// requestError means that no response arrived from a broker, so the outcome is unknown.
 type requestError struct {
 	of  id.BrokerID
 	why error
@@ -287,7 +300,7 @@ func (s *requestError) Error() string {
 // since says how long ago something was, by the wall clock.
 func (v *visit) since(ms int64) string { return formatDuration(max(v.now.Sub(time.UnixMilli(ms)), 0)) }
 
-// refusal is the error that a broker answered with, if any.
+// readError converts a Kafka error code to an error, mapping authorization failures to HTTP 403.
 func readError(code int16) error {
 	switch err := kerr.ErrorForCode(code); err {
 	case nil:
@@ -299,7 +312,7 @@ func readError(code int16) error {
 	}
 }
 
-// fault is why a page cannot be shown.
+// pageError is an error with an HTTP status, shown in place of the page.
 type pageError struct {
 	code        int
 	title, text string
@@ -307,7 +320,7 @@ type pageError struct {
 
 func (f *pageError) Error() string { return f.text }
 
-// forbidden tells the visitor and the log which right is missing.
+// forbidden logs the missing permission and returns an HTTP 403 error that names it.
 func forbidden(v *visit, need acl.Need) error {
 	why := v.Principal + " lacks the permission " + need.String()
 	v.Refused(why)
@@ -326,7 +339,7 @@ func (p *Pages) Refuse(w http.ResponseWriter, r *http.Request, code int, why str
 	p.render(w, r, code, "refused", title, why)
 }
 
-// frame is what surrounds a page.
+// frame is the template data of the layout around every page.
 type frame struct {
 	Title      string
 	Body       any
@@ -334,11 +347,11 @@ type frame struct {
 	Here       string // the path of the entry to which the page belongs
 	Self       id.BrokerID
 	Others     []other
-	Changes    bool // may be made here
-	Final      bool // asking again is of no use, for want of a right; a page that is only missing may come while this node starts
+	Changes    bool // changes are enabled on this node
+	Final      bool // access was denied, so stop refreshing; a missing page may still appear during startup
 }
 
-// other is where another node has its console.
+// other links to another node's console.
 type other struct {
 	Broker id.BrokerID
 	Link   string
@@ -355,7 +368,7 @@ func (p *Pages) render(w http.ResponseWriter, r *http.Request, code int, name, t
 	f, part := frame{Title: title, Body: body, Navigation: navigation, Here: "/" + top, Self: p.node.Self(), Changes: !p.readOnly, Final: code == http.StatusUnauthorized || code == http.StatusForbidden}, "main"
 	if r.Header.Get(partHeader) == "" {
 		part = "frame"
-		if code != http.StatusUnauthorized && code != http.StatusForbidden { // a stranger learns nothing
+		if code != http.StatusUnauthorized && code != http.StatusForbidden { // hide the topology from unauthorized clients
 			f.Others = others(p.node.View(), f.Self, r.URL.EscapedPath())
 		}
 	}
@@ -390,7 +403,7 @@ func others(v *state.View, self id.BrokerID, path string) (out []other) {
 	return out
 }
 
-// guard keeps a page to itself: it runs no script but ours, asks no other host, and is shown in no other site's frame.
+// setSecurityHeaders forbids foreign scripts, requests to other hosts, and framing.
 func setSecurityHeaders(h http.Header) {
 	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -403,7 +416,7 @@ func tag(b []byte) string {
 	return `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
 }
 
-// asset is the address of a file, which changes with the file.
+// asset returns a static file's URL, with a content hash for cache busting.
 func asset(name string) (string, error) {
 	b, err := files.ReadFile("assets/" + name)
 	return "/assets/" + name + "?" + strings.Trim(tag(b), `"`), err

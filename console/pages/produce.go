@@ -150,7 +150,8 @@ func produceCommand(topic string, partition int32, r *record.Record) command {
 		args: []string{"produce", "--topic", topic, "--partition", strconv.Itoa(int(partition)), "--format", "json"}}
 }
 
-// partitionFor finds where a record belongs: in the partition that is asked for, or where producers put its key.
+// partitionFor finds where a record belongs: in the partition that is asked for, or where producers
+// put its key.
 func partitionFor(v *visit, t *state.Topic, key, asked string) (n int32, leader id.BrokerID, err error) {
 	if key != "" {
 		n = request.PartitionOf([]byte(key), t.Partitions)

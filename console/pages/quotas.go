@@ -19,7 +19,7 @@ type quotaRow struct {
 	Rate  float64
 }
 
-// quotaKind is what there are quotas of.
+// quotaKind describes how to display a quota key.
 type quotaKind struct{ key, title, unit string }
 
 var quotaKinds = []quotaKind{
@@ -27,7 +27,7 @@ var quotaKinds = []quotaKind{
 	{"controller_mutation_rate", "Partition mutation rate", "/s"}, {"connection_creation_rate", "Connection creation rate", "/s"},
 }
 
-// kindOf is what a quota is of, also one that newer brokers have.
+// kindOf looks up a quota key, with a fallback for keys from newer brokers.
 func kindOf(key string) quotaKind {
 	if i := slices.IndexFunc(quotaKinds, func(k quotaKind) bool { return k.key == key }); i >= 0 {
 		return quotaKinds[i]
@@ -35,7 +35,7 @@ func kindOf(key string) quotaKind {
 	return quotaKind{key: key, title: key}
 }
 
-// showQuotas lists how much clients may have, as `barnabas quota list` does.
+// showQuotas is the equivalent of `barnabas quota list`.
 func showQuotas(v *visit) (string, any, error) {
 	req := kmsg.NewPtrDescribeClientQuotasRequest()
 	req.SetVersion(1)
@@ -71,7 +71,6 @@ func (r *quotaRow) most() cell {
 	return text(amount + kindOf(r.Key).unit)
 }
 
-// whose says for whom a quota is.
 func quotaEntity(w request.Whose) string {
 	say := func(what, name string) string {
 		if name == request.Each {

@@ -8,13 +8,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// move is a partition that is getting other replicas.
+// move is a partition reassignment in progress.
 type move struct {
 	id.TopicPartition
 	row *state.Partition
 }
 
-// listMoves shows what kafka-reassign-partitions.sh --list tells, and how far the copies are.
+// listMoves is the equivalent of kafka-reassign-partitions.sh --list, plus replication progress.
 func listMoves(v *visit) *list[move] {
 	var all []move
 	v.view.Topics(func(t *state.Topic) bool {

@@ -30,15 +30,15 @@ var recordsPage = page{"GET /topics/{topic}/records", "records", limitConcurrenc
 
 const (
 	maxRecords      = 50
-	fetchBytes      = 1 << 20 // of one partition; a larger batch comes all the same
-	readBytes       = 8 << 20 // of all, after which no more is read
+	fetchBytes      = 1 << 20 // per partition; a larger batch is still returned
+	readBytes       = 8 << 20 // per page, over all partitions
 	unpackedBytes   = 16 << 20
 	maxShownBytes   = 8 << 10 // of one value, and of all headers of a record
 	maxHeaders      = 100     // of one record
-	maxJSONDepth    = 50      // levels of JSON: each makes all lines within it longer
+	maxJSONDepth    = 50      // deeper JSON is not indented, since each level lengthens its lines
 	maxIndentGrowth = 8       // indenting may make JSON this many times as long
-	allPartitions   = 64      // of a topic with more, one partition is shown
-	maxFetches      = 8       // until the newest are found behind large ones
+	allPartitions   = 64      // larger topics are browsed one partition at a time
+	maxFetches      = 8       // per page, to reach the newest records behind large batches
 )
 
 type recordsBody struct {
@@ -46,30 +46,30 @@ type recordsBody struct {
 	Topic      string
 	Partitions []choice // nil: there are too many to choose from
 	Partition  string   // "": all
-	From       string   // newest, oldest, offset or time; before an offset: only in an address
-	At         string   // the offset, or the time
+	From       string   // newest, oldest, offset or time; paging links also use before
+	At         string   // the offset or time to start at
 	As         string   // auto, text or hex
 	Entered    string   // the partition in the form, before any default
 	Search     *search  // nil when browsing
 	Starts     []choice
 	Forms      []choice
 	Records    []recordRow
-	Wrong      string // what is wrong with the question
-	Still      bool   // it does not change by itself
-	Older      string // address; "": there are none, or several partitions are shown
+	Wrong      string // validation error
+	Still      bool   // disables automatic refresh
+	Older      string // URL; empty at the log start or if several partitions are shown
 	Newer      string
-	Download   string // address
+	Download   string // URL
 
 	Unread map[id.TopicPartition]bool // partitions whose leader did not respond
 }
 
-// choice is one that a form offers.
+// choice is an option of a select input.
 type choice struct {
 	Value, Text string
 	Chosen      bool
 }
 
-// choices are pairs of a value and its text.
+// choices builds options from value-label pairs.
 func choices(chosen string, pairs ...string) (out []choice) {
 	for i := 0; i < len(pairs); i += 2 {
 		out = append(out, choice{pairs[i], pairs[i+1], pairs[i] == chosen})
@@ -94,7 +94,7 @@ type rawRecord struct {
 	headers    []record.Header
 }
 
-// rawBytes are the beginning of some, and how many there are.
+// rawBytes is a prefix of a byte string, with its full length.
 type rawBytes struct {
 	p    []byte
 	size int
@@ -109,12 +109,12 @@ type header struct {
 	Value shown
 }
 
-// shown are bytes as people read them.
+// shown is a byte string formatted for display.
 type shown struct {
 	Kind      string // text, json, hex, null or empty
 	Text      string
 	More      int64 // bytes that are left out
-	Undecoded error // why its schema was of no use
+	Undecoded error // schema decoding error
 }
 
 // Short is the beginning, in one line.
@@ -184,7 +184,7 @@ func showRecords(v *visit) (string, any, error) {
 			b.setPageLinks(v, of[0], from, starts, ends)
 		}
 	}
-	if q.Has("download") { // after a first read, which the visitor had the right to
+	if q.Has("download") { // the read above has checked authorization
 		switch {
 		case wrong != "":
 			return "", nil, &pageError{http.StatusBadRequest, "There is nothing to download", wrong}
@@ -202,7 +202,7 @@ func showRecords(v *visit) (string, any, error) {
 	return t.Name + ": records", b, nil
 }
 
-// begin finds the offset from which each partition is read.
+// startOffsets finds the offset from which each partition is read.
 func (b *recordsBody) startOffsets(v *visit, of []id.TopicPartition, starts, ends map[id.TopicPartition]id.Offset) (from map[id.TopicPartition]id.Offset, wrong string) {
 	from = map[id.TopicPartition]id.Offset{}
 	times := map[id.TopicPartition]id.Offset{}
@@ -238,7 +238,7 @@ func (b *recordsBody) startOffsets(v *visit, of []id.TopicPartition, starts, end
 				if !known {
 					b.Unread[tp] = true
 				}
-				continue // nothing is that new
+				continue // no record at or after the timestamp
 			}
 		}
 		if at = max(at, start); at < end {
@@ -271,11 +271,11 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 		b.Records = append(b.Records, some...)
 		b.choose()
 		if size += n; size >= readBytes {
-			b.Still = true // to read as much every 2 s would be a burden
+			b.Still = true // too expensive to repeat every 2 s
 			break
 		}
 		maps.DeleteFunc(next, func(tp id.TopicPartition, at id.Offset) bool {
-			return at >= ends[tp] || b.From != "newest" && at > from[tp] // else it had no room in the answer
+			return at >= ends[tp] || b.From != "newest" && at > from[tp] // retry partitions that did not fit in the response
 		})
 		if from = next; n == 0 || len(from) == 0 {
 			break
@@ -287,7 +287,8 @@ func (b *recordsBody) read(v *visit, t *state.Topic, from, ends map[id.TopicPart
 	return nil
 }
 
-// fetch reads what comes first in each partition, and asks for one record at a time whether it is wanted; next is where each goes on, and size how many bytes came.
+// fetch sends one Fetch to each leader and returns the wanted records, each partition's next
+// offset, and the bytes received. Calls to wanted are serialized.
 func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wanted func(*record.Record) bool) (out []recordRow, next map[id.TopicPartition]id.Offset, size int, err error) {
 	next = map[id.TopicPartition]id.Offset{}
 	var of []id.TopicPartition
@@ -332,12 +333,13 @@ func fetch(v *visit, t *state.Topic, from map[id.TopicPartition]id.Offset, wante
 	return out, next, size, err
 }
 
-// unpack reads the records of a partition from an offset on, until there are enough; next is what follows the batches that it has read.
+// unpack decodes up to maxRecords wanted records, starting at from. next is the offset after the
+// last batch it opened.
 func unpack(ctx context.Context, p *kmsg.FetchResponseTopicPartition, from id.Offset, wanted func(*record.Record) bool) (out []recordRow, next id.Offset, err error) {
 	codecs := record.NewCodecs(unpackedBytes)
 	next = from
 	for rest := p.RecordBatches; len(rest) > 0 && len(out) < maxRecords; {
-		if ctx.Err() != nil { // few bytes may unpack to very many
+		if ctx.Err() != nil { // decompressing even a small response may take long
 			return out, next, context.Cause(ctx)
 		}
 		b, after, err := record.Next(rest)
@@ -345,7 +347,7 @@ func unpack(ctx context.Context, p *kmsg.FetchResponseTopicPartition, from id.Of
 			break // the last batch is cut off
 		}
 		rest, next = after, b.LastOffset()+1
-		if b.IsControl() { // a transaction's end
+		if b.IsControl() { // transaction marker
 			continue
 		}
 		records, err := codecs.Records(b)
@@ -383,7 +385,7 @@ func row(partition int32, r *record.Record) recordRow {
 	return m
 }
 
-// write writes a record as people read it.
+// write formats the record for display.
 func (m *recordRow) write(v *visit, topic, as string) {
 	if m.raw.at != record.NoTimestamp {
 		m.Time = time.UnixMilli(m.raw.at).UTC().Format("2006-01-02 15:04:05.000 MST")
@@ -394,7 +396,7 @@ func (m *recordRow) write(v *visit, topic, as string) {
 	}
 }
 
-// choose keeps those that were asked for: the newest come first, others in their order.
+// choose sorts the records by timestamp, descending for "newest", and keeps one page.
 func (b *recordsBody) choose() {
 	slices.SortStableFunc(b.Records, func(x, y recordRow) int {
 		return cmp.Or(cmp.Compare(x.raw.at, y.raw.at), cmp.Compare(x.Partition, y.Partition), cmp.Compare(x.Offset, y.Offset))
@@ -405,7 +407,7 @@ func (b *recordsBody) choose() {
 	b.Records = b.Records[:min(len(b.Records), maxRecords)]
 }
 
-// turn finds what comes before and after, in one partition.
+// setPageLinks sets the Older and Newer links for a single partition.
 func (b *recordsBody) setPageLinks(v *visit, of id.TopicPartition, from, starts, ends map[id.TopicPartition]id.Offset) {
 	first, next := ends[of], ends[of]
 	if len(b.Records) > 0 {
@@ -419,7 +421,7 @@ func (b *recordsBody) setPageLinks(v *visit, of id.TopicPartition, from, starts,
 		q.Set("partition", strconv.Itoa(int(of.Partition)))
 		return "?" + q.Encode()
 	}
-	if begun, read := from[of]; begun > starts[of] || !read && first > starts[of] { // what begins at the start has nothing before it, though the first record may have a later offset
+	if begun, read := from[of]; begun > starts[of] || !read && first > starts[of] { // a read from the log start has no older page, even if its first record is later
 		b.Older = to("before", first)
 	}
 	if next < ends[of] {
@@ -427,13 +429,13 @@ func (b *recordsBody) setPageLinks(v *visit, of id.TopicPartition, from, starts,
 	}
 }
 
-// stepBack finds the offset from which on a page shows the last records before the one that was asked for. Compaction and ends of transactions leave
-// holes of any size.
+// stepBack searches for the start offset of the page that ends before b.At. It cannot just
+// subtract, because compaction and transaction markers leave gaps of any size.
 func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, start, end id.Offset) error {
 	b.From = "offset"
 	asked, err := strconv.ParseInt(b.At, 10, 64)
 	if err != nil {
-		return nil // begin says so
+		return nil // startOffsets reports the error
 	}
 	before := min(id.Offset(asked), end)
 	low, at, step, last := start, max(before-maxRecords, start), id.Offset(1), start
@@ -449,7 +451,7 @@ func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, s
 				older, last = older+1, max(last, r.Offset)
 			}
 		}
-		if older < maxRecords && (older < len(some) || next[of] >= before) { // a page has room for all from there on
+		if older < maxRecords && (older < len(some) || next[of] >= before) { // everything from lower fits on one page
 			at, step = lower, 2*step
 		} else {
 			low, step = lower+1, (at-lower)/2
@@ -459,7 +461,7 @@ func (b *recordsBody) stepBack(v *visit, t *state.Topic, of id.TopicPartition, s
 	return nil
 }
 
-// decoded writes bytes by their schema, if they have one and are whole.
+// decoded formats bytes using their schema, if they have one and are not truncated.
 func decoded(v *visit, subject string, of rawBytes, as string) shown {
 	if as != "auto" || of.size == 0 || of.size > len(of.p) {
 		return readable(of, as)
@@ -473,7 +475,7 @@ func decoded(v *visit, subject string, of rawBytes, as string) shown {
 	return s
 }
 
-// readable writes bytes as text where they are some, and else as numbers.
+// readable formats bytes as JSON, text or a hex dump.
 func readable(of rawBytes, as string) shown {
 	p, more := of.p, int64(of.size-len(of.p))
 	switch {
@@ -514,7 +516,7 @@ func depth(p []byte) (deepest int) {
 	return deepest
 }
 
-// isText says whether people can read it. The last character may be cut.
+// isText reports whether p is printable UTF-8. If cut is set, the last rune may be incomplete.
 func isText(p []byte, cut bool) bool {
 	for len(p) > 0 {
 		r, n := utf8.DecodeRune(p)

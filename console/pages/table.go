@@ -2,37 +2,37 @@ package pages
 
 import "strings"
 
-// column is one of a table. The first one names the row.
+// column defines a table column. The first column identifies the row.
 type column[T any] struct {
 	name   string
-	help   string // what that means, where the name is not enough
-	class  string // n: numbers; wide: only where there is room
+	help   string // optional tooltip
+	class  string // CSS classes: n for numbers, wide to hide on narrow screens
 	render func(*T) cell
-	sort   string // what the address calls it; "": it sorts nothing
+	sort   string // value of the sort parameter; empty if not sortable
 	by     func(*T) int64
 }
 
-// cell is what a row says in a column, in pieces.
+// cell is the content of a table cell, as styled text fragments.
 type cell []piece
 
 type piece struct {
 	Text  string
 	Link  string
-	Class string // of the style
+	Class string // CSS class
 	Help  string
-	Small bool // it is beside the point
+	Small bool // secondary text
 }
 
 func text(s string) cell { return cell{{Text: s}} }
 
 func linked(s, to string) cell { return cell{{Text: s, Link: to}} }
 
-// inState says how something is, with its colour.
+// inState returns a state label coloured by severity.
 func inState(mood, state string) cell {
 	return cell{{Text: state, Class: strings.TrimSpace("state " + mood)}}
 }
 
-// and adds a small word, if there is one.
+// and appends secondary text, unless it is empty.
 func (c cell) and(small string) cell {
 	if small == "" {
 		return c
@@ -40,7 +40,7 @@ func (c cell) and(small string) cell {
 	return append(c, piece{Text: small, Small: true})
 }
 
-// textOr has small words for what is not there.
+// textOr returns s, or the placeholder if s is empty.
 func textOr(s, none string) cell {
 	if s == "" {
 		return cell{}.and(none)
@@ -48,7 +48,7 @@ func textOr(s, none string) cell {
 	return text(s)
 }
 
-// numberOr has small words for what is not known, which is negative.
+// numberOr returns n, or the placeholder if n is negative.
 func numberOr[N ~int32 | ~int64](n N, unknown string) cell {
 	if n < 0 {
 		return cell{}.and(unknown)
@@ -65,7 +65,7 @@ func bytesOr(n int64, unknown string) cell {
 
 const (
 	longestText = 2000
-	longestLink = 16 << 10 // the port takes no longer request
+	longestLink = 16 << 10 // the admin port rejects longer requests
 )
 
 // clipped keeps a page small: clients choose names, of up to a megabyte.
@@ -87,7 +87,8 @@ func (c cell) clipped() cell {
 
 type head struct{ Name, Help, Class, Link string }
 
-// Heads are those of the columns. The link of one sorts by it, and that of the first puts the rows into their own order.
+// Heads returns the column headers with their sort links. The first link restores the default
+// order.
 func (l *list[T]) Heads() (out []head) {
 	for _, c := range l.columns {
 		h := head{Name: c.name, Help: c.help, Class: c.class}
@@ -109,7 +110,7 @@ type field struct {
 	Says  cell
 }
 
-// Lines are what the rows say, one column after the other.
+// Lines renders the cells of the visible rows.
 func (l *list[T]) Lines() (out [][]field) {
 	for i := range l.Rows {
 		var line []field

@@ -22,12 +22,12 @@ type topicBody struct {
 	Name        string
 	Mood, State string
 	Count       int32
-	Shape       string // how many partitions and copies there are
+	Shape       string // partition count and replication factor
 	Figures     []figure
 	Partitions  *list[partitionRow]
-	Settings    []setting // those of the topic first
-	Own         int       // how many of these there are
-	Groups      []string  // that have read it
+	Settings    []setting // topic overrides first
+	Own         int       // number of overrides
+	Groups      []string  // groups with committed offsets
 }
 
 type partitionRow struct {
@@ -35,7 +35,7 @@ type partitionRow struct {
 	Leader      id.BrokerID
 	Copies      []copyRow
 	Start, End  id.Offset // -1: not known
-	Size        int64     // of the largest copy; -1: not known
+	Size        int64     // bytes of the largest replica; -1 if unknown
 	Mood, State string
 }
 
@@ -61,7 +61,7 @@ func (r *partitionRow) copies() (c cell) {
 
 type setting struct{ Name, Value, Help string }
 
-// shape says how many partitions and copies a topic has.
+// shape formats a partition count and replication factor.
 func shape(partitions, copies int) string {
 	if copies == 1 {
 		return tell.Count(partitions, "partition") + ", replication factor 1"
@@ -81,7 +81,7 @@ func topicNamed(v *visit, name string) (*state.Topic, error) {
 	return t, nil
 }
 
-// showTopic shows what `barnabas topic describe` tells.
+// showTopic is the equivalent of `barnabas topic describe`.
 func showTopic(v *visit) (string, any, error) {
 	t, err := topicNamed(v, v.PathValue("topic"))
 	if err != nil {
@@ -163,7 +163,8 @@ func (b *topicBody) measure(v *visit) {
 	}
 }
 
-// settings are a topic's, those that were made for it first; own is how many these are. A visitor who may not know them gets none.
+// settings returns a topic's configs, overrides first, and the number of overrides. It returns none
+// if the user is not authorized.
 func settings(v *visit, topic string) (out []setting, own int) {
 	req, r := kmsg.NewPtrDescribeConfigsRequest(), kmsg.NewDescribeConfigsRequestResource()
 	req.SetVersion(4)

@@ -20,7 +20,7 @@ type topicRow struct {
 	Mood, State string
 	Partitions  int32
 	Copies      int
-	Stored      *total // of all copies; nil: the visitor may not know
+	Stored      *total // bytes of all replicas; nil if the user is not authorized
 
 	replicas int // of all partitions
 }
@@ -69,13 +69,12 @@ func partitionsState(p *tell.Partitions) (mood, text string) {
 	return severityOK, "Healthy"
 }
 
-// replica is a copy of a partition.
 type replica struct {
 	id.TopicPartition
 	at id.BrokerID
 }
 
-// findStored finds how large all copies of each topic are.
+// findStored sums the replica sizes of each topic.
 func findStored(v *visit, rows []topicRow) {
 	var names []string
 	sums, known := map[string]int64{}, map[string]int{}
@@ -95,7 +94,8 @@ func findStored(v *visit, rows []topicRow) {
 	}
 }
 
-// askSizes asks all live brokers how large their copies are, and tells of one at a time, if the visitor may know.
+// askSizes requests replica sizes from all live brokers and passes them to told, serially. It
+// returns false if the user may not describe the cluster.
 func askSizes(v *visit, topics []string, told func(replica, int64)) (may bool) {
 	if !v.mayDescribeCluster() {
 		return false

@@ -17,11 +17,12 @@ var transactionsPage = page{"GET /transactions", "transactions", limitConcurrenc
 
 type transactionRow struct {
 	*state.Transaction
-	open    time.Duration // 0: nobody waits for it
-	waiting cell          // partitions whose readers wait for it
+	open    time.Duration // 0 if no transaction is open
+	waiting cell          // partitions where it blocks read_committed consumers
 }
 
-// showTransactions lists transactional ids, the transaction that has been open longest first, as `barnabas txn list` does.
+// showTransactions lists transactional ids, the transaction that has been open longest first, as
+// `barnabas txn list` does.
 func showTransactions(v *visit) (string, any, error) {
 	var rows []transactionRow
 	v.view.Transactions(func(t *state.Transaction) bool {

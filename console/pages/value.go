@@ -22,7 +22,7 @@ var valuePage = page{"GET /topics/{topic}/records/{partition}/{offset}", "record
 	return limitConcurrency(downloadValue)(v)
 }}
 
-// downloadValue gives the value of one record as it was written, whatever a page would leave out.
+// downloadValue returns one record's raw, untruncated value.
 func downloadValue(v *visit) (string, any, error) {
 	t, err := topicNamed(v, v.PathValue("topic"))
 	if err != nil {
@@ -41,10 +41,10 @@ func downloadValue(v *visit) (string, any, error) {
 	_, _, _, err = fetch(&until, t, map[id.TopicPartition]id.Offset{in: at}, func(r *record.Record) bool {
 		if r.Offset == at {
 			file = &download{fmt.Sprintf("%s-%d-%d", t.Name, in.Partition, at), r.Value}
-			if len(r.Value) <= smallDownload { // it has no place among the downloads, and must not keep its batch
+			if len(r.Value) <= smallDownload { // exempt from the download limit, so it must not pin its batch
 				file.data = slices.Clone(r.Value)
 			}
-			enough() // the next batch would be unpacked over this one
+			enough() // the next batch would overwrite the decompression buffer
 		}
 		return true
 	})

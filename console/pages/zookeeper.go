@@ -41,13 +41,13 @@ type watcher struct {
 type sessionRow struct {
 	*state.Session
 	Watches int
-	Holds   cell // nodes that go when it ends; only of those that are shown
+	Holds   cell // ephemeral znodes; set only for visible rows
 }
 
 const (
-	maxEphemerals  = 3  // nodes of a session that are named
-	maxBreadcrumbs = 20 // of a path that are named: each has a link with all before it
-	maxWatchers    = 20 // of a node that are named
+	maxEphemerals  = 3  // listed per session
+	maxBreadcrumbs = 20 // bounded because each link repeats the path before it
+	maxWatchers    = 20 // listed per znode
 )
 
 func ephemeralsCell(paths []string) (c cell) {
@@ -63,16 +63,16 @@ func ephemeralsCell(paths []string) (c cell) {
 	return c
 }
 
-// nodeAt is the address of a node's page.
+// nodeAt returns the URL of a znode's page.
 func nodeAt(path string) string { return "?" + url.Values{"path": {path}}.Encode() }
 
-// Watching is what the sessions at one broker wait for.
+// Watching describes the ZooKeeper watches on one broker.
 type Watching struct {
-	Data, Children []id.SessionID // those that watch the node, or what is below it
+	Data, Children []id.SessionID // sessions with a data or child watch on the znode
 	Watches        map[id.SessionID]int
 }
 
-// showZooKeeper shows what `barnabas zk` tells, and who is connected.
+// showZooKeeper shows a znode, as `barnabas zk` does, and the sessions.
 func showZooKeeper(v *visit) (string, any, error) {
 	if self, ok := v.view.Broker(v.node.Self()); !ok || self.ZooKeeper.Port == 0 {
 		return "", nil, &pageError{http.StatusNotFound, "The ZooKeeper port is disabled", "This broker has zookeeper.port=-1."}
@@ -123,12 +123,13 @@ func showZooKeeper(v *visit) (string, any, error) {
 	return "ZooKeeper " + b.Path, b, nil
 }
 
-// mayZnode judges as the ZooKeeper port does, where a browser proves nothing that the lists of znodes know.
+// mayZnode authorizes as the ZooKeeper port does. A browser has no ZooKeeper identity, so among
+// znode ACL entries only the world scheme matches.
 func (v *visit) mayZnode(tree ztree.View, want ztree.Access, path string) bool {
 	by := ztree.Asker{Client: v.Client, Means: func(e ztree.ACL) bool { return e.Scheme == "world" }, Exempt: v.node.SkipsACL()}
 	if a := v.Authorizer; a != nil {
 		by.Policy, by.Rules = &a.Policy, a.Rules(v.view)
-	} else if strings.HasPrefix(path, "/config/users/") || strings.HasPrefix(path, "/delegation_token/") { // has what passwords are verified by
+	} else if strings.HasPrefix(path, "/config/users/") || strings.HasPrefix(path, "/delegation_token/") { // these hold credentials
 		return false
 	}
 	return tree.May(&by, want, path)
@@ -188,7 +189,7 @@ func (b *zookeeperBody) describeZnode(v *visit, tree ztree.View, n *ztree.Node) 
 
 func sessionName(s id.SessionID) string { return fmt.Sprintf("0x%x", uint64(s)) }
 
-// sessions are those of the whole cluster.
+// sessions lists all sessions in the cluster with their watch counts.
 func sessions(v *visit, watching []Watching) (out []sessionRow) {
 	v.view.Sessions(func(s *state.Session) bool {
 		r := sessionRow{Session: s}
