@@ -14,37 +14,37 @@ import (
 
 // chaos is one run.
 type chaos struct {
-	stage   stage
-	cluster cluster
-	limits  limits
-	screen  *verify.Screen
-	apart   bool        // this program hears a Ctrl-C, and the nodes do not
-	loaded  atomic.Bool // the clients have begun
+	t                standaloneT
+	cluster          cluster
+	limits           limits
+	screen           *verify.Screen
+	ownProcessGroups bool        // this program hears a Ctrl-C, and the nodes do not
+	loadStarted      atomic.Bool // the clients have begun
 
-	load    *verify.Run
-	watcher *watcher
-	striker *striker
+	load     *verify.Run
+	watcher  *watcher
+	injector *injector
 }
 
 // run returns the verdict, and why there is none, or what else was wrong.
 func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verify.Verdict, broken []string) {
 	defer func() {
 		if p := recover(); p != nil {
-			o, ok := p.(over)
+			o, ok := p.(fatalError)
 			if !ok {
 				panic(p)
 			}
-			c.stage.fail(o.why)
+			c.t.fail(o.why)
 		}
 		if len(v.Faults) > 0 {
-			c.stage.fail("")
+			c.t.fail("")
 		}
-		c.stage.end()
-		broken = c.stage.faults
+		c.t.end()
+		broken = c.t.faults
 	}()
 	fmt.Println("building and starting the brokers; the first build takes minutes")
-	c.cluster.t = &c.stage
-	c.cluster.found(plan, c.apart)
+	c.cluster.t = &c.t
+	c.cluster.startFor(plan, c.ownProcessGroups)
 	if o.Brokers, o.Keep = c.cluster.Brokers(), true; !c.cluster.kafka {
 		o.ZooKeeper = c.cluster.ZooKeeper()
 		o.Handovers = !c.cluster.earlier // up to 0.2.0, a fence could stop a reader for good
@@ -57,12 +57,12 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	defer end()
 	var err error
 	if c.load, err = verify.Start(life, life, o); err != nil {
-		c.stage.Fatal(err)
+		c.t.Fatal(err)
 	}
-	c.striker = &striker{cluster: &c.cluster, topics: c.load.Whole(), upgraded: map[int]bool{},
-		damage: damage{&c.stage, rand.New(rand.NewPCG(o.Seed, 1)), c.screen, c.cluster.Dir}}
+	c.injector = &injector{cluster: &c.cluster, topics: c.load.Whole(), upgraded: map[int]bool{},
+		corrupter: corrupter{&c.t, rand.New(rand.NewPCG(o.Seed, 1)), c.screen, c.cluster.Dir}}
 	c.screen.Begin()
-	c.loaded.Store(true)
+	c.loadStarted.Store(true)
 	defer c.screen.Clear()
 	c.screen.Say("%d brokers are running; %d faults are planned. Logs: %s", len(c.cluster.running()), len(plan), c.cluster.Dir)
 	var stop func()
@@ -76,10 +76,10 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	stopHealth()
 	v.Left = "" // the cluster is gone when the verdict is read
 	if err != nil {
-		c.stage.Fatal(err)
+		c.t.Fatal(err)
 	}
 	c.screen.Say("comparing replicas")
-	in := inspection{&c.cluster, c.load.Whole(), c.striker.rotten, c.striker.recovered}
+	in := inspection{&c.cluster, c.load.Whole(), c.injector.corrupted, c.injector.recovered}
 	in.compareNodes()
 	return v, nil
 }
@@ -94,10 +94,10 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 	}
 	last := 0
 	for _, s := range plan {
-		if c.stage.Failed() || !wait(ctx, s.after) {
+		if c.t.Failed() || !wait(ctx, s.after) {
 			break
 		}
-		c.cluster.nobodyEnded()
+		c.cluster.checkNoExits()
 		switch s.node {
 		case leader:
 			s.node = c.watcher.raftLeader()
@@ -107,21 +107,21 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 			s.node = last
 		}
 		last = s.node
-		c.strike(ctx, s)
+		c.inject(ctx, s)
 		if c.cluster.kafka { // it needs longer to start than the next fault to come, and would never serve
 			c.cluster.AwaitServing()
 		}
 	}
-	wait(ctx, calm/2)
-	c.cluster.nobodyEnded()
+	wait(ctx, meanPause/2)
+	c.cluster.checkNoExits()
 	c.cluster.AwaitServing()
 }
 
 // partitionLeader leads the first partition of the records.
 func (c *chaos) partitionLeader() (node int) {
-	testtool.Eventually(&c.stage, harness.StartLimit, func() error {
+	testtool.Eventually(&c.t, harness.StartLimit, func() error {
 		topic := c.load.Whole()[0]
-		if node = int(harness.Leaders(&c.stage, c.cluster.Brokers(), topic)[0]); node < 1 {
+		if node = int(harness.Leaders(&c.t, c.cluster.Brokers(), topic)[0]); node < 1 {
 			return fmt.Errorf("%s-0 has no leader", topic)
 		}
 		return nil
@@ -130,40 +130,40 @@ func (c *chaos) partitionLeader() (node int) {
 }
 
 // strike lets one fault happen, and ends it.
-func (c *chaos) strike(ctx context.Context, s step) {
+func (c *chaos) inject(ctx context.Context, s step) {
 	var atPeak, afterwards func()
 	if expect := kinds[s.kind].expect; expect != nil && !c.cluster.earlier {
 		atPeak, afterwards = expect(c, ctx, s)
 	}
 	defer c.watcher.begin(s)() // also when the run ends in it
-	kinds[s.kind].begin(c.striker, s)
+	kinds[s.kind].begin(c.injector, s)
 	begun := time.Now()
 	var before metrics
-	if s.stays() {
+	if s.isLong() {
 		before = c.cluster.metrics(c.cluster.next(s.node))
 	}
 	if c.limits.failOver > 0 {
 		c.timeFailOver(ctx, s, begun)
 	}
-	if wait(ctx, s.lasts-time.Since(begun)) && s.stays() {
-		c.outlast(ctx, s, begun, before)
+	if wait(ctx, s.lasts-time.Since(begun)) && s.isLong() {
+		c.awaitProgressUnderFault(ctx, s, begun, before)
 	}
 	if atPeak != nil && ctx.Err() == nil {
 		atPeak()
 	}
-	kinds[s.kind].end(c.striker, s)
+	kinds[s.kind].end(c.injector, s)
 	if afterwards != nil {
 		afterwards()
 	}
 }
 
 // outlast (C13) lets a fault stay until the clients have gone on in spite of it. The others do not elect again and again meanwhile.
-func (c *chaos) outlast(ctx context.Context, s step, begun time.Time, before metrics) {
+func (c *chaos) awaitProgressUnderFault(ctx context.Context, s step, begun time.Time, before metrics) {
 	if still := c.load.AwaitProgress(ctx); len(still) > 0 && ctx.Err() == nil {
-		c.stage.Errorf("with %s, the remaining nodes did not serve clients: %v", s, still)
+		c.t.Errorf("with %s, the remaining nodes did not serve clients: %v", s, still)
 	}
-	if err := noStorm(before, c.cluster.metrics(c.cluster.next(s.node)), time.Since(begun)); err != nil {
-		c.stage.Errorf("with %s: %v", s, err)
+	if err := checkElectionRate(before, c.cluster.metrics(c.cluster.next(s.node)), time.Since(begun)); err != nil {
+		c.t.Errorf("with %s: %v", s, err)
 	}
 }
 

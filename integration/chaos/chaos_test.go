@@ -23,10 +23,10 @@ func TestChaos(t *testing.T) {
 		k := kinds[name]
 		plan = append(plan, step{kind: name, node: i % 4, after: time.Second, lasts: k.least})
 	}
-	plan = append(plan, step{kind: "kill", node: leader, after: time.Second, lasts: staying})
+	plan = append(plan, step{kind: "kill", node: leader, after: time.Second, lasts: longFault})
 	r := report{Again: "go test -run TestChaos ./integration/chaos"}
 	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: seed, Replicas: 3, Patience: harness.StartLimit})
-	if r.tell(c); r.Failed() {
+	if r.collect(c); r.Failed() {
 		t.Error(r.Logs, r.text("-"))
 	}
 	if len(r.Events) != len(plan) || r.Verdict.Acked < 1000 || r.Verdict.Groups != 3 {
@@ -45,10 +45,10 @@ func TestChaos(t *testing.T) {
 func TestMachinesComeAndGo(t *testing.T) {
 	t.Parallel()
 	c := &chaos{screen: verify.NewScreen(io.Discard)}
-	plan := []step{{kind: "join", node: mostNodes, after: time.Second}, {kind: "remove", node: leader, after: time.Second}}
+	plan := []step{{kind: "join", node: maxNodes, after: time.Second}, {kind: "remove", node: leader, after: time.Second}}
 	r := report{Again: "go test -run TestMachinesComeAndGo ./integration/chaos"}
 	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Rate: 50, Replicas: 3, Patience: harness.StartLimit})
-	if r.tell(c); r.Failed() || len(r.Events) != len(plan) {
+	if r.collect(c); r.Failed() || len(r.Events) != len(plan) {
 		t.Error(r.Logs, r.text("-"))
 	}
 }
@@ -63,7 +63,7 @@ func TestShortChaos(t *testing.T) {
 	}
 	r := report{Again: "go test -run TestShortChaos ./integration/chaos"}
 	r.Verdict, r.Broken = c.run(t.Context(), plan, verify.Options{Seed: 1, Replicas: 3, Patience: harness.StartLimit})
-	if r.tell(c); r.Failed() || len(r.Events) != len(plan) || r.Verdict.Acked == 0 {
+	if r.collect(c); r.Failed() || len(r.Events) != len(plan) || r.Verdict.Acked == 0 {
 		t.Errorf("%d of %d faults were injected; %v %s", len(r.Events), len(plan), r.Logs, r.text("-"))
 	}
 }

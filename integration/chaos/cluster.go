@@ -29,12 +29,12 @@ type cluster struct {
 }
 
 // found starts the cluster that a plan needs. apart: this program hears a Ctrl-C, and the nodes do not.
-func (c *cluster) found(plan []step, apart bool) {
+func (c *cluster) startFor(plan []step, apart bool) {
 	o := harness.Options{Nodes: 3, Proxied: true, Struck: true, Kafka44: c.kafka, Properties: map[string]string{"min.insync.replicas": "2",
 		// What takes days elsewhere happens between two faults: new segments, compactions, snapshots.
 		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}}
 	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].machines }) {
-		o.Nodes, o.Joined, o.Proxied = mostNodes, true, false
+		o.Nodes, o.Joined, o.Proxied = maxNodes, true, false
 		o.Properties["barnabas.voter.replace.after"] = "10s"
 	}
 	c.Cluster = harness.Prepare(c.t, o)
@@ -68,8 +68,8 @@ func (c *cluster) others(node int) []*harness.Node {
 }
 
 // struck are the nodes that a step is about.
-func (c *cluster) struck(s step) []*harness.Node {
-	switch kinds[s.kind].whom {
+func (c *cluster) targets(s step) []*harness.Node {
+	switch kinds[s.kind].scope {
 	case allNodes:
 		return c.Nodes
 	case theOthers:
@@ -87,7 +87,7 @@ func (c *cluster) replicaDir(node int, topic string, partition any) string {
 }
 
 // nobodyEnded ends the run when a node has ended by itself. The next fault might start it again, and hide that.
-func (c *cluster) nobodyEnded() {
+func (c *cluster) checkNoExits() {
 	for _, n := range c.Nodes {
 		if n.Ended() {
 			c.t.Fatalf("node %d exited unexpectedly:\n%s", n.ID, n.Log(5))
@@ -127,8 +127,8 @@ func (c *cluster) metadataAt(n *harness.Node, topics ...string) (*kmsg.MetadataR
 // awaitReady returns when a node takes part in everything, and all its replicas are in sync.
 func (c *cluster) awaitReady(n *harness.Node) {
 	testtool.Eventually(c.t, harness.StartLimit, func() error {
-		c.nobodyEnded()
-		resp, err := asker.Get("http://" + n.Admin + "/readyz?insync")
+		c.checkNoExits()
+		resp, err := adminClient.Get("http://" + n.Admin + "/readyz?insync")
 		if err != nil {
 			return err
 		}

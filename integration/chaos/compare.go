@@ -21,7 +21,7 @@ import (
 type inspection struct {
 	*cluster
 	topics    []string // that keep every record
-	rotten    []string // folders of replicas in which a bit was changed
+	corrupted []string // folders of replicas in which a bit was changed
 	recovered bool     // the cluster has gone on without most of its voters
 }
 
@@ -39,20 +39,20 @@ func (in *inspection) compareNodes() {
 		in.awaitMoves(ends.Offsets().TopicsSet())
 	}
 	topics := harness.AwaitInSync(in.t, in.Brokers())
-	in.nobodyEnded()
+	in.checkNoExits()
 	if in.kafka {
 		return
 	}
 	if !in.earlier {
 		testtool.Eventually(in.t, harness.StartLimit, func() error { return in.nothingLeftOver(topics) })
-		in.awaitRest(topics)
+		in.awaitIdle(topics)
 	}
 	ends.Each(func(end kadm.ListedOffset) { // the files have what was synced, and maybe a torn end
 		var replicas []string
 		for _, broker := range topics[end.Topic].Partitions[end.Partition].Replicas {
 			replicas = append(replicas, in.replicaDir(int(broker), end.Topic, end.Partition))
 		}
-		rotten := slices.ContainsFunc(in.rotten, func(dir string) bool { return filepath.Base(dir) == filepath.Base(replicas[0]) })
+		rotten := slices.ContainsFunc(in.corrupted, func(dir string) bool { return filepath.Base(dir) == filepath.Base(replicas[0]) })
 		compare := func() error { return sameBytes(replicas, id.Offset(end.Offset), rotten) }
 		if rotten { // the scrub may not have reached it yet
 			testtool.Eventually(in.t, harness.StartLimit, compare)

@@ -10,7 +10,7 @@ import (
 )
 
 // damage changes files by chance, and tells how.
-type damage struct {
+type corrupter struct {
 	t      testing.TB
 	random *rand.Rand
 	screen *verify.Screen
@@ -18,7 +18,7 @@ type damage struct {
 }
 
 // pick chooses a file that is not empty, if there is one.
-func (d *damage) pick(files []string) string {
+func (d *corrupter) pick(files []string) string {
 	if len(files) == 0 {
 		d.t.Fatal("the node has no file to corrupt")
 	}
@@ -32,7 +32,7 @@ func (d *damage) pick(files []string) string {
 }
 
 // flip changes a bit of a file, but not of the zeros that it is filled with ahead.
-func (d *damage) flip(name string) {
+func (d *corrupter) flip(name string) {
 	content := d.read(name)
 	var used []int
 	zeros := 0
@@ -57,7 +57,7 @@ func (d *damage) flip(name string) {
 }
 
 // tear cuts up to 4,095 bytes off a file.
-func (d *damage) tear(name string) {
+func (d *corrupter) tear(name string) {
 	size := len(d.read(name))
 	left := max(0, size-1-d.random.IntN(4095))
 	if err := os.Truncate(name, int64(left)); err != nil {
@@ -66,7 +66,7 @@ func (d *damage) tear(name string) {
 	d.screen.Say("truncated %d bytes from %s", size-left, d.short(name))
 }
 
-func (d *damage) read(name string) []byte {
+func (d *corrupter) read(name string) []byte {
 	content, err := os.ReadFile(name)
 	if err != nil {
 		d.t.Fatal(err)
@@ -74,4 +74,4 @@ func (d *damage) read(name string) []byte {
 	return content
 }
 
-func (d *damage) short(name string) string { return strings.TrimPrefix(name, d.root) }
+func (d *corrupter) short(name string) string { return strings.TrimPrefix(name, d.root) }

@@ -46,7 +46,7 @@ func (c *chaos) keepsLeader(_ context.Context, s step) (atPeak, afterwards func(
 	before := term()
 	return nil, func() {
 		if now := term(); now != before || now == 0 {
-			c.stage.Errorf("with %s, the Raft term went from %.0f to %.0f", s, before, now)
+			c.t.Errorf("with %s, the Raft term went from %.0f to %.0f", s, before, now)
 		}
 	}
 }
@@ -62,14 +62,14 @@ func (c *chaos) namesDisk(_ context.Context, s step) (atPeak, afterwards func())
 	c.awaitHealthy()
 	return func() {
 		n := c.cluster.Node(s.node)
-		resp, err := asker.Get("http://" + n.Admin + "/readyz")
+		resp, err := adminClient.Get("http://" + n.Admin + "/readyz")
 		if err != nil {
-			c.stage.Errorf("with %s: %v", s, err)
+			c.t.Errorf("with %s: %v", s, err)
 			return
 		}
 		defer resp.Body.Close()
 		if body, _ := io.ReadAll(resp.Body); resp.StatusCode == http.StatusOK || !strings.Contains(string(body), n.Property("log.dirs")) {
-			c.stage.Errorf("with %s, its /readyz does not name the disk: %s %s", s, resp.Status, body)
+			c.t.Errorf("with %s, its /readyz does not name the disk: %s %s", s, resp.Status, body)
 		}
 	}, nil
 }
@@ -83,7 +83,7 @@ func (c *chaos) losesLease(ctx context.Context, s step) (atPeak, afterwards func
 	c.load.AllowStaleOffsets(staleWindow)
 	return func() {
 		if err := c.answersAsLeader(ctx, s.node); err != nil {
-			c.stage.Errorf("with %s: %v", s, err)
+			c.t.Errorf("with %s: %v", s, err)
 		}
 	}, nil
 }

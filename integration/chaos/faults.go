@@ -11,13 +11,13 @@ import (
 )
 
 // striker has the beginning and the end of each kind of fault.
-type striker struct {
+type injector struct {
 	*cluster
-	damage damage
-	topics []string // that keep every record
+	corrupter corrupter
+	topics    []string // that keep every record
 
 	upgraded  map[int]bool   // nodes that run this build, in a cluster that the earlier one has founded
-	rotten    []string       // folders of replicas in which a bit was changed
+	corrupted []string       // folders of replicas in which a bit was changed
 	moving    kadm.TopicsSet // partitions that were told to move
 	recovered bool           // the cluster has gone on without most of its voters
 }
@@ -25,20 +25,20 @@ type striker struct {
 // slow is how late bytes are between a node and the others.
 const slow = 200 * time.Millisecond
 
-func (x *striker) kill(s step) {
-	for _, n := range x.struck(s) {
+func (x *injector) kill(s step) {
+	for _, n := range x.targets(s) {
 		n.Kill()
 	}
 }
 
-func (x *striker) start(s step) {
-	for _, n := range x.struck(s) {
+func (x *injector) start(s step) {
+	for _, n := range x.targets(s) {
 		n.Start()
 	}
 }
 
 // allButOne has all lose power, and starts the others again.
-func (x *striker) allButOne(s step) {
+func (x *injector) allButOne(s step) {
 	for _, n := range x.Nodes {
 		n.Kill()
 	}
@@ -50,19 +50,19 @@ func (x *striker) allButOne(s step) {
 }
 
 // replaceOne has a node that was cut off lose power. It is back when the others have gone on without it.
-func (x *striker) replaceOne(s step) {
+func (x *injector) killAndStartLate(s step) {
 	x.kill(s)
 	x.startLate(s)
 }
 
-func (x *striker) startLate(s step) {
+func (x *injector) startLate(s step) {
 	x.heal(s)
 	time.Sleep(3 * time.Second)
 	x.start(s)
 }
 
 // exchange starts a node with the other build.
-func (x *striker) exchange(s step) {
+func (x *injector) switchVersion(s step) {
 	n := x.Node(s.node)
 	to := harness.StruckBinary(x.t)
 	if x.upgraded[s.node] {
@@ -73,50 +73,50 @@ func (x *striker) exchange(s step) {
 	n.Start()
 }
 
-func (x *striker) stop(s step)   { x.Node(s.node).Stop() }
-func (x *striker) freeze(s step) { x.Node(s.node).Pause() }
-func (x *striker) thaw(s step)   { x.Node(s.node).Resume() }
-func (x *striker) heal(step)     { x.Net.Heal() }
+func (x *injector) stop(s step)   { x.Node(s.node).Stop() }
+func (x *injector) freeze(s step) { x.Node(s.node).Pause() }
+func (x *injector) thaw(s step)   { x.Node(s.node).Resume() }
+func (x *injector) heal(step)     { x.Net.Heal() }
 
 // order returns a fault that happens inside the broker.
-func order(text string) func(*striker, step) {
-	return func(x *striker, s step) {
-		for _, n := range x.struck(s) {
+func inProcessFault(text string) func(*injector, step) {
+	return func(x *injector, s step) {
+		for _, n := range x.targets(s) {
 			n.Strike(text)
 		}
 	}
 }
 
 // mend gives the node a sound disk. It may have ended meanwhile, and is started again in any case, as an operator would.
-func (x *striker) mend(s step) {
+func (x *injector) repairDisk(s step) {
 	n := x.Node(s.node)
 	n.Strike("")
 	n.Kill()
 	n.Start()
 }
 
-func (x *striker) cut(s step) {
+func (x *injector) cut(s step) {
 	x.deafen(s)
 	x.mute(s)
 }
 
-func (x *striker) deafen(s step) {
+func (x *injector) deafen(s step) {
 	for _, other := range x.others(s.node) {
 		x.Net.Cut(other.Name, fmt.Sprint(s.node))
 	}
 }
 
-func (x *striker) mute(s step) {
+func (x *injector) mute(s step) {
 	for _, other := range x.others(s.node) {
 		x.Net.Cut(fmt.Sprint(s.node), other.Name)
 	}
 }
 
-func (x *striker) bridge(s step) {
+func (x *injector) bridge(s step) {
 	x.Net.Isolate(fmt.Sprint(s.node), x.next(s.node).Name)
 }
 
-func (x *striker) delay(s step) {
+func (x *injector) delay(s step) {
 	for _, other := range x.others(s.node) {
 		x.Net.Delay(fmt.Sprint(s.node), other.Name, slow)
 		x.Net.Delay(other.Name, fmt.Sprint(s.node), slow)
@@ -124,7 +124,7 @@ func (x *striker) delay(s step) {
 }
 
 // reject imitates iptables -j REJECT --reject-with tcp-reset in both directions: connections are reset, and new ones are refused.
-func (x *striker) reject(s step) {
+func (x *injector) reject(s step) {
 	const address = "cluster.advertised.listener"
 	n := x.Node(s.node)
 	var peers []string
@@ -140,7 +140,7 @@ func (x *striker) reject(s step) {
 	}
 }
 
-func (x *striker) accept(s step) {
+func (x *injector) accept(s step) {
 	for _, n := range x.Nodes {
 		n.Strike("")
 	}

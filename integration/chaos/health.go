@@ -74,7 +74,7 @@ func isGreen(ctx context.Context, admin string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	resp, err := asker.Do(req)
+	resp, err := adminClient.Do(req)
 	if err != nil {
 		return false, err
 	}
@@ -125,6 +125,6 @@ func (c *chaos) checkHealth(replicas int16) (stop func()) {
 	for _, n := range c.cluster.Nodes {
 		admins = append(admins, n.Admin)
 	}
-	harness.CreateTopic(&c.stage, []string{c.cluster.running()[0].Kafka}, canaryTopic, int32(len(admins)), cmp.Or(replicas, 3), nil)
-	return watchHealth(harness.Client(&c.stage, c.cluster.Brokers()), admins, c.load.Whole(), outageLimit, func(err error) { c.stage.Error(err) })
+	harness.CreateTopic(&c.t, []string{c.cluster.running()[0].Kafka}, canaryTopic, int32(len(admins)), cmp.Or(replicas, 3), nil)
+	return watchHealth(harness.Client(&c.t, c.cluster.Brokers()), admins, c.load.Whole(), outageLimit, func(err error) { c.t.Error(err) })
 }

@@ -27,7 +27,7 @@ func (c *chaos) countRebalances(ctx context.Context) (judge func()) {
 		n := c.load.Numbers().Rebalances - before
 		c.screen.Say("no group had more than %d rebalances", n)
 		if n > c.limits.rebalances && !c.cluster.kafka {
-			c.stage.Errorf("a group had %d rebalances, and %d are allowed", n, c.limits.rebalances)
+			c.t.Errorf("a group had %d rebalances, and %d are allowed", n, c.limits.rebalances)
 		}
 	}
 }
@@ -45,7 +45,7 @@ func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 			c.screen.Say("failover took %v", took)
 			return
 		case took > c.limits.failOver && !c.cluster.kafka || took > harness.StartLimit:
-			c.stage.Errorf("with %s, after %v: %v", s, took, err)
+			c.t.Errorf("with %s, after %v: %v", s, took, err)
 			return
 		case !wait(ctx, 20*time.Millisecond):
 			return

@@ -15,7 +15,7 @@ import (
 // What operators do when machines come and go, by the commands of docs/guide/operations.md.
 
 // operate runs a verb of `barnabas cluster` until it says what is wanted. Other clients make topics and move partitions meanwhile.
-func (x *striker) operate(wanted string, args ...string) {
+func (x *injector) operate(wanted string, args ...string) {
 	testtool.Eventually(x.t, harness.StartLimit, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), harness.StartLimit)
 		defer cancel()
@@ -27,35 +27,35 @@ func (x *striker) operate(wanted string, args ...string) {
 	})
 }
 
-func (x *striker) bootstrap() string { return x.running()[0].Kafka }
+func (x *injector) bootstrap() string { return x.running()[0].Kafka }
 
-func (x *striker) join(s step) {
+func (x *injector) join(s step) {
 	x.start(s)
 	x.AwaitServing()
 }
 
-func (x *striker) balance(step) { x.operate("", "balance", "--yes", "-b", x.bootstrap()) }
+func (x *injector) balance(step) { x.operate("", "balance", "--yes", "-b", x.bootstrap()) }
 
-func (x *striker) drain(s step) {
+func (x *injector) drain(s step) {
 	x.operate("stop it", "remove", fmt.Sprint(s.node), "--yes", "-b", x.bootstrap())
 	x.stop(s)
 }
 
-func (x *striker) forget(s step) {
+func (x *injector) unregister(s step) {
 	x.operate("is unregistered", "remove", fmt.Sprint(s.node), "--yes", "-b", x.bootstrap())
 	x.awaitQuorum()
 }
 
-func (x *striker) awaitQuorum() { x.operate("3 of 3 voters reachable", "status", "-b", x.bootstrap()) }
+func (x *injector) awaitQuorum() { x.operate("3 of 3 voters reachable", "status", "-b", x.bootstrap()) }
 
 // bury forgets a dead node, when another one has got its vote without anybody's help.
-func (x *striker) bury(s step) {
+func (x *injector) removeDead(s step) {
 	x.awaitQuorum()
-	x.forget(s)
+	x.unregister(s)
 }
 
 // moveAll has each replica go to the next node.
-func (x *striker) moveAll(step) {
+func (x *injector) moveAll(step) {
 	admin := kadm.NewClient(x.client)
 	all, err := admin.ListTopics(context.Background())
 	if err != nil {
@@ -84,11 +84,11 @@ func (x *striker) moveAll(step) {
 	}
 }
 
-func (x *striker) arrive(step) { x.awaitMoves(x.moving) }
+func (x *injector) awaitReassignments(step) { x.awaitMoves(x.moving) }
 
 // loseVoters has all voters but one lose their disks.
-func (x *striker) loseVoters(s step) {
-	x.awaitCopies()
+func (x *injector) loseVoters(s step) {
+	x.awaitRedundancy()
 	voters, _ := x.Voters()
 	for _, n := range voters {
 		if n.ID != s.node {
@@ -98,7 +98,7 @@ func (x *striker) loseVoters(s step) {
 }
 
 // recover goes on with the voter that is left. The lost ones come back with empty disks.
-func (x *striker) recover(s step) {
+func (x *injector) recover(s step) {
 	first, left := x.Node(s.node), x.running()
 	for _, n := range left {
 		n.Stop()

@@ -38,12 +38,12 @@ func main() {
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:
-		refuse("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
+		usageError("unexpected argument %q: separate list items with commas, without spaces", flag.Arg(0))
 	case *rate < 1:
-		refuse("the rate must be at least 1")
+		usageError("the rate must be at least 1")
 	}
-	ctx := heedSignals()
-	play := playChance
+	ctx := handleSignals()
+	play := playRandom
 	if *scenario != "" {
 		play = playScenarios
 	}
@@ -59,11 +59,11 @@ func main() {
 const interrupted = 130
 
 // underWay is the run that a signal concerns; nil: a test runs.
-var underWay atomic.Pointer[chaos]
+var activeRun atomic.Pointer[chaos]
 
 // heedSignals returns a context that the first signal ends. What the clients have seen so far is judged then. With a second signal, without a
 // terminal, or before the clients have begun, the program cleans up and exits.
-func heedSignals() context.Context {
+func handleSignals() context.Context {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // Ctrl-C ends a `| tee` too
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -74,15 +74,15 @@ func heedSignals() context.Context {
 	go func() {
 		first, at := <-signals, time.Now()
 		cancel()
-		if c := underWay.Load(); c == nil || c.loaded.Load() && first != syscall.SIGHUP {
+		if c := activeRun.Load(); c == nil || c.loadStarted.Load() && first != syscall.SIGHUP {
 			if c != nil {
 				c.screen.Say("no more faults; a verdict follows, unless you press Ctrl-C again")
 			}
 			for <-signals != syscall.SIGHUP && time.Since(at) < time.Second { // timeout(1) sends each twice
 			}
 		}
-		if c := underWay.Load(); c != nil {
-			c.stage.drop()
+		if c := activeRun.Load(); c != nil {
+			c.t.abort()
 			c.screen.Say("ended without a verdict")
 		}
 		os.Exit(interrupted)
@@ -90,31 +90,31 @@ func heedSignals() context.Context {
 	return ctx
 }
 
-func refuse(format string, args ...any) {
+func usageError(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "chaos: "+format+"\n", args...)
 	os.Exit(2)
 }
 
-func playChance(ctx context.Context) (passed bool) {
+func playRandom(ctx context.Context) (passed bool) {
 	if *kafka {
 		*faults = cmp.Or(*faults, signals)
 	}
 	names, err := choose(*faults)
 	if err != nil {
-		refuse("%v", err)
+		usageError("%v", err)
 	}
 	for _, name := range names {
 		if *kafka && !isSignal(name) {
-			refuse("%s is not supported with Apache Kafka. Supported: %s", name, signals)
+			usageError("%s is not supported with Apache Kafka. Supported: %s", name, signals)
 		}
 	}
 	how := fmt.Sprint("TIME=", *total)
 	if *faults != "" {
 		how += " FAULTS=" + *faults
 	}
-	plan := chance(rand.New(rand.NewPCG(*seed, 0)), names, 3, *total)
+	plan := randomPlan(rand.New(rand.NewPCG(*seed, 0)), names, 3, *total)
 	if len(plan) == 0 {
-		refuse("no fault of this seed fits into %v: increase TIME", *total)
+		usageError("no fault of this seed fits into %v: increase TIME", *total)
 	}
 	return playPlan(ctx, plan, verify.Options{}, limits{}, how, *pageFile)
 }
@@ -122,7 +122,7 @@ func playChance(ctx context.Context) (passed bool) {
 func playScenarios(ctx context.Context) (passed bool) {
 	flag.Visit(func(f *flag.Flag) {
 		if f.Name == "time" || f.Name == "faults" {
-			refuse("a scenario has its own time and faults: leave out %s", strings.ToUpper(f.Name))
+			usageError("a scenario has its own time and faults: leave out %s", strings.ToUpper(f.Name))
 		}
 	})
 	names := strings.Split(*scenario, ",")
@@ -131,10 +131,10 @@ func playScenarios(ctx context.Context) (passed bool) {
 	}
 	for _, name := range names {
 		if !slices.Contains(scenarioNames(), name) {
-			refuse("there is no scenario %q: all, %s", name, strings.Join(scenarioNames(), ", "))
+			usageError("there is no scenario %q: all, %s", name, strings.Join(scenarioNames(), ", "))
 		}
-		if *kafka && !strikesKafka(name) {
-			refuse("%s is not supported with Apache Kafka. Supported: %s", name, strings.Join(slices.DeleteFunc(scenarioNames(), func(n string) bool { return !strikesKafka(n) }), ","))
+		if *kafka && !supportsKafka(name) {
+			usageError("%s is not supported with Apache Kafka. Supported: %s", name, strings.Join(slices.DeleteFunc(scenarioNames(), func(n string) bool { return !supportsKafka(n) }), ","))
 		}
 	}
 	if len(names) == 1 {
@@ -169,7 +169,7 @@ func playScenarios(ctx context.Context) (passed bool) {
 
 func isSignal(kind string) bool { return slices.Contains(strings.Split(signals, ","), kind) }
 
-func strikesKafka(name string) bool {
+func supportsKafka(name string) bool {
 	plan := scenarios[name]
 	return plan != nil && !slices.ContainsFunc(plan(), func(s step) bool { return !isSignal(s.kind) })
 }
@@ -177,14 +177,14 @@ func strikesKafka(name string) bool {
 // playScenario plays the plan of a scenario, if it has one.
 func playScenario(ctx context.Context, name, file string) (passed bool) {
 	plan := scenarios[name]
-	return plan == nil || playPlan(ctx, plan(), loads[name], limited[name], "SCENARIO="+name, file)
+	return plan == nil || playPlan(ctx, plan(), loads[name], scenarioLimits[name], "SCENARIO="+name, file)
 }
 
 // playTests runs the tests of some scenarios at full length, side by side.
 func playTests(ctx context.Context, names []string) (passed bool) {
 	folders, tests := map[string]bool{}, map[string]bool{}
 	for _, name := range names {
-		for _, path := range staged[name] {
+		for _, path := range scenarioTests[name] {
 			folder, test := filepath.Split(path)
 			folders["./"+folder], tests[test] = true, true
 		}
@@ -211,12 +211,12 @@ func playPlan(ctx context.Context, plan []step, load verify.Options, within limi
 		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
 	}
 	fmt.Println(r.Again) // also a run that comes to no verdict can be repeated
-	c := &chaos{cluster: cluster{kafka: *kafka}, limits: within, apart: true, screen: verify.NewScreen(os.Stdout)}
-	underWay.Store(c)
-	defer underWay.Store(nil)
+	c := &chaos{cluster: cluster{kafka: *kafka}, limits: within, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout)}
+	activeRun.Store(c)
+	defer activeRun.Store(nil)
 	load.Seed, load.Rate, load.Replicas, load.Patience = *seed, *rate, 3, harness.StartLimit
 	r.Verdict, r.Broken = c.run(ctx, plan, load)
-	r.tell(c)
+	r.collect(c)
 	err := r.write(file)
 	if r.Kept != "" { // the next run overwrites the other one
 		err = errors.Join(err, r.write(filepath.Join(r.Kept, filepath.Base(file))))

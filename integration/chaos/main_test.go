@@ -88,7 +88,7 @@ func TestPicture(t *testing.T) {
 		"nodes: 1 SILENT, 2 up, 3 up":          {silent, 1, 1},
 		"nodes: 1 SILENT, 2 SILENT, 3 up":      {silent, silent, 3},
 	} {
-		if got := picture(named); got != want {
+		if got := statusLine(named); got != want {
 			t.Errorf("%v: %s, want %s", named, got, want)
 		}
 	}
@@ -101,9 +101,9 @@ func TestFailureIsTold(t *testing.T) {
 		"stands still: all":   {Verdict: verify.Verdict{Faults: []check.Fault{{Rule: "stands still", What: "all"}}}},
 	} {
 		c := &chaos{cluster: cluster{Cluster: &harness.Cluster{Dir: "the-folder"}}}
-		c.stage.Cleanup(func() { c.stage.Log("the end of a log") })
-		c.stage.end()
-		r.tell(c)
+		c.t.Cleanup(func() { c.t.Log("the end of a log") })
+		c.t.end()
+		r.collect(c)
 		var html strings.Builder
 		if err := page.Execute(&html, r); err != nil || !strings.Contains(html.String(), "the end of a log") {
 			t.Errorf("the page has no logs: %v", err)

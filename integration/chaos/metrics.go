@@ -16,7 +16,7 @@ import (
 )
 
 // asker asks admin ports.
-var asker = http.Client{Timeout: 10 * time.Second}
+var adminClient = http.Client{Timeout: 10 * time.Second}
 
 // metrics are those of a node that have no labels. A node that does not answer has none.
 type metrics map[string]float64
@@ -25,7 +25,7 @@ func (c *cluster) metrics(n *harness.Node) metrics {
 	if c.kafka {
 		return nil
 	}
-	resp, err := asker.Get("http://" + n.Admin + "/metrics")
+	resp, err := adminClient.Get("http://" + n.Admin + "/metrics")
 	if err != nil {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (c *cluster) metrics(n *harness.Node) metrics {
 const raftTerm = "barnabas_raft_term"
 
 // noStorm: there was less than one election a second.
-func noStorm(before, after metrics, between time.Duration) error {
+func checkElectionRate(before, after metrics, between time.Duration) error {
 	if terms := after[raftTerm] - before[raftTerm]; before[raftTerm] > 0 && terms >= between.Seconds() {
 		return fmt.Errorf("Raft had %.0f terms in %v", terms, between.Round(time.Second))
 	}
@@ -51,7 +51,7 @@ func noStorm(before, after metrics, between time.Duration) error {
 }
 
 // awaitRest (C15) returns when the nodes have come to rest. The clients have gone.
-func (in *inspection) awaitRest(topics kadm.TopicDetails) {
+func (in *inspection) awaitIdle(topics kadm.TopicDetails) {
 	partitions := 0
 	topics.EachPartition(func(kadm.PartitionDetail) { partitions++ })
 	for _, n := range in.running() {
@@ -59,7 +59,7 @@ func (in *inspection) awaitRest(topics kadm.TopicDetails) {
 			const between = 500 * time.Millisecond
 			before := in.metrics(n)
 			time.Sleep(between)
-			if err := rests(before, in.metrics(n), between, partitions); err != nil {
+			if err := checkIdle(before, in.metrics(n), between, partitions); err != nil {
 				return fmt.Errorf("node %d has no clients, and %w", n.ID, err)
 			}
 			return nil
@@ -68,7 +68,7 @@ func (in *inspection) awaitRest(topics kadm.TopicDetails) {
 }
 
 // rests: a node has no more goroutines and files than its partitions explain, and leaves the processor alone.
-func rests(before, after metrics, between time.Duration, partitions int) error {
+func checkIdle(before, after metrics, between time.Duration, partitions int) error {
 	const cpu = "process_cpu_seconds_total"
 	goroutines, files, used := after["go_goroutines"], after["process_open_fds"], (after[cpu]-before[cpu])/between.Seconds()
 	switch {

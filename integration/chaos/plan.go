@@ -15,21 +15,21 @@ import (
 type kind struct {
 	what        string        // for people, in the present tense
 	least, most time.Duration // how long it lasts
-	whom        whom
+	scope       faultScope
 	earlier     bool           // the earlier build has to found the cluster for it, so it strikes only when it is named
 	machines    bool           // it needs a cluster of more than three, so only scenarios have it
 	special     bool           // only scenarios have it
 	load        verify.Options // the partitions and replicas that it needs
 	orderly     bool           // a plan of only such faults must not lose records produced with acks=1
 	expect      expectation    // nil: only the checks of the clients
-	begin, end  func(*striker, step)
+	begin, end  func(*injector, step)
 }
 
 // whom a fault strikes.
-type whom int
+type faultScope int
 
 const (
-	theNode whom = iota // of the step
+	theNode faultScope = iota // of the step
 	theOthers
 	allNodes
 )
@@ -39,53 +39,53 @@ var kinds map[string]kind
 
 func init() { // not in the declaration: what strikes looks here too
 	kinds = map[string]kind{
-		"kill":     {what: "powered off (SIGKILL; unsynced writes may be lost)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*striker).kill, end: (*striker).start},
-		"kill-all": {what: "powered off simultaneously", least: 200 * time.Millisecond, most: 2 * time.Second, whom: allNodes, begin: (*striker).kill, end: (*striker).start},
-		"late":     {what: "kept down after a power failure of all nodes", least: time.Second, most: 10 * time.Second, begin: (*striker).allButOne, end: (*striker).start},
-		"alone":    {what: "isolated and then killed", least: 2 * time.Second, most: 10 * time.Second, begin: (*striker).cut, end: (*striker).replaceOne},
-		"restart":  {what: "shut down (SIGTERM)", least: 500 * time.Millisecond, most: 5 * time.Second, orderly: true, begin: (*striker).stop, end: (*striker).start},
-		"freeze":   {what: "frozen (SIGSTOP)", least: time.Second, most: 20 * time.Second, begin: (*striker).freeze, end: (*striker).thaw},
-		"cut":      {what: "partitioned from the other nodes, but not from clients", least: 2 * time.Second, most: 15 * time.Second, begin: (*striker).cut, end: (*striker).heal},
-		"deaf":     {what: "with inbound cluster traffic dropped", least: 2 * time.Second, most: 15 * time.Second, begin: (*striker).deafen, end: (*striker).heal},
-		"mute":     {what: "with outbound cluster traffic dropped", least: 2 * time.Second, most: 15 * time.Second, begin: (*striker).mute, end: (*striker).heal},
-		"bridge":   {what: "partitioned from one peer only", least: 2 * time.Second, most: 15 * time.Second, begin: (*striker).bridge, end: (*striker).heal},
-		"delay":    {what: "with 200 ms of latency in both directions", least: 3 * time.Second, most: 15 * time.Second, begin: (*striker).delay, end: (*striker).heal},
-		"full":     {what: "with a full disk", least: 2 * time.Second, most: 15 * time.Second, begin: order("disk=full"), end: order("")},
-		"full-two": {what: "with full disks", least: 2 * time.Second, most: 15 * time.Second, whom: theOthers, begin: order("disk=full"), end: order("")},
-		"slow":     {what: "with a slow disk (300 ms per sync)", least: 5 * time.Second, most: 15 * time.Second, begin: order("disk=slow"), end: order("")},
-		"broken":   {what: "on a disk that fails each write", least: time.Second, most: 8 * time.Second, begin: order("disk=broken"), end: (*striker).mend},
-		"ahead":    {what: "with its clock an hour ahead", least: 3 * time.Second, most: 15 * time.Second, begin: order("clock=1h"), end: order("")},
-		"behind":   {what: "with its clock an hour behind", least: 3 * time.Second, most: 15 * time.Second, begin: order("clock=-1h"), end: order("")},
-		"rot":      {what: "killed, with a bit flipped in a partition log", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*striker).rot, end: (*striker).start},
-		"torn":     {what: "killed, with a partition log truncated", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*striker).tear, end: (*striker).startAndMend},
-		"forget":   {what: "killed, with a bit flipped in its metadata", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*striker).rotMetadata, end: (*striker).startAndMend},
-		"wipe":     {what: "down to have its disk replaced by an empty one", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*striker).wipe, end: (*striker).replace},
-		"upgrade":  {what: "shut down to change its version", least: 500 * time.Millisecond, most: 3 * time.Second, earlier: true, begin: (*striker).stop, end: (*striker).exchange},
+		"kill":     {what: "powered off (SIGKILL; unsynced writes may be lost)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).kill, end: (*injector).start},
+		"kill-all": {what: "powered off simultaneously", least: 200 * time.Millisecond, most: 2 * time.Second, scope: allNodes, begin: (*injector).kill, end: (*injector).start},
+		"late":     {what: "kept down after a power failure of all nodes", least: time.Second, most: 10 * time.Second, begin: (*injector).allButOne, end: (*injector).start},
+		"alone":    {what: "isolated and then killed", least: 2 * time.Second, most: 10 * time.Second, begin: (*injector).cut, end: (*injector).killAndStartLate},
+		"restart":  {what: "shut down (SIGTERM)", least: 500 * time.Millisecond, most: 5 * time.Second, orderly: true, begin: (*injector).stop, end: (*injector).start},
+		"freeze":   {what: "frozen (SIGSTOP)", least: time.Second, most: 20 * time.Second, begin: (*injector).freeze, end: (*injector).thaw},
+		"cut":      {what: "partitioned from the other nodes, but not from clients", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).cut, end: (*injector).heal},
+		"deaf":     {what: "with inbound cluster traffic dropped", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).deafen, end: (*injector).heal},
+		"mute":     {what: "with outbound cluster traffic dropped", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).mute, end: (*injector).heal},
+		"bridge":   {what: "partitioned from one peer only", least: 2 * time.Second, most: 15 * time.Second, begin: (*injector).bridge, end: (*injector).heal},
+		"delay":    {what: "with 200 ms of latency in both directions", least: 3 * time.Second, most: 15 * time.Second, begin: (*injector).delay, end: (*injector).heal},
+		"full":     {what: "with a full disk", least: 2 * time.Second, most: 15 * time.Second, begin: inProcessFault("disk=full"), end: inProcessFault("")},
+		"full-two": {what: "with full disks", least: 2 * time.Second, most: 15 * time.Second, scope: theOthers, begin: inProcessFault("disk=full"), end: inProcessFault("")},
+		"slow":     {what: "with a slow disk (300 ms per sync)", least: 5 * time.Second, most: 15 * time.Second, begin: inProcessFault("disk=slow"), end: inProcessFault("")},
+		"broken":   {what: "on a disk that fails each write", least: time.Second, most: 8 * time.Second, begin: inProcessFault("disk=broken"), end: (*injector).repairDisk},
+		"ahead":    {what: "with its clock an hour ahead", least: 3 * time.Second, most: 15 * time.Second, begin: inProcessFault("clock=1h"), end: inProcessFault("")},
+		"behind":   {what: "with its clock an hour behind", least: 3 * time.Second, most: 15 * time.Second, begin: inProcessFault("clock=-1h"), end: inProcessFault("")},
+		"rot":      {what: "killed, with a bit flipped in a partition log", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).rot, end: (*injector).start},
+		"torn":     {what: "killed, with a partition log truncated", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).tear, end: (*injector).startAndAwaitReady},
+		"forget":   {what: "killed, with a bit flipped in its metadata", least: 500 * time.Millisecond, most: 3 * time.Second, begin: (*injector).rotMetadata, end: (*injector).startAndAwaitReady},
+		"wipe":     {what: "down to have its disk replaced by an empty one", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).wipe, end: (*injector).replace},
+		"upgrade":  {what: "shut down to change its version", least: 500 * time.Millisecond, most: 3 * time.Second, earlier: true, begin: (*injector).stop, end: (*injector).switchVersion},
 
-		"stop-all":        {what: "shut down one after another", least: 200 * time.Millisecond, most: 3 * time.Second, whom: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*striker).stopInTurn, end: (*striker).startInTurn},
-		"stop-together":   {what: "shut down simultaneously", least: 200 * time.Millisecond, most: 3 * time.Second, whom: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*striker).stopTogether, end: (*striker).startInTurn},
-		"restart-stalled": {what: "shut down while a follower's disk stalls", least: 4 * time.Second, most: 6 * time.Second, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*striker).stopBesideStall, end: (*striker).start},
-		"hung":            {what: "with a hung disk", least: stallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: order("disk=hung"), end: order("")},
-		"hung-syncs":      {what: "with hung syncs", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: order("disk=hung-syncs"), end: order("")},
-		"hung-writes":     {what: "with hung writes", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: order("disk=hung-writes"), end: order("")},
-		"hung-reads":      {what: "with hung reads", least: 2 * time.Second, most: 20 * time.Second, begin: order("disk=hung-reads"), end: order("")},
-		"stall":           {what: "with a briefly stalled disk", least: 3 * time.Second, most: 5 * time.Second, expect: (*chaos).keepsLeader, begin: order("disk=hung-syncs"), end: order("")},
-		"slow-all":        {what: "with slow disks (2 s per sync)", least: 6 * time.Second, most: 20 * time.Second, whom: allNodes, expect: (*chaos).keepsLeader, begin: order("sync=2s"), end: order("")},
-		"reject":          {what: "behind a firewall that rejects traffic between nodes", least: staleWindow + time.Second, most: 15 * time.Second, expect: (*chaos).losesLease, begin: (*striker).reject, end: (*striker).accept},
+		"stop-all":        {what: "shut down one after another", least: 200 * time.Millisecond, most: 3 * time.Second, scope: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopInTurn, end: (*injector).startInTurn},
+		"stop-together":   {what: "shut down simultaneously", least: 200 * time.Millisecond, most: 3 * time.Second, scope: allNodes, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopTogether, end: (*injector).startInTurn},
+		"restart-stalled": {what: "shut down while a follower's disk stalls", least: 4 * time.Second, most: 6 * time.Second, orderly: true, expect: (*chaos).keepsAcksOne, begin: (*injector).stopBesideStall, end: (*injector).start},
+		"hung":            {what: "with a hung disk", least: stallDetected, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: inProcessFault("disk=hung"), end: inProcessFault("")},
+		"hung-syncs":      {what: "with hung syncs", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: inProcessFault("disk=hung-syncs"), end: inProcessFault("")},
+		"hung-writes":     {what: "with hung writes", least: 2 * time.Second, most: 20 * time.Second, expect: (*chaos).namesDisk, begin: inProcessFault("disk=hung-writes"), end: inProcessFault("")},
+		"hung-reads":      {what: "with hung reads", least: 2 * time.Second, most: 20 * time.Second, begin: inProcessFault("disk=hung-reads"), end: inProcessFault("")},
+		"stall":           {what: "with a briefly stalled disk", least: 3 * time.Second, most: 5 * time.Second, expect: (*chaos).keepsLeader, begin: inProcessFault("disk=hung-syncs"), end: inProcessFault("")},
+		"slow-all":        {what: "with slow disks (2 s per sync)", least: 6 * time.Second, most: 20 * time.Second, scope: allNodes, expect: (*chaos).keepsLeader, begin: inProcessFault("sync=2s"), end: inProcessFault("")},
+		"reject":          {what: "behind a firewall that rejects traffic between nodes", least: staleWindow + time.Second, most: 15 * time.Second, expect: (*chaos).losesLease, begin: (*injector).reject, end: (*injector).accept},
 
-		"last": {what: "isolated, then killed with a partition log truncated", special: true, begin: (*striker).strand, end: (*striker).replaceTorn},
-		"lead": {what: "elected leader and read from", special: true, begin: (*striker).crown, end: (*striker).readAll},
+		"last": {what: "isolated, then killed with a partition log truncated", special: true, begin: (*injector).isolateWhenRedundant, end: (*injector).replaceTorn},
+		"lead": {what: "elected leader and read from", special: true, begin: (*injector).forceLeader, end: (*injector).readAll},
 
-		"join":    {what: "added to the cluster, before rebalancing", machines: true, begin: (*striker).join, end: (*striker).balance},
-		"remove":  {what: "drained and stopped, but still registered", machines: true, begin: (*striker).drain, end: (*striker).forget},
-		"lose":    {what: "permanently lost", machines: true, begin: (*striker).wipe, end: (*striker).bury},
-		"move":    {what: "reassigning all their replicas", whom: allNodes, machines: true, load: verify.Options{Partitions: 100}, begin: (*striker).moveAll, end: (*striker).arrive},
-		"recover": {what: "the only voter that has not lost its disk", machines: true, load: verify.Options{Replicas: mostNodes}, begin: (*striker).loseVoters, end: (*striker).recover},
+		"join":    {what: "added to the cluster, before rebalancing", machines: true, begin: (*injector).join, end: (*injector).balance},
+		"remove":  {what: "drained and stopped, but still registered", machines: true, begin: (*injector).drain, end: (*injector).unregister},
+		"lose":    {what: "permanently lost", machines: true, begin: (*injector).wipe, end: (*injector).removeDead},
+		"move":    {what: "reassigning all their replicas", scope: allNodes, machines: true, load: verify.Options{Partitions: 100}, begin: (*injector).moveAll, end: (*injector).awaitReassignments},
+		"recover": {what: "the only voter that has not lost its disk", machines: true, load: verify.Options{Replicas: maxNodes}, begin: (*injector).loseVoters, end: (*injector).recover},
 	}
 }
 
 // mostNodes is the size of a cluster in which machines come and go.
-const mostNodes = 5
+const maxNodes = 5
 
 // These stand for a node that is chosen when the step begins.
 const (
@@ -104,7 +104,7 @@ type step struct {
 
 func (s step) String() string {
 	who := fmt.Sprint("node ", s.node)
-	switch kinds[s.kind].whom {
+	switch kinds[s.kind].scope {
 	case allNodes:
 		who = "all nodes"
 	case theOthers:
@@ -115,20 +115,20 @@ func (s step) String() string {
 
 // staying is the length from which on a fault of one node ends only when the others have served without it. Shorter ones end at any moment,
 // also in the middle of a fail-over.
-const staying = 10 * time.Second
+const longFault = 10 * time.Second
 
-func (s step) stays() bool { return kinds[s.kind].whom == theNode && s.lasts >= staying }
+func (s step) isLong() bool { return kinds[s.kind].scope == theNode && s.lasts >= longFault }
 
 // calm is the mean time between two faults.
-const calm = 5 * time.Second
+const meanPause = 5 * time.Second
 
 // chance draws faults for as long as the run lasts. The same source draws the same.
-func chance(r *rand.Rand, names []string, nodes int, total time.Duration) (plan []step) {
+func randomPlan(r *rand.Rand, names []string, nodes int, total time.Duration) (plan []step) {
 	between := func(least, most time.Duration) time.Duration {
 		return (least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond)
 	}
 	for at := time.Duration(0); ; {
-		s := step{kind: names[r.IntN(len(names))], node: r.IntN(2 * nodes), after: between(calm/2, calm*3/2)}
+		s := step{kind: names[r.IntN(len(names))], node: r.IntN(2 * nodes), after: between(meanPause/2, meanPause*3/2)}
 		if s.node > nodes {
 			s.node = leader // as often as all others together
 		}

@@ -20,7 +20,7 @@ func TestTheSameSeedDrawsTheSameFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	draw := func(seed uint64, total time.Duration) []step {
-		return chance(rand.New(rand.NewPCG(seed, 0)), names, 3, total)
+		return randomPlan(rand.New(rand.NewPCG(seed, 0)), names, 3, total)
 	}
 	plan := draw(7, time.Hour)
 	if !slices.Equal(plan, draw(7, time.Hour)) {
@@ -65,11 +65,11 @@ func TestScenariosNameFaultsThatExist(t *testing.T) {
 // `go test -run` passes when it finds nothing.
 func TestEachScenarioIsThere(t *testing.T) {
 	for i := 1; i <= 32; i++ {
-		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && staged[name] == nil {
+		if name := fmt.Sprintf("S%02d", i); scenarios[name] == nil && scenarioTests[name] == nil {
 			t.Errorf("%s has neither a plan nor a test", name)
 		}
 	}
-	for _, path := range slices.Concat(slices.Collect(maps.Values(staged))...) {
+	for _, path := range slices.Concat(slices.Collect(maps.Values(scenarioTests))...) {
 		folder, test := filepath.Split(path)
 		files, _ := filepath.Glob(filepath.Join(testtool.Root(t), folder, "*_test.go"))
 		if !slices.ContainsFunc(files, func(file string) bool {

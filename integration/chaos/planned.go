@@ -20,14 +20,14 @@ func (c *cluster) from(node int) (order []*harness.Node) {
 	return order
 }
 
-func (x *striker) stopInTurn(s step) {
+func (x *injector) stopInTurn(s step) {
 	for _, n := range x.from(s.node) {
 		time.Sleep(stagger)
 		n.Stop()
 	}
 }
 
-func (x *striker) stopTogether(step) {
+func (x *injector) stopTogether(step) {
 	time.Sleep(stagger)
 	var stopping sync.WaitGroup
 	for _, n := range x.Nodes {
@@ -37,7 +37,7 @@ func (x *striker) stopTogether(step) {
 }
 
 // startInTurn uses the hardest order: the node that stopped last has the longest logs, and returns last.
-func (x *striker) startInTurn(s step) {
+func (x *injector) startInTurn(s step) {
 	for _, n := range x.from(s.node) {
 		n.Start()
 		time.Sleep(stagger)
@@ -45,7 +45,7 @@ func (x *striker) startInTurn(s step) {
 }
 
 // stopBesideStall stops a node while a follower is in the ISR but cannot write.
-func (x *striker) stopBesideStall(s step) {
+func (x *injector) stopBesideStall(s step) {
 	follower := x.next(s.node)
 	follower.Strike("disk=hung-writes")
 	time.Sleep(stagger)

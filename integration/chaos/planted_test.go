@@ -92,7 +92,7 @@ func TestStormsAndLeaksAreFound(t *testing.T) {
 		new(node(5, 110, 170, 20)):   "uses 100 % of a CPU",
 		new(metrics):                 "exposes no metrics",
 	} {
-		if got := fmt.Sprint(errors.Join(noStorm(before, *after, 10*time.Second), rests(before, *after, 10*time.Second, 25))); got != want {
+		if got := fmt.Sprint(errors.Join(checkElectionRate(before, *after, 10*time.Second), checkIdle(before, *after, 10*time.Second, 25))); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
@@ -120,11 +120,11 @@ func TestWhoIsNotReplacedIsFound(t *testing.T) {
 }
 
 func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
-	c := inspection{cluster: &cluster{Cluster: harness.Start(t, harness.Options{}), t: &stage{}}}
+	c := inspection{cluster: &cluster{Cluster: harness.Start(t, harness.Options{}), t: &standaloneT{}}}
 	if err := os.MkdirAll(c.replicaDir(1, "verify-1-gone", 0), 0o755); err != nil || c.nothingLeftOver(nil) == nil {
 		t.Errorf("the folder of a deleted topic is taken: %v", err)
 	}
-	c.nobodyEnded()
+	c.checkNoExits()
 	n := c.Node(1)
 	for _, name := range []string{"barnabas_raft_term", "go_goroutines", "process_open_fds", "process_cpu_seconds_total"} {
 		if _, told := c.metrics(n)[name]; !told {
@@ -138,11 +138,11 @@ func TestWhatIsLeftOverAndWhoHasEndedAreFound(t *testing.T) {
 		return nil
 	})
 	defer func() {
-		if _, found := recover().(over); !found {
+		if _, found := recover().(fatalError); !found {
 			t.Error("a node that has ended is taken")
 		}
 	}()
-	c.nobodyEnded()
+	c.checkNoExits()
 }
 
 // withoutEvents is a ZooKeeper port that loses the events of one znode.

@@ -33,8 +33,8 @@ type report struct {
 }
 
 // tell adds what a run has seen.
-func (r *report) tell(c *chaos) {
-	if r.Logs = c.stage.epilogue; c.watcher != nil {
+func (r *report) collect(c *chaos) {
+	if r.Logs = c.t.epilogue; c.watcher != nil {
 		r.Events, r.Samples = c.watcher.events, c.watcher.samples
 	}
 	if r.Failed() && c.cluster.Cluster != nil {
@@ -108,7 +108,7 @@ func (report) Lane(node int) int { return 30 * node }
 // Nodes is how many the cluster had.
 func (r report) Nodes() int {
 	if slices.ContainsFunc(r.Events, func(e event) bool { return kinds[e.Kind].machines }) {
-		return mostNodes
+		return maxNodes
 	}
 	return 3
 }

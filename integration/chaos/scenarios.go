@@ -89,7 +89,7 @@ var scenarios = map[string]func() []step{
 		return append(repeat(step{kind: "full", node: leader, after: 5 * time.Second, lasts: 15 * time.Second}, 2),
 			step{kind: "full-two", node: 1, after: 5 * time.Second, lasts: 10 * time.Second}, step{kind: "full-two", node: leader, after: 5 * time.Second, lasts: 10 * time.Second},
 			step{kind: "full-two", node: 2, after: 15 * time.Second, lasts: 10 * time.Second}, // all disks have had room for long enough
-			step{kind: "freeze", node: 2, after: 5 * time.Second, lasts: staying})             // the others have fallen out of sync, and are not back yet
+			step{kind: "freeze", node: 2, after: 5 * time.Second, lasts: longFault})           // the others have fallen out of sync, and are not back yet
 	},
 	"S31": func() (plan []step) {
 		for i := range 12 {
@@ -110,12 +110,12 @@ var scenarios = map[string]func() []step{
 	},
 	"hung-disk": func() (plan []step) {
 		for _, kind := range []string{"hung", "hung-syncs", "hung-writes"} {
-			plan = append(plan, step{kind, leader, calm, 15 * time.Second}, step{kind, partitionLeader, calm, 15 * time.Second})
+			plan = append(plan, step{kind, leader, meanPause, 15 * time.Second}, step{kind, partitionLeader, meanPause, 15 * time.Second})
 		}
 		return plan
 	},
 	"slow-disks": func() []step {
-		return []step{{"slow-all", leader, calm, time.Minute}, {"stall", 1, calm, calm}, {"stall", 2, calm, calm}, {"stall", 3, calm, calm}}
+		return []step{{"slow-all", leader, meanPause, time.Minute}, {"stall", 1, meanPause, meanPause}, {"stall", 2, meanPause, meanPause}, {"stall", 3, meanPause, meanPause}}
 	},
 	"planned-stops": func() (plan []step) {
 		for i := range 9 {
@@ -124,13 +124,13 @@ var scenarios = map[string]func() []step{
 		return plan
 	},
 	"firewall": func() []step {
-		return []step{{"reject", leader, calm, staying}, {"reject", partitionLeader, calm, staying}}
+		return []step{{"reject", leader, meanPause, longFault}, {"reject", partitionLeader, meanPause, longFault}}
 	},
-	"add":     func() []step { return []step{{"join", 4, calm, time.Second}, {"join", 5, calm, time.Second}} },
-	"remove":  func() []step { return repeat(step{"remove", leader, calm, time.Second}, 2) },
-	"replace": func() []step { return repeat(step{"lose", leader, calm, time.Second}, 2) },
-	"move":    func() []step { return repeat(step{"move", leader, calm, time.Second}, 3) },
-	"recover": func() []step { return repeat(step{"recover", leader, calm, calm}, 1) },
+	"add":     func() []step { return []step{{"join", 4, meanPause, time.Second}, {"join", 5, meanPause, time.Second}} },
+	"remove":  func() []step { return repeat(step{"remove", leader, meanPause, time.Second}, 2) },
+	"replace": func() []step { return repeat(step{"lose", leader, meanPause, time.Second}, 2) },
+	"move":    func() []step { return repeat(step{"move", leader, meanPause, time.Second}, 3) },
+	"recover": func() []step { return repeat(step{"recover", leader, meanPause, meanPause}, 1) },
 }
 
 // loads are those of the scenarios that need another than the usual one.
@@ -140,11 +140,11 @@ var loads = map[string]verify.Options{
 }
 
 // limited are the scenarios that have limits.
-var limited = map[string]limits{"S01": {rebalances: 5}, "S02": {failOver: 10 * time.Second}, "S13": {failOver: 10 * time.Second},
+var scenarioLimits = map[string]limits{"S01": {rebalances: 5}, "S02": {failOver: 10 * time.Second}, "S13": {failOver: 10 * time.Second},
 	"hung-disk": {failOver: 15 * time.Second}}
 
 // staged are the scenarios, and the parts of scenarios, that tests have. They need clients that do something wrong, or a fault at one moment.
-var staged = map[string][]string{
+var scenarioTests = map[string][]string{
 	"S07": {"partition/TestRestartedFollowerKeepsWhatWasAcked"},
 	"S08": {"partition/replication/TestCut"},
 	"S11": {"integration/TestEmptiedVoter"},
@@ -170,7 +170,7 @@ var staged = map[string][]string{
 }
 
 func scenarioNames() []string {
-	names := slices.AppendSeq(slices.Collect(maps.Keys(scenarios)), maps.Keys(staged))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(scenarios)), maps.Keys(scenarioTests))
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // stage is a *testing.T without `go test`, so that this program runs the clusters of the tests.
-type stage struct {
+type standaloneT struct {
 	testing.TB // nil: what has no method below is not called
 
 	exit sync.Mutex // of whoever ends it
@@ -18,23 +18,23 @@ type stage struct {
 	faults   []string
 	failed   bool
 	ending   bool
-	dropped  bool   // what goes wrong from now on is no failure
+	aborted  bool   // what goes wrong from now on is no failure
 	epilogue string // what was logged while it ended: after a failure, the ends of the nodes' logs
 }
 
 // over is what Fatal panics with.
-type over struct{ why string }
+type fatalError struct{ why string }
 
-func (*stage) Helper()      {}
-func (*stage) Name() string { return "chaos" }
+func (*standaloneT) Helper()      {}
+func (*standaloneT) Name() string { return "chaos" }
 
-func (s *stage) Cleanup(f func()) {
+func (s *standaloneT) Cleanup(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cleanups = append(s.cleanups, f)
 }
 
-func (s *stage) TempDir() string {
+func (s *standaloneT) TempDir() string {
 	dir, err := os.MkdirTemp("", "chaos-")
 	if err != nil {
 		s.Fatal(err)
@@ -44,22 +44,22 @@ func (s *stage) TempDir() string {
 }
 
 // drop ends the stage in the middle of a play. An end after it never returns, so the program must exit.
-func (s *stage) drop() {
+func (s *standaloneT) abort() {
 	s.exit.Lock()
 	s.mu.Lock()
-	s.dropped = true
+	s.aborted = true
 	s.mu.Unlock()
 	s.cleanUp()
 }
 
-func (s *stage) end() {
+func (s *standaloneT) end() {
 	s.exit.Lock()
 	defer s.exit.Unlock()
 	s.cleanUp()
 }
 
 // cleanUp runs what was to be done at the end, the last first.
-func (s *stage) cleanUp() {
+func (s *standaloneT) cleanUp() {
 	for {
 		s.mu.Lock()
 		s.ending = true
@@ -76,10 +76,10 @@ func (s *stage) cleanUp() {
 }
 
 // fail has the folder of the cluster kept.
-func (s *stage) fail(why string) {
+func (s *standaloneT) fail(why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.dropped {
+	if s.aborted {
 		return
 	}
 	if s.failed = true; why != "" {
@@ -87,13 +87,13 @@ func (s *stage) fail(why string) {
 	}
 }
 
-func (s *stage) Failed() bool {
+func (s *standaloneT) Failed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.failed
 }
 
-func (s *stage) log(line string) {
+func (s *standaloneT) log(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ending {
@@ -103,10 +103,10 @@ func (s *stage) log(line string) {
 	}
 }
 
-func (s *stage) Log(args ...any)                { s.log(fmt.Sprintln(args...)) }
-func (s *stage) Logf(format string, a ...any)   { s.log(fmt.Sprintf(format+"\n", a...)) }
-func (s *stage) Error(args ...any)              { s.fail(fmt.Sprintln(args...)) }
-func (s *stage) Errorf(format string, a ...any) { s.fail(fmt.Sprintf(format, a...)) }
-func (s *stage) Skipf(format string, a ...any)  { s.Fatalf(format, a...) }
-func (s *stage) Fatal(args ...any)              { panic(over{fmt.Sprint(args...)}) }
-func (s *stage) Fatalf(format string, a ...any) { panic(over{fmt.Sprintf(format, a...)}) }
+func (s *standaloneT) Log(args ...any)                { s.log(fmt.Sprintln(args...)) }
+func (s *standaloneT) Logf(format string, a ...any)   { s.log(fmt.Sprintf(format+"\n", a...)) }
+func (s *standaloneT) Error(args ...any)              { s.fail(fmt.Sprintln(args...)) }
+func (s *standaloneT) Errorf(format string, a ...any) { s.fail(fmt.Sprintf(format, a...)) }
+func (s *standaloneT) Skipf(format string, a ...any)  { s.Fatalf(format, a...) }
+func (s *standaloneT) Fatal(args ...any)              { panic(fatalError{fmt.Sprint(args...)}) }
+func (s *standaloneT) Fatalf(format string, a ...any) { panic(fatalError{fmt.Sprintf(format, a...)}) }

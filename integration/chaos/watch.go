@@ -50,7 +50,7 @@ func watch(c *cluster, load *verify.Run, screen *verify.Screen) (w *watcher, sto
 	var watching sync.WaitGroup
 	watching.Go(func() { w.sample(ctx) })
 	for i, node := range c.client.SeedBrokers() { // one that is silent does not hold up the others
-		watching.Go(func() { w.askWhoLeads(ctx, i, node) })
+		watching.Go(func() { w.pollLeader(ctx, i, node) })
 	}
 	return w, func() { cancel(); watching.Wait() }
 }
@@ -64,7 +64,7 @@ func (w *watcher) raftLeader() int {
 // begin notes that a fault strikes, until over is called.
 func (w *watcher) begin(s step) (over func()) {
 	e := event{Kind: s.kind, What: s.String(), From: time.Since(w.begun)}
-	for _, n := range w.cluster.struck(s) {
+	for _, n := range w.cluster.targets(s) {
 		e.Nodes = append(e.Nodes, n.ID)
 	}
 	w.screen.Say("%s", e.What)
@@ -92,8 +92,8 @@ func (w *watcher) sample(ctx context.Context) {
 		}
 		now := w.load.Numbers()
 		w.mu.Lock()
-		w.samples = append(w.samples, sample{time.Since(w.begun), agreed(w.named), now})
-		lines := []string{now.Line(before, time.Second), picture(w.named), w.present}
+		w.samples = append(w.samples, sample{time.Since(w.begun), agreedLeader(w.named), now})
+		lines := []string{now.Line(before, time.Second), statusLine(w.named), w.present}
 		w.mu.Unlock()
 		before = now
 		w.screen.Draw(lines...)
@@ -101,14 +101,14 @@ func (w *watcher) sample(ctx context.Context) {
 }
 
 // picture is a line about the nodes, from the Raft leader that each has named.
-func picture(named []int32) string {
+func statusLine(named []int32) string {
 	var parts []string
 	for i, whom := range named {
 		how := "up"
 		switch {
 		case whom == silent:
 			how = "SILENT"
-		case agreed(named) == i+1:
+		case agreedLeader(named) == i+1:
 			how = "Raft leader"
 		}
 		parts = append(parts, fmt.Sprintf("%d %s", i+1, how))
@@ -117,7 +117,7 @@ func picture(named []int32) string {
 }
 
 // agreed is the Raft leader; 0: none. Two nodes must say the same: one that is cut off does not know that it was replaced.
-func agreed(named []int32) int {
+func agreedLeader(named []int32) int {
 	for i, whom := range named {
 		if whom > 0 && slices.Contains(named[:i], whom) {
 			return int(whom)
@@ -127,14 +127,14 @@ func agreed(named []int32) int {
 }
 
 // askWhoLeads keeps up with what a node says.
-func (w *watcher) askWhoLeads(ctx context.Context, i int, node *kgo.Broker) {
+func (w *watcher) pollLeader(ctx context.Context, i int, node *kgo.Broker) {
 	for more := true; more; more = wait(ctx, 250*time.Millisecond) {
 		asked, cancel := context.WithTimeout(ctx, time.Second)
 		whom := w.cluster.leaderAt(asked, node)
 		cancel()
 		w.mu.Lock()
 		w.named[i] = whom
-		w.leads = cmp.Or(agreed(w.named), w.leads)
+		w.leads = cmp.Or(agreedLeader(w.named), w.leads)
 		w.mu.Unlock()
 	}
 }

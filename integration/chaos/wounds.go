@@ -20,25 +20,25 @@ import (
 // What happens to the disk of a node that does not run. It is promised that one disk may be damaged, not two.
 
 // wipe has a node lose its disk. The others have a copy of everything then.
-func (x *striker) wipe(s step) {
-	x.awaitCopies()
+func (x *injector) wipe(s step) {
+	x.awaitRedundancy()
 	x.Node(s.node).Kill()
 }
 
 // replace starts the node with an empty disk. The next one may be lost when it votes.
-func (x *striker) replace(s step) {
+func (x *injector) replace(s step) {
 	n := x.Node(s.node)
 	n.Replace()
 	n.Start()
-	x.awaitCopies()
+	x.awaitRedundancy()
 }
 
 // awaitCopies returns when any one disk may be lost.
-func (x *striker) awaitCopies() {
+func (x *injector) awaitRedundancy() {
 	for _, n := range x.running() {
 		n.AwaitVoters(3)
 	}
-	for _, dir := range x.rotten {
+	for _, dir := range x.corrupted {
 		testtool.Eventually(x.t, harness.StartLimit, func() error { return repaired(dir) })
 	}
 	admin := kadm.NewClient(x.client)
@@ -73,19 +73,19 @@ func repaired(dir string) error {
 }
 
 // rot changes one bit of one record. The node's next scrub is due: else changed bits would gather until no copy is whole.
-func (x *striker) rot(s step) {
+func (x *injector) rot(s step) {
 	n := x.Node(s.node)
 	n.Kill()
 	if err := os.RemoveAll(filepath.Join(n.Property("log.dirs"), "raft", "scrubbed")); err != nil {
 		x.t.Fatal(err)
 	}
-	segment := x.damage.pick(x.segments(n))
-	x.rotten = append(x.rotten, filepath.Dir(segment))
-	x.damage.flip(segment)
+	segment := x.corrupter.pick(x.segments(n))
+	x.corrupted = append(x.corrupted, filepath.Dir(segment))
+	x.corrupter.flip(segment)
 }
 
 // rotMetadata changes one bit of the metadata log, of a snapshot, or of the vote.
-func (x *striker) rotMetadata(s step) {
+func (x *injector) rotMetadata(s step) {
 	x.wipe(s)
 	dir := filepath.Join(x.Node(s.node).Property("log.dirs"), "raft")
 	var files []string
@@ -93,40 +93,40 @@ func (x *striker) rotMetadata(s step) {
 		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is sound
 		files = append(files, found...)
 	}
-	x.damage.flip(x.damage.pick(files))
+	x.corrupter.flip(x.corrupter.pick(files))
 }
 
-func (x *striker) tear(s step) {
+func (x *injector) tear(s step) {
 	x.wipe(s)
 	x.tearLog(x.Node(s.node))
 }
 
 // tearLog cuts the end off the newest segment of a log.
-func (x *striker) tearLog(n *harness.Node) {
+func (x *injector) tearLog(n *harness.Node) {
 	all := x.segments(n)
-	dir, newest := filepath.Dir(x.damage.pick(all)), ""
+	dir, newest := filepath.Dir(x.corrupter.pick(all)), ""
 	for _, segment := range all {
 		if filepath.Dir(segment) == dir {
 			newest = segment
 		}
 	}
-	x.damage.tear(newest)
+	x.corrupter.tear(newest)
 }
 
 // startAndMend starts a damaged node. It needs both others to learn what it has lost, so no fault comes before it is ready.
-func (x *striker) startAndMend(s step) {
+func (x *injector) startAndAwaitReady(s step) {
 	x.start(s)
 	x.awaitReady(x.Node(s.node))
 }
 
 // strand cuts a node off when the others have a copy of everything.
-func (x *striker) strand(s step) {
-	x.awaitCopies()
+func (x *injector) isolateWhenRedundant(s step) {
+	x.awaitRedundancy()
 	x.cut(s)
 }
 
 // replaceTorn is replaceOne for a node whose power cut tears a log.
-func (x *striker) replaceTorn(s step) {
+func (x *injector) replaceTorn(s step) {
 	x.kill(s)
 	x.tearLog(x.Node(s.node))
 	x.startLate(s)
@@ -135,7 +135,7 @@ func (x *striker) replaceTorn(s step) {
 
 // crown leaves the others no choice but to let a node lead the quorum and its partitions. The one that stops first misses entries of the metadata
 // log, and is back first.
-func (x *striker) crown(s step) {
+func (x *injector) forceLeader(s step) {
 	for _, n := range x.Nodes {
 		x.awaitReady(n)
 	}
@@ -157,7 +157,7 @@ func (x *striker) crown(s step) {
 }
 
 // readAll reads the topics that keep every record. A client does not get past a damaged batch.
-func (x *striker) readAll(step) {
+func (x *injector) readAll(step) {
 	for _, topic := range x.topics {
 		if _, err := verify.Read(context.Background(), topic, harness.StartLimit, harness.ClientOptions(x.Brokers())...); err != nil {
 			x.t.Fatal(err)
@@ -166,7 +166,7 @@ func (x *striker) readAll(step) {
 }
 
 // segments are those of the load's topics, in order.
-func (x *striker) segments(n *harness.Node) []string {
+func (x *injector) segments(n *harness.Node) []string {
 	files, _ := filepath.Glob(filepath.Join(x.replicaDir(n.ID, "verify", "*"), "*.log")) // the pattern is sound
 	return files
 }
