@@ -12,21 +12,21 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// chaos is one run.
+// chaos is one run of a fault plan against a cluster under load.
 type chaos struct {
 	t                standaloneT
 	cluster          cluster
 	limits           limits
 	screen           *verify.Screen
-	ownProcessGroups bool        // this program hears a Ctrl-C, and the nodes do not
-	loadStarted      atomic.Bool // the clients have begun
+	ownProcessGroups bool // keeps Ctrl-C from reaching the nodes
+	loadStarted      atomic.Bool
 
 	load     *verify.Run
 	watcher  *watcher
 	injector *injector
 }
 
-// run returns the verdict, and why there is none, or what else was wrong.
+// run executes the plan. It returns the clients' verdict and any failures found by other checks.
 func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verify.Verdict, broken []string) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -84,7 +84,7 @@ func (c *chaos) run(ctx context.Context, plan []step, o verify.Options) (v verif
 	return v, nil
 }
 
-// play lets the faults strike, and returns when the cluster serves again.
+// play injects the faults in order and waits until the cluster serves again.
 func (c *chaos) play(ctx context.Context, plan []step) {
 	if c.limits.rebalances > 0 {
 		defer c.countRebalances(ctx)()
@@ -108,7 +108,7 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 		}
 		last = s.node
 		c.inject(ctx, s)
-		if c.cluster.kafka { // it needs longer to start than the next fault to come, and would never serve
+		if c.cluster.kafka { // Kafka starts too slowly to recover between faults
 			c.cluster.AwaitServing()
 		}
 	}
@@ -117,7 +117,7 @@ func (c *chaos) play(ctx context.Context, plan []step) {
 	c.cluster.AwaitServing()
 }
 
-// partitionLeader leads the first partition of the records.
+// partitionLeader returns the leader of partition 0 of the first workload topic.
 func (c *chaos) partitionLeader() (node int) {
 	testtool.Eventually(&c.t, harness.StartLimit, func() error {
 		topic := c.load.Whole()[0]
@@ -129,13 +129,13 @@ func (c *chaos) partitionLeader() (node int) {
 	return node
 }
 
-// strike lets one fault happen, and ends it.
+// inject runs one fault from beginning to end, with its checks.
 func (c *chaos) inject(ctx context.Context, s step) {
 	var atPeak, afterwards func()
 	if expect := kinds[s.kind].expect; expect != nil && !c.cluster.earlier {
 		atPeak, afterwards = expect(c, ctx, s)
 	}
-	defer c.watcher.begin(s)() // also when the run ends in it
+	defer c.watcher.begin(s)() // records the event even if the run fails during the fault
 	kinds[s.kind].begin(c.injector, s)
 	begun := time.Now()
 	var before metrics
@@ -157,7 +157,8 @@ func (c *chaos) inject(ctx context.Context, s step) {
 	}
 }
 
-// outlast (C13) lets a fault stay until the clients have gone on in spite of it. The others do not elect again and again meanwhile.
+// awaitProgressUnderFault (C13) waits until the clients progress despite the fault, and checks that
+// the other nodes have no election storm.
 func (c *chaos) awaitProgressUnderFault(ctx context.Context, s step, begun time.Time, before metrics) {
 	if still := c.load.AwaitProgress(ctx); len(still) > 0 && ctx.Err() == nil {
 		c.t.Errorf("with %s, the remaining nodes did not serve clients: %v", s, still)

@@ -19,19 +19,20 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// cluster is the nodes that are struck, and a client that asks how they are.
+// cluster is the cluster under test, with a client for observing it.
 type cluster struct {
 	*harness.Cluster
 	t       testing.TB
 	client  *kgo.Client
 	kafka   bool // it is Apache Kafka, in place of barnabas
-	earlier bool // the earlier build has founded it
+	earlier bool // bootstrapped with harness.Earlier
 }
 
-// found starts the cluster that a plan needs. apart: this program hears a Ctrl-C, and the nodes do not.
+// startFor starts the cluster that the plan needs. If apart is set, Ctrl-C does not reach the
+// nodes.
 func (c *cluster) startFor(plan []step, apart bool) {
 	o := harness.Options{Nodes: 3, Proxied: true, Struck: true, Kafka44: c.kafka, Properties: map[string]string{"min.insync.replicas": "2",
-		// What takes days elsewhere happens between two faults: new segments, compactions, snapshots.
+		// Roll segments, compact and take snapshots often enough to coincide with faults.
 		"log.roll.ms": "20000", "log.cleaner.backoff.ms": "2000", "metadata.log.max.record.bytes.between.snapshots": "32768"}}
 	if slices.ContainsFunc(plan, func(s step) bool { return kinds[s.kind].machines }) {
 		o.Nodes, o.Joined, o.Proxied = maxNodes, true, false
@@ -60,14 +61,14 @@ func (c *cluster) startFor(plan []step, apart bool) {
 	c.client = harness.Client(c.t, c.Brokers(), kgo.AlwaysRetryEOF())
 }
 
-// next is the node after one, in a circle.
+// next returns the node with the next ID, wrapping around.
 func (c *cluster) next(node int) *harness.Node { return c.Node(node%len(c.Nodes) + 1) }
 
 func (c *cluster) others(node int) []*harness.Node {
 	return slices.Delete(slices.Clone(c.Nodes), node-1, node)
 }
 
-// struck are the nodes that a step is about.
+// targets returns the nodes that a step affects.
 func (c *cluster) targets(s step) []*harness.Node {
 	switch kinds[s.kind].scope {
 	case allNodes:
@@ -86,7 +87,8 @@ func (c *cluster) replicaDir(node int, topic string, partition any) string {
 	return filepath.Join(c.Node(node).Property("log.dirs"), "partitions", fmt.Sprintf("%s-%v", topic, partition))
 }
 
-// nobodyEnded ends the run when a node has ended by itself. The next fault might start it again, and hide that.
+// checkNoExits fails the run if a node exited unexpectedly. The next fault could restart it and
+// hide the exit.
 func (c *cluster) checkNoExits() {
 	for _, n := range c.Nodes {
 		if n.Ended() {
@@ -95,10 +97,10 @@ func (c *cluster) checkNoExits() {
 	}
 }
 
-// silent stands for the answer of a node that gives none.
+// silent is the result of leaderAt for a node that does not respond.
 const silent = 0
 
-// leaderAt is the Raft leader that a node names; less than 0: none.
+// leaderAt returns the Raft leader according to one node, or a negative ID if it knows none.
 func (c *cluster) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
 	if c.kafka {
 		leader, _ := harness.QuorumLeader(ctx, node)
@@ -113,7 +115,7 @@ func (c *cluster) leaderAt(ctx context.Context, node *kgo.Broker) int32 {
 	return resp.ControllerID
 }
 
-// metadataAt is what one node says of some topics.
+// metadataAt sends a Metadata request to one node.
 func (c *cluster) metadataAt(n *harness.Node, topics ...string) (*kmsg.MetadataResponse, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -124,7 +126,7 @@ func (c *cluster) metadataAt(n *harness.Node, topics ...string) (*kmsg.MetadataR
 	return req.RequestWith(ctx, c.client.SeedBrokers()[n.ID-1])
 }
 
-// awaitReady returns when a node takes part in everything, and all its replicas are in sync.
+// awaitReady waits until the node is ready and all its replicas are in sync.
 func (c *cluster) awaitReady(n *harness.Node) {
 	testtool.Eventually(c.t, harness.StartLimit, func() error {
 		c.checkNoExits()
@@ -140,7 +142,8 @@ func (c *cluster) awaitReady(n *harness.Node) {
 	})
 }
 
-// awaitMoves returns when each partition has been seen at rest. A busy machine may take its time, as long as partitions arrive.
+// awaitMoves waits until each partition has been seen without a reassignment. The timeout restarts
+// whenever one completes, to allow for a busy machine.
 func (c *cluster) awaitMoves(moving kadm.TopicsSet) {
 	for len(moving) > 0 {
 		testtool.Eventually(c.t, harness.StartLimit, func() error {

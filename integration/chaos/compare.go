@@ -17,12 +17,12 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// inspection looks at the nodes when the clients have gone.
+// inspection checks the nodes after the workload has stopped.
 type inspection struct {
 	*cluster
-	topics    []string // that keep every record
-	corrupted []string // folders of replicas in which a bit was changed
-	recovered bool     // the cluster has gone on without most of its voters
+	topics    []string // topics that retain every record
+	corrupted []string // replica directories in which a bit was flipped
+	recovered bool     // the cluster was recovered from quorum loss
 }
 
 // compareNodes (C12, C13) waits until every replica is in sync again. Then it compares the nodes' disks.
@@ -35,7 +35,7 @@ func (in *inspection) compareNodes() {
 		}
 		return ends.Error()
 	})
-	if !in.earlier { // the earlier build moves nothing
+	if !in.earlier { // the earlier build does not support reassignment
 		in.awaitMoves(ends.Offsets().TopicsSet())
 	}
 	topics := harness.AwaitInSync(in.t, in.Brokers())
@@ -63,8 +63,9 @@ func (in *inspection) compareNodes() {
 	in.compareLogs()
 }
 
-// nothingLeftOver (C15): what was deleted or moved away has left the disks. After a recovery, or once a
-// leader has lost records, a node may keep a possible only copy if it reports that.
+// nothingLeftOver (C15) checks that deleted and reassigned replicas are gone from disk. After a
+// recovery, or once a leader has lost records, a node may keep what could be the only copy,
+// provided it logs that.
 func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 	wanted := map[string]bool{}
 	topics.EachPartition(func(p kadm.PartitionDetail) {
@@ -76,7 +77,7 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 		return n.Alive() && n.Logged("transferring leadership to a replica with a longer log") > 0
 	})
 	for _, n := range in.running() {
-		dirs, _ := filepath.Glob(in.replicaDir(n.ID, "verify", "*")) // the pattern is sound
+		dirs, _ := filepath.Glob(in.replicaDir(n.ID, "verify", "*")) // the pattern is valid
 		kept := func(dir string) bool {
 			return wanted[dir] || unclean && n.Logged(dir+" ", "the partition is not assigned to this broker")+n.Logged(dir, "barnabas log dump") > 0
 		}
@@ -87,8 +88,8 @@ func (in *inspection) nothingLeftOver(topics kadm.TopicDetails) error {
 	return nil
 }
 
-// sameBytes: the replicas of a partition hold the same batches below its high watermark. Where a bit was changed, leader epochs do not count: no
-// checksum finds a changed one.
+// sameBytes checks that the replicas hold identical batches below end. If rotten is set, leader
+// epochs are ignored, because the CRC cannot detect a bit flipped there.
 func sameBytes(dirs []string, end id.Offset, rotten bool) error {
 	var first []byte
 	for _, dir := range dirs {

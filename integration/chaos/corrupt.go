@@ -9,12 +9,12 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify"
 )
 
-// damage changes files by chance, and tells how.
+// corrupter corrupts files at random and reports what it changed.
 type corrupter struct {
 	t      testing.TB
 	random *rand.Rand
 	screen *verify.Screen
-	root   string // is left out of names
+	root   string // prefix omitted from reported paths
 }
 
 // pick chooses a file that is not empty, if there is one.
@@ -31,7 +31,7 @@ func (d *corrupter) pick(files []string) string {
 	return files[order[0]]
 }
 
-// flip changes a bit of a file, but not of the zeros that it is filled with ahead.
+// flip flips one bit of a file, avoiding preallocated runs of zeros.
 func (d *corrupter) flip(name string) {
 	content := d.read(name)
 	var used []int
@@ -40,7 +40,7 @@ func (d *corrupter) flip(name string) {
 		if zeros++; b != 0 {
 			zeros = 0
 		}
-		if zeros <= 8 { // as in a number
+		if zeros <= 8 { // a short run may be part of an integer
 			used = append(used, at)
 		}
 	}
@@ -56,7 +56,7 @@ func (d *corrupter) flip(name string) {
 	d.screen.Say("flipped a bit in byte %d of %s", at, d.short(name))
 }
 
-// tear cuts up to 4,095 bytes off a file.
+// tear truncates a file by up to 4,095 bytes.
 func (d *corrupter) tear(name string) {
 	size := len(d.read(name))
 	left := max(0, size-1-d.random.IntN(4095))

@@ -17,15 +17,16 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// What happens to the disk of a node that does not run. It is promised that one disk may be damaged, not two.
+// Corruption and loss of a stopped node's disk. The guarantees cover one bad disk at a time.
 
-// wipe has a node lose its disk. The others have a copy of everything then.
+// wipe kills a node once its data is redundant. The caller or the fault's end action alters the
+// disk.
 func (x *injector) wipe(s step) {
 	x.awaitRedundancy()
 	x.Node(s.node).Kill()
 }
 
-// replace starts the node with an empty disk. The next one may be lost when it votes.
+// replace starts the node with an empty disk and waits until another disk may be lost.
 func (x *injector) replace(s step) {
 	n := x.Node(s.node)
 	n.Replace()
@@ -33,7 +34,7 @@ func (x *injector) replace(s step) {
 	x.awaitRedundancy()
 }
 
-// awaitCopies returns when any one disk may be lost.
+// awaitRedundancy returns when any one disk may be lost.
 func (x *injector) awaitRedundancy() {
 	for _, n := range x.running() {
 		n.AwaitVoters(3)
@@ -60,7 +61,7 @@ func (x *injector) awaitRedundancy() {
 	})
 }
 
-// repaired: a replica has no damage, or has left the disk.
+// repaired returns nil if the replica is free of corruption or has been deleted.
 func repaired(dir string) error {
 	found, err := log.Inspect(vfs.OS(), dir, nil)
 	if _, gone := os.Stat(dir); gone != nil {
@@ -72,7 +73,8 @@ func repaired(dir string) error {
 	return err
 }
 
-// rot changes one bit of one record. The node's next scrub is due: else changed bits would gather until no copy is whole.
+// rot flips a bit in a segment and makes the node's next scrub due. Otherwise corruption would
+// accumulate until no replica is intact.
 func (x *injector) rot(s step) {
 	n := x.Node(s.node)
 	n.Kill()
@@ -90,7 +92,7 @@ func (x *injector) rotMetadata(s step) {
 	dir := filepath.Join(x.Node(s.node).Property("log.dirs"), "raft")
 	var files []string
 	for _, pattern := range []string{"wal/*.wal", "snapshots/*.snap", "vote", "stable.db"} {
-		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is sound
+		found, _ := filepath.Glob(filepath.Join(dir, pattern)) // the pattern is valid
 		files = append(files, found...)
 	}
 	x.corrupter.flip(x.corrupter.pick(files))
@@ -101,7 +103,7 @@ func (x *injector) tear(s step) {
 	x.tearLog(x.Node(s.node))
 }
 
-// tearLog cuts the end off the newest segment of a log.
+// tearLog truncates the newest segment of a random partition.
 func (x *injector) tearLog(n *harness.Node) {
 	all := x.segments(n)
 	dir, newest := filepath.Dir(x.corrupter.pick(all)), ""
@@ -113,19 +115,20 @@ func (x *injector) tearLog(n *harness.Node) {
 	x.corrupter.tear(newest)
 }
 
-// startAndMend starts a damaged node. It needs both others to learn what it has lost, so no fault comes before it is ready.
+// startAndAwaitReady starts a node with corrupt data. It needs both peers to recover, so the next
+// fault must wait until it is ready.
 func (x *injector) startAndAwaitReady(s step) {
 	x.start(s)
 	x.awaitReady(x.Node(s.node))
 }
 
-// strand cuts a node off when the others have a copy of everything.
+// isolateWhenRedundant partitions a node from its peers once its data is redundant.
 func (x *injector) isolateWhenRedundant(s step) {
 	x.awaitRedundancy()
 	x.cut(s)
 }
 
-// replaceTorn is replaceOne for a node whose power cut tears a log.
+// replaceTorn is killAndStartLate with a truncated partition log.
 func (x *injector) replaceTorn(s step) {
 	x.kill(s)
 	x.tearLog(x.Node(s.node))
@@ -133,8 +136,8 @@ func (x *injector) replaceTorn(s step) {
 	x.awaitReady(x.Node(s.node))
 }
 
-// crown leaves the others no choice but to let a node lead the quorum and its partitions. The one that stops first misses entries of the metadata
-// log, and is back first.
+// forceLeader makes a node lead the quorum and its partitions by stopping both peers. The peer that
+// stops first misses metadata entries, so it cannot win the election when it returns first.
 func (x *injector) forceLeader(s step) {
 	for _, n := range x.Nodes {
 		x.awaitReady(n)
@@ -156,7 +159,7 @@ func (x *injector) forceLeader(s step) {
 	others[1].Start()
 }
 
-// readAll reads the topics that keep every record. A client does not get past a damaged batch.
+// readAll reads the topics that retain every record. It fails if a corrupt batch is served.
 func (x *injector) readAll(step) {
 	for _, topic := range x.topics {
 		if _, err := verify.Read(context.Background(), topic, harness.StartLimit, harness.ClientOptions(x.Brokers())...); err != nil {
@@ -165,8 +168,8 @@ func (x *injector) readAll(step) {
 	}
 }
 
-// segments are those of the load's topics, in order.
+// segments returns the node's segment files of the workload topics, sorted.
 func (x *injector) segments(n *harness.Node) []string {
-	files, _ := filepath.Glob(filepath.Join(x.replicaDir(n.ID, "verify", "*"), "*.log")) // the pattern is sound
+	files, _ := filepath.Glob(filepath.Join(x.replicaDir(n.ID, "verify", "*"), "*.log")) // the pattern is valid
 	return files
 }

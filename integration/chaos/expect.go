@@ -12,8 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// An expectation is what one kind of fault must or must not cause, beyond what the clients always check. It runs before the fault begins.
-// atPeak runs just before the fault ends, and afterwards when it has ended; either may be nil.
+// An expectation is what one kind of fault must or must not cause, beyond what the clients always
+// check. It runs before the fault begins. atPeak runs just before the fault ends, and afterwards
+// when it has ended; either may be nil.
 type expectation func(c *chaos, ctx context.Context, s step) (atPeak, afterwards func())
 
 // awaitHealthy returns when the effects of earlier faults are over.
@@ -28,7 +29,8 @@ func isOrderly(plan []step) bool {
 	return !slices.ContainsFunc(plan, func(s step) bool { return !kinds[s.kind].orderly })
 }
 
-// keepsAcksOne fails the run if a record that was acknowledged during the stop is lost. The next fault waits until all replicas have them.
+// keepsAcksOne fails the run if a record that was acknowledged during the stop is lost. The next
+// fault waits until all replicas have them.
 func (c *chaos) keepsAcksOne(context.Context, step) (atPeak, afterwards func()) {
 	c.awaitHealthy()
 	return c.load.RequireAcksOne(), c.awaitHealthy

@@ -10,19 +10,19 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// striker has the beginning and the end of each kind of fault.
+// injector implements the begin and end actions of each kind of fault.
 type injector struct {
 	*cluster
 	corrupter corrupter
-	topics    []string // that keep every record
+	topics    []string // topics that retain every record
 
-	upgraded  map[int]bool   // nodes that run this build, in a cluster that the earlier one has founded
-	corrupted []string       // folders of replicas in which a bit was changed
-	moving    kadm.TopicsSet // partitions that were told to move
-	recovered bool           // the cluster has gone on without most of its voters
+	upgraded  map[int]bool   // nodes switched from the earlier build to this one
+	corrupted []string       // replica directories in which a bit was flipped
+	moving    kadm.TopicsSet // partitions being reassigned
+	recovered bool           // the cluster was recovered from quorum loss
 }
 
-// slow is how late bytes are between a node and the others.
+// slow is the one-way latency of the "delay" fault.
 const slow = 200 * time.Millisecond
 
 func (x *injector) kill(s step) {
@@ -37,7 +37,7 @@ func (x *injector) start(s step) {
 	}
 }
 
-// allButOne has all lose power, and starts the others again.
+// allButOne kills all nodes and restarts all but the step's node.
 func (x *injector) allButOne(s step) {
 	for _, n := range x.Nodes {
 		n.Kill()
@@ -49,7 +49,8 @@ func (x *injector) allButOne(s step) {
 	}
 }
 
-// replaceOne has a node that was cut off lose power. It is back when the others have gone on without it.
+// killAndStartLate kills an isolated node and restarts it after the others have had time to
+// proceed.
 func (x *injector) killAndStartLate(s step) {
 	x.kill(s)
 	x.startLate(s)
@@ -61,7 +62,7 @@ func (x *injector) startLate(s step) {
 	x.start(s)
 }
 
-// exchange starts a node with the other build.
+// switchVersion starts a stopped node with the other build, as an upgrade or rollback.
 func (x *injector) switchVersion(s step) {
 	n := x.Node(s.node)
 	to := harness.StruckBinary(x.t)
@@ -78,7 +79,7 @@ func (x *injector) freeze(s step) { x.Node(s.node).Pause() }
 func (x *injector) thaw(s step)   { x.Node(s.node).Resume() }
 func (x *injector) heal(step)     { x.Net.Heal() }
 
-// order returns a fault that happens inside the broker.
+// inProcessFault returns a fault that happens inside the broker.
 func inProcessFault(text string) func(*injector, step) {
 	return func(x *injector, s step) {
 		for _, n := range x.targets(s) {
@@ -87,7 +88,8 @@ func inProcessFault(text string) func(*injector, step) {
 	}
 }
 
-// mend gives the node a sound disk. It may have ended meanwhile, and is started again in any case, as an operator would.
+// repairDisk clears the disk fault. The node may have exited, so it is always restarted, as an
+// operator would do.
 func (x *injector) repairDisk(s step) {
 	n := x.Node(s.node)
 	n.Strike("")
@@ -123,7 +125,8 @@ func (x *injector) delay(s step) {
 	}
 }
 
-// reject imitates iptables -j REJECT --reject-with tcp-reset in both directions: connections are reset, and new ones are refused.
+// reject imitates iptables -j REJECT --reject-with tcp-reset in both directions: connections are
+// reset, and new ones are refused.
 func (x *injector) reject(s step) {
 	const address = "cluster.advertised.listener"
 	n := x.Node(s.node)
@@ -133,7 +136,7 @@ func (x *injector) reject(s step) {
 		peers = append(peers, other.Property(address))
 	}
 	n.Strike("reject=" + strings.Join(peers, ","))
-	x.cut(s) // a connection that is opened before a node has read its orders carries nothing
+	x.cut(s) // blocks connections opened before a node has read its fault file
 	time.Sleep(100 * time.Millisecond)
 	for _, other := range x.others(s.node) {
 		x.Net.Reset(n.Name, other.Name)

@@ -13,15 +13,16 @@ import (
 	"github.com/barnabas-mq/barnabas/integration/harness"
 )
 
-// limits are what a scenario allows. A limit of 0 is not judged.
+// limits holds a scenario's extra bounds. Zero disables a bound.
 type limits struct {
 	rebalances int           // of any one group, from the first fault to the last
-	failOver   time.Duration // until others lead in the place of the struck node
+	failOver   time.Duration // until other nodes take over the faulty node's leaderships
 }
 
-// countRebalances waits until the groups have formed. judge counts what they have had since.
+// countRebalances waits until the groups have formed. The returned function checks the number of
+// rebalances since then.
 func (c *chaos) countRebalances(ctx context.Context) (judge func()) {
-	c.load.AwaitProgress(ctx) // who stands still is found at the end
+	c.load.AwaitProgress(ctx) // stalled clients are reported at the end
 	before := c.load.Numbers().Rebalances
 	return func() {
 		n := c.load.Numbers().Rebalances - before
@@ -32,7 +33,8 @@ func (c *chaos) countRebalances(ctx context.Context) (judge func()) {
 	}
 }
 
-// timeFailOver returns when a struck node is replaced. Apache Kafka is not held to the limit: its brokers' sessions alone last 9 s.
+// timeFailOver waits for failover and checks its duration. Apache Kafka is exempt from the limit,
+// since its broker session timeout alone is 9 s.
 func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 	for {
 		m, err := c.cluster.metadataAt(c.cluster.next(s.node), c.load.Whole()...)
@@ -53,7 +55,8 @@ func (c *chaos) timeFailOver(ctx context.Context, s step, begun time.Time) {
 	}
 }
 
-// replaced: others lead the quorum and the partitions. A partition is left out if that node is its whole ISR.
+// replaced checks that other nodes lead the quorum and all partitions, except those whose ISR is
+// only node.
 func replaced(node int32, m *kmsg.MetadataResponse) error {
 	if m.ControllerID < 0 || m.ControllerID == node {
 		return errors.New("no other node leads the quorum")

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta"
 )
 
-// compareLogs stops all nodes. They hold the same metadata log, as far as all had applied it, and the same state.
+// compareLogs stops all nodes. It checks that their metadata logs match up to the lowest applied
+// index, and yield the same state.
 func (in *inspection) compareLogs() {
 	all := uint64(math.MaxUint64)
 	for _, n := range in.running() {
@@ -59,7 +60,8 @@ func (in *inspection) compareLogs() {
 	}
 }
 
-// sameStates: after the same entry, the state of each metadata log has the same hash. Each begins with a snapshot of its own.
+// sameStates replays each metadata log from its own snapshot, and checks that the state hashes
+// agree at every shared entry.
 func sameStates(dirs []string, hashes func(dir string, each func(id.Index, id.Term, uint64)) error) error {
 	type entry struct {
 		index id.Index

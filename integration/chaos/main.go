@@ -1,5 +1,13 @@
-// Command chaos runs three brokers, puts clients of every kind on them, strikes the brokers with faults, and judges what the clients
-// saw. It ends with a verdict and a page with the whole course of the run. `make chaos` runs it.
+// Command chaos runs a cluster under the verification workload, injects faults, and checks the
+// clients' histories and the nodes' disks. It prints a verdict and writes an HTML report. `make
+// chaos` runs it.
+//
+// A plan is a list of steps, drawn from a seed or fixed by a scenario. Each step names a kind of
+// fault, which the injector begins and ends. A watcher records the timeline, and an inspection
+// compares the nodes afterwards. Labels such as C13 and S01 refer to docs/RELIABILITY.md.
+//
+// One goroutine runs the steps, one at a time. The workload, watcher and health probes run
+// concurrently with it. A seed reproduces the plan, but not the timing of the cluster.
 package main
 
 import (
@@ -58,16 +66,17 @@ func main() {
 // interrupted is the exit code after a signal.
 const interrupted = 130
 
-// underWay is the run that a signal concerns; nil: a test runs.
+// activeRun is the run that a signal interrupts. It is nil between runs and during scenario tests.
 var activeRun atomic.Pointer[chaos]
 
-// heedSignals returns a context that the first signal ends. What the clients have seen so far is judged then. With a second signal, without a
-// terminal, or before the clients have begun, the program cleans up and exits.
+// handleSignals returns a context that the first signal cancels, after which the history so far is
+// verified. On a second signal, on SIGHUP, or before the workload has started, the program cleans
+// up and exits without a verdict.
 func handleSignals() context.Context {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // Ctrl-C ends a `| tee` too
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -201,7 +210,8 @@ func playTests(ctx context.Context, names []string) (passed bool) {
 	return cmd.Run() == nil
 }
 
-// playPlan strikes one cluster, and tells the verdict. how are the words for make that choose this plan.
+// playPlan runs a plan on a new cluster and prints the verdict. how holds the make variables that
+// select this plan.
 func playPlan(ctx context.Context, plan []step, load verify.Options, within limits, how, file string) (passed bool) {
 	r := report{Again: fmt.Sprintf("make chaos SEED=%d %s RATE=%d", *seed, how, *rate), Build: filepath.Base(cmp.Or(os.Getenv("BARNABAS_BIN"), version))}
 	if plant := os.Getenv("PLANT"); plant != "" {
@@ -210,7 +220,7 @@ func playPlan(ctx context.Context, plan []step, load verify.Options, within limi
 	if *kafka {
 		r.Again, r.Build = r.Again+" KAFKA=1", "Apache Kafka 4.4"
 	}
-	fmt.Println(r.Again) // also a run that comes to no verdict can be repeated
+	fmt.Println(r.Again) // printed first, so that an aborted run can be reproduced
 	c := &chaos{cluster: cluster{kafka: *kafka}, limits: within, ownProcessGroups: true, screen: verify.NewScreen(os.Stdout)}
 	activeRun.Store(c)
 	defer activeRun.Store(nil)

@@ -12,9 +12,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// What operators do when machines come and go, by the commands of docs/guide/operations.md.
+// Membership changes, performed with the commands of docs/guide/operations.md.
 
-// operate runs a verb of `barnabas cluster` until it says what is wanted. Other clients make topics and move partitions meanwhile.
+// operate retries a `barnabas cluster` subcommand until it succeeds and prints wanted. It competes
+// with clients that create topics and reassign partitions.
 func (x *injector) operate(wanted string, args ...string) {
 	testtool.Eventually(x.t, harness.StartLimit, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), harness.StartLimit)
@@ -48,13 +49,13 @@ func (x *injector) unregister(s step) {
 
 func (x *injector) awaitQuorum() { x.operate("3 of 3 voters reachable", "status", "-b", x.bootstrap()) }
 
-// bury forgets a dead node, when another one has got its vote without anybody's help.
+// removeDead waits until a dead voter has been replaced automatically, then unregisters it.
 func (x *injector) removeDead(s step) {
 	x.awaitQuorum()
 	x.unregister(s)
 }
 
-// moveAll has each replica go to the next node.
+// moveAll reassigns every replica to the next node.
 func (x *injector) moveAll(step) {
 	admin := kadm.NewClient(x.client)
 	all, err := admin.ListTopics(context.Background())
@@ -64,7 +65,7 @@ func (x *injector) moveAll(step) {
 	var moves kadm.AlterPartitionAssignmentsReq
 	all.EachPartition(func(p kadm.PartitionDetail) {
 		var to []int32
-		for _, broker := range p.Replicas[:min(len(p.Replicas), 3)] { // one that moves already has more
+		for _, broker := range p.Replicas[:min(len(p.Replicas), 3)] { // a partition under reassignment lists extra replicas
 			to = append(to, broker%int32(len(x.Nodes))+1)
 		}
 		moves.Assign(p.Topic, p.Partition, to)
@@ -86,7 +87,7 @@ func (x *injector) moveAll(step) {
 
 func (x *injector) awaitReassignments(step) { x.awaitMoves(x.moving) }
 
-// loseVoters has all voters but one lose their disks.
+// loseVoters kills all voters but the step's node. recover discards their disks.
 func (x *injector) loseVoters(s step) {
 	x.awaitRedundancy()
 	voters, _ := x.Voters()
@@ -97,7 +98,7 @@ func (x *injector) loseVoters(s step) {
 	}
 }
 
-// recover goes on with the voter that is left. The lost ones come back with empty disks.
+// recover rebuilds the quorum from the surviving voter. The lost nodes rejoin with empty disks.
 func (x *injector) recover(s step) {
 	first, left := x.Node(s.node), x.running()
 	for _, n := range left {

@@ -15,10 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// asker asks admin ports.
 var adminClient = http.Client{Timeout: 10 * time.Second}
 
-// metrics are those of a node that have no labels. A node that does not answer has none.
+// metrics maps a node's Prometheus series to their values. It is nil if the node does not respond.
 type metrics map[string]float64
 
 func (c *cluster) metrics(n *harness.Node) metrics {
@@ -42,7 +41,7 @@ func (c *cluster) metrics(n *harness.Node) metrics {
 
 const raftTerm = "barnabas_raft_term"
 
-// noStorm: there was less than one election a second.
+// checkElectionRate requires fewer than one new Raft term per second.
 func checkElectionRate(before, after metrics, between time.Duration) error {
 	if terms := after[raftTerm] - before[raftTerm]; before[raftTerm] > 0 && terms >= between.Seconds() {
 		return fmt.Errorf("Raft had %.0f terms in %v", terms, between.Round(time.Second))
@@ -50,7 +49,7 @@ func checkElectionRate(before, after metrics, between time.Duration) error {
 	return nil
 }
 
-// awaitRest (C15) returns when the nodes have come to rest. The clients have gone.
+// awaitIdle (C15) waits until all nodes are idle after the workload has stopped.
 func (in *inspection) awaitIdle(topics kadm.TopicDetails) {
 	partitions := 0
 	topics.EachPartition(func(kadm.PartitionDetail) { partitions++ })
@@ -67,7 +66,7 @@ func (in *inspection) awaitIdle(topics kadm.TopicDetails) {
 	}
 }
 
-// rests: a node has no more goroutines and files than its partitions explain, and leaves the processor alone.
+// checkIdle requires low CPU use, and goroutine and file counts in proportion to the partitions.
 func checkIdle(before, after metrics, between time.Duration, partitions int) error {
 	const cpu = "process_cpu_seconds_total"
 	goroutines, files, used := after["go_goroutines"], after["process_open_fds"], (after[cpu]-before[cpu])/between.Seconds()

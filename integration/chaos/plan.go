@@ -13,19 +13,19 @@ import (
 
 // kind is a kind of fault.
 type kind struct {
-	what        string        // for people, in the present tense
-	least, most time.Duration // how long it lasts
+	what        string        // description for the report
+	least, most time.Duration // range of durations
 	scope       faultScope
-	earlier     bool           // the earlier build has to found the cluster for it, so it strikes only when it is named
-	machines    bool           // it needs a cluster of more than three, so only scenarios have it
-	special     bool           // only scenarios have it
+	earlier     bool           // needs a cluster bootstrapped by the earlier build, so runs only on request
+	machines    bool           // needs more than three nodes; scenarios only
+	special     bool           // scenarios only
 	load        verify.Options // the partitions and replicas that it needs
 	orderly     bool           // a plan of only such faults must not lose records produced with acks=1
 	expect      expectation    // nil: only the checks of the clients
 	begin, end  func(*injector, step)
 }
 
-// whom a fault strikes.
+// faultScope selects the nodes that a fault affects.
 type faultScope int
 
 const (
@@ -37,7 +37,7 @@ const (
 // kinds are the faults by the names that -faults takes.
 var kinds map[string]kind
 
-func init() { // not in the declaration: what strikes looks here too
+func init() { // avoids an initialization cycle: the actions read kinds
 	kinds = map[string]kind{
 		"kill":     {what: "powered off (SIGKILL; unsynced writes may be lost)", least: 500 * time.Millisecond, most: 8 * time.Second, begin: (*injector).kill, end: (*injector).start},
 		"kill-all": {what: "powered off simultaneously", least: 200 * time.Millisecond, most: 2 * time.Second, scope: allNodes, begin: (*injector).kill, end: (*injector).start},
@@ -84,21 +84,21 @@ func init() { // not in the declaration: what strikes looks here too
 	}
 }
 
-// mostNodes is the size of a cluster in which machines come and go.
+// maxNodes is the cluster size for membership scenarios.
 const maxNodes = 5
 
 // These stand for a node that is chosen when the step begins.
 const (
 	leader          = -iota // of the Raft quorum
-	partitionLeader         // of the first partition of the records
-	sameNode                // the one that the step before has struck
+	partitionLeader         // of partition 0 of the first workload topic
+	sameNode                // the previous step's target
 )
 
 // step is one fault of a plan.
 type step struct {
 	kind  string
-	node  int           // from 1 on, or one of those above
-	after time.Duration // since the end of the one before
+	node  int           // node ID, or one of the placeholders above
+	after time.Duration // pause after the previous step
 	lasts time.Duration
 }
 
@@ -113,16 +113,16 @@ func (s step) String() string {
 	return fmt.Sprintf("%s %s for %v", who, kinds[s.kind].what, s.lasts)
 }
 
-// staying is the length from which on a fault of one node ends only when the others have served without it. Shorter ones end at any moment,
-// also in the middle of a fail-over.
+// longFault is the duration from which a single-node fault is held until the other nodes have
+// served clients. Shorter faults may end in the middle of a failover.
 const longFault = 10 * time.Second
 
 func (s step) isLong() bool { return kinds[s.kind].scope == theNode && s.lasts >= longFault }
 
-// calm is the mean time between two faults.
+// meanPause is the mean time between two faults.
 const meanPause = 5 * time.Second
 
-// chance draws faults for as long as the run lasts. The same source draws the same.
+// randomPlan draws faults that fit into total. The plan is deterministic for a given r.
 func randomPlan(r *rand.Rand, names []string, nodes int, total time.Duration) (plan []step) {
 	between := func(least, most time.Duration) time.Duration {
 		return (least + time.Duration(r.Int64N(int64(most-least)+1))).Round(time.Millisecond)
@@ -140,15 +140,17 @@ func randomPlan(r *rand.Rand, names []string, nodes int, total time.Duration) (p
 	}
 }
 
-// signals are the faults that need no help of the broker, and no proxy that knows its peers. Only they can strike Apache Kafka.
+// signals lists the faults that need neither broker hooks nor the proxy. Only these work with
+// Apache Kafka.
 const signals = "kill,kill-all,late,restart,freeze"
 
-// faultNames are those that chance can draw.
+// faultNames returns the faults that a random plan may use.
 func faultNames() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), func(name string) bool { return kinds[name].machines || kinds[name].special })
 }
 
-// choose checks the names of faults; none: all.
+// choose parses a list of fault names. An empty list selects all that do not need the earlier
+// build.
 func choose(list string) ([]string, error) {
 	all := faultNames()
 	if list == "" {

@@ -20,19 +20,19 @@ var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) }}).Parse(pageText))
 
-// report is the page about a run.
+// report is the template data of the HTML report.
 type report struct {
 	Verdict verify.Verdict
-	Broken  []string // what was wrong besides: the cluster did not get well, a node panicked
+	Broken  []string // failures outside the verdict, such as a panic or no recovery
 	Events  []event
 	Samples []sample
-	Again   string // the command that strikes the same
+	Again   string // command that reproduces the plan
 	Build   string
 	Logs    string // the ends of the nodes' logs, after a failure
 	Kept    string // the folder with all logs and data, after a failure
 }
 
-// tell adds what a run has seen.
+// collect copies a finished run's timeline and logs into the report.
 func (r *report) collect(c *chaos) {
 	if r.Logs = c.t.epilogue; c.watcher != nil {
 		r.Events, r.Samples = c.watcher.events, c.watcher.samples
@@ -42,7 +42,7 @@ func (r *report) collect(c *chaos) {
 	}
 }
 
-// Clients is the verdict of the clients, if they came to one. It does not pass a run that has failed otherwise.
+// Clients returns the clients' verdict, if any. It omits "PASSED" if another check failed.
 func (r report) Clients() string {
 	switch v := r.Verdict; {
 	case v.Groups == 0 && len(v.Faults) == 0:
@@ -102,10 +102,10 @@ func (r report) Length() time.Duration {
 
 func (r report) x(at time.Duration) float64 { return float64(at) / float64(r.Length()) * width }
 
-// Lane is how far down a node's line is drawn.
+// Lane returns the y coordinate of a node's timeline.
 func (report) Lane(node int) int { return 30 * node }
 
-// Nodes is how many the cluster had.
+// Nodes returns the cluster size.
 func (r report) Nodes() int {
 	if slices.ContainsFunc(r.Events, func(e event) bool { return kinds[e.Kind].machines }) {
 		return maxNodes
@@ -113,7 +113,7 @@ func (r report) Nodes() int {
 	return 3
 }
 
-// Lanes are those of all nodes, by their ids.
+// Lanes maps each node ID to its Lane.
 func (r report) Lanes() map[int]int {
 	lanes := map[int]int{}
 	for n := 1; n <= r.Nodes(); n++ {
@@ -175,7 +175,7 @@ type curve struct {
 	Name, Points, Most string
 }
 
-// Curves are how the load went.
+// Curves returns the charts of throughput, latency and lag.
 func (r report) Curves() []curve {
 	curves := []struct {
 		name, unit string

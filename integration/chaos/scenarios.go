@@ -55,7 +55,7 @@ var scenarios = map[string]func() []step{
 	"S09": func() []step {
 		return repeat(step{kind: "freeze", node: leader, after: 5 * time.Second, lasts: 20 * time.Second}, 3)
 	},
-	"S10": func() []step { // leaderships move while clients ask where partitions end, as always here
+	"S10": func() []step { // leaders change while the workload polls end offsets
 		return repeat(step{kind: "restart", node: leader, after: 2 * time.Second, lasts: 100 * time.Millisecond}, 15)
 	},
 	"S11": func() (plan []step) {
@@ -79,7 +79,7 @@ var scenarios = map[string]func() []step{
 	"S27": func() []step { // for a minute
 		return repeat(step{kind: "kill", node: leader, after: 4500 * time.Millisecond, lasts: 500 * time.Millisecond}, 12)
 	},
-	"S28": func() (plan []step) { // while clients write the same znodes, also by multi, as always here
+	"S28": func() (plan []step) { // the workload contends for znodes, including with multi
 		for i := range 12 {
 			plan = append(plan, step{kind: []string{"kill", "freeze", "cut"}[i%3], node: i % 4, after: 3 * time.Second, lasts: 4 * time.Second})
 		}
@@ -88,7 +88,7 @@ var scenarios = map[string]func() []step{
 	"S30": func() []step {
 		return append(repeat(step{kind: "full", node: leader, after: 5 * time.Second, lasts: 15 * time.Second}, 2),
 			step{kind: "full-two", node: 1, after: 5 * time.Second, lasts: 10 * time.Second}, step{kind: "full-two", node: leader, after: 5 * time.Second, lasts: 10 * time.Second},
-			step{kind: "full-two", node: 2, after: 15 * time.Second, lasts: 10 * time.Second}, // all disks have had room for long enough
+			step{kind: "full-two", node: 2, after: 15 * time.Second, lasts: 10 * time.Second}, // all disks have had free space for long enough
 			step{kind: "freeze", node: 2, after: 5 * time.Second, lasts: longFault})           // the others have fallen out of sync, and are not back yet
 	},
 	"S31": func() (plan []step) {
@@ -133,17 +133,17 @@ var scenarios = map[string]func() []step{
 	"recover": func() []step { return repeat(step{"recover", leader, meanPause, meanPause}, 1) },
 }
 
-// loads are those of the scenarios that need another than the usual one.
+// loads overrides the default workload for some scenarios.
 var loads = map[string]verify.Options{
-	"S01": {NoMoves: true}, // a consumer by ZooKeeper hears of one when it connects again, and rebalances
+	"S01": {NoMoves: true}, // a ZooKeeper-based consumer notices a reassignment on reconnect, and rebalances
 	"S03": {Topics: 20},
 }
 
-// limited are the scenarios that have limits.
 var scenarioLimits = map[string]limits{"S01": {rebalances: 5}, "S02": {failOver: 10 * time.Second}, "S13": {failOver: 10 * time.Second},
 	"hung-disk": {failOver: 15 * time.Second}}
 
-// staged are the scenarios, and the parts of scenarios, that tests have. They need clients that do something wrong, or a fault at one moment.
+// scenarioTests lists the Go tests that implement all or part of a scenario. These cases need a
+// misbehaving client or a precisely timed fault.
 var scenarioTests = map[string][]string{
 	"S07": {"partition/TestRestartedFollowerKeepsWhatWasAcked"},
 	"S08": {"partition/replication/TestCut"},

@@ -9,7 +9,8 @@ import (
 
 // Planned stops. They must not lose any acknowledged record, not even with acks=1.
 
-// stagger is the pause between the nodes of a planned stop or start. Producers keep writing to the nodes that run.
+// stagger is the pause between the nodes of a planned stop or start. Producers keep writing to the
+// nodes that run.
 const stagger = time.Second
 
 // from lists all nodes, beginning with the given one.

@@ -7,22 +7,23 @@ import (
 	"testing"
 )
 
-// stage is a *testing.T without `go test`, so that this program runs the clusters of the tests.
+// standaloneT implements testing.TB outside `go test`, so that this program can use the test
+// harness.
 type standaloneT struct {
-	testing.TB // nil: what has no method below is not called
+	testing.TB // nil; only the methods defined below may be called
 
-	exit sync.Mutex // of whoever ends it
+	exit sync.Mutex // serializes end and abort
 
 	mu       sync.Mutex
 	cleanups []func()
 	faults   []string
 	failed   bool
 	ending   bool
-	aborted  bool   // what goes wrong from now on is no failure
-	epilogue string // what was logged while it ended: after a failure, the ends of the nodes' logs
+	aborted  bool   // later failures are ignored
+	epilogue string // output during cleanup: after a failure, the tails of the nodes' logs
 }
 
-// over is what Fatal panics with.
+// fatalError is what Fatal panics with.
 type fatalError struct{ why string }
 
 func (*standaloneT) Helper()      {}
@@ -43,7 +44,8 @@ func (s *standaloneT) TempDir() string {
 	return dir
 }
 
-// drop ends the stage in the middle of a play. An end after it never returns, so the program must exit.
+// abort cleans up in the middle of a run. A later call of end blocks forever, so the program must
+// exit.
 func (s *standaloneT) abort() {
 	s.exit.Lock()
 	s.mu.Lock()
@@ -58,7 +60,7 @@ func (s *standaloneT) end() {
 	s.cleanUp()
 }
 
-// cleanUp runs what was to be done at the end, the last first.
+// cleanUp runs the registered cleanups in reverse order.
 func (s *standaloneT) cleanUp() {
 	for {
 		s.mu.Lock()
@@ -75,7 +77,7 @@ func (s *standaloneT) cleanUp() {
 	}
 }
 
-// fail has the folder of the cluster kept.
+// fail marks the run as failed, which preserves the cluster's directory.
 func (s *standaloneT) fail(why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

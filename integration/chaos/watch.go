@@ -14,7 +14,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify"
 )
 
-// watcher keeps the course of a run, and shows it.
+// watcher records the timeline of a run and displays its live status.
 type watcher struct {
 	cluster *cluster
 	load    *verify.Run
@@ -22,34 +22,34 @@ type watcher struct {
 	begun   time.Time
 
 	mu      sync.Mutex
-	leads   int     // the node that leads the Raft quorum, as somebody said last; 0: nobody said so yet
-	named   []int32 // whom each node has just named as that leader
+	leads   int     // last agreed Raft leader; 0 before the first
+	named   []int32 // the leader that each node last reported
 	present string  // a line about the fault under way
 	events  []event
 	samples []sample
 }
 
-// event is a fault that struck, or a note.
+// event records an injected fault.
 type event struct {
 	Nodes       []int
 	Kind, What  string
 	From, Until time.Duration // since the start
 }
 
-// sample is how the load went in one second.
+// sample is a per-second snapshot of the workload counters and Raft leader.
 type sample struct {
 	At    time.Duration
 	Leads int
 	verify.Numbers
 }
 
-// watch begins to watch. After stop, events and samples need no lock.
+// watch starts a watcher. After stop, events and samples need no lock.
 func watch(c *cluster, load *verify.Run, screen *verify.Screen) (w *watcher, stop func()) {
 	w = &watcher{cluster: c, load: load, screen: screen, begun: time.Now(), named: make([]int32, len(c.Nodes))}
 	ctx, cancel := context.WithCancel(context.Background())
 	var watching sync.WaitGroup
 	watching.Go(func() { w.sample(ctx) })
-	for i, node := range c.client.SeedBrokers() { // one that is silent does not hold up the others
+	for i, node := range c.client.SeedBrokers() { // an unresponsive node must not delay the others
 		watching.Go(func() { w.pollLeader(ctx, i, node) })
 	}
 	return w, func() { cancel(); watching.Wait() }
@@ -61,7 +61,7 @@ func (w *watcher) raftLeader() int {
 	return max(w.leads, 1)
 }
 
-// begin notes that a fault strikes, until over is called.
+// begin records the start of a fault. Calling over records its end.
 func (w *watcher) begin(s step) (over func()) {
 	e := event{Kind: s.kind, What: s.String(), From: time.Since(w.begun)}
 	for _, n := range w.cluster.targets(s) {
@@ -79,7 +79,7 @@ func (w *watcher) begin(s step) (over func()) {
 	}
 }
 
-// sample takes one each second, and shows it.
+// sample records and displays a sample every second.
 func (w *watcher) sample(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -100,7 +100,7 @@ func (w *watcher) sample(ctx context.Context) {
 	}
 }
 
-// picture is a line about the nodes, from the Raft leader that each has named.
+// statusLine summarizes the nodes' states from the Raft leader that each reported.
 func statusLine(named []int32) string {
 	var parts []string
 	for i, whom := range named {
@@ -116,7 +116,8 @@ func statusLine(named []int32) string {
 	return "nodes: " + strings.Join(parts, ", ")
 }
 
-// agreed is the Raft leader; 0: none. Two nodes must say the same: one that is cut off does not know that it was replaced.
+// agreedLeader returns the Raft leader that two nodes report, or 0. One is not enough, since an
+// isolated leader does not know that it was deposed.
 func agreedLeader(named []int32) int {
 	for i, whom := range named {
 		if whom > 0 && slices.Contains(named[:i], whom) {
@@ -126,7 +127,7 @@ func agreedLeader(named []int32) int {
 	return 0
 }
 
-// askWhoLeads keeps up with what a node says.
+// pollLeader keeps named[i] current until ctx ends.
 func (w *watcher) pollLeader(ctx context.Context, i int, node *kgo.Broker) {
 	for more := true; more; more = wait(ctx, 250*time.Millisecond) {
 		asked, cancel := context.WithTimeout(ctx, time.Second)
