@@ -62,15 +62,15 @@ type Node struct {
 	Admin     string
 	Config    string // its properties file
 
-	t       testing.TB
-	command func() *exec.Cmd
-	dir     string
-	keys    map[string]string // of its properties file
-	cluster *Cluster
-	files   int
-	meant   bool              // to run: it was started, and neither killed nor stopped
-	run     int               // counts starts, for the names of logs
-	proc    *testtool.Process // nil before the first start
+	t         testing.TB
+	command   func() *exec.Cmd
+	dir       string
+	keys      map[string]string // of its properties file
+	cluster   *Cluster
+	files     int
+	shouldRun bool              // to run: it was started, and neither killed nor stopped
+	run       int               // counts starts, for the names of logs
+	proc      *testtool.Process // nil before the first start
 }
 
 // Start starts a cluster and returns when every node serves and knows the others.
@@ -204,7 +204,7 @@ func (n *Node) Start() {
 	}
 	n.run++
 	cmd := n.command()
-	cmd.Env = append(os.Environ(), "GORACE=halt_on_error=1", "GOTRACEBACK=all", "BARNABAS_STRIKE="+n.orders())
+	cmd.Env = append(os.Environ(), "GORACE=halt_on_error=1", "GOTRACEBACK=all", "BARNABAS_STRIKE="+n.faultFile())
 	if n.cluster.Apart {
 		platform.OwnGroup(cmd)
 	}
@@ -212,21 +212,21 @@ func (n *Node) Start() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.proc, n.meant = proc, true
+	n.proc, n.shouldRun = proc, true
 	run := n.run
 	n.t.Cleanup(func() {
 		if n.t.Failed() && run > n.run-shownRuns {
 			n.t.Logf("node %d, run %s: end of its log:\n%s", n.ID, proc.Name, proc.Tail(40))
 		}
 		proc.Kill()
-		if how := crash(proc.Log); how != "" {
+		if how := crashExcerpt(proc.Log); how != "" {
 			n.t.Errorf("node %d panicked or raced in %s:\n%s", n.ID, proc.Name, how)
 		}
 	})
 }
 
 // crash is the place in a log at which the process panicked or raced. The stacks of all goroutines follow it, so it is far from the end.
-func crash(file string) string {
+func crashExcerpt(file string) string {
 	log, _ := os.ReadFile(file) // a test may have removed the node's folder
 	for _, sign := range []string{"\npanic: ", "\nfatal error: ", "DATA RACE"} {
 		if _, rest, found := strings.Cut("\n"+string(log), sign); found {
@@ -236,12 +236,12 @@ func crash(file string) string {
 	return ""
 }
 
-func (n *Node) orders() string { return filepath.Join(n.dir, "orders") }
+func (n *Node) faultFile() string { return filepath.Join(n.dir, "orders") }
 
 // Strike lets faults happen inside the node from now on, as package internal/strike describes them; "" ends them.
 func (n *Node) Strike(orders string) {
 	n.t.Helper()
-	if err := os.WriteFile(n.orders(), []byte(orders), 0o644); err != nil {
+	if err := os.WriteFile(n.faultFile(), []byte(orders), 0o644); err != nil {
 		n.t.Fatal(err)
 	}
 }
@@ -376,14 +376,14 @@ func (n *Node) Property(key string) string { return n.keys[key] }
 
 // Kill ends the node with SIGKILL and returns when it is gone. With Options.Struck, names that were not synced may be gone too.
 func (n *Node) Kill() {
-	meant := n.meant
-	n.meant = false
+	meant := n.shouldRun
+	n.shouldRun = false
 	n.proc.Kill()
 	if n.cluster.Net != nil {
 		n.cluster.Net.Down(n.Name)
 	}
 	if meant { // after a Stop the test may have changed its files, and they stay so
-		n.loseNames()
+		n.undoUnsyncedDirOps()
 	}
 }
 
@@ -393,7 +393,7 @@ const javaTerminated = 128 + int(syscall.SIGTERM)
 // Stop ends the node with SIGTERM; the test fails when it does not end in good order.
 func (n *Node) Stop() {
 	n.t.Helper()
-	n.meant = false
+	n.shouldRun = false
 	err := n.proc.Stop(time.Minute)
 	if exit := (*exec.ExitError)(nil); err != nil && !(errors.As(err, &exit) && exit.ExitCode() == javaTerminated) {
 		n.t.Errorf("node %d did not stop in good order: %v", n.ID, err)
@@ -420,7 +420,7 @@ func (n *Node) signal(s syscall.Signal) {
 func (n *Node) Alive() bool { return n.proc != nil && n.proc.Alive() }
 
 // Ended reports whether the node's process has ended by itself.
-func (n *Node) Ended() bool { return n.meant && !n.Alive() }
+func (n *Node) Ended() bool { return n.shouldRun && !n.Alive() }
 
 // Pid returns the process id of the current run.
 func (n *Node) Pid() int { return n.proc.Pid() }

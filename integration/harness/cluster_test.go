@@ -13,7 +13,7 @@ func TestACrashIsFoundBeforeThousandsOfStacks(t *testing.T) {
 		if err := os.WriteFile(file, []byte(start+strings.Repeat("\ngoroutine 7 [select]:", 5000)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if found := crash(file) != ""; found != want {
+		if found := crashExcerpt(file) != ""; found != want {
 			t.Errorf("%q: %v", start, found)
 		}
 	}

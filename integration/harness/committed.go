@@ -22,10 +22,10 @@ type CommittedReader struct {
 	name, topic string
 	brokers     []string
 
-	mu      sync.Mutex
-	reads   []check.Written
-	next    map[int32]int64 // what follows the last record that was received, markers included
-	trouble error
+	mu       sync.Mutex
+	reads    []check.Written
+	next     map[int32]int64 // what follows the last record that was received, markers included
+	fetchErr error
 }
 
 // ReadCommitted starts a reader.
@@ -56,7 +56,7 @@ func (r *CommittedReader) take(fetches kgo.Fetches) {
 	defer r.mu.Unlock()
 	fetches.EachError(func(_ string, p int32, err error) {
 		if !kerr.IsRetriable(err) && !errors.Is(err, context.Canceled) {
-			r.trouble = errors.Join(r.trouble, fmt.Errorf("%s reads %s-%d: %w", r.name, r.topic, p, err))
+			r.fetchErr = errors.Join(r.fetchErr, fmt.Errorf("%s reads %s-%d: %w", r.name, r.topic, p, err))
 		}
 	})
 	fetches.EachRecord(func(in *kgo.Record) {
@@ -91,7 +91,7 @@ func (r *CommittedReader) Await(t testing.TB, n int) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if len(r.reads) < n {
-			return errors.Join(fmt.Errorf("%s received %d records of %s, want %d", r.name, len(r.reads), r.topic, n), r.trouble)
+			return errors.Join(fmt.Errorf("%s received %d records of %s, want %d", r.name, len(r.reads), r.topic, n), r.fetchErr)
 		}
 		return nil
 	})
@@ -106,14 +106,14 @@ func (r *CommittedReader) AwaitEnd(t testing.TB) {
 		defer r.mu.Unlock()
 		for p, end := range ends {
 			if r.next[p] < end {
-				return errors.Join(fmt.Errorf("%s has read %s-%d to offset %d, and it ends at %d", r.name, r.topic, p, r.next[p], end), r.trouble)
+				return errors.Join(fmt.Errorf("%s has read %s-%d to offset %d, and it ends at %d", r.name, r.topic, p, r.next[p], end), r.fetchErr)
 			}
 		}
 		return nil
 	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.trouble != nil {
-		t.Error(r.trouble)
+	if r.fetchErr != nil {
+		t.Error(r.fetchErr)
 	}
 }

@@ -10,10 +10,10 @@ import (
 )
 
 // journal is where a binary of Options.Struck notes the changes of names that it has not synced.
-func (n *Node) journal() string { return n.orders() + vfs.JournalSuffix }
+func (n *Node) journal() string { return n.faultFile() + vfs.JournalSuffix }
 
 // loseNames ends the power cut that a kill has begun. Half of all cuts undo every change that they may. What was undone is listed beside the run's log.
-func (n *Node) loseNames() {
+func (n *Node) undoUnsyncedDirOps() {
 	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	undone, err := vfs.LoseNames(n.journal(), rng, []float64{0, 0.5}[rng.IntN(2)])
 	if err == nil && len(undone) > 0 {

@@ -13,7 +13,7 @@ import (
 func TestOnlyAKillLosesNames(t *testing.T) {
 	const names = 64 // that all stay by chance does not happen
 	n := &Node{t: t, cluster: &Cluster{}, dir: t.TempDir(), command: func() *exec.Cmd { return exec.Command("sleep", "1000") }}
-	stop := func() { n.meant = false; n.proc.Kill() } // as Stop, which would mind how sleep ends
+	stop := func() { n.shouldRun = false; n.proc.Kill() } // as Stop, which would mind how sleep ends
 	for how, c := range map[string]struct {
 		end   func()
 		loses bool

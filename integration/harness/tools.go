@@ -32,11 +32,11 @@ func TryTool(t testing.TB, lib testtool.Tool, class, input string, args ...strin
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), toolLimit)
 	defer cancel()
-	return run(testtool.JavaCommand(ctx, t, lib, class, append(args, patience(t, lib, class)...)...), input)
+	return run(testtool.JavaCommand(ctx, t, lib, class, append(args, timeoutArgs(t, lib, class)...)...), input)
 }
 
 // patience is what has a tool wait for a busy machine: some give up after 1.5 s or 5 s.
-func patience(t testing.TB, lib testtool.Tool, class string) []string {
+func timeoutArgs(t testing.TB, lib testtool.Tool, class string) []string {
 	t.Helper()
 	switch {
 	case strings.HasSuffix(class, ".ConsoleProducer"):
