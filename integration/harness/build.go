@@ -19,7 +19,8 @@ import (
 // built has the names of what this process has built.
 var built sync.Map
 
-// buildOnce returns a path in bin/test, at which the first caller's build has put something. Other tests that need it wait, in any process.
+// buildOnce builds bin/test/name once per process and returns its path. A file lock serializes
+// builds across processes.
 func buildOnce(t testing.TB, name string, build func(root, to string)) string {
 	t.Helper()
 	root := testtool.Root(t)
@@ -54,7 +55,7 @@ func Binary(t testing.TB, race bool) string {
 	return variant(t, "barnabas")
 }
 
-// StruckBinary is that of Options.Struck.
+// StruckBinary returns the binary with fault injection hooks that Options.Struck selects.
 func StruckBinary(t testing.TB) string {
 	t.Helper()
 	return variant(t, "barnabas-chaos", "-tags", "chaos")
@@ -65,13 +66,13 @@ func variant(t testing.TB, name string, flags ...string) string {
 	if bin := os.Getenv("BARNABAS_BIN"); bin != "" {
 		return bin
 	}
-	if os.Getenv("PLANT") != "" { // a run without planted faults may go on beside this one
+	if os.Getenv("PLANT") != "" { // a run without planted bugs may be using the normal binary
 		name += "-planted"
 	}
 	return buildOnce(t, name, func(root, to string) { compile(t, root, "./cmd/barnabas", to, flags...) })
 }
 
-// TaggedBinary builds barnabas with a build tag, for tests in which builds of two kinds live in one cluster.
+// TaggedBinary builds barnabas with a build tag, for tests of mixed-build clusters.
 func TaggedBinary(t testing.TB, tag string) string {
 	t.Helper()
 	return buildOnce(t, "barnabas-"+tag, func(root, to string) { compile(t, root, "./cmd/barnabas", to, "-tags", tag) })
@@ -80,7 +81,7 @@ func TaggedBinary(t testing.TB, tag string) string {
 // replaySource is integration/replay, from the repository's root.
 var replaySource = filepath.Join("integration", "replay", "main.go")
 
-// Replay builds integration/replay with the state of this tree.
+// Replay builds integration/replay against this tree's state machine.
 func Replay(t testing.TB) string {
 	t.Helper()
 	return buildOnce(t, "replay", func(root, to string) { compile(t, root, "./"+filepath.Dir(replaySource), to) })
@@ -98,7 +99,8 @@ func Earlier(t testing.TB) (barnabas, replay string) {
 // FirstReleaseCommit is version 0.1.0.
 const FirstReleaseCommit = "5a20c002960833fb8f4ece0c41e68523a24685ce"
 
-// ReleasedCommit is the latest release, 0.2.0. Programs written against it and data written by it must keep working.
+// ReleasedCommit is the latest release, 0.2.0. Programs written against it and data written by it
+// must keep working.
 const ReleasedCommit = "bf0b818a6b174b2a6d6a2ffede0de26f534c0f18"
 
 // NeedCommit skips the test in a shallow clone or source archive that lacks the commit.
@@ -109,8 +111,8 @@ func NeedCommit(t testing.TB, commit string) {
 	}
 }
 
-// OfCommit builds barnabas of a commit, and this tree's integration/replay with that commit's state. Later runs find them in bin/test.
-// Without that commit the test is skipped.
+// OfCommit builds barnabas at a commit, and this tree's integration/replay against that commit's
+// state machine. Both are cached in bin/test. It skips the test if the commit is missing.
 func OfCommit(t testing.TB, commit string) (barnabas, replay string) {
 	t.Helper()
 	root := testtool.Root(t)

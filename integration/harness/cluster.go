@@ -1,6 +1,11 @@
-// Package harness runs clusters of real barnabas processes for tests: on free loopback ports, each node killed, frozen and
-// started again by itself, optionally with every connection between nodes going through a proxy that cuts and delays. For
-// tests only; whatever it starts ends with its test.
+// Package harness runs clusters of real barnabas processes on free loopback ports, for tests.
+//
+// A Cluster consists of Nodes, which can be killed, paused and restarted individually. Connections
+// can go through a proxy that partitions and delays them. Producer and CommittedReader generate and
+// record load. Everything that the harness starts ends with its test.
+//
+// Cluster and Node have no locks: do not start, stop or configure a Node while another goroutine
+// uses it. Producer and CommittedReader run in the background and may be queried concurrently.
 package harness
 
 import (
@@ -30,30 +35,31 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// StartLimit is how long a cluster may take, on a busy machine, until it serves; a start normally takes under two seconds.
+// StartLimit is the timeout for a cluster to start serving on a busy machine. It normally takes
+// under two seconds.
 const StartLimit = 2 * time.Minute
 
-// Options say what cluster a test wants. The zero value is one node.
+// Options configures a cluster. The zero value is a single node.
 type Options struct {
 	Nodes      int               // 1 or 3, or more if Joined; 0 is 1
-	Proxied    bool              // nodes reach each other, and clients reach nodes' Kafka ports, through Cluster.Net
-	Properties map[string]string // more configuration of every node
+	Proxied    bool              // route inter-node and Kafka client traffic through Cluster.Net
+	Properties map[string]string // extra configuration for every node
 	Race       bool              // a binary with the race detector: slower, and a race ends the node
-	Struck     bool              // a binary that Node.Strike reaches, and for which SIGKILL is a power cut: of writes and names that were not synced, chance leaves a part
-	Kafka44    bool              // Apache Kafka 4.4 in place of barnabas, to see what it does: without ZooKeeper and admin ports
-	Files      int               // that each node may open; 0: as many as the test
-	Joined     bool              // made by `cluster init` on node 1 and --join on the others, as on machines of their own; not Proxied
+	Struck     bool              // enable Node.Strike, and make Kill lose a random part of unsynced changes
+	Kafka44    bool              // run Apache Kafka 4.4 for comparison; no ZooKeeper or admin ports
+	Files      int               // open file limit per node; 0 inherits the test's
+	Joined     bool              // form the cluster with `cluster init` on node 1 and joins; excludes Proxied
 }
 
 // Cluster is a running cluster.
 type Cluster struct {
 	Nodes []*Node        // in the order of their ids, from 1
-	Net   *proxy.Network // nil unless Proxied; ends are named "1", "2", "3", and "client" for all clients of Kafka ports
+	Net   *proxy.Network // nil unless Proxied; endpoints are "1", "2", "3", and "client" for all Kafka clients
 	Dir   string
-	Apart bool // a Ctrl-C in the terminal does not reach nodes that start from now on
+	Apart bool // start nodes in their own process groups, out of reach of Ctrl-C
 }
 
-// Node is one broker process, over all its runs.
+// Node is one broker, across restarts of its process.
 type Node struct {
 	ID        int
 	Name      string // the ID as text: its name in Cluster.Net
@@ -68,7 +74,7 @@ type Node struct {
 	keys      map[string]string // of its properties file
 	cluster   *Cluster
 	files     int
-	shouldRun bool              // to run: it was started, and neither killed nor stopped
+	shouldRun bool              // started, and neither killed nor stopped
 	run       int               // counts starts, for the names of logs
 	proc      *testtool.Process // nil before the first start
 }
@@ -190,16 +196,16 @@ func (n *Node) Configure(properties map[string]string) {
 	}
 }
 
-// shownRuns are the last runs of a node, whose logs a failed test shows. The others are in its folder.
+// shownRuns is how many of a node's latest logs a failed test prints. All remain in its directory.
 const shownRuns = 3
 
 // Start starts the node's process; it does not wait until it serves.
 func (n *Node) Start() {
 	n.t.Helper()
 	if n.cluster.Net != nil {
-		testtool.Eventually(n.t, time.Minute, func() error { return n.cluster.Net.Up(n.Name) }) // a connection may have its port
+		testtool.Eventually(n.t, time.Minute, func() error { return n.cluster.Net.Up(n.Name) }) // an outgoing connection may hold the port
 	}
-	if err := os.RemoveAll(n.journal()); err != nil { // a run that was not killed has lost no names
+	if err := os.RemoveAll(n.journal()); err != nil { // only a kill loses directory operations
 		n.t.Fatal(err)
 	}
 	n.run++
@@ -225,7 +231,8 @@ func (n *Node) Start() {
 	})
 }
 
-// crash is the place in a log at which the process panicked or raced. The stacks of all goroutines follow it, so it is far from the end.
+// crashExcerpt returns the panic or race report in a log, if any. Goroutine stacks follow it, so
+// the log's tail would miss it.
 func crashExcerpt(file string) string {
 	log, _ := os.ReadFile(file) // a test may have removed the node's folder
 	for _, sign := range []string{"\npanic: ", "\nfatal error: ", "DATA RACE"} {
@@ -238,7 +245,8 @@ func crashExcerpt(file string) string {
 
 func (n *Node) faultFile() string { return filepath.Join(n.dir, "orders") }
 
-// Strike lets faults happen inside the node from now on, as package internal/strike describes them; "" ends them.
+// Strike sets the faults injected inside the node, in the syntax of internal/strike. "" clears
+// them.
 func (n *Node) Strike(orders string) {
 	n.t.Helper()
 	if err := os.WriteFile(n.faultFile(), []byte(orders), 0o644); err != nil {
@@ -246,12 +254,13 @@ func (n *Node) Strike(orders string) {
 	}
 }
 
-// Init makes the node, which runs and is empty, the first of a cluster, and gives the others what they need to join.
+// Init bootstraps a cluster on this running, empty node, and configures all nodes with the join
+// token.
 func (n *Node) Init() {
 	n.t.Helper()
 	var resp *http.Response
 	testtool.Eventually(n.t, StartLimit, func() (err error) {
-		resp, err = http.Post("http://"+n.Admin+"/v1/cluster/init", "", nil) // once the port is open, there is one answer
+		resp, err = http.Post("http://"+n.Admin+"/v1/cluster/init", "", nil) // retried only until the port is open
 		return err
 	})
 	defer resp.Body.Close()
@@ -286,7 +295,7 @@ func (n *Node) Token() (string, error) {
 	return answer.Token, nil
 }
 
-// AwaitVoters returns when the node knows so many voters.
+// AwaitVoters waits until the node reports exactly want voters.
 func (n *Node) AwaitVoters(want int) {
 	n.t.Helper()
 	testtool.Eventually(n.t, StartLimit, func() error {
@@ -312,7 +321,7 @@ func (n *Node) AwaitVoters(want int) {
 	})
 }
 
-// Voters returns the nodes that vote, when they are three, and the others.
+// Voters waits until there are three voters, and returns them and the other nodes.
 func (c *Cluster) Voters() (voters, others []*Node) {
 	t := c.Nodes[0].t
 	t.Helper()
@@ -346,7 +355,8 @@ func (c *Cluster) Voters() (voters, others []*Node) {
 	return voters, others
 }
 
-// Replace has the node, which does not run, begin anew with an empty data directory in the place of the one that it had, as the guide tells operators.
+// Replace erases a stopped node's data directory and configures it to rejoin as a replacement,
+// following the operations guide.
 func (n *Node) Replace() {
 	n.t.Helper()
 	if err := os.RemoveAll(n.Property("log.dirs")); err != nil {
@@ -374,7 +384,8 @@ func (n *Node) Replace() {
 // Property returns a key of the node's properties file.
 func (n *Node) Property(key string) string { return n.keys[key] }
 
-// Kill ends the node with SIGKILL and returns when it is gone. With Options.Struck, names that were not synced may be gone too.
+// Kill sends SIGKILL and waits for the exit. With Options.Struck, unsynced directory operations may
+// be undone.
 func (n *Node) Kill() {
 	meant := n.shouldRun
 	n.shouldRun = false
@@ -382,15 +393,15 @@ func (n *Node) Kill() {
 	if n.cluster.Net != nil {
 		n.cluster.Net.Down(n.Name)
 	}
-	if meant { // after a Stop the test may have changed its files, and they stay so
+	if meant { // after Stop, preserve any changes that the test made to the files
 		n.undoUnsyncedDirOps()
 	}
 }
 
-// javaTerminated is the exit code of a JVM that has ended in good order after SIGTERM.
+// javaTerminated is the exit code of a JVM that shut down cleanly on SIGTERM.
 const javaTerminated = 128 + int(syscall.SIGTERM)
 
-// Stop ends the node with SIGTERM; the test fails when it does not end in good order.
+// Stop sends SIGTERM and fails the test unless the node shuts down cleanly.
 func (n *Node) Stop() {
 	n.t.Helper()
 	n.shouldRun = false
@@ -419,7 +430,7 @@ func (n *Node) signal(s syscall.Signal) {
 // Alive reports whether the node's process runs.
 func (n *Node) Alive() bool { return n.proc != nil && n.proc.Alive() }
 
-// Ended reports whether the node's process has ended by itself.
+// Ended reports whether the process exited unexpectedly.
 func (n *Node) Ended() bool { return n.shouldRun && !n.Alive() }
 
 // Pid returns the process id of the current run.
@@ -428,7 +439,7 @@ func (n *Node) Pid() int { return n.proc.Pid() }
 // Log returns the end of the current run's log.
 func (n *Node) Log(lines int) string { return n.proc.Tail(lines) }
 
-// Logged returns how many lines of the current run's log hold the texts, all of them.
+// Logged counts the lines of the current run's log that contain all the texts.
 func (n *Node) Logged(texts ...string) int {
 	n.t.Helper()
 	data, err := os.ReadFile(n.proc.Log)
@@ -478,7 +489,8 @@ func (c *Cluster) ZooKeeper() string {
 	return strings.Join(all, ",")
 }
 
-// AwaitServing returns when every living node answers Metadata with all living nodes and a controller.
+// AwaitServing waits until every running node's Metadata response lists a controller and at least
+// as many brokers as are running.
 func (c *Cluster) AwaitServing() {
 	t := c.Nodes[0].t
 	t.Helper()
@@ -502,7 +514,7 @@ func (n *Node) serves(brokers int) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.RequestRetries(0)) // its own pauses grow to seconds
+	client, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.RequestRetries(0)) // the client's own backoff grows to seconds
 	if err != nil {
 		return err
 	}

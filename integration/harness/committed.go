@@ -16,15 +16,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// CommittedReader reads a topic that is written in transactions (member.InTransaction), from its start and only what is committed, until its test
-// ends.
+// CommittedReader consumes a topic from offset 0 with read_committed until its test ends. Records
+// must have the headers of member.InTransaction.
 type CommittedReader struct {
 	name, topic string
 	brokers     []string
 
 	mu       sync.Mutex
 	reads    []check.Written
-	next     map[int32]int64 // what follows the last record that was received, markers included
+	next     map[int32]int64 // next offset by partition, counting transaction markers
 	fetchErr error
 }
 
@@ -70,7 +70,7 @@ func (r *CommittedReader) take(fetches kgo.Fetches) {
 			case member.TransactionHeader:
 				c.Transaction = string(h.Value)
 			case member.SizeHeader:
-				c.Size, _ = strconv.Atoi(string(h.Value)) // 0 is found by the checker
+				c.Size, _ = strconv.Atoi(string(h.Value)) // a parse error yields 0, which the checker reports
 			}
 		}
 		r.reads = append(r.reads, c)
@@ -84,7 +84,7 @@ func (r *CommittedReader) Reads() []check.Written {
 	return append([]check.Written(nil), r.reads...)
 }
 
-// Await returns when so many records were received.
+// Await waits until n records have been received.
 func (r *CommittedReader) Await(t testing.TB, n int) {
 	t.Helper()
 	testtool.Eventually(t, StartLimit, func() error {
@@ -97,7 +97,7 @@ func (r *CommittedReader) Await(t testing.TB, n int) {
 	})
 }
 
-// AwaitEnd returns when everything was received that is in the topic now. A transaction that stays open prevents it.
+// AwaitEnd waits until the reader reaches the current end offsets. An open transaction blocks it.
 func (r *CommittedReader) AwaitEnd(t testing.TB) {
 	t.Helper()
 	_, ends := bounds(t, r.brokers, r.topic)

@@ -17,14 +17,15 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/testtool"
 )
 
-// ClientOptions are those of each client here. AlwaysRetryEOF: brokers are killed after they accept a connection and before they say
-// anything, and without it the client takes that for a want of TLS and gives up.
+// ClientOptions returns the options shared by test clients. AlwaysRetryEOF is needed because a
+// broker may be killed before its first response, which the client would treat as a fatal TLS
+// mismatch.
 func ClientOptions(brokers []string) []kgo.Opt {
 	return []kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.AlwaysRetryEOF()}
 }
 
-// Client returns a franz-go client that the test closes. Its metadata may be 50 ms old at least, so that a fail-over is
-// measured and not the client's own pause (5 s by default).
+// Client returns a franz-go client that is closed with the test. It may refresh metadata every 50
+// ms instead of every 5 s, so that tests measure failover and not the client's delay.
 func Client(t testing.TB, brokers []string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	opts = append(ClientOptions(brokers), opts...)
@@ -36,8 +37,8 @@ func Client(t testing.TB, brokers []string, opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// CreateTopic creates a topic and returns when every broker given has a leader for each of its partitions. replicas -1 is
-// the broker's default.
+// CreateTopic creates a topic and returns when every broker given has a leader for each of its
+// partitions. replicas -1 is the broker's default.
 func CreateTopic(t testing.TB, brokers []string, topic string, partitions int32, replicas int16, configs map[string]*string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), StartLimit)
@@ -73,7 +74,8 @@ func AwaitLeaders(t testing.TB, broker, topic string, partitions int32) {
 	})
 }
 
-// AwaitInSync returns the topics, or all if none is named, when each partition has a leader and all its replicas in sync.
+// AwaitInSync returns the topics, or all if none is named, when each partition has a leader and all
+// its replicas in sync.
 func AwaitInSync(t testing.TB, brokers []string, topics ...string) (all kadm.TopicDetails) {
 	t.Helper()
 	admin := kadm.NewClient(Client(t, brokers))
@@ -92,7 +94,7 @@ func AwaitInSync(t testing.TB, brokers []string, topics ...string) (all kadm.Top
 	return all
 }
 
-// Leaders returns the leader of each partition of the topic, as the cluster tells it.
+// Leaders returns the leader of each partition of the topic, according to Metadata.
 func Leaders(t testing.TB, brokers []string, topic string) map[int32]int32 {
 	t.Helper()
 	leaders := map[int32]int32{}
@@ -110,7 +112,7 @@ func Leaders(t testing.TB, brokers []string, topic string) map[int32]int32 {
 	return leaders
 }
 
-// Controller returns the id of the controller, which is the Raft leader, as a node tells it.
+// Controller returns the ID of the controller, which is the Raft leader, according to Metadata.
 func Controller(t testing.TB, brokers []string) int {
 	t.Helper()
 	controller := -1
@@ -143,8 +145,8 @@ func eventually(t testing.TB, ask func(ctx context.Context) error) {
 	}
 }
 
-// Producer sends records with running numbers as keys, idempotently and with acks=all, until it is stopped, and notes each ack. A
-// record that fails is tried no more and counted.
+// Producer sends records with sequential keys, idempotently and with acks=all, and records each ack
+// in History. Records that the client gives up on are reported by Stop.
 type Producer struct {
 	History *check.History
 	Topic   string
@@ -159,11 +161,11 @@ type Producer struct {
 	acked   int
 }
 
-// ProducerOptions shape the load; zero values mean what is said beside them.
+// ProducerOptions configures a Producer. Zero values select the defaults.
 type ProducerOptions struct {
-	Name     string        // "producer"; keys begin with it
-	Size     int           // bytes a value, 100
-	Interval time.Duration // between two records, 1 ms
+	Name     string        // key prefix; default "producer"
+	Size     int           // value size in bytes; default 100
+	Interval time.Duration // time between records; default 1 ms
 	Opts     []kgo.Opt
 }
 
@@ -236,10 +238,11 @@ func (p *Producer) AwaitAcks(t testing.TB, n int) {
 	}
 }
 
-// ResetStall begins to measure the longest stall anew.
+// ResetStall resets the maximum that Stall returns.
 func (p *Producer) ResetStall() { p.mu.Lock(); p.stalled = 0; p.mu.Unlock() }
 
-// Stall returns the longest time from sending a record to its ack, of those acked since the start or ResetStall.
+// Stall returns the longest time from sending a record to its ack, of those acked since the start
+// or ResetStall.
 func (p *Producer) Stall() time.Duration { p.mu.Lock(); defer p.mu.Unlock(); return p.stalled }
 
 // Stop ends the load, waits until every record is acked or has failed, and returns the failures.
@@ -257,8 +260,8 @@ func (p *Producer) Stop(t testing.TB) []error {
 	return p.failed
 }
 
-// ReadAll reads every partition of the topic from its start to its end at this moment, directly and in read_uncommitted
-// order, as the name given.
+// ReadAll reads every partition up to its current end, with read_uncommitted and without a group.
+// The records are attributed to the reader name.
 func ReadAll(t testing.TB, brokers []string, topic, name string) []check.Record {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)

@@ -9,10 +9,12 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/vfs"
 )
 
-// journal is where a binary of Options.Struck notes the changes of names that it has not synced.
+// journal returns the path where a fault injection binary records its unsynced directory
+// operations.
 func (n *Node) journal() string { return n.faultFile() + vfs.JournalSuffix }
 
-// loseNames ends the power cut that a kill has begun. Half of all cuts undo every change that they may. What was undone is listed beside the run's log.
+// undoUnsyncedDirOps completes the simulated power failure after a kill. Half the time it undoes
+// every eligible operation, otherwise a random subset. They are listed next to the run's log.
 func (n *Node) undoUnsyncedDirOps() {
 	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	undone, err := vfs.LoseNames(n.journal(), rng, []float64{0, 0.5}[rng.IntN(2)])

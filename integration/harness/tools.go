@@ -16,8 +16,8 @@ import (
 // toolLimit is how long one run of a command line tool may take.
 const toolLimit = 4 * time.Minute
 
-// Tool runs a class of a Java tool with the input given and returns its standard output; the test fails when it exits with
-// another code than 0.
+// Tool runs a class of a Java tool with the input given and returns its standard output; the test
+// fails when it exits with another code than 0.
 func Tool(t testing.TB, lib testtool.Tool, class, input string, args ...string) string {
 	t.Helper()
 	out, err := TryTool(t, lib, class, input, args...)
@@ -27,7 +27,7 @@ func Tool(t testing.TB, lib testtool.Tool, class, input string, args ...string) 
 	return out
 }
 
-// TryTool is Tool for a run that may fail: the error holds what the tool said.
+// TryTool is like Tool, but returns an error that includes the tool's output.
 func TryTool(t testing.TB, lib testtool.Tool, class, input string, args ...string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), toolLimit)
@@ -35,7 +35,7 @@ func TryTool(t testing.TB, lib testtool.Tool, class, input string, args ...strin
 	return run(testtool.JavaCommand(ctx, t, lib, class, append(args, timeoutArgs(t, lib, class)...)...), input)
 }
 
-// patience is what has a tool wait for a busy machine: some give up after 1.5 s or 5 s.
+// timeoutArgs raises a tool's timeouts for a busy machine. Some default to 1.5 s or 5 s.
 func timeoutArgs(t testing.TB, lib testtool.Tool, class string) []string {
 	t.Helper()
 	switch {
@@ -63,7 +63,7 @@ func Kcat(t testing.TB, input string, args ...string) string {
 	return out
 }
 
-// failure is a command that failed, with what it said.
+// failure is the error of a failed command, with its output.
 type failure struct {
 	cmd    *exec.Cmd
 	err    error

@@ -5,7 +5,7 @@ import (
 	"os/exec"
 )
 
-// Exchange has the node go on with another binary, and returns when all living nodes serve.
+// Exchange restarts the node with another binary and waits until all running nodes serve.
 func (n *Node) Exchange(binary string) {
 	n.t.Helper()
 	n.Stop()
@@ -14,7 +14,7 @@ func (n *Node) Exchange(binary string) {
 	n.cluster.AwaitServing()
 }
 
-// Use has the node's next run be of another binary.
+// Use sets the binary for the node's next start.
 func (n *Node) Use(binary string) {
 	n.command = func() *exec.Cmd {
 		if n.files == 0 {
