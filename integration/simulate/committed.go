@@ -13,10 +13,10 @@ import (
 // Readers of committed records see all of a transaction whose producer asked for it, or nothing.
 
 // settled reads what has become stable since the last time; all of it, when the leader is new.
-func (r *rules) settled(s *replica) {
+func (r *rules) checkStable(s *replica) {
 	was, end := &r.stable[s.partition], s.log.FirstUnstable(s.hw)
 	if end < was.end {
-		s.n.w.breaks("marks do not fall: %s has partition %d stable up to %d, and %d was shown before", s.n.name, s.partition, end, was.end)
+		s.n.w.failf("marks do not fall: %s has partition %d stable up to %d, and %d was shown before", s.n.name, s.partition, end, was.end)
 		return
 	}
 	from := was.end
@@ -56,12 +56,12 @@ func (r *rules) settled(s *replica) {
 func (r *rules) saw(s *replica, b record.Batch, now fate) {
 	x, value := r.transactions[uint64(b.BaseTimestamp())], b.BaseTimestamp()
 	switch {
-	case now == readable && !x.asked:
-		s.n.w.breaks("no aborted record: record %d in partition %d at %d can be read, and its transaction %d of %s was never to be committed", value, s.partition, b.BaseOffset(), x.number, x.by)
+	case now == readable && !x.commitRequested:
+		s.n.w.failf("no aborted record: record %d in partition %d at %d can be read, and its transaction %d of %s was never to be committed", value, s.partition, b.BaseOffset(), x.number, x.by)
 	case now == skipped && x.committed:
-		s.n.w.breaks("acknowledged is kept: record %d in partition %d at %d was aborted, and its transaction %d of %s was committed", value, s.partition, b.BaseOffset(), x.number, x.by)
+		s.n.w.failf("acknowledged is kept: record %d in partition %d at %d was aborted, and its transaction %d of %s was committed", value, s.partition, b.BaseOffset(), x.number, x.by)
 	case x.seen != "" && x.seen != now:
-		s.n.w.breaks("no torn transaction: record %d in partition %d at %d %s, and another one of transaction %d of %s %s", value, s.partition, b.BaseOffset(), now, x.number, x.by, x.seen)
+		s.n.w.failf("no torn transaction: record %d in partition %d at %d %s, and another one of transaction %d of %s %s", value, s.partition, b.BaseOffset(), now, x.number, x.by, x.seen)
 	}
 	x.seen = now
 }
@@ -70,10 +70,10 @@ func (r *rules) saw(s *replica, b record.Batch, now fate) {
 func (r *rules) committed(w *world, x *transaction) {
 	x.committed = true
 	if x.seen == skipped {
-		w.breaks("acknowledged is kept: transaction %d of %s was committed, and its records were aborted", x.number, x.by)
+		w.failf("acknowledged is kept: transaction %d of %s was committed, and its records were aborted", x.number, x.by)
 	}
 	if has := r.offsets[x.by].of; has < id.Offset(x.number) {
-		w.breaks("no torn transaction: %d of %s was committed, and its offset was not: the group has that of %d", x.number, x.by, has)
+		w.failf("no torn transaction: %d of %s was committed, and its offset was not: the group has that of %d", x.number, x.by, has)
 	}
 }
 
@@ -83,11 +83,11 @@ func (w *world) offsetsDecided(transactional string, v *state.View) {
 	if !ok || row.Offset == w.rules.offsets[transactional].of {
 		return
 	}
-	if x := w.rules.transactions[uint64(row.Offset)]; !x.asked {
-		w.breaks("no aborted record: the offset of transaction %d of %s was committed, which was never to be", x.number, x.by)
+	if x := w.rules.transactions[uint64(row.Offset)]; !x.commitRequested {
+		w.failf("no aborted record: the offset of transaction %d of %s was committed, which was never to be", x.number, x.by)
 	}
 	if row.Offset < w.rules.offsets[transactional].of {
-		w.breaks("no torn transaction: the offset of %s falls from that of transaction %d to that of %d", transactional, w.rules.offsets[transactional].of, row.Offset)
+		w.failf("no torn transaction: the offset of %s falls from that of transaction %d to that of %d", transactional, w.rules.offsets[transactional].of, row.Offset)
 	}
 	w.rules.offsets[transactional] = decided{row.Offset, w.now}
 }
@@ -99,15 +99,15 @@ type decided struct {
 }
 
 // transactionsGoOn says that none hangs.
-func (w *world) transactionsGoOn() {
+func (w *world) checkTransactionLiveness() {
 	for p, s := range w.rules.stable {
-		if s.end < w.rules.marks[p] && w.now-s.rose > 2*transactionTimeout {
-			w.breaks("none hangs: readers of committed records wait in partition %d at %d for %v", p, s.end, w.now-s.rose)
+		if s.end < w.rules.highWatermarks[p] && w.now-s.rose > 2*transactionTimeout {
+			w.failf("none hangs: readers of committed records wait in partition %d at %d for %v", p, s.end, w.now-s.rose)
 		}
 	}
 	for _, t := range w.writers {
 		if idle := w.now - w.rules.offsets[t.transactional].at; idle > 2*transactionTimeout {
-			w.breaks("none hangs: no transaction of %s was committed for %v", t.transactional, idle)
+			w.failf("none hangs: no transaction of %s was committed for %v", t.transactional, idle)
 		}
 	}
 }

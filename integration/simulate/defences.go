@@ -16,30 +16,30 @@ type lastRecord struct {
 }
 
 // keeps says whether a replica would have a record after a power cut.
-func (s *replica) keeps(last lastRecord) bool {
+func (s *replica) hasDurably(last lastRecord) bool {
 	return last.end == 0 || s.log.SyncedEnd() >= last.end && s.log.EpochAt(last.end-1) == last.epoch
 }
 
 // mayLead: whoever may be elected has on disk all that was promised. Of a lost disk the metadata knows only when the next one has registered.
-func (r *rules) mayLead(w *world, p int32) {
+func (r *rules) checkElectable(w *world, p int32) {
 	row := r.rows[p]
 	for _, b := range slices.Concat(row.ISR, row.Eligible) {
-		if n := w.cluster[b]; !n.replicas[p].keeps(r.last[p]) && n.knownTo(r.newest) {
-			w.breaks("acknowledged is kept: %s may lead partition %d (ISR %v, eligible %v), and does not have offset %d on disk", n.name, p, row.ISR, row.Eligible, r.last[p].end-1)
+		if n := w.cluster[b]; !n.replicas[p].hasDurably(r.last[p]) && n.knownTo(r.newest) {
+			w.failf("acknowledged is kept: %s may lead partition %d (ISR %v, eligible %v), and does not have offset %d on disk", n.name, p, row.ISR, row.Eligible, r.last[p].end-1)
 		}
 	}
 }
 
 // copied: what a leader has written itself and promises outlives the loss of a disk.
-func (r *rules) copied(s *replica) {
+func (r *rules) checkRedundancy(s *replica) {
 	w, last, disks := s.n.w, r.last[s.partition], 0
 	for _, b := range s.row.Replicas {
-		if n := w.cluster[b]; n == w.wiped || n.replicas[s.partition].keeps(last) {
+		if n := w.cluster[b]; n == w.wiped || n.replicas[s.partition].hasDurably(last) {
 			disks++
 		}
 	}
 	if disks < minISR && last.epoch == s.leads.epoch {
-		w.breaks("acknowledged is kept: %s promises offset %d of partition %d, which %d disk has", s.n.name, last.end-1, s.partition, disks)
+		w.failf("acknowledged is kept: %s promises offset %d of partition %d, which %d disk has", s.n.name, last.end-1, s.partition, disks)
 	}
 }
 
@@ -48,7 +48,7 @@ func (w *world) fenced(b id.BrokerID, v *state.View) {
 	n := w.cluster[b]
 	row, _ := v.Broker(b)
 	if until, held := n.lease.Held(n.clock()); held && n.up && n.self.Epoch == row.Epoch {
-		w.breaks("one leader: %s is fenced, and its lease lasts for %v more", n.name, until-n.clock())
+		w.failf("one leader: %s is fenced, and its lease lasts for %v more", n.name, until-n.clock())
 	}
 }
 
@@ -56,15 +56,15 @@ func (w *world) fenced(b id.BrokerID, v *state.View) {
 func (r *rules) registered(w *world, b id.BrokerID, v *state.View) {
 	row, _ := v.Broker(b)
 	if other, given := r.epochs[row.Epoch]; given && other != row.Nonce {
-		w.breaks("one order: %s gets broker epoch %d, which another incarnation had", w.cluster[b].name, row.Epoch)
+		w.failf("one order: %s gets broker epoch %d, which another incarnation had", w.cluster[b].name, row.Epoch)
 	}
 	r.epochs[row.Epoch] = row.Nonce
 }
 
 // reigns: a term of Raft has one leader.
-func (r *rules) reigns(n *node) {
+func (r *rules) checkElectionSafety(n *node) {
 	if other := r.terms[n.disk.term]; other != nil {
-		n.w.breaks("one order: %s and %s both lead the cluster in term %d", other.name, n.name, n.disk.term)
+		n.w.failf("one order: %s and %s both lead the cluster in term %d", other.name, n.name, n.disk.term)
 	}
 	r.terms[n.disk.term] = n
 }

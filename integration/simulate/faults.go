@@ -13,7 +13,7 @@ import (
 type fault struct {
 	number int // in the plan of its seed
 	at     time.Duration
-	when   moment // that it waits for from then on, if any
+	when   trigger // that it waits for from then on, if any
 	kind   string
 	who    int // by its number on the network, or one of the following
 	other  int // of faults between two
@@ -63,15 +63,15 @@ func (m *machine) lose()        { m.kill() }
 // kind is what a fault does. strike returns what ends it; nil: it does nothing.
 type kind struct {
 	between, delays bool
-	strike          func(w *world, a actor, f *fault) (over func())
+	inject          func(w *world, a actor, f *fault) (over func())
 }
 
 var kinds = map[string]kind{
-	"kill": {strike: func(w *world, a actor, _ *fault) func() { return w.lose(func(o actor) bool { return o == a }) }},
-	"kill all nodes but": {strike: func(w *world, a actor, _ *fault) func() {
+	"kill": {inject: func(w *world, a actor, _ *fault) func() { return w.lose(func(o actor) bool { return o == a }) }},
+	"kill all nodes but": {inject: func(w *world, a actor, _ *fault) func() {
 		return w.lose(func(o actor) bool { _, node := o.(*node); return node && o != a })
 	}},
-	"freeze": {strike: func(_ *world, a actor, _ *fault) func() {
+	"freeze": {inject: func(_ *world, a actor, _ *fault) func() {
 		m := a.on()
 		if !m.up || m.stopped {
 			return nil
@@ -84,33 +84,33 @@ var kinds = map[string]kind{
 			}
 		}
 	}},
-	"cut off": {strike: func(w *world, a actor, _ *fault) func() {
+	"cut off": {inject: func(w *world, a actor, _ *fault) func() {
 		return w.cut(func(l link) bool { return l.from == a.on().number || l.to == a.on().number })
 	}},
-	"deafen": {strike: func(w *world, a actor, _ *fault) func() {
+	"deafen": {inject: func(w *world, a actor, _ *fault) func() {
 		return w.cut(func(l link) bool { return l.to == a.on().number })
 	}},
-	"mute": {strike: func(w *world, a actor, _ *fault) func() {
+	"mute": {inject: func(w *world, a actor, _ *fault) func() {
 		return w.cut(func(l link) bool { return l.from == a.on().number })
 	}},
-	"part": {between: true, strike: func(w *world, a actor, f *fault) func() {
+	"part": {between: true, inject: func(w *world, a actor, f *fault) func() {
 		return w.cut(func(l link) bool { return l == link{a.on().number, f.other} || l == link{f.other, a.on().number} })
 	}},
-	"part one way": {between: true, strike: func(w *world, a actor, f *fault) func() {
+	"part one way": {between: true, inject: func(w *world, a actor, f *fault) func() {
 		return w.cut(func(l link) bool { return l == link{a.on().number, f.other} })
 	}},
-	"delay": {delays: true, strike: func(w *world, a actor, f *fault) func() {
+	"delay": {delays: true, inject: func(w *world, a actor, f *fault) func() {
 		return w.delay(f.late, func(l link) bool { return l.from == a.on().number })
 	}},
-	"delay what comes to": {delays: true, strike: func(w *world, a actor, f *fault) func() {
+	"delay what comes to": {delays: true, inject: func(w *world, a actor, f *fault) func() {
 		return w.delay(f.late, func(l link) bool { return l.to == a.on().number })
 	}},
-	"choke": {delays: true, strike: func(w *world, a actor, f *fault) func() { // it hears late, and half-way it is heard no more
+	"choke": {delays: true, inject: func(w *world, a actor, f *fault) func() { // it hears late, and half-way it is heard no more
 		over, mute := w.delay(f.late, func(l link) bool { return l.to == a.on().number }), func() {}
 		w.after(f.lasts/2, func() { mute = w.cut(func(l link) bool { return l.from == a.on().number }) })
 		return func() { over(); mute() }
 	}},
-	"delay single messages of": {delays: true, strike: ofNodes(func(n *node, f *fault) func() {
+	"delay single messages of": {delays: true, inject: ofNodes(func(n *node, f *fault) func() {
 		return n.w.change(func(l link) bool {
 			return max(l.from, l.to) < len(n.w.cluster) && (l.from == n.number || l.to == n.number)
 		},
@@ -119,11 +119,11 @@ var kinds = map[string]kind{
 	"delay the commands of":       slows(func(n *node) *time.Duration { return &n.slow.commands }),
 	"slow the log of":             slows(func(n *node) *time.Duration { return &n.slow.log }),
 	"slow the disk of":            slows(func(n *node) *time.Duration { return &n.slow.disk }),
-	"move the leaderships of":     {strike: ofNodes(moveLeaderships)},
-	"fill the disk of":            {strike: ofNodes(fillDisk)},
-	"fill all disks but that of":  {strike: ofNodes(fillOtherDisks)},
-	"slow all disks with that of": {delays: true, strike: ofNodes(slowAllDisks)},
-	"wipe":                        {strike: ofNodes(wipe)},
+	"move the leaderships of":     {inject: ofNodes(moveLeaderships)},
+	"fill the disk of":            {inject: ofNodes(fillDisk)},
+	"fill all disks but that of":  {inject: ofNodes(fillOtherDisks)},
+	"slow all disks with that of": {delays: true, inject: ofNodes(slowAllDisks)},
+	"wipe":                        {inject: ofNodes(wipe)},
 }
 
 // ofNodes is a fault that does nothing to clients.
@@ -137,7 +137,7 @@ func ofNodes(strike func(*node, *fault) func()) func(*world, actor, *fault) func
 }
 
 func slows(what func(*node) *time.Duration) kind {
-	return kind{delays: true, strike: ofNodes(func(n *node, f *fault) func() {
+	return kind{delays: true, inject: ofNodes(func(n *node, f *fault) func() {
 		*what(n) += f.late
 		return func() { *what(n) -= f.late }
 	})}
@@ -146,11 +146,11 @@ func slows(what func(*node) *time.Duration) kind {
 // moveLeaderships is an operator who gives what a node leads to others, and back. The node is not fenced, and keeps its lease.
 func moveLeaderships(n *node, _ *fault) (back func()) {
 	move := func(p int32, to id.BrokerID) bool {
-		l := n.w.leads()
+		l := n.w.controllerNode()
 		if l == nil || l.term.controller.Move(id.TopicPartition{Topic: topic, Partition: p}, to) != nil {
 			return false
 		}
-		l.term.hurry()
+		l.term.wake()
 		return true
 	}
 	self, moved := id.BrokerID(n.number), []int32(nil)
@@ -177,7 +177,7 @@ func wipe(n *node, _ *fault) (over func()) {
 		if row == nil || row.HasCommitted(id.BrokerID(n.number)) && len(row.ISR)+len(row.Eligible) < minISR {
 			return nil
 		}
-		if l := n.replicas[p].leads; row.Leader == id.BrokerID(n.number) && (l == nil || l.asked != nil) {
+		if l := n.replicas[p].leads; row.Leader == id.BrokerID(n.number) && (l == nil || l.pendingISR != nil) {
 			return nil // it may be about to go on alone
 		}
 	}
@@ -193,27 +193,27 @@ func (n *node) refilled() bool {
 	return n.knownTo(r.newest) && !slices.ContainsFunc(r.rows[:], func(p *state.Partition) bool { return slices.Contains(p.Replicas, b) && !slices.Contains(p.ISR, b) })
 }
 
-func (w *world) strike(f fault) {
+func (w *world) inject(f fault) {
 	var a actor
 	if f.who != leads {
 		a = w.actors[f.who]
-	} else if n := w.leads(); n != nil {
+	} else if n := w.controllerNode(); n != nil {
 		a = n
 	}
 	if a == nil || a.on().number == f.other && kinds[f.kind].between {
 		return
 	}
-	w.say("fault %d: %s %s", f.number, f.kind, a.on().name)
-	if over := kinds[f.kind].strike(w, a, &f); over != nil {
+	w.logf("fault %d: %s %s", f.number, f.kind, a.on().name)
+	if over := kinds[f.kind].inject(w, a, &f); over != nil {
 		w.after(f.lasts, func() {
-			w.say("fault %d is over", f.number)
+			w.logf("fault %d is over", f.number)
 			over()
 		})
 	}
 }
 
 // leads is the node that runs the controller; nil: none does.
-func (w *world) leads() *node {
+func (w *world) controllerNode() *node {
 	for _, n := range w.cluster {
 		if n.up && !n.stopped && n.term != nil {
 			return n

@@ -13,7 +13,7 @@ import (
 )
 
 // ask is what a follower says and wants.
-type ask struct {
+type fetchRequest struct {
 	replication.Position
 	stamp   time.Duration
 	stamped bool
@@ -22,23 +22,23 @@ type ask struct {
 }
 
 // news is what a leader answers.
-type news struct {
+type fetchResponse struct {
 	replication.Response
 	stamp time.Duration
 }
 
-func (r *replica) notLeader() news {
+func (r *replica) notLeader() fetchResponse {
 	res := replication.NewResponse(r.id())
 	res.Code = kerr.NotLeaderForPartition.Code
-	return news{Response: res}
+	return fetchResponse{Response: res}
 }
 
 // parked is a fetch that waits for news.
 type parked struct {
 	from   lease.Member
-	ask    ask
+	ask    fetchRequest
 	until  time.Duration
-	answer func(news)
+	answer func(fetchResponse)
 }
 
 // fetch pulls from the leader, again and again: what it asks for says what is on disk here.
@@ -55,13 +55,13 @@ func (r *replica) fetch(role int) {
 	self, leader := r.n.self, r.n.w.cluster[r.row.Leader]
 	pos := replication.Position{Key: r.id(), Epoch: r.row.LeaderEpoch, Offset: offset, LastEpoch: r.log.EpochAt(offset - 1), LogStart: r.log.LogStart()}
 	pos.Limit(1<<10, replication.Health{DiskFull: r.n.diskFull > 0})
-	a := ask{pos, r.stamp, r.stamped, r.n.clock(), r.hw}
+	a := fetchRequest{pos, r.stamp, r.stamped, r.n.clock(), r.hw}
 	if r.stamped {
 		r.past.Sent(r.row.Leader, a.sent)
 	}
 	answered := false
 	r.n.ask(&leader.machine, func(answer func(func())) {
-		leader.replicas[r.partition].fetched(self, a, func(x news) {
+		leader.replicas[r.partition].handleFetch(self, a, func(x fetchResponse) {
 			answer(func() {
 				if answered || r.role != role {
 					return
@@ -76,7 +76,7 @@ func (r *replica) fetch(role int) {
 			})
 		})
 	})
-	r.n.after(2*parkMost, func() { // the connection is lost
+	r.n.after(2*maxFetchWait, func() { // the connection is lost
 		if !answered {
 			answered = true
 			r.fetch(role)
@@ -94,7 +94,7 @@ func (r *replica) applyFetch(pos replication.Position, res *replication.Response
 		return false
 	case replication.Truncate:
 		if d.Offset < r.hw {
-			r.n.w.breaks("%s cuts partition %d to %d, below its high watermark %d", r.n.name, r.partition, d.Offset, r.hw)
+			r.n.w.failf("%s cuts partition %d to %d, below its high watermark %d", r.n.name, r.partition, d.Offset, r.hw)
 		}
 		_, err = r.log.TruncateTo(d.Offset)
 	case replication.Append, replication.NoRecords:
@@ -103,7 +103,7 @@ func (r *replica) applyFetch(pos replication.Position, res *replication.Response
 		}
 		r.hw, _ = res.Committed(r.hw, r.log.LogEnd())
 	default: // only retention, compaction or lost metadata justify the others
-		r.n.w.breaks("%s gives up its log of partition %d: %+v", r.n.name, r.partition, d)
+		r.n.w.failf("%s gives up its log of partition %d: %+v", r.n.name, r.partition, d)
 	}
 	if err != nil {
 		panic(err)
@@ -112,7 +112,7 @@ func (r *replica) applyFetch(pos replication.Position, res *replication.Response
 }
 
 // fetched takes in what a follower says, and answers when there is something new for it.
-func (r *replica) fetched(from lease.Member, a ask, answer func(news)) {
+func (r *replica) handleFetch(from lease.Member, a fetchRequest, answer func(fetchResponse)) {
 	l := r.leads
 	//plant:older-epoch if l != nil { a.Epoch = max(a.Epoch, l.epoch) }
 	if l == nil || l.epoch != a.Epoch || l.followers[from.Broker] == nil {
@@ -125,37 +125,37 @@ func (r *replica) fetched(from lease.Member, a ask, answer func(news)) {
 	}
 	f.Describe(&a.Position)
 	l.right.Fetched(from, a.stamp, a.stamped, now)
-	if !r.parts(a) && a.Offset <= r.log.LogEnd() {
+	if !r.diverges(a) && a.Offset <= r.log.LogEnd() {
 		d := r.decide()
 		d.Fetched(from, a.Offset)
 		r.advance()
 		r.considerISR()
 	}
-	p := &parked{from, a, r.n.w.now + parkMost, answer}
+	p := &parked{from, a, r.n.w.now + maxFetchWait, answer}
 	l.parked = append(l.parked, p)
-	r.tellFollowers()
-	r.n.after(parkMost, func() {
+	r.completeFetches()
+	r.n.after(maxFetchWait, func() {
 		if r.leads == l {
-			r.tellFollowers()
+			r.completeFetches()
 		}
 	})
 }
 
-func (r *replica) parts(a ask) bool {
+func (r *replica) diverges(a fetchRequest) bool {
 	return replication.Parts(a.LastEpoch, a.Offset, replication.EpochEnd(r.log.EndOffsetForEpoch(a.LastEpoch)))
 }
 
 // tellFollowers answers the fetches for which there is news, or whose time is over.
-func (r *replica) tellFollowers() {
+func (r *replica) completeFetches() {
 	l := r.leads
 	l.parked = slices.DeleteFunc(l.parked, func(p *parked) bool {
-		x := news{replication.NewResponse(r.id()), r.n.clock()}
+		x := fetchResponse{replication.NewResponse(r.id()), r.n.clock()}
 		x.LogStart = r.log.LogStart()
-		if r.hw >= l.took { // before, it does not say what is committed
+		if r.hw >= l.epochStart { // before, it does not say what is committed
 			x.HighWatermark = r.hw
 		}
 		switch end := r.log.EndOffsetForEpoch(p.ask.LastEpoch); {
-		case r.parts(p.ask):
+		case r.diverges(p.ask):
 			if end.Epoch < 0 {
 				end = log.EpochEnd{Epoch: r.log.LatestEpoch(), End: r.log.LogEnd()}
 			}
@@ -166,7 +166,7 @@ func (r *replica) tellFollowers() {
 				panic(err)
 			}
 		case p.ask.Offset > r.log.LogEnd():
-			r.n.w.breaks("a follower of partition %d has %d records, its leader %s %d, and nothing tells where they part", r.partition, p.ask.Offset, r.n.name, r.log.LogEnd())
+			r.n.w.failf("a follower of partition %d has %d records, its leader %s %d, and nothing tells where they part", r.partition, p.ask.Offset, r.n.name, r.log.LogEnd())
 		case min(x.HighWatermark, p.ask.Offset) > p.ask.hw:
 		case r.n.w.now < p.until:
 			return false

@@ -7,7 +7,7 @@ import (
 )
 
 // inquiry is a request that a node has the group coordinator answer for a client, over fail-overs, as groupcoord.Client does.
-type inquiry struct {
+type groupRequest struct {
 	n      *node
 	r      core.Request
 	begun  time.Duration
@@ -19,7 +19,7 @@ type inquiry struct {
 
 // askGroups answers when this node's state shows what the coordinator says. It goes on until stop is called.
 func (n *node) askGroups(r core.Request, answer func(*reply)) (stop func()) {
-	q := &inquiry{n: n, r: r, begun: n.clock(), answer: answer, cancel: func() {}}
+	q := &groupRequest{n: n, r: r, begun: n.clock(), answer: answer, cancel: func() {}}
 	q.try()
 	return func() {
 		if !q.over {
@@ -33,7 +33,7 @@ func (n *node) askGroups(r core.Request, answer func(*reply)) (stop func()) {
 const keptAlive = 10 * time.Second
 
 // try asks whoever leads.
-func (q *inquiry) try() {
+func (q *groupRequest) try() {
 	q.tries++
 	n, try, asked := q.n, q.tries, q.n.leader
 	if asked == nobody {
@@ -62,7 +62,7 @@ func (q *inquiry) try() {
 }
 
 // again asks anew after a pause: the last coordinator may have carried the request out.
-func (q *inquiry) again(try int) {
+func (q *groupRequest) again(try int) {
 	q.n.after(50*time.Millisecond, func() {
 		if !q.over && q.tries == try {
 			q.r.Repeat = true
@@ -72,7 +72,7 @@ func (q *inquiry) again(try int) {
 }
 
 // watch gives a try up when another node leads, or another process of the same one.
-func (q *inquiry) watch(try int, asked *node, process int) {
+func (q *groupRequest) watch(try int, asked *node, process int) {
 	q.n.after(200*time.Millisecond, func() {
 		switch {
 		case q.over || q.tries != try:
@@ -85,7 +85,7 @@ func (q *inquiry) watch(try int, asked *node, process int) {
 	})
 }
 
-func (q *inquiry) heard(try int, re *reply) {
+func (q *groupRequest) heard(try int, re *reply) {
 	switch {
 	case q.over || q.tries != try:
 	case re == nil:

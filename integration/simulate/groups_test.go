@@ -11,9 +11,9 @@ import (
 
 // What the group coordinator answers may be lost with the connection. The node asks again, though the same node leads.
 func TestLostAnswerIsAskedForAgain(t *testing.T) {
-	w := found(1, voters+1)
+	w := newWorld(1, voters+1)
 	w.run(10 * time.Second)
-	n, l := w.cluster[voters], w.leads() // a node that does not vote elects nobody else
+	n, l := w.cluster[voters], w.controllerNode() // a node that does not vote elects nobody else
 	answered := false
 	way := &w.links[l.number][n.number]
 	way.cuts++
@@ -24,7 +24,7 @@ func TestLostAnswerIsAskedForAgain(t *testing.T) {
 	}
 	way.cuts--
 	w.run(w.now + keptAlive + time.Second)
-	if !answered || w.leads() != l || w.broken != "" {
-		t.Fatalf("answered %v, the same leader %v, broken %q", answered, w.leads() == l, w.broken)
+	if !answered || w.controllerNode() != l || w.violation != "" {
+		t.Fatalf("answered %v, the same leader %v, broken %q", answered, w.controllerNode() == l, w.violation)
 	}
 }

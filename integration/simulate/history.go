@@ -17,15 +17,15 @@ type history struct {
 }
 
 const (
-	struck = time.Minute      // for how long faults strike
-	healed = 40 * time.Second // after which everything must serve again
+	faultPeriod    = time.Minute      // for how long faults strike
+	recoveryPeriod = 40 * time.Second // after which everything must serve again
 )
 
 // draw makes the history of a seed.
 func draw(seed uint64) history {
 	random := rand.New(rand.NewPCG(seed, 1))
 	h := history{seed: seed, nodes: 3 + random.IntN(5)}
-	h.faults = plan(random, h.nodes, struck)
+	h.faults = plan(random, h.nodes, faultPeriod)
 	return h
 }
 
@@ -37,15 +37,15 @@ func (h history) only(numbers []int) history {
 
 // play returns the world as it was when a rule broke, or at the end.
 func (h history) play() *world {
-	w := found(h.seed, h.nodes)
+	w := newWorld(h.seed, h.nodes)
 	for _, f := range h.faults {
 		w.after(f.at, func() { w.due(f) })
 	}
-	w.run(struck + longest)
-	w.say("all faults are over")
-	w.run(struck + longest + healed)
-	if w.broken == "" {
-		w.serves()
+	w.run(faultPeriod + maxFaultDuration)
+	w.logf("all faults are over")
+	w.run(faultPeriod + maxFaultDuration + recoveryPeriod)
+	if w.violation == "" {
+		w.checkLiveness()
 	}
 	return w
 }
@@ -56,7 +56,7 @@ func (h history) shrink() history {
 		for from := 0; from < len(h.faults); {
 			less := h
 			less.faults = slices.Delete(slices.Clone(h.faults), from, min(from+size, len(h.faults)))
-			if less.play().broken != "" {
+			if less.play().violation != "" {
 				h = less
 			} else {
 				from += size
@@ -67,7 +67,7 @@ func (h history) shrink() history {
 }
 
 // again is the command that plays the history again.
-func (h history) again() string {
+func (h history) replayCommand() string {
 	var numbers []string
 	for _, f := range h.faults {
 		numbers = append(numbers, fmt.Sprint(f.number))

@@ -49,22 +49,22 @@ func (m *machine) every(d time.Duration, do func()) {
 func (m *machine) start() {
 	m.up, m.stopped, m.missed = true, false, nil
 	m.process++
-	m.w.say("%s starts", m.name)
+	m.w.logf("%s starts", m.name)
 }
 
 func (m *machine) kill() {
 	m.up, m.stopped, m.missed = false, false, nil
-	m.w.say("%s loses power", m.name)
+	m.w.logf("%s loses power", m.name)
 }
 
 func (m *machine) stop() {
 	m.stopped = true
-	m.w.say("%s stands still", m.name)
+	m.w.logf("%s stands still", m.name)
 }
 
 // resume goes on with what was missed, in any order: threads do as they like.
 func (m *machine) resume() {
-	m.w.say("%s goes on", m.name)
+	m.w.logf("%s goes on", m.name)
 	missed := m.missed
 	m.stopped, m.missed = false, nil
 	m.w.random.Shuffle(len(missed), func(i, j int) { missed[i], missed[j] = missed[j], missed[i] })

@@ -52,17 +52,17 @@ func main() {
 	flag.Visit(func(f *flag.Flag) { seeded = seeded || f.Name == "seed" })
 	switch {
 	case flag.NArg() > 0:
-		refuse("%q belongs to nothing: lists have commas, and no spaces", flag.Arg(0))
+		usageError("%q belongs to nothing: lists have commas, and no spaces", flag.Arg(0))
 	case *total <= 0 || *most < 0:
-		refuse("that leaves no time for a history")
+		usageError("that leaves no time for a history")
 	case *faults != "" && !seeded:
-		refuse("FAULTS are the numbers of faults in the history of a SEED: name that too")
+		usageError("FAULTS are the numbers of faults in the history of a SEED: name that too")
 	case *faults != "":
 		h, err := draw(*seed).chosen(*faults)
 		if err != nil {
-			refuse("%v", err)
+			usageError("%v", err)
 		}
-		tell(h)
+		replayAndExit(h)
 	}
 	fmt.Fprintf(os.Stderr, "playing from seed %d on; Ctrl-C ends it earlier\n", *seed)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -70,24 +70,24 @@ func main() {
 	begun, played := time.Now(), 0
 	for ; ctx.Err() == nil && (played < *most || *most == 0 && time.Since(begun) < *total); played++ {
 		h := draw(*seed + uint64(played))
-		if h.play().broken != "" {
+		if h.play().violation != "" {
 			stop()
 			fmt.Printf("seed %d breaks a rule\n", h.seed)
 			if !*whole {
 				fmt.Println("looking for a shorter history that does")
 				h = h.shrink()
 			}
-			tell(h)
+			replayAndExit(h)
 		}
 	}
-	simulated := time.Duration(played) * (struck + longest + healed)
+	simulated := time.Duration(played) * (faultPeriod + maxFaultDuration + recoveryPeriod)
 	fmt.Printf("%d histories from seed %d on, %.1f hours of a cluster's life in %v: no rule was broken\n", played, *seed, simulated.Hours(), time.Since(begun).Round(time.Second))
 	if ctx.Err() != nil {
 		os.Exit(130)
 	}
 }
 
-func refuse(format string, args ...any) {
+func usageError(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "simulate: "+format+"\n", args...)
 	os.Exit(2)
 }
@@ -106,9 +106,9 @@ func (h history) chosen(list string) (history, error) {
 }
 
 // tell plays a history, and ends the program with what came of it.
-func tell(h history) {
+func replayAndExit(h history) {
 	w := h.play()
-	fmt.Printf("%d nodes, with the numbers from 0 on; then %d clients, %d members of a group, %d writers in transactions, and %d old consumers\n", h.nodes, clients, members, writers, oldies)
+	fmt.Printf("%d nodes, with the numbers from 0 on; then %d clients, %d members of a group, %d writers in transactions, and %d old consumers\n", h.nodes, clients, members, writers, oldConsumers)
 	for _, f := range h.faults {
 		fmt.Println(f)
 	}
@@ -116,10 +116,10 @@ func tell(h history) {
 	for _, line := range w.lines {
 		fmt.Println(line)
 	}
-	if w.broken == "" {
+	if w.violation == "" {
 		fmt.Println("\nno rule was broken")
 		os.Exit(0)
 	}
-	fmt.Printf("\n%s\nthe same again: %s\n", w.broken, h.again())
+	fmt.Printf("\n%s\nthe same again: %s\n", w.violation, h.replayCommand())
 	os.Exit(1)
 }

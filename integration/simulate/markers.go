@@ -36,7 +36,7 @@ func (n *node) produceIn(adds bool, p int32, b recordBatch, answer func(*statepb
 			case errNotLeader:
 				answer(nil)
 			default:
-				n.w.breaks("producers are not blamed: %s refuses record %d of %s: %v", n.name, b.value, b.transactional, err)
+				n.w.failf("producers are not blamed: %s refuses record %d of %s: %v", n.name, b.value, b.transactional, err)
 			}
 		})
 	}
@@ -70,7 +70,7 @@ func (r *replica) endTransactions(names ...string) {
 		r.append(lacks)
 		l.acks = append(l.acks, ack{r.log.LogEnd(), func(err error) {
 			if err == nil {
-				r.n.tellMarkers(written)
+				r.n.reportMarkers(written)
 			}
 		}})
 	}
@@ -85,20 +85,20 @@ func (r *replica) append(markers []record.Marker) {
 			panic(err)
 		}
 	}
-	r.tellFollowers()
+	r.completeFetches()
 	r.sync(r.role)
 }
 
-func (n *node) tellMarkers(written []*statepb.WrittenMarkers) {
+func (n *node) reportMarkers(written []*statepb.WrittenMarkers) {
 	n.propose(&statepb.Command{Body: &statepb.Command_MarkersWritten{MarkersWritten: &statepb.MarkersWritten{Transactions: written}}}, func(res *statepb.Result) {
 		if res == nil {
-			n.after(200*time.Millisecond, func() { n.tellMarkers(written) })
+			n.after(200*time.Millisecond, func() { n.reportMarkers(written) })
 		}
 	})
 }
 
 // owed are the transactions whose markers a new leader has to write.
-func (r *replica) owed() (names []string) {
+func (r *replica) markersDue() (names []string) {
 	r.n.view.MarkersDue(r.id(), func(t *state.Transaction) bool {
 		names = append(names, t.ID)
 		return true
@@ -116,7 +116,7 @@ func (r *replica) endHanging() {
 		ending := replication.Ending(r.n.view, r.id())
 		for _, t := range r.log.OpenTransactions() {
 			if !ending(state.ProducerEpoch{ID: t.ProducerID, Epoch: t.Epoch}) {
-				r.n.w.breaks("none hangs: producer %d has a transaction open in partition %d, of which the metadata does not know", t.ProducerID, r.partition)
+				r.n.w.failf("none hangs: producer %d has a transaction open in partition %d, of which the metadata does not know", t.ProducerID, r.partition)
 			}
 		}
 	})

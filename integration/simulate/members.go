@@ -23,11 +23,11 @@ type member struct {
 	at    *node // whom it takes for the coordinator
 	asked int   // number of the request that waits for its answer
 
-	owned   []int32 // partitions that it reads now
-	told    []int32 // that it is to read, from the next poll on
-	news    bool    // the coordinator does not know what is owned
-	lost    bool    // an answer was: everything is said again, to be told everything
-	settled bool    // classic: it has an assignment
+	owned        []int32 // partitions that it reads now
+	assigned     []int32 // that it is to read, from the next poll on
+	ownedChanged bool    // the coordinator does not know what is owned
+	lost         bool    // an answer was: everything is said again, to be told everything
+	settled      bool    // classic: it has an assignment
 }
 
 const (
@@ -86,21 +86,21 @@ func (m *member) request(req kmsg.Request, patience time.Duration) {
 }
 
 func (m *member) heartbeat() {
-	if m.told != nil && m.epoch > 0 { // a poll: it gives up, then takes
-		m.owned, m.told, m.news = m.told, nil, true
+	if m.assigned != nil && m.epoch > 0 { // a poll: it gives up, then takes
+		m.owned, m.assigned, m.ownedChanged = m.assigned, nil, true
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = 1, group, m.id, m.epoch, -1
 	if m.epoch == 0 || m.lost {
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames = int32(pollWithin.Milliseconds()), []string{topic}
 	}
-	if m.epoch == 0 || m.lost || m.news {
+	if m.epoch == 0 || m.lost || m.ownedChanged {
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		if len(m.owned) > 0 {
 			req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: [16]byte(topicID), Partitions: slices.Clone(m.owned)})
 		}
 	}
-	m.news, m.lost = false, false
+	m.ownedChanged, m.lost = false, false
 	m.request(req, 5*time.Second)
 }
 
@@ -124,9 +124,9 @@ func (m *member) answered(resp kmsg.Response) {
 		}
 		m.epoch = resp.MemberEpoch
 		if resp.Assignment != nil {
-			m.told = []int32{}
+			m.assigned = []int32{}
 			for _, t := range resp.Assignment.Topics {
-				m.told = append(m.told, t.Partitions...)
+				m.assigned = append(m.assigned, t.Partitions...)
 			}
 		}
 		m.after(m.w.between(100*time.Millisecond, time.Second), m.step)
@@ -141,7 +141,7 @@ func (m *member) answered(resp kmsg.Response) {
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.MemberID, req.Generation = 5, group, m.id, m.epoch
 		if resp.LeaderID == m.id {
-			req.GroupAssignment = deal(resp)
+			req.GroupAssignment = assignRoundRobin(resp)
 		}
 		m.request(req, pollWithin+5*time.Second)
 	case *kmsg.SyncGroupResponse:
@@ -173,7 +173,7 @@ func (m *member) failed(code int16) bool {
 	case kerr.RebalanceInProgress.Code:
 		m.settled = false
 	case kerr.UnknownMemberID.Code, kerr.FencedMemberEpoch.Code, kerr.IllegalGeneration.Code:
-		m.epoch, m.owned, m.told, m.news, m.settled = 0, nil, nil, false, false
+		m.epoch, m.owned, m.assigned, m.ownedChanged, m.settled = 0, nil, nil, false, false
 		if m.classic && code != kerr.IllegalGeneration.Code {
 			m.id = ""
 		}
@@ -183,7 +183,7 @@ func (m *member) failed(code int16) bool {
 }
 
 // deal is what the leader of a classic group gives: partitions by turns.
-func deal(resp *kmsg.JoinGroupResponse) (all []kmsg.SyncGroupRequestGroupAssignment) {
+func assignRoundRobin(resp *kmsg.JoinGroupResponse) (all []kmsg.SyncGroupRequestGroupAssignment) {
 	for i, m := range resp.Members {
 		a := kmsg.ConsumerMemberAssignment{Version: 1, Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic}}}
 		for p := range int32(partitions) {

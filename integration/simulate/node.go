@@ -93,9 +93,9 @@ func (n *node) boot() {
 	n.view = n.state.View()
 	n.openReplicas()
 	n.every(200*time.Millisecond, n.register)
-	n.every(250*time.Millisecond, n.repeat)
+	n.every(250*time.Millisecond, n.resendProposals)
 	n.every(lease.ReportEvery, n.report)
-	n.every(200*time.Millisecond, n.doubt)
+	n.every(200*time.Millisecond, n.probePeers)
 }
 
 // apply folds an entry of the log into the state, and tells everybody here.
@@ -110,10 +110,10 @@ func (n *node) apply(i id.Index, t id.Term, data []byte) []state.Settled {
 		}
 		n.saved = snapshot{int(i), b.Bytes()}
 	}
-	n.recognize()
+	n.updateRegistration()
 	n.sessionsChanged(a.View, a.Changes)
 	n.partitionsChanged(a.Changes)
-	n.tellOfLists()
+	n.fireMemberWatches()
 	n.settle(a.Settled)
 	if n.term != nil {
 		n.term.applied(a.View, a.Changes)
@@ -130,13 +130,13 @@ func (n *node) register() {
 		n.nonce = fmt.Sprintf("%s/%d/%d", n.name, n.process, n.w.now)
 	}
 	known := cmp.Or(n.w.rules.newest, n.view) // a broker catches up before it registers
-	n.tellLeader(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
+	n.sendToLeader(&statepb.Command{Body: &statepb.Command_RegisterBroker{RegisterBroker: &statepb.RegisterBroker{
 		DirectoryId: n.directory, Replace: n == n.w.wiped, Nonce: n.nonce, WantedId: int32(n.number), MinLevel: state.MinLevel, MaxLevel: state.MaxLevel, KeepsLog: true, Alone: !n.again,
 		EndsBelow: known.EndsBelow(id.DirectoryID(n.directory)), Endpoints: []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: n.name, Port: 9092}}}}})
 }
 
 // recognize sees in the state which incarnation this process is.
-func (n *node) recognize() {
+func (n *node) updateRegistration() {
 	row, ok := n.view.Broker(id.BrokerID(n.number))
 	live := ok && n.nonce != "" && row.Nonce == n.nonce && row.Liveness == state.Live
 	switch {
@@ -144,7 +144,7 @@ func (n *node) recognize() {
 		n.self = lease.Member{Broker: row.ID, Epoch: row.Epoch}
 		n.proposed = 0
 	case !live && n.self.Epoch != 0:
-		n.w.say("%s was fenced", n.name)
+		n.w.logf("%s was fenced", n.name)
 		n.self, n.nonce, n.again = lease.Member{}, "", true
 		lost := n.sequence
 		n.sequence = nil
@@ -155,7 +155,7 @@ func (n *node) recognize() {
 }
 
 // tellLeader has commands put into the log, if they arrive.
-func (n *node) tellLeader(cs ...*statepb.Command) {
+func (n *node) sendToLeader(cs ...*statepb.Command) {
 	if n.leader >= 0 {
 		l := n.w.cluster[n.leader]
 		n.send(&l.machine, func() {
@@ -174,11 +174,11 @@ func (n *node) propose(c *statepb.Command, settled func(*statepb.Result)) {
 	n.proposed++
 	c.BrokerEpoch, c.Seq, c.Seen = uint64(n.self.Epoch), n.proposed, n.proposed-1-uint64(len(n.sequence))
 	n.sequence = append(n.sequence, &proposal{c, settled})
-	n.tellLeader(c)
+	n.sendToLeader(c)
 }
 
 // repeat says again what has no result. The state knows what it has had.
-func (n *node) repeat() {
+func (n *node) resendProposals() {
 	if len(n.sequence) == 0 {
 		return
 	}
@@ -186,7 +186,7 @@ func (n *node) repeat() {
 	for _, p := range n.sequence {
 		all = append(all, p.command)
 	}
-	n.tellLeader(all...)
+	n.sendToLeader(all...)
 }
 
 // settle takes the results of this incarnation's commands from an entry. They come in order.
@@ -207,7 +207,7 @@ func (n *node) lose() {
 	n.files = n.files.CrashClone(n.w.random, vfs.Crash{Keep: n.w.random.Float64(), Torn: true})
 	for _, o := range n.w.cluster {
 		if o != n && o.up {
-			o.after(n.w.between(0, 5*time.Millisecond), func() { o.suspect(n) })
+			o.after(n.w.between(0, 5*time.Millisecond), func() { o.probe(n) })
 		}
 	}
 }

@@ -37,7 +37,7 @@ const (
 
 func (o *oldConsumer) boot() {
 	o.begun = o.register
-	o.visit()
+	o.startClient()
 	o.life++
 	o.owned = nil
 	o.startReaders()
@@ -123,8 +123,8 @@ func (o *oldConsumer) hangUp(at *node, a *attachment) {
 }
 
 // tellOfLists tells old consumers that are connected here when they are shown another list of members than they know.
-func (n *node) tellOfLists() {
-	for _, o := range n.w.oldies { // their watches come with them to each broker
+func (n *node) fireMemberWatches() {
+	for _, o := range n.w.oldConsumers { // their watches come with them to each broker
 		if seen := o.watches; n.sessions[o.session] != nil && o.at == n && seen != 0 && seen != listed(ztree.New(n.view), o.session) {
 			n.send(&o.machine, func() {
 				if o.watches == seen && o.at == n {
@@ -157,7 +157,7 @@ func (o *oldConsumer) register() {
 		data := fmt.Sprintf(`{"version":1,"subscription":{"%s":1},"pattern":"static","timestamp":"%d"}`, topic, o.w.now.Milliseconds())
 		o.write(ztree.Write{Op: ztree.OpCreate, Path: memberDir + "/" + o.id, Data: []byte(data), Ephemeral: true}, func(code statepb.Code) {
 			if code != statepb.Code_OK && code != statepb.Code_NODE_EXISTS { // its own, of which it had no answer
-				o.w.breaks("ZooKeeper's word: %s cannot register: %v", o.name, code)
+				o.w.failf("ZooKeeper's word: %s cannot register: %v", o.name, code)
 			}
 			o.rebalance()
 		})
@@ -180,7 +180,7 @@ func (o *oldConsumer) rebalance() {
 		return
 	}
 	o.busy, o.again = true, false
-	o.release(func() { o.look(func(want []int32) { o.want = want; o.claim() }) })
+	o.release(func() { o.computeAssignment(func(want []int32) { o.want = want; o.claim() }) })
 }
 
 // release ends its reading, and then says so.
@@ -203,7 +203,7 @@ func (o *oldConsumer) release(done func()) {
 func owner(p int32) string { return fmt.Sprintf("%s/%d", ownerDir, p) }
 
 // look reads the list of members and watches it, then their registrations, and computes its part.
-func (o *oldConsumer) look(done func(want []int32)) {
+func (o *oldConsumer) computeAssignment(done func(want []int32)) {
 	var list []string
 	var generation *state.Legacy
 	o.call(func(at *node, a *attachment, answer func(func())) {
@@ -213,7 +213,7 @@ func (o *oldConsumer) look(done func(want []int32)) {
 		answer(func() {
 			list, generation, o.watches = names, shown, seen
 			o.call(func(at *node, a *attachment, answer func(func())) {
-				want, ok := part(ztree.New(at.view), ztree.Observer{Session: a.session, Listed: generation}, list, o.id)
+				want, ok := rangeAssignment(ztree.New(at.view), ztree.Observer{Session: a.session, Listed: generation}, list, o.id)
 				answer(func() {
 					if ok {
 						done(want)
@@ -227,7 +227,7 @@ func (o *oldConsumer) look(done func(want []int32)) {
 }
 
 // part is Kafka's range assignment, as each consumer computes it for itself.
-func part(v ztree.View, as ztree.Observer, list []string, self string) (want []int32, ok bool) {
+func rangeAssignment(v ztree.View, as ztree.Observer, list []string, self string) (want []int32, ok bool) {
 	var threads []string
 	for _, name := range list {
 		n, there := v.Node(memberDir+"/"+name, as)
@@ -301,7 +301,7 @@ func (o *oldConsumer) failed() {
 	o.want = nil
 	o.release(func() {
 		if o.attempts++; o.attempts%4 == 0 {
-			o.w.say("%s gives up", o.name)
+			o.w.logf("%s gives up", o.name)
 			o.rest()
 			return
 		}

@@ -11,25 +11,25 @@ import (
 // A broker that is fenced does not know what came of its clients' writes. An old consumer that was giving up a partition then asks another broker, and
 // claims again.
 func TestOldConsumerOutlivesFencedBroker(t *testing.T) {
-	w := found(1, 3)
+	w := newWorld(1, 3)
 	w.run(30 * time.Second)
-	i := slices.IndexFunc(w.oldies, func(o *oldConsumer) bool { return len(o.owned) > 0 && !o.busy })
+	i := slices.IndexFunc(w.oldConsumers, func(o *oldConsumer) bool { return len(o.owned) > 0 && !o.busy })
 	if i < 0 {
 		t.Fatal("no old consumer reads anything")
 	}
-	o := w.oldies[i]
+	o := w.oldConsumers[i]
 	had, at := slices.Clone(o.owned), o.at
 	o.rebalance()
 	asks := func(p *proposal) bool { return id.SessionID(p.command.GetOrigin().GetSession()) == o.session }
 	for !slices.ContainsFunc(at.sequence, asks) {
-		if w.run(w.now + 50*time.Microsecond); w.now > 31*time.Second || w.broken != "" {
-			t.Fatalf("it does not give up what it has: %s", w.broken)
+		if w.run(w.now + 50*time.Microsecond); w.now > 31*time.Second || w.violation != "" {
+			t.Fatalf("it does not give up what it has: %s", w.violation)
 		}
 	}
 	at.nonce = "" // as when the state says that this incarnation is over
-	at.recognize()
+	at.updateRegistration()
 	w.run(w.now + 20*time.Second)
-	if w.broken != "" || o.busy || !slices.Equal(o.owned, had) {
-		t.Fatalf("%s read %v, and reads %v 20 s after its broker was fenced; busy %v, broken %q", o.name, had, o.owned, o.busy, w.broken)
+	if w.violation != "" || o.busy || !slices.Equal(o.owned, had) {
+		t.Fatalf("%s read %v, and reads %v 20 s after its broker was fenced; busy %v, broken %q", o.name, had, o.owned, o.busy, w.violation)
 	}
 }

@@ -8,25 +8,25 @@ import (
 )
 
 // moment is something that a fault may wait for. Each is over in milliseconds, so a fault at a time of its own would hardly ever meet it.
-type moment string
+type trigger string
 
 // Each concerns two nodes.
 const (
-	voted    moment = "a candidate gets the vote of another node"
-	replaced moment = "a replica is elected in the place of another"
-	enlarges moment = "a leader asks to add a follower to the ISR"
-	shrinks  moment = "a leader asks to take a follower from the ISR"
+	voted    trigger = "a candidate gets the vote of another node"
+	replaced trigger = "a replica is elected in the place of another"
+	enlarges trigger = "a leader asks to add a follower to the ISR"
+	shrinks  trigger = "a leader asks to take a follower from the ISR"
 )
 
 // stretches are the faults that make a moment last, so that others have time to do their harm in it.
-var stretches = map[moment]fault{
+var stretches = map[trigger]fault{
 	voted:    {kind: "delay", who: theOther},
 	replaced: {kind: "slow the log of", who: theOther},
 	enlarges: {kind: "delay the commands of", who: theOne},
 	shrinks:  {kind: "delay the commands of", who: theOne},
 }
 
-const longest = 9 * time.Second // that a fault lasts
+const maxFaultDuration = 9 * time.Second // that a fault lasts
 
 // plan draws the faults of a history. Each history has some kinds and moments only, and its own pace: what few of them do together is rare among all.
 // Up to three faults strike together.
@@ -37,7 +37,7 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 	names, moments := some(random, slices.Sorted(maps.Keys(kinds))), some(random, slices.Sorted(maps.Keys(stretches)))
 	pause, together := between(time.Second, 6*time.Second), 1+random.IntN(3)
 	for at := between(3*time.Second, 6*time.Second); at < length; at += between(0, pause) {
-		var when moment
+		var when trigger
 		if random.IntN(2) == 0 {
 			when = moments[random.IntN(len(moments))]
 		}
@@ -48,7 +48,7 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 		}
 		for range 1 + random.IntN(together) {
 			f := fault{number: len(all), at: at, when: when, kind: names[random.IntN(len(names))], who: random.IntN(nodes),
-				lasts: between(50*time.Millisecond, longest>>(2*random.IntN(3))), late: between(10*time.Millisecond, 3*time.Second)}
+				lasts: between(50*time.Millisecond, maxFaultDuration>>(2*random.IntN(3))), late: between(10*time.Millisecond, 3*time.Second)}
 			f.other = (f.who + 1 + random.IntN(nodes-1)) % nodes
 			switch aim := random.IntN(6); {
 			case when != "" && aim > 0:
@@ -56,14 +56,14 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 			case aim < 2: // where it hurts
 				f.who = leads
 			case aim == 2:
-				f.who = nodes + random.IntN(clients+members+writers+oldies)
+				f.who = nodes + random.IntN(clients+members+writers+oldConsumers)
 			}
 			all = append(all, f)
 		}
 	}
 	if random.IntN(2) == 0 { // the faults above rarely outlast the session of an old consumer
 		all = append(all, fault{number: len(all), at: between(10*time.Second, length), kind: "freeze",
-			who: nodes + clients + members + writers + random.IntN(oldies), lasts: longest})
+			who: nodes + clients + members + writers + random.IntN(oldConsumers), lasts: maxFaultDuration})
 	}
 	return all
 }
@@ -77,27 +77,27 @@ func some[T any](random *rand.Rand, all []T) []T {
 // due has a fault strike, or wait for its moment.
 func (w *world) due(f fault) {
 	if f.when == "" {
-		w.strike(f)
+		w.inject(f)
 		return
 	}
-	w.lurking[f.when] = append(w.lurking[f.when], func(one, other int) {
+	w.armed[f.when] = append(w.armed[f.when], func(one, other int) {
 		switch f.who {
 		case theOne:
 			f.who, f.other = one, other
 		case theOther:
 			f.who, f.other = other, one
 		}
-		w.strike(f)
+		w.inject(f)
 	})
 }
 
 // happens has the faults strike that wait for a moment, before any message of it arrives.
-func (w *world) happens(m moment, one, other int) {
-	if w.now >= struck {
+func (w *world) fire(m trigger, one, other int) {
+	if w.now >= faultPeriod {
 		return
 	}
-	for _, strike := range w.lurking[m] {
+	for _, strike := range w.armed[m] {
 		w.after(0, func() { strike(one, other) })
 	}
-	delete(w.lurking, m)
+	delete(w.armed, m)
 }

@@ -50,10 +50,10 @@ func (c *client) produce(p int32) {
 	c.w.produced++
 	b := recordBatch{value: c.w.produced, producer: state.ProducerEpoch{ID: plainProducers + int64(c.number), Epoch: c.epoch}, sequence: c.sequences[p]}
 	c.sequences[p]++
-	c.tell(p, b)
+	c.sendBatch(p, b)
 }
 
-func (c *client) tell(p int32, b recordBatch) {
+func (c *client) sendBatch(p int32, b recordBatch) {
 	over := false
 	done := func(pause time.Duration, next func()) {
 		if !over {
@@ -61,7 +61,7 @@ func (c *client) tell(p int32, b recordBatch) {
 			c.after(pause, next)
 		}
 	}
-	again := func() { c.tell(p, b) }
+	again := func() { c.sendBatch(p, b) }
 	c.after(2*time.Second, func() { done(0, again) })
 	any := c.w.cluster[c.w.random.IntN(len(c.w.cluster))]
 	c.ask(&any.machine, func(answer func(func())) {
@@ -81,7 +81,7 @@ func (c *client) tell(p int32, b recordBatch) {
 						case err == errNotLeader:
 							done(100*time.Millisecond, again)
 						case !over:
-							c.w.breaks("producers are not blamed: %s refuses record %d of %s: %v", leader.name, b.value, c.name, err)
+							c.w.failf("producers are not blamed: %s refuses record %d of %s: %v", leader.name, b.value, c.name, err)
 						}
 					})
 				})

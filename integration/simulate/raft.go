@@ -15,10 +15,10 @@ import (
 // that they are deposed, and nodes that are behind. The first three nodes vote.
 
 const (
-	voters    = 3
-	heartbeat = 100 * time.Millisecond
-	quorumOut = 500 * time.Millisecond // a leader that has not heard a quorum for so long steps down
-	leaderOut = 800 * time.Millisecond // a follower that has heard its leader within it elects no other
+	voters          = 3
+	heartbeat       = 100 * time.Millisecond
+	quorumTimeout   = 500 * time.Millisecond // a leader that has not heard a quorum for so long steps down
+	electionTimeout = 800 * time.Millisecond // a follower that has heard its leader within it elects no other
 )
 
 // raftDisk is what a node may not forget.
@@ -45,17 +45,17 @@ type raft struct {
 	committed int
 	applied   int
 	proofs    lease.Proofs
-	reign     *reign // nil: it does not lead
+	leading   *leaderState // nil: it does not lead
 }
 
 // reign is one term of a leader.
-type reign struct {
-	first   int             // index of the entry that the term begins with
-	has     []int           // how much of its log each node is known to have
-	contact []time.Duration // when each was heard last
-	waiting []offer         // for the next entry
-	written []offer         // in the one that is not applied yet
-	stamped time.Duration   // up to when the cluster's clock has been moved
+type leaderState struct {
+	first      int             // index of the entry that the term begins with
+	matchIndex []int           // how much of its log each node is known to have
+	contact    []time.Duration // when each was heard last
+	waiting    []offer         // for the next entry
+	written    []offer         // in the one that is not applied yet
+	stamped    time.Duration   // up to when the cluster's clock has been moved
 }
 
 // offer is some commands, and who wants to know what they came to: nil if that is unknown.
@@ -66,7 +66,7 @@ type offer struct {
 
 func (n *node) startRaft() {
 	n.raft = raft{leader: nobody, proofs: lease.NewProofs(n.clock())}
-	n.hear()
+	n.resetElectionTimer()
 	if n.votes() {
 		n.watchLeader()
 	}
@@ -75,20 +75,22 @@ func (n *node) startRaft() {
 func (n *node) votes() bool { return n.number < voters }
 
 // hear notes a sign of life of a leader or a candidate.
-func (n *node) hear() { n.heard, n.timeout = n.w.now, n.w.between(leaderOut, 2*leaderOut) }
+func (n *node) resetElectionTimer() {
+	n.heard, n.timeout = n.w.now, n.w.between(electionTimeout, 2*electionTimeout)
+}
 
 // watchLeader stands for election when nothing was heard for too long.
 func (n *node) watchLeader() {
-	if n.reign == nil && n.w.now-n.heard >= n.timeout {
-		n.hear()
-		n.canvass(true, nobody)
+	if n.leading == nil && n.w.now-n.heard >= n.timeout {
+		n.resetElectionTimer()
+		n.campaign(true, nobody)
 	}
 	n.after(max(n.heard+n.timeout-n.w.now, heartbeat), n.watchLeader)
 }
 
 // canvass asks the voters for their votes; first only whether they would give them, which changes nothing. dead is a leader that surely
 // is: nobody waits for it.
-func (n *node) canvass(first bool, dead int) {
+func (n *node) campaign(first bool, dead int) {
 	if n == n.w.wiped && n.self.Epoch == 0 {
 		return // another leader has to take it in
 	}
@@ -116,11 +118,11 @@ func (n *node) canvass(first bool, dead int) {
 				return
 			}
 			answer(func() {
-				if votes++; votes != voters/2+1 || n.disk.term != now || n.reign != nil {
+				if votes++; votes != voters/2+1 || n.disk.term != now || n.leading != nil {
 					return
 				}
 				if first {
-					n.canvass(false, dead)
+					n.campaign(false, dead)
 				} else {
 					n.lead()
 				}
@@ -141,9 +143,9 @@ func (n *node) termOf(index int) int {
 func (n *node) vote(candidate, term, last, lastTerm, dead int, first bool) bool {
 	own := len(n.disk.log)
 	switch {
-	case term < n.disk.term || n.reign != nil:
+	case term < n.disk.term || n.leading != nil:
 		return false
-	case n.leader >= 0 && n.leader != dead && n.w.now-n.heard < leaderOut:
+	case n.leader >= 0 && n.leader != dead && n.w.now-n.heard < electionTimeout:
 		return false
 	//plant:older-log condition false
 	case lastTerm < n.termOf(own) || lastTerm == n.termOf(own) && last < own:
@@ -157,8 +159,8 @@ func (n *node) vote(candidate, term, last, lastTerm, dead int, first bool) bool 
 	}
 	//plant:vote-forgotten skip
 	n.disk.voted = candidate
-	n.w.happens(voted, candidate, n.number)
-	n.hear()
+	n.w.fire(voted, candidate, n.number)
+	n.resetElectionTimer()
 	return true
 }
 
@@ -168,9 +170,9 @@ func (n *node) follow(term, leader int) {
 		n.disk.term, n.disk.voted = term, nobody
 	}
 	n.leader = leader
-	if r := n.reign; r != nil {
-		n.w.say("%s leads the cluster no more", n.name)
-		n.reign = nil
+	if r := n.leading; r != nil {
+		n.w.logf("%s leads the cluster no more", n.name)
+		n.leading = nil
 		n.endTerm()
 		for _, o := range append(r.written, r.waiting...) {
 			o.settled(nil)
@@ -181,29 +183,29 @@ func (n *node) follow(term, leader int) {
 func (n *node) lead() {
 	n.disk.log = append(n.disk.log, entry{term: n.disk.term}) // with it, all before it is committed
 	n.leader = n.number
-	n.reign = &reign{first: len(n.disk.log), has: make([]int, len(n.w.cluster)), contact: make([]time.Duration, len(n.w.cluster)), stamped: n.clock()}
-	for i := range n.reign.contact {
-		n.reign.contact[i] = n.w.now
+	n.leading = &leaderState{first: len(n.disk.log), matchIndex: make([]int, len(n.w.cluster)), contact: make([]time.Duration, len(n.w.cluster)), stamped: n.clock()}
+	for i := range n.leading.contact {
+		n.leading.contact[i] = n.w.now
 	}
-	n.w.say("%s leads the cluster in term %d", n.name, n.disk.term)
-	n.w.rules.reigns(n)
-	n.beat(n.reign)
+	n.w.logf("%s leads the cluster in term %d", n.name, n.disk.term)
+	n.w.rules.checkElectionSafety(n)
+	n.beat(n.leading)
 }
 
 // beat has the followers hear of the leader, as long as enough of them are heard.
-func (n *node) beat(r *reign) {
-	if n.reign != r {
+func (n *node) beat(r *leaderState) {
+	if n.leading != r {
 		return
 	}
 	fresh := 0
 	for _, v := range n.w.cluster[:voters] {
-		if v == n || n.w.now-r.contact[v.number] < quorumOut {
+		if v == n || n.w.now-r.contact[v.number] < quorumTimeout {
 			fresh++
 		}
 	}
 	if fresh <= voters/2 {
 		n.follow(n.disk.term, nobody)
-		n.hear()
+		n.resetElectionTimer()
 		return
 	}
 	n.replicate(r)
@@ -212,7 +214,7 @@ func (n *node) beat(r *reign) {
 
 // offer puts commands into the log of a leader. Those that come while an entry is written share the next.
 func (n *node) offer(commands []*statepb.Command, settled func([]state.Settled)) {
-	r := n.reign
+	r := n.leading
 	if r == nil {
 		settled(nil)
 		return
@@ -224,8 +226,8 @@ func (n *node) offer(commands []*statepb.Command, settled func([]state.Settled))
 }
 
 // write makes an entry of what waits.
-func (n *node) write(r *reign) {
-	if n.reign != r || len(r.written) > 0 || len(r.waiting) == 0 {
+func (n *node) write(r *leaderState) {
+	if n.leading != r || len(r.written) > 0 || len(r.waiting) == 0 {
 		return
 	}
 	now := n.clock()
@@ -250,23 +252,23 @@ func (n *node) write(r *reign) {
 const epochMs = 1_700_000_000_000
 
 // replicate sends every other node what it is not known to have.
-func (n *node) replicate(r *reign) {
+func (n *node) replicate(r *leaderState) {
 	for _, f := range n.w.cluster {
 		if f == n {
 			continue
 		}
-		term, from, committed := n.disk.term, r.has[f.number], n.committed
+		term, from, committed := n.disk.term, r.matchIndex[f.number], n.committed
 		news := n.disk.log[from:len(n.disk.log):len(n.disk.log)]
 		n.ask(&f.machine, func(answer func(func())) {
 			newer, ok := f.append(n.number, term, from, news, committed)
 			answer(func() {
-				if n.reign == r && newer > term {
+				if n.leading == r && newer > term {
 					n.follow(newer, nobody)
 				}
-				if n.reign != r || !ok {
+				if n.leading != r || !ok {
 					return
 				}
-				r.has[f.number], r.contact[f.number] = max(r.has[f.number], from+len(news)), n.w.now
+				r.matchIndex[f.number], r.contact[f.number] = max(r.matchIndex[f.number], from+len(news)), n.w.now
 				n.commit(r)
 			})
 		})
@@ -279,7 +281,7 @@ func (n *node) append(leader, term, from int, news []entry, committed int) (newe
 		return n.disk.term, false
 	}
 	n.follow(term, leader)
-	n.hear()
+	n.resetElectionTimer()
 	if from > len(n.disk.log) {
 		return term, false
 	}
@@ -298,18 +300,18 @@ func (n *node) append(leader, term, from int, news []entry, committed int) (newe
 }
 
 // commit counts who has the log. Entries of earlier terms are committed with one of this.
-func (n *node) commit(r *reign) {
+func (n *node) commit(r *leaderState) {
 	for i := len(n.disk.log); i > n.committed && n.termOf(i) == n.disk.term; i-- {
 		copies := 1
 		for _, v := range n.w.cluster[:voters] {
-			if v != n && r.has[v.number] >= i {
+			if v != n && r.matchIndex[v.number] >= i {
 				copies++
 			}
 		}
 		if copies > voters/2 {
 			n.committed = i
 			n.catchUp()
-			if n.reign == r {
+			if n.leading == r {
 				n.replicate(r) // followers hear of a commit at once
 			}
 			return
@@ -319,7 +321,7 @@ func (n *node) commit(r *reign) {
 
 // catchUp applies what is committed, late on a node that is slow.
 func (n *node) catchUp() {
-	if n.slow.log > 0 && n.reign == nil {
+	if n.slow.log > 0 && n.leading == nil {
 		if !n.waits {
 			n.waits = true
 			n.after(n.slow.log, func() { n.waits = false; n.applyAll() })
@@ -337,7 +339,7 @@ func (n *node) applyAll() {
 		if e.data != nil {
 			settled = n.apply(id.Index(n.applied), id.Term(e.term), e.data)
 		}
-		r := n.reign
+		r := n.leading
 		switch {
 		case r == nil || e.term != n.disk.term:
 		case n.applied == r.first:
@@ -364,7 +366,7 @@ func (n *node) confirm(term int) (sinceOlder time.Duration, ok bool) {
 
 // prove calls done if a quorum confirms the term in a round that begins now, with the time since one of them confirmed an older one.
 func (n *node) prove(done func(youngest time.Duration)) {
-	r, term, answers, youngest := n.reign, n.disk.term, 0, time.Duration(1<<62)
+	r, term, answers, youngest := n.leading, n.disk.term, 0, time.Duration(1<<62)
 	for _, v := range n.w.cluster[:voters] {
 		n.ask(&v.machine, func(answer func(func())) {
 			since, ok := v.confirm(term)
@@ -373,7 +375,7 @@ func (n *node) prove(done func(youngest time.Duration)) {
 			}
 			answer(func() {
 				youngest = min(youngest, since)
-				if answers++; answers == voters/2+1 && n.reign == r {
+				if answers++; answers == voters/2+1 && n.leading == r {
 					done(youngest)
 				}
 			})

@@ -82,7 +82,7 @@ func (c *fetchConn) poll() {
 			c.withheld = 0
 		}
 		if c.withheld, c.delayed = c.withheld+fetchEvery, w.now; c.withheld > maxWithheld {
-			w.breaks("readers progress: %s has withheld records from %s for %v (gate %v)", n.name, r.name, c.withheld, d.Gate)
+			w.failf("readers progress: %s has withheld records from %s for %v (gate %v)", n.name, r.name, c.withheld, d.Gate)
 		}
 		return
 	}
@@ -96,11 +96,11 @@ func (c *fetchConn) poll() {
 
 // checkReaders verifies, in a healthy cluster, that every owner and bystander is receiving records.
 func (w *world) checkReaders() {
-	for _, o := range w.oldies {
+	for _, o := range w.oldConsumers {
 		for _, r := range o.readers {
 			for p := range int32(partitions) {
 				if idle := w.now - r.received[p]; r.reads(p) && idle > 2*maxWithheld {
-					w.breaks("readers progress: %s has received nothing from partition %d for %v", r.name, p, idle)
+					w.failf("readers progress: %s has received nothing from partition %d for %v", r.name, p, idle)
 				}
 			}
 		}

@@ -9,27 +9,27 @@ import (
 
 // settledOwner returns an old consumer that owns a partition in a healthy cluster.
 func settledOwner(t *testing.T) *oldConsumer {
-	w := found(2, 3)
+	w := newWorld(2, 3)
 	w.run(30 * time.Second)
-	i := slices.IndexFunc(w.oldies, func(o *oldConsumer) bool { return len(o.owned) > 0 })
-	if w.checkReaders(); i < 0 || w.broken != "" {
-		t.Fatalf("no old consumer reads anything: %s", w.broken)
+	i := slices.IndexFunc(w.oldConsumers, func(o *oldConsumer) bool { return len(o.owned) > 0 })
+	if w.checkReaders(); i < 0 || w.violation != "" {
+		t.Fatalf("no old consumer reads anything: %s", w.violation)
 	}
-	return w.oldies[i]
+	return w.oldConsumers[i]
 }
 
 // The fence gate cannot tell a bystander from the member that froze with it. Both must resume.
 func TestReadersResumeAfterAFence(t *testing.T) {
 	o := settledOwner(t)
 	w := o.w
-	w.strike(fault{kind: "freeze", who: o.number, lasts: 15 * time.Second})
+	w.inject(fault{kind: "freeze", who: o.number, lasts: 15 * time.Second})
 	w.run(w.now + 17*time.Second)
 	if !slices.ContainsFunc(o.conns, func(c *fetchConn) bool { return c.withheld > maxWithheld*3/4 }) {
 		t.Error("no connection was fenced")
 	}
 	w.run(w.now + 15*time.Second)
-	if w.serves(); w.broken != "" {
-		t.Error(w.broken)
+	if w.checkLiveness(); w.violation != "" {
+		t.Error(w.violation)
 	}
 }
 
@@ -41,8 +41,8 @@ func TestStalledReaderIsFound(t *testing.T) {
 			c.readers = append(slices.DeleteFunc(slices.Clone(c.readers), func(r *reader) bool { return r == stalled }), idle)
 		}
 		o.w.run(o.w.now + 5*time.Second)
-		if o.w.serves(); !strings.HasPrefix(o.w.broken, "readers progress: "+stalled.name+" has received nothing") {
-			t.Errorf("with %s stalled: %q", stalled.name, o.w.broken)
+		if o.w.checkLiveness(); !strings.HasPrefix(o.w.violation, "readers progress: "+stalled.name+" has received nothing") {
+			t.Errorf("with %s stalled: %q", stalled.name, o.w.violation)
 		}
 	}
 }

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	topic      = "t"
-	partitions = 3
-	copies     = 3
-	minISR     = 2
-	lagMax     = 3 * time.Second        // replica.lag.time.max.ms
-	parkMost   = lease.Duration * 2 / 3 // how long a follower's fetch waits for news
-	checkEvery = lagMax / 4             // how often leaders look for followers that lag
+	topic             = "t"
+	partitions        = 3
+	replicationFactor = 3
+	minISR            = 2
+	lagMax            = 3 * time.Second        // replica.lag.time.max.ms
+	maxFetchWait      = lease.Duration * 2 / 3 // how long a follower's fetch waits for news
+	checkEvery        = lagMax / 4             // how often leaders look for followers that lag
 )
 
 // replica is a broker's copy of a partition. Where package partition has goroutines and locks, this has events; both decide by package
@@ -40,13 +40,13 @@ type replica struct {
 
 // leadership is what only a leader has.
 type leadership struct {
-	epoch     id.LeaderEpoch
-	took      id.Offset
-	right     *lease.Leading
-	followers map[id.BrokerID]*replication.Follower
-	asked     []id.BrokerID // an ISR that was proposed
-	parked    []*parked     // fetches of followers that have all
-	acks      []ack         // producers that wait, in the order of their offsets
+	epoch      id.LeaderEpoch
+	epochStart id.Offset
+	right      *lease.Leading
+	followers  map[id.BrokerID]*replication.Follower
+	pendingISR []id.BrokerID // an ISR that was proposed
+	parked     []*parked     // fetches of followers that have all
+	acks       []ack         // producers that wait, in the order of their offsets
 }
 
 // dead takes in proof that a broker is.
@@ -117,7 +117,7 @@ func (r *replica) follow(row *state.Partition) {
 	case old != nil && old.LeaderEpoch == row.LeaderEpoch && (r.leads != nil) == (row.Leader == r.n.self.Broker):
 		r.row = row
 		if r.leads != nil {
-			r.leads.asked = nil
+			r.leads.pendingISR = nil
 			d := r.decide()
 			d.Track()
 			r.advance()
@@ -153,7 +153,7 @@ func (r *replica) end() {
 
 func (r *replica) lead() {
 	if r.log.LatestEpoch() >= r.row.LeaderEpoch {
-		r.n.w.breaks("%s is to lead partition %d at epoch %d, which its log already has", r.n.name, r.partition, r.row.LeaderEpoch)
+		r.n.w.failf("%s is to lead partition %d at epoch %d, which its log already has", r.n.name, r.partition, r.row.LeaderEpoch)
 		return
 	}
 	if err := r.log.BeginEpoch(r.row.LeaderEpoch); err != nil {
@@ -169,16 +169,16 @@ func (r *replica) lead() {
 			from.Live = append(from.Live, b)
 		}
 	}
-	r.leads = &leadership{epoch: r.row.LeaderEpoch, took: r.log.LogEnd(), right: lease.NewLeading(&r.past, from, r.n.clock()),
+	r.leads = &leadership{epoch: r.row.LeaderEpoch, epochStart: r.log.LogEnd(), right: lease.NewLeading(&r.past, from, r.n.clock()),
 		followers: map[id.BrokerID]*replication.Follower{}}
-	r.n.w.say("%s leads partition %d at epoch %d from %d on, ISR %v", r.n.name, r.partition, r.row.LeaderEpoch, r.log.LogEnd(), r.row.ISR)
+	r.n.w.logf("%s leads partition %d at epoch %d from %d on, ISR %v", r.n.name, r.partition, r.row.LeaderEpoch, r.log.LogEnd(), r.row.ISR)
 	d := r.decide()
 	d.Track()
 	r.n.w.rules.tookOver(r)
 	r.sync(r.role)
 	r.advance()
 	r.endHanging()
-	r.endTransactions(r.owed()...)
+	r.endTransactions(r.markersDue()...)
 }
 
 func (n *node) lives(b id.BrokerID) bool {
@@ -188,8 +188,8 @@ func (n *node) lives(b id.BrokerID) bool {
 
 // decide is what a leader decides on now.
 func (r *replica) decide() replication.Leader {
-	return replication.Leader{Self: r.n.self, Replicas: r.row.Replicas, ISR: r.row.ISR, Eligible: r.row.Eligible, Asked: r.leads.asked, Followers: r.leads.followers,
-		Start: r.log.LogStart(), End: r.log.LogEnd(), Synced: r.log.SyncedEnd(), Took: r.leads.took,
+	return replication.Leader{Self: r.n.self, Replicas: r.row.Replicas, ISR: r.row.ISR, Eligible: r.row.Eligible, Asked: r.leads.pendingISR, Followers: r.leads.followers,
+		Start: r.log.LogStart(), End: r.log.LogEnd(), Synced: r.log.SyncedEnd(), Took: r.leads.epochStart,
 		MinISR: minISR, Lag: r.n.lag.At(r.n.clock()), LagMax: replication.LagLimit(lagMax, r.n.lastSync), View: r.n.view}
 }
 
@@ -200,7 +200,7 @@ func (r *replica) mayServe() bool {
 	return may
 }
 
-func (r *replica) serving() bool { return r.leads != nil && r.mayServe() && r.hw >= r.leads.took }
+func (r *replica) serving() bool { return r.leads != nil && r.mayServe() && r.hw >= r.leads.epochStart }
 
 // advance raises the high watermark, and answers whom that concerns.
 func (r *replica) advance() {
@@ -213,12 +213,12 @@ func (r *replica) advance() {
 		r.leads.acks = r.leads.acks[1:]
 		a.answer(nil)
 	}
-	r.tellFollowers()
+	r.completeFetches()
 }
 
 // considerISR proposes another ISR, if there is to be one.
 func (r *replica) considerISR() {
-	if r.leads == nil || r.leads.asked != nil {
+	if r.leads == nil || r.leads.pendingISR != nil {
 		return
 	}
 	d, row := r.decide(), r.row
@@ -233,20 +233,20 @@ func (r *replica) considerISR() {
 		c.Isr, c.IsrEpochs = append(c.Isr, int32(isr[i])), append(c.IsrEpochs, uint64(epoch))
 	}
 	l := r.leads
-	l.asked = isr
+	l.pendingISR = isr
 	for _, b := range row.Replicas {
 		switch was, is := slices.Contains(row.ISR, b), slices.Contains(isr, b); {
 		case is && !was:
-			r.n.w.happens(enlarges, r.n.number, int(b))
+			r.n.w.fire(enlarges, r.n.number, int(b))
 		case was && !is:
-			r.n.w.happens(shrinks, r.n.number, int(b))
+			r.n.w.fire(shrinks, r.n.number, int(b))
 		}
 	}
 	r.n.propose(&statepb.Command{Body: &statepb.Command_AlterPartition{AlterPartition: c}}, func(res *statepb.Result) {
 		if res != nil && res.Code != statepb.Code_OK && r.leads == l && r.row == row {
 			r.n.after(200*time.Millisecond, func() { // nobody else changes it
 				if r.leads == l && r.row == row {
-					l.asked = nil
+					l.pendingISR = nil
 				}
 			})
 		}
@@ -297,13 +297,13 @@ func (r *replica) produce(b recordBatch, answer func(error)) {
 		}
 		answer(err)
 	}})
-	r.tellFollowers()
+	r.completeFetches()
 	r.sync(r.role)
 }
 
 // makeTopic asks for the topic until it is there. All brokers must be, to be given replicas.
 func (w *world) makeTopic() {
-	l := w.leads()
+	l := w.controllerNode()
 	if l != nil {
 		if _, ok := l.view.Topic(topic); ok {
 			return
@@ -311,13 +311,13 @@ func (w *world) makeTopic() {
 		c := &statepb.CreateTopic{Name: topic, TopicId: topicID}
 		for p := range partitions {
 			a := &statepb.Assignment{}
-			for i := range copies {
+			for i := range replicationFactor {
 				a.Replicas = append(a.Replicas, int32((p+i)%len(w.cluster)))
 			}
 			c.Assignments = append(c.Assignments, a)
 		}
 		if len(l.view.LiveBrokers()) == len(w.cluster) {
-			l.decree(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: c}}, func(*statepb.Result) {})
+			l.proposeInTerm(&statepb.Command{Body: &statepb.Command_CreateTopic{CreateTopic: c}}, func(*statepb.Result) {})
 		}
 	}
 	w.after(200*time.Millisecond, w.makeTopic)

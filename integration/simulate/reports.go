@@ -63,16 +63,16 @@ func (n *node) proveWith(sender int, voted id.Term, done func()) {
 }
 
 // doubt looks after brokers of whose death somebody here wants proof.
-func (n *node) doubt() {
+func (n *node) probePeers() {
 	for _, b := range n.w.cluster {
 		if b != n && slices.ContainsFunc(n.replicas, func(r *replica) bool { return r.leads != nil && r.leads.right.ServesFrom() > n.clock() }) {
-			n.suspect(b)
+			n.probe(b)
 		}
 	}
 }
 
 // suspect asks whether another broker's port refuses connections, which proves its death.
-func (n *node) suspect(other *node) {
+func (n *node) probe(other *node) {
 	row, ok := n.view.Broker(id.BrokerID(other.number))
 	if !ok || row.Liveness != state.Live {
 		return
@@ -93,10 +93,10 @@ func (n *node) dead(b id.BrokerID, epoch id.BrokerEpoch) {
 		r.dead(lease.Member{Broker: b, Epoch: epoch})
 	}
 	if n.term != nil && n.term.controller.Dead(b, epoch) {
-		n.term.hurry()
+		n.term.wake()
 	}
-	if n.votes() && n.leader == int(b) && n.reign == nil {
-		n.hear()
-		n.canvass(true, int(b))
+	if n.votes() && n.leader == int(b) && n.leading == nil {
+		n.resetElectionTimer()
+		n.campaign(true, int(b))
 	}
 }

@@ -14,11 +14,11 @@ import (
 
 // rules are what must be true of every history, whatever strikes (docs/ARCHITECTURE.md, Promises).
 type rules struct {
-	hashes   []uint64    // of the state after each entry, as the first node had it
-	newest   *state.View // that any node has
-	promised [][]uint64  // by partition and offset: the record that a producer was told of, or a consumer could see; 0: none yet
-	marks    []id.Offset // by partition: the highest end that a consumer could see
-	leaders  []*replica  // of the partition that is looked at
+	hashes         []uint64    // of the state after each entry, as the first node had it
+	newest         *state.View // that any node has
+	promised       [][]uint64  // by partition and offset: the record that a producer was told of, or a consumer could see; 0: none yet
+	highWatermarks []id.Offset // by partition: the highest end that a consumer could see
+	leaders        []*replica  // of the partition that is looked at
 
 	rows   [partitions]*state.Partition // of newest
 	last   [partitions]lastRecord
@@ -45,7 +45,7 @@ func (r *rules) applied(n *node, a state.Applied) {
 	}
 	if r.hashes[i] != 0 {
 		if r.hashes[i] != hash {
-			n.w.breaks("one order: after entry %d the state of %s is not that of others", i, n.name)
+			n.w.failf("one order: after entry %d the state of %s is not that of others", i, n.name)
 		}
 		return
 	}
@@ -56,7 +56,7 @@ func (r *rules) applied(n *node, a state.Applied) {
 			n.w.sessionEnded(c.Session, a.View)
 		case state.ZnodeDeleted:
 			if _, lives := a.View.Session(c.Session); c.Session != 0 && lives && !strings.HasPrefix(c.Path, ownerDir) { // which consumers delete
-				n.w.breaks("ZooKeeper's word: %s went before its session", c.Path)
+				n.w.failf("ZooKeeper's word: %s went before its session", c.Path)
 			}
 		case state.TransactionChanged:
 			n.w.offsetsDecided(c.Name, a.View)
@@ -73,9 +73,9 @@ func (r *rules) applied(n *node, a state.Applied) {
 			return
 		}
 		r.rows[p] = row
-		r.mayLead(n.w, p)
+		r.checkElectable(n.w, p)
 		if old != nil && old.Leader != row.Leader && old.Leader != id.NoBroker && row.Leader != id.NoBroker {
-			n.w.happens(replaced, int(row.Leader), int(old.Leader))
+			n.w.fire(replaced, int(row.Leader), int(old.Leader))
 		}
 	}
 	if w := n.w; w.wiped != nil && w.wiped.refilled() {
@@ -86,17 +86,17 @@ func (r *rules) applied(n *node, a state.Applied) {
 // sessionEnded: a session ends with all its nodes, and not while its client hears from brokers.
 func (w *world) sessionEnded(s id.SessionID, v *state.View) {
 	if left := v.Ephemerals(s); len(left) > 0 {
-		w.breaks("ZooKeeper's word: %v outlived their session", left)
+		w.failf("ZooKeeper's word: %v outlived their session", left)
 	}
 	for _, c := range w.clients {
 		if c.up && c.session == s && w.now-c.heard < c.timeout/4 {
-			w.breaks("ZooKeeper's word: the session of %s was expired %v after it had asked a broker, which answered (timeout %v)", c.name, w.now-c.heard, c.timeout)
+			w.failf("ZooKeeper's word: the session of %s was expired %v after it had asked a broker, which answered (timeout %v)", c.name, w.now-c.heard, c.timeout)
 		}
 	}
 }
 
 // oneOwner: nobody reads what another member of the group reads, as long as it is one.
-func (w *world) oneOwner(v *state.View) {
+func (w *world) checkSingleOwner(v *state.View) {
 	row, ok := v.Group(group)
 	if !ok {
 		return
@@ -108,18 +108,18 @@ func (w *world) oneOwner(v *state.View) {
 		}
 		for _, p := range m.owned {
 			if reads[p] != nil {
-				w.breaks("one owner: partition %d is read by %s and by %s", p, reads[p].name, m.name)
+				w.failf("one owner: partition %d is read by %s and by %s", p, reads[p].name, m.name)
 			}
 			reads[p] = &m.machine
 		}
 	}
-	for _, o := range w.oldies {
+	for _, o := range w.oldConsumers {
 		if _, lives := v.Session(o.session); !o.up || !lives {
 			continue // what it had is kept for it, until it must have noticed
 		}
 		for _, p := range o.owned {
 			if reads[p] != nil {
-				w.breaks("one owner: partition %d is read by %s and by %s", p, reads[p].name, o.name)
+				w.failf("one owner: partition %d is read by %s and by %s", p, reads[p].name, o.name)
 			}
 			reads[p] = &o.machine
 		}
@@ -127,9 +127,9 @@ func (w *world) oneOwner(v *state.View) {
 }
 
 // look is called after each event.
-func (r *rules) look(w *world) {
+func (r *rules) check(w *world) {
 	if r.newest != nil {
-		w.oneOwner(r.newest)
+		w.checkSingleOwner(r.newest)
 	}
 	for p := range int32(partitions) {
 		r.leaders = r.leaders[:0]
@@ -138,7 +138,7 @@ func (r *rules) look(w *world) {
 				r.leaders = append(r.leaders, n.replicas[p])
 			}
 		}
-		if len(r.leaders) == 1 && r.leaders[0].hw == r.marks[p] && r.leaders[0].leads.epoch == r.stable[p].leader { // nothing is new: it is not worth to ask for its right
+		if len(r.leaders) == 1 && r.leaders[0].hw == r.highWatermarks[p] && r.leaders[0].leads.epoch == r.stable[p].leader { // nothing is new: it is not worth to ask for its right
 			continue
 		}
 		var serves *replica
@@ -146,25 +146,25 @@ func (r *rules) look(w *world) {
 			switch {
 			case !l.mayServe():
 			case serves != nil:
-				w.breaks("one leader: %s and %s both answer for partition %d, at epochs %d and %d", serves.n.name, l.n.name, p, serves.leads.epoch, l.leads.epoch)
+				w.failf("one leader: %s and %s both answer for partition %d, at epochs %d and %d", serves.n.name, l.n.name, p, serves.leads.epoch, l.leads.epoch)
 			default:
 				serves = l
 			}
 		}
-		if serves != nil && serves.hw >= serves.leads.took {
-			r.shown(serves)
-			r.settled(serves)
+		if serves != nil && serves.hw >= serves.leads.epochStart {
+			r.checkVisible(serves)
+			r.checkStable(serves)
 		}
 	}
 }
 
 // shown: a consumer could see that now.
-func (r *rules) shown(s *replica) {
-	switch was := r.marks[s.partition]; {
+func (r *rules) checkVisible(s *replica) {
+	switch was := r.highWatermarks[s.partition]; {
 	case s.hw < was:
-		s.n.w.breaks("marks do not fall: %s shows partition %d up to %d, and %d was shown before", s.n.name, s.partition, s.hw, was)
+		s.n.w.failf("marks do not fall: %s shows partition %d up to %d, and %d was shown before", s.n.name, s.partition, s.hw, was)
 	case s.hw > was:
-		r.marks[s.partition] = s.hw
+		r.highWatermarks[s.partition] = s.hw
 		for i, value := range s.values(was, s.hw) {
 			r.promise(s, was+id.Offset(i), value)
 		}
@@ -180,16 +180,16 @@ func (r *rules) promise(s *replica, at id.Offset, value uint64) {
 	}
 	if was := &r.promised[s.partition][at]; *was == 0 {
 		if before := slices.Index(r.promised[s.partition], value); before >= 0 {
-			s.n.w.breaks("acknowledged is kept: record %d is in partition %d at %d and at %d", value, s.partition, before, at)
+			s.n.w.failf("acknowledged is kept: record %d is in partition %d at %d and at %d", value, s.partition, before, at)
 		}
 		*was = value
 	} else if *was != value {
-		s.n.w.breaks("acknowledged is kept: at offset %d of partition %d was record %d, and %s has %d there", at, s.partition, *was, s.n.name, value)
+		s.n.w.failf("acknowledged is kept: at offset %d of partition %d was record %d, and %s has %d there", at, s.partition, *was, s.n.name, value)
 	}
 	if at >= r.last[s.partition].end {
 		r.last[s.partition] = lastRecord{at + 1, s.log.EpochAt(at)}
-		r.mayLead(s.n.w, s.partition)
-		r.copied(s)
+		r.checkElectable(s.n.w, s.partition)
+		r.checkRedundancy(s)
 	}
 }
 
@@ -202,7 +202,7 @@ func (r *rules) tookOver(s *replica) {
 	values := s.values(0, end)
 	for at, value := range r.promised[s.partition] {
 		if value != 0 && (id.Offset(at) >= end || values[at] != value) {
-			s.n.w.breaks("acknowledged is kept: %s leads partition %d, and does not have record %d at offset %d; its log ends at %d", s.n.name, s.partition, value, at, end)
+			s.n.w.failf("acknowledged is kept: %s leads partition %d, and does not have record %d at offset %d; its log ends at %d", s.n.name, s.partition, value, at, end)
 			return
 		}
 	}
@@ -233,52 +233,52 @@ func (s *replica) read(from, to id.Offset, each func(record.Batch)) {
 }
 
 // serves says that everything is as it should be when nothing has struck for a while.
-func (w *world) serves() {
-	l := w.leads()
+func (w *world) checkLiveness() {
+	l := w.controllerNode()
 	if l == nil {
-		w.breaks("no node leads the cluster %v after the last fault", healed)
+		w.failf("no node leads the cluster %v after the last fault", recoveryPeriod)
 		return
 	}
 	for _, n := range w.cluster {
 		if _, held := n.lease.Held(n.clock()); !held {
-			w.breaks("%s has no lease %v after the last fault", n.name, healed)
+			w.failf("%s has no lease %v after the last fault", n.name, recoveryPeriod)
 		}
 	}
 	for _, c := range w.clients {
 		if c.at == nil || w.now-c.heard > c.timeout {
-			w.breaks("%s has no session %v after the last fault", c.name, healed)
+			w.failf("%s has no session %v after the last fault", c.name, recoveryPeriod)
 		}
 		if !slices.Contains(l.view.Ephemerals(c.session), "/"+c.name) {
-			w.breaks("%s does not have its node %v after the last fault, but %v", c.name, healed, l.view.Ephemerals(c.session))
+			w.failf("%s does not have its node %v after the last fault, but %v", c.name, recoveryPeriod, l.view.Ephemerals(c.session))
 		}
 	}
 	read := 0
 	for _, m := range w.members {
 		read += len(m.owned)
 	}
-	for _, o := range w.oldies {
+	for _, o := range w.oldConsumers {
 		read += len(o.owned)
 	}
 	if read != partitions {
 		if row, ok := l.view.Group(group); ok {
-			w.say("group: generation %d, consumer %v, state %v", row.Generation, row.Consumer, row.State)
+			w.logf("group: generation %d, consumer %v, state %v", row.Generation, row.Consumer, row.State)
 			for _, m := range row.Members {
-				w.say("  member %s: %+v", m.ID, m.Consumer)
+				w.logf("  member %s: %+v", m.ID, m.Consumer)
 			}
 		}
 		for _, m := range w.members {
-			w.say("%s: id %q, epoch %d, reads %v, told %v, settled %v, asked %d", m.name, m.id, m.epoch, m.owned, m.told, m.settled, m.asked)
+			w.logf("%s: id %q, epoch %d, reads %v, told %v, settled %v, asked %d", m.name, m.id, m.epoch, m.owned, m.assigned, m.settled, m.asked)
 		}
-		for _, o := range w.oldies {
-			w.say("%s: id %q, reads %v, is to read %v, %d attempts", o.name, o.id, o.owned, o.want, o.attempts)
+		for _, o := range w.oldConsumers {
+			w.logf("%s: id %q, reads %v, is to read %v, %d attempts", o.name, o.id, o.owned, o.want, o.attempts)
 		}
-		w.breaks("%d of %d partitions are read by the group %v after the last fault", read, partitions, healed)
+		w.failf("%d of %d partitions are read by the group %v after the last fault", read, partitions, recoveryPeriod)
 	}
-	w.transactionsGoOn()
+	w.checkTransactionLiveness()
 	for p := range int32(partitions) {
 		row, _ := l.view.Partition(topic, p)
-		if row == nil || row.Leader == id.NoBroker || !w.cluster[row.Leader].replicas[p].serving() || len(row.ISR) < copies {
-			w.breaks("partition %d is not served, or not by all replicas, %v after the last fault: %+v", p, healed, row)
+		if row == nil || row.Leader == id.NoBroker || !w.cluster[row.Leader].replicas[p].serving() || len(row.ISR) < replicationFactor {
+			w.failf("partition %d is not served, or not by all replicas, %v after the last fault: %+v", p, recoveryPeriod, row)
 		}
 	}
 	w.checkReaders()

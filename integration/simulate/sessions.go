@@ -42,12 +42,12 @@ type attachment struct {
 
 func (c *client) boot() {
 	c.begun = c.create
-	c.visit()
+	c.startClient()
 	c.startProducer()
 }
 
 // visit is what its process begins with.
-func (c *zkClient) visit() {
+func (c *zkClient) startClient() {
 	c.start()
 	c.session, c.at, c.tries = 0, nil, 0
 	c.every(c.timeout/3, c.ping)
@@ -85,7 +85,7 @@ func (c *zkClient) connect() {
 				switch {
 				case c.tries != try:
 				case res.Code != statepb.Code_OK:
-					c.w.say("%s lost its session", c.name)
+					c.w.logf("%s lost its session", c.name)
 					c.session = 0
 					c.connect()
 				case c.session == 0:
@@ -141,7 +141,7 @@ func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*st
 			}
 			if row, ok := n.view.Session(session); ok && row.AttachEpoch == res.Epoch { // else it has moved on already
 				n.sessions[session] = &attachment{session: session, epoch: res.Epoch, since: asked, heard: n.clock(), timeout: timeout, lease: lease.NewSession(timeout, asked)}
-				n.tellOfLists()
+				n.fireMemberWatches()
 			}
 		}
 		done(res)

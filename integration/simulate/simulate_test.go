@@ -21,8 +21,8 @@ func TestHistories(t *testing.T) {
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
 			for seed := first; seed < histories; seed += sideBySide {
-				if w := draw(seed).play(); w.broken != "" {
-					t.Fatalf("%s\n%s\nto see it, and for a shorter history: make simulate SEED=%d", strings.Join(w.lines[max(0, len(w.lines)-40):], "\n"), w.broken, seed)
+				if w := draw(seed).play(); w.violation != "" {
+					t.Fatalf("%s\n%s\nto see it, and for a shorter history: make simulate SEED=%d", strings.Join(w.lines[max(0, len(w.lines)-40):], "\n"), w.violation, seed)
 				}
 			}
 		})

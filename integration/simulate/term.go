@@ -21,7 +21,7 @@ type term struct {
 	begun  time.Duration
 
 	controller *controller.Controller
-	news       bool          // for the controller
+	dirty      bool          // for the controller
 	next       time.Duration // else it has nothing to decide before
 
 	groups   *coordinator.Coordinator
@@ -39,10 +39,10 @@ type reply struct {
 
 // beginTerm makes sure that there is a cluster, and that its leader is a broker, before anything is decided. All entries of earlier terms are applied.
 func (n *node) beginTerm() {
-	r := n.reign
+	r := n.leading
 	again := func(after time.Duration) {
 		n.after(after, func() {
-			if n.reign == r && n.term == nil {
+			if n.leading == r && n.term == nil {
 				n.beginTerm()
 			}
 		})
@@ -50,9 +50,9 @@ func (n *node) beginTerm() {
 	announced := n.view.ControllerTerm() == id.Term(n.disk.term)
 	switch {
 	case n.view.ClusterID() == "":
-		n.decree(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "simulated", Level: state.MaxLevel}}}, func(*statepb.Result) {})
+		n.proposeInTerm(&statepb.Command{Body: &statepb.Command_Bootstrap{Bootstrap: &statepb.Bootstrap{ClusterId: "simulated", Level: state.MaxLevel}}}, func(*statepb.Result) {})
 	case n.self.Epoch != 0 && !announced:
-		n.decree(&statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(n.number)}}}, func(*statepb.Result) {})
+		n.proposeInTerm(&statepb.Command{Body: &statepb.Command_TermStarted{TermStarted: &statepb.TermStarted{Broker: int32(n.number)}}}, func(*statepb.Result) {})
 	case announced:
 		n.prove(func(youngest time.Duration) {
 			if n.term == nil {
@@ -68,7 +68,7 @@ func (n *node) beginTerm() {
 
 func newTerm(n *node, youngest time.Duration) *term {
 	now := n.clock()
-	t := &term{n: n, number: n.disk.term, begun: now, news: true, requests: map[core.RequestID]func(*reply){}}
+	t := &term{n: n, number: n.disk.term, begun: now, dirty: true, requests: map[core.RequestID]func(*reply){}}
 	t.controller = controller.New(n.view, now, youngest, n.view.Index())
 	t.controller.Spread = n.w.spread
 	for _, v := range n.w.cluster[:voters] {
@@ -95,7 +95,7 @@ func (n *node) endTerm() {
 }
 
 // decree puts a command into the log that counts only in this term.
-func (n *node) decree(c *statepb.Command, settled func(*statepb.Result)) {
+func (n *node) proposeInTerm(c *statepb.Command, settled func(*statepb.Result)) {
 	c.Term = uint64(n.disk.term)
 	n.offer([]*statepb.Command{c}, func(rs []state.Settled) {
 		if rs != nil {
@@ -107,16 +107,16 @@ func (n *node) decree(c *statepb.Command, settled func(*statepb.Result)) {
 func (t *term) applied(v *state.View, changes []state.Change) {
 	t.controller.Applied(v, changes, t.n.clock())
 	t.act(t.groups.Changed(v, changes, t.now()))
-	t.hurry()
+	t.wake()
 }
 
 // now is the coordinator's time.
 func (t *term) now() time.Duration { return t.n.clock() - t.begun }
 
 // hurry has the controller decide at once.
-func (t *term) hurry() {
-	if !t.news {
-		t.news = true
+func (t *term) wake() {
+	if !t.dirty {
+		t.dirty = true
 		t.n.after(0, t.turn)
 	}
 }
@@ -127,18 +127,18 @@ func (t *term) turn() {
 		return
 	}
 	now := t.n.clock()
-	if t.news || now >= t.next {
+	if t.dirty || now >= t.next {
 		var decisions []controller.Decision
-		t.news = false
+		t.dirty = false
 		decisions, t.next = t.controller.Decide(now)
 		for _, d := range decisions {
-			t.n.decree(d.Command, func(res *statepb.Result) {
+			t.n.proposeInTerm(d.Command, func(res *statepb.Result) {
 				t.controller.Settled(d.ID, res, t.n.clock())
-				t.hurry()
+				t.wake()
 			})
 		}
 		for _, b := range t.controller.Quiet(now) {
-			t.n.suspect(t.n.w.cluster[b])
+			t.n.probe(t.n.w.cluster[b])
 		}
 	}
 	if at, ok := t.groups.Deadline(); ok && t.now() >= at {
@@ -164,7 +164,7 @@ func (t *term) request(r core.Request, answer func(*reply)) (cancel func()) {
 func (t *term) act(actions []core.Action) {
 	for _, a := range actions {
 		if a.Propose != nil {
-			t.n.decree(a.Propose, func(res *statepb.Result) { t.act(t.groups.Settled(t.n.view, a.Request, res, t.now())) })
+			t.n.proposeInTerm(a.Propose, func(res *statepb.Result) { t.act(t.groups.Settled(t.n.view, a.Request, res, t.now())) })
 		}
 		if answer := t.requests[a.Request]; answer != nil && (a.Reply != nil || a.Answer != nil) {
 			delete(t.requests, a.Request)

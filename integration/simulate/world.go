@@ -19,26 +19,26 @@ type world struct {
 	events uint64 // that there were or will be
 	random *rand.Rand
 
-	actors  []actor // by their machines' numbers: the following, in this order
-	cluster []*node
-	clients []*client
-	members []*member
-	writers []*writer
-	oldies  []*oldConsumer
-	links   [][]quality                       // from, to
-	spread  controller.Spread                 // in every second history, leaderships soon go back to who had them
-	lurking map[moment][]func(one, other int) // faults that wait for their moments
-	wiped   *node                             // that has lost its disk, and is not in sync again
+	actors       []actor // by their machines' numbers: the following, in this order
+	cluster      []*node
+	clients      []*client
+	members      []*member
+	writers      []*writer
+	oldConsumers []*oldConsumer
+	links        [][]quality                        // from, to
+	spread       controller.Spread                  // in every second history, leaderships soon go back to who had them
+	armed        map[trigger][]func(one, other int) // faults that wait for their moments
+	wiped        *node                              // that has lost its disk, and is not in sync again
 
-	rules    rules
-	produced uint64 // records
-	broken   string // what a rule says was wrong: the history ends with it
-	lines    []string
+	rules     rules
+	produced  uint64 // records
+	violation string // what a rule says was wrong: the history ends with it
+	lines     []string
 }
 
 // found makes a cluster, and clients for it.
-func found(seed uint64, nodes int) *world {
-	w := &world{random: rand.New(rand.NewPCG(seed, 2)), lurking: map[moment][]func(int, int){}}
+func newWorld(seed uint64, nodes int) *world {
+	w := &world{random: rand.New(rand.NewPCG(seed, 2)), armed: map[trigger][]func(int, int){}}
 	if seed%2 == 1 {
 		w.spread.Every = 2 * time.Second
 	}
@@ -57,18 +57,18 @@ func found(seed uint64, nodes int) *world {
 		w.members, w.actors = append(w.members, m), append(w.actors, m)
 	}
 	for i := range writers {
-		t := &writer{machine: w.machine("writer"), transactional: fmt.Sprintf("w%d", i/2), newer: i < writers/2}
+		t := &writer{machine: w.machine("writer"), transactional: fmt.Sprintf("w%d", i/2), bumpsEpoch: i < writers/2}
 		w.writers, w.actors = append(w.writers, t), append(w.actors, t)
 	}
-	for range oldies {
+	for range oldConsumers {
 		o := &oldConsumer{zkClient: zkClient{machine: w.machine("old consumer"), timeout: 6 * time.Second}}
-		w.oldies, w.actors = append(w.oldies, o), append(w.actors, o)
+		w.oldConsumers, w.actors = append(w.oldConsumers, o), append(w.actors, o)
 	}
 	w.links = make([][]quality, len(w.actors))
 	for i := range w.links {
 		w.links[i] = make([]quality, len(w.actors))
 	}
-	w.rules = rules{promised: make([][]uint64, partitions), marks: make([]id.Offset, partitions), transactions: map[uint64]*transaction{}, offsets: map[string]decided{},
+	w.rules = rules{promised: make([][]uint64, partitions), highWatermarks: make([]id.Offset, partitions), transactions: map[uint64]*transaction{}, offsets: map[string]decided{},
 		terms: map[int]*node{}, epochs: map[id.BrokerEpoch]string{}}
 	for _, a := range w.actors {
 		a.boot()
@@ -77,7 +77,7 @@ func found(seed uint64, nodes int) *world {
 	return w
 }
 
-const clients, members, writers, oldies = 4, 4, 4, 2
+const clients, members, writers, oldConsumers = 4, 4, 4, 2
 
 func (w *world) machine(what string) machine {
 	number := len(w.actors)
@@ -118,16 +118,16 @@ func (w *world) after(d time.Duration, do func()) {
 func (w *world) run(until time.Duration) {
 	defer func() {
 		if p := recover(); p != nil { // the code under test refuses to go on
-			w.breaks("panic: %v\n%s", p, debug.Stack())
+			w.failf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
-	for w.broken == "" && len(w.queue) > 0 && w.queue[0].at <= until {
+	for w.violation == "" && len(w.queue) > 0 && w.queue[0].at <= until {
 		e := heap.Pop(&w.queue).(event)
 		w.now = e.at
 		e.do()
-		w.rules.look(w)
+		w.rules.check(w)
 	}
-	if w.broken == "" {
+	if w.violation == "" {
 		w.now = until
 	}
 }
@@ -138,19 +138,19 @@ func (w *world) between(least, most time.Duration) time.Duration {
 }
 
 // breaks ends the history: a rule does not hold.
-func (w *world) breaks(format string, args ...any) {
-	if w.broken == "" {
-		w.broken = fmt.Sprintf(format, args...)
-		w.say("BROKEN: %s", w.broken)
+func (w *world) failf(format string, args ...any) {
+	if w.violation == "" {
+		w.violation = fmt.Sprintf(format, args...)
+		w.logf("BROKEN: %s", w.violation)
 	}
 }
 
 // say writes a line of the history. Only the last ones are kept.
-func (w *world) say(format string, args ...any) {
-	if len(w.lines) >= 2*kept {
-		w.lines = append(w.lines[:0], w.lines[kept:]...)
+func (w *world) logf(format string, args ...any) {
+	if len(w.lines) >= 2*keptLogLines {
+		w.lines = append(w.lines[:0], w.lines[keptLogLines:]...)
 	}
 	w.lines = append(w.lines, fmt.Sprintf("%9.3f  ", w.now.Seconds())+fmt.Sprintf(format, args...))
 }
 
-const kept = 500
+const keptLogLines = 500

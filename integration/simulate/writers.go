@@ -16,7 +16,7 @@ import (
 type writer struct {
 	machine
 	transactional string // its id
-	newer         bool   // each transaction has another epoch (KIP-890)
+	bumpsEpoch    bool   // each transaction has another epoch (KIP-890)
 
 	producer  state.ProducerEpoch
 	sequences [partitions]int32
@@ -25,11 +25,11 @@ type writer struct {
 
 // transaction is one, as its writer knows it, and as readers of committed records saw it.
 type transaction struct {
-	number    uint64 // also the offset that it commits
-	by        string
-	asked     bool // to commit
-	committed bool // its writer was told so
-	seen      fate
+	number          uint64 // also the offset that it commits
+	by              string
+	commitRequested bool // to commit
+	committed       bool // its writer was told so
+	seen            fate
 }
 
 type fate string // "": no reader has come there yet
@@ -50,13 +50,13 @@ func (t *writer) boot() {
 func (t *writer) begin() {
 	t.command(&statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: &statepb.InitTransactionalId{
 		Id: t.transactional, Producer: -1, Epoch: -1, TimeoutMs: int32(transactionTimeout.Milliseconds())}}}, func(res *statepb.Result) {
-		t.goOnAs(res)
+		t.adoptEpoch(res)
 		t.transact()
 	})
 }
 
 // goOnAs begins to count anew with another epoch.
-func (t *writer) goOnAs(res *statepb.Result) {
+func (t *writer) adoptEpoch(res *statepb.Result) {
 	if p := (state.ProducerEpoch{ID: res.Value, Epoch: int16(res.Epoch)}); p != t.producer {
 		t.producer, t.sequences = p, [partitions]int32{}
 	}
@@ -72,7 +72,7 @@ func (t *writer) transact() {
 	for range 1 + t.w.random.IntN(4) {
 		records = append(records, in[t.w.random.IntN(len(in))])
 	}
-	if t.newer { // the partitions' leaders add these
+	if t.bumpsEpoch { // the partitions' leaders add these
 		t.write(x, records)
 		return
 	}
@@ -95,7 +95,7 @@ func (t *writer) write(x *transaction, records []int32) {
 	b := recordBatch{value: t.w.produced, producer: t.producer, sequence: t.sequences[p], transactional: t.transactional}
 	t.sequences[p]++
 	t.w.rules.transactions[b.value] = x
-	t.request(func(n *node) *node { return n.leaderOf(p) }, func(n *node, answer func(*statepb.Result)) { n.produceIn(t.newer, p, b, answer) },
+	t.request(func(n *node) *node { return n.leaderOf(p) }, func(n *node, answer func(*statepb.Result)) { n.produceIn(t.bumpsEpoch, p, b, answer) },
 		func(*statepb.Result) { t.write(x, records[1:]) })
 }
 
@@ -107,13 +107,13 @@ func (t *writer) commitOffset(x *transaction) {
 }
 
 func (t *writer) end(x *transaction) {
-	x.asked = t.w.random.IntN(4) > 0
+	x.commitRequested = t.w.random.IntN(4) > 0
 	t.command(&statepb.Command{Body: &statepb.Command_EndTransaction{EndTransaction: &statepb.EndTransaction{Id: t.transactional, Producer: t.producer.ID,
-		Epoch: int32(t.producer.Epoch), Commit: x.asked, NextEpoch: t.newer}}}, func(res *statepb.Result) {
-		if x.asked {
+		Epoch: int32(t.producer.Epoch), Commit: x.commitRequested, NextEpoch: t.bumpsEpoch}}}, func(res *statepb.Result) {
+		if x.commitRequested {
 			t.w.rules.committed(t.w, x)
 		}
-		t.goOnAs(res)
+		t.adoptEpoch(res)
 		t.after(t.w.between(0, 500*time.Millisecond), t.transact)
 	})
 }
@@ -146,7 +146,7 @@ func (t *writer) request(whom func(*node) *node, what func(n *node, answer func(
 					case res == nil || res.Code == statepb.Code_MARKERS_MISSING:
 						t.after(t.w.between(10*time.Millisecond, 100*time.Millisecond), again)
 					case res.Code != statepb.Code_OK:
-						t.w.say("%s is refused: %s", t.name, res.Text)
+						t.w.logf("%s is refused: %s", t.name, res.Text)
 						t.after(t.w.between(5*time.Second, 15*time.Second), t.begin)
 					default:
 						done(res)
@@ -157,7 +157,7 @@ func (t *writer) request(whom func(*node) *node, what func(n *node, answer func(
 	})
 	t.after(3*time.Second, func() {
 		answered(func() {
-			if t.newer {
+			if t.bumpsEpoch {
 				again()
 			} else {
 				t.begin() // in the same epoch, a request that is still on its way could count for the next transaction (KIP-890)
