@@ -10,9 +10,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Readers of committed records see all of a transaction whose producer asked for it, or nothing.
+// Transaction invariants: read_committed consumers see all of a transaction or none of it, and see
+// it only if its producer requested the commit.
 
-// settled reads what has become stable since the last time; all of it, when the leader is new.
+// checkStable verifies the records that became stable since the last call, or the whole stable log
+// after a leader change.
 func (r *rules) checkStable(s *replica) {
 	was, end := &r.stable[s.partition], s.log.FirstUnstable(s.hw)
 	if end < was.end {
@@ -34,7 +36,7 @@ func (r *rules) checkStable(s *replica) {
 	if err != nil {
 		panic(err)
 	}
-	skips := map[int64]bool{} // producers, as consumers do it (Fetcher.CompletedFetch)
+	skips := map[int64]bool{} // aborted producers, tracked as in Kafka's Fetcher.CompletedFetch
 	s.read(from, end, func(b record.Batch) {
 		aborted = slices.DeleteFunc(aborted, func(a log.AbortedTransaction) bool {
 			begun := a.First <= b.BaseOffset()
@@ -66,7 +68,7 @@ func (r *rules) saw(s *replica, b record.Batch, now fate) {
 	x.seen = now
 }
 
-// committed: a writer was told so.
+// committed checks a transaction whose commit was acknowledged to its writer.
 func (r *rules) committed(w *world, x *transaction) {
 	x.committed = true
 	if x.seen == skipped {
@@ -77,7 +79,7 @@ func (r *rules) committed(w *world, x *transaction) {
 	}
 }
 
-// offsetsDecided: an offset is committed with its transaction, and no earlier one comes after it.
+// offsetsDecided checks that an offset is committed only with its transaction, and never decreases.
 func (w *world) offsetsDecided(transactional string, v *state.View) {
 	row, ok := v.Offset(transactional, topic, 0)
 	if !ok || row.Offset == w.rules.offsets[transactional].of {
@@ -98,7 +100,7 @@ type decided struct {
 	at time.Duration
 }
 
-// transactionsGoOn says that none hangs.
+// checkTransactionLiveness checks that last stable offsets advance and writers keep committing.
 func (w *world) checkTransactionLiveness() {
 	for p, s := range w.rules.stable {
 		if s.end < w.rules.highWatermarks[p] && w.now-s.rose > 2*transactionTimeout {

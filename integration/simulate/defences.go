@@ -7,20 +7,22 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A client is harmed only when a defence fails and more faults strike just then. These rules do not wait for that: they look at the defences themselves.
+// Internal invariants. Violating one harms clients only if more faults follow at the right time, so
+// they are checked directly.
 
-// lastRecord is the last one that was promised of a partition. A log that has it has all before it.
+// lastRecord identifies a partition's last promised record. A log that has it has all earlier ones.
 type lastRecord struct {
 	end   id.Offset // 0: none
 	epoch id.LeaderEpoch
 }
 
-// keeps says whether a replica would have a record after a power cut.
+// hasDurably reports whether the record would survive a power failure on this replica.
 func (s *replica) hasDurably(last lastRecord) bool {
 	return last.end == 0 || s.log.SyncedEnd() >= last.end && s.log.EpochAt(last.end-1) == last.epoch
 }
 
-// mayLead: whoever may be elected has on disk all that was promised. Of a lost disk the metadata knows only when the next one has registered.
+// checkElectable checks that every electable replica has all promised records on disk. A wiped node
+// is exempt until its new disk registers, since the metadata cannot know earlier.
 func (r *rules) checkElectable(w *world, p int32) {
 	row := r.rows[p]
 	for _, b := range slices.Concat(row.ISR, row.Eligible) {
@@ -30,7 +32,8 @@ func (r *rules) checkElectable(w *world, p int32) {
 	}
 }
 
-// copied: what a leader has written itself and promises outlives the loss of a disk.
+// checkRedundancy checks that a promised record of the leader's own epoch is on at least minISR
+// disks.
 func (r *rules) checkRedundancy(s *replica) {
 	w, last, disks := s.n.w, r.last[s.partition], 0
 	for _, b := range s.row.Replicas {
@@ -43,7 +46,7 @@ func (r *rules) checkRedundancy(s *replica) {
 	}
 }
 
-// fenced: a broker's lease has ended by then. Those who take its partitions do not wait for it.
+// fenced checks that a fenced broker's lease has expired, because new leaders do not wait for it.
 func (w *world) fenced(b id.BrokerID, v *state.View) {
 	n := w.cluster[b]
 	row, _ := v.Broker(b)
@@ -52,7 +55,7 @@ func (w *world) fenced(b id.BrokerID, v *state.View) {
 	}
 }
 
-// registered: a broker epoch names one incarnation.
+// registered checks that no two incarnations get the same broker epoch.
 func (r *rules) registered(w *world, b id.BrokerID, v *state.View) {
 	row, _ := v.Broker(b)
 	if other, given := r.epochs[row.Epoch]; given && other != row.Nonce {
@@ -61,7 +64,7 @@ func (r *rules) registered(w *world, b id.BrokerID, v *state.View) {
 	r.epochs[row.Epoch] = row.Nonce
 }
 
-// reigns: a term of Raft has one leader.
+// checkElectionSafety checks that a Raft term has at most one leader.
 func (r *rules) checkElectionSafety(n *node) {
 	if other := r.terms[n.disk.term]; other != nil {
 		n.w.failf("one order: %s and %s both lead the cluster in term %d", other.name, n.name, n.disk.term)

@@ -6,7 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// fillDisk leaves no space for records. As in the broker, the metadata log and a leader's transaction markers use the reserve.
+// fillDisk leaves no space for records. As in the broker, the metadata log and a leader's
+// transaction markers use the reserve.
 func fillDisk(n *node, _ *fault) (over func()) {
 	return n.w.changeNodes(func(o *node, by int) {
 		if o == n {

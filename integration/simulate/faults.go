@@ -9,21 +9,21 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// fault strikes a machine, and is over after a while.
+// fault is a temporary failure in a history's plan.
 type fault struct {
-	number int // in the plan of its seed
+	number int // index in the seed's full plan
 	at     time.Duration
-	when   trigger // that it waits for from then on, if any
+	when   trigger // optional event to wait for after at
 	kind   string
-	who    int // by its number on the network, or one of the following
-	other  int // of faults between two
+	who    int // machine number, or one of the placeholders below
+	other  int // peer, for faults between two machines
 	lasts  time.Duration
-	late   time.Duration // of those that delay something
+	late   time.Duration // added latency, for delay faults
 }
 
 const (
-	leads  = -1 - iota // the node that leads the cluster then
-	theOne             // of the two that its moment concerns
+	leads  = -1 - iota // the controller at injection time
+	theOne             // the first of the trigger's two nodes
 	theOther
 )
 
@@ -53,14 +53,15 @@ func (f fault) String() string {
 // actor is what runs on a machine.
 type actor interface {
 	boot()
-	lose() // power
+	lose() // simulates a power failure
 	on() *machine
 }
 
 func (m *machine) on() *machine { return m }
 func (m *machine) lose()        { m.kill() }
 
-// kind is what a fault does. strike returns what ends it; nil: it does nothing.
+// kind is a type of fault. inject returns a function that ends the fault, or nil if it did not
+// apply.
 type kind struct {
 	between, delays bool
 	inject          func(w *world, a actor, f *fault) (over func())
@@ -105,7 +106,7 @@ var kinds = map[string]kind{
 	"delay what comes to": {delays: true, inject: func(w *world, a actor, f *fault) func() {
 		return w.delay(f.late, func(l link) bool { return l.to == a.on().number })
 	}},
-	"choke": {delays: true, inject: func(w *world, a actor, f *fault) func() { // it hears late, and half-way it is heard no more
+	"choke": {delays: true, inject: func(w *world, a actor, f *fault) func() { // delays inbound traffic, then also drops outbound from half-way
 		over, mute := w.delay(f.late, func(l link) bool { return l.to == a.on().number }), func() {}
 		w.after(f.lasts/2, func() { mute = w.cut(func(l link) bool { return l.from == a.on().number }) })
 		return func() { over(); mute() }
@@ -126,7 +127,7 @@ var kinds = map[string]kind{
 	"wipe":                        {inject: ofNodes(wipe)},
 }
 
-// ofNodes is a fault that does nothing to clients.
+// ofNodes restricts a fault to brokers.
 func ofNodes(strike func(*node, *fault) func()) func(*world, actor, *fault) func() {
 	return func(_ *world, a actor, f *fault) func() {
 		if n, ok := a.(*node); ok {
@@ -143,7 +144,8 @@ func slows(what func(*node) *time.Duration) kind {
 	})}
 }
 
-// moveLeaderships is an operator who gives what a node leads to others, and back. The node is not fenced, and keeps its lease.
+// moveLeaderships moves a node's partition leaderships away and back, as an operator would. The
+// node is not fenced and keeps its lease.
 func moveLeaderships(n *node, _ *fault) (back func()) {
 	move := func(p int32, to id.BrokerID) bool {
 		l := n.w.controllerNode()
@@ -166,8 +168,9 @@ func moveLeaderships(n *node, _ *fault) (back func()) {
 	}
 }
 
-// wipe has a node lose its records, and come back with another directory. It keeps the metadata log: the model of Raft replaces no voter.
-// One disk may be lost at a time, and not the only one that may lead.
+// wipe erases a node's records and gives it a new directory ID. The metadata log stays, because the
+// Raft model cannot replace voters. Only one disk is lost at a time, and never that of the only
+// electable replica.
 func wipe(n *node, _ *fault) (over func()) {
 	w := n.w
 	if !n.up || n.self.Epoch == 0 || w.wiped != nil {
@@ -178,7 +181,7 @@ func wipe(n *node, _ *fault) (over func()) {
 			return nil
 		}
 		if l := n.replicas[p].leads; row.Leader == id.BrokerID(n.number) && (l == nil || l.pendingISR != nil) {
-			return nil // it may be about to go on alone
+			return nil // it may be about to become the only electable replica
 		}
 	}
 	n.lose()
@@ -212,7 +215,7 @@ func (w *world) inject(f fault) {
 	}
 }
 
-// leads is the node that runs the controller; nil: none does.
+// controllerNode returns a running node that acts as controller, or nil.
 func (w *world) controllerNode() *node {
 	for _, n := range w.cluster {
 		if n.up && !n.stopped && n.term != nil {
@@ -222,7 +225,7 @@ func (w *world) controllerNode() *node {
 	return nil
 }
 
-// lose cuts the power of some machines, until they are started again.
+// lose powers off the selected machines and returns a function that restarts them.
 func (w *world) lose(which func(actor) bool) (over func()) {
 	var lost []actor
 	for _, a := range w.actors {
@@ -246,7 +249,7 @@ func (w *world) delay(late time.Duration, which func(link) bool) (over func()) {
 	return w.change(which, func(q *quality, by int) { q.late += time.Duration(by) * late })
 }
 
-// change makes links worse, and returns what makes them as they were.
+// change degrades the selected links and returns a function that restores them.
 func (w *world) change(which func(link) bool, change func(q *quality, by int)) (over func()) {
 	all := func(by int) {
 		for from := range w.links {

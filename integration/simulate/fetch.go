@@ -12,16 +12,16 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/replication"
 )
 
-// ask is what a follower says and wants.
+// fetchRequest is a follower's fetch for one partition.
 type fetchRequest struct {
 	replication.Position
 	stamp   time.Duration
 	stamped bool
 	sent    time.Duration
-	hw      id.Offset // that it knows
+	hw      id.Offset // the follower's high watermark
 }
 
-// news is what a leader answers.
+// fetchResponse is the leader's response. The follower echoes stamp to renew the leader's lease.
 type fetchResponse struct {
 	replication.Response
 	stamp time.Duration
@@ -33,7 +33,7 @@ func (r *replica) notLeader() fetchResponse {
 	return fetchResponse{Response: res}
 }
 
-// parked is a fetch that waits for news.
+// parked is a fetch that waits at the leader for records or a new high watermark.
 type parked struct {
 	from   lease.Member
 	ask    fetchRequest
@@ -41,14 +41,15 @@ type parked struct {
 	answer func(fetchResponse)
 }
 
-// fetch pulls from the leader, again and again: what it asks for says what is on disk here.
+// fetch runs the follower's fetch loop while role is current. It syncs first, because the fetch
+// offset acknowledges everything below it.
 func (r *replica) fetch(role int) {
 	if r.role != role {
 		return
 	}
 	sync := r.log.Sync
 	//plant:follower-unsynced sync = func() (id.Offset, error) { return r.log.LogEnd(), nil }
-	offset, err := sync() // it may have led, and appended
+	offset, err := sync() // also covers appends from an earlier leadership
 	if err != nil {
 		panic(err)
 	}
@@ -111,7 +112,7 @@ func (r *replica) applyFetch(pos replication.Position, res *replication.Response
 	return true
 }
 
-// fetched takes in what a follower says, and answers when there is something new for it.
+// handleFetch records a follower's position and parks its fetch until there is something to return.
 func (r *replica) handleFetch(from lease.Member, a fetchRequest, answer func(fetchResponse)) {
 	l := r.leads
 	//plant:older-epoch if l != nil { a.Epoch = max(a.Epoch, l.epoch) }
@@ -145,13 +146,13 @@ func (r *replica) diverges(a fetchRequest) bool {
 	return replication.Parts(a.LastEpoch, a.Offset, replication.EpochEnd(r.log.EndOffsetForEpoch(a.LastEpoch)))
 }
 
-// tellFollowers answers the fetches for which there is news, or whose time is over.
+// completeFetches responds to the parked fetches that have new data or have timed out.
 func (r *replica) completeFetches() {
 	l := r.leads
 	l.parked = slices.DeleteFunc(l.parked, func(p *parked) bool {
 		x := fetchResponse{replication.NewResponse(r.id()), r.n.clock()}
 		x.LogStart = r.log.LogStart()
-		if r.hw >= l.epochStart { // before, it does not say what is committed
+		if r.hw >= l.epochStart { // until then, a new leader's high watermark may be stale
 			x.HighWatermark = r.hw
 		}
 		switch end := r.log.EndOffsetForEpoch(p.ask.LastEpoch); {

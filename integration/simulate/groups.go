@@ -6,7 +6,8 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 )
 
-// inquiry is a request that a node has the group coordinator answer for a client, over fail-overs, as groupcoord.Client does.
+// groupRequest is a client request that a node forwards to the group coordinator and retries across
+// failovers, as groupcoord.Client does.
 type groupRequest struct {
 	n      *node
 	r      core.Request
@@ -14,10 +15,11 @@ type groupRequest struct {
 	answer func(*reply)
 	over   bool
 	tries  int    // only the last one counts
-	cancel func() // that one
+	cancel func() // cancels the latest attempt
 }
 
-// askGroups answers when this node's state shows what the coordinator says. It goes on until stop is called.
+// askGroups forwards a request, retrying until stop is called. It calls answer once this node has
+// applied the index of the reply.
 func (n *node) askGroups(r core.Request, answer func(*reply)) (stop func()) {
 	q := &groupRequest{n: n, r: r, begun: n.clock(), answer: answer, cancel: func() {}}
 	q.try()
@@ -29,10 +31,11 @@ func (n *node) askGroups(r core.Request, answer func(*reply)) (stop func()) {
 	}
 }
 
-// keptAlive is how long a node may take a broken connection to another one for a good one (keepAlive in cluster/config.go).
+// keptAlive is how long a broken inter-node connection may go undetected (keepAlive in
+// cluster/config.go).
 const keptAlive = 10 * time.Second
 
-// try asks whoever leads.
+// try sends the request to the known Raft leader.
 func (q *groupRequest) try() {
 	q.tries++
 	n, try, asked := q.n, q.tries, q.n.leader
@@ -61,7 +64,7 @@ func (q *groupRequest) try() {
 	q.watch(try, l, l.process)
 }
 
-// again asks anew after a pause: the last coordinator may have carried the request out.
+// again retries after a pause. It sets Repeat, since the previous attempt may have taken effect.
 func (q *groupRequest) again(try int) {
 	q.n.after(50*time.Millisecond, func() {
 		if !q.over && q.tries == try {
@@ -71,7 +74,7 @@ func (q *groupRequest) again(try int) {
 	})
 }
 
-// watch gives a try up when another node leads, or another process of the same one.
+// watch abandons an attempt when the leader changes or restarts.
 func (q *groupRequest) watch(try int, asked *node, process int) {
 	q.n.after(200*time.Millisecond, func() {
 		switch {

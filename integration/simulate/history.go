@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// history is all that there is to say of one: everything else follows.
+// history holds the inputs that fully determine one simulation.
 type history struct {
 	seed   uint64
 	nodes  int
@@ -17,11 +17,11 @@ type history struct {
 }
 
 const (
-	faultPeriod    = time.Minute      // for how long faults strike
-	recoveryPeriod = 40 * time.Second // after which everything must serve again
+	faultPeriod    = time.Minute
+	recoveryPeriod = 40 * time.Second // time after the last fault by which everything must serve again
 )
 
-// draw makes the history of a seed.
+// draw generates the history for a seed.
 func draw(seed uint64) history {
 	random := rand.New(rand.NewPCG(seed, 1))
 	h := history{seed: seed, nodes: 3 + random.IntN(5)}
@@ -29,13 +29,13 @@ func draw(seed uint64) history {
 	return h
 }
 
-// only leaves some of the faults, by their numbers.
+// only keeps just the faults with the given numbers.
 func (h history) only(numbers []int) history {
 	h.faults = slices.DeleteFunc(slices.Clone(h.faults), func(f fault) bool { return !slices.Contains(numbers, f.number) })
 	return h
 }
 
-// play returns the world as it was when a rule broke, or at the end.
+// play runs the history to its end or first violation, and returns the final world.
 func (h history) play() *world {
 	w := newWorld(h.seed, h.nodes)
 	for _, f := range h.faults {
@@ -50,7 +50,7 @@ func (h history) play() *world {
 	return w
 }
 
-// shrink leaves out what is not needed for a rule to break.
+// shrink removes the faults that are not needed to cause a violation.
 func (h history) shrink() history {
 	for size := (len(h.faults) + 1) / 2; size > 0; size /= 2 {
 		for from := 0; from < len(h.faults); {
@@ -66,7 +66,6 @@ func (h history) shrink() history {
 	return h
 }
 
-// again is the command that plays the history again.
 func (h history) replayCommand() string {
 	var numbers []string
 	for _, f := range h.faults {

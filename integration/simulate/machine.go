@@ -2,26 +2,27 @@ package main
 
 import "time"
 
-// machine is a computer on the network. It runs one process at a time, by a clock of its own, which goes on while the process is stopped.
+// machine is a simulated host. It runs one process at a time and has its own clock, which advances
+// while the process is suspended.
 type machine struct {
 	w      *world
 	name   string
 	number int           // on the network
-	ahead  time.Duration // of its clock
+	ahead  time.Duration // clock offset
 	rate   float64       // clocks may differ by a percent
 
 	up      bool
 	stopped bool // SIGSTOP
-	process int  // counts them
+	process int  // incremented on every start
 	missed  []func()
 }
 
-// clock is what clock.Clock.Boot would say there.
+// clock is the machine's equivalent of clock.Clock.Boot.
 func (m *machine) clock() time.Duration {
 	return m.ahead + time.Duration(float64(m.w.now)*m.rate)
 }
 
-// run does something in the process that runs, as soon as it does run.
+// run calls do now, or on resume if the process is suspended.
 func (m *machine) run(do func()) {
 	if m.stopped {
 		m.missed = append(m.missed, do)
@@ -30,7 +31,7 @@ func (m *machine) run(do func()) {
 	do()
 }
 
-// after is a timer of the process, and ends with it.
+// after sets a timer that is cancelled if the process dies.
 func (m *machine) after(d time.Duration, do func()) {
 	process := m.process
 	m.w.after(d, func() {
@@ -40,7 +41,7 @@ func (m *machine) after(d time.Duration, do func()) {
 	})
 }
 
-// every does something now and again and again.
+// every calls do now and then at intervals of d.
 func (m *machine) every(d time.Duration, do func()) {
 	do()
 	m.after(d, func() { m.every(d, do) })
@@ -62,7 +63,7 @@ func (m *machine) stop() {
 	m.w.logf("%s stands still", m.name)
 }
 
-// resume goes on with what was missed, in any order: threads do as they like.
+// resume runs the deferred events in random order, to model thread scheduling.
 func (m *machine) resume() {
 	m.w.logf("%s goes on", m.name)
 	missed := m.missed
@@ -73,19 +74,20 @@ func (m *machine) resume() {
 	}
 }
 
-// link is the way from one machine to another.
+// link is one direction of the network path between two machines.
 type link struct{ from, to int }
 
 type quality struct {
 	cuts   int // faults that cut it
 	late   time.Duration
-	strays time.Duration // how much later some messages come, as those of a connection that was given up
+	strays time.Duration // extra delay of some messages, as on an abandoned connection
 }
 
-// send has something done by the process that runs at another machine now. It may be lost, but only with the connection.
+// send delivers do to the current process of another machine. It is lost only if that process dies
+// or the link is cut.
 func (m *machine) send(to *machine, do func()) { m.sendOr(to, do, func() {}) }
 
-// sendOr is send for those who have to know when it was lost.
+// sendOr is like send, but calls lost if the message is dropped.
 func (m *machine) sendOr(to *machine, do, lost func()) {
 	if m == to {
 		m.after(0, do)
@@ -112,12 +114,14 @@ func (m *machine) sendOr(to *machine, do, lost func()) {
 	m.w.after(takes, arrive)
 }
 
-// ask sends a question. Whoever answers it says what the process that asked is to do then.
+// ask models an RPC. question runs on the remote machine, and the function it passes to answer runs
+// in the calling process.
 func (m *machine) ask(to *machine, question func(answer func(do func()))) {
 	m.askOr(to, question, func() {})
 }
 
-// askOr is ask for those who wait as long as their connection stands. lost is called when the question or its answer was lost with it.
+// askOr is like ask, but calls lost if the request or response is dropped. It serves callers that
+// wait as long as their connection is open.
 func (m *machine) askOr(to *machine, question func(answer func(do func())), lost func()) {
 	process := m.process
 	mine := func(do func()) func() {

@@ -1,30 +1,20 @@
-// Command simulate plays histories of whole clusters in one thread, with a network, disks and clocks of its own, until a rule breaks.
-// `make simulate` runs it.
+// Command simulate is a deterministic cluster simulator. It runs random fault histories on a
+// simulated network, disks and clocks until an invariant is violated. `make simulate` runs it.
 //
-// The rooms that decide are those of the broker: raftmeta/state, raftmeta/controller, groupcoord/coordinator, internal/lease, partition/replication and
-// partition/log. They get time, messages and files from outside, here from world. What stands around them in the broker, with goroutines and locks, is
-// written anew here, as events.
+// The decision logic is the broker's own: raftmeta/state, raftmeta/controller,
+// groupcoord/coordinator, internal/lease, partition/replication and partition/log. The concurrent
+// code around those packages is modelled here as events. All events run on one goroutine and all
+// randomness comes from the seed, so every history can be replayed exactly.
 //
-//	world.go     what happens next, and chance
-//	machine.go   processes, clocks, and the network between them
-//	raft.go      a model of hashicorp/raft
-//	node.go      a broker: the state, its registration, its commands
-//	reports.go   leases, and proof of death
-//	term.go      what the leader of the cluster runs
-//	replica.go   copies of partitions: who leads, and what the others have
-//	groups.go    how a node asks the group coordinator
-//	sessions.go  ZooKeeper's clients
-//	producers.go what they write
-//	members.go   consumers of a group
-//	oldies.go    consumers of the same group by ZooKeeper
-//	writers.go   producers in transactions
-//	markers.go   how leaders end these
-//	faults.go    what strikes
-//	plan.go      and when
-//	history.go   a whole history, and how a failed one is made shorter
-//	rules.go     what must be true
-//	defences.go  what must be true so that the next fault does no harm
-//	committed.go what must be true of transactions
+// A history (history.go, plan.go, faults.go) runs in a world, which holds the event queue and the
+// machines. A machine runs a node or a client. A node is a broker, with a Raft model, partition
+// replicas and, on the Raft leader, a term that runs the controller and group coordinator. An
+// incarnation is one registration of a broker, identified by its broker epoch. The clients are
+// idempotent producers with ZooKeeper sessions (client), consumers in one group (member,
+// oldConsumer) and transactional producers (writer).
+//
+// rules.go checks client guarantees, defences.go internal invariants, and committed.go
+// transactions. A record is promised once it is acknowledged or visible to consumers.
 package main
 
 import (
@@ -92,7 +82,7 @@ func usageError(format string, args ...any) {
 	os.Exit(2)
 }
 
-// chosen leaves the faults that a list with commas names.
+// chosen keeps the faults in a comma-separated list of numbers.
 func (h history) chosen(list string) (history, error) {
 	var numbers []int
 	for s := range strings.SplitSeq(list, ",") {
@@ -105,7 +95,8 @@ func (h history) chosen(list string) (history, error) {
 	return h.only(numbers), nil
 }
 
-// tell plays a history, and ends the program with what came of it.
+// replayAndExit runs a history, prints its log, and exits with status 1 on a violation, otherwise
+// 0.
 func replayAndExit(h history) {
 	w := h.play()
 	fmt.Printf("%d nodes, with the numbers from 0 on; then %d clients, %d members of a group, %d writers in transactions, and %d old consumers\n", h.nodes, clients, members, writers, oldConsumers)

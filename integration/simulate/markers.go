@@ -13,8 +13,9 @@ func (r *replica) id() state.TopicIDPartition {
 	return state.TopicIDPartition{Topic: [16]byte(topicID), Partition: r.partition}
 }
 
-// produceIn appends a record of a transaction, when this node knows that as it was when the record was sent. adds: it puts the partition into the
-// transaction.
+// produceIn appends a transactional record after verifying that the partition is in the producer's
+// open transaction, catching up on metadata if needed. If adds is set, the leader adds the
+// partition itself (KIP-890).
 func (n *node) produceIn(adds bool, p int32, b recordBatch, answer func(*statepb.Result)) {
 	known := func() bool {
 		t, ok := n.view.Transaction(b.transactional)
@@ -22,7 +23,7 @@ func (n *node) produceIn(adds bool, p int32, b recordBatch, answer func(*statepb
 	}
 	take := func() {
 		switch {
-		case n.replicas[p].leads == nil: // it may be the last to know
+		case n.replicas[p].leads == nil: // its metadata may be stale, so the client retries
 			answer(nil)
 			return
 		case !known():
@@ -58,8 +59,8 @@ func (n *node) produceIn(adds bool, p int32, b recordBatch, answer func(*statepb
 	})
 }
 
-// endTransactions writes the markers that a partition lacks of some transactions, and tells when all replicas in sync have them. The next leader does what
-// this one does not.
+// endTransactions writes the missing markers of the named transactions, and reports them once the
+// ISR has them. The next leader completes any unfinished work.
 func (r *replica) endTransactions(names ...string) {
 	l := r.leads
 	if l == nil {
@@ -80,7 +81,7 @@ func (r *replica) endTransactions(names ...string) {
 func (r *replica) append(markers []record.Marker) {
 	for _, m := range markers {
 		r.n.w.produced++
-		m.Timestamp = int64(r.n.w.produced) // by which records are known
+		m.Timestamp = int64(r.n.w.produced) // the timestamp identifies a record
 		if _, err := r.log.AppendMarker(m, r.leads.epoch, r.n.clockMs()); err != nil {
 			panic(err)
 		}
@@ -97,7 +98,7 @@ func (n *node) reportMarkers(written []*statepb.WrittenMarkers) {
 	})
 }
 
-// owed are the transactions whose markers a new leader has to write.
+// markersDue returns the transactional IDs whose markers a new leader must write.
 func (r *replica) markersDue() (names []string) {
 	r.n.view.MarkersDue(r.id(), func(t *state.Transaction) bool {
 		names = append(names, t.ID)
@@ -106,7 +107,8 @@ func (r *replica) markersDue() (names []string) {
 	return names
 }
 
-// endHanging aborts what is open in a new leader's log and nowhere else. No history here has such: elections are clean.
+// endHanging fails if a new leader's log has an open transaction that the metadata does not know.
+// The broker would abort it, but with only clean elections none may exist.
 func (r *replica) endHanging() {
 	l := r.leads
 	r.n.propose(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}, func(res *statepb.Result) {

@@ -12,21 +12,20 @@ import (
 	"github.com/barnabas-mq/barnabas/groupcoord/core"
 )
 
-// member is a machine with a consumer of a group, which reads what it is given. Some speak ConsumerGroupHeartbeat (KIP-848), others JoinGroup; all
-// are in one group.
+// member is a consumer using the KIP-848 or the classic protocol. All members share one group.
 type member struct {
 	machine
 	classic bool
 
 	id    string
 	epoch int32 // or generation; 0: it has to join
-	at    *node // whom it takes for the coordinator
-	asked int   // number of the request that waits for its answer
+	at    *node // broker that it sends group requests to
+	asked int   // number of the outstanding request
 
 	owned        []int32 // partitions that it reads now
-	assigned     []int32 // that it is to read, from the next poll on
-	ownedChanged bool    // the coordinator does not know what is owned
-	lost         bool    // an answer was: everything is said again, to be told everything
+	assigned     []int32 // assignment to adopt at the next poll
+	ownedChanged bool    // owned has not been reported yet
+	lost         bool    // a response was lost, so send a full heartbeat to get a full response
 	settled      bool    // classic: it has an assignment
 }
 
@@ -45,7 +44,7 @@ func (m *member) boot() {
 	m.after(m.w.between(2*time.Second, 5*time.Second), m.step)
 }
 
-// step is the next request, one at a time.
+// step sends the next request. Only one is outstanding at a time.
 func (m *member) step() {
 	switch {
 	case !m.classic:
@@ -86,7 +85,7 @@ func (m *member) request(req kmsg.Request, patience time.Duration) {
 }
 
 func (m *member) heartbeat() {
-	if m.assigned != nil && m.epoch > 0 { // a poll: it gives up, then takes
+	if m.assigned != nil && m.epoch > 0 { // a poll applies the new assignment
 		m.owned, m.assigned, m.ownedChanged = m.assigned, nil, true
 	}
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -105,7 +104,7 @@ func (m *member) heartbeat() {
 }
 
 func (m *member) join() {
-	m.owned = nil // an eager one gives up everything before
+	m.owned = nil // the eager protocol revokes everything first
 	meta := kmsg.NewConsumerMemberMetadata()
 	meta.Version, meta.Topics = 1, []string{topic}
 	req := kmsg.NewPtrJoinGroupRequest()
@@ -115,7 +114,7 @@ func (m *member) join() {
 	m.request(req, pollWithin+5*time.Second)
 }
 
-// answered takes in a response, and goes on.
+// answered handles a response and schedules the next request.
 func (m *member) answered(resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.ConsumerGroupHeartbeatResponse:
@@ -164,7 +163,7 @@ func (m *member) answered(resp kmsg.Response) {
 	}
 }
 
-// failed takes in an error: the member joins anew, or asks again.
+// failed reports whether code is an error, and if so schedules a retry or rejoin.
 func (m *member) failed(code int16) bool {
 	if code == 0 {
 		return false
@@ -182,7 +181,7 @@ func (m *member) failed(code int16) bool {
 	return true
 }
 
-// deal is what the leader of a classic group gives: partitions by turns.
+// assignRoundRobin computes the assignment as the leader of a classic group.
 func assignRoundRobin(resp *kmsg.JoinGroupResponse) (all []kmsg.SyncGroupRequestGroupAssignment) {
 	for i, m := range resp.Members {
 		a := kmsg.ConsumerMemberAssignment{Version: 1, Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic}}}

@@ -14,17 +14,17 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// node is a machine with a broker: what stays on its disk, and what its process knows.
+// node is a simulated broker, with its durable and in-memory state.
 type node struct {
 	machine
 	disk      raftDisk
 	saved     snapshot
-	files     *vfs.Mem // with the logs of its replicas
-	directory string   // the id of these
+	files     *vfs.Mem // holds the partition logs
+	directory string   // directory ID of files
 	diskFull  int      // active faults that leave no space for records
 
-	slow  struct{ log, disk, commands time.Duration } // how late it applies entries, syncs, and has its commands taken, while faults make it so
-	waits bool                                        // to apply entries
+	slow  struct{ log, disk, commands time.Duration } // injected delays of apply, sync and proposals
+	waits bool                                        // a delayed apply is scheduled
 	raft
 	broker
 	term *term // nil: it does not run the controller and the coordinator
@@ -38,20 +38,20 @@ type snapshot struct {
 
 const snapshotEvery = 200 // entries
 
-// broker is what the process knows beside Raft.
+// broker is a node's in-memory state, apart from Raft's.
 type broker struct {
 	state *state.State
 	view  *state.View
 	nonce string // of its registration
 	self  lease.Member
-	again bool // it is not the first of this process
+	again bool // this process has registered before
 
-	sequence []*proposal // without a result, in order
-	proposed uint64      // number of the last one
+	sequence []*proposal // pending proposals, in order
+	proposed uint64      // last sequence number used
 
 	lease    lease.Lease
 	reported time.Duration // when the last report was sent
-	answered time.Duration // when the last one that was answered had been sent
+	answered time.Duration // send time of the last acknowledged report
 
 	sessions map[id.SessionID]*attachment
 	replicas []*replica
@@ -62,7 +62,7 @@ type broker struct {
 // proposal is a command of this incarnation.
 type proposal struct {
 	command *statepb.Command
-	settled func(*statepb.Result) // nil: what it came to is unknown, and this incarnation is over
+	settled func(*statepb.Result) // receives nil if the outcome is unknown because the incarnation ended
 }
 
 func (n *node) newDisk() {
@@ -98,7 +98,7 @@ func (n *node) boot() {
 	n.every(200*time.Millisecond, n.probePeers)
 }
 
-// apply folds an entry of the log into the state, and tells everybody here.
+// apply applies a committed entry and notifies the node's components.
 func (n *node) apply(i id.Index, t id.Term, data []byte) []state.Settled {
 	a := n.state.Apply(i, t, data)
 	n.view = a.View
@@ -121,7 +121,7 @@ func (n *node) apply(i id.Index, t id.Term, data []byte) []state.Settled {
 	return a.Settled
 }
 
-// register makes this process an incarnation of its broker, and again when the former was fenced.
+// register requests a broker epoch if the process has none, after startup or fencing.
 func (n *node) register() {
 	if n.self.Epoch != 0 {
 		return
@@ -135,7 +135,7 @@ func (n *node) register() {
 		EndsBelow: known.EndsBelow(id.DirectoryID(n.directory)), Endpoints: []*statepb.Endpoint{{Listener: "PLAINTEXT", Host: n.name, Port: 9092}}}}})
 }
 
-// recognize sees in the state which incarnation this process is.
+// updateRegistration detects in the metadata that this process was registered or fenced.
 func (n *node) updateRegistration() {
 	row, ok := n.view.Broker(id.BrokerID(n.number))
 	live := ok && n.nonce != "" && row.Nonce == n.nonce && row.Liveness == state.Live
@@ -154,7 +154,7 @@ func (n *node) updateRegistration() {
 	}
 }
 
-// tellLeader has commands put into the log, if they arrive.
+// sendToLeader forwards commands to the Raft leader, without retries.
 func (n *node) sendToLeader(cs ...*statepb.Command) {
 	if n.leader >= 0 {
 		l := n.w.cluster[n.leader]
@@ -164,8 +164,8 @@ func (n *node) sendToLeader(cs ...*statepb.Command) {
 	}
 }
 
-// propose puts a command into the log, once, whatever becomes of messages and leaders. settled is told what it came to when this node
-// has applied it.
+// propose submits a command, which is applied at most once despite retries and leader changes.
+// settled receives the result after the local apply.
 func (n *node) propose(c *statepb.Command, settled func(*statepb.Result)) {
 	if n.self.Epoch == 0 {
 		settled(nil)
@@ -177,7 +177,7 @@ func (n *node) propose(c *statepb.Command, settled func(*statepb.Result)) {
 	n.sendToLeader(c)
 }
 
-// repeat says again what has no result. The state knows what it has had.
+// resendProposals resends the pending commands. The state machine deduplicates them.
 func (n *node) resendProposals() {
 	if len(n.sequence) == 0 {
 		return
@@ -201,7 +201,7 @@ func (n *node) settle(all []state.Settled) {
 	}
 }
 
-// lose is a power cut. The others' connections break, so they look whether it is dead.
+// lose simulates a power failure. Peers see their connections break and probe the node.
 func (n *node) lose() {
 	n.kill()
 	n.files = n.files.CrashClone(n.w.random, vfs.Crash{Keep: n.w.random.Float64(), Torn: true})

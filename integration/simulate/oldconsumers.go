@@ -13,17 +13,17 @@ import (
 	"github.com/barnabas-mq/barnabas/zkcompat/ztree"
 )
 
-// oldConsumer is a machine with a consumer of the group by ZooKeeper, which does as Kafka's of 0.8.2 (docs/design/old-consumers.md).
+// oldConsumer models the ZooKeeper-based consumer of Kafka 0.8.2 (docs/design/old-consumers.md).
 type oldConsumer struct {
 	zkClient
 	id       string
-	life     int     // counts its sessions: what an earlier one began is void
+	life     int     // session counter; invalidates callbacks of earlier sessions
 	owned    []int32 // partitions that it reads now
 	want     []int32 // those that it has yet to claim
-	busy     bool    // with an attempt to get its part
-	again    bool    // an event came meanwhile
-	attempts int     // that failed
-	watches  id.ZXID // the list of members that it knows; 0: it has heard that there is another one
+	busy     bool    // a rebalance attempt is in progress
+	again    bool    // a watch fired during the attempt
+	attempts int     // consecutive failed attempts
+	watches  id.ZXID // zxid of the watched member list; 0 after the watch has fired
 
 	readers []*reader
 	conns   []*fetchConn
@@ -43,9 +43,9 @@ func (o *oldConsumer) boot() {
 	o.startReaders()
 }
 
-// ---- how it speaks with its broker ----
+// ZooKeeper requests and watches.
 
-// call has the broker that has its connection do something, and the next one if that ends first.
+// call runs a request on the connected broker, and retries it after a reconnect.
 func (o *oldConsumer) call(question func(at *node, a *attachment, answer func(do func()))) {
 	life, at, epoch, answered := o.life, o.at, o.attached, false
 	connected := func() bool { return o.at == at && o.attached == epoch }
@@ -62,7 +62,7 @@ func (o *oldConsumer) call(question func(at *node, a *attachment, answer func(do
 					})
 				})
 			}
-		}, func() { // it was lost with the connection, also if the cut was too short for a ping to meet it
+		}, func() { // the connection broke, even if no ping noticed the brief partition
 			o.after(o.timeout*2/3, func() {
 				if !answered && o.life == life && connected() {
 					o.at = nil
@@ -84,7 +84,7 @@ func (o *oldConsumer) call(question func(at *node, a *attachment, answer func(do
 	look()
 }
 
-// write changes a znode. Its code is ZooKeeper's word for what came of it.
+// write changes a znode and passes the result code to done.
 func (o *oldConsumer) write(w ztree.Write, done func(statepb.Code)) {
 	w.Version = -1
 	o.call(func(at *node, a *attachment, answer func(func())) {
@@ -109,7 +109,8 @@ func (o *oldConsumer) write(w ztree.Write, done func(statepb.Code)) {
 	})
 }
 
-// hangUp closes its connection to a broker that does not know what came of a write, as zkcompat's conn.settled does. It asks another one.
+// hangUp closes the connection after a write with an unknown outcome, as zkcompat does. The client
+// reconnects.
 func (o *oldConsumer) hangUp(at *node, a *attachment) {
 	if at.sessions[a.session] == a {
 		delete(at.sessions, a.session)
@@ -122,9 +123,10 @@ func (o *oldConsumer) hangUp(at *node, a *attachment) {
 	})
 }
 
-// tellOfLists tells old consumers that are connected here when they are shown another list of members than they know.
+// fireMemberWatches notifies the old consumers connected to this node whose visible member list has
+// changed.
 func (n *node) fireMemberWatches() {
-	for _, o := range n.w.oldConsumers { // their watches come with them to each broker
+	for _, o := range n.w.oldConsumers { // watches carry over to the next broker
 		if seen := o.watches; n.sessions[o.session] != nil && o.at == n && seen != 0 && seen != listed(ztree.New(n.view), o.session) {
 			n.send(&o.machine, func() {
 				if o.watches == seen && o.at == n {
@@ -136,7 +138,7 @@ func (n *node) fireMemberWatches() {
 	}
 }
 
-// listed is the change that brought about the list of members that a session is shown.
+// listed returns the zxid of the member list that a session sees.
 func listed(v ztree.View, s id.SessionID) id.ZXID {
 	as := ztree.Observer{Session: s}
 	if since, gated := v.Gated(memberDir, as); gated {
@@ -146,9 +148,10 @@ func listed(v ztree.View, s id.SessionID) id.ZXID {
 	return id.ZXID(n.Stat.Pzxid)
 }
 
-// ---- what it does ----
+// The rebalance algorithm.
 
-// register makes its id in a new session. The answer comes when its group knows of it.
+// register creates the consumer's ID znode in a new session. The response waits until the group
+// knows the consumer.
 func (o *oldConsumer) register() {
 	o.life++
 	o.id = fmt.Sprintf("%s_%s-%d", group, strings.ReplaceAll(o.name, " ", "-"), o.life)
@@ -156,7 +159,7 @@ func (o *oldConsumer) register() {
 	o.mkdirs([]string{groupDir, memberDir, groupDir + "/owners", ownerDir}, func() {
 		data := fmt.Sprintf(`{"version":1,"subscription":{"%s":1},"pattern":"static","timestamp":"%d"}`, topic, o.w.now.Milliseconds())
 		o.write(ztree.Write{Op: ztree.OpCreate, Path: memberDir + "/" + o.id, Data: []byte(data), Ephemeral: true}, func(code statepb.Code) {
-			if code != statepb.Code_OK && code != statepb.Code_NODE_EXISTS { // its own, of which it had no answer
+			if code != statepb.Code_OK && code != statepb.Code_NODE_EXISTS { // NODE_EXISTS follows a lost response
 				o.w.failf("ZooKeeper's word: %s cannot register: %v", o.name, code)
 			}
 			o.rebalance()
@@ -173,7 +176,7 @@ func (o *oldConsumer) mkdirs(dirs []string, done func()) {
 	o.write(ztree.Write{Op: ztree.OpCreate, Path: dirs[0]}, func(statepb.Code) { o.mkdirs(dirs[1:], done) })
 }
 
-// rebalance is an attempt to get its part: it gives up what it has, reads who is there, and claims.
+// rebalance makes one attempt: release all partitions, compute the assignment, and claim it.
 func (o *oldConsumer) rebalance() {
 	if o.busy {
 		o.again = true
@@ -183,7 +186,7 @@ func (o *oldConsumer) rebalance() {
 	o.release(func() { o.computeAssignment(func(want []int32) { o.want = want; o.claim() }) })
 }
 
-// release ends its reading, and then says so.
+// release stops consuming, then deletes the owner znodes.
 func (o *oldConsumer) release(done func()) {
 	owned := o.owned
 	o.owned = nil
@@ -202,7 +205,8 @@ func (o *oldConsumer) release(done func()) {
 
 func owner(p int32) string { return fmt.Sprintf("%s/%d", ownerDir, p) }
 
-// look reads the list of members and watches it, then their registrations, and computes its part.
+// computeAssignment reads and watches the member list, reads the registrations, and passes this
+// consumer's partitions to done.
 func (o *oldConsumer) computeAssignment(done func(want []int32)) {
 	var list []string
 	var generation *state.Legacy
@@ -226,7 +230,7 @@ func (o *oldConsumer) computeAssignment(done func(want []int32)) {
 	})
 }
 
-// part is Kafka's range assignment, as each consumer computes it for itself.
+// rangeAssignment is Kafka's range assignment, as each consumer computes it for itself.
 func rangeAssignment(v ztree.View, as ztree.Observer, list []string, self string) (want []int32, ok bool) {
 	var threads []string
 	for _, name := range list {
@@ -254,7 +258,7 @@ func rangeAssignment(v ztree.View, as ztree.Observer, list []string, self string
 	return want, true
 }
 
-// claim makes an owner node for each partition of its part, and reads the offset before.
+// claim reads the offset and then creates the owner znode for each wanted partition.
 func (o *oldConsumer) claim() {
 	if len(o.want) == 0 {
 		o.attempts = 0
@@ -274,7 +278,8 @@ func (o *oldConsumer) claim() {
 	})
 }
 
-// owns says whether an owner node that is there already is its own: it had no answer to the first create.
+// owns reports whether the owner znode is this consumer's, as after a create whose response was
+// lost.
 func (o *oldConsumer) owns(p int32) bool {
 	z, ok := o.at.view.Znode(owner(p))
 	return ok && string(z.Data) == o.id+"-0"

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// moment is something that a fault may wait for. Each is over in milliseconds, so a fault at a time of its own would hardly ever meet it.
+// trigger is a protocol event that a fault can wait for. These last only milliseconds, so randomly
+// timed faults would rarely hit them.
 type trigger string
 
 // Each concerns two nodes.
@@ -18,7 +19,7 @@ const (
 	shrinks  trigger = "a leader asks to take a follower from the ISR"
 )
 
-// stretches are the faults that make a moment last, so that others have time to do their harm in it.
+// stretches holds the fault that widens each trigger's race window for other faults.
 var stretches = map[trigger]fault{
 	voted:    {kind: "delay", who: theOther},
 	replaced: {kind: "slow the log of", who: theOther},
@@ -26,10 +27,11 @@ var stretches = map[trigger]fault{
 	shrinks:  {kind: "delay the commands of", who: theOne},
 }
 
-const maxFaultDuration = 9 * time.Second // that a fault lasts
+const maxFaultDuration = 9 * time.Second
 
-// plan draws the faults of a history. Each history has some kinds and moments only, and its own pace: what few of them do together is rare among all.
-// Up to three faults strike together.
+// plan draws the faults of a history, up to three at once. Each history uses its own pace and a
+// subset of kinds and triggers (swarm testing), since a particular combination would be rare if all
+// were used.
 func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 	between := func(least, most time.Duration) time.Duration {
 		return least + time.Duration(random.Int64N(int64(most-least)))
@@ -53,7 +55,7 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 			switch aim := random.IntN(6); {
 			case when != "" && aim > 0:
 				f.who = []int{theOne, theOther}[random.IntN(2)]
-			case aim < 2: // where it hurts
+			case aim < 2: // favour the controller
 				f.who = leads
 			case aim == 2:
 				f.who = nodes + random.IntN(clients+members+writers+oldConsumers)
@@ -68,13 +70,13 @@ func plan(random *rand.Rand, nodes int, length time.Duration) (all []fault) {
 	return all
 }
 
-// some draws at least one of all.
+// some shuffles all and returns a non-empty subset.
 func some[T any](random *rand.Rand, all []T) []T {
 	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all[:1+random.IntN(len(all))]
 }
 
-// due has a fault strike, or wait for its moment.
+// due injects a fault, or arms it if it has a trigger.
 func (w *world) due(f fault) {
 	if f.when == "" {
 		w.inject(f)
@@ -91,7 +93,7 @@ func (w *world) due(f fault) {
 	})
 }
 
-// happens has the faults strike that wait for a moment, before any message of it arrives.
+// fire injects the faults armed for a trigger, before any message from that event arrives.
 func (w *world) fire(m trigger, one, other int) {
 	if w.now >= faultPeriod {
 		return

@@ -15,7 +15,7 @@ type producer struct {
 	epoch     int16
 }
 
-// recordBatch is one record. Its value is its timestamp too, by which it is known again.
+// recordBatch is a batch of one record. value identifies the record and is stored as its timestamp.
 type recordBatch struct {
 	value         uint64
 	producer      state.ProducerEpoch
@@ -33,7 +33,8 @@ func (b recordBatch) encode() []byte {
 	return batch
 }
 
-// plainProducers is where the ids of producers without transactions begin. The cluster gives the others theirs.
+// plainProducers is the first ID of non-transactional producers. The cluster allocates the other
+// IDs.
 const plainProducers = 1 << 20
 
 var errNotLeader = errors.New("not the leader")

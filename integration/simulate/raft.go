@@ -11,33 +11,33 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// A small Raft stands for hashicorp/raft: one order, in which committed entries stay, leaders that change, leaders that do not know yet
-// that they are deposed, and nodes that are behind. The first three nodes vote.
+// A minimal Raft stands in for hashicorp/raft. It models a durable total order, elections, deposed
+// leaders that still think they lead, and lagging nodes. The first three nodes vote.
 
 const (
 	voters          = 3
 	heartbeat       = 100 * time.Millisecond
-	quorumTimeout   = 500 * time.Millisecond // a leader that has not heard a quorum for so long steps down
-	electionTimeout = 800 * time.Millisecond // a follower that has heard its leader within it elects no other
+	quorumTimeout   = 500 * time.Millisecond // a leader without quorum contact for this long steps down
+	electionTimeout = 800 * time.Millisecond // a follower refuses votes for this long after leader contact
 )
 
-// raftDisk is what a node may not forget.
+// raftDisk is Raft's persistent state.
 type raftDisk struct {
 	term  int
-	voted int // for whom in that term
+	voted int // votedFor in the current term
 	log   []entry
 }
 
-// entry is one of the Raft log. Its index is its place, counted from 1.
+// entry is a Raft log entry. Indexes start at 1.
 type entry struct {
 	term int
-	data []byte // a statepb.Entry; nil: it only says that a term has begun
+	data []byte // a statepb.Entry; nil for a new leader's no-op
 }
 
 // nobody is the number of no node.
 const nobody = -1
 
-// raft is what the process knows.
+// raft is Raft's volatile state.
 type raft struct {
 	leader    int // as far as it knows
 	heard     time.Duration
@@ -48,17 +48,18 @@ type raft struct {
 	leading   *leaderState // nil: it does not lead
 }
 
-// reign is one term of a leader.
+// leaderState is the leader's volatile state for one term.
 type leaderState struct {
 	first      int             // index of the entry that the term begins with
-	matchIndex []int           // how much of its log each node is known to have
-	contact    []time.Duration // when each was heard last
+	matchIndex []int           // by node
+	contact    []time.Duration // time of each node's last response
 	waiting    []offer         // for the next entry
 	written    []offer         // in the one that is not applied yet
-	stamped    time.Duration   // up to when the cluster's clock has been moved
+	stamped    time.Duration   // local time up to which the cluster clock has been advanced
 }
 
-// offer is some commands, and who wants to know what they came to: nil if that is unknown.
+// offer is a list of proposed commands. settled receives their results, or nil if the outcome is
+// unknown.
 type offer struct {
 	commands []*statepb.Command
 	settled  func([]state.Settled)
@@ -74,12 +75,12 @@ func (n *node) startRaft() {
 
 func (n *node) votes() bool { return n.number < voters }
 
-// hear notes a sign of life of a leader or a candidate.
+// resetElectionTimer restarts the timer with a random timeout.
 func (n *node) resetElectionTimer() {
 	n.heard, n.timeout = n.w.now, n.w.between(electionTimeout, 2*electionTimeout)
 }
 
-// watchLeader stands for election when nothing was heard for too long.
+// watchLeader starts a pre-vote whenever the election timer expires.
 func (n *node) watchLeader() {
 	if n.leading == nil && n.w.now-n.heard >= n.timeout {
 		n.resetElectionTimer()
@@ -88,11 +89,11 @@ func (n *node) watchLeader() {
 	n.after(max(n.heard+n.timeout-n.w.now, heartbeat), n.watchLeader)
 }
 
-// canvass asks the voters for their votes; first only whether they would give them, which changes nothing. dead is a leader that surely
-// is: nobody waits for it.
+// campaign requests votes, or pre-votes if first is set. dead names a leader known to be dead,
+// whose timeout the voters need not wait for.
 func (n *node) campaign(first bool, dead int) {
 	if n == n.w.wiped && n.self.Epoch == 0 {
-		return // another leader has to take it in
+		return // another leader must register its new disk first
 	}
 	if !first {
 		n.disk.term, n.disk.voted, n.leader = n.disk.term+1, n.number, nobody
@@ -108,7 +109,7 @@ func (n *node) campaign(first bool, dead int) {
 		}
 		n.ask(&v.machine, func(answer func(func())) {
 			if !v.vote(n.number, term, last, n.termOf(last), dead, first) {
-				if newer := v.disk.term; newer > term { // else the one with the longest log might ask for a term that is over, for ever
+				if newer := v.disk.term; newer > term { // otherwise the node with the longest log could campaign in a stale term forever
 					answer(func() {
 						if newer > n.disk.term {
 							n.follow(newer, nobody)
@@ -139,7 +140,7 @@ func (n *node) termOf(index int) int {
 	return n.disk.log[index-1].term
 }
 
-// vote says whether this node votes for a candidate whose log ends with that entry.
+// vote handles RequestVote, or a pre-vote if first is set.
 func (n *node) vote(candidate, term, last, lastTerm, dead int, first bool) bool {
 	own := len(n.disk.log)
 	switch {
@@ -164,7 +165,7 @@ func (n *node) vote(candidate, term, last, lastTerm, dead int, first bool) bool 
 	return true
 }
 
-// follow takes over a term, and whose it is.
+// follow adopts a term and its leader, stepping down if necessary.
 func (n *node) follow(term, leader int) {
 	if term > n.disk.term {
 		n.disk.term, n.disk.voted = term, nobody
@@ -181,7 +182,7 @@ func (n *node) follow(term, leader int) {
 }
 
 func (n *node) lead() {
-	n.disk.log = append(n.disk.log, entry{term: n.disk.term}) // with it, all before it is committed
+	n.disk.log = append(n.disk.log, entry{term: n.disk.term}) // the no-op commits all earlier entries
 	n.leader = n.number
 	n.leading = &leaderState{first: len(n.disk.log), matchIndex: make([]int, len(n.w.cluster)), contact: make([]time.Duration, len(n.w.cluster)), stamped: n.clock()}
 	for i := range n.leading.contact {
@@ -192,7 +193,7 @@ func (n *node) lead() {
 	n.beat(n.leading)
 }
 
-// beat has the followers hear of the leader, as long as enough of them are heard.
+// beat sends heartbeats, and steps down when contact with a quorum is lost.
 func (n *node) beat(r *leaderState) {
 	if n.leading != r {
 		return
@@ -212,7 +213,8 @@ func (n *node) beat(r *leaderState) {
 	n.after(heartbeat, func() { n.beat(r) })
 }
 
-// offer puts commands into the log of a leader. Those that come while an entry is written share the next.
+// offer queues commands at the leader. Those that arrive while an entry is in flight share the
+// next.
 func (n *node) offer(commands []*statepb.Command, settled func([]state.Settled)) {
 	r := n.leading
 	if r == nil {
@@ -225,7 +227,7 @@ func (n *node) offer(commands []*statepb.Command, settled func([]state.Settled))
 	}
 }
 
-// write makes an entry of what waits.
+// write appends the queued commands as one entry.
 func (n *node) write(r *leaderState) {
 	if n.leading != r || len(r.written) > 0 || len(r.waiting) == 0 {
 		return
@@ -248,7 +250,7 @@ func (n *node) write(r *leaderState) {
 	n.replicate(r)
 }
 
-// epochMs is what wall clocks say when the history begins.
+// epochMs is the wall time at which a history starts, in Unix milliseconds.
 const epochMs = 1_700_000_000_000
 
 // replicate sends every other node what it is not known to have.
@@ -275,7 +277,8 @@ func (n *node) replicate(r *leaderState) {
 	}
 }
 
-// append takes in what a leader sends. What a leader knows a follower to have was confirmed in its own term, so nothing before it is compared.
+// append handles AppendEntries. from is a match index confirmed in the leader's term, so earlier
+// entries need no consistency check.
 func (n *node) append(leader, term, from int, news []entry, committed int) (newer int, ok bool) {
 	if term < n.disk.term {
 		return n.disk.term, false
@@ -288,7 +291,7 @@ func (n *node) append(leader, term, from int, news []entry, committed int) (newe
 	for i, e := range news {
 		at := from + i
 		if at < len(n.disk.log) && n.disk.log[at].term != e.term {
-			n.disk.log = n.disk.log[:at:at] // others may hold what is cut
+			n.disk.log = n.disk.log[:at:at] // messages in flight may alias the truncated entries
 		}
 		if at == len(n.disk.log) {
 			n.disk.log = append(n.disk.log, e)
@@ -299,7 +302,8 @@ func (n *node) append(leader, term, from int, news []entry, committed int) (newe
 	return term, true
 }
 
-// commit counts who has the log. Entries of earlier terms are committed with one of this.
+// commit advances the commit index. Entries of earlier terms commit only with one of the current
+// term.
 func (n *node) commit(r *leaderState) {
 	for i := len(n.disk.log); i > n.committed && n.termOf(i) == n.disk.term; i-- {
 		copies := 1
@@ -312,7 +316,7 @@ func (n *node) commit(r *leaderState) {
 			n.committed = i
 			n.catchUp()
 			if n.leading == r {
-				n.replicate(r) // followers hear of a commit at once
+				n.replicate(r) // propagate the commit index immediately
 			}
 			return
 		}
@@ -356,7 +360,8 @@ func (n *node) applyAll() {
 	}
 }
 
-// confirm is a voter's answer in a proof of leadership.
+// confirm is a voter's response to a leadership check. It returns the time since the voter last
+// confirmed an older term.
 func (n *node) confirm(term int) (sinceOlder time.Duration, ok bool) {
 	if n.disk.term != term {
 		return 0, false
@@ -364,7 +369,8 @@ func (n *node) confirm(term int) (sinceOlder time.Duration, ok bool) {
 	return n.proofs.Confirm(id.Term(term), n.clock()), true
 }
 
-// prove calls done if a quorum confirms the term in a round that begins now, with the time since one of them confirmed an older one.
+// prove starts a leadership check. If a quorum confirms the term, done receives the shortest time
+// since any of them confirmed an older one.
 func (n *node) prove(done func(youngest time.Duration)) {
 	r, term, answers, youngest := n.leading, n.disk.term, 0, time.Duration(1<<62)
 	for _, v := range n.w.cluster[:voters] {

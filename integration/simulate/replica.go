@@ -19,37 +19,37 @@ const (
 	replicationFactor = 3
 	minISR            = 2
 	lagMax            = 3 * time.Second        // replica.lag.time.max.ms
-	maxFetchWait      = lease.Duration * 2 / 3 // how long a follower's fetch waits for news
+	maxFetchWait      = lease.Duration * 2 / 3 // long-poll timeout of follower fetches
 	checkEvery        = lagMax / 4             // how often leaders look for followers that lag
 )
 
-// replica is a broker's copy of a partition. Where package partition has goroutines and locks, this has events; both decide by package
-// replication.
+// replica is an event-driven model of a replica in package partition. Both leave their decisions to
+// package replication.
 type replica struct {
 	n         *node
 	partition int32
 	log       *log.Log
-	row       *state.Partition // newest that the role is of
+	row       *state.Partition // latest metadata for the current role
 	hw        id.Offset
 	past      lease.Following
-	role      int // counts them: what an earlier one waited for is void
+	role      int // incremented on role changes, to invalidate earlier callbacks
 	leads     *leadership
 	stamp     time.Duration // of the leader's last reply
 	stamped   bool
 }
 
-// leadership is what only a leader has.
+// leadership is a partition leader's state for one leader epoch.
 type leadership struct {
 	epoch      id.LeaderEpoch
 	epochStart id.Offset
 	right      *lease.Leading
 	followers  map[id.BrokerID]*replication.Follower
 	pendingISR []id.BrokerID // an ISR that was proposed
-	parked     []*parked     // fetches of followers that have all
+	parked     []*parked     // fetches of caught-up followers
 	acks       []ack         // producers that wait, in the order of their offsets
 }
 
-// dead takes in proof that a broker is.
+// dead informs the leader lease that a broker is proven dead.
 func (r *replica) dead(m lease.Member) {
 	if l := r.leads; l != nil {
 		if row, ok := r.n.view.Broker(m.Broker); ok && row.Epoch <= m.Epoch {
@@ -87,9 +87,9 @@ func (n *node) openReplicas() {
 
 func (n *node) clockMs() int64 { return epochMs + n.w.now.Milliseconds() }
 
-// partitionsChanged has the replicas follow the metadata.
+// partitionsChanged reconciles the replicas with the metadata.
 func (n *node) partitionsChanged(changes []state.Change) {
-	for _, c := range changes { // who is proven dead, or has begun anew, leads no more
+	for _, c := range changes { // a broker that registered again no longer holds its old leadership
 		for _, r := range n.replicas {
 			if l := r.leads; l != nil && c.Kind == state.BrokerRegistered {
 				l.right.Gone(c.Broker)
@@ -110,7 +110,7 @@ func (n *node) partitionsChanged(changes []state.Change) {
 	}
 }
 
-// follow takes over a row: a new role, or news of the present one.
+// follow applies partition metadata, updating the current role or starting a new one.
 func (r *replica) follow(row *state.Partition) {
 	switch old := r.row; {
 	case old != nil && old.Epoch == row.Epoch:
@@ -137,7 +137,7 @@ func (r *replica) follow(row *state.Partition) {
 	}
 }
 
-// end ends a role.
+// end ends the current role and fails waiting produce and fetch requests.
 func (r *replica) end() {
 	r.role++
 	if l := r.leads; l != nil {
@@ -186,14 +186,14 @@ func (n *node) lives(b id.BrokerID) bool {
 	return ok && row.Liveness == state.Live
 }
 
-// decide is what a leader decides on now.
+// decide returns the current inputs of the leader's replication decisions.
 func (r *replica) decide() replication.Leader {
 	return replication.Leader{Self: r.n.self, Replicas: r.row.Replicas, ISR: r.row.ISR, Eligible: r.row.Eligible, Asked: r.leads.pendingISR, Followers: r.leads.followers,
 		Start: r.log.LogStart(), End: r.log.LogEnd(), Synced: r.log.SyncedEnd(), Took: r.leads.epochStart,
 		MinISR: minISR, Lag: r.n.lag.At(r.n.clock()), LagMax: replication.LagLimit(lagMax, r.n.lastSync), View: r.n.view}
 }
 
-// mayServe is the right to answer consumers.
+// mayServe reports whether the leader lease allows serving consumers.
 func (r *replica) mayServe() bool {
 	now, d := r.n.clock(), r.decide()
 	_, may := r.leads.right.MayServe(now, r.n.lease, d.Members())
@@ -202,7 +202,7 @@ func (r *replica) mayServe() bool {
 
 func (r *replica) serving() bool { return r.leads != nil && r.mayServe() && r.hw >= r.leads.epochStart }
 
-// advance raises the high watermark, and answers whom that concerns.
+// advance raises the high watermark and completes the requests that waited for it.
 func (r *replica) advance() {
 	d := r.decide()
 	if hw := d.HighWatermark(); hw > r.hw {
@@ -216,7 +216,7 @@ func (r *replica) advance() {
 	r.completeFetches()
 }
 
-// considerISR proposes another ISR, if there is to be one.
+// considerISR proposes an ISR change if one is needed.
 func (r *replica) considerISR() {
 	if r.leads == nil || r.leads.pendingISR != nil {
 		return
@@ -244,7 +244,7 @@ func (r *replica) considerISR() {
 	}
 	r.n.propose(&statepb.Command{Body: &statepb.Command_AlterPartition{AlterPartition: c}}, func(res *statepb.Result) {
 		if res != nil && res.Code != statepb.Code_OK && r.leads == l && r.row == row {
-			r.n.after(200*time.Millisecond, func() { // nobody else changes it
+			r.n.after(200*time.Millisecond, func() { // no metadata update will clear the rejected proposal
 				if r.leads == l && r.row == row {
 					l.pendingISR = nil
 				}
@@ -281,7 +281,7 @@ func (r *replica) produce(b recordBatch, answer func(error)) {
 	}
 	out, err := r.log.AppendAsLeader(b.encode(), r.leads.epoch, r.n.clockMs())
 	//plant:replaced-judges if err != nil { answer(err); return }
-	if err != nil { // a verdict over a producer, which only a leader gives that surely is one
+	if err != nil { // confirm leadership first: a deposed leader's producer state may be stale
 		l := r.leads
 		r.n.propose(&statepb.Command{Body: &statepb.Command_Tick{Tick: &statepb.Tick{}}}, func(res *statepb.Result) {
 			if res == nil || r.leads != l {
@@ -301,7 +301,8 @@ func (r *replica) produce(b recordBatch, answer func(error)) {
 	r.sync(r.role)
 }
 
-// makeTopic asks for the topic until it is there. All brokers must be, to be given replicas.
+// makeTopic retries creating the topic until it exists. It waits until all brokers are live, so
+// that they can be assigned replicas.
 func (w *world) makeTopic() {
 	l := w.controllerNode()
 	if l != nil {

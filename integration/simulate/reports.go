@@ -9,7 +9,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// report tells the Raft leader that this broker lives, which entries it knows, and which sessions it has heard. The answer is its lease.
+// report sends the broker heartbeat to the Raft leader, with the applied index and the active
+// sessions. The response renews the leases.
 func (n *node) report() {
 	if n.leader < 0 || n.self.Epoch == 0 {
 		return
@@ -34,7 +35,7 @@ func (n *node) report() {
 			}
 			granted := t.controller.MayGrant(self.Broker, self.Epoch, applied)
 			answer(func() {
-				if n.clock()-sent > lease.Duration { // the call was given up
+				if n.clock()-sent > lease.Duration { // the call timed out
 					return
 				}
 				n.answered = max(n.answered, sent)
@@ -52,7 +53,8 @@ func (n *node) report() {
 	})
 }
 
-// proveWith is a proof of leadership that takes the vote that came with a report, if that is enough.
+// proveWith confirms leadership, skipping the round trip if the vote carried by a report completes
+// a quorum.
 func (n *node) proveWith(sender int, voted id.Term, done func()) {
 	if lease.Carried(voted, id.Term(n.disk.term), sender, n.number, []int{0, 1, 2}) {
 		n.confirm(n.disk.term)
@@ -62,7 +64,8 @@ func (n *node) proveWith(sender int, voted id.Term, done func()) {
 	n.prove(func(time.Duration) { done() })
 }
 
-// doubt looks after brokers of whose death somebody here wants proof.
+// probePeers probes all peers while a local partition leader is waiting out its predecessor's
+// lease.
 func (n *node) probePeers() {
 	for _, b := range n.w.cluster {
 		if b != n && slices.ContainsFunc(n.replicas, func(r *replica) bool { return r.leads != nil && r.leads.right.ServesFrom() > n.clock() }) {
@@ -71,7 +74,7 @@ func (n *node) probePeers() {
 	}
 }
 
-// suspect asks whether another broker's port refuses connections, which proves its death.
+// probe asks whether another broker's port refuses connections, which proves its death.
 func (n *node) probe(other *node) {
 	row, ok := n.view.Broker(id.BrokerID(other.number))
 	if !ok || row.Liveness != state.Live {
@@ -87,7 +90,7 @@ func (n *node) probe(other *node) {
 	})
 }
 
-// dead takes in the proof.
+// dead passes proof of a broker's death to the replicas, the controller and Raft.
 func (n *node) dead(b id.BrokerID, epoch id.BrokerEpoch) {
 	for _, r := range n.replicas {
 		r.dead(lease.Member{Broker: b, Epoch: epoch})

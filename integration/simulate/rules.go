@@ -12,32 +12,32 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// rules are what must be true of every history, whatever strikes (docs/ARCHITECTURE.md, Promises).
+// rules tracks the invariants that must hold under all faults (docs/ARCHITECTURE.md, Promises).
 type rules struct {
-	hashes         []uint64    // of the state after each entry, as the first node had it
-	newest         *state.View // that any node has
-	promised       [][]uint64  // by partition and offset: the record that a producer was told of, or a consumer could see; 0: none yet
-	highWatermarks []id.Offset // by partition: the highest end that a consumer could see
-	leaders        []*replica  // of the partition that is looked at
+	hashes         []uint64    // state hash by index, from the first node to apply the entry
+	newest         *state.View // most advanced view on any node
+	promised       [][]uint64  // acknowledged or visible record by partition and offset; 0 if none
+	highWatermarks []id.Offset // highest exposed to consumers, by partition
+	leaders        []*replica  // scratch space for check
 
 	rows   [partitions]*state.Partition // of newest
 	last   [partitions]lastRecord
-	terms  map[int]*node             // who leads the cluster in each
-	epochs map[id.BrokerEpoch]string // the nonce that has each
+	terms  map[int]*node             // Raft leader by term
+	epochs map[id.BrokerEpoch]string // registration nonce by broker epoch
 
 	stable       [partitions]stable
 	transactions map[uint64]*transaction // by their numbers, and by their records
 	offsets      map[string]decided      // by transactional id
 }
 
-// stable is what readers of committed records could see of a partition.
+// stable tracks what read_committed consumers could see of a partition.
 type stable struct {
 	end    id.Offset      // the highest last stable offset
-	rose   time.Duration  // when it did
-	leader id.LeaderEpoch // who was asked last
+	rose   time.Duration  // when end last advanced
+	leader id.LeaderEpoch // epoch of the leader last checked
 }
 
-// applied looks at an entry that a node has applied.
+// applied checks the invariants after a node has applied an entry.
 func (r *rules) applied(n *node, a state.Applied) {
 	i, hash := a.View.Index(), n.state.Hash()
 	for id.Index(len(r.hashes)) <= i {
@@ -55,7 +55,7 @@ func (r *rules) applied(n *node, a state.Applied) {
 		case state.SessionEnded:
 			n.w.sessionEnded(c.Session, a.View)
 		case state.ZnodeDeleted:
-			if _, lives := a.View.Session(c.Session); c.Session != 0 && lives && !strings.HasPrefix(c.Path, ownerDir) { // which consumers delete
+			if _, lives := a.View.Session(c.Session); c.Session != 0 && lives && !strings.HasPrefix(c.Path, ownerDir) { // consumers delete owner znodes themselves
 				n.w.failf("ZooKeeper's word: %s went before its session", c.Path)
 			}
 		case state.TransactionChanged:
@@ -83,7 +83,8 @@ func (r *rules) applied(n *node, a state.Applied) {
 	}
 }
 
-// sessionEnded: a session ends with all its nodes, and not while its client hears from brokers.
+// sessionEnded checks that the session's ephemeral znodes are gone, and that its client had no
+// recent response from a broker.
 func (w *world) sessionEnded(s id.SessionID, v *state.View) {
 	if left := v.Ephemerals(s); len(left) > 0 {
 		w.failf("ZooKeeper's word: %v outlived their session", left)
@@ -95,7 +96,7 @@ func (w *world) sessionEnded(s id.SessionID, v *state.View) {
 	}
 }
 
-// oneOwner: nobody reads what another member of the group reads, as long as it is one.
+// checkSingleOwner checks that no two current group members consume the same partition.
 func (w *world) checkSingleOwner(v *state.View) {
 	row, ok := v.Group(group)
 	if !ok {
@@ -115,7 +116,7 @@ func (w *world) checkSingleOwner(v *state.View) {
 	}
 	for _, o := range w.oldConsumers {
 		if _, lives := v.Session(o.session); !o.up || !lives {
-			continue // what it had is kept for it, until it must have noticed
+			continue // its partitions are withheld until it must have noticed the expiry
 		}
 		for _, p := range o.owned {
 			if reads[p] != nil {
@@ -126,7 +127,8 @@ func (w *world) checkSingleOwner(v *state.View) {
 	}
 }
 
-// look is called after each event.
+// check runs after every event. It verifies ownership, and that each partition has at most one
+// serving leader.
 func (r *rules) check(w *world) {
 	if r.newest != nil {
 		w.checkSingleOwner(r.newest)
@@ -138,7 +140,7 @@ func (r *rules) check(w *world) {
 				r.leaders = append(r.leaders, n.replicas[p])
 			}
 		}
-		if len(r.leaders) == 1 && r.leaders[0].hw == r.highWatermarks[p] && r.leaders[0].leads.epoch == r.stable[p].leader { // nothing is new: it is not worth to ask for its right
+		if len(r.leaders) == 1 && r.leaders[0].hw == r.highWatermarks[p] && r.leaders[0].leads.epoch == r.stable[p].leader { // nothing changed, so skip the lease check
 			continue
 		}
 		var serves *replica
@@ -158,7 +160,8 @@ func (r *rules) check(w *world) {
 	}
 }
 
-// shown: a consumer could see that now.
+// checkVisible checks that the high watermark has not decreased, and promises the newly visible
+// records.
 func (r *rules) checkVisible(s *replica) {
 	switch was := r.highWatermarks[s.partition]; {
 	case s.hw < was:
@@ -173,7 +176,7 @@ func (r *rules) checkVisible(s *replica) {
 
 func (r *rules) acknowledged(s *replica, at id.Offset, value uint64) { r.promise(s, at, value) }
 
-// promise keeps what nobody may lose or change.
+// promise registers a record that must never be lost, changed or duplicated.
 func (r *rules) promise(s *replica, at id.Offset, value uint64) {
 	for id.Offset(len(r.promised[s.partition])) <= at {
 		r.promised[s.partition] = append(r.promised[s.partition], 0)
@@ -193,7 +196,8 @@ func (r *rules) promise(s *replica, at id.Offset, value uint64) {
 	}
 }
 
-// tookOver: a new leader has all that was promised. One that is behind may only learn now that it led for a while.
+// tookOver checks that a new leader has all promised records. It skips a lagging node that is
+// applying a superseded leader epoch.
 func (r *rules) tookOver(s *replica) {
 	if r.rows[s.partition].LeaderEpoch != s.row.LeaderEpoch {
 		return
@@ -208,13 +212,13 @@ func (r *rules) tookOver(s *replica) {
 	}
 }
 
-// values are the records from an offset up to another.
+// values returns the identifiers of the records in [from, to).
 func (s *replica) values(from, to id.Offset) (all []uint64) {
 	s.read(from, to, func(b record.Batch) { all = append(all, uint64(b.BaseTimestamp())) })
 	return all
 }
 
-// read gives the batches from an offset up to another. Each has one record.
+// read visits the batches in [from, to). Each has one record.
 func (s *replica) read(from, to id.Offset, each func(record.Batch)) {
 	for from < to {
 		run, err := s.log.Read(log.Fetch{Offset: from, MaxBytes: 1 << 20, UpTo: to, MinOneBatch: true})
@@ -232,7 +236,7 @@ func (s *replica) read(from, to id.Offset, each func(record.Batch)) {
 	}
 }
 
-// serves says that everything is as it should be when nothing has struck for a while.
+// checkLiveness checks that the cluster and all clients have recovered after the faults.
 func (w *world) checkLiveness() {
 	l := w.controllerNode()
 	if l == nil {

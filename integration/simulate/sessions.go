@@ -14,13 +14,13 @@ import (
 type zkClient struct {
 	machine
 	timeout time.Duration
-	begun   func() // it has a new session
+	begun   func() // called for each new session
 
 	session  id.SessionID  // 0: none
 	attached uint64        // epoch of its connection
 	at       *node         // nil: not connected
 	tries    int           // to connect
-	heard    time.Duration // when it sent what a broker answered last
+	heard    time.Duration // send time of the last request that got a response
 }
 
 // client has an ephemeral node in its session, and a producer.
@@ -29,7 +29,7 @@ type client struct {
 	producer
 }
 
-// attachment is a session as the broker sees it that has the connection.
+// attachment is the connected broker's state for a session.
 type attachment struct {
 	session id.SessionID
 	epoch   uint64
@@ -37,7 +37,7 @@ type attachment struct {
 	heard   time.Duration
 	timeout time.Duration
 	lease   lease.Session
-	waits   func() // ends what it waits for at the group coordinator; nil: nothing
+	waits   func() // cancels the pending coordinator request; nil if there is none
 }
 
 func (c *client) boot() {
@@ -46,7 +46,7 @@ func (c *client) boot() {
 	c.startProducer()
 }
 
-// visit is what its process begins with.
+// startClient starts the process without a session and begins pinging.
 func (c *zkClient) startClient() {
 	c.start()
 	c.session, c.at, c.tries = 0, nil, 0
@@ -104,7 +104,7 @@ func (c *zkClient) connect() {
 	})
 }
 
-// create makes the ephemeral node. That of its former life may still be there.
+// create creates the ephemeral znode. It retries, since that of an earlier session may still exist.
 func (c *client) create() {
 	at, session, made := c.at, c.session, false
 	if at != nil {
@@ -150,7 +150,8 @@ func (n *node) attach(session id.SessionID, timeout time.Duration, done func(*st
 
 var password = make([]byte, 16)
 
-// pinged says whether a ping is answered: only while the Raft leader hears this broker and has heard of the session, or it might expire it meanwhile (zkcompat/conn.go).
+// pinged reports whether to respond to a ping. That requires recently acknowledged reports of both
+// the broker and the session, since the Raft leader could otherwise expire it.
 func (n *node) pinged(session id.SessionID, epoch uint64) bool {
 	a := n.sessions[session]
 	if a == nil || a.epoch != epoch {
@@ -161,7 +162,7 @@ func (n *node) pinged(session id.SessionID, epoch uint64) bool {
 	return n.clock()-max(n.answered, a.since) <= lease.AnswersFor && a.lease.Lasts(n.clock())
 }
 
-// heardSince are the sessions for the next report.
+// heardSince returns the sessions active since at, for the next report.
 func (n *node) heardSince(at time.Duration) (all []id.SessionID) {
 	for s, a := range n.sessions {
 		if a.heard >= at {

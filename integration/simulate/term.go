@@ -14,30 +14,31 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// term is what a node does while it leads the cluster: it runs the controller and the group coordinator.
+// term runs the controller and the group coordinator while a node is the Raft leader.
 type term struct {
 	n      *node
 	number int
 	begun  time.Duration
 
 	controller *controller.Controller
-	dirty      bool          // for the controller
-	next       time.Duration // else it has nothing to decide before
+	dirty      bool          // the controller has new input
+	next       time.Duration // the controller's next deadline
 
 	groups   *coordinator.Coordinator
 	requests map[core.RequestID]func(*reply)
 	asked    core.RequestID
 }
 
-// reply is what the group coordinator answers: result to a command, or response to a request of Kafka's protocols. Its index is that of the
-// state that shows it.
+// reply is the coordinator's result for a command or response to a Kafka request. index is the
+// metadata index that reflects it.
 type reply struct {
 	result   *statepb.Result
 	response kmsg.Response
 	index    id.Index
 }
 
-// beginTerm makes sure that there is a cluster, and that its leader is a broker, before anything is decided. All entries of earlier terms are applied.
+// beginTerm starts the term once the cluster is bootstrapped and this leader is registered,
+// announced and confirmed. All entries of earlier terms are already applied.
 func (n *node) beginTerm() {
 	r := n.leading
 	again := func(after time.Duration) {
@@ -94,7 +95,7 @@ func (n *node) endTerm() {
 	}
 }
 
-// decree puts a command into the log that counts only in this term.
+// proposeInTerm proposes a command that is valid only in the current term.
 func (n *node) proposeInTerm(c *statepb.Command, settled func(*statepb.Result)) {
 	c.Term = uint64(n.disk.term)
 	n.offer([]*statepb.Command{c}, func(rs []state.Settled) {
@@ -113,7 +114,7 @@ func (t *term) applied(v *state.View, changes []state.Change) {
 // now is the coordinator's time.
 func (t *term) now() time.Duration { return t.n.clock() - t.begun }
 
-// hurry has the controller decide at once.
+// wake schedules an immediate controller turn.
 func (t *term) wake() {
 	if !t.dirty {
 		t.dirty = true
@@ -121,7 +122,7 @@ func (t *term) wake() {
 	}
 }
 
-// turn does what is due.
+// turn runs the controller decisions and coordinator timeouts that are due.
 func (t *term) turn() {
 	if t.n.term != t {
 		return
@@ -146,7 +147,8 @@ func (t *term) turn() {
 	}
 }
 
-// request gives the group coordinator a request. It may take long; cancel says that nobody waits any more. The answer is nil when the term ends first.
+// request submits a request to the coordinator, where it may wait until cancelled. answer receives
+// nil if the term ends first.
 func (t *term) request(r core.Request, answer func(*reply)) (cancel func()) {
 	t.asked++
 	r.ID = t.asked

@@ -11,12 +11,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/controller"
 )
 
-// world is one history while it is made. What happens next is always the earliest event in the queue: there is one thread, and no
-// clock but now. All choices are drawn from random, so a seed makes the same history again.
+// world is the state of a running simulation. Events run in time order on one goroutine, now is the
+// only time source, and random makes all choices, so a seed is reproducible.
 type world struct {
 	now    time.Duration
 	queue  queue
-	events uint64 // that there were or will be
+	events uint64 // number scheduled so far
 	random *rand.Rand
 
 	actors       []actor // by their machines' numbers: the following, in this order
@@ -26,17 +26,17 @@ type world struct {
 	writers      []*writer
 	oldConsumers []*oldConsumer
 	links        [][]quality                        // from, to
-	spread       controller.Spread                  // in every second history, leaderships soon go back to who had them
-	armed        map[trigger][]func(one, other int) // faults that wait for their moments
-	wiped        *node                              // that has lost its disk, and is not in sync again
+	spread       controller.Spread                  // enables preferred leader election for odd seeds
+	armed        map[trigger][]func(one, other int) // faults waiting for their triggers
+	wiped        *node                              // node that lost its disk and is not yet back in sync
 
 	rules     rules
-	produced  uint64 // records
-	violation string // what a rule says was wrong: the history ends with it
+	produced  uint64 // last identifier given to a record or transaction
+	violation string // first violated invariant; ends the history
 	lines     []string
 }
 
-// found makes a cluster, and clients for it.
+// newWorld creates and boots a cluster and its clients.
 func newWorld(seed uint64, nodes int) *world {
 	w := &world{random: rand.New(rand.NewPCG(seed, 2)), armed: map[trigger][]func(int, int){}}
 	if seed%2 == 1 {
@@ -84,10 +84,10 @@ func (w *world) machine(what string) machine {
 	return machine{w: w, name: fmt.Sprintf("%s %d", what, number), number: number, ahead: w.between(time.Minute, time.Hour), rate: 1 + (w.random.Float64()-0.5)/100}
 }
 
-// event is something that happens at a moment.
+// event is a callback scheduled at a simulated time.
 type event struct {
 	at     time.Duration
-	number uint64 // of two events of one moment, the one that was planned first comes first
+	number uint64 // breaks ties in scheduling order
 	do     func()
 }
 
@@ -108,16 +108,16 @@ func (q *queue) Pop() any {
 	return e
 }
 
-// after has something happen later.
+// after schedules do to run after d.
 func (w *world) after(d time.Duration, do func()) {
 	w.events++
 	heap.Push(&w.queue, event{w.now + max(d, 0), w.events, do})
 }
 
-// run lets time pass. After each event the rules are looked at.
+// run processes events up to until, checking the invariants after each.
 func (w *world) run(until time.Duration) {
 	defer func() {
-		if p := recover(); p != nil { // the code under test refuses to go on
+		if p := recover(); p != nil { // a panic in the code under test is a violation
 			w.failf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
@@ -137,7 +137,7 @@ func (w *world) between(least, most time.Duration) time.Duration {
 	return least + time.Duration(w.random.Int64N(int64(most-least)+1))
 }
 
-// breaks ends the history: a rule does not hold.
+// failf records an invariant violation, which ends the history.
 func (w *world) failf(format string, args ...any) {
 	if w.violation == "" {
 		w.violation = fmt.Sprintf(format, args...)
@@ -145,7 +145,7 @@ func (w *world) failf(format string, args ...any) {
 	}
 }
 
-// say writes a line of the history. Only the last ones are kept.
+// logf writes a line of the history. Only the last ones are kept.
 func (w *world) logf(format string, args ...any) {
 	if len(w.lines) >= 2*keptLogLines {
 		w.lines = append(w.lines[:0], w.lines[keptLogLines:]...)

@@ -11,24 +11,24 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// writer is a machine with a producer in transactions. Two have each transactional id: one takes it over, and the other one is fenced in the midst of a
-// transaction, until it takes it back.
+// writer is a transactional producer. Two writers share each transactional ID and keep fencing each
+// other in mid-transaction.
 type writer struct {
 	machine
-	transactional string // its id
-	bumpsEpoch    bool   // each transaction has another epoch (KIP-890)
+	transactional string // transactional ID
+	bumpsEpoch    bool   // each transaction gets a new epoch (KIP-890)
 
 	producer  state.ProducerEpoch
 	sequences [partitions]int32
-	asked     int // number of the request that waits for its answer
+	asked     int // number of the outstanding request
 }
 
-// transaction is one, as its writer knows it, and as readers of committed records saw it.
+// transaction records the outcome as seen by the writer and by read_committed consumers.
 type transaction struct {
 	number          uint64 // also the offset that it commits
 	by              string
-	commitRequested bool // to commit
-	committed       bool // its writer was told so
+	commitRequested bool
+	committed       bool // the commit was acknowledged
 	seen            fate
 }
 
@@ -46,7 +46,7 @@ func (t *writer) boot() {
 	t.after(t.w.between(3*time.Second, 6*time.Second), t.begin)
 }
 
-// begin takes the transactional id over.
+// begin initializes the transactional ID, fencing its previous producer.
 func (t *writer) begin() {
 	t.command(&statepb.Command{Body: &statepb.Command_InitTransactionalId{InitTransactionalId: &statepb.InitTransactionalId{
 		Id: t.transactional, Producer: -1, Epoch: -1, TimeoutMs: int32(transactionTimeout.Milliseconds())}}}, func(res *statepb.Result) {
@@ -55,7 +55,7 @@ func (t *writer) begin() {
 	})
 }
 
-// goOnAs begins to count anew with another epoch.
+// adoptEpoch resets the sequence numbers if the producer ID or epoch changed.
 func (t *writer) adoptEpoch(res *statepb.Result) {
 	if p := (state.ProducerEpoch{ID: res.Value, Epoch: int16(res.Epoch)}); p != t.producer {
 		t.producer, t.sequences = p, [partitions]int32{}
@@ -79,7 +79,7 @@ func (t *writer) transact() {
 	t.command(t.adds(in...), func(*statepb.Result) { t.write(x, records) })
 }
 
-// adds is the command that has partitions in the transaction, and opens it.
+// adds returns the command that adds partitions to the transaction, opening it if needed.
 func (t *writer) adds(in ...int32) *statepb.Command {
 	return &statepb.Command{Body: &statepb.Command_AddToTransaction{AddToTransaction: &statepb.AddToTransaction{Id: t.transactional, Producer: t.producer.ID,
 		Epoch: int32(t.producer.Epoch), Partitions: []*statepb.TopicPartitions{{TopicId: topicID, Partitions: slices.Clone(in)}}}}}
@@ -118,12 +118,13 @@ func (t *writer) end(x *transaction) {
 	})
 }
 
-// command has any broker put a command into the log.
+// command proposes a command through a random broker.
 func (t *writer) command(c *statepb.Command, done func(*statepb.Result)) {
 	t.request(func(n *node) *node { return n }, func(n *node, answer func(*statepb.Result)) { n.propose(proto.Clone(c).(*statepb.Command), answer) }, done)
 }
 
-// request asks a broker, which any one names, until it answers. One that refuses has another producer for the transactional id.
+// request sends a request, with retries, to the broker that whom picks from a random node's
+// metadata. A rejection means that the writer was fenced, and it reinitializes later.
 func (t *writer) request(whom func(*node) *node, what func(n *node, answer func(*statepb.Result)), done func(*statepb.Result)) {
 	t.asked++
 	number, to := t.asked, whom(t.w.cluster[t.w.random.IntN(len(t.w.cluster))])
@@ -166,7 +167,7 @@ func (t *writer) request(whom func(*node) *node, what func(n *node, answer func(
 	})
 }
 
-// leaderOf is whom this node takes for a partition's leader.
+// leaderOf returns the partition's leader according to this node, or nil.
 func (n *node) leaderOf(p int32) *node {
 	if row, ok := n.view.Partition(topic, p); ok && row.Leader != id.NoBroker {
 		return n.w.cluster[row.Leader]
