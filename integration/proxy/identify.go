@@ -18,7 +18,7 @@ import (
 // join has no name yet, and nothing cuts it off.
 func ClusterPeer(names map[string]string) Identify {
 	named := func(directory string) (string, error) {
-		first, _, _ := strings.Cut(directory, succeeds)
+		first, _, _ := strings.Cut(directory, successorSeparator)
 		name, ok := names[first]
 		if !ok && directory != "" {
 			return "", fmt.Errorf("a node with the unknown directory id %q", directory)
@@ -53,17 +53,17 @@ func ClusterPeer(names map[string]string) Identify {
 }
 
 // succeeds stands between the id of a node's first directory and what tells a later one from it.
-const succeeds = "_"
+const successorSeparator = "_"
 
 // Successor is an id for the directory that takes the place of another.
 func Successor(directory string) string {
-	first, _, _ := strings.Cut(directory, succeeds)
-	return first + succeeds + rand.Text()[:8]
+	first, _, _ := strings.Cut(directory, successorSeparator)
+	return first + successorSeparator + rand.Text()[:8]
 }
 
 // serverName reads the first message of a client with TLS.
 func serverName(r io.Reader) (name string) {
-	_ = tls.Server(hearing{r: r}, &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+	_ = tls.Server(readOnlyConn{r: r}, &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		name = h.ServerName
 		return nil, errors.New("heard enough")
 	}}).Handshake()
@@ -71,10 +71,10 @@ func serverName(r io.Reader) (name string) {
 }
 
 // hearing is a connection that only listens.
-type hearing struct {
+type readOnlyConn struct {
 	net.Conn
 	r io.Reader
 }
 
-func (h hearing) Read(b []byte) (int, error)  { return h.r.Read(b) }
-func (h hearing) Write(b []byte) (int, error) { return len(b), nil }
+func (h readOnlyConn) Read(b []byte) (int, error)  { return h.r.Read(b) }
+func (h readOnlyConn) Write(b []byte) (int, error) { return len(b), nil }

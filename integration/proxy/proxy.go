@@ -208,7 +208,7 @@ func (n *Network) accept(p *port, l net.Listener) {
 // serve carries one connection until both directions have ended.
 func (n *Network) serve(p *port, in net.Conn) {
 	defer n.wg.Done()
-	defer n.forget(p, in)
+	defer n.closeAndUntrack(p, in)
 	var head bytes.Buffer
 	opener, err := p.identify(io.TeeReader(in, &head))
 	if err != nil {
@@ -220,8 +220,8 @@ func (n *Network) serve(p *port, in net.Conn) {
 		n.refuseLikeTarget(p)
 		return
 	}
-	defer n.forget(p, out)
-	if !n.remember(p, opener, in, out) {
+	defer n.closeAndUntrack(p, out)
+	if !n.track(p, opener, in, out) {
 		return
 	}
 	l := &link{stop: make(chan struct{}), in: in, out: out}
@@ -229,11 +229,11 @@ func (n *Network) serve(p *port, in net.Conn) {
 	both.Add(2)
 	go func() {
 		defer both.Done()
-		n.carry(pair{opener, p.name}, l, out, io.MultiReader(&head, in))
+		n.forward(pair{opener, p.name}, l, out, io.MultiReader(&head, in))
 	}()
 	go func() {
 		defer both.Done()
-		n.carry(pair{p.name, opener}, l, in, out)
+		n.forward(pair{p.name, opener}, l, in, out)
 	}()
 	both.Wait()
 }
@@ -254,7 +254,7 @@ func (l *link) abort() {
 	})
 }
 
-func (n *Network) remember(p *port, opener string, conns ...net.Conn) bool {
+func (n *Network) track(p *port, opener string, conns ...net.Conn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range conns {
@@ -264,7 +264,7 @@ func (n *Network) remember(p *port, opener string, conns ...net.Conn) bool {
 	return !n.closed && p.listener != nil
 }
 
-func (n *Network) forget(p *port, c net.Conn) {
+func (n *Network) closeAndUntrack(p *port, c net.Conn) {
 	c.Close()
 	n.mu.Lock()
 	delete(p.conns, c)
@@ -279,7 +279,7 @@ type chunk struct {
 
 // carry passes bytes on until the source ends in good order, which ends the destination's input alone, or until an error ends the
 // whole link.
-func (n *Network) carry(p pair, l *link, to net.Conn, from io.Reader) {
+func (n *Network) forward(p pair, l *link, to net.Conn, from io.Reader) {
 	chunks := make(chan chunk, 64)
 	var reading sync.WaitGroup
 	reading.Add(1)
@@ -318,7 +318,7 @@ func (n *Network) read(p pair, from io.Reader, chunks chan<- chunk, stop <-chan 
 
 func (n *Network) write(p pair, to net.Conn, chunks <-chan chunk, stop <-chan struct{}) error {
 	for c := range chunks {
-		if !n.pass(p, c.due, stop) {
+		if !n.awaitDelivery(p, c.due, stop) {
 			return net.ErrClosed
 		}
 		if _, err := to.Write(c.data); err != nil {
@@ -329,7 +329,7 @@ func (n *Network) write(p pair, to net.Conn, chunks <-chan chunk, stop <-chan st
 }
 
 // pass waits until the time has come and the direction is not cut; it returns false when the connection is to end.
-func (n *Network) pass(p pair, due time.Time, stop <-chan struct{}) bool {
+func (n *Network) awaitDelivery(p pair, due time.Time, stop <-chan struct{}) bool {
 	for {
 		r, changed := n.rule(p)
 		wait := time.Until(due)
