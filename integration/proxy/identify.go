@@ -12,10 +12,12 @@ import (
 	"strings"
 )
 
-// ClusterPeer identifies a barnabas node by the hello that it sends on another node's cluster port (cluster/identity.go):
-// kind, "bnb", protocol, length, and then strings: the wanted directory, the cluster id, the sender's directory id. With TLS the sender's
-// directory id is where clients name the server. names maps directory ids to the names of ends; a Successor has the name of the first. Who asks to
-// join has no name yet, and nothing cuts it off.
+// ClusterPeer identifies a node by its handshake on the cluster port (cluster/identity.go): kind,
+// "bnb", protocol and length, then the target directory ID, cluster ID and sender's directory ID as
+// strings. With TLS, the sender's directory ID is the SNI server name.
+//
+// names maps directory IDs to endpoint names. A Successor ID maps to the same name as the original.
+// A joining node has no name yet, so no rule affects it.
 func ClusterPeer(names map[string]string) Identify {
 	named := func(directory string) (string, error) {
 		first, _, _ := strings.Cut(directory, successorSeparator)
@@ -52,16 +54,16 @@ func ClusterPeer(names map[string]string) Identify {
 	}
 }
 
-// succeeds stands between the id of a node's first directory and what tells a later one from it.
+// successorSeparator separates a node's original directory ID from the suffix of a replacement.
 const successorSeparator = "_"
 
-// Successor is an id for the directory that takes the place of another.
+// Successor returns an ID for a replacement directory that ClusterPeer maps to the same endpoint.
 func Successor(directory string) string {
 	first, _, _ := strings.Cut(directory, successorSeparator)
 	return first + successorSeparator + rand.Text()[:8]
 }
 
-// serverName reads the first message of a client with TLS.
+// serverName returns the SNI name from a TLS ClientHello.
 func serverName(r io.Reader) (name string) {
 	_ = tls.Server(readOnlyConn{r: r}, &tls.Config{GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		name = h.ServerName
@@ -70,7 +72,7 @@ func serverName(r io.Reader) (name string) {
 	return name
 }
 
-// hearing is a connection that only listens.
+// readOnlyConn reads from r and discards writes.
 type readOnlyConn struct {
 	net.Conn
 	r io.Reader

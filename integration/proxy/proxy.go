@@ -1,10 +1,12 @@
-// Package proxy is a network of loopback TCP links between named ends, in which any directed pair can be cut or delayed: the
-// bytes from a to b stop or come late while those from b to a flow. A cut loses nothing and resets nothing, as in a network that
-// drops packets: the bytes arrive when the cut is healed, if the connection still lives.
+// Package proxy injects network faults into loopback TCP connections. A Network links named
+// endpoints ("ends"), and can block (cut) or delay each direction between two of them separately.
 //
-// Each destination has one listener; who is on the other side is learnt from the first bytes (Identify), since all of loopback
-// has one address. Goroutines: one per listener and per connection, two more per direction of a connection; Close ends and
-// awaits them all.
+// As with dropped packets under TCP, a cut loses no data and resets nothing: the bytes arrive in
+// order after it is healed, if the connection is still open. All peers share the loopback address,
+// so a listener identifies the source from the first bytes (Identify).
+//
+// There is one goroutine per listener, one per connection, and two more per direction. Close stops
+// and waits for all of them.
 package proxy
 
 import (
@@ -20,7 +22,7 @@ import (
 // Identify reads as much of a new connection as it needs and returns the name of the end that opened it.
 type Identify func(r io.Reader) (name string, err error)
 
-// Always is the Identify of a listener that one end alone uses, or ends that are not told apart (clients).
+// Always returns an Identify that attributes every connection to name.
 func Always(name string) Identify { return func(io.Reader) (string, error) { return name, nil } }
 
 // Network is a set of links. All methods are safe for concurrent use.
@@ -55,8 +57,9 @@ func New() *Network {
 	return &Network{rules: map[pair]rule{}, ports: map[string]*port{}, change: make(chan struct{})}
 }
 
-// Add opens a listener in front of target ("host:port", which need not listen yet) for connections to the end called name, and
-// returns its address. One end may have several listeners, of different kinds.
+// Add opens a listener in front of target ("host:port", which need not listen yet) for connections
+// to the end called name, and returns its address. One end may have several listeners, of different
+// kinds.
 func (n *Network) Add(kind, name, target string, identify Identify) (addr string, err error) {
 	p := &port{name: name, addr: "127.0.0.1:0", target: target, identify: identify, conns: map[net.Conn]string{}}
 	n.mu.Lock()
@@ -82,10 +85,10 @@ func (n *Network) listenLocked(p *port) error {
 	return nil
 }
 
-// Cut stops the bytes from one end to another; the other direction is left alone.
+// Cut blocks traffic in one direction.
 func (n *Network) Cut(from, to string) { n.set(from, to, func(r *rule) { r.cut = true }) }
 
-// Delay has the bytes from one end to another arrive that much later, in order.
+// Delay adds latency in one direction, preserving order.
 func (n *Network) Delay(from, to string, by time.Duration) {
 	n.set(from, to, func(r *rule) { r.delay = by })
 }
@@ -123,7 +126,8 @@ func (n *Network) changedLocked() {
 	n.change = make(chan struct{})
 }
 
-// Down has connections to the end refused, as those to a dead process are, and closes those that it has in either direction.
+// Down simulates a dead process: it refuses new connections to the endpoint, and closes its inbound
+// and outbound ones.
 func (n *Network) Down(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -205,14 +209,14 @@ func (n *Network) accept(p *port, l net.Listener) {
 	}
 }
 
-// serve carries one connection until both directions have ended.
+// serve proxies one connection until both directions have ended.
 func (n *Network) serve(p *port, in net.Conn) {
 	defer n.wg.Done()
 	defer n.closeAndUntrack(p, in)
 	var head bytes.Buffer
 	opener, err := p.identify(io.TeeReader(in, &head))
 	if err != nil {
-		return // said too little: nothing to carry it to
+		return // unidentified source
 	}
 	out, err := net.DialTimeout("tcp", p.target, time.Second)
 	if err != nil {
@@ -271,14 +275,14 @@ func (n *Network) closeAndUntrack(p *port, c net.Conn) {
 	n.mu.Unlock()
 }
 
-// chunk is what one read brought, with the time it may be passed on.
+// chunk is the data of one read, with its earliest delivery time.
 type chunk struct {
 	data []byte
 	due  time.Time
 }
 
-// carry passes bytes on until the source ends in good order, which ends the destination's input alone, or until an error ends the
-// whole link.
+// forward copies one direction. EOF half-closes the destination, and any other error aborts the
+// link.
 func (n *Network) forward(p pair, l *link, to net.Conn, from io.Reader) {
 	chunks := make(chan chunk, 64)
 	var reading sync.WaitGroup
@@ -328,7 +332,8 @@ func (n *Network) write(p pair, to net.Conn, chunks <-chan chunk, stop <-chan st
 	return nil
 }
 
-// pass waits until the time has come and the direction is not cut; it returns false when the connection is to end.
+// awaitDelivery waits until due has passed and the direction is not cut. It returns false if the
+// connection must close.
 func (n *Network) awaitDelivery(p pair, due time.Time, stop <-chan struct{}) bool {
 	for {
 		r, changed := n.rule(p)

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// ForwardRefusals makes a listener refuse connections while its running target has closed its port. Clients treat a refusal differently
-// from a reset. The listener reopens a little later than the target, so do not use it where a refusal counts as proof of death.
+// ForwardRefusals makes a listener refuse connections while its running target has closed its port.
+// Clients treat a refusal differently from a reset. The listener reopens a little later than the
+// target, so do not use it where a refusal counts as proof of death.
 func (n *Network) ForwardRefusals(kind, name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
