@@ -44,7 +44,7 @@ func copierOptions(o Options) []kgo.Opt {
 }
 
 // copier copies Topic into Into, in transactions with its offsets. A session that has failed is followed by a new one, as by a restart.
-func copier(ctx context.Context, o Options, out *lines) error {
+func copier(ctx context.Context, o Options, out *lineWriter) error {
 	for ctx.Err() == nil {
 		if err := copySession(ctx, o, out); err != nil && ctx.Err() == nil {
 			out.event("failed", err)
@@ -53,7 +53,7 @@ func copier(ctx context.Context, o Options, out *lines) error {
 	return nil
 }
 
-func copySession(ctx context.Context, o Options, out *lines) error {
+func copySession(ctx context.Context, o Options, out *lineWriter) error {
 	s, err := kgo.NewGroupTransactSession(copierOptions(o)...)
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ const (
 
 // zombieCopier copies one transaction and freezes itself in the middle. Once it is thawed it goes on as if nothing had happened, as who it was
 // before: it does not look at what its client has learnt since. It says what was answered to its offsets and its end.
-func zombieCopier(ctx context.Context, o Options, out *lines) error {
+func zombieCopier(ctx context.Context, o Options, out *lineWriter) error {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(28, 5) // later ones of TxnOffsetCommit want the ids of topics
 	client, err := kgo.NewClient(append(copierOptions(o), kgo.MaxVersions(versions))...)
@@ -158,7 +158,7 @@ func zombieCopier(ctx context.Context, o Options, out *lines) error {
 	}
 	for _, p := range staged.Topics[0].Partitions {
 		if p.ErrorCode != 0 {
-			out.event("offsets", answer(p.ErrorCode))
+			out.event("offsets", formatErrorCode(p.ErrorCode))
 			return client.EndTransaction(ctx, kgo.TryAbort)
 		}
 	}
@@ -173,11 +173,13 @@ func zombieCopier(ctx context.Context, o Options, out *lines) error {
 	if ended.ErrorCode == 0 {
 		out.event(Committed, transaction)
 	}
-	out.event("end", answer(ended.ErrorCode))
+	out.event("end", formatErrorCode(ended.ErrorCode))
 	return nil
 }
 
-func answer(code int16) string { return fmt.Sprintf("%d %v", code, kerr.TypedErrorForCode(code)) }
+func formatErrorCode(code int16) string {
+	return fmt.Sprintf("%d %v", code, kerr.TypedErrorForCode(code))
+}
 
 func nextOffsets(topic string, records []*kgo.Record) []kmsg.TxnOffsetCommitRequestTopic {
 	next := map[int32]int64{}
@@ -195,7 +197,7 @@ func nextOffsets(topic string, records []*kgo.Record) []kmsg.TxnOffsetCommitRequ
 }
 
 // freeze stops this process, and returns when somebody has thawed it.
-func freeze(out *lines) {
+func freeze(out *lineWriter) {
 	thawed := make(chan os.Signal, 1)
 	signal.Notify(thawed, syscall.SIGCONT)
 	defer signal.Stop(thawed)

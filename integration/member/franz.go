@@ -18,7 +18,7 @@ import (
 )
 
 // franz is a member by franz-go. It commits what it has read every 100 ms.
-func franz(ctx context.Context, o Options, out *lines) error {
+func franz(ctx context.Context, o Options, out *lineWriter) error {
 	opts := []kgo.Opt{kgo.SeedBrokers(o.Brokers...), kgo.ClientID(o.Name), kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(strings.Split(o.Topic, ",")...), kgo.DisableAutoCommit(),
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(300 * time.Millisecond),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(o.Rack)}
@@ -50,7 +50,7 @@ func franz(ctx context.Context, o Options, out *lines) error {
 	signal.Notify(z.thawed, syscall.SIGCONT)
 	defer signal.Stop(z.thawed)
 	for ctx.Err() == nil {
-		z.look(ctx)
+		z.checkResumed(ctx)
 		polled, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		fetches := client.PollFetches(polled)
 		cancel()
@@ -63,7 +63,7 @@ func franz(ctx context.Context, o Options, out *lines) error {
 			}
 			o.Busy = 0
 		}
-		z.look(ctx)
+		z.checkResumed(ctx)
 		whole := ctx
 		if o.Careful {
 			whole = context.WithoutCancel(ctx)
@@ -84,7 +84,7 @@ func franz(ctx context.Context, o Options, out *lines) error {
 type zombie struct {
 	client     *kgo.Client
 	o          Options
-	out        *lines
+	out        *lineWriter
 	thawed     chan os.Signal
 	looked     time.Time
 	member     string
@@ -92,7 +92,7 @@ type zombie struct {
 	owned      []int32
 }
 
-func (z *zombie) look(ctx context.Context) {
+func (z *zombie) checkResumed(ctx context.Context) {
 	if !z.o.Zombie {
 		return
 	}

@@ -41,7 +41,7 @@ type Options struct {
 }
 
 // kinds are the members by the value of Env.
-var kinds = map[string]func(ctx context.Context, o Options, out *lines) error{
+var kinds = map[string]func(ctx context.Context, o Options, out *lineWriter) error{
 	"franz":         franz,
 	"wvanbergen":    wvanbergen,
 	"copier":        copier,
@@ -91,7 +91,7 @@ func run(kind string) error {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	out := &lines{to: os.Stdout}
+	out := &lineWriter{to: os.Stdout}
 	out.event("ready", "")
 	in := bufio.NewReader(os.Stdin)
 	if _, err := in.ReadString('\n'); err != nil { // the word to join
@@ -105,24 +105,24 @@ func run(kind string) error {
 }
 
 // lines writes whole lines from several goroutines.
-type lines struct {
+type lineWriter struct {
 	mu sync.Mutex
 	to io.Writer
 }
 
-func (l *lines) record(partition int32, offset int64) {
+func (l *lineWriter) record(partition int32, offset int64) {
 	l.write(fmt.Sprintf("{\"partition\":%d,\"offset\":%d}", partition, offset))
 }
 
 // event writes {"event":what, "message":...}.
-func (l *lines) event(what string, message any) {
+func (l *lineWriter) event(what string, message any) {
 	text, err := json.Marshal(map[string]string{"event": what, "message": strings.TrimSpace(fmt.Sprint(message))})
 	if err == nil {
 		l.write(string(text))
 	}
 }
 
-func (l *lines) write(text string) {
+func (l *lineWriter) write(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, _ = io.WriteString(l.to, text+"\n") // a reader that is gone has killed us already

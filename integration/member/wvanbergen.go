@@ -18,13 +18,13 @@ import (
 // wvanbergen is a member that asks ZooKeeper what wvanbergen/kafka's consumergroup on kazoo-go asks, in its order: ids watched,
 // partitions sorted by (leader, partition) and cut into runs, claims after a second and again every second, deletes by
 // version 0, offsets written with the version that was read. It stops everything at each change of the ids and starts over.
-func wvanbergen(ctx context.Context, o Options, out *lines) error {
-	conn, _, err := zk.Connect(o.ZooKeeper, o.Session, zk.WithLogger(quiet{})) // its own default is 1 s, which servers raise to 4
+func wvanbergen(ctx context.Context, o Options, out *lineWriter) error {
+	conn, _, err := zk.Connect(o.ZooKeeper, o.Session, zk.WithLogger(discardLogger{})) // its own default is 1 s, which servers raise to 4
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	w := &oldMember{Options: o, conn: conn, out: out, id: o.Group + "-host:" + o.Name, offsets: map[int32]*zkOffset{}}
+	w := &zkMember{Options: o, conn: conn, out: out, id: o.Group + "-host:" + o.Name, offsets: map[int32]*zkOffset{}}
 	for started := false; ctx.Err() == nil; {
 		var err error
 		if !started {
@@ -45,14 +45,14 @@ func wvanbergen(ctx context.Context, o Options, out *lines) error {
 	return conn.Delete(w.path("ids", w.id), 0)
 }
 
-type quiet struct{}
+type discardLogger struct{}
 
-func (quiet) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}
 
-type oldMember struct {
+type zkMember struct {
 	Options
 	conn *zk.Conn
-	out  *lines
+	out  *lineWriter
 	id   string
 
 	mu      sync.Mutex
@@ -62,14 +62,14 @@ type oldMember struct {
 // zkOffset is what the member knows of the offset of a partition: next is where it reads on.
 type zkOffset struct{ next, written int64 }
 
-var everyone = zk.WorldACL(zk.PermAll)
+var openACL = zk.WorldACL(zk.PermAll)
 
-func (w *oldMember) path(parts ...string) string {
+func (w *zkMember) path(parts ...string) string {
 	return path.Join(append([]string{"/consumers", w.Group}, parts...)...)
 }
 
 // start is what it does once.
-func (w *oldMember) start() error {
+func (w *zkMember) start() error {
 	if err := w.brokers(); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (w *oldMember) start() error {
 }
 
 // brokers reads the brokers as kazoo-go does when it connects.
-func (w *oldMember) brokers() error {
+func (w *zkMember) brokers() error {
 	ids, _, err := w.conn.Children("/brokers/ids")
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (w *oldMember) brokers() error {
 }
 
 // mkdir makes a node and what is above it, asking for each level first.
-func (w *oldMember) mkdir(node string) error {
+func (w *zkMember) mkdir(node string) error {
 	if node == "/" {
 		return nil
 	}
@@ -102,13 +102,13 @@ func (w *oldMember) mkdir(node string) error {
 	if err := w.mkdir(path.Dir(node)); err != nil {
 		return err
 	}
-	if _, err := w.conn.Create(node, nil, 0, everyone); err != nil && !errors.Is(err, zk.ErrNodeExists) {
+	if _, err := w.conn.Create(node, nil, 0, openACL); err != nil && !errors.Is(err, zk.ErrNodeExists) {
 		return err
 	}
 	return nil
 }
 
-func (w *oldMember) register() error {
+func (w *zkMember) register() error {
 	data, err := json.Marshal(map[string]any{"pattern": "static", "subscription": map[string]int{w.Topic: 1}, "timestamp": time.Now().Unix(), "version": 1})
 	if err != nil {
 		return err
@@ -116,14 +116,14 @@ func (w *oldMember) register() error {
 	if err := w.mkdir(w.path("ids")); err != nil {
 		return err
 	}
-	if _, err := w.conn.Create(w.path("ids", w.id), data, zk.FlagEphemeral, everyone); err != nil {
+	if _, err := w.conn.Create(w.path("ids", w.id), data, zk.FlagEphemeral, openACL); err != nil {
 		return fmt.Errorf("register: %w", err)
 	}
 	return nil
 }
 
 // generation reads the ids, consumes its share until they change, and gives it back.
-func (w *oldMember) generation(ctx context.Context) error {
+func (w *zkMember) generation(ctx context.Context) error {
 	there, _, err := w.conn.Exists(w.path("ids", w.id))
 	if err == nil && !there {
 		err = w.register()
@@ -135,7 +135,7 @@ func (w *oldMember) generation(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	share, err := w.share(ids)
+	share, err := w.assignment(ids)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (w *oldMember) generation(ctx context.Context) error {
 }
 
 // share is the member's run of the partitions, sorted by leader and number.
-func (w *oldMember) share(ids []string) ([]int32, error) {
+func (w *zkMember) assignment(ids []string) ([]int32, error) {
 	data, _, err := w.conn.Get("/brokers/topics/" + w.Topic)
 	if err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (w *oldMember) share(ids []string) ([]int32, error) {
 }
 
 // partition claims, reads, commits and releases one partition.
-func (w *oldMember) partition(ctx context.Context, p int32) {
+func (w *zkMember) partition(ctx context.Context, p int32) {
 	owner := w.path("owners", w.Topic, strconv.Itoa(int(p)))
 	if !w.claim(ctx, owner) {
 		return
@@ -223,7 +223,7 @@ func (w *oldMember) partition(ctx context.Context, p int32) {
 	}
 }
 
-func (w *oldMember) claim(ctx context.Context, owner string) bool {
+func (w *zkMember) claim(ctx context.Context, owner string) bool {
 	for range 62 {
 		select {
 		case <-ctx.Done():
@@ -234,7 +234,7 @@ func (w *oldMember) claim(ctx context.Context, owner string) bool {
 			w.out.event("error", err)
 			continue
 		}
-		_, err := w.conn.Create(owner, []byte(w.id), zk.FlagEphemeral, everyone)
+		_, err := w.conn.Create(owner, []byte(w.id), zk.FlagEphemeral, openACL)
 		if errors.Is(err, zk.ErrNodeExists) {
 			data, _, getErr := w.conn.Get(owner)
 			if getErr == nil && string(data) == w.id {
@@ -252,7 +252,7 @@ func (w *oldMember) claim(ctx context.Context, owner string) bool {
 }
 
 // read reads the partition from its offset, and commits as it goes, until it is told to stop.
-func (w *oldMember) read(ctx context.Context, p int32) error {
+func (w *zkMember) read(ctx context.Context, p int32) error {
 	at := kgo.NewOffset().AtStart()
 	state := &zkOffset{next: -1, written: -1}
 	if data, _, err := w.conn.Get(w.offset(p)); err == nil {
@@ -287,12 +287,12 @@ func (w *oldMember) read(ctx context.Context, p int32) error {
 	return nil
 }
 
-func (w *oldMember) offset(p int32) string {
+func (w *zkMember) offset(p int32) string {
 	return w.path("offsets", w.Topic, strconv.Itoa(int(p)))
 }
 
 // commit writes the offset with the version that it reads just before, or creates the node.
-func (w *oldMember) commit(p int32) error {
+func (w *zkMember) commit(p int32) error {
 	w.mu.Lock()
 	state := w.offsets[p]
 	w.mu.Unlock()
@@ -305,7 +305,7 @@ func (w *oldMember) commit(p int32) error {
 	switch {
 	case errors.Is(err, zk.ErrNoNode):
 		if err = w.mkdir(path.Dir(w.offset(p))); err == nil {
-			_, err = w.conn.Create(w.offset(p), text, 0, everyone)
+			_, err = w.conn.Create(w.offset(p), text, 0, openACL)
 		}
 	case err == nil:
 		_, err = w.conn.Set(w.offset(p), text, stat.Version)
