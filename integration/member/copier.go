@@ -17,25 +17,28 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// Headers of each record that is written in a transaction: which transaction it belongs to, and how many records that has.
+// Headers of a transactional record: the name of its transaction, and that transaction's record
+// count.
 const (
 	TransactionHeader = "transaction"
 	SizeHeader        = "size"
 )
 
-// What a copier says of a transaction, as events with the transaction as their message. Nothing is said of one that it did not want to commit yet.
+// Events that a copier emits, with the transaction's name as the message. It emits none before it
+// tries to end the transaction.
 const (
-	Asked     = "asked" // to commit
+	Asked     = "asked" // about to request the commit
 	Committed = "committed"
 	Aborted   = "aborted"
 )
 
 const (
 	perTransaction = 200                    // records at most
-	pollFor        = 100 * time.Millisecond // then the copier looks whether it is to end
+	pollFor        = 100 * time.Millisecond // interval for checking cancellation
 )
 
-// copierOptions are those of a client that consumes in a group and writes in transactions; the name is its transactional id.
+// copierOptions are those of a client that consumes in a group and writes in transactions; the name
+// is its transactional id.
 func copierOptions(o Options) []kgo.Opt {
 	return []kgo.Opt{kgo.SeedBrokers(o.Brokers...), kgo.ClientID(o.Name), kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(o.Topic), kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(300 * time.Millisecond), kgo.Balancers(kgo.CooperativeStickyBalancer()),
@@ -43,7 +46,8 @@ func copierOptions(o Options) []kgo.Opt {
 		kgo.TransactionalID(o.Name), kgo.TransactionTimeout(o.Transaction), kgo.ProducerLinger(0)}
 }
 
-// copier copies Topic into Into, in transactions with its offsets. A session that has failed is followed by a new one, as by a restart.
+// copier copies Topic to Into, committing its offsets in the same transactions. After a failure it
+// opens a new session, as a restarted application would.
 func copier(ctx context.Context, o Options, out *lineWriter) error {
 	for ctx.Err() == nil {
 		if err := copySession(ctx, o, out); err != nil && ctx.Err() == nil {
@@ -97,7 +101,7 @@ func pollSome(ctx context.Context, from interface {
 	return from.PollRecords(ctx, perTransaction).Records()
 }
 
-// copies are the records for another topic, as one transaction.
+// copies returns copies of the records for the topic into, labelled as one transaction.
 func copies(records []*kgo.Record, into, transaction string) (out []*kgo.Record) {
 	for _, r := range records {
 		out = append(out, &kgo.Record{Topic: into, Key: r.Key, Value: r.Value})
@@ -105,7 +109,7 @@ func copies(records []*kgo.Record, into, transaction string) (out []*kgo.Record)
 	return InTransaction(out, transaction)
 }
 
-// InTransaction gives records, which are all of a transaction, its headers.
+// InTransaction sets the transaction headers on records, which must be the whole transaction.
 func InTransaction(records []*kgo.Record, transaction string) []*kgo.Record {
 	for _, r := range records {
 		r.Headers = []kgo.RecordHeader{{Key: TransactionHeader, Value: []byte(transaction)}, {Key: SizeHeader, Value: []byte(strconv.Itoa(len(records)))}}
@@ -113,17 +117,17 @@ func InTransaction(records []*kgo.Record, transaction string) []*kgo.Record {
 	return records
 }
 
-// Where a zombie copier stands still.
+// Points at which a zombie copier suspends itself.
 const (
 	BeforeOffsets = "before its offsets"
 	BeforeEnd     = "before its end"
 )
 
-// zombieCopier copies one transaction and freezes itself in the middle. Once it is thawed it goes on as if nothing had happened, as who it was
-// before: it does not look at what its client has learnt since. It says what was answered to its offsets and its end.
+// zombieCopier suspends itself in the middle of one transaction. When resumed, it continues with
+// its stale generation and producer epoch. It emits the TxnOffsetCommit error or the EndTxn result.
 func zombieCopier(ctx context.Context, o Options, out *lineWriter) error {
 	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(28, 5) // later ones of TxnOffsetCommit want the ids of topics
+	versions.SetMaxKeyVersion(28, 5) // later TxnOffsetCommit versions need topic IDs
 	client, err := kgo.NewClient(append(copierOptions(o), kgo.MaxVersions(versions))...)
 	if err != nil {
 		return err
@@ -196,7 +200,7 @@ func nextOffsets(topic string, records []*kgo.Record) []kmsg.TxnOffsetCommitRequ
 	return []kmsg.TxnOffsetCommitRequestTopic{t}
 }
 
-// freeze stops this process, and returns when somebody has thawed it.
+// freeze sends SIGSTOP to this process and returns after SIGCONT.
 func freeze(out *lineWriter) {
 	thawed := make(chan os.Signal, 1)
 	signal.Notify(thawed, syscall.SIGCONT)

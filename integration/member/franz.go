@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// franz is a member by franz-go. It commits what it has read every 100 ms.
+// franz runs a franz-go consumer that commits after each poll of up to 100 ms.
 func franz(ctx context.Context, o Options, out *lineWriter) error {
 	opts := []kgo.Opt{kgo.SeedBrokers(o.Brokers...), kgo.ClientID(o.Name), kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(strings.Split(o.Topic, ",")...), kgo.DisableAutoCommit(),
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(300 * time.Millisecond),
@@ -36,9 +36,9 @@ func franz(ctx context.Context, o Options, out *lineWriter) error {
 		opts = append(opts, kgo.BlockRebalanceOnPoll())
 	}
 	if o.Busy > 0 {
-		opts = append(opts, kgo.RebalanceTimeout(5*time.Minute)) // Java's
+		opts = append(opts, kgo.RebalanceTimeout(5*time.Minute)) // the Java client's default
 	}
-	if o.Zombie { // its own request names the topic, which later versions do by id
+	if o.Zombie { // zombie.commit uses topic names; later versions need IDs
 		opts = append(opts, kgo.MaxVersions(kversion.V4_0_0()))
 	}
 	client, err := kgo.NewClient(opts...)
@@ -79,8 +79,8 @@ func franz(ctx context.Context, o Options, out *lineWriter) error {
 	return nil
 }
 
-// zombie notices that the process stood still, and then has it do what a worker does that knows nothing of it: commit by
-// the member and generation from before. It commits offset 0, which a broker that took it would show.
+// zombie imitates a worker that is unaware of having been suspended: after SIGCONT it commits with
+// its stale member ID and generation. It commits offset 0, so a wrongly accepted commit is visible.
 type zombie struct {
 	client     *kgo.Client
 	o          Options
@@ -96,7 +96,7 @@ func (z *zombie) checkResumed(ctx context.Context) {
 	if !z.o.Zombie {
 		return
 	}
-	stood := time.Since(z.looked) > 2*time.Second // then the signal is on its way, and what is known by now may be new
+	stood := time.Since(z.looked) > 2*time.Second // SIGCONT is pending, and the client may already have rejoined
 	z.looked = time.Now()
 	select {
 	case <-z.thawed:

@@ -1,7 +1,9 @@
-// Package member has the group members that are written in Go and run as processes of their own, so that a test can freeze and
-// kill them: a test binary starts itself again with Env set (Command), and its TestMain calls Run. Each writes a line of JSON
-// {"partition":p,"offset":o} for each record that it received. It joins when a line comes on its standard input, and leaves when that
-// ends.
+// Package member runs Go group members as separate processes, so that tests can suspend and kill
+// them. Command re-executes the test binary with Env and Options set, and its TestMain calls Run.
+//
+// A member joins when it reads a line on standard input, and leaves at EOF. It writes JSON lines to
+// standard output: events, and for consumers {"partition":p,"offset":o} per record. Lines from
+// concurrent goroutines never interleave.
 package member
 
 import (
@@ -21,7 +23,7 @@ import (
 // Env, when set, makes a process a member: its value is the kind.
 const Env = "BARNABAS_MEMBER"
 
-// Options say what a member joins. They travel as JSON in an argument.
+// Options configures a member. It is passed as a JSON argument.
 type Options struct {
 	Brokers   []string
 	ZooKeeper []string
@@ -30,10 +32,10 @@ type Options struct {
 	Name      string
 	Session   time.Duration // timeout
 	Balancer  string        // franz: "range", "sticky" or "cooperative"; "consumer" is KIP-848
-	Careful   bool          // franz: commit whatever was read before a partition is given up
-	Rack      string        // franz: where it is
-	Busy      time.Duration // franz: for how long it works on its first records, and does not poll
-	Zombie    bool          // franz: after it stood still, commit offset 0 first with what it knew before
+	Careful   bool          // franz: commit everything consumed before a partition is revoked
+	Rack      string        // franz: client.rack
+	Busy      time.Duration // franz: pause in polling after the first records
+	Zombie    bool          // franz: after SIGCONT, commit offset 0 with the stale generation
 
 	Into        string        // copier: the topic that it writes to
 	Transaction time.Duration // copier: timeout
@@ -64,7 +66,8 @@ func Command(t testing.TB, kind string, o Options) *exec.Cmd {
 	return cmd
 }
 
-// Run is the whole of a member's process when Env is set: it returns its exit code, and false when this is no member.
+// Run runs the member selected by Env and returns its exit code. It returns false if Env is not
+// set.
 func Run() (code int, is bool) {
 	kind := os.Getenv(Env)
 	if kind == "" {
@@ -94,7 +97,7 @@ func run(kind string) error {
 	out := &lineWriter{to: os.Stdout}
 	out.event("ready", "")
 	in := bufio.NewReader(os.Stdin)
-	if _, err := in.ReadString('\n'); err != nil { // the word to join
+	if _, err := in.ReadString('\n'); err != nil { // the signal to join
 		return err
 	}
 	go func() {
@@ -104,7 +107,7 @@ func run(kind string) error {
 	return member(ctx, o, out)
 }
 
-// lines writes whole lines from several goroutines.
+// lineWriter writes whole lines from several goroutines.
 type lineWriter struct {
 	mu sync.Mutex
 	to io.Writer

@@ -15,11 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// wvanbergen is a member that asks ZooKeeper what wvanbergen/kafka's consumergroup on kazoo-go asks, in its order: ids watched,
-// partitions sorted by (leader, partition) and cut into runs, claims after a second and again every second, deletes by
-// version 0, offsets written with the version that was read. It stops everything at each change of the ids and starts over.
+// wvanbergen reproduces the ZooKeeper requests of wvanbergen/kafka's consumergroup on kazoo-go, in
+// order. It watches the member IDs, divides the partitions sorted by (leader, partition) into
+// ranges, and tries to claim its own once a second. Deletes use version 0, and offset writes use
+// the version just read. Any membership change stops all consumption and starts over.
 func wvanbergen(ctx context.Context, o Options, out *lineWriter) error {
-	conn, _, err := zk.Connect(o.ZooKeeper, o.Session, zk.WithLogger(discardLogger{})) // its own default is 1 s, which servers raise to 4
+	conn, _, err := zk.Connect(o.ZooKeeper, o.Session, zk.WithLogger(discardLogger{})) // the library defaults to 1 s, which servers raise to 4 s
 	if err != nil {
 		return err
 	}
@@ -59,7 +60,7 @@ type zkMember struct {
 	offsets map[int32]*zkOffset
 }
 
-// zkOffset is what the member knows of the offset of a partition: next is where it reads on.
+// zkOffset holds a partition's next offset to read and its last committed offset.
 type zkOffset struct{ next, written int64 }
 
 var openACL = zk.WorldACL(zk.PermAll)
@@ -68,7 +69,7 @@ func (w *zkMember) path(parts ...string) string {
 	return path.Join(append([]string{"/consumers", w.Group}, parts...)...)
 }
 
-// start is what it does once.
+// start performs the one-time setup.
 func (w *zkMember) start() error {
 	if err := w.brokers(); err != nil {
 		return err
@@ -90,7 +91,7 @@ func (w *zkMember) brokers() error {
 	return nil
 }
 
-// mkdir makes a node and what is above it, asking for each level first.
+// mkdir creates a znode and its ancestors, checking first whether each exists.
 func (w *zkMember) mkdir(node string) error {
 	if node == "/" {
 		return nil
@@ -122,7 +123,7 @@ func (w *zkMember) register() error {
 	return nil
 }
 
-// generation reads the ids, consumes its share until they change, and gives it back.
+// generation consumes the member's assignment until the membership changes, then releases it.
 func (w *zkMember) generation(ctx context.Context) error {
 	there, _, err := w.conn.Exists(w.path("ids", w.id))
 	if err == nil && !there {
@@ -154,7 +155,7 @@ func (w *zkMember) generation(ctx context.Context) error {
 	return nil
 }
 
-// share is the member's run of the partitions, sorted by leader and number.
+// assignment returns the member's range of the partitions, sorted by leader and number.
 func (w *zkMember) assignment(ids []string) ([]int32, error) {
 	data, _, err := w.conn.Get("/brokers/topics/" + w.Topic)
 	if err != nil {
@@ -212,7 +213,7 @@ func (w *zkMember) partition(ctx context.Context, p int32) {
 	}
 	defer func() {
 		if data, _, err := w.conn.Get(owner); err == nil && string(data) == w.id {
-			_ = w.conn.Delete(owner, 0) // as the original: whatever becomes of it
+			_ = w.conn.Delete(owner, 0) // the library also proceeds on failure
 		}
 	}()
 	if err := w.read(ctx, p); err != nil && ctx.Err() == nil {
