@@ -4,7 +4,7 @@
 //
 // A plan is a list of steps, drawn from a seed or fixed by a scenario. Each step names a kind of
 // fault, which the injector begins and ends. A watcher records the timeline, and an inspection
-// compares the nodes afterwards. Labels such as C13 and S01 refer to docs/RELIABILITY.md.
+// compares the nodes afterwards. Labels such as C13 and S01 refer to docs/guide/chaos-testing.md.
 //
 // One goroutine runs the steps, one at a time. The workload, watcher and health probes run
 // concurrently with it. A seed reproduces the plan, but not the timing of the cluster.

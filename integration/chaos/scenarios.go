@@ -8,7 +8,7 @@ import (
 	"github.com/barnabas-mq/barnabas/cli/verify"
 )
 
-// scenarios are plans that test one thing each; the names are those of docs/RELIABILITY.md.
+// scenarios are plans that test one thing each; the names are those of docs/guide/chaos-testing.md.
 var scenarios = map[string]func() []step{
 	"S01": func() (plan []step) { // each broker is restarted in turn
 		for i := range 15 {
