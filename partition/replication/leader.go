@@ -254,7 +254,8 @@ func (l *Leader) joining(b id.BrokerID, f *Follower) bool {
 	return f.everCaughtUp && !f.Leaving && l.eligible(b, f.Epoch) && l.Lag-f.caughtUp <= l.LagMax
 }
 
-// mayJoinISR reports whether a broker is live and fetches with its current broker epoch (KIP-903).
+// eligible reports whether a broker may join the ISR: it is live, and fetches with its current
+// broker epoch (KIP-903). This is unrelated to Leader.Eligible.
 func (l *Leader) eligible(b id.BrokerID, epoch id.BrokerEpoch) bool {
 	row, ok := l.View.Broker(b)
 	return ok && row.Liveness == state.Live && row.Epoch <= epoch
@@ -371,7 +372,7 @@ func (c *LagClock) At(boot time.Duration) time.Duration {
 	return c.lag + min(boot-c.checked, c.maxStep)
 }
 
-// Check says that the broker runs.
+// Check records that the broker was running at boot.
 func (c *LagClock) Check(boot time.Duration) { c.lag, c.checked = c.At(boot), boot }
 
 const (

@@ -1,4 +1,6 @@
-// Package env gives the parts of package partition access to the node: its settings, clock, disk, metadata and peers.
+// Package env gives the parts of package partition access to the node's settings, clock, disk,
+// metadata and peers through Env, and provides the replication Throttle. Both are safe for
+// concurrent use.
 package env
 
 import (
@@ -46,7 +48,7 @@ func (e *Env) SetView(v *state.View) { e.current.Store(v) }
 // PinView makes View change only through SetView from now on.
 func (e *Env) PinView() { e.current.CompareAndSwap(nil, e.InitialView()) }
 
-// View is the newest view that was handed over; never nil after Run began.
+// View returns the latest applied metadata. It is never nil once the Manager runs.
 func (e *Env) View() *state.View {
 	if v := e.current.Load(); v != nil {
 		return v
@@ -54,13 +56,14 @@ func (e *Env) View() *state.View {
 	return e.InitialView()
 }
 
-// Settings are those of this broker that were made while it ran.
+// Settings returns this broker's dynamic configuration.
 func (e *Env) Settings() state.BrokerSettings {
 	self, _ := e.Self()
 	return e.View().BrokerSettings(self)
 }
 
-// LogNow is the time that logs are told, in milliseconds: the cluster's, so that no jump of a wall clock expires a producer.
+// LogNow returns the time to pass to logs, in milliseconds. It is cluster time, so that a wall
+// clock jump cannot expire producers.
 func (e *Env) LogNow() int64 { return e.View().ClockMs() }
 
 // IsLive reports whether a broker is registered and not fenced.
@@ -82,13 +85,14 @@ func (e *Env) CheckEvery() time.Duration {
 	return min(max(e.ReplicaLagMax/4, 20*time.Millisecond), time.Second, max(e.RetryFailed/2, 20*time.Millisecond))
 }
 
-// ProposeTimeout bounds one attempt. A proposer's retries and the sequence settle the command; this only frees the goroutine.
+// ProposeTimeout bounds the wait for one proposal. The command may still commit afterwards.
 const ProposeTimeout = 10 * time.Second
 
-// RetryBackoff is the pause after an attempt without an answer, and after a refusal.
+// RetryBackoff is the delay after a timed-out or rejected attempt.
 const RetryBackoff = 200 * time.Millisecond
 
-// CatchUp returns when this broker knows what was committed before the call. Transactions whose records are in a log may still be unknown here.
+// CatchUp waits until this broker has applied all metadata committed before the call. Without it, a
+// log may hold records of transactions that the local metadata does not know yet.
 func (e *Env) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, ProposeTimeout)
 	defer cancel()

@@ -6,22 +6,22 @@ import (
 	"time"
 )
 
-// Copies that are made of partitions, as when they move, may be slowed down (KIP-73): a topic lists replicas, a broker has a rate for those that it
-// copies from others, and one for those that others copy from it. A replica that is in sync is never slowed down.
+// Replication quotas (KIP-73): a topic lists its throttled replicas, and a broker has a follower
+// rate and a leader rate. In-sync replicas are never throttled.
 
-// Throttle is one rate of a broker.
+// Throttle limits a byte rate.
 type Throttle struct {
 	env            *Env
 	bytesPerSecond func() float64
 
 	mu   sync.Mutex
-	free time.Duration // Boot time at which what was copied is paid for
+	free time.Duration // Boot time at which the recorded bytes fit the rate
 }
 
-// throttleAhead is what may be copied at once, in time of the rate: pauses are not shorter than a timer.
+// throttleAhead is the allowed burst, as time at the full rate. It avoids very short sleeps.
 const throttleAhead = 100 * time.Millisecond
 
-// Delay is how long nothing more is to be copied.
+// Delay returns how long to wait before transferring more.
 func (t *Throttle) Delay(now time.Duration) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -32,10 +32,10 @@ func (t *Throttle) rate() float64 {
 	return max(t.bytesPerSecond(), 1)
 }
 
-// Limit is how much of n bytes may be copied in one piece: that of a second.
+// Limit caps n at one second's worth of bytes.
 func (t *Throttle) Limit(n int) int { return int(min(float64(n), t.rate())) }
 
-// Record notes what was copied.
+// Record charges transferred bytes to the throttle.
 func (t *Throttle) Record(bytes int) {
 	rate, now := t.rate(), t.env.Clock.Boot()
 	t.mu.Lock()

@@ -81,7 +81,7 @@ func Code(err error) int16 {
 	return codeUnknown
 }
 
-// FromLog gives an error of the log the sentinel of this package.
+// FromLog wraps an error of package log in the matching sentinel.
 func FromLog(err error) error {
 	var corrupt *log.CorruptError
 	switch {

@@ -1,4 +1,8 @@
-// Package fetcher copies partitions from a Source to Sinks. It owns the fetch loop, backoff and throttling; what a response means is up to the Sink.
+// Package fetcher copies partitions from a Source to Sinks. It owns the fetch loop, backoff and
+// throttling; what a response means is up to the Sink.
+//
+// A Pool is safe for concurrent use and runs one goroutine per leader. Sinks are synced before
+// their next position is sent, because a fetch acknowledges everything below its offset.
 package fetcher
 
 import (

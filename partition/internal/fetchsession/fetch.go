@@ -34,12 +34,13 @@ func (ss *Cache) Fetch(ctx context.Context, from lease.Member, req *peerwire.Req
 	return res, nil
 }
 
-// MaxWait bounds how long a follower's fetch is parked, whatever it asks: its fetches keep the right to serve, and its place
-// in the ISR. The next fetch, which acknowledges the reply, has the rest of lease.Duration to arrive.
+// MaxWait caps the wait of a follower's fetch, because fetches renew the leader lease and keep the
+// follower in the ISR. The next fetch, which acknowledges the response, has the rest of
+// lease.Duration to arrive.
 const MaxWait = lease.Duration * 2 / 3
 
-// replicaWait is how long to park a fetch that asks for so long. A long wait ends on the beat of the broker's reports, so that an
-// idle machine wakes up once for both.
+// replicaWait returns how long to park a fetch. A long wait is aligned with the broker's
+// heartbeats, so that an idle machine wakes once for both.
 func (f *fetch) replicaWait(asked, now time.Duration) time.Duration {
 	wait := min(asked, MaxWait, f.env.ReplicaLagMax/2)
 	if wait >= 2*lease.ReportEvery {
@@ -48,7 +49,7 @@ func (f *fetch) replicaWait(asked, now time.Duration) time.Duration {
 	return wait
 }
 
-// sweepEvery is how often a fetch also counts for the active partitions that it does not name.
+// sweepEvery is how often a fetch is also recorded for active partitions that it does not name.
 func (f *fetch) sweepEvery() time.Duration { return min(lease.ReportEvery, f.env.CheckEvery()) }
 
 // fetch is one follower's fetch at its leader.
@@ -59,11 +60,11 @@ type fetch struct {
 	s     *session
 	req   *peerwire.Request
 	named []*item
-	swept bool          // it has counted for all active partitions
-	delay time.Duration // until copies that are slowed down go on; 0: there are none
+	swept bool          // recorded for all active partitions
+	delay time.Duration // until throttled partitions may resume; 0 if none
 }
 
-// serve parks the fetch as long as there is no news. It holds the session's turn, but not while it is parked.
+// serve waits until there is something to send. It holds session.turn except while waiting.
 func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 	s, err := f.cache.find(f.From, f.req, f.Sent)
 	if err != nil {
@@ -90,7 +91,7 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 	f.cache.replicas.Beat(&s.heartbeat, &f.FollowerFetch, now)
 	p := replica.Waiter{Timeout: f.replicaWait(f.req.MaxWait, now)}
 	if f.req.SessionEpoch == peerwire.InitialEpoch || len(s.items) == 0 {
-		p.Timeout = 0 // the session itself is news
+		p.Timeout = 0 // return the new session immediately
 	}
 	defer p.Close()
 	s.park(p.Signal())
@@ -116,7 +117,7 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 	}
 }
 
-// overtaken: a later fetch of the session has arrived, or the session has ended.
+// checkCurrent returns ErrSuperseded if a later fetch has arrived or the session has ended.
 func (f *fetch) overtaken() error {
 	if f.cache.newest(f.s, f.Sent) {
 		return nil
@@ -124,7 +125,7 @@ func (f *fetch) overtaken() error {
 	return fmt.Errorf("%w: broker %d", ErrSuperseded, f.s.from.Broker)
 }
 
-// idle is how long the fetch is parked at most before it looks again.
+// nextWakeup returns the longest sleep before a throttle expires or a sweep is due.
 func (f *fetch) idle() time.Duration {
 	if f.delay > 0 {
 		return min(f.delay, f.unswept())
@@ -132,7 +133,7 @@ func (f *fetch) idle() time.Duration {
 	return f.unswept()
 }
 
-// unswept is how long until the fetch is to count for all active partitions.
+// untilSweep returns the time until the next sweep.
 func (f *fetch) unswept() time.Duration {
 	if f.swept {
 		return replica.UntilWoken
@@ -140,7 +141,7 @@ func (f *fetch) unswept() time.Duration {
 	return max(f.s.swept+f.sweepEvery()-f.env.Clock.Boot(), time.Millisecond)
 }
 
-// sweep has the fetch count for all active partitions, if it is time.
+// sweep records the fetch for all active partitions if that is due, and reports whether it was.
 func (f *fetch) sweep(now time.Duration) bool {
 	if f.swept || now-f.s.swept < f.sweepEvery() {
 		return false
@@ -152,7 +153,7 @@ func (f *fetch) sweep(now time.Duration) bool {
 	return true
 }
 
-// leave notes the end of the fetch's being parked.
+// endWait records that the fetch has stopped waiting.
 func (f *fetch) leave() {
 	now := f.env.Clock.Boot()
 	f.cache.replicas.Beat(&f.s.heartbeat, &f.FollowerFetch, now)
@@ -173,8 +174,8 @@ func (it *item) leave(f *fetch, now time.Duration) {
 	}
 }
 
-// read looks at whatever may have news, and returns what the follower does not know. news says that it is worth a reply: marks alone wait for the
-// next one, unless followers have readers.
+// read returns the changes in the active partitions. news means that they warrant an immediate
+// response. A higher high watermark alone does not, unless consumers read from followers.
 func (f *fetch) read() (out []replication.Response, news bool) {
 	f.delay = 0
 	left := f.env.ReplicaReplyBytes
@@ -219,7 +220,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 	return out, news
 }
 
-// respond makes the reply of what was read, and notes what the follower will know.
+// respond builds the response and remembers the offsets sent in it.
 func (s *session) respond(out []replication.Response) *peerwire.Response {
 	for i := range out {
 		it, part := s.items[out[i].Key], &out[i]

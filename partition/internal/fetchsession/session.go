@@ -1,4 +1,6 @@
-// Package fetchsession is the leader's side of the fetch sessions between brokers.
+// Package fetchsession is the leader's side of incremental fetch sessions between brokers. A Cache
+// holds one session per follower and is safe for concurrent use. Only a session's newest fetch is
+// served. The lock order is session.turn, the replica's lock, session.mu.
 package fetchsession
 
 import (
@@ -20,17 +22,18 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A replica fetch session is KIP-227's, between brokers: the leader remembers what a follower asks of each partition. The follower then
-// names only what has changed, and is told only that. Whatever a fetch does not name, it says again: the same offset is on the
-// follower's disk. A follower of an earlier build has a session for each single fetch.
+// As in KIP-227, the leader remembers the follower's position in each partition, and both sides
+// send only changes. A fetch implicitly confirms the positions that it omits. Followers of earlier
+// builds get a temporary session per fetch.
 //
-// SessionEpoch counts the replies that the follower has received. A fetch that it gives up has the same epoch as the next, which says
-// all that the other did. So it does not matter which of them arrive.
+// SessionEpoch counts the responses that the follower has received. After cancelling a fetch, it
+// repeats that fetch's changes with the same epoch, so it does not matter whether the first
+// arrived.
 
-// ErrSuperseded: the follower has given this fetch up, and a later one is here.
+// ErrSuperseded means that a later fetch from the same follower has arrived.
 var ErrSuperseded = errors.New("superseded by a later fetch from the same follower")
 
-// errNoSession: the follower is to name everything again.
+// errNoSession makes the follower send a full fetch.
 var errNoSession = errors.New("no such fetch session")
 
 // Cache holds the sessions of all followers, one for each broker.
@@ -50,7 +53,7 @@ func NewCache(e *env.Env, replicas *replica.Set) *Cache {
 type session struct {
 	from lease.Member
 	id   int32         // 0: of a single fetch
-	sent time.Duration // of the newest fetch, by the follower's clock; guarded by the mutex of all
+	sent time.Duration // of the newest fetch, by the follower's clock; guarded by Cache.mu
 
 	heartbeat replica.Heartbeat
 
@@ -58,11 +61,11 @@ type session struct {
 	turn        sync.Mutex
 	epoch       int32
 	items       map[state.TopicIDPartition]*item
-	unconfirmed []*item       // by the last reply, which may not have been received
-	swept       time.Duration // Boot time at which a fetch last counted for all active items
+	unconfirmed []*item       // sent in the last response, which may have been lost
+	swept       time.Duration // Boot time of the last sweep
 
 	mu      sync.Mutex  // taken after a replica's lock
-	active  []*item     // of which the follower may not know all; the others are idle
+	active  []*item     // may have unsent changes; the others are idle
 	waiting task.Signal // of the newest fetch
 }
 
@@ -71,9 +74,9 @@ type item struct {
 	sub   replica.Subscription
 	key   state.TopicIDPartition
 	pos   replication.Position
-	r     *replica.Replica // nil: err
-	err   error            // why the last fetch did not count
-	hw    id.Offset        // as the follower knows it; untold: it does not
+	r     *replica.Replica // nil if the lookup failed with err
+	err   error            // why the last fetch was rejected
+	hw    id.Offset        // last sent to the follower, or unknownOffset
 	start id.Offset        // likewise
 	named bool             // start was pending
 
@@ -103,7 +106,7 @@ func (s *session) peek() []*item {
 	return slices.DeleteFunc(active, func(it *item) bool { return s.items[it.key] != it })
 }
 
-// take returns the active items, which are active no more.
+// take returns and clears the active items.
 func (s *session) take() []*item {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,7 +118,7 @@ func (s *session) take() []*item {
 	return all
 }
 
-// park has w woken when there may be news. The fetch before, if it is still parked, has been given up.
+// park registers w for wakeups, and wakes the superseded fetch if it is still waiting.
 func (s *session) park(w task.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +128,7 @@ func (s *session) park(w task.Signal) {
 	s.waiting = w
 }
 
-// find returns the session of a fetch, which may begin with it.
+// find returns a fetch's session, creating it for a full fetch.
 func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Duration) (*session, error) {
 	fresh := &session{from: from, sent: sent, items: map[state.TopicIDPartition]*item{}}
 	if req.SessionEpoch == peerwire.NoSession {
@@ -188,7 +191,7 @@ func (ss *Cache) EvictDead() {
 	}
 }
 
-// end closes a session that no fetch finds any more.
+// end closes a session that has been removed from the cache.
 func (s *session) end() {
 	s.park(nil)
 	s.turn.Lock()
@@ -196,7 +199,7 @@ func (s *session) end() {
 	s.close()
 }
 
-// close lets go of all replicas; turn is held.
+// close unsubscribes from all replicas. turn is held.
 func (s *session) close() {
 	for key := range s.items {
 		s.drop(key)
@@ -222,7 +225,8 @@ func (s *session) drop(key state.TopicIDPartition) {
 	}
 }
 
-// update takes over what a fetch acknowledges, forgets and names, and returns what it names. turn is held.
+// update applies a request's epoch, removals and positions, and returns the items that it names.
+// turn is held.
 func (s *session) update(replicas *replica.Set, req *peerwire.Request) (named []*item, err error) {
 	switch req.SessionEpoch {
 	case s.epoch + 1:
@@ -240,7 +244,7 @@ func (s *session) update(replicas *replica.Set, req *peerwire.Request) (named []
 	}
 	for _, pos := range req.Positions {
 		it := s.items[pos.Key]
-		if it == nil || it.r == nil { // which may be here now
+		if it == nil || it.r == nil { // retry a failed lookup
 			it = &item{key: pos.Key}
 			it.r, it.err = replicas.ByKey(pos.Key)
 			s.add(it)

@@ -14,12 +14,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Checkpoint remembers from where to where each log was known to reach on disk. A directory that was lost, or put back from an older copy, is told
-// by it, and records that were deleted do not come back with it. The file lies with the metadata log (Config.EndsDir): that one's loss is told by
-// the other nodes (Deps.RolledBack). It is written once a second, when a log start rises and at the end of a run, so it may say less than was true,
-// never more.
+// Checkpoint records each log's durable start and end offsets. It reveals a log that was lost or
+// restored from an older copy, and keeps deleted records from reappearing. It is stored with the
+// metadata log (Config.EndsDir), whose own rollback other nodes detect (Deps.RolledBack). It is
+// written once a second, when a log start advances and at shutdown, so it may lag but never
+// overstates.
 //
-// The file has a slot for each replica, written in place: a full disk does not stop it. A slot that cannot be read says nothing.
+// Each replica has a slot that is overwritten in place, which works on a full disk. Corrupt slots
+// are ignored.
 type Checkpoint struct {
 	fs   vfs.FS
 	path string
@@ -32,7 +34,7 @@ type Checkpoint struct {
 	count int64
 }
 
-// Span is what a log holds: the offsets from start up to end. Of one that lost records it is what it should hold.
+// Span is a log's offset range [Start, End). If Lost is set, it is the range the log should have.
 type Span struct {
 	Start, End id.Offset
 	Lost       bool
@@ -96,7 +98,7 @@ func encodeSlot(k state.TopicIDPartition, has Span) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// Get is the start and the end that a log had at least, 0 if nothing is known.
+// Get returns lower bounds on a log's start and end offsets, or zeros if unknown.
 func (e *Checkpoint) Get(k state.TopicIDPartition) Span {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -115,7 +117,7 @@ func (e *Checkpoint) HasTopic(t id.TopicID) bool {
 	return false
 }
 
-// Put makes durable what is not what the file says, higher or lower. Nobody else writes while all is read.
+// Put durably stores the spans that have changed. It holds the lock while iterating over all.
 func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -139,7 +141,7 @@ func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 	return nil
 }
 
-// place is the number of a replica's slot, new or not.
+// slotOf returns a replica's slot number, allocating one if necessary.
 func (e *Checkpoint) place(k state.TopicIDPartition) int64 {
 	at, ok := e.slots[k]
 	if ok {

@@ -15,9 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// Replicas are spread over the directories of Config.Dirs, and a directory that is lost costs only those in it: they leave their ISRs and
-// leaderships as any replica does whose disk failed. Which directory a replica lies in is found by looking; that one is missing, and not new,
-// is known by its log end (checkpoint.go).
+// A failed log directory takes only its own replicas offline; they give up leadership and leave
+// their ISRs. A replica's directory is found by searching, and the Checkpoint distinguishes a
+// missing replica from a new one.
 
 // Dir is one log directory.
 type Dir struct {
@@ -29,22 +29,22 @@ type Dir struct {
 
 	closed  *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first round
 	volume  vfs.Volume  // set before the reconciler runs; nil: it cannot be synced as a whole
-	kept    sync.Once   // see keep
+	kept    sync.Once   // see syncAtStartup
 	synced  atomic.Bool // as a whole, and no log that this process wrote to was closed since
-	syncing sync.Mutex  // held while volume is synced: it tells an error once, and to one caller only
-	apart   atomic.Bool // volume is not synced any more: it has told an error, or may be another one than the directory is on now
+	syncing sync.Mutex  // serializes volume syncs, which report an error only once
+	apart   atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
 
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
 
 	lost  atomic.Pointer[lostDisk]
-	check atomic.Bool // one of its replicas has failed: do the others work?
+	check atomic.Bool // a write test is due, because a replica failed
 
 	full  atomic.Pointer[fullDisk] // nil: records are taken
-	left  atomic.Int64             // bytes of records until the disk is looked at again
-	short time.Duration            // Boot time at which it last had no room; only Set.Check uses it
+	left  atomic.Int64             // bytes to admit before free space is checked again
+	short time.Duration            // Boot time at which space was last short; only Set.Check uses it
 
-	refusesUntil atomic.Int64 // Boot time up to which one of its replicas may count as refused
+	refusesUntil atomic.Int64 // Boot time until which a replica may be rejecting writes
 }
 
 type lostDisk struct {
@@ -79,7 +79,8 @@ func (d *Dir) open() error {
 	return err
 }
 
-// keep makes durable, once for all logs, what a kill has left of them in memory. false: each log is synced when it is opened.
+// syncAtStartup syncs the file system once, to persist what a killed process left in the page
+// cache. If it returns false, each log must be synced when opened.
 func (d *Dir) keep() bool {
 	d.kept.Do(func() {
 		if d.volume == nil {
@@ -101,7 +102,8 @@ func (d *Dir) Started() {
 	d.kept.Do(func() {}) // from now on others sync the volume
 }
 
-// usable says why nothing can be opened in the directory. One that was unmounted is missing, and must not be made anew beside its disk.
+// usable returns an error if the directory is offline or missing. An unmounted directory must not
+// be recreated on the parent file system.
 func (d *Dir) usable() error {
 	if lost := d.lost.Load(); lost != nil {
 		return lost.why
@@ -110,7 +112,7 @@ func (d *Dir) usable() error {
 	return err
 }
 
-// lose stops all replicas in the directory.
+// takeOffline stops all replicas in the directory. If final, it stays offline until a restart.
 func (d *Dir) lose(why error, final bool) {
 	why = fmt.Errorf("%w: %w: %s: %w", errcode.ErrStorage, ErrOffline, d.Path, why)
 	if !d.lost.CompareAndSwap(nil, &lostDisk{why: why, tried: d.env.Clock.Boot(), final: final}) {
@@ -121,7 +123,8 @@ func (d *Dir) lose(why error, final bool) {
 	d.events.Offline(d, why)
 }
 
-// look finds out whether a directory is lost, or works again. The first is the node's own: it ends without it.
+// checkHealth takes a failed directory offline, or a recovered one online. It skips the first
+// directory, whose failure stops the node.
 func (d *Dir) look(now time.Duration) {
 	lost := d.lost.Load()
 	switch {
@@ -140,7 +143,7 @@ func (d *Dir) look(now time.Duration) {
 	}
 }
 
-// try writes as much as a batch or so: not every limit shows in what is free.
+// probeWrite writes a batch-sized test file, because free space does not reflect every limit.
 func (d *Dir) try() error {
 	name := filepath.Join(d.Path, "barnabas.room")
 	err := vfs.WriteFileAtomic(d.env.FS, name, aBatch)

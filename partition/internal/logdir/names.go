@@ -79,8 +79,8 @@ func (d *Dir) DeleteTopics(keep map[id.TopicID]bool, names map[string]bool) erro
 	return errors.Join(errs...)
 }
 
-// FinishDeletes frees the disk of what was discarded, now or before a restart; what stays is tried again. The reconciler does not wait for it: large
-// files, and many, take their time, and leaderships would wait too.
+// FinishDeletes removes discarded directories; failures are retried later. The reconciler runs it
+// in the background, because slow removals would delay leader changes.
 func (d *Dir) FinishDeletes(why string) {
 	d.deleting.Lock()
 	defer d.deleting.Unlock()

@@ -1,4 +1,8 @@
-// Package logdir manages the log directories: their health, free space, replica placement and the checkpoint of log ends.
+// Package logdir manages the log directories: their health, free space, replica placement and the
+// Checkpoint of log ends. A Set holds one Dir per entry of log.dirs. Only the first is essential.
+//
+// Health and space may be queried concurrently. One goroutine calls Set.Check, and only the
+// reconciler opens logs.
 package logdir
 
 import (
@@ -63,7 +67,8 @@ func (s *Set) Close() error {
 	return s.Ends.close()
 }
 
-// Open makes the directories ready. Without the first there is nothing.
+// Open opens the directories and the checkpoint. A failure of the first directory is fatal; others
+// are taken offline.
 func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) {
 	for i, d := range s.All {
 		if why := offline(i); why != nil {
@@ -78,7 +83,8 @@ func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) 
 	return err
 }
 
-// Place finds the disk of a replica: where it is; else where it was lost; else, for a new one, where the fewest are.
+// Place returns a replica's log directory: the one that holds it, or else an offline one that may.
+// A new replica goes to the requested directory or the least loaded one.
 func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, requested func(id.TopicPartition) *Dir) *Dir {
 	if len(s.All) == 1 {
 		return s.All[0]
@@ -126,7 +132,7 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 	return fewest
 }
 
-// worth orders disks for a new replica: one that is full goes last.
+// load ranks directories for a new replica: by replica count, with full ones last.
 func (d *Dir) worth() worth { return worth{d.full.Load() != nil, d.replicas.Load()} }
 
 type worth struct {
@@ -141,8 +147,9 @@ func (a worth) less(b worth) bool {
 	return a.replicas < b.replicas
 }
 
-// longest chooses among several copies of one replica, and sets the others aside. Copies come about when a directory is taken out of log.dirs for a
-// while: the replica is then made anew in another.
+// longest picks the most advanced of a replica's duplicate logs and sets the others aside.
+// Duplicates arise when a directory is temporarily removed from log.dirs and the replica is
+// recreated elsewhere.
 func (s *Set) longest(have []*Dir, tp id.TopicPartition, topic id.TopicID, conf log.Config) *Dir {
 	if len(have) == 1 {
 		return have[0]
@@ -173,7 +180,7 @@ func (s *Set) longest(have []*Dir, tp id.TopicPartition, topic id.TopicID, conf 
 	return best
 }
 
-// assignedDir is the disk that a replica lies in by the metadata; nil: that does not say, or names none of these.
+// assignedDir returns the directory that the metadata assigns to a replica, or nil.
 func (s *Set) assignedDir(k state.TopicIDPartition) *Dir {
 	self, _ := s.env.Self()
 	v := s.env.View()

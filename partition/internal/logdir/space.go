@@ -11,12 +11,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/errcode"
 )
 
-// The replicas on a full disk take no records. They give their leaderships to in-sync replicas that can write, and leave the ISRs in
-// which enough others remain, so that nobody elects them or waits for them. Where nobody can write the leader stays, for its readers.
-// All is as before once there has been room for Config.RetryFailed. Followers fetch on without records: what the leader deletes goes here too.
+// Replicas on a full disk reject appends. They transfer leadership to in-sync replicas that can
+// write, and leave the ISR if enough members remain. If no replica can write, the leader stays to
+// serve reads. Followers keep fetching without records, so that they apply the leader's deletions.
+// Writes resume once space has been free for Config.RetryFailed.
 
-// ReservedBytes is what records leave free of a disk, for all that must go on when it is full: the metadata log, whose files take up to 64 MiB each,
-// its snapshots, and retention. Of a small disk it is a twentieth, and a file of the metadata log half of that.
+// ReservedBytes is the space kept free for the metadata log (up to 64 MiB per file), its snapshots
+// and retention. On a small disk the reserve is 5%, and a metadata log file half of that.
 const ReservedBytes = 128 << 20
 
 type fullDisk struct {
@@ -24,7 +25,7 @@ type fullDisk struct {
 	at  time.Duration // Boot time
 }
 
-// Full says why the disk takes no records, as an ErrStorage; nil: it does.
+// Full returns an ErrStorage if the disk is full, and otherwise nil.
 func (d *Dir) Full() error {
 	if full := d.full.Load(); full != nil {
 		return full.why
@@ -32,7 +33,7 @@ func (d *Dir) Full() error {
 	return nil
 }
 
-// Space tells the bytes of the disk's file system, and how many of them records may take; -1: unknown.
+// Space returns the file system's size and the bytes available for records, or -1 if unknown.
 func (d *Dir) Space() (total, usable int64) {
 	total, usable = d.env.Disk(d.Path)
 	switch {
@@ -70,8 +71,9 @@ func (d *Dir) Admit(n int) error {
 	return d.Full()
 }
 
-// CompactionGuard gives room to a compaction, which tells the returned function of the bytes that it handles. It has to give up long before the disk counts as full: all replicas
-// of its partition would stop their disks at once, at each attempt. Where little is free it may take half of that, since it may be what makes room.
+// CompactionGuard returns a function that a compaction calls with the bytes it processes. It fails
+// well before the disk is full, since otherwise every attempt would fill the disks of all replicas
+// at once. With little free space it allows half of it, because the compaction may free more.
 func (d *Dir) CompactionGuard() func(n int) error {
 	total, usable := d.env.Disk(d.Path)
 	if total <= 0 || usable < 0 {
@@ -90,10 +92,10 @@ func (d *Dir) CompactionGuard() func(n int) error {
 	}
 }
 
-// lookEvery is after how many bytes a compaction looks at its disk again.
+// spaceCheckBytes is how much a compaction processes between checks of free space.
 const lookEvery = 1 << 20
 
-// lacks looks at the disk, and says what it lacks; more is asked for beyond what is kept free, as a multiple of it.
+// checkReserve returns an error if less than 1+more times the reserve is free.
 func (d *Dir) lacks(more int64) error {
 	total, usable := d.env.Disk(d.Path)
 	if total <= 0 || usable < 0 {
@@ -115,7 +117,7 @@ func (d *Dir) MarkFull(why error) {
 	}
 	d.env.Log.Error("the disk is full; rejecting writes and transferring leadership to other in-sync replicas until space is freed",
 		slog.String("directory", d.Path), slog.Any("error", why))
-	d.events.SpaceChanged() // leaders hear of it now
+	d.events.SpaceChanged() // notify the leaders immediately
 	d.events.Unwritable()
 }
 
@@ -124,10 +126,10 @@ func (d *Dir) RejectsWrites() bool {
 	return d.Full() != nil || d.env.Clock.Boot() < time.Duration(d.refusesUntil.Load())
 }
 
-// IsFull says whether an error is the disk's for want of room.
+// IsFull reports whether err means that the disk or its quota is full.
 func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// weigh notices that the disk is full, or has had room again for a while.
+// checkSpace marks the disk full, or writable again once it has had space for RetryFailed.
 func (d *Dir) weigh(now time.Duration) {
 	full := d.full.Load()
 	if full == nil {

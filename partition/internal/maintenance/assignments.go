@@ -16,8 +16,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The metadata knows which directory a replica lies in, so that clients hear which replicas are lost with one (raftmeta/state/dirs.go). Whenever this broker
-// looks at its disks it compares what the metadata says with what is here. So it need not remember what it has told, and what was refused is told again.
+// The metadata records each replica's log directory, so that clients learn which replicas are
+// offline with it (raftmeta/state/dirs.go). Every disk check compares the metadata with the actual
+// placement, which also retries rejected updates.
 
 // DirReporter keeps the log directory assignments in the metadata up to date.
 type DirReporter struct {
@@ -71,7 +72,7 @@ func (p *DirReporter) assign(ctx context.Context, cmd *statepb.AssignReplicasToD
 	return err == nil && res.Code == statepb.Code_OK
 }
 
-// Corrections is what the metadata has to be told, in the order of the commands.
+// Corrections returns the commands that bring the metadata up to date, in order.
 func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 	updates := p.replicas.Updates()
 	self, epoch := p.env.Self()
@@ -91,7 +92,7 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 	if row == p.checkedRow && updates == p.checkedUpdates && slices.Equal(row.Dirs, dirs) {
 		return nil
 	}
-	others := !slices.EqualFunc(row.Dirs, dirs, func(x, y state.LogDir) bool { return x.Path == y.Path }) // then nothing counts that was told before
+	others := !slices.EqualFunc(row.Dirs, dirs, func(x, y state.LogDir) bool { return x.Path == y.Path }) // a changed log.dirs voids all assignments
 	wrong := slices.DeleteFunc(p.replicas.All(), func(r *replica.Replica) bool {
 		if others {
 			return r.Dir.Number == 0
@@ -113,7 +114,7 @@ func (p *DirReporter) Corrections() (cmds []*statepb.AssignReplicasToDirs) {
 	return cmds
 }
 
-// inDirs says where sorted replicas lie.
+// inDirs groups sorted replicas by directory and topic.
 func inDirs(of []*replica.Replica) (out []*statepb.ReplicasInDir) {
 	for _, r := range of {
 		if n := len(out); n == 0 || out[n-1].Dir != int32(r.Dir.Number) {

@@ -69,7 +69,7 @@ func (j *Jobs) Clean(ctx context.Context, config func() CleanerConfig) {
 	}
 }
 
-// dirtiest finds the log that gains most by a compaction, and up to where it may be compacted.
+// dirtiest returns the due log with the highest dirty ratio, and the offset to compact up to.
 func (j *Jobs) dirtiest(candidates []*replica.Replica, except map[*replica.Replica]bool) (best *replica.Replica, upTo id.Offset) {
 	now, most := j.wall.at(j.env.Clock.Boot()), 0.0
 	for _, r := range candidates {
@@ -118,7 +118,7 @@ func modifiedBefore(l *log.Log, upTo id.Offset, before int64) id.Offset {
 	return upTo
 }
 
-// compactsBefore is the time up to which records may be compacted; 0: whatever their time, be it in the future.
+// compactsBefore returns the newest compactable timestamp, or 0 for no limit.
 func compactsBefore(c *replica.TopicConfig, now int64) int64 {
 	if c.MinLagMs == 0 {
 		return 0
@@ -145,12 +145,12 @@ func (j *Jobs) compact(ctx context.Context, r *replica.Replica, upTo id.Offset, 
 	}
 }
 
-// pace spreads work over time.
+// pace is a blocking byte rate limiter. A rate of 0 is unlimited.
 type pace struct {
 	perSecond float64
 
 	mu   sync.Mutex
-	free time.Time // when what was done so far is paid for
+	free time.Time // when the bytes so far fit the rate
 }
 
 func (p *pace) wait(ctx context.Context, bytes int) error {

@@ -71,7 +71,7 @@ func (x *Deleter) TakeFailed() []DeletedTopic {
 	return x.undeleted.Take()
 }
 
-// Unknown lists what was found in the data directory and belongs to nothing.
+// Unknown lists the directories that the metadata does not know.
 func (x *Deleter) Unknown() []UnknownDirectory {
 	x.mu.Lock()
 	found := slices.Clone(x.unknown)
@@ -82,15 +82,15 @@ func (x *Deleter) Unknown() []UnknownDirectory {
 	})
 }
 
-// leftLog is the log of a replica that was reassigned to other brokers. It is not open.
+// reassignedLog is the closed log of a replica that was reassigned to other brokers.
 type leftLog struct {
 	ID      id.TopicPartition
 	TopicID id.TopicID
 	Dir     *logdir.Dir
 }
 
-// DeleteReassigned deletes the logs of replicas that were reassigned to other brokers. Views from before this broker registered may be of long ago, and the
-// partition may have come back since: then the log stays.
+// DeleteReassigned deletes the logs of reassigned replicas. It skips them if the view predates this
+// broker's registration, since the partition may have been assigned back.
 func (x *Deleter) DeleteReassigned() {
 	left := x.left.Take()
 	self, _ := x.env.Self()
@@ -123,7 +123,7 @@ func (x *Deleter) DeleteReassigned() {
 	}
 }
 
-// DeleteTopics removes what committed deletes name: the directories of those topic ids. What cannot be removed is tried again.
+// DeleteTopics removes the logs of deleted topics by topic ID. Failures are queued for TakeFailed.
 func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 	keep, deleted := x.delay(deleted)
 	if len(deleted) == 0 {
@@ -155,8 +155,8 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 	}
 }
 
-// ScanUnknown names what is in the data directory and belongs to nothing. What was deleted or moved to others while this broker was away goes,
-// and so does a directory with nothing in it. delay is the DeletedTopic.Delay of the topics that it finds.
+// ScanUnknown records the directories that the metadata does not know. It deletes empty ones, and
+// those deleted or reassigned while this broker was down. delay is their DeletedTopic.Delay.
 func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 	x.mu.Lock()
 	known := slices.Clone(x.unknown)
@@ -213,7 +213,8 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 	x.DeleteReassigned()
 }
 
-// remembers says that the metadata knows a partition of that topic, and all its moves. After a recovery it may have forgotten that a replica came here.
+// hasFullHistory reports whether the metadata has the partition and all its reassignments. A
+// metadata recovery may have lost an assignment to this broker.
 func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
 	t, ok := v.Topic(tp.Topic)
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)

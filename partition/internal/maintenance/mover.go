@@ -18,9 +18,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// An operator moves replicas from one directory of a broker to another (KIP-113). The log is copied while it is in use. Then the reconciler closes it, copies
-// the rest, and opens it in its new place; clients of a leader ask again for a moment. A crash in between leaves both copies, and the longer one is
-// opened (logdir.Set.Place). What was not copied when the broker stopped has to be asked for again, as has a replica that is not here yet.
+// A move between log directories (KIP-113) copies the log while it is in use. The reconciler then
+// closes it, copies the rest and reopens it, during which clients retry. If a crash leaves both
+// copies, the longer is used (logdir.Set.Place). Requests are not persisted, so unfinished ones
+// must be repeated after a restart.
 
 // Mover moves replicas between log directories.
 type Mover struct {
@@ -34,7 +35,7 @@ type Mover struct {
 	kick   task.Signal // there is one to copy
 }
 
-// move is one of them.
+// move is a requested or running move.
 type move struct {
 	to     *logdir.Dir
 	copied *log.Move // nil until the copy begins
@@ -84,7 +85,7 @@ func (ms *Mover) Cancel(tp id.TopicPartition) {
 func (ms *Mover) dropLocked(tp id.TopicPartition) {
 	w := ms.wanted[tp]
 	delete(ms.wanted, tp)
-	if w != nil && w.ready { // else who copies finds out
+	if w != nil && w.ready { // otherwise copyAhead cleans up
 		_ = w.copied.GiveUp() // or the next start does it
 	}
 }
@@ -136,7 +137,7 @@ func (ms *Mover) moveRate() float64 {
 	return max(1, ms.env.Settings().Number("replica.alter.log.dirs.io.max.bytes.per.second", math.MaxInt64))
 }
 
-// throttleMove waits for as long as so many bytes may take. Each second it looks whether the rate has changed, or the move is over.
+// throttleMove waits for the quota of bytes, checking each second for a new rate or cancellation.
 func (ms *Mover) throttleMove(ctx context.Context, tp id.TopicPartition, w *move, bytes int) {
 	for bytes > 0 && ctx.Err() == nil && ms.want(tp) == w {
 		w.pace.perSecond = ms.moveRate()
@@ -146,7 +147,7 @@ func (ms *Mover) throttleMove(ctx context.Context, tp id.TopicPartition, w *move
 	}
 }
 
-// copyAhead copies what is not written any more, so that little is left for the end.
+// copyAhead copies the sealed segments, leaving little for Finish.
 func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (err error) {
 	st := r.Status()
 	l := st.Log
@@ -172,7 +173,8 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 		}
 		return errors.Join(ctx.Err(), w.to.Admit(bytes))
 	}
-	// Each time there is only what came during the last. A throttle may keep that large, and clients wait while the rest is copied: so it goes on.
+	// Each round copies what was appended during the previous one. A throttle can keep that large,
+	// and clients wait for the final copy, so throttled moves have no round limit.
 	for round := 0; round < 10 || ms.moveRate() < math.MaxInt64; round++ {
 		before := copied.Bytes()
 		if err := l.Roll(ms.env.LogNow()); err != nil {
@@ -195,10 +197,11 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 	return nil
 }
 
-// littleLeft is how many bytes may be copied while the replica is closed.
+// maxFinalCopy is the target for the bytes copied while the replica is closed.
 const littleLeft = 16 << 20
 
-// Finish closes a replica that was copied, and leaves its log where it is to be opened; false: there is nothing to finish.
+// Finish closes a copied replica and completes its move. It reports whether the caller must reopen
+// the replica.
 func (ms *Mover) Finish(ctx context.Context, r *replica.Replica) bool {
 	w := ms.take(r.ID)
 	if w == nil {

@@ -1,4 +1,9 @@
-// Package maintenance runs the background work on logs: retention, compaction, scrubbing, moves between directories and deletion.
+// Package maintenance runs the background work on logs: retention, compaction and scrubbing (Jobs),
+// moves between directories (Mover, DirReporter) and deletion (Deleter).
+//
+// Retention and compaction touch only records below the high watermark, and logs unknown to the
+// metadata are kept. Each job has its own goroutine; logs are closed and discarded only on the
+// reconciler's.
 package maintenance
 
 import (

@@ -19,13 +19,13 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Bytes that nobody reads may have changed, and are found only when the other replicas have lost theirs too. So every replica reads all of
-// its log again every few days, slowly, with the checks that every read has. What it finds damaged it gets from another replica (CheckError).
-// How far it has come is noted beside the log ends, so that a restart does not begin anew.
+// Corruption in unread data could go unnoticed until every replica is affected. Each replica
+// therefore slowly rereads its log every few days, and repairs corruption from another replica
+// (CheckError). Progress is stored next to the log end checkpoint and survives restarts.
 
 const (
 	scrubChunk = 1 << 20
-	scrubNote  = time.Minute // how often its place is written down
+	scrubNote  = time.Minute // how often progress is saved
 	scrubFile  = "scrubbed"
 )
 
@@ -40,7 +40,7 @@ func (s scrubbed) String() string {
 	return fmt.Sprintf("barnabas scrubbed 1\n%d %s %d %d\n", s.began, logdir.EncodeID(s.at.Topic), s.at.Partition, s.offset)
 }
 
-// parseScrubbed: what cannot be read says that nothing was done.
+// parseScrubbed returns the zero value for malformed input.
 func parseScrubbed(text string) (s scrubbed) {
 	var topic string
 	if _, err := fmt.Sscanf(text, "barnabas scrubbed 1\n%d %s %d %d\n", &s.began, &topic, &s.at.Partition, &s.offset); err != nil {
@@ -56,7 +56,7 @@ func compareKeys(a, b state.TopicIDPartition) int {
 	return cmp.Or(strings.Compare(string(a.Topic[:]), string(b.Topic[:])), cmp.Compare(a.Partition, b.Partition))
 }
 
-// Scrub is the goroutine that reads all logs again.
+// Scrub rereads all logs once per interval until ctx ends.
 func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, interval time.Duration) {
 	name := filepath.Join(dir, scrubFile)
 	text, _ := vfs.ReadFile(j.env.FS, name) // without it a pass begins
@@ -104,7 +104,8 @@ type scrubber struct {
 	queue []*replica.Replica // the rest of this pass, sorted
 }
 
-// note writes down where the next start goes on. That is not behind damage that is still there: nothing else remembers it.
+// saveProgress stores where to resume after a restart. That is never past unrepaired corruption,
+// which is recorded nowhere else.
 func (s *scrubber) note() {
 	s.noted = s.env.Clock.Boot()
 	next := s.scrubbed
@@ -168,7 +169,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			continue // deleted meanwhile
 		}
 		if err != nil {
-			_ = r.CheckError("scrub the log", l, err) // which has told it
+			_ = r.CheckError("scrub the log", l, err) // which logs corruption
 			return
 		}
 		if len(data) == 0 {

@@ -8,23 +8,24 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/clock"
 )
 
-// wall is the wall time that records age by. Deleting needs more care than showing a time: it is the earlier of what this machine's clock said at
-// the start and what the Raft leader's said with its last entry, each gone on by the time since. So no jump of one clock deletes anything early. But the clock may
-// have been wrong at the start, and set right since: its new time counts when it has kept to it, and agreed with the Raft leader's clock, for jumpCounts.
+// retentionClock is the wall clock by which records age. It is the earlier of the local clock at
+// startup and the Raft leader's clock in its last entry, each advanced by Boot time, so a jump of
+// one clock deletes nothing early. The local clock may have been wrong at startup, so a jump is
+// accepted once it has been stable and agreed with the Raft leader for jumpAcceptedAfter.
 type wall struct {
 	own     atomic.Pointer[reading]
 	cluster atomic.Pointer[reading]
-	jumped  *reading // where own has jumped to, and when; nil: nowhere. Only watch touches it.
+	jumped  *reading // the local clock after a jump not yet accepted; only watch uses it
 }
 
 const (
 	jumpCounts = time.Hour
-	jumpLeast  = time.Minute // less is no jump
+	jumpLeast  = time.Minute // smaller differences are ignored
 )
 
 func (w *wall) begin(c clock.Clock) { w.own.Store(&reading{c.Now().UnixMilli(), c.Boot()}) }
 
-// watch is called now and then with what this machine's clock says.
+// watch detects and accepts jumps. It is called periodically with the local time.
 func (w *wall) watch(now int64, boot time.Duration, logger *slog.Logger) {
 	off := func(r *reading) time.Duration { return time.Duration(now-r.at(boot)) * time.Millisecond }
 	apart := func(r *reading) bool { return r != nil && off(r).Abs() >= jumpLeast }
@@ -51,7 +52,7 @@ type reading struct {
 
 func (r *reading) at(boot time.Duration) int64 { return r.ms + (boot - r.boot).Milliseconds() }
 
-// heard notes the Raft leader's clock as an entry shows it.
+// observeLeader records the Raft leader's clock from an applied entry.
 func (w *wall) heard(ms int64, boot time.Duration) {
 	if old := w.cluster.Load(); old == nil || old.ms != ms {
 		w.cluster.Store(&reading{ms, boot})

@@ -14,8 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A hanging transaction is open in a log and nowhere else. An unclean election, or lost metadata, can leave one: the marker is lost, and the records are not. Those who
-// read committed records would wait for ever. So a new leader looks for them and aborts them.
+// A hanging transaction is open in a log but unknown to the metadata. An unclean election or a
+// metadata loss can drop its marker and keep its records, which blocks read_committed consumers
+// forever. A new leader therefore aborts such transactions.
 
 // hasOpen says whether a replica is here and has open transactions.
 func (w *Writer) hasOpen(tp id.TopicPartition) bool {

@@ -1,4 +1,6 @@
-// Package markers writes the transaction markers of the partitions that this broker leads (docs/design/transactions.md).
+// Package markers writes the transaction markers of the partitions that this broker leads
+// (docs/design/transactions.md). A Writer appends them in decision order, and reports them to the
+// metadata only once they are replicated. It is safe for concurrent use.
 package markers
 
 import (
@@ -99,7 +101,8 @@ func inDecisionOrder(v *state.View, r *replica.Replica) (ids []string) {
 	return ids
 }
 
-// writeMarkers ends transactions in the logs that this broker leads. A partition that waits for its followers holds no other up.
+// writeMarkers writes due markers on one goroutine per partition, so that a slow one delays no
+// other.
 func (w *Writer) writeMarkers(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -142,7 +145,7 @@ func (w *Writer) writeMarkersOf(ctx context.Context, tp id.TopicPartition, trans
 	}
 }
 
-// reportMarkers puts into the metadata which markers are written. What comes while a command is under way goes into the next one.
+// reportMarkers proposes the written markers, batching those that arrive during a proposal.
 func (w *Writer) reportMarkers(ctx context.Context) {
 	for w.reportDue.Wait(ctx) {
 		written := w.takeWritten()
@@ -177,7 +180,7 @@ func portion(written []*statepb.WrittenMarkers) int {
 	return len(written)
 }
 
-// Merge makes one item of all partitions of a transaction: each item costs a new row.
+// Merge combines the items of each transaction, because applying an item rewrites its metadata row.
 func Merge(written []*statepb.WrittenMarkers) []*statepb.WrittenMarkers {
 	type transaction struct {
 		id       string

@@ -1,4 +1,5 @@
-// Package peerwire encodes the replication calls between brokers.
+// Package peerwire encodes the replication calls between brokers. Request and Response are Kafka
+// Fetch messages with additional tagged fields (tags.go). The package has no state.
 package peerwire
 
 import (
@@ -140,7 +141,7 @@ func ReadResponse(body []byte) (*Response, error) {
 	return r, nil
 }
 
-// addPosition puts a position into a request. topics are where the request has its topics.
+// addPosition adds a position to req. topics maps topic IDs to indexes in req.Topics.
 func addPosition(req *kmsg.FetchRequest, topics map[id.TopicID]int, a *replication.Position) {
 	key := a.Key
 	part := kmsg.NewFetchRequestTopicPartition()
@@ -179,7 +180,7 @@ func readPosition(topic id.TopicID, part *kmsg.FetchRequestTopicPartition) repli
 	return pos
 }
 
-// Epochs of a request that are none of a session's, as in KIP-227.
+// Special session epochs, as in KIP-227.
 const (
 	InitialEpoch = 0
 	NoSession    = -1

@@ -9,31 +9,34 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/id"
 )
 
-// A replica fetch on the cluster port is two bytes with the version of Fetch, and then the request's or response's body in Kafka's
-// own encoding at that version, with tags of ours. Version 13: topics by id, last fetched epoch, diverging epoch.
+// Version is the Fetch version used between brokers. It has topic IDs, the last fetched epoch and
+// the diverging epoch. A message is the version in two bytes, followed by Kafka's encoding of the
+// body with the tags below.
 const Version = 13
 
 // tagStamp is a tag at the top of both bodies: 8 bytes of the leader's broker epoch, 8 of its Boot time in nanoseconds when it
 // sent a reply. A follower repeats the stamp of the last reply in its next fetch (internal/lease: Leading.Fetched).
 const tagStamp = 10000
 
-// tagSent is a tag at the top of the request: 8 bytes of the follower's own Boot time in nanoseconds. Fetches that were given up may
-// be handled after later ones; what they say is old.
+// tagSent (request) is the follower's Boot time in nanoseconds, in 8 bytes. It identifies cancelled
+// fetches that arrive after later ones.
 const tagSent = 10002
 
-// tagLeave is a tag of a partition in the request: the follower wants to leave the ISR, and is not to be given leaderships. It has damaged bytes, which it
-// cuts off then and fetches again; or its disk is full, and it asks for 0 bytes; or its disk has failed, and it asks for offset -1.
+// tagLeave (request partition) asks for removal from the ISR and for no leadership. The follower is
+// corrupt and will truncate and refetch, or its disk is full (it requests 0 bytes), or its disk has
+// failed (it requests offset -1).
 const tagLeave = 10001
 
-// tagFit is a tag of a partition in the request, beside tagLeave: the follower only cannot write records. It has all that it has acknowledged, and deletes
-// what the leader does. So it may stay eligible.
+// tagFit (request partition) qualifies tagLeave: the follower cannot append, but has all that it
+// acknowledged and applies deletions, so it may stay eligible.
 const tagFit = 10008
 
-// tagDeletesFrom is a tag of a partition in the reply, beside records of a log from which compaction has dropped deletes and markers: 8 bytes of the offset
-// from which on it has all of them.
+// tagDeletesFrom (response partition) is the log's DeletesFrom in 8 bytes: compaction may have
+// removed tombstones and markers below that offset.
 const tagDeletesFrom = 10003
 
-// tagStartNamed is a tag of a partition in the reply: its log start is not agreed yet. A replica that may lead still begins lower.
+// tagStartPending (response partition) means that an electable replica has not yet reached the
+// response's log start offset.
 const tagStartNamed = 10004
 
 // tagEpochBefore is a tag of a partition in the reply, for a follower that begins at the log start: 8 bytes of the leader epoch of the record before.

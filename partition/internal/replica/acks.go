@@ -21,7 +21,7 @@ type Acks struct {
 	left   atomic.Int32
 	done   chan struct{}
 	begun  time.Time
-	judges bool  // there are verdicts among the results
+	judges bool  // some results are tentativeErrors
 	stale  error // why the metadata could not confirm them
 	all    bool  // acks=all
 	one    bool  // acks=1: it waits only around a shutdown or an election, which the producer's timeout does not allow for
@@ -115,7 +115,7 @@ func (a *Acks) wait(ctx context.Context, timeout time.Duration) {
 	}
 }
 
-// ackWait is one append with acks=all that waits for the high watermark.
+// ackWait is an append that waits for replication.
 type ackWait struct {
 	of      *Acks
 	r       *Replica
@@ -134,7 +134,7 @@ func (a *ackWait) settle(err error) {
 	a.of.countDown()
 }
 
-// countDown ends the wait with the last that was waited for.
+// countDown closes done when the last append has settled.
 func (a *Acks) countDown() {
 	if a.left.Add(-1) == 0 {
 		a.settled = time.Since(a.begun)
@@ -163,7 +163,7 @@ func (r *Replica) awaitLocked(epoch id.LeaderEpoch, need id.Offset, a *Acks, i i
 	}
 }
 
-// noteSyncedLocked notes which appends wait for followers alone from now on.
+// noteSyncedLocked records the local sync time of the waiting appends up to end, for Took.
 func (r *Replica) noteSyncedLocked(end id.Offset) {
 	for _, w := range r.s.lead.acks {
 		if w.need > end {

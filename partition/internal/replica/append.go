@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Append writes under the replica's order, wakes its followers, and enters the wait for the ack.
+// Append writes batches as the leader, wakes the followers, and registers the wait as item i of a.
 func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata bool, a *Acks, i int) (log.Appended, error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
@@ -70,8 +70,10 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	return out, nil
 }
 
-// LogStartForProducer is the log start, or -1 if the next leader may begin lower. A new leader takes records before it serves consumers.
-// alone: no follower takes part in the answer, so a leader that was replaced would give it too. Its successor may begin higher.
+// LogStartForProducer returns the log start offset for a Produce response, or -1 while the next
+// leader could have a lower one; a new leader accepts writes before that is settled. Set alone if
+// no follower confirms the response. The lease is then required, because a deposed leader's offset
+// may be stale.
 func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,8 +89,9 @@ func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 	return start
 }
 
-// checkRepeated reads the batch that another one seems to repeat. A start takes sequences from headers that it does not check. After a changed bit, a new batch
-// would be acknowledged and not written.
+// verifyDuplicate checks the CRC of the batch that a new one appears to duplicate. Recovery takes
+// sequences from unchecked headers, so a flipped bit could get a new batch acknowledged but not
+// written.
 func (r *Replica) checkRepeated(l *log.Log, at id.Offset) error {
 	_, err := l.Read(log.Fetch{Offset: at, UpTo: log.All, MinOneBatch: true})
 	if corrupt := (*log.CorruptError)(nil); !errors.As(err, &corrupt) {
@@ -97,8 +100,8 @@ func (r *Replica) checkRepeated(l *log.Log, at id.Offset) error {
 	return r.CheckError("verify a duplicate batch", l, err)
 }
 
-// checkDiskOfAppend is CheckError for errors that may be the client's. What the disk refused, after which the log is as it was, is answered;
-// with nobody to hand over to the replica goes on leading, since its readers are not harmed.
+// checkAppendError is CheckError for errors that the client may have caused. A failed write that
+// leaves the log intact does not fail the replica, which keeps serving reads if no other can lead.
 func (r *Replica) checkDiskOfAppend(l *log.Log, err error) error {
 	if l.Failed() != nil {
 		// appendMu is held, which fail does not take.
@@ -112,17 +115,18 @@ func (r *Replica) checkDiskOfAppend(l *log.Log, err error) error {
 	return err
 }
 
-// verdict is an answer that a producer may not survive. It is given only by who surely led when it was found, which Wait looks at: a leader that was
-// replaced may answer consumers for a while, but its successor takes records at once, and may have those that seem to be missing here.
+// tentativeError is an error that can be fatal to a producer. It is returned only after Acks has
+// confirmed that this replica still led: a deposed leader may serve reads for a while, but its
+// successor accepts writes immediately and may have the records that seem missing here.
 type verdict struct {
 	error
 	r     *Replica
 	epoch id.LeaderEpoch
 }
 
-const verdictWait = time.Second // for the metadata to say who leads
+const verdictWait = time.Second // for the metadata to confirm the leadership
 
-// judge makes it. A broker that is behind the metadata has none to give.
+// tentative wraps err for later confirmation. With stale metadata it returns ErrNotLeader instead.
 func (a *Acks) judge(r *Replica, epoch id.LeaderEpoch, err error, behind bool) error {
 	if behind {
 		return r.doubt(errors.New("this broker's metadata may be stale"), err)
@@ -136,14 +140,15 @@ func (r *Replica) doubt(why, verdict error) error {
 	return fmt.Errorf("%w: %s cannot validate producer state: %w: %v", errcode.ErrNotLeader, r, why, verdict)
 }
 
-// What a leader does for transactions (docs/design/transactions.md). It learns from the metadata alone which are open and which have ended.
-// Both are looked at under appendMu, so no record lands behind the marker of its transaction.
+// A leader learns the state of transactions only from the metadata (docs/design/transactions.md).
+// Appends and markers both check it under appendMu, so no record follows its transaction's marker.
 
-// inTransaction says why a batch may not be appended: it belongs to a transaction that is not open here. appendMu is held.
+// checkTransaction rejects a transactional batch unless its transaction is open and includes this
+// partition. appendMu is held.
 func (r *Replica) inTransaction(l *log.Log, batches []byte, transactionalID string) error {
 	b, _, err := record.Next(batches)
 	if err != nil || !b.IsTransactional() {
-		return nil // what is wrong with it the log says
+		return nil // the log rejects malformed batches
 	}
 	if b.IsControl() {
 		return fmt.Errorf("%w: %s: clients cannot write control batches", record.ErrInvalidRecord, r)
@@ -161,15 +166,15 @@ func (r *Replica) inTransaction(l *log.Log, batches []byte, transactionalID stri
 	case !t.Takes(p, r.Key()):
 		return fmt.Errorf("%w: %s is not in an open transaction of %q", errcode.ErrTransactionState, r, transactionalID)
 	}
-	if epoch, _, open := l.OpenTransaction(p.ID); open && epoch < p.Epoch { // its marker was lost, and it would end as this one does
+	if epoch, _, open := l.OpenTransaction(p.ID); open && epoch < p.Epoch { // an earlier transaction lost its marker and would share this one's outcome
 		r.host.AbortHanging(r.ID)
 		return fmt.Errorf("%w: %s is still aborting an earlier transaction of %q", errcode.ErrNotLeader, r, transactionalID)
 	}
 	return nil
 }
 
-// AppendMarkers ends transactions in the log: those that due finds, which is called under appendMu. What it returns waits until all in-sync replicas
-// have the markers, those from before included.
+// AppendMarkers appends the markers returned by due, which runs under appendMu. The result waits
+// until the ISR has the whole log, including earlier markers.
 func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*Acks, error) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// beginAt lets a log begin later. The file of log ends says so first, if it can: what was deleted does not come back with an older copy of the log.
+// advanceStart raises the log start offset. It first tries to checkpoint the offset, so that
+// restoring an older copy of the log does not bring deleted records back.
 func (r *Replica) beginAt(l *log.Log, at id.Offset) error {
 	if at > l.LogEnd() {
 		return l.SetLogStart(at, r.env.LogNow()) // which refuses it
@@ -22,18 +23,18 @@ func (r *Replica) beginAt(l *log.Log, at id.Offset) error {
 	}
 	defer r.changing()()
 	if had := r.dirs.Ends.Get(r.Key()); had.Start < at {
-		had.Start, had.End = at, max(had.End, l.SyncedEnd()) // where a batch ends, which at need not be
-		_ = r.noteSpan(had)                                  // keepEnds tries again, and says it
+		had.Start, had.End = at, max(had.End, l.SyncedEnd()) // End must be a batch boundary
+		_ = r.noteSpan(had)                                  // Manager.checkpointEnds retries and logs
 	}
 	return l.SetLogStart(at, r.env.LogNow())
 }
 
-// noteSpan says in the file of log ends how far this log reaches.
+// checkpointSpan stores this log's range in the log end checkpoint.
 func (r *Replica) noteSpan(s logdir.Span) error {
 	return r.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) { yield(r.Key(), s) })
 }
 
-// changing keeps the housekeeper from noting where a log begins and ends, until the function that it returns is called.
+// suspendCheckpoint excludes the log from periodic checkpoints until done is called.
 func (r *Replica) changing() (done func()) {
 	set := func(on bool) {
 		r.mu.Lock()
@@ -45,8 +46,8 @@ func (r *Replica) changing() (done func()) {
 	return func() { set(false) }
 }
 
-// cut shortens a log by its leader's word. The file of log ends says so first: else the log would be taken for one that has lost
-// records. One that did stays known as such until it is whole.
+// cut lowers the checkpointed log end and then runs the truncation, which would otherwise look like
+// data loss. A log already marked as having lost records keeps its checkpoint.
 func (r *Replica) cut(to id.Offset, cut func() error) error {
 	defer r.changing()()
 	r.mu.Lock()
@@ -61,8 +62,8 @@ func (r *Replica) cut(to id.Offset, cut func() error) error {
 	return cut()
 }
 
-// noteLoss says in the file of log ends that the log has lost records, before any are added: else a start after a power loss would take them for
-// durable up to the end that is noted.
+// checkpointLoss marks the log as having lost records. This must precede new appends, which
+// recovery would otherwise assume durable up to the checkpointed end.
 func (r *Replica) noteLoss(start, end id.Offset) error {
 	had := r.dirs.Ends.Get(r.Key())
 	if had.End == 0 || had.Lost {
@@ -75,7 +76,7 @@ func (r *Replica) noteLoss(start, end id.Offset) error {
 	return nil
 }
 
-// Checkpoint writes down how far logs reach on disk; of one that lost records, how far it should.
+// Checkpoint stores the logs' durable ranges, or for a log that lost records the expected range.
 func (s *Set) Checkpoint(of []*Replica) error {
 	return s.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) {
 		for _, r := range of {

@@ -12,18 +12,19 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A replica in the ISR promises to have every committed record. Its disk may have broken that promise while the broker was down:
-// a directory was lost, or put back from an older copy. So whoever opened its log anew is no proof of anything by itself, until it
-// has followed a leader up to the high watermark. Elected before that, it compares first: it waits for its followers' fetches, which
-// say how far their logs reach, and hands over to one that has more. Nothing is appended, shown or cut before.
+// An ISR member should have every committed record, but its directory may have been lost or
+// restored from an older copy while the broker was down. A reopened log is therefore untrusted
+// until it has caught up with a leader. If elected earlier, the replica first learns its followers'
+// log ends from their fetches, and hands over to one with a longer log. Until then nothing is
+// appended, served or truncated.
 
-// comparison is what a leader whose log may not be whole knows of the other replicas' logs.
+// comparison collects the other replicas' log ends for a leader whose log may be incomplete.
 type comparison struct {
 	heard   map[id.BrokerID]replication.EpochEnd
-	unclean bool // by an unclean election: what is left leads
+	unclean bool // elected uncleanly; the longest surviving log leads
 	unsure  bool // nobody knows who has the longest log
-	told    bool // the log says that it has lost records
-	awaits  bool // the log says whom it waits for
+	told    bool // the data loss has been logged
+	awaits  bool // the awaited brokers have been logged
 	astray  bool // metadata was lost, and no replica that it knows has records
 	since   time.Duration
 	// lowering and lowered track the groups that are beyond the end of this log (offsets.go).
@@ -62,7 +63,7 @@ func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 	return brokers
 }
 
-// recordLogEndLocked takes in what a follower's fetch says of its log.
+// recordLogEndLocked adds a follower's log end to a running comparison.
 func (r *Replica) recordLogEndLocked(from id.BrokerID, theirs replication.EpochEnd) {
 	if r.s.lead.compare != nil {
 		r.s.lead.compare.heard[from] = theirs
@@ -70,10 +71,14 @@ func (r *Replica) recordLogEndLocked(from id.BrokerID, theirs replication.EpochE
 	}
 }
 
-// compareLocked ends the comparison once enough is known. In doubt who has the most, all live replicas are heard, and those awaited. Else another member of
-// the ISR, or an eligible replica, is enough: one disk may be wounded, not two. If there is no other, this log is the only one that has all, and must do, unless
-// it is known to have lost records: then the longest log of all replicas is the best that there is, or of all live ones where unclean.leader.election.enable
-// is on. A replica that lost records does not begin by that setting: its operator may still have the disk.
+// compareLocked ends the comparison once enough replicas have reported their log ends.
+//   - After an unclean election, or if the longest log is unknown, it needs all live and awaited
+//     replicas.
+//   - Otherwise one other ISR member or eligible replica suffices, assuming that at most one disk
+//     has lost data.
+//   - A sole ISR member needs none, unless it is known to have lost records. Then the longest log
+//     of all replicas wins, or of the live ones with unclean.leader.election.enable. That setting
+//     never lets the incomplete replica itself lead, since the operator may still restore its disk.
 func (r *Replica) compareLocked() {
 	if r.s.role != Leading || r.s.lead.compare == nil || r.s.lead.resigning {
 		return
@@ -85,7 +90,7 @@ func (r *Replica) compareLocked() {
 	now, v := r.env.Clock.Boot(), r.env.View()
 	awaited := r.awaitedLocked(v)
 	if len(awaited) > 0 {
-		r.s.lead.compare.since = now // when they are back, they have as long as all others
+		r.s.lead.compare.since = now // the timeout starts when they return
 	}
 	patient := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
 	members, missing, silent := 0, 0, 0 // silent: live or coming back, and not heard yet
@@ -135,8 +140,9 @@ func (r *Replica) compareLocked() {
 	}
 }
 
-// astrayLocked reports whether the partition waits for an operator to say where its records are. empty: this replica has lost its log, and no other has records.
-// Metadata that is older than a move names only brokers that have deleted theirs.
+// recordsMissingLocked reports whether an operator must locate the partition's records. empty means
+// that this replica lost its log and no other has records, as when recovered metadata predates a
+// reassignment.
 func (r *Replica) astrayLocked(empty bool) bool {
 	c := r.s.lead.compare
 	astray := empty && r.row.Load().MetadataLost
@@ -156,7 +162,7 @@ func (r *Replica) yieldLocked(to id.BrokerID, own, longest replication.EpochEnd)
 	r.resign(r.s.epoch, to)
 }
 
-// beginLocked: this replica leads from here on.
+// beginLocked ends the comparison and starts serving as leader.
 func (r *Replica) beginLocked() {
 	if !r.offsetsLoweredLocked() {
 		return
@@ -174,7 +180,7 @@ func (r *Replica) beginLocked() {
 	r.considerISRLocked(r.env.Clock.Boot())
 }
 
-// compareWithout goes on with the comparison after the one who was to lead has died.
+// compareWithout resumes the comparison after the chosen successor has died.
 func (r *Replica) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -185,10 +191,10 @@ func (r *Replica) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
 	}
 }
 
-// wholeLocked: the log has every committed record that there is.
+// markCompleteLocked records that the log has every surviving committed record.
 func (r *Replica) wholeLocked() { r.s.whole, r.s.lostBelow = true, 0 }
 
-// lostAll as lostBelow: how much is gone is not known.
+// lostAll is the value of lostBelow when the extent of the loss is unknown.
 const lostAll = log.All
 
 func lostText(below id.Offset) string {

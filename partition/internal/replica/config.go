@@ -11,7 +11,7 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// TopicConfig is what a topic's configuration row comes to. Never written to after it was made.
+// TopicConfig is a topic's resolved configuration. It is immutable.
 type TopicConfig struct {
 	MaxMessageBytes                   int
 	MaxRecordBytes                    int // max.decompressed.message.bytes; 0: no limit
@@ -23,7 +23,7 @@ type TopicConfig struct {
 	DirtyRatio                        float64
 	Unclean                           bool // unclean.leader.election.enable
 	DeletesKeptMs, MinLagMs, MaxLagMs int64
-	RetentionMs                       int64 // -1: unlimited, as retentionBytes
+	RetentionMs                       int64 // -1 means unlimited, as for RetentionBytes
 	AgesByFile                        bool  // a segment is no older than its file, whatever its timestamps
 	RetentionBytes                    int64
 	DeleteDelay                       time.Duration       // file.delete.delay.ms
@@ -32,7 +32,8 @@ type TopicConfig struct {
 	Log                               log.Config
 }
 
-// ThrottledPartitions are the partitions of a topic whose replica at this broker is listed: * for all, or with a comma before and after each.
+// ThrottledPartitions lists a topic's throttled partitions on this broker: "*" for all, or each
+// number enclosed in commas.
 type ThrottledPartitions string
 
 func (t ThrottledPartitions) has(partition int32) bool {
@@ -55,7 +56,7 @@ func ParseThrottled(text string, self id.BrokerID) ThrottledPartitions {
 	return t
 }
 
-// Throttled says whether this follower only copies, and is listed as one to be slowed down.
+// Throttled reports whether this follower is listed as throttled and is not electable.
 func (r *Replica) Throttled() bool {
 	conf := r.conf.Load()
 	if conf == nil || !conf.ThrottledIn.has(r.ID.Partition) {

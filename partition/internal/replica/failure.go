@@ -18,7 +18,7 @@ func (r *Replica) fail(what string, cause error) {
 		r.mu.Unlock()
 		return
 	}
-	if !errors.Is(cause, logdir.ErrOffline) { // which has a line for all
+	if !errors.Is(cause, logdir.ErrOffline) { // logged once for the whole directory
 		r.Logger().Error("replica is offline after a disk error", slog.String("operation", what), slog.Any("error", cause),
 			slog.String("role", r.s.role.String()), slog.Duration("retry", r.env.RetryFailed))
 	}
@@ -34,8 +34,9 @@ func (r *Replica) fail(what string, cause error) {
 	}
 }
 
-// refusedByDisk notes an append that the disk refused and the log survived. A full disk concerns all replicas on it (package logdir). After any other
-// error this replica alone does as they do, for Config.RetryFailed or until a write succeeds.
+// recordWriteError handles a failed write that left the log intact. A full disk affects all its
+// replicas (package logdir). After any other error only this replica acts as if its disk were full,
+// for Config.RetryFailed or until a write succeeds.
 func (r *Replica) refusedByDisk(err error) {
 	if logdir.IsFull(err) {
 		r.Dir.MarkFull(err)
@@ -57,19 +58,21 @@ func (r *Replica) refusedByDisk(err error) {
 	r.Dir.WriteRejected(!known)
 }
 
-// refusesLocked says that the disk has refused the last write of this replica, a short while ago.
+// writeFailedLocked reports whether the last write failed recently.
 func (r *Replica) refusesLocked() bool {
 	return r.s.refusal != nil && r.env.Clock.Boot() < r.s.retryAt
 }
 
-// CannotWrite says that its leadership is for another to have.
+// CannotWrite reports whether the disk is full or recently failed a write, so that another replica
+// should lead.
 func (r *Replica) CannotWrite() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.Dir.Full() != nil || r.refusesLocked()
 }
 
-// requestISRRemoval lets a failed replica tell its leader that it has no log: no write or deletion is to wait for it, nor a leader that compares logs.
+// requestISRRemoval makes a failed replica report to its leader that it has no log, so that writes,
+// deletions and log comparisons stop waiting for it.
 func (r *Replica) requestISRRemoval() {
 	r.unfollow()
 	row := r.row.Load()
@@ -85,9 +88,10 @@ func (r *Replica) failLocked(cause error) {
 	r.s.retryAt = r.env.Clock.Boot() + r.env.RetryFailed
 }
 
-// CheckError translates an error of the log, and fails the replica if the log cannot go on. Damage that a read found is noted and
-// logged: what is damaged is never served; a leader resigns if another can take over, else the rest goes on; and the replica is
-// repaired from its leader once it is out of the ISR.
+// CheckError translates a log error, and fails the replica if the log has failed. It records
+// corruption, which is never served: a leader resigns if another replica can take over, and
+// otherwise serves the intact records. Once out of the ISR, the replica is repaired from its
+// leader.
 func (r *Replica) CheckError(what string, l *log.Log, err error) error {
 	if err == nil {
 		return nil
@@ -113,7 +117,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	led, epoch, further := r.s.role == Leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
 	r.mu.Unlock()
 	if first || led && further {
-		if err := l.Roll(r.env.LogNow()); l.Failed() != nil { // after a kill the newest segment may be cut where it is damaged, and this may be the only copy
+		if err := l.Roll(r.env.LogNow()); l.Failed() != nil { // crash recovery could truncate the active segment at the corruption, and this may be the only copy
 			r.fail("roll a corrupt segment", err)
 		}
 	}
@@ -137,7 +141,8 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	}
 }
 
-// damageLocked tells an operator of damage, and of the way past it where no other replica is in sync.
+// describeCorruptionLocked describes the corruption for operators, with a remedy if no other
+// replica is in sync.
 func (r *Replica) damageLocked() string {
 	text := fmt.Sprintf("corrupt from offset %d", r.s.damagedAt)
 	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.damagedAt, r.s.log.LogStart()) {

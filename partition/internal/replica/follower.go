@@ -132,7 +132,8 @@ func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replic
 	return wrote, err
 }
 
-// learnEpochBefore gives an empty log the epoch in which it ends, if the reply tells it. Else only its end would count when logs are compared. appendMu is held.
+// learnEpochBefore gives an empty log its last leader epoch, if the response has it. Otherwise log
+// comparisons could use only its end offset. appendMu is held.
 func (r *Replica) learnEpochBefore(l *log.Log, part *replication.Response) error {
 	if part.EpochBefore < 0 {
 		return nil
@@ -145,7 +146,8 @@ func (r *Replica) reset(l *log.Log, at id.Offset) error {
 	return r.CheckError("reset the log", l, r.cut(at, func() error { return l.TruncateFullyAndStartAt(at, r.env.LogNow()) }))
 }
 
-// followWatermarks takes over the leader's marks as far as the log reaches. matches: it has nothing that the leader does not have.
+// followWatermarks adopts the leader's high watermark and log start offset, up to the local log
+// end. matches means that the log is a prefix of the leader's.
 func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, matches bool) error {
 	start := part.LogStart
 	r.mu.Lock()
@@ -179,7 +181,7 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 	}
 	r.mu.Unlock()
 	if refused && l.Failed() == nil && errcode.Code(err) == errcode.ErrStorage.Code {
-		r.refusedByDisk(err) // so it asks to leave the ISR, all of which the leader waits for
+		r.refusedByDisk(err) // leave the ISR, so that the leader's deletion can finish
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// maxGiven is how many leaderships go with one command.
+// maxElections bounds the leadership transfers in one command.
 const maxGiven = 1024
 
 // TransferLeadership hands over those of the chosen replicas that others can lead; again says that there is more to do soon.
@@ -49,8 +49,9 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 	return given, again || given < len(elections)
 }
 
-// writers are the other live members of the ISR that can write, by their last fetches, longest log first; none if this replica does
-// not lead. It leads on until an election is applied, and stays in the ISR, which its own fetches ask the next leader to leave.
+// writableSuccessors lists the other live ISR members that can write, longest log first, or none if
+// this replica does not lead. It keeps leading until the election is applied, and stays in the ISR
+// until its fetches ask the next leader to remove it.
 func (r *Replica) writers() (row *state.Partition, can []id.BrokerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,15 +16,15 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// isrChange is an AlterPartition that was asked for and is not answered. It is repeated until there is an answer: an unknown
-// outcome may still come true.
+// isrChange is a pending AlterPartition. It is retried until it has a result, because an attempt
+// with an unknown outcome may still commit.
 type isrChange struct {
 	base   id.PartitionEpoch // the row it was decided on
 	isr    []id.BrokerID
 	epochs []id.BrokerEpoch // of isr; 0: not checked
-	waited bool             // earlier leaders were waited out, which the row does not say yet
-	begun  bool             // it has compared its log with the others', and the ISR has all of it, which the row does not say yet
-	alone  bool             // what happens from here on is only on the ISR: nobody else is eligible
+	waited bool             // reports that earlier leaders' leases have expired
+	begun  bool             // reports that the comparison is over and the ISR has the inherited log
+	alone  bool             // clears the eligible leader replicas
 }
 
 // lagClock is a replication.LagClock for many goroutines.
@@ -49,19 +49,19 @@ func (c *lagClock) check(boot time.Duration) {
 	c.clock.Check(boot)
 }
 
-// noteFetchLocked takes in what a follower's fetch says, at its receipt: it has synced everything below offset, of the epoch
-// that the caller has checked.
+// noteFetchLocked records that a follower has synced everything below offset. The caller has
+// checked the leader epoch.
 func (r *Replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp time.Duration, stamped bool, now time.Duration) {
 	f := r.s.lead.followers[from.Broker]
 	if f == nil || from.Epoch < f.Epoch {
-		return // not a replica, or a dead incarnation
+		return // not a replica, or a stale broker epoch
 	}
 	r.s.lead.right.Fetched(from, stamp, stamped, now)
 	leader := r.leaderLocked(now)
 	lacked := f.End < leader.Took // then another follower may have been kept in the ISR
 	leader.Fetched(from, offset)
 	r.advanceLocked()
-	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lacked || r.row.Load().GraceNeeded { // else it is the housekeeper's: who lags does not fetch
+	if len(r.s.isr) < len(r.s.replicas) || f.Leaving || lacked || r.row.Load().GraceNeeded { // otherwise Tick detects lagging followers
 		r.considerISRLocked(now)
 	}
 }
@@ -84,7 +84,7 @@ func (r *Replica) considerISRLocked(now time.Duration) {
 	waited := row.GraceNeeded && mayServe()
 	alone := r.s.lead.compare == nil && leader.GoesAlone(isr, r.s.hw, r.s.lead.start)
 	begun := (row.Unclean || row.Unsure) && r.s.lead.compare == nil && r.env.View().Level() >= state.BegunLevel &&
-		r.s.hw >= r.s.lead.epochStart // else another of the ISR that led next would lack some of it, and not look for it
+		r.s.hw >= r.s.lead.epochStart // or a successor from the ISR could lack records and skip the comparison
 	if slices.Equal(isr, r.s.isr) && !waited && !begun && !alone {
 		return
 	}
@@ -141,7 +141,8 @@ func (r *Replica) proposeOnce(ctx context.Context, epoch id.LeaderEpoch, c *isrC
 	} else {
 		r.Logger().Info("ISR change rejected", slog.Any("from", was), slog.Any("to", c.isr), slog.String("code", res.Code.String()), slog.String("reason", res.Text))
 	}
-	// Answered: an earlier attempt of unknown outcome is either this one (the sequence) or older than what the view shows now.
+	// The result settles earlier attempts too: each was deduplicated with this one or precedes the
+	// current view.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.s.lead.pending == c {
@@ -156,7 +157,7 @@ func (r *Replica) proposeOnce(ctx context.Context, epoch id.LeaderEpoch, c *isrC
 	return false
 }
 
-// adoptLocked takes over a newer row of the epoch that the replica leads or follows.
+// adoptLocked applies newer partition metadata within the current leader epoch.
 func (r *Replica) adoptLocked(row *state.Partition) {
 	if row.Epoch <= r.s.rowEpoch {
 		return
@@ -179,10 +180,10 @@ func (r *Replica) adoptLocked(row *state.Partition) {
 	r.advanceLocked()
 	r.considerISRLocked(r.env.Clock.Boot())
 	r.startsChangedLocked()
-	r.s.hwWatch.wake() // the right to serve may have come
+	r.s.hwWatch.wake() // the lease may be held now
 }
 
-// trackLocked keeps what is known of the other replicas.
+// trackLocked makes the follower states match the replica set.
 func (r *Replica) trackLocked() {
 	if r.s.lead.followers == nil {
 		r.s.lead.followers = map[id.BrokerID]*replication.Follower{}

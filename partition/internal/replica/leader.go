@@ -64,7 +64,8 @@ func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replicat
 	return nil
 }
 
-// compareTail forgets a tail that the log does not contradict. So the disk is read for it once, and not under the replica's lock.
+// compareTail clears pos.Tail unless the log contradicts it, so that a matching tail costs one disk
+// read, outside the replica's lock.
 func (r *Replica) compareTail(pos *replication.Position) {
 	if pos.Tail.End == 0 {
 		return
@@ -77,8 +78,9 @@ func (r *Replica) compareTail(pos *replication.Position) {
 	}
 }
 
-// skipsLocked says that a follower's log is empty, and begins above this one. It has no record that could tell where the two part. After an unclean
-// election it would never get what this leader wrote below, and have the others delete that when it leads. So it starts anew, unless it may lead already.
+// skipsLocked reports whether a non-electable follower has an empty log that starts above the
+// leader's, and must be reset. It has no record to detect divergence by. After an unclean election
+// it would never fetch the lower offsets, and as leader would make the others delete them.
 func (r *Replica) skipsLocked(b id.BrokerID, pos *replication.Position) bool {
 	if pos.LastEpoch >= 0 || pos.LogStart != pos.Offset || pos.Offset <= max(r.s.log.LogStart(), r.s.lead.start) {
 		return false
@@ -87,8 +89,8 @@ func (r *Replica) skipsLocked(b id.BrokerID, pos *replication.Position) bool {
 	return !leader.Counts(b)
 }
 
-// divergence says where a follower's log leaves the leader's (KIP-595). If only the last batch shows it, the follower cuts that off. The epoch before it
-// tells the rest.
+// divergence returns where a follower's log diverges, and whether it does (KIP-595). If only the
+// last batch's checksum differs, the follower drops that batch and the next fetch checks the rest.
 func divergence(l *log.Log, pos *replication.Position) (log.EpochEnd, bool) {
 	if end := l.EndOffsetForEpoch(pos.LastEpoch); replication.Parts(pos.LastEpoch, pos.Offset, replication.EpochEnd(end)) {
 		return end, true
@@ -135,7 +137,7 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 		if out.Records, err = l.Read(log.Fetch{Offset: pos.Offset, MaxBytes: limit, UpTo: log.All, MinOneBatch: first, Buffer: f.Arena.Buffer}); err != nil {
 			return false, r.CheckError("replica fetch", l, err)
 		}
-		if size := len(out.Records); size > max(peerwire.MaxBatchBytes, limit) { // of an earlier build: no reply could carry it, nor those of others with it
+		if size := len(out.Records); size > max(peerwire.MaxBatchBytes, limit) { // written by an earlier build; it would fail the whole response
 			out.Records = nil
 			return false, fmt.Errorf("%w: %s has a batch of %d bytes at offset %d", record.ErrTooLarge, r, size, pos.Offset)
 		}
@@ -149,7 +151,7 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 		out.Records = nil
 		return false, err
 	}
-	if from := l.DeletesFrom(); pos.Offset < from { // asked after the read: what was read may lack them
+	if from := l.DeletesFrom(); pos.Offset < from { // checked after the read, since compaction runs concurrently
 		if leader := r.leaderLocked(0); leader.Lacks(follower) {
 			out.Records = nil
 			if !leader.Counts(follower) { // else it keeps what it has until it is out of the ISR
@@ -163,7 +165,7 @@ func (r *Replica) ReadForFollower(f *FollowerFetch, pos *replication.Position, o
 	if by := l.ReplacedBy(); pos.Offset < by {
 		out.ReplacedBy = by
 	}
-	if r.s.hw >= r.s.lead.epochStart { // before, it does not say what is committed, and a follower that reaches it is not whole
+	if r.s.hw >= r.s.lead.epochStart { // a lower one may be below committed records, and must not mark a follower complete
 		out.HighWatermark = r.s.hw
 	}
 	return pos.Offset == l.LogEnd() && out.HighWatermark == pos.Offset, nil

@@ -11,9 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// visibleLocked says whether a high watermark of this epoch may be shown to consumers: it had reached what was taken over when
-// it was read, the log start that was taken over is agreed, and the right to serve is held now. hw and data must have been read before. wait is how long until it is worth to ask again; 0 with an
-// error: answer it at once.
+// visibleLocked checks that hw may be exposed to consumers: it has reached the inherited log end,
+// the inherited log start offset is agreed, and the lease is held. Read hw and the data first. With
+// an error, wait is the delay before a retry, or 0 to return the error immediately.
 func (r *Replica) visibleLocked(hw id.Offset) (wait time.Duration, err error) {
 	if wait, err := r.leaseLocked(r.env.Clock.Boot()); err != nil {
 		return wait, err
@@ -35,7 +35,7 @@ func (r *Replica) unagreedLocked() id.Offset {
 	return 0
 }
 
-// leaseLocked is the right to serve (docs/design/leases.md).
+// leaseLocked checks the leader lease (docs/design/leases.md).
 func (r *Replica) leaseLocked(now time.Duration) (wait time.Duration, err error) {
 	if r.s.lead.resigning || r.s.lead.compare != nil {
 		return 0, fmt.Errorf("%w: a leader change is in progress for %s", errcode.ErrNotLeader, r)
@@ -50,14 +50,16 @@ func (r *Replica) leaseLocked(now time.Duration) (wait time.Duration, err error)
 }
 
 const (
-	// replacedAfter is for how long a leader has had no right to serve when another one surely leads, if any can: the Raft leader has fenced it by then.
+	// replacedAfter is how long after losing its lease a leader can assume that the controller has
+	// fenced and, if possible, replaced it.
 	replacedAfter = time.Second
-	// MinAckWait is how long a producer waits in any case. Old ones try three times in all, which should last for the restart of a cluster.
+	// MinAckWait is the least time that a write waits for a leader change. Old producers make only
+	// three attempts, which together should outlast a cluster restart.
 	MinAckWait = 2500 * time.Millisecond
 )
 
-// checkLeaseLocked keeps the time from which this leader has not had the right to serve. Producers that wait here for longer than it takes to be
-// replaced are sent to the next leader.
+// checkLeaseLocked tracks when the lease was lost. After replacedAfter it fails waiting writes with
+// ErrNotLeader, so that producers find the new leader.
 func (r *Replica) checkLeaseLocked(now time.Duration) {
 	if r.s.role != Leading {
 		return
@@ -86,7 +88,7 @@ func (r *Replica) replacedLocked(now time.Duration) bool {
 	return r.s.role == Leading && r.s.lead.severed != 0 && now-r.s.lead.severed >= replacedAfter
 }
 
-// membersLocked lists the other members of the ISR as the leader must count it: whoever may lead next.
+// membersLocked lists the electable followers.
 func (r *Replica) membersLocked() []lease.Member {
 	leader := r.leaderLocked(0)
 	return leader.Members()
@@ -113,7 +115,7 @@ func (s *Set) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch) {
 	}
 }
 
-// WaitsFor returns the brokers whose death is worth a proof (ProvenDead): new leaders here wait for them before they answer.
+// WaitsFor returns the brokers whose leases new leaders here are waiting out. See ProvenDead.
 func (s *Set) WaitsFor() []id.BrokerID {
 	var out []id.BrokerID
 	now := s.env.Clock.Boot()
@@ -136,7 +138,8 @@ func (s *Set) WaitsFor() []id.BrokerID {
 	return out
 }
 
-// BrokersChanged takes proofs from the metadata: a broker that registered anew, or said goodbye, does not lead by an older row.
+// BrokersChanged stops waiting for the leases of brokers that have re-registered or shut down, and
+// re-evaluates comparisons and ISRs.
 func (s *Set) BrokersChanged(v *state.View) {
 	now := s.env.Clock.Boot()
 	for _, r := range s.All() {

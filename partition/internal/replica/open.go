@@ -97,7 +97,8 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 	}
 }
 
-// missing: metadata was lost, and what is left of it has a replica here that the disk has not. The partition may have moved away since.
+// missing reports whether recovered metadata assigns this replica here although it has no
+// directory. The partition may have been reassigned since.
 func (r *Replica) missing() bool {
 	if !r.row.Load().MetadataLost {
 		return false
@@ -106,10 +107,11 @@ func (r *Replica) missing() bool {
 	return errors.Is(err, vfs.ErrNotExist)
 }
 
-// claimDir sees to it that the directory of the replica's name is the replica's: that of an earlier topic of this name is renamed. If
-// partition.metadata names no topic that was ever here, but this replica had records, the file is damaged and is written anew; so it is where
-// nobody had any. unsure: the file cannot be read or is gone, and nothing tells whose the records are, so the directory is renamed too, though
-// it may have been the replica's.
+// claimDir ensures that the directory at r.Path belongs to this topic ID, setting aside that of an
+// earlier topic of the same name. It treats partition.metadata as corrupt and rewrites it if this
+// replica had records and the file names no topic known here, or if the file is unreadable and the
+// log unused. unsure means that the owner could not be determined, so the directory set aside may
+// have been this replica's.
 func (r *Replica) claimDir() (unsure bool, err error) {
 	got, err := log.ReadMetadata(r.env.FS, r.Path)
 	if err == nil && got == r.TopicID {
@@ -172,7 +174,8 @@ func (r *Replica) reopenIfDue(conf *TopicConfig, rolledBack bool) {
 	}
 }
 
-// Inherit makes a replica the same one as before its move: whom it followed, and where it may not lead, still counts. A leader asks for the next epoch.
+// Inherit carries the lease history and used leader epochs over from the replica as it was before a
+// directory move. A leader requests a new epoch.
 func (r *Replica) Inherit(moved *Replica, row *state.Partition) {
 	self, _ := r.env.Self()
 	r.mu.Lock()
@@ -207,7 +210,7 @@ func (s *Set) Close(r *Replica, closing func(*log.Log) error) {
 	}
 }
 
-// StopServing answers whoever waits.
+// StopServing ends every replica's role and fails waiting requests.
 func (s *Set) StopServing() {
 	for _, r := range s.All() {
 		r.appendMu.Lock()
@@ -219,7 +222,7 @@ func (s *Set) StopServing() {
 	}
 }
 
-// CloseLogs closes the logs in order, and notes for the next start how they are.
+// CloseLogs closes all logs and records the clean shutdown. It reports whether all were synced.
 func (s *Set) CloseLogs() (synced bool) {
 	var lacking atomic.Bool
 	SyncAll(slices.DeleteFunc(s.All(), func(r *Replica) bool { return r.s.log == nil || r.s.log.SyncedEnd() == r.s.log.LogEnd() }))

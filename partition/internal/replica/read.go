@@ -43,9 +43,9 @@ func (s *Snapshot) Confirm() (retry time.Duration, err error) {
 	return r.visibleLocked(s.HighWatermark)
 }
 
-// readableLocked says whether a consumer may read here: from a leader, or from a follower that is in sync and hears of the cluster. One that does not would
-// keep its readers from what is new for as long as they do not ask the leader. One that has not heard of this leader what is committed might show less
-// than was shown before.
+// readableLocked checks that a consumer may read from this replica. A follower must be in sync and
+// hold the broker lease, or it could stall its consumers unnoticed. It must also have reached the
+// current leader's high watermark, or it could expose a lower one.
 func (r *Replica) readableLocked(allowFollower bool, epoch id.LeaderEpoch) error {
 	if r.s.role != Following || !allowFollower {
 		return r.leadsLocked(epoch)
@@ -61,8 +61,8 @@ func (r *Replica) readableLocked(allowFollower bool, epoch id.LeaderEpoch) error
 	return nil
 }
 
-// PreferredReplica is the replica that a client should read from in place of this leader; nil: none. Followers of builds of level 1 refuse consumers, and franz-go
-// would ask one again and again for half an hour after its node has gone back.
+// PreferredReplica returns the preferred read replica (KIP-392), or nil. It requires NearbyLevel:
+// older followers reject consumers, and franz-go would retry a downgraded one for half an hour.
 func (r *Replica) PreferredReplica(rack, listener string, offset id.Offset) *id.BrokerID {
 	r.mu.Lock()
 	defer r.mu.Unlock()

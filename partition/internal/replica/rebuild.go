@@ -13,10 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// A follower's log that diverges from the leader's is usually truncated. In two cases it must not be.
-// The follower gets a new directory instead, and is filled anew. One rename takes the old one away, so a crash leaves all of it or nothing.
+// When a divergent log cannot simply be truncated (replication.Discard and SetAside), the follower
+// replicates into a new directory. The old one is removed by a single, crash-safe rename.
 
-// rebuild is a follower's wish for a new directory.
+// rebuild is a follower's request for a new directory.
 type rebuild struct {
 	epoch    id.LeaderEpoch // of the leader from whose log it diverges
 	keep     bool           // the old directory is set aside, not deleted
@@ -33,7 +33,8 @@ func (r *Replica) mayBeOnlyCopy(l *log.Log) bool {
 	return slices.Contains(row.Adding, self) && !row.HasCommitted(self) && l.LogStart() < l.LogEnd() && state.Leapt(l.LatestEpoch(), row.LeaderEpoch)
 }
 
-// requestRebuild leaves it to the reconciler, which alone opens and closes logs. appendMu is held.
+// requestRebuild hands the rebuild to the reconciler, which alone opens and closes logs. appendMu
+// is held.
 func (r *Replica) requestRebuild(w *rebuild) error {
 	r.mu.Lock()
 	w.epoch, r.s.rebuild = r.s.epoch, w

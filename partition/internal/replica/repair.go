@@ -16,14 +16,15 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// A damaged follower cuts its log before the damage, and fetches the rest anew. But the leader may have damage too, and the only good copy of
-// those records may be in what is to be cut. So the follower first has the leader read all of that. Where the leader cannot, the follower sends
-// its own batches, and the leader writes them over its damage.
+// A corrupt follower truncates at the corruption and refetches. The leader may be corrupt too,
+// though, and the truncated range may hold the only valid copy. So the follower first has the
+// leader verify that range, and sends its own batches to patch whatever the leader cannot read.
 
 // checkBytes is how much a leader reads for one call, and how wide the damage may be that a patch covers.
 const checkBytes = 4 << 20
 
-// Verify reads some of the leader's log, and says up to where it is sound from an offset on.
+// Verify applies patch, if any, and reads the leader's log from at. It returns the end of the
+// verified range: at itself if that is corrupt, or log.All at the log end.
 func (r *Replica) Verify(epoch id.LeaderEpoch, at id.Offset, patch []byte) (id.Offset, error) {
 	l, err := r.LeaderLog(epoch)
 	switch {
@@ -59,7 +60,7 @@ func readToCheck(l *log.Log, at id.Offset) ([]byte, error) {
 	return l.Read(log.Fetch{Offset: at, MaxBytes: checkBytes, UpTo: log.All, MinOneBatch: true})
 }
 
-// repair is what a follower is about to cut off, and who has to have it. The zero value is none.
+// repair is a pending truncation and the leader that must verify it. The zero value means none.
 type repair struct {
 	log    *log.Log
 	from   id.Offset
@@ -67,7 +68,8 @@ type repair struct {
 	epoch  id.LeaderEpoch
 }
 
-// dueRepair: a damaged log is cut once its replica is out of the ISR and not eligible, so that nobody counts on what is here.
+// dueRepair returns the repair of a corrupt follower once it is neither in the ISR nor eligible, so
+// that nothing relies on its log.
 func (r *Replica) dueRepair() repair {
 	self, _ := r.env.Self()
 	r.mu.Lock()
@@ -99,9 +101,11 @@ func (r *Replica) beginRepair() {
 	})
 }
 
-// awaitCheck returns true when the leader has read all that is to be cut off; false when that repair is not due any more.
+// awaitCheck returns true once the leader has verified the range to truncate, or false if the
+// repair is no longer due.
 //
-// It begins with the segment. Damage there that is not known yet would make the cut longer. And a damaged header of the leader's hides the batches behind it.
+// It starts at the segment's base: undetected corruption there would extend the truncation, and a
+// corrupt header on the leader hides the batches after it.
 func (r *Replica) awaitCheck(ctx context.Context, due repair) bool {
 	pause, told := env.RetryBackoff, id.Offset(-1)
 	first := max(due.log.BaseOf(due.from), due.log.LogStart())

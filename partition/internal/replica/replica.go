@@ -1,7 +1,10 @@
-// Package replica owns the state of this broker's replicas: roles, ISR, watermarks, log writes and repair.
+// Package replica owns the state of this broker's replicas: roles, ISR, watermarks, log writes and
+// repair. A Set holds one Replica per partition. A "row" is a partition's metadata
+// (state.Partition). Package partition lists the invariants.
 //
-// A Replica has two locks, taken in this order: appendMu, to write the log or change the role, then mu, for its fields and never across I/O.
-// Neither is visible outside the package. Decisions are made by the pure package replication.
+// A Replica has two locks, taken in this order: appendMu, to write the log or change the role, then
+// mu, for its fields and never across I/O. Neither is visible outside the package. Decisions are
+// made by the pure package replication.
 package replica
 
 import (
@@ -25,11 +28,12 @@ import (
 type Role uint8
 
 const (
-	// Idle: no leader is known, or this incarnation may not lead the row's epoch. Everything is answered ErrNotLeader.
+	// Idle: there is no leader, or this process may not lead in the current epoch. Requests get
+	// ErrNotLeader.
 	Idle Role = iota
 	// Following: a fetcher pulls from the leader.
 	Following
-	// Leading: appends and answers, within the right to serve.
+	// Leading: accepts appends, and serves reads while it holds the lease.
 	Leading
 	// Failed: the disk failed; nothing is written or served until the replica is opened again.
 	Failed
@@ -51,7 +55,7 @@ type Replica struct {
 	Path    string
 	Traffic *Traffic
 
-	// row is the newest applied row; role decisions follow it, but what it fences is fenced at once.
+	// row is the latest applied metadata. It fences requests immediately; the role follows later.
 	row  atomic.Pointer[state.Partition]
 	conf atomic.Pointer[TopicConfig]
 
@@ -79,26 +83,26 @@ type replicaState struct {
 	eligible   []id.BrokerID
 	hw         id.Offset
 	followed   lease.Following
-	// startAgreed: the log of each replica that may lead begins here or above, as far as this run has heard (retention.go).
+	// startAgreed is a log start offset that every electable replica has reached (retention.go).
 	startAgreed id.Offset
-	// startRefused: this follower's disk has not taken the leader's log start.
+	// startRefused means that this follower failed to persist the leader's log start offset.
 	startRefused  bool
-	hwWatch       watchers        // consumers: the high watermark, the right to serve or the role changed
+	hwWatch       watchers        // consumers: the high watermark, lease or role changed
 	subscriptions []*Subscription // followers: the log end or the role changed
 	// startWatch: the log start of a follower has risen, or the role changed.
 	startWatch watchers
 	failure    error
-	refusal    error          // why the disk refused the last append or log start (not for want of room); nil once one succeeded
-	overEpoch  id.LeaderEpoch // this process may not lead at or below it: what followers have of that epoch may not be here
-	damagedAt  id.Offset      // bytes from here on are damaged; -1: none
-	soundFrom  id.Offset      // behind the last damage that it has met as the leader; 0: not known
-	retryAt    time.Duration  // Boot time at which a failed replica is opened again, or a refusing disk is told of again
+	refusal    error          // last write error other than a full disk; cleared by a success
+	overEpoch  id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
+	damagedAt  id.Offset      // first corrupt offset, or -1
+	soundFrom  id.Offset      // readable offset after the last corruption found as leader, or 0
+	retryAt    time.Duration  // Boot time to reopen a failed log, or to log a write error again
 	whole      bool           // the log has every committed record, as far as this run can know (compare.go)
-	compared   bool           // the leader of this epoch has found the last batch here to be its own (log.Tail)
+	compared   bool           // the current leader has verified the last batch (log.Tail)
 	matchedIn  id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
-	marked     bool           // this follower has heard what its leader takes for committed, and has it
+	marked     bool           // this follower has reached the current leader's high watermark
 	lostBelow  id.Offset      // records up to here were durable and are gone; 0: none known
-	cutting    bool           // the log is being shortened: how far it reaches is noted by whoever does it
+	cutting    bool           // see suspendCheckpoint
 	rebuild    *rebuild       // asked for, and not yet looked at (rebuild.go)
 	refused    id.LeaderEpoch // the last leadership refused, so that it is logged once
 
@@ -107,15 +111,15 @@ type replicaState struct {
 
 // leadState is what only a leader has.
 type leadState struct {
-	newest     id.BrokerEpoch // of the other replicas' brokers at the takeover: one above it has registered since
-	epochStart id.Offset      // log end at the takeover: the high watermark is not shown below it
-	tookStart  id.Offset      // log start at the takeover: nothing is shown before it is agreed
-	start      id.Offset      // where the log is to begin, once the whole ISR does (retention.go)
-	why        string         // what is below is to go
+	newest     id.BrokerEpoch // highest broker epoch of the other replicas at election
+	epochStart id.Offset      // log end at election; a lower high watermark is not exposed
+	tookStart  id.Offset      // log start at election; reads wait until it is agreed
+	start      id.Offset      // target log start offset, applied after the followers (retention.go)
+	why        string         // reason for start, for logging
 	followers  map[id.BrokerID]*replication.Follower
 	pending    *isrChange
 	right      *lease.Leading
-	severed    time.Duration // since when there is no right to serve; 0: there is
+	severed    time.Duration // Boot time at which the lease was lost, or 0
 	acks       []*ackWait    // ascending offsets
 	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1. acksOneEnd includes the writes that still wait.
 	acked, acksOneEnd id.Offset
@@ -126,13 +130,14 @@ type leadState struct {
 	commits  commitHistory
 	// resigning: leadership is being handed over, nothing is served any more.
 	resigning bool
-	// compare, unless nil: nobody knows yet whether this log is whole, and nothing is appended, shown or replicated.
+	// compare is set while the log may be incomplete. Nothing is appended, served or replicated.
 	compare *comparison
 	// proposeAfter is the Boot time before which no change of the ISR is proposed, after a refusal.
 	proposeAfter time.Duration
 }
 
-// leaderLocked is what this leader decides on. now is a Boot time that was just read; where all replicas are in sync nobody is measured by it.
+// leaderLocked returns the input for package replication. now is the current Boot time, and may be
+// 0 if follower lag is irrelevant.
 func (r *Replica) leaderLocked(now time.Duration) replication.Leader {
 	r.readHeartbeatsLocked()
 	self, epoch := r.env.Self()
@@ -179,7 +184,8 @@ func (r *Replica) electedLocked(epoch id.LeaderEpoch) error {
 	return nil
 }
 
-// epochLocked checks that the replica is there, and what a client takes for the leader's epoch; -1: it does not say.
+// epochLocked checks that the replica is open and that the request's leader epoch, unless -1, is
+// current.
 func (r *Replica) epochLocked(epoch id.LeaderEpoch) error {
 	row := r.row.Load()
 	known := max(row.LeaderEpoch, r.s.epoch)
@@ -212,10 +218,11 @@ func (r *Replica) syncedEnd(l *log.Log) id.Offset {
 	return l.SyncedEnd()
 }
 
-// advanceLocked raises the high watermark and the agreed log start as far as they may be, and settles the acks that waited for it. Those wait for enough replicas too.
+// advanceLocked advances the high watermark and the agreed log start offset. It acknowledges the
+// writes below the high watermark if enough replicas are in sync.
 func (r *Replica) advanceLocked() {
 	r.touchLocked()
-	if r.s.role != Leading || r.s.lead.compare != nil || r.row.Load().LeaderEpoch != r.s.epoch { // the next leader may count on others than this one
+	if r.s.role != Leading || r.s.lead.compare != nil || r.row.Load().LeaderEpoch != r.s.epoch { // the next leader may have another ISR
 		return
 	}
 	var now time.Duration
@@ -247,7 +254,8 @@ func (r *Replica) advanceLocked() {
 
 func (r *Replica) minISRLocked() int { return r.row.Load().MinISR(r.conf.Load().MinISR) }
 
-// leaveRoleLocked answers whoever waits and forgets what belonged to the role. An epoch that was led is over.
+// leaveRoleLocked fails waiting requests and clears the role's state. An epoch that it led cannot
+// be led again.
 func (r *Replica) leaveRoleLocked(why error) {
 	if r.s.role == Leading {
 		r.s.overEpoch = max(r.s.overEpoch, r.s.epoch)

@@ -14,11 +14,14 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// resign hands the leadership of an epoch to another live member of the ISR and leaves the ISR, since this replica's disk failed, has
-// damaged bytes, or lost records: it must not lead, and it can be repaired only from another. heir, unless NoBroker, is the one whose log is the
-// longest; this broker as its own heir only begins a new epoch. With nobody to take over it waits: a damaged leader goes on with what is whole; a failed one that is the last of the ISR
-// begins a new epoch once its log is open again, which has all that ever counted as synced. The replica must not serve at this epoch any
-// more when a proposal may be under way: one that leads stops by r.s.lead.resigning.
+// resign transfers leadership to another live ISR member and leaves the ISR, because this log has
+// failed, is corrupt or has lost records, and can be repaired only as a follower. heir, unless
+// NoBroker, has the longest log; if it is this broker, only the epoch changes.
+//
+// Without a successor it keeps trying. A corrupt leader meanwhile serves its intact records. A
+// failed sole ISR member starts a new epoch once its log, which has all synced records, is
+// reopened. The replica must not serve in this epoch while a proposal may be in flight;
+// leadState.resigning ensures that.
 func (r *Replica) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 	r.env.Go(func(ctx context.Context) {
 		for r.resignOnce(ctx, epoch, heir) {
@@ -33,7 +36,7 @@ func (r *Replica) resign(epoch id.LeaderEpoch, heir id.BrokerID) {
 func (r *Replica) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id.BrokerID) (again bool) {
 	self, _ := r.env.Self()
 	row := r.row.Load()
-	if row.Leader != self || row.LeaderEpoch != epoch || r.Status().Role == Closed { // one that was released hears of no row any more
+	if row.Leader != self || row.LeaderEpoch != epoch || r.Status().Role == Closed { // a closed replica gets no metadata updates
 		return false
 	}
 	if heir == id.NoBroker && r.leadsAfterAll(epoch) {
@@ -59,7 +62,7 @@ func (r *Replica) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id.
 	return false
 }
 
-// elect proposes elections, and returns how many were accepted. Without an answer it is none, though they may have been.
+// elect proposes elections and returns how many were accepted, or 0 if the outcome is unknown.
 func (s *shared) elect(ctx context.Context, elections ...*statepb.Election) (accepted int) {
 	ctx, cancel := context.WithTimeout(ctx, env.ProposeTimeout)
 	defer cancel()
@@ -78,9 +81,12 @@ func (s *shared) elect(ctx context.Context, elections ...*statepb.Election) (acc
 	return accepted
 }
 
-// successor says who is to lead next, with which ISR: the heir; else the first replica left in the ISR that answers. If there is none but this one, then
-// itself at the next epoch if its log is open again; else, if it cannot go on with what is whole, an eligible replica; else any, if its log cannot be opened and an operator or
-// unclean.leader.election.enable allows that: whoever it is compares with all that live before it begins. NoBroker: nobody can now.
+// successor returns the next leader and ISR, or NoBroker. It prefers heir, then the first reachable
+// ISR member. A sole ISR member chooses, in order:
+//   - itself, if its log has been reopened;
+//   - an eligible replica, if it can no longer lead;
+//   - any replica, if its log has failed and an unclean election is allowed. That replica compares
+//     logs with all live ones before it leads.
 func (r *Replica) successor(ctx context.Context, row *state.Partition, self, heir id.BrokerID) (id.BrokerID, []id.BrokerID) {
 	if heir == self {
 		return self, row.ISR
@@ -108,7 +114,7 @@ func (r *Replica) successor(ctx context.Context, row *state.Partition, self, hei
 		if role == Idle {
 			return self, []id.BrokerID{self}
 		}
-		if role != Leading { // which has more than they, if no record is whole that all have
+		if role != Leading { // a corrupt leader may still have more than they do
 			to = first(row.Eligible)
 		}
 		if to == id.NoBroker && role == Failed && (row.Unclean || r.conf.Load().Unclean) {
@@ -121,20 +127,20 @@ func (r *Replica) successor(ctx context.Context, row *state.Partition, self, hei
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.s.role == Leading && r.s.epoch == row.LeaderEpoch {
-		r.s.lead.resigning = to != id.NoBroker // no more when the heir has died: that changed the row, which no earlier proposal survives
+		r.s.lead.resigning = to != id.NoBroker // safe to clear: the successor's death changed the row, which voids earlier proposals
 	}
 	return to, rest
 }
 
-// stoppedAt: this replica will never answer at that epoch, or never again.
+// stoppedAt reports whether this replica has permanently stopped serving in epoch.
 func (r *Replica) stoppedAt(epoch id.LeaderEpoch) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.s.role != Leading && r.s.overEpoch >= epoch
 }
 
-// leadsAfterAll: the damage has gone before anybody took over, so this replica serves on. Should an earlier proposal still come true, the next
-// leader waits for this one's lease to end, as for any that did not stop by itself.
+// cancelResignation resumes serving if the corruption disappeared before a successor took over. If
+// an earlier proposal still commits, the next leader waits for this one's lease to expire.
 func (r *Replica) leadsAfterAll(epoch id.LeaderEpoch) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,8 +151,8 @@ func (r *Replica) leadsAfterAll(epoch id.LeaderEpoch) bool {
 	return true
 }
 
-// answers asks another broker, by an empty replica fetch, whether it runs. The metadata learns of a death only after a while, and a partition that is
-// given to a dead broker has no leader until that one is back.
+// reachable probes a broker with an empty replica fetch. The metadata learns of a crash late, and a
+// partition handed to a dead broker could stay leaderless until that returns.
 func (s *shared) answers(ctx context.Context, b id.BrokerID) bool {
 	if !s.env.IsLive(b) {
 		return false

@@ -11,8 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// Retention. The leader alone decides what is too old or too much. Followers take the new log start over with their next fetch, and delete what is
-// below; the leader does so last, and tells them that the start is agreed. A new leader serves no consumer until its log start is agreed.
+// Only the leader applies retention limits. Followers adopt the new log start offset from their
+// next fetch and delete first. The leader deletes last, and then announces the offset as agreed. A
+// new leader serves no consumer until its log start offset is agreed.
 
 // RaiseLogStart deletes everything below an offset, on the followers first. So no later leader's log starts lower than this leader has shown.
 func (r *Replica) RaiseLogStart(to id.Offset, why string) error {
@@ -43,7 +44,8 @@ func (r *Replica) deleteAgreed() error {
 	return r.CheckError("delete old segments", l, err)
 }
 
-// agreedStartLocked is where the log is to begin by the leader's wish and every other member of the ISR has it begin; -1: where it does.
+// agreedStartLocked returns how far towards the target all electable followers have advanced their
+// log start, or -1 if that is not above the leader's.
 func (r *Replica) agreedStartLocked() id.Offset {
 	if r.leadsLocked(-1) != nil {
 		return -1
@@ -56,7 +58,7 @@ func (r *Replica) agreedStartLocked() id.Offset {
 	return to
 }
 
-// startsChangedLocked: a follower has raised its log start, or the ISR is another.
+// startsChangedLocked resumes a pending deletion after a follower's log start or the ISR changed.
 func (r *Replica) startsChangedLocked() {
 	r.s.startWatch.wake()
 	if r.agreedStartLocked() >= 0 {
@@ -64,7 +66,7 @@ func (r *Replica) startsChangedLocked() {
 	}
 }
 
-// setLogStart raises the log start where it is remembered: in the log, and for the case that it is wounded. appendMu is held.
+// setLogStart raises the log start offset in the log and the checkpoint. appendMu is held.
 func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	from, size := l.LogStart(), l.Size()
 	err := r.beginAt(l, to)
@@ -103,7 +105,8 @@ func (r *Replica) removeDeleted(l *log.Log, below id.Offset) {
 	})
 }
 
-// DeleteBelow raises the log start, and returns what it is to be.
+// DeleteBelow starts a DeleteRecords and returns the target offset. An offset of -1 requests the
+// high watermark.
 func (r *Replica) DeleteBelow(offset id.Offset) (id.Offset, error) {
 	r.mu.Lock()
 	err := r.leadsLocked(-1)
@@ -130,9 +133,9 @@ func (r *Replica) DeleteBelow(offset id.Offset) (id.Offset, error) {
 	return offset, nil
 }
 
-// LowWatermark is where the log begins at all replicas that are live or in sync. The leader's begins there after those in sync.
+// LowWatermark returns the lowest log start offset of the live and in-sync replicas.
 func (r *Replica) LowWatermark() (id.Offset, error) {
-	r.appendMu.Lock() // whoever raises the start holds it until the file of log ends has it too
+	r.appendMu.Lock() // wait for a running change to be checkpointed
 	defer r.appendMu.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -23,7 +23,7 @@ func (r *Replica) Update(v *state.View, row *state.Partition, conf *TopicConfig,
 	r.updates.Add(1)
 }
 
-// setRole makes the replica what a row says.
+// setRole gives the replica the role that row assigns.
 func (r *Replica) setRole(v *state.View, row *state.Partition) {
 	r.appendMu.Lock()
 	defer r.appendMu.Unlock()
@@ -56,8 +56,9 @@ func (r *Replica) setRole(v *state.View, row *state.Partition) {
 	}
 }
 
-// mayLead: only an epoch that began under this incarnation may be led, and none that the log already has (or that this process
-// has led before): an earlier leadership at it may have given out records that are not here.
+// mayLead reports whether this process may lead in row's epoch. The epoch must have begun under the
+// current broker epoch, and be neither in the log nor led before, because followers could have
+// records of it that are missing here.
 func (r *Replica) mayLead(v *state.View, row *state.Partition, self id.BrokerID, selfEpoch id.BrokerEpoch) bool {
 	if row.Leader != self {
 		return false
@@ -138,13 +139,13 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 		r.s.lead.mirrored = t.Mirror != ""
 	}
 	if r.s.startAgreed < r.s.lead.tookStart {
-		r.s.lead.start = r.s.lead.tookStart // the last leader's deletion may not have reached all: this one ends it
+		r.s.lead.start = r.s.lead.tookStart // finish the previous leader's deletion
 	}
 	r.trackLocked()
 	switch {
 	case row.LeaderEpoch == 0: // nothing was acknowledged before
 		r.wholeLocked()
-	case row.Unclean, unsure: // it was whole, and may have fallen behind since
+	case row.Unclean, unsure: // it may have fallen behind since it was complete
 		r.s.whole = false
 	}
 	if r.s.whole {
@@ -154,7 +155,7 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 		r.compareLocked()
 	}
 	r.advanceLocked()
-	r.considerISRLocked(now) // what it took over is shown only when no eligible replica may lack it
+	r.considerISRLocked(now) // eligible replicas that lack inherited records block reads
 	dirty, damaged := r.syncedEnd(r.s.log) < r.s.log.LogEnd(), r.s.damagedAt >= 0
 	r.mu.Unlock()
 	r.host.WriteMarkers(r) // those that came before this replica led are only in the metadata

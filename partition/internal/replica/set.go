@@ -111,8 +111,7 @@ func (s *Set) Lookup(topic string, partition int32) (*Replica, error) {
 	return nil, fmt.Errorf("%w: %s-%d", errcode.ErrUnknownTopicOrPartition, topic, partition)
 }
 
-// LookupID is Lookup for a topic that its client may know by an id; a zero id stands for any topic of the name. A topic that was
-// made again under the name is another one.
+// LookupID is Lookup with a check of the topic ID, unless that is zero, to detect recreated topics.
 func (s *Set) LookupID(topic string, tid id.TopicID, partition int32) (*Replica, error) {
 	if tid == (id.TopicID{}) {
 		return s.Lookup(topic, partition)
@@ -127,7 +126,8 @@ func (s *Set) LookupID(topic string, tid id.TopicID, partition int32) (*Replica,
 	return r, err
 }
 
-// Fence hands a replica its newest row, so that what it answers by an older one stops now; the role follows later.
+// Fence gives a replica its latest metadata, which immediately stops requests in older epochs. The
+// role changes later.
 func (s *Set) Fence(v *state.View, tp id.TopicPartition, topic id.TopicID) {
 	r := s.Find(tp)
 	if r == nil || r.TopicID != topic {
@@ -142,7 +142,7 @@ func (s *Set) Fence(v *state.View, tp id.TopicPartition, topic id.TopicID) {
 	r.fence(deletedRow)
 }
 
-// fence never goes back: the reconciler may hand over a row that is older than one just applied.
+// fence stores row unless it is stale, as the reconciler's may be.
 func (r *Replica) fence(row *state.Partition) {
 	for {
 		old := r.row.Load()

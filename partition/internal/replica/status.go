@@ -58,9 +58,9 @@ func (r *Replica) Leadership() (start, hw id.Offset, ok bool) {
 	return r.s.lead.epochStart, r.s.hw, r.s.role == Leading
 }
 
-// counts are what has happened here since the start, for those who watch.
+// counts holds metrics since startup.
 type counts struct {
-	topics       sync.Map     // id.TopicID -> *traffic
+	topics       sync.Map     // id.TopicID -> *Traffic
 	left, joined atomic.Int64 // ISR shrinks and expansions
 	truncated    atomic.Int64 // records removed to match a leader
 }
@@ -88,7 +88,7 @@ func (c *counts) isrChanged(before, now []id.BrokerID) {
 	c.joined.Add(int64(len(now) - stayed))
 }
 
-// Traffic is that of each topic here since the start. It forgets the topics that were deleted.
+// Traffic returns each topic's counters since startup, and drops those of deleted topics.
 func (s *Set) Traffic() map[string]*Traffic {
 	out := map[string]*Traffic{}
 	for key, value := range s.counts.topics.Range {

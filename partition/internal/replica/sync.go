@@ -13,9 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// syncLoop syncs the logs of leaders. It is self-clocked: a round syncs all that is dirty when it begins, in parallel; the
-// next begins when it ended, and serves whoever came meanwhile. No timer: an idle broker does nothing, a single append is synced
-// at once, and many share a sync.
+// syncLoop group-commits the leaders' logs. Each round syncs all dirty logs in parallel, and
+// appends made meanwhile share the next round. There is no timer, so a lone append is synced
+// immediately and an idle broker does nothing.
 func (s *shared) syncLoop(ctx context.Context) {
 	for s.syncDue.Wait(ctx) {
 		SyncAll(s.unsynced.Take())
@@ -30,11 +30,11 @@ func (r *Replica) requestSync() {
 	}
 }
 
-// VolumeSyncThreshold is from how many on it is cheaper to sync the whole file system: a file's sync costs a commit of the file system's journal, and
-// waits for those of others.
+// VolumeSyncThreshold is the number of dirty logs at which one syncfs is cheaper than syncing each:
+// every file sync costs a journal commit and waits for the others.
 const VolumeSyncThreshold = 32
 
-// SyncAll syncs replicas of one Set, and returns when all are.
+// SyncAll syncs replicas of one Set and waits for all of them.
 func SyncAll(rs []*Replica) {
 	if len(rs) == 0 {
 		return
@@ -60,8 +60,9 @@ func SyncAll(rs []*Replica) {
 	task.OnDisk(rs, workers, func(r *Replica) { _ = r.sync() })
 }
 
-// syncTogether returns those that need a sync of their own: from the first error on all, so that it meets the log that it belongs to. That may be one that
-// was written to since the round began.
+// syncTogether syncs d's file system and returns the replicas that still need their own sync. After
+// the first error that is always all of them, so that the error reaches the affected log, even one
+// written after the round began.
 func syncTogether(d *logdir.Dir, rs []*Replica) (rest []*Replica) {
 	logs, marks := make([]*log.Log, len(rs)), make([]log.Mark, len(rs))
 	for i, r := range rs {
@@ -89,7 +90,7 @@ func syncTogether(d *logdir.Dir, rs []*Replica) (rest []*Replica) {
 	return rest
 }
 
-// sync makes what is in the log durable and counts it. An error has failed the replica.
+// sync syncs the log and advances the high watermark. An I/O error fails the replica.
 func (r *Replica) sync() error {
 	r.mu.Lock()
 	l := r.s.log

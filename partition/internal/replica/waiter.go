@@ -7,7 +7,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
-// watchers are the parked calls of one mark of one replica, guarded by its lock. A call may watch a mark twice.
+// watchers counts the registrations of requests waiting on one of a replica's watermarks. It is
+// guarded by Replica.mu.
 type watchers map[task.Signal]int
 
 func (ws *watchers) add(w task.Signal) {
@@ -29,13 +30,14 @@ func (ws watchers) wake() {
 	}
 }
 
-// UntilWoken as a wait: only an event changes the answer.
+// UntilWoken is an unlimited wait, for conditions that only an event can change.
 const UntilWoken = time.Duration(1<<63 - 1)
 
-// Waiter is a call that waits: a watcher on marks, and a deadline. The zero value with Timeout set is ready.
+// Waiter delays a request until a watermark changes or Timeout passes. Only Timeout needs to be
+// set.
 type Waiter struct {
 	Timeout time.Duration
-	Expired bool // the deadline has passed: one more look, then answer
+	Expired bool // the deadline has passed
 	w       task.Signal
 	timer   *time.Timer
 	until   time.Time
@@ -50,7 +52,7 @@ type watchedMark struct {
 // Watching reports whether the timeout has started.
 func (p *Waiter) Watching() bool { return p.w != nil }
 
-// watch adds a mark; ws is guarded by r.mu.
+// watch registers with ws, which r.mu guards.
 func (p *Waiter) watch(r *Replica, ws *watchers) {
 	p.Signal()
 	r.mu.Lock()
@@ -69,7 +71,7 @@ func (p *Waiter) Signal() task.Signal {
 	return p.w
 }
 
-// Sleep waits for a mark, for again to pass, or for the deadline; false when ctx has ended.
+// Sleep waits for a wakeup, for again to pass, or for the deadline. It returns false if ctx ends.
 func (p *Waiter) Sleep(ctx context.Context, again time.Duration) bool {
 	p.Signal()
 	left := time.Until(p.until)
@@ -84,7 +86,7 @@ func (p *Waiter) Sleep(ctx context.Context, again time.Duration) bool {
 	return true
 }
 
-// Close gives the marks up.
+// Close removes the waiter's registrations.
 func (p *Waiter) Close() {
 	if p.timer != nil {
 		p.timer.Stop()
