@@ -76,7 +76,7 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 	if s.id == 0 {
 		defer s.close()
 	}
-	if err := f.overtaken(); err != nil {
+	if err := f.checkCurrent(); err != nil {
 		return nil, err
 	}
 	if f.named, err = s.update(f.cache.replicas, f.req); err != nil {
@@ -99,18 +99,18 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 		out, news := f.read()
 		if news || p.Expired || p.Timeout <= 0 {
 			if slept {
-				f.leave()
+				f.endWait()
 			}
 			return s.respond(out), nil
 		}
 		s.turn.Unlock()
-		alive := p.Sleep(ctx, f.idle())
+		alive := p.Sleep(ctx, f.nextWakeup())
 		s.turn.Lock()
-		if err := f.overtaken(); err != nil {
+		if err := f.checkCurrent(); err != nil {
 			return nil, err
 		}
 		if !alive {
-			f.leave()
+			f.endWait()
 			return nil, context.Cause(ctx)
 		}
 		f.sweep(f.env.Clock.Boot())
@@ -118,7 +118,7 @@ func (f *fetch) serve(ctx context.Context) (_ *peerwire.Response, err error) {
 }
 
 // checkCurrent returns ErrSuperseded if a later fetch has arrived or the session has ended.
-func (f *fetch) overtaken() error {
+func (f *fetch) checkCurrent() error {
 	if f.cache.newest(f.s, f.Sent) {
 		return nil
 	}
@@ -126,15 +126,15 @@ func (f *fetch) overtaken() error {
 }
 
 // nextWakeup returns the longest sleep before a throttle expires or a sweep is due.
-func (f *fetch) idle() time.Duration {
+func (f *fetch) nextWakeup() time.Duration {
 	if f.delay > 0 {
-		return min(f.delay, f.unswept())
+		return min(f.delay, f.untilSweep())
 	}
-	return f.unswept()
+	return f.untilSweep()
 }
 
 // untilSweep returns the time until the next sweep.
-func (f *fetch) unswept() time.Duration {
+func (f *fetch) untilSweep() time.Duration {
 	if f.swept {
 		return replica.UntilWoken
 	}
@@ -154,21 +154,21 @@ func (f *fetch) sweep(now time.Duration) bool {
 }
 
 // endWait records that the fetch has stopped waiting.
-func (f *fetch) leave() {
+func (f *fetch) endWait() {
 	now := f.env.Clock.Boot()
 	f.cache.replicas.Beat(&f.s.heartbeat, &f.FollowerFetch, now)
 	if !f.swept {
 		for _, it := range f.named {
-			it.leave(f, now)
+			it.endWait(f, now)
 		}
 		return
 	}
 	for _, it := range f.s.peek() {
-		it.leave(f, now)
+		it.endWait(f, now)
 	}
 }
 
-func (it *item) leave(f *fetch, now time.Duration) {
+func (it *item) endWait(f *fetch, now time.Duration) {
 	if it.err == nil && it.pos.MaxBytes > 0 { // otherwise it did not wait because it was caught up
 		it.r.RecordWait(&f.FollowerFetch, it.pos.Epoch, now)
 	}
@@ -199,7 +199,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 		}
 		below := it.pos.LogStart < part.LogStart && part.LogStart <= it.pos.Offset // the follower has what was deleted here
 		tells := err != nil || len(part.Records) > 0 || part.Diverging.Epoch >= 0 || below
-		known := part.HighWatermark == it.hw && part.LogStart == it.start && part.StartPending == it.named
+		known := part.HighWatermark == it.hw && part.LogStart == it.start && part.StartPending == it.startPending
 		tells = tells || f.env.ReadNearby && part.HighWatermark > it.hw
 		if tells || !known {
 			out = append(out, part)
@@ -224,7 +224,7 @@ func (f *fetch) read() (out []replication.Response, news bool) {
 func (s *session) respond(out []replication.Response) *peerwire.Response {
 	for i := range out {
 		it, part := s.items[out[i].Key], &out[i]
-		it.hw, it.start, it.named = part.HighWatermark, part.LogStart, part.StartPending
+		it.hw, it.start, it.startPending = part.HighWatermark, part.LogStart, part.StartPending
 		s.unconfirmed = append(s.unconfirmed, it)
 	}
 	return &peerwire.Response{SessionID: s.id, Partitions: out}

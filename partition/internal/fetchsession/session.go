@@ -41,13 +41,13 @@ type Cache struct {
 	env      *env.Env
 	replicas *replica.Set
 
-	mu sync.Mutex
-	of map[id.BrokerID]*session
+	mu       sync.Mutex
+	byBroker map[id.BrokerID]*session
 }
 
 // NewCache returns a cache without sessions.
 func NewCache(e *env.Env, replicas *replica.Set) *Cache {
-	return &Cache{env: e, replicas: replicas, of: map[id.BrokerID]*session{}}
+	return &Cache{env: e, replicas: replicas, byBroker: map[id.BrokerID]*session{}}
 }
 
 type session struct {
@@ -71,14 +71,14 @@ type session struct {
 
 // item is one partition of a session.
 type item struct {
-	sub   replica.Subscription
-	key   state.TopicIDPartition
-	pos   replication.Position
-	r     *replica.Replica // nil if the lookup failed with err
-	err   error            // why the last fetch was rejected
-	hw    id.Offset        // last sent to the follower, or unknownOffset
-	start id.Offset        // likewise
-	named bool             // start was pending
+	sub          replica.Subscription
+	key          state.TopicIDPartition
+	pos          replication.Position
+	r            *replica.Replica // nil if the lookup failed with err
+	err          error            // why the last fetch was rejected
+	hw           id.Offset        // last sent to the follower, or unknownOffset
+	start        id.Offset        // likewise
+	startPending bool             // start was pending
 
 	active bool // it is in active, guarded by s.mu
 }
@@ -135,14 +135,14 @@ func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Durati
 		return fresh, nil
 	}
 	ss.mu.Lock()
-	s := ss.of[from.Broker]
+	s := ss.byBroker[from.Broker]
 	var err error
 	switch {
 	case s != nil && (from.Epoch < s.from.Epoch || from.Epoch == s.from.Epoch && sent <= s.sent):
 		err = fmt.Errorf("%w: broker %d", ErrSuperseded, from.Broker)
 	case req.SessionEpoch == peerwire.InitialEpoch:
 		fresh.id = 1 + rand.Int32N(math.MaxInt32)
-		ss.of[from.Broker] = fresh
+		ss.byBroker[from.Broker] = fresh
 	case s == nil || s.from != from || s.id != req.SessionID:
 		err = errNoSession
 	default:
@@ -162,7 +162,7 @@ func (ss *Cache) find(from lease.Member, req *peerwire.Request, sent time.Durati
 func (ss *Cache) Heartbeats() (all []*replica.Heartbeat) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	for _, s := range ss.of {
+	for _, s := range ss.byBroker {
 		all = append(all, &s.heartbeat)
 	}
 	return all
@@ -172,16 +172,16 @@ func (ss *Cache) Heartbeats() (all []*replica.Heartbeat) {
 func (ss *Cache) newest(s *session, sent time.Duration) bool {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	return s.id == 0 || s.sent == sent && ss.of[s.from.Broker] == s
+	return s.id == 0 || s.sent == sent && ss.byBroker[s.from.Broker] == s
 }
 
 // EvictDead closes the sessions of brokers that are not live any more, or have restarted.
 func (ss *Cache) EvictDead() {
 	var gone []*session
 	ss.mu.Lock()
-	for b, s := range ss.of {
+	for b, s := range ss.byBroker {
 		if !ss.env.IsLive(b) || ss.env.BrokerEpoch(b) > s.from.Epoch {
-			delete(ss.of, b)
+			delete(ss.byBroker, b)
 			gone = append(gone, s)
 		}
 	}

@@ -127,7 +127,7 @@ func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 			continue
 		}
 		changed[k] = has
-		if _, err := e.file.WriteAt(encodeSlot(k, has), e.place(k)*slotSize); err != nil {
+		if _, err := e.file.WriteAt(encodeSlot(k, has), e.slotOf(k)*slotSize); err != nil {
 			return err
 		}
 	}
@@ -142,7 +142,7 @@ func (e *Checkpoint) Put(all iter.Seq2[state.TopicIDPartition, Span]) error {
 }
 
 // slotOf returns a replica's slot number, allocating one if necessary.
-func (e *Checkpoint) place(k state.TopicIDPartition) int64 {
+func (e *Checkpoint) slotOf(k state.TopicIDPartition) int64 {
 	at, ok := e.slots[k]
 	if ok {
 		return at

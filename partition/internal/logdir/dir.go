@@ -27,12 +27,12 @@ type Dir struct {
 	Number   int          // in Config.Dirs
 	replicas atomic.Int64 // directories of replicas in it
 
-	closed  *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first round
-	volume  vfs.Volume  // set before the reconciler runs; nil: it cannot be synced as a whole
-	kept    sync.Once   // see syncAtStartup
-	synced  atomic.Bool // as a whole, and no log that this process wrote to was closed since
-	syncing sync.Mutex  // serializes volume syncs, which report an error only once
-	apart   atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
+	closed       *log.Closed // how the last run left the logs; set before the reconciler runs, nil after its first round
+	volume       vfs.Volume  // set before the reconciler runs; nil: it cannot be synced as a whole
+	startupSync  sync.Once   // see syncAtStartup
+	synced       atomic.Bool // as a whole, and no log that this process wrote to was closed since
+	syncing      sync.Mutex  // serializes volume syncs, which report an error only once
+	noVolumeSync atomic.Bool // volume is unusable: a sync failed, or the disk may have been remounted
 
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
@@ -81,8 +81,8 @@ func (d *Dir) open() error {
 
 // syncAtStartup syncs the file system once, to persist what a killed process left in the page
 // cache. If it returns false, each log must be synced when opened.
-func (d *Dir) keep() bool {
-	d.kept.Do(func() {
+func (d *Dir) syncAtStartup() bool {
+	d.startupSync.Do(func() {
 		if d.volume == nil {
 			return
 		}
@@ -99,7 +99,7 @@ func (d *Dir) keep() bool {
 func (d *Dir) Started() {
 	d.closed.Close()
 	d.closed = nil
-	d.kept.Do(func() {}) // from now on others sync the volume
+	d.startupSync.Do(func() {}) // from now on others sync the volume
 }
 
 // usable returns an error if the directory is offline or missing. An unmounted directory must not
@@ -113,40 +113,40 @@ func (d *Dir) usable() error {
 }
 
 // takeOffline stops all replicas in the directory. If final, it stays offline until a restart.
-func (d *Dir) lose(why error, final bool) {
+func (d *Dir) takeOffline(why error, final bool) {
 	why = fmt.Errorf("%w: %w: %s: %w", errcode.ErrStorage, ErrOffline, d.Path, why)
 	if !d.lost.CompareAndSwap(nil, &lostDisk{why: why, tried: d.env.Clock.Boot(), final: final}) {
 		return
 	}
-	d.apart.Store(true)
+	d.noVolumeSync.Store(true)
 	d.env.Log.Error("log directory and its replicas are offline; the other directories remain in service", slog.String("directory", d.Path), slog.Any("error", why))
 	d.events.Offline(d, why)
 }
 
 // checkHealth takes a failed directory offline, or a recovered one online. It skips the first
 // directory, whose failure stops the node.
-func (d *Dir) look(now time.Duration) {
+func (d *Dir) checkHealth(now time.Duration) {
 	lost := d.lost.Load()
 	switch {
 	case d.Number == 0 || lost != nil && (lost.final || now-lost.tried < d.env.RetryFailed):
 	case lost != nil:
-		if err := d.try(); err != nil && !IsFull(err) {
+		if err := d.probeWrite(); err != nil && !IsFull(err) {
 			d.lost.Store(&lostDisk{why: lost.why, tried: now})
 			return
 		}
 		d.env.Log.Info("log directory is back online", slog.String("directory", d.Path))
 		d.lost.Store(nil)
 	case d.check.Swap(false) || d.usable() != nil:
-		if err := d.try(); err != nil && !IsFull(err) {
-			d.lose(err, false)
+		if err := d.probeWrite(); err != nil && !IsFull(err) {
+			d.takeOffline(err, false)
 		}
 	}
 }
 
 // probeWrite writes a batch-sized test file, because free space does not reflect every limit.
-func (d *Dir) try() error {
+func (d *Dir) probeWrite() error {
 	name := filepath.Join(d.Path, "barnabas.room")
-	err := vfs.WriteFileAtomic(d.env.FS, name, aBatch)
+	err := vfs.WriteFileAtomic(d.env.FS, name, probeData)
 	for _, n := range []string{name, name + ".tmp"} {
 		if gone := d.env.FS.Remove(n); !errors.Is(gone, vfs.ErrNotExist) {
 			err = errors.Join(err, gone)
@@ -155,18 +155,18 @@ func (d *Dir) try() error {
 	return err
 }
 
-var aBatch = make([]byte, 1<<20)
+var probeData = make([]byte, 1<<20)
 
 // SyncVolume syncs the whole file system. If it returns false, each log must be synced separately.
 func (d *Dir) SyncVolume() bool {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
-	if d.volume == nil || d.apart.Load() {
+	if d.volume == nil || d.noVolumeSync.Load() {
 		return false
 	}
 	err := d.volume.Sync()
 	if err != nil {
-		d.apart.Store(true)
+		d.noVolumeSync.Store(true)
 		d.env.Log.Warn("file system sync failed; syncing each log separately from now on", slog.String("directory", d.Path), slog.Any("error", err))
 	}
 	return err == nil
@@ -206,7 +206,7 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 	if l == nil || l.SyncedEnd() == l.LogEnd() {
 		return l, nil
 	}
-	if d.keep() {
+	if d.syncAtStartup() {
 		l.SyncedTo(l.Mark())
 	} else if _, err := l.Sync(); err != nil {
 		_ = l.Close()
@@ -217,7 +217,7 @@ func (d *Dir) OpenClean(path string, c log.Config) (*log.Log, error) {
 
 // Recover opens or creates a log that OpenClean did not return.
 func (d *Dir) Recover(path string, c log.Config) (*log.Log, log.Recovery, error) {
-	c.Synced = d.keep()
+	c.Synced = d.syncAtStartup()
 	return log.Open(d.env.FS, path, c, d.env.LogNow())
 }
 

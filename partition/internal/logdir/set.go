@@ -50,8 +50,8 @@ func NewSet(e *env.Env, paths []string) *Set {
 func (s *Set) Check() {
 	for _, d := range s.All {
 		now := s.env.Clock.Boot()
-		if d.look(now); d.Offline() == nil {
-			d.weigh(now)
+		if d.checkHealth(now); d.Offline() == nil {
+			d.checkSpace(now)
 		}
 	}
 }
@@ -72,11 +72,11 @@ func (s *Set) Close() error {
 func (s *Set) Open(checkpointDir string, offline func(i int) error) (err error) {
 	for i, d := range s.All {
 		if why := offline(i); why != nil {
-			d.lose(why, true)
+			d.takeOffline(why, true)
 		} else if err := d.open(); err != nil && i == 0 {
 			return err
 		} else if err != nil {
-			d.lose(err, false)
+			d.takeOffline(err, false)
 		}
 	}
 	s.Ends, err = openCheckpoint(s.env.FS, checkpointDir)
@@ -111,7 +111,7 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 		if d.hasKept(tp, topic) {
 			kept = d
 		}
-		if fewest == nil || d.worth().less(fewest.worth()) {
+		if fewest == nil || d.load().less(fewest.load()) {
 			fewest = d
 		}
 	}
@@ -133,14 +133,14 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 }
 
 // load ranks directories for a new replica: by replica count, with full ones last.
-func (d *Dir) worth() worth { return worth{d.full.Load() != nil, d.replicas.Load()} }
+func (d *Dir) load() dirLoad { return dirLoad{d.full.Load() != nil, d.replicas.Load()} }
 
-type worth struct {
+type dirLoad struct {
 	full     bool
 	replicas int64
 }
 
-func (a worth) less(b worth) bool {
+func (a dirLoad) less(b dirLoad) bool {
 	if a.full != b.full {
 		return b.full
 	}

@@ -40,17 +40,17 @@ func (d *Dir) Space() (total, usable int64) {
 	case d.Full() != nil:
 		usable = 0
 	case usable >= 0:
-		usable = max(usable-kept(total), 0)
+		usable = max(usable-reserveFor(total), 0)
 	}
 	return total, usable
 }
 
-func kept(total int64) int64 { return min(ReservedBytes, total/20) }
+func reserveFor(total int64) int64 { return min(ReservedBytes, total/20) }
 
 // Short reports whether the disk is full or nearly so. Files within a delete delay are freed then.
 func (d *Dir) Short() bool {
 	total, usable := d.env.Disk(d.Path)
-	return total > 0 && usable >= 0 && usable < 4*kept(total) || d.Full() != nil && IsFull(d.try())
+	return total > 0 && usable >= 0 && usable < 4*reserveFor(total) || d.Full() != nil && IsFull(d.probeWrite())
 }
 
 // Fits checks that a copy of that size leaves the reserve for metadata free.
@@ -64,7 +64,7 @@ func (d *Dir) Fits(bytes int64) error {
 // Admit says whether n bytes of records may be written now.
 func (d *Dir) Admit(n int) error {
 	if d.Full() == nil && d.left.Add(-int64(n)) < 0 {
-		if why := d.lacks(0); why != nil {
+		if why := d.checkReserve(0); why != nil {
 			d.MarkFull(why)
 		}
 	}
@@ -79,9 +79,9 @@ func (d *Dir) CompactionGuard() func(n int) error {
 	if total <= 0 || usable < 0 {
 		return func(int) error { return nil }
 	}
-	least, unseen := min(usable/2, 3*kept(total)), 0
+	least, unseen := min(usable/2, 3*reserveFor(total)), 0
 	return func(n int) error {
-		if unseen += n; unseen < lookEvery {
+		if unseen += n; unseen < spaceCheckBytes {
 			return nil
 		}
 		unseen = 0
@@ -93,16 +93,16 @@ func (d *Dir) CompactionGuard() func(n int) error {
 }
 
 // spaceCheckBytes is how much a compaction processes between checks of free space.
-const lookEvery = 1 << 20
+const spaceCheckBytes = 1 << 20
 
 // checkReserve returns an error if less than 1+more times the reserve is free.
-func (d *Dir) lacks(more int64) error {
+func (d *Dir) checkReserve(more int64) error {
 	total, usable := d.env.Disk(d.Path)
 	if total <= 0 || usable < 0 {
 		d.left.Store(math.MaxInt64)
 		return nil
 	}
-	kept := kept(total)
+	kept := reserveFor(total)
 	d.left.Store((usable - kept) / 2) // others write there too
 	if usable < kept*(1+more) {
 		return fmt.Errorf("%w: %d MiB are free in %s, and %d MiB are reserved for metadata", errcode.ErrStorage, usable>>20, d.Path, kept>>20)
@@ -130,16 +130,16 @@ func (d *Dir) RejectsWrites() bool {
 func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // checkSpace marks the disk full, or writable again once it has had space for RetryFailed.
-func (d *Dir) weigh(now time.Duration) {
+func (d *Dir) checkSpace(now time.Duration) {
 	full := d.full.Load()
 	if full == nil {
-		if why := d.lacks(0); why != nil {
+		if why := d.checkReserve(0); why != nil {
 			d.MarkFull(why)
 		}
 		return
 	}
 	d.short = max(d.short, full.at)
-	if d.lacks(1) != nil || d.try() != nil {
+	if d.checkReserve(1) != nil || d.probeWrite() != nil {
 		d.short = now
 	}
 	if now-d.short >= d.env.RetryFailed {

@@ -22,11 +22,11 @@ import (
 // Deleter removes the logs of deleted topics and reassigned replicas, and tracks directories that the metadata does not know.
 // Its deletions must not run while replicas are being opened.
 type Deleter struct {
-	env       *env.Env
-	replicas  *replica.Set
-	dirs      *logdir.Set
-	left      task.Pending[leftLog]
-	undeleted task.Pending[DeletedTopic]
+	env        *env.Env
+	replicas   *replica.Set
+	dirs       *logdir.Set
+	reassigned task.Pending[reassignedLog]
+	failed     task.Pending[DeletedTopic]
 
 	mu      sync.Mutex
 	unknown []UnknownDirectory
@@ -59,16 +59,18 @@ func (x *Deleter) SetAside(path string) {
 }
 
 // Reassigned queues the log of a closed replica for DeleteReassigned.
-func (x *Deleter) Reassigned(r *replica.Replica) { x.left.Add(leftLog{r.ID, r.TopicID, r.Dir}) }
+func (x *Deleter) Reassigned(r *replica.Replica) {
+	x.reassigned.Add(reassignedLog{r.ID, r.TopicID, r.Dir})
+}
 
 // TakeFailed returns the deletions to retry.
 func (x *Deleter) TakeFailed() []DeletedTopic {
 	for _, d := range x.dirs.All {
 		if d.TakeDeleteFailure() {
-			x.undeleted.Add(DeletedTopic{}) // any deletion also removes what was discarded earlier
+			x.failed.Add(DeletedTopic{}) // any deletion also removes what was discarded earlier
 		}
 	}
-	return x.undeleted.Take()
+	return x.failed.Take()
 }
 
 // Unknown lists the directories that the metadata does not know.
@@ -83,7 +85,7 @@ func (x *Deleter) Unknown() []UnknownDirectory {
 }
 
 // reassignedLog is the closed log of a replica that was reassigned to other brokers.
-type leftLog struct {
+type reassignedLog struct {
 	ID      id.TopicPartition
 	TopicID id.TopicID
 	Dir     *logdir.Dir
@@ -92,7 +94,7 @@ type leftLog struct {
 // DeleteReassigned deletes the logs of reassigned replicas. It skips them if the view predates this
 // broker's registration, since the partition may have been assigned back.
 func (x *Deleter) DeleteReassigned() {
-	left := x.left.Take()
+	left := x.reassigned.Take()
 	self, _ := x.env.Self()
 	v := x.env.View()
 	if !x.isCurrent(v) {
@@ -147,10 +149,10 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 	}
 	for _, d := range x.dirs.All {
 		if d.Offline() != nil {
-			x.undeleted.Add(deleted...)
+			x.failed.Add(deleted...)
 		} else if err := d.DeleteTopics(keep, names); err != nil {
 			x.env.Log.Error("failed to remove the logs of deleted topics; will retry", slog.String("directory", d.Path), slog.Any("error", err))
-			x.undeleted.Add(deleted...)
+			x.failed.Add(deleted...)
 		}
 	}
 }
@@ -192,8 +194,8 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 				continue
 			}
 			found = append(found, u)
-			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && remembers(v, tp, t) && !x.mayBeOnlyCopy(v, tp, u.Path) {
-				x.left.Add(leftLog{tp, t, d})
+			if tp := (id.TopicPartition{Topic: topic, Partition: partition}); err == nil && name == logdir.Name(tp) && hasFullHistory(v, tp, t) && !x.mayBeOnlyCopy(v, tp, u.Path) {
+				x.reassigned.Add(reassignedLog{tp, t, d})
 			} else if !slices.Contains(known, u) {
 				x.env.Log.Warn("ignoring unknown partition directory", slog.String("directory", u.Path), slog.String("reason", u.Why))
 			}
@@ -215,7 +217,7 @@ func (x *Deleter) ScanUnknown(v *state.View, delay time.Duration) {
 
 // hasFullHistory reports whether the metadata has the partition and all its reassignments. A
 // metadata recovery may have lost an assignment to this broker.
-func remembers(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
+func hasFullHistory(v *state.View, tp id.TopicPartition, topic id.TopicID) bool {
 	t, ok := v.Topic(tp.Topic)
 	row, ok2 := v.Partition(tp.Topic, tp.Partition)
 	return ok && ok2 && t.ID == topic && !state.Leapt(0, row.LeaderEpoch)

@@ -184,7 +184,7 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 		if err := copied.Ahead(l, work); err != nil {
 			return err
 		}
-		if copied.Bytes()-before <= littleLeft {
+		if copied.Bytes()-before <= maxFinalCopy {
 			break
 		}
 	}
@@ -198,7 +198,7 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 }
 
 // maxFinalCopy is the target for the bytes copied while the replica is closed.
-const littleLeft = 16 << 20
+const maxFinalCopy = 16 << 20
 
 // Finish closes a copied replica and completes its move. It reports whether the caller must reopen
 // the replica.

@@ -26,7 +26,7 @@ import (
 type Jobs struct {
 	env      *env.Env
 	replicas *replica.Set
-	wall     wall
+	wall     retentionClock
 	damaged  task.Signal
 
 	// The replicas that each job has to look at in its next round.
@@ -42,7 +42,7 @@ func NewJobs(e *env.Env, replicas *replica.Set) *Jobs {
 }
 
 // ObserveClock records the Raft leader's wall clock, in milliseconds.
-func (j *Jobs) ObserveClock(ms int64) { j.wall.heard(ms, j.env.Clock.Boot()) }
+func (j *Jobs) ObserveClock(ms int64) { j.wall.observeLeader(ms, j.env.Clock.Boot()) }
 
 // FoundCorruption makes the scrubber checkpoint the position of corrupt data.
 func (j *Jobs) FoundCorruption() { j.damaged.Notify() }

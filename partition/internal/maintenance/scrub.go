@@ -24,9 +24,9 @@ import (
 // (CheckError). Progress is stored next to the log end checkpoint and survives restarts.
 
 const (
-	scrubChunk = 1 << 20
-	scrubNote  = time.Minute // how often progress is saved
-	scrubFile  = "scrubbed"
+	scrubChunk        = 1 << 20
+	scrubSaveInterval = time.Minute // how often progress is saved
+	scrubFile         = "scrubbed"
 )
 
 // scrubbed is how far a pass has come: all replicas before at, and that one up to offset. Between two passes at is zero.
@@ -68,7 +68,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 				select {
 				case <-ctx.Done():
 				case <-j.damaged:
-					s.note()
+					s.saveProgress()
 				case <-time.After(min(wait, time.Hour)): // a machine may sleep
 				}
 				continue
@@ -78,7 +78,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 		r := s.notBefore(s.at)
 		if r == nil {
 			s.at, s.offset = state.TopicIDPartition{}, 0
-			s.note()
+			s.saveProgress()
 			continue
 		}
 		if key := r.Key(); key != s.at {
@@ -91,7 +91,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 			s.offset = 0
 		}
 	}
-	s.note()
+	s.saveProgress()
 }
 
 type scrubber struct {
@@ -106,7 +106,7 @@ type scrubber struct {
 
 // saveProgress stores where to resume after a restart. That is never past unrepaired corruption,
 // which is recorded nowhere else.
-func (s *scrubber) note() {
+func (s *scrubber) saveProgress() {
 	s.noted = s.env.Clock.Boot()
 	next := s.scrubbed
 	for _, r := range s.replicas.Active() {
@@ -176,8 +176,8 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			return
 		}
 		s.offset = log.LastOffset(data) + 1
-		if s.env.Clock.Boot()-s.noted > scrubNote {
-			s.note()
+		if s.env.Clock.Boot()-s.noted > scrubSaveInterval {
+			s.saveProgress()
 		}
 		_ = s.pace.wait(ctx, len(data))
 	}

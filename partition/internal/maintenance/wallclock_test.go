@@ -22,7 +22,7 @@ func TestJumpsOfTheClock(t *testing.T) {
 		{"for less than an hour", func(m int64) int64 { return day * min(1, (59-m%60)/9) }, false, 0},
 		{"time and again", func(m int64) int64 { return day * (m / 50) }, false, 0},
 	} {
-		w := wall{}
+		w := retentionClock{}
 		w.own.Store(&reading{})
 		for m := range int64(120) {
 			boot := time.Duration(m) * time.Minute
@@ -30,7 +30,7 @@ func TestJumpsOfTheClock(t *testing.T) {
 			if c.alone {
 				leader = m * minute
 			}
-			w.heard(leader, boot)
+			w.observeLeader(leader, boot)
 			w.watch(now, boot, slog.New(slog.DiscardHandler))
 		}
 		if got := w.own.Load().at(2*time.Hour) - 120*minute; got != c.want {

@@ -105,7 +105,7 @@ func (r *Response) Message() *kmsg.FetchResponse {
 		part.HighWatermark, part.LastStableOffset, part.LogStartOffset = int64(p.HighWatermark), int64(p.HighWatermark), int64(p.LogStart)
 		part.DivergingEpoch.Epoch, part.DivergingEpoch.EndOffset = int32(p.Diverging.Epoch), int64(p.Diverging.End)
 		if p.StartPending {
-			part.UnknownTags.Set(tagStartNamed, nil)
+			part.UnknownTags.Set(tagStartPending, nil)
 		}
 		setNumber(&part.UnknownTags, tagDeletesFrom, int64(p.DeletesFrom))
 		setNumber(&part.UnknownTags, tagEpochBefore, int64(p.EpochBefore))
@@ -131,7 +131,7 @@ func ReadResponse(body []byte) (*Response, error) {
 			tags := &p.UnknownTags
 			r.Partitions = append(r.Partitions, replication.Response{
 				Key: state.TopicIDPartition{Topic: t.TopicID, Partition: p.Partition}, Code: p.ErrorCode, Records: p.RecordBatches,
-				HighWatermark: id.Offset(p.HighWatermark), LogStart: id.Offset(p.LogStartOffset), StartPending: hasTag(tags, tagStartNamed),
+				HighWatermark: id.Offset(p.HighWatermark), LogStart: id.Offset(p.LogStartOffset), StartPending: hasTag(tags, tagStartPending),
 				Diverging:   replication.EpochEnd{Epoch: id.LeaderEpoch(p.DivergingEpoch.Epoch), End: id.Offset(p.DivergingEpoch.EndOffset)},
 				DeletesFrom: id.Offset(readNumber(tags, tagDeletesFrom)), ReplacedBy: id.Offset(readNumber(tags, tagReplacedBy)),
 				EpochBefore: id.LeaderEpoch(readNumber(tags, tagEpochBefore)),

@@ -37,7 +37,7 @@ const tagDeletesFrom = 10003
 
 // tagStartPending (response partition) means that an electable replica has not yet reached the
 // response's log start offset.
-const tagStartNamed = 10004
+const tagStartPending = 10004
 
 // tagEpochBefore is a tag of a partition in the reply, for a follower that begins at the log start: 8 bytes of the leader epoch of the record before.
 const tagEpochBefore = 10005

@@ -50,7 +50,7 @@ func (a *Acks) Wait(ctx context.Context, timeout time.Duration) {
 		a.wait(ctx, timeout)
 	}
 	if a.judges { // this applies all earlier elections
-		ctx, cancel := context.WithTimeout(ctx, verdictWait)
+		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
 		a.stale = a.env.CatchUp(ctx)
 	}
@@ -63,7 +63,7 @@ func (a *Acks) Result(i int, appendErr error) error {
 		defer w.r.mu.Unlock()
 		return w.err
 	}
-	v, ok := appendErr.(*verdict)
+	v, ok := appendErr.(*tentativeError)
 	if !ok {
 		return appendErr
 	}
@@ -74,7 +74,7 @@ func (a *Acks) Result(i int, appendErr error) error {
 		why = errors.New("leader epoch changed")
 	}
 	if why != nil {
-		return v.r.doubt(why, v.error)
+		return v.r.unconfirmedError(why, v.error)
 	}
 	return v.error
 }

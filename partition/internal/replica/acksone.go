@@ -16,7 +16,7 @@ func (r *Replica) admitOneLocked() error {
 	switch lead := &r.s.lead; {
 	case lead.superseded:
 		return fmt.Errorf("%w: %s has a new leader", errcode.ErrNotLeader, r)
-	case lead.acked < lead.acksOneEnd && lead.severed != 0:
+	case lead.acked < lead.acksOneEnd && lead.leaseLostAt != 0:
 		return fmt.Errorf("%w: %s has no metadata quorum, and a stopped replica could be elected without this write", errcode.ErrNotLeader, r)
 	}
 	return nil

@@ -31,8 +31,8 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 		err = r.Dir.Admit(len(batches))
 	}
 	if err == nil {
-		if err = r.inTransaction(l, batches, transactionalID); err != nil {
-			err = a.judge(r, epoch, err, staleMetadata)
+		if err = r.checkTransaction(l, batches, transactionalID); err != nil {
+			err = a.tentative(r, epoch, err, staleMetadata)
 		}
 	}
 	if err != nil {
@@ -40,13 +40,13 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	}
 	out, err := l.AppendAsLeader(batches, epoch, r.env.LogNow())
 	if err != nil {
-		if err = r.checkDiskOfAppend(l, err); errors.Is(err, errcode.ErrOutOfOrderSequence) || errors.Is(err, errcode.ErrInvalidProducerEpoch) {
-			err = a.judge(r, epoch, err, false)
+		if err = r.checkAppendError(l, err); errors.Is(err, errcode.ErrOutOfOrderSequence) || errors.Is(err, errcode.ErrInvalidProducerEpoch) {
+			err = a.tentative(r, epoch, err, false)
 		}
 		return out, err
 	}
 	if out.Duplicate {
-		if err := r.checkRepeated(l, out.Base); err != nil {
+		if err := r.verifyDuplicate(l, out.Base); err != nil {
 			return log.Appended{}, err
 		}
 	}
@@ -62,7 +62,7 @@ func (r *Replica) Append(batches []byte, transactionalID string, staleMetadata b
 	} else if a.one && len(batches) > 0 {
 		r.acknowledgeOneLocked(epoch, out.Last+1, a, i)
 	}
-	r.s.refusal = nil
+	r.s.writeErr = nil
 	r.mu.Unlock()
 	if !out.Duplicate && len(batches) > 0 {
 		r.requestSync()
@@ -92,7 +92,7 @@ func (r *Replica) LogStartForProducer(alone bool) id.Offset {
 // verifyDuplicate checks the CRC of the batch that a new one appears to duplicate. Recovery takes
 // sequences from unchecked headers, so a flipped bit could get a new batch acknowledged but not
 // written.
-func (r *Replica) checkRepeated(l *log.Log, at id.Offset) error {
+func (r *Replica) verifyDuplicate(l *log.Log, at id.Offset) error {
 	_, err := l.Read(log.Fetch{Offset: at, UpTo: log.All, MinOneBatch: true})
 	if corrupt := (*log.CorruptError)(nil); !errors.As(err, &corrupt) {
 		return nil // it may be deleted
@@ -102,7 +102,7 @@ func (r *Replica) checkRepeated(l *log.Log, at id.Offset) error {
 
 // checkAppendError is CheckError for errors that the client may have caused. A failed write that
 // leaves the log intact does not fail the replica, which keeps serving reads if no other can lead.
-func (r *Replica) checkDiskOfAppend(l *log.Log, err error) error {
+func (r *Replica) checkAppendError(l *log.Log, err error) error {
 	if l.Failed() != nil {
 		// appendMu is held, which fail does not take.
 		r.fail("append", err)
@@ -110,7 +110,7 @@ func (r *Replica) checkDiskOfAppend(l *log.Log, err error) error {
 	}
 	err = errcode.FromLog(err)
 	if errcode.Code(err) == errcode.ErrStorage.Code {
-		r.refusedByDisk(err)
+		r.recordWriteError(err)
 	}
 	return err
 }
@@ -118,25 +118,25 @@ func (r *Replica) checkDiskOfAppend(l *log.Log, err error) error {
 // tentativeError is an error that can be fatal to a producer. It is returned only after Acks has
 // confirmed that this replica still led: a deposed leader may serve reads for a while, but its
 // successor accepts writes immediately and may have the records that seem missing here.
-type verdict struct {
+type tentativeError struct {
 	error
 	r     *Replica
 	epoch id.LeaderEpoch
 }
 
-const verdictWait = time.Second // for the metadata to confirm the leadership
+const confirmTimeout = time.Second // for the metadata to confirm the leadership
 
 // tentative wraps err for later confirmation. With stale metadata it returns ErrNotLeader instead.
-func (a *Acks) judge(r *Replica, epoch id.LeaderEpoch, err error, behind bool) error {
+func (a *Acks) tentative(r *Replica, epoch id.LeaderEpoch, err error, behind bool) error {
 	if behind {
-		return r.doubt(errors.New("this broker's metadata may be stale"), err)
+		return r.unconfirmedError(errors.New("this broker's metadata may be stale"), err)
 	}
 	//plant:replaced-judges return err
 	a.judges = true
-	return &verdict{err, r, epoch}
+	return &tentativeError{err, r, epoch}
 }
 
-func (r *Replica) doubt(why, verdict error) error {
+func (r *Replica) unconfirmedError(why, verdict error) error {
 	return fmt.Errorf("%w: %s cannot validate producer state: %w: %v", errcode.ErrNotLeader, r, why, verdict)
 }
 
@@ -145,7 +145,7 @@ func (r *Replica) doubt(why, verdict error) error {
 
 // checkTransaction rejects a transactional batch unless its transaction is open and includes this
 // partition. appendMu is held.
-func (r *Replica) inTransaction(l *log.Log, batches []byte, transactionalID string) error {
+func (r *Replica) checkTransaction(l *log.Log, batches []byte, transactionalID string) error {
 	b, _, err := record.Next(batches)
 	if err != nil || !b.IsTransactional() {
 		return nil // the log rejects malformed batches
@@ -192,7 +192,7 @@ func (r *Replica) AppendMarkers(due func(*state.View, *log.Log) []log.Marker) (*
 	for _, marker := range markers {
 		marker.CoordinatorEpoch, marker.Timestamp = coordinator, r.env.Clock.Now().UnixMilli()
 		if _, err := l.AppendMarker(marker, epoch, r.env.LogNow()); err != nil {
-			return nil, r.checkDiskOfAppend(l, err)
+			return nil, r.checkAppendError(l, err)
 		}
 	}
 	a := NewAcks(r.env, 1, -1)

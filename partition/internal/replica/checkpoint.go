@@ -12,7 +12,7 @@ import (
 
 // advanceStart raises the log start offset. It first tries to checkpoint the offset, so that
 // restoring an older copy of the log does not bring deleted records back.
-func (r *Replica) beginAt(l *log.Log, at id.Offset) error {
+func (r *Replica) advanceStart(l *log.Log, at id.Offset) error {
 	if at > l.LogEnd() {
 		return l.SetLogStart(at, r.env.LogNow()) // which refuses it
 	}
@@ -21,21 +21,21 @@ func (r *Replica) beginAt(l *log.Log, at id.Offset) error {
 			return err
 		}
 	}
-	defer r.changing()()
+	defer r.suspendCheckpoint()()
 	if had := r.dirs.Ends.Get(r.Key()); had.Start < at {
 		had.Start, had.End = at, max(had.End, l.SyncedEnd()) // End must be a batch boundary
-		_ = r.noteSpan(had)                                  // Manager.checkpointEnds retries and logs
+		_ = r.checkpointSpan(had)                            // Manager.checkpointEnds retries and logs
 	}
 	return l.SetLogStart(at, r.env.LogNow())
 }
 
 // checkpointSpan stores this log's range in the log end checkpoint.
-func (r *Replica) noteSpan(s logdir.Span) error {
+func (r *Replica) checkpointSpan(s logdir.Span) error {
 	return r.dirs.Ends.Put(func(yield func(state.TopicIDPartition, logdir.Span) bool) { yield(r.Key(), s) })
 }
 
 // suspendCheckpoint excludes the log from periodic checkpoints until done is called.
-func (r *Replica) changing() (done func()) {
+func (r *Replica) suspendCheckpoint() (done func()) {
 	set := func(on bool) {
 		r.mu.Lock()
 		r.s.cutting = on
@@ -49,13 +49,13 @@ func (r *Replica) changing() (done func()) {
 // cut lowers the checkpointed log end and then runs the truncation, which would otherwise look like
 // data loss. A log already marked as having lost records keeps its checkpoint.
 func (r *Replica) cut(to id.Offset, cut func() error) error {
-	defer r.changing()()
+	defer r.suspendCheckpoint()()
 	r.mu.Lock()
 	lost := r.s.lostBelow > 0
 	r.mu.Unlock()
 	if had := r.dirs.Ends.Get(r.Key()); !lost && had.End > to {
 		had.Start, had.End = min(had.Start, to), to
-		if err := r.noteSpan(had); err != nil {
+		if err := r.checkpointSpan(had); err != nil {
 			return fmt.Errorf("%w: checkpoint the log end offset of %s: %w", errcode.ErrStorage, r, err)
 		}
 	}
@@ -64,13 +64,13 @@ func (r *Replica) cut(to id.Offset, cut func() error) error {
 
 // checkpointLoss marks the log as having lost records. This must precede new appends, which
 // recovery would otherwise assume durable up to the checkpointed end.
-func (r *Replica) noteLoss(start, end id.Offset) error {
+func (r *Replica) checkpointLoss(start, end id.Offset) error {
 	had := r.dirs.Ends.Get(r.Key())
 	if had.End == 0 || had.Lost {
 		return nil
 	}
 	had = logdir.Span{Start: start, End: max(had.End, end), Lost: true}
-	if err := r.noteSpan(had); err != nil {
+	if err := r.checkpointSpan(had); err != nil {
 		return fmt.Errorf("%w: checkpoint the data loss of %s: %w", errcode.ErrStorage, r, err)
 	}
 	return nil

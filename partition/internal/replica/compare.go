@@ -20,13 +20,13 @@ import (
 
 // comparison collects the other replicas' log ends for a leader whose log may be incomplete.
 type comparison struct {
-	heard   map[id.BrokerID]replication.EpochEnd
-	unclean bool // elected uncleanly; the longest surviving log leads
-	unsure  bool // nobody knows who has the longest log
-	told    bool // the data loss has been logged
-	awaits  bool // the awaited brokers have been logged
-	astray  bool // metadata was lost, and no replica that it knows has records
-	since   time.Duration
+	logEnds        map[id.BrokerID]replication.EpochEnd
+	unclean        bool // elected uncleanly; the longest surviving log leads
+	unsure         bool // nobody knows who has the longest log
+	lossLogged     bool // the data loss has been logged
+	waitLogged     bool // the awaited brokers have been logged
+	recordsMissing bool // metadata was lost, and no replica that it knows has records
+	since          time.Duration
 	// lowering and lowered track the groups that are beyond the end of this log (offsets.go).
 	lowering, lowered bool
 }
@@ -44,7 +44,7 @@ func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 	row, c := r.row.Load(), r.s.lead.compare
 	var heard map[id.BrokerID]replication.EpochEnd
 	if c != nil {
-		heard = c.heard
+		heard = c.logEnds
 	}
 	var awaited func(id.BrokerID) bool
 	switch {
@@ -66,7 +66,7 @@ func (r *Replica) awaitedLocked(v *state.View) (brokers []id.BrokerID) {
 // recordLogEndLocked adds a follower's log end to a running comparison.
 func (r *Replica) recordLogEndLocked(from id.BrokerID, theirs replication.EpochEnd) {
 	if r.s.lead.compare != nil {
-		r.s.lead.compare.heard[from] = theirs
+		r.s.lead.compare.logEnds[from] = theirs
 		r.compareLocked()
 	}
 }
@@ -95,7 +95,7 @@ func (r *Replica) compareLocked() {
 	patient := now-r.s.lead.compare.since <= r.env.ReplicaLagMax
 	members, missing, silent := 0, 0, 0 // silent: live or coming back, and not heard yet
 	for _, b := range r.s.replicas {
-		theirs, heard := r.s.lead.compare.heard[b]
+		theirs, heard := r.s.lead.compare.logEnds[b]
 		if b == self {
 			continue
 		}
@@ -116,7 +116,7 @@ func (r *Replica) compareLocked() {
 			}
 		}
 	}
-	if r.astrayLocked(lost && silent == 0 && longest.End <= 0) {
+	if r.recordsMissingLocked(lost && silent == 0 && longest.End <= 0) {
 		return
 	}
 	switch all := doubt && silent == 0 && (r.s.lead.compare.unclean || !lost) || lost && missing == 0 && len(r.s.replicas) > 1; {
@@ -128,13 +128,13 @@ func (r *Replica) compareLocked() {
 		r.yieldLocked(best, own, longest)
 	case all:
 		r.beginLocked()
-	case lost && len(awaited) == 0 && !r.s.lead.compare.told:
-		r.s.lead.compare.told = true
+	case lost && len(awaited) == 0 && !r.s.lead.compare.lossLogged:
+		r.s.lead.compare.lossLogged = true
 		r.Logger().Error("partition is offline: the last in-sync replica has lost records and is waiting for all other replicas to report their log ends. "+
 			"Restore its directory, start the other brokers, or accept the data loss with kafka-leader-election.sh --election-type unclean",
 			slog.Int64("end", int64(own.End)), slog.String("lostBelow", lostText(r.s.lostBelow)), slog.Any("replicas", r.s.replicas))
-	case len(awaited) > 0 && !r.s.lead.compare.awaits:
-		r.s.lead.compare.awaits = true
+	case len(awaited) > 0 && !r.s.lead.compare.waitLogged:
+		r.s.lead.compare.waitLogged = true
 		r.Logger().Warn("partition is offline after metadata recovery: brokers that may have a longer log are down. Start them, or accept possible data loss with "+
 			"kafka-leader-election.sh --election-type unclean", slog.Any("brokers", awaited))
 	}
@@ -143,14 +143,14 @@ func (r *Replica) compareLocked() {
 // recordsMissingLocked reports whether an operator must locate the partition's records. empty means
 // that this replica lost its log and no other has records, as when recovered metadata predates a
 // reassignment.
-func (r *Replica) astrayLocked(empty bool) bool {
+func (r *Replica) recordsMissingLocked(empty bool) bool {
 	c := r.s.lead.compare
 	astray := empty && r.row.Load().MetadataLost
-	if astray && !c.astray {
+	if astray && !c.recordsMissing {
 		r.Logger().Error("partition is offline after metadata recovery: no replica has the records. If it was reassigned, reassign it to the brokers that have them. " +
 			"If the topic was deleted, delete it again. To continue with an empty log, run kafka-leader-election.sh --election-type unclean")
 	}
-	c.astray = astray
+	c.recordsMissing = astray
 	return astray
 }
 
@@ -172,7 +172,7 @@ func (r *Replica) beginLocked() {
 		r.Logger().Warn("becoming leader with an incomplete log", slog.Int64("end", int64(r.s.log.LogEnd())), slog.String("lostBelow", lostText(r.s.lostBelow)))
 	}
 	r.s.lead.compare = nil
-	r.wholeLocked()
+	r.markCompleteLocked()
 	r.advanceLocked()
 	r.s.hwWatch.wake()
 	r.wakeFollowersLocked()
@@ -185,14 +185,14 @@ func (r *Replica) compareWithout(epoch id.LeaderEpoch, dead id.BrokerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.s.role == Leading && r.s.epoch == epoch && r.s.lead.compare != nil {
-		delete(r.s.lead.compare.heard, dead)
+		delete(r.s.lead.compare.logEnds, dead)
 		r.s.lead.resigning = false
 		r.compareLocked()
 	}
 }
 
 // markCompleteLocked records that the log has every surviving committed record.
-func (r *Replica) wholeLocked() { r.s.whole, r.s.lostBelow = true, 0 }
+func (r *Replica) markCompleteLocked() { r.s.complete, r.s.lostBelow = true, 0 }
 
 // lostAll is the value of lostBelow when the extent of the loss is unknown.
 const lostAll = log.All

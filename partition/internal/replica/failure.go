@@ -37,18 +37,18 @@ func (r *Replica) fail(what string, cause error) {
 // recordWriteError handles a failed write that left the log intact. A full disk affects all its
 // replicas (package logdir). After any other error only this replica acts as if its disk were full,
 // for Config.RetryFailed or until a write succeeds.
-func (r *Replica) refusedByDisk(err error) {
+func (r *Replica) recordWriteError(err error) {
 	if logdir.IsFull(err) {
 		r.Dir.MarkFull(err)
 		return
 	}
 	r.mu.Lock()
 	now := r.env.Clock.Boot()
-	known, logged := r.refusesLocked(), now < r.s.retryAt
+	known, logged := r.writeFailedLocked(), now < r.s.retryAt
 	if !logged {
 		r.s.retryAt = now + r.env.RetryFailed
 	}
-	r.s.refusal = err
+	r.s.writeErr = err
 	r.touchLocked()
 	role := r.s.role
 	r.mu.Unlock()
@@ -59,8 +59,8 @@ func (r *Replica) refusedByDisk(err error) {
 }
 
 // writeFailedLocked reports whether the last write failed recently.
-func (r *Replica) refusesLocked() bool {
-	return r.s.refusal != nil && r.env.Clock.Boot() < r.s.retryAt
+func (r *Replica) writeFailedLocked() bool {
+	return r.s.writeErr != nil && r.env.Clock.Boot() < r.s.retryAt
 }
 
 // CannotWrite reports whether the disk is full or recently failed a write, so that another replica
@@ -68,7 +68,7 @@ func (r *Replica) refusesLocked() bool {
 func (r *Replica) CannotWrite() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.Dir.Full() != nil || r.refusesLocked()
+	return r.Dir.Full() != nil || r.writeFailedLocked()
 }
 
 // requestISRRemoval makes a failed replica report to its leader that it has no log, so that writes,
@@ -109,9 +109,9 @@ func (r *Replica) CheckError(what string, l *log.Log, err error) error {
 
 func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.CorruptError) {
 	r.mu.Lock()
-	first := r.s.damagedAt < 0 || corrupt.Offset < r.s.damagedAt
+	first := r.s.corruptFrom < 0 || corrupt.Offset < r.s.corruptFrom
 	if first {
-		r.s.damagedAt = corrupt.Offset
+		r.s.corruptFrom = corrupt.Offset
 		r.touchLocked()
 	}
 	led, epoch, further := r.s.role == Leading, r.s.epoch, corrupt.Offset >= r.s.soundFrom
@@ -124,7 +124,7 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 	if led && further { // before it resigns: as a follower it cuts this log
 		from := l.SoundFrom(corrupt.Offset)
 		r.mu.Lock()
-		if r.s.damagedAt >= 0 {
+		if r.s.corruptFrom >= 0 {
 			r.s.soundFrom = max(r.s.soundFrom, from)
 		}
 		r.mu.Unlock()
@@ -143,9 +143,9 @@ func (r *Replica) recordCorruption(what string, l *log.Log, corrupt *log.Corrupt
 
 // describeCorruptionLocked describes the corruption for operators, with a remedy if no other
 // replica is in sync.
-func (r *Replica) damageLocked() string {
-	text := fmt.Sprintf("corrupt from offset %d", r.s.damagedAt)
-	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.damagedAt, r.s.log.LogStart()) {
+func (r *Replica) describeCorruptionLocked() string {
+	text := fmt.Sprintf("corrupt from offset %d", r.s.corruptFrom)
+	if r.s.role == Leading && len(r.s.isr) == 1 && r.s.soundFrom > max(r.s.corruptFrom, r.s.log.LogStart()) {
 		text += fmt.Sprintf("; consumers and followers cannot read past it. Start the other brokers that have these records. If there are none, back up this directory, then delete them and ALL OLDER records: "+
 			"barnabas topic trim %s:%d --to %d", r.ID.Topic, r.ID.Partition, r.s.soundFrom)
 	}
@@ -156,7 +156,7 @@ func (r *Replica) damageLocked() string {
 func (r *Replica) HealthyLog() *log.Log {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.damagedAt >= 0 || r.s.role == Failed || r.s.role == Closed {
+	if r.s.corruptFrom >= 0 || r.s.role == Failed || r.s.role == Closed {
 		return nil
 	}
 	return r.s.log

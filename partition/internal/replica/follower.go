@@ -23,8 +23,8 @@ func (r *Replica) Position(leader id.BrokerID, maxBytes int32) (replication.Posi
 		return replication.Position{}, false
 	}
 	pos := r.positionLocked(r.syncedEnd(r.s.log), !r.s.compared)
-	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.refusesLocked(), DeleteFailed: r.s.startRefused,
-		Incomplete: r.s.damagedAt >= 0 || r.s.lostBelow > 0})
+	pos.Limit(maxBytes, replication.Health{DiskFull: r.Dir.Full() != nil, WriteFailed: r.writeFailedLocked(), DeleteFailed: r.s.startRefused,
+		Incomplete: r.s.corruptFrom >= 0 || r.s.lostBelow > 0})
 	return pos, true
 }
 
@@ -122,11 +122,11 @@ func (r *Replica) appendFetched(l *log.Log, d replication.Decision, part *replic
 		r.Logger().Error("rejected an invalid batch from the leader", slog.Any("error", err))
 	} else if err != nil {
 		if err = r.CheckError("append fetched records", l, err); l.Failed() == nil && errcode.Code(err) == errcode.ErrStorage.Code {
-			r.refusedByDisk(err)
+			r.recordWriteError(err)
 		}
 	} else {
 		r.mu.Lock()
-		r.s.refusal = nil
+		r.s.writeErr = nil
 		r.mu.Unlock()
 	}
 	return wrote, err
@@ -163,9 +163,9 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 		r.s.hwWatch.wake()
 	}
 	if matches && caughtUp {
-		r.s.marked = true
-		if !r.s.whole {
-			r.wholeLocked()
+		r.s.caughtUp = true
+		if !r.s.complete {
+			r.markCompleteLocked()
 		}
 	}
 	r.mu.Unlock()
@@ -177,11 +177,11 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, match
 	r.mu.Lock()
 	r.s.startRefused = refused
 	if err == nil && matches {
-		r.s.refusal = nil
+		r.s.writeErr = nil
 	}
 	r.mu.Unlock()
 	if refused && l.Failed() == nil && errcode.Code(err) == errcode.ErrStorage.Code {
-		r.refusedByDisk(err) // leave the ISR, so that the leader's deletion can finish
+		r.recordWriteError(err) // leave the ISR, so that the leader's deletion can finish
 	}
 	return err
 }
@@ -203,7 +203,7 @@ func (r *Replica) truncate(l *log.Log, d replication.Decision) error {
 	}
 	got := l.LogEnd()
 	r.mu.Lock()
-	r.s.whole = r.s.whole && r.s.hw <= got
+	r.s.complete = r.s.complete && r.s.hw <= got
 	r.s.hw = min(r.s.hw, got)
 	r.mu.Unlock()
 	return nil

@@ -13,7 +13,7 @@ import (
 )
 
 // maxElections bounds the leadership transfers in one command.
-const maxGiven = 1024
+const maxElections = 1024
 
 // TransferLeadership hands over those of the chosen replicas that others can lead; again says that there is more to do soon.
 func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*Replica) bool) (given int, again bool) {
@@ -21,7 +21,7 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 	asked := map[id.BrokerID]bool{}
 	answers := func(b id.BrokerID) bool {
 		if _, known := asked[b]; !known {
-			asked[b] = s.answers(ctx, b)
+			asked[b] = s.reachable(ctx, b)
 		}
 		return asked[b]
 	}
@@ -29,12 +29,12 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 		if !chosen(r) {
 			continue
 		}
-		row, writers := r.writers()
+		row, writers := r.writableSuccessors()
 		i := slices.IndexFunc(writers, answers)
 		if i < 0 {
 			continue
 		}
-		if again = len(elections) == maxGiven; again {
+		if again = len(elections) == maxElections; again {
 			break
 		}
 		elections = append(elections, &statepb.Election{TopicId: r.TopicID[:], Partition: r.ID.Partition, PartitionEpoch: int32(row.Epoch), Leader: int32(writers[i])})
@@ -52,7 +52,7 @@ func (s *Set) TransferLeadership(ctx context.Context, why string, chosen func(*R
 // writableSuccessors lists the other live ISR members that can write, longest log first, or none if
 // this replica does not lead. It keeps leading until the election is applied, and stays in the ISR
 // until its fetches ask the next leader to remove it.
-func (r *Replica) writers() (row *state.Partition, can []id.BrokerID) {
+func (r *Replica) writableSuccessors() (row *state.Partition, can []id.BrokerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	row = r.row.Load()

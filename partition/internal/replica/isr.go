@@ -56,7 +56,7 @@ func (r *Replica) noteFetchLocked(from lease.Member, offset id.Offset, stamp tim
 	if f == nil || from.Epoch < f.Epoch {
 		return // not a replica, or a stale broker epoch
 	}
-	r.s.lead.right.Fetched(from, stamp, stamped, now)
+	r.s.lead.lease.Fetched(from, stamp, stamped, now)
 	leader := r.leaderLocked(now)
 	lacked := f.End < leader.Took // then another follower may have been kept in the ISR
 	leader.Fetched(from, offset)

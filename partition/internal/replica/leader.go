@@ -58,7 +58,7 @@ func (r *Replica) RecordFetch(sub *Subscription, f *FollowerFetch, pos *replicat
 	if _, diverged := divergence(r.s.log, pos); !diverged && pos.Offset <= r.s.log.LogEnd() && !r.skipsLocked(from.Broker, pos) {
 		r.noteFetchLocked(from, pos.Offset, f.Stamp, f.Stamped, now)
 	} else {
-		r.s.lead.right.Fetched(from, f.Stamp, f.Stamped, now)
+		r.s.lead.lease.Fetched(from, f.Stamp, f.Stamped, now)
 	}
 	r.recordLogEndLocked(from.Broker, replication.EpochEnd{Epoch: pos.LastEpoch, End: pos.Offset})
 	return nil

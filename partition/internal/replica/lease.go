@@ -22,15 +22,15 @@ func (r *Replica) visibleLocked(hw id.Offset) (wait time.Duration, err error) {
 		return UntilWoken, fmt.Errorf("%w: the high watermark of %s is %d, and leader epoch %d starts at offset %d", errcode.ErrOffsetNotAvailable, r, hw, r.s.epoch, r.s.lead.epochStart)
 	}
 	if r.unagreedLocked() > 0 {
-		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", errcode.ErrOffsetNotAvailable, r, r.s.lead.tookStart)
+		return UntilWoken, fmt.Errorf("%w: %s is waiting for all electable replicas to reach log start offset %d", errcode.ErrOffsetNotAvailable, r, r.s.lead.inheritedStart)
 	}
 	return 0, nil
 }
 
 // unagreedLocked is the log start that this leader took over, until it is agreed; then 0.
 func (r *Replica) unagreedLocked() id.Offset {
-	if r.s.startAgreed < r.s.lead.tookStart {
-		return r.s.lead.tookStart
+	if r.s.startAgreed < r.s.lead.inheritedStart {
+		return r.s.lead.inheritedStart
 	}
 	return 0
 }
@@ -40,10 +40,10 @@ func (r *Replica) leaseLocked(now time.Duration) (wait time.Duration, err error)
 	if r.s.lead.resigning || r.s.lead.compare != nil {
 		return 0, fmt.Errorf("%w: a leader change is in progress for %s", errcode.ErrNotLeader, r)
 	}
-	if from := r.s.lead.right.ServesFrom(); now < from {
+	if from := r.s.lead.lease.ServesFrom(); now < from {
 		return from - now, fmt.Errorf("%w: %s is waiting for the previous leader's lease to expire", errcode.ErrOffsetNotAvailable, r)
 	}
-	if _, may := r.s.lead.right.MayServe(now, r.env.Lease(), r.membersLocked()); !may {
+	if _, may := r.s.lead.lease.MayServe(now, r.env.Lease(), r.membersLocked()); !may {
 		return 0, fmt.Errorf("%w: %s: the broker lease has expired and followers have not fetched recently", errcode.ErrNotLeader, r)
 	}
 	return 0, nil
@@ -65,12 +65,12 @@ func (r *Replica) checkLeaseLocked(now time.Duration) {
 		return
 	}
 	lead := &r.s.lead
-	if _, may := lead.right.MayServe(now, r.env.Lease(), r.membersLocked()); may || now < lead.right.ServesFrom() {
-		lead.severed = 0
+	if _, may := lead.lease.MayServe(now, r.env.Lease(), r.membersLocked()); may || now < lead.lease.ServesFrom() {
+		lead.leaseLostAt = 0
 		return
 	}
-	if lead.severed == 0 {
-		lead.severed = now
+	if lead.leaseLostAt == 0 {
+		lead.leaseLostAt = now
 	}
 	if !r.replacedLocked(now) {
 		return
@@ -85,7 +85,7 @@ func (r *Replica) checkLeaseLocked(now time.Duration) {
 }
 
 func (r *Replica) replacedLocked(now time.Duration) bool {
-	return r.s.role == Leading && r.s.lead.severed != 0 && now-r.s.lead.severed >= replacedAfter
+	return r.s.role == Leading && r.s.lead.leaseLostAt != 0 && now-r.s.lead.leaseLostAt >= replacedAfter
 }
 
 // membersLocked lists the electable followers.
@@ -107,7 +107,7 @@ func (s *Set) ProvenDead(b id.BrokerID, epoch id.BrokerEpoch) {
 		r.mu.Lock()
 		if r.s.role == Leading {
 			if s.env.BrokerEpoch(b) <= epoch {
-				r.s.lead.right.Gone(b)
+				r.s.lead.lease.Gone(b)
 			}
 			r.s.hwWatch.wake()
 		}
@@ -125,8 +125,8 @@ func (s *Set) WaitsFor() []id.BrokerID {
 		}
 		var of []id.BrokerID
 		r.mu.Lock()
-		if r.s.role == Leading && r.s.lead.right.ServesFrom() > now {
-			of = r.s.lead.right.Waits()
+		if r.s.role == Leading && r.s.lead.lease.ServesFrom() > now {
+			of = r.s.lead.lease.Waits()
 		}
 		r.mu.Unlock()
 		for _, b := range of {
@@ -145,9 +145,9 @@ func (s *Set) BrokersChanged(v *state.View) {
 	for _, r := range s.All() {
 		r.mu.Lock()
 		if r.s.role == Leading {
-			for _, b := range r.s.lead.right.Waits() {
+			for _, b := range r.s.lead.lease.Waits() {
 				if row, ok := v.Broker(b); ok && (row.Liveness == state.Left || row.Epoch > r.s.lead.newest) {
-					r.s.lead.right.Gone(b)
+					r.s.lead.lease.Gone(b)
 					r.s.hwWatch.wake()
 				}
 			}

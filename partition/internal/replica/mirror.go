@@ -86,12 +86,12 @@ func (r *Replica) AppendMirrored(epoch id.LeaderEpoch, batches []byte) error {
 		r.advanceLocked()
 	}
 	if err == nil {
-		r.s.refusal = nil
+		r.s.writeErr = nil
 	}
 	r.mu.Unlock()
 	r.requestSync()
 	if err != nil {
-		return r.checkDiskOfAppend(l, err)
+		return r.checkAppendError(l, err)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func (s *Set) Open(tp id.TopicPartition, topic id.TopicID, row *state.Partition,
 	r := &Replica{shared: s.shared, ID: tp, TopicID: topic, Dir: dir, Path: filepath.Join(dir.Path, logdir.Name(tp)), Traffic: s.counts.of(topic)}
 	r.row.Store(row)
 	r.conf.Store(conf)
-	r.s = replicaState{epoch: -1, rowEpoch: -1, leader: id.NoBroker, overEpoch: -1, damagedAt: -1, refused: -1, followed: lease.NewFollowing(s.began)}
+	r.s = replicaState{epoch: -1, rowEpoch: -1, leader: id.NoBroker, overEpoch: -1, corruptFrom: -1, refused: -1, followed: lease.NewFollowing(s.began)}
 	r.appendMu.Lock()
 	r.open(conf, rolledBack)
 	r.appendMu.Unlock()
@@ -66,7 +66,7 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 			lost = lostAll
 		}
 		if lost > 0 {
-			if err = r.noteLoss(l.LogStart(), lost); err != nil {
+			if err = r.checkpointLoss(l.LogStart(), lost); err != nil {
 				_ = l.Close()
 			}
 		}
@@ -80,15 +80,15 @@ func (r *Replica) open(conf *TopicConfig, rolledBack bool) {
 		r.failLocked(err)
 		return
 	}
-	r.s.log, r.s.role, r.s.failure, r.s.damagedAt, r.s.soundFrom = l, Idle, nil, -1, 0
+	r.s.log, r.s.role, r.s.failure, r.s.corruptFrom, r.s.soundFrom = l, Idle, nil, -1, 0
 	r.s.generation++
 	r.s.hw = max(min(r.s.hw, l.LogEnd()), l.LogStart())
 	for _, d := range found.Damaged {
-		if r.s.damagedAt < 0 || d.Offset < r.s.damagedAt {
-			r.s.damagedAt = d.Offset
+		if r.s.corruptFrom < 0 || d.Offset < r.s.corruptFrom {
+			r.s.corruptFrom = d.Offset
 		}
 	}
-	r.s.whole, r.s.lostBelow = false, lost
+	r.s.complete, r.s.lostBelow = false, lost
 	if missing {
 		r.Logger().Warn("the log of an assigned replica is missing after metadata recovery; fetching it from the other replicas")
 	} else if lost > 0 {
@@ -242,7 +242,7 @@ func (s *Set) CloseLogs() (synced bool) {
 			return
 		}
 		shut := r.s.log.Close
-		if c := closing[r.Dir]; c != nil && r.s.damagedAt < 0 {
+		if c := closing[r.Dir]; c != nil && r.s.corruptFrom < 0 {
 			shut = func() error { return c.Close(r.s.log) }
 		}
 		if err := errors.Join(shut(), r.s.log.Failed()); err != nil {

@@ -46,10 +46,10 @@ func (r *Replica) Obstacle() (Obstacle, bool) {
 			"Only if the records are permanently lost, run kafka-leader-election.sh --election-type unclean"
 	case err != nil:
 		o.Offline, o.Grace, o.Cause = true, electionGrace, err.Error()
-	case r.refusesLocked():
-		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes fail: %v", r.s.refusal)
-	case r.s.damagedAt >= 0:
-		o.Cause = r.damageLocked()
+	case r.writeFailedLocked():
+		o.Grace, o.Cause = electionGrace, fmt.Sprintf("writes fail: %v", r.s.writeErr)
+	case r.s.corruptFrom >= 0:
+		o.Cause = r.describeCorruptionLocked()
 	case r.s.hw < r.s.log.LogEnd() && len(r.s.isr) >= r.minISRLocked(): // a small ISR shows in the metadata
 		o.Grace, o.Cause = commitGrace, "writes are not being committed: check the disks and network of its in-sync replicas"
 	}

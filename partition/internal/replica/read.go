@@ -55,7 +55,7 @@ func (r *Replica) readableLocked(allowFollower bool, epoch id.LeaderEpoch) error
 	}
 	self, _ := r.env.Self()
 	_, leased := r.env.Lease().Held(r.env.Clock.Boot())
-	if row := r.row.Load(); row.LeaderEpoch != r.s.epoch || !slices.Contains(row.ISR, self) || !leased || !r.s.marked || r.s.damagedAt >= 0 {
+	if row := r.row.Load(); row.LeaderEpoch != r.s.epoch || !slices.Contains(row.ISR, self) || !leased || !r.s.caughtUp || r.s.corruptFrom >= 0 {
 		return fmt.Errorf("%w: %s is a follower of broker %d and may be out of sync", errcode.ErrNotLeader, r, row.Leader)
 	}
 	return nil

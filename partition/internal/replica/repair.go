@@ -74,10 +74,10 @@ func (r *Replica) dueRepair() repair {
 	self, _ := r.env.Self()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if row := r.row.Load(); r.s.damagedAt < 0 || r.s.role != Following || row.LeaderEpoch != r.s.epoch || row.HasCommitted(self) {
+	if row := r.row.Load(); r.s.corruptFrom < 0 || r.s.role != Following || row.LeaderEpoch != r.s.epoch || row.HasCommitted(self) {
 		return repair{}
 	}
-	return repair{r.s.log, r.s.damagedAt, r.s.leader, r.s.epoch}
+	return repair{r.s.log, r.s.corruptFrom, r.s.leader, r.s.epoch}
 }
 
 // beginRepair starts the repair that is due, unless it runs. appendMu is held.
@@ -166,7 +166,7 @@ func (r *Replica) truncateCorruption(due repair) {
 	if r.MayHoldLostRecords() { // the leader may have verified other records at these offsets
 		tail = committed
 	}
-	err := r.noteLoss(due.log.LogStart(), lost)
+	err := r.checkpointLoss(due.log.LogStart(), lost)
 	if err == nil {
 		err = r.truncateAside(due.log, due.from, tail)
 	}
@@ -176,8 +176,8 @@ func (r *Replica) truncateCorruption(due repair) {
 	}
 	end := due.log.LogEnd()
 	r.mu.Lock()
-	r.s.damagedAt, r.s.soundFrom = -1, 0
-	r.s.whole, r.s.lostBelow = false, max(r.s.lostBelow, lost)
+	r.s.corruptFrom, r.s.soundFrom = -1, 0
+	r.s.complete, r.s.lostBelow = false, max(r.s.lostBelow, lost)
 	r.s.hw = min(r.s.hw, end)
 	r.mu.Unlock()
 	r.Logger().Warn("truncated corrupt batches; fetching them from the leader", slog.Int64("from", int64(end)))

@@ -90,37 +90,37 @@ type replicaState struct {
 	hwWatch       watchers        // consumers: the high watermark, lease or role changed
 	subscriptions []*Subscription // followers: the log end or the role changed
 	// startWatch: the log start of a follower has risen, or the role changed.
-	startWatch watchers
-	failure    error
-	refusal    error          // last write error other than a full disk; cleared by a success
-	overEpoch  id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
-	damagedAt  id.Offset      // first corrupt offset, or -1
-	soundFrom  id.Offset      // readable offset after the last corruption found as leader, or 0
-	retryAt    time.Duration  // Boot time to reopen a failed log, or to log a write error again
-	whole      bool           // the log has every committed record, as far as this run can know (compare.go)
-	compared   bool           // the current leader has verified the last batch (log.Tail)
-	matchedIn  id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
-	marked     bool           // this follower has reached the current leader's high watermark
-	lostBelow  id.Offset      // records up to here were durable and are gone; 0: none known
-	cutting    bool           // see suspendCheckpoint
-	rebuild    *rebuild       // asked for, and not yet looked at (rebuild.go)
-	refused    id.LeaderEpoch // the last leadership refused, so that it is logged once
+	startWatch  watchers
+	failure     error
+	writeErr    error          // last write error other than a full disk; cleared by a success
+	overEpoch   id.LeaderEpoch // may not lead at or below this epoch: followers may have more of it
+	corruptFrom id.Offset      // first corrupt offset, or -1
+	soundFrom   id.Offset      // readable offset after the last corruption found as leader, or 0
+	retryAt     time.Duration  // Boot time to reopen a failed log, or to log a write error again
+	complete    bool           // the log has every committed record, as far as this run can know (compare.go)
+	compared    bool           // the current leader has verified the last batch (log.Tail)
+	matchedIn   id.LeaderEpoch // the latest epoch in which the log was known to be a prefix of the leader's
+	caughtUp    bool           // this follower has reached the current leader's high watermark
+	lostBelow   id.Offset      // records up to here were durable and are gone; 0: none known
+	cutting     bool           // see suspendCheckpoint
+	rebuild     *rebuild       // asked for, and not yet looked at (rebuild.go)
+	refused     id.LeaderEpoch // the last leadership refused, so that it is logged once
 
 	lead leadState // meaningful while leading
 }
 
 // leadState is what only a leader has.
 type leadState struct {
-	newest     id.BrokerEpoch // highest broker epoch of the other replicas at election
-	epochStart id.Offset      // log end at election; a lower high watermark is not exposed
-	tookStart  id.Offset      // log start at election; reads wait until it is agreed
-	start      id.Offset      // target log start offset, applied after the followers (retention.go)
-	why        string         // reason for start, for logging
-	followers  map[id.BrokerID]*replication.Follower
-	pending    *isrChange
-	right      *lease.Leading
-	severed    time.Duration // Boot time at which the lease was lost, or 0
-	acks       []*ackWait    // ascending offsets
+	newest         id.BrokerEpoch // highest broker epoch of the other replicas at election
+	epochStart     id.Offset      // log end at election; a lower high watermark is not exposed
+	inheritedStart id.Offset      // log start at election; reads wait until it is agreed
+	start          id.Offset      // target log start offset, applied after the followers (retention.go)
+	why            string         // reason for start, for logging
+	followers      map[id.BrokerID]*replication.Follower
+	pending        *isrChange
+	lease          *lease.Leading
+	leaseLostAt    time.Duration // Boot time at which the lease was lost, or 0
+	acks           []*ackWait    // ascending offsets
 	// acked is the end of what this leader or an earlier one may have acknowledged with acks=1. acksOneEnd includes the writes that still wait.
 	acked, acksOneEnd id.Offset
 	// superseded: the next leader has made its final fetch (takeover.go), possibly before the election is applied here.
@@ -263,7 +263,7 @@ func (r *Replica) leaveRoleLocked(why error) {
 	for _, a := range r.s.lead.acks {
 		a.settle(why)
 	}
-	r.s.lead, r.s.marked = leadState{}, false
+	r.s.lead, r.s.caughtUp = leadState{}, false
 	r.s.hwWatch.wake()
 	r.wakeFollowersLocked()
 	r.s.startWatch.wake()

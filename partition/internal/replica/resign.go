@@ -39,7 +39,7 @@ func (r *Replica) resignOnce(ctx context.Context, epoch id.LeaderEpoch, heir id.
 	if row.Leader != self || row.LeaderEpoch != epoch || r.Status().Role == Closed { // a closed replica gets no metadata updates
 		return false
 	}
-	if heir == id.NoBroker && r.leadsAfterAll(epoch) {
+	if heir == id.NoBroker && r.cancelResignation(epoch) {
 		return false
 	}
 	if heir != id.NoBroker && !r.env.IsLive(heir) {
@@ -97,7 +97,7 @@ func (r *Replica) successor(ctx context.Context, row *state.Partition, self, hei
 	}
 	first := func(of []id.BrokerID) id.BrokerID {
 		for _, b := range row.Replicas {
-			if b != self && slices.Contains(of, b) && r.answers(ctx, b) {
+			if b != self && slices.Contains(of, b) && r.reachable(ctx, b) {
 				return b
 			}
 		}
@@ -141,10 +141,10 @@ func (r *Replica) stoppedAt(epoch id.LeaderEpoch) bool {
 
 // cancelResignation resumes serving if the corruption disappeared before a successor took over. If
 // an earlier proposal still commits, the next leader waits for this one's lease to expire.
-func (r *Replica) leadsAfterAll(epoch id.LeaderEpoch) bool {
+func (r *Replica) cancelResignation(epoch id.LeaderEpoch) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.role != Leading || r.s.epoch != epoch || r.s.damagedAt >= 0 {
+	if r.s.role != Leading || r.s.epoch != epoch || r.s.corruptFrom >= 0 {
 		return false
 	}
 	r.s.lead.resigning = false
@@ -153,7 +153,7 @@ func (r *Replica) leadsAfterAll(epoch id.LeaderEpoch) bool {
 
 // reachable probes a broker with an empty replica fetch. The metadata learns of a crash late, and a
 // partition handed to a dead broker could stay leaderless until that returns.
-func (s *shared) answers(ctx context.Context, b id.BrokerID) bool {
+func (s *shared) reachable(ctx context.Context, b id.BrokerID) bool {
 	if !s.env.IsLive(b) {
 		return false
 	}

@@ -69,7 +69,7 @@ func (r *Replica) startsChangedLocked() {
 // setLogStart raises the log start offset in the log and the checkpoint. appendMu is held.
 func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	from, size := l.LogStart(), l.Size()
-	err := r.beginAt(l, to)
+	err := r.advanceStart(l, to)
 	if l.Size() < size {
 		r.removeDeleted(l, l.FirstBase())
 	}
@@ -78,8 +78,8 @@ func (r *Replica) setLogStart(l *log.Log, to id.Offset, why string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if max(r.s.damagedAt+1, r.s.soundFrom) <= min(l.LogStart(), l.FirstBase()) { // damage has gone with its segment
-		r.s.damagedAt, r.s.soundFrom = -1, 0
+	if max(r.s.corruptFrom+1, r.s.soundFrom) <= min(l.LogStart(), l.FirstBase()) { // damage has gone with its segment
+		r.s.corruptFrom, r.s.soundFrom = -1, 0
 	}
 	return err
 }
@@ -150,7 +150,7 @@ func (r *Replica) LowWatermark() (id.Offset, error) {
 func (r *Replica) Compactable() (*log.Log, id.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.s.damagedAt >= 0 || r.s.role != Following && r.leadsLocked(-1) != nil {
+	if r.s.corruptFrom >= 0 || r.s.role != Following && r.leadsLocked(-1) != nil {
 		return nil, 0
 	}
 	if p := r.MirrorCheckpoint(); p != nil { // a failover may remove the later records

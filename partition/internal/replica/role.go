@@ -133,30 +133,30 @@ func (r *Replica) becomeLeader(v *state.View, row *state.Partition, self id.Brok
 	r.s.role, r.s.epoch, r.s.rowEpoch = Leading, row.LeaderEpoch, row.Epoch
 	r.counts.isrChanged(r.s.isr, row.ISR)
 	r.s.leader, r.s.isr, r.s.eligible, r.s.replicas = self, row.ISR, row.Eligible, row.Replicas
-	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), tookStart: r.s.log.LogStart(), right: lease.NewLeading(&r.s.followed, from, now), newest: newest}
+	r.s.lead = leadState{epochStart: r.s.log.LogEnd(), inheritedStart: r.s.log.LogStart(), lease: lease.NewLeading(&r.s.followed, from, now), newest: newest}
 	r.s.lead.acked, r.s.lead.commits.since = r.s.lead.epochStart, r.env.View().Index()
 	if t, ok := v.Topic(r.ID.Topic); ok {
 		r.s.lead.mirrored = t.Mirror != ""
 	}
-	if r.s.startAgreed < r.s.lead.tookStart {
-		r.s.lead.start = r.s.lead.tookStart // finish the previous leader's deletion
+	if r.s.startAgreed < r.s.lead.inheritedStart {
+		r.s.lead.start = r.s.lead.inheritedStart // finish the previous leader's deletion
 	}
 	r.trackLocked()
 	switch {
 	case row.LeaderEpoch == 0: // nothing was acknowledged before
-		r.wholeLocked()
+		r.markCompleteLocked()
 	case row.Unclean, unsure: // it may have fallen behind since it was complete
-		r.s.whole = false
+		r.s.complete = false
 	}
-	if r.s.whole {
+	if r.s.complete {
 		r.host.AbortHanging(r.ID)
 	} else {
-		r.s.lead.compare = &comparison{heard: map[id.BrokerID]replication.EpochEnd{}, since: now, unclean: row.Unclean, unsure: unsure}
+		r.s.lead.compare = &comparison{logEnds: map[id.BrokerID]replication.EpochEnd{}, since: now, unclean: row.Unclean, unsure: unsure}
 		r.compareLocked()
 	}
 	r.advanceLocked()
 	r.considerISRLocked(now) // eligible replicas that lack inherited records block reads
-	dirty, damaged := r.syncedEnd(r.s.log) < r.s.log.LogEnd(), r.s.damagedAt >= 0
+	dirty, damaged := r.syncedEnd(r.s.log) < r.s.log.LogEnd(), r.s.corruptFrom >= 0
 	r.mu.Unlock()
 	r.host.WriteMarkers(r) // those that came before this replica led are only in the metadata
 	if damaged {

@@ -107,7 +107,7 @@ func (r *Replica) applyBeatLocked(sub *Subscription, b *beat) {
 	sub.idle = b
 	if f := r.s.lead.followers[b.From.Broker]; f != nil && f.Epoch == b.From.Epoch && f.Newer(b.From.Epoch, b.Sent) {
 		f.Idle(b.lag)
-		r.s.lead.right.Fetched(b.From, b.Stamp, b.Stamped, b.boot)
+		r.s.lead.lease.Fetched(b.From, b.Stamp, b.Stamped, b.boot)
 	}
 }
 

@@ -29,7 +29,7 @@ func (s *Set) FetchFromPredecessors(ctx context.Context, v *state.View, partitio
 			continue
 		}
 		r.mu.Lock()
-		if r.s.role == Following && r.s.epoch+1 == row.LeaderEpoch && r.s.whole && slices.Contains(row.ISR, r.s.leader) {
+		if r.s.role == Following && r.s.epoch+1 == row.LeaderEpoch && r.s.complete && slices.Contains(row.ISR, r.s.leader) {
 			byLeader[r.s.leader] = append(byLeader[r.s.leader], r)
 		}
 		r.mu.Unlock()
@@ -108,7 +108,7 @@ func (r *Replica) ReadFinal(pos replication.Position, maxBytes int) []byte {
 	if leads {
 		r.s.lead.superseded = true
 	}
-	l, usable := r.s.log, (leads || r.s.role == Following && r.s.overEpoch == pos.Epoch) && r.s.whole && pos.Offset >= r.s.hw
+	l, usable := r.s.log, (leads || r.s.role == Following && r.s.overEpoch == pos.Epoch) && r.s.complete && pos.Offset >= r.s.hw
 	r.mu.Unlock()
 	if !usable || pos.Offset >= l.LogEnd() {
 		return nil

@@ -71,7 +71,7 @@ func (r *Replica) tick(now time.Duration) (active bool) {
 	if r.quiescentLocked(now) {
 		r.s.ticksLeft--
 	}
-	unhealthy := r.s.refusal != nil || r.s.damagedAt >= 0 || r.s.lostBelow > 0
+	unhealthy := r.s.writeErr != nil || r.s.corruptFrom >= 0 || r.s.lostBelow > 0
 	l, role, due, active := r.s.log, r.s.role, now >= r.s.retryAt, r.s.ticksLeft > 0
 	r.mu.Unlock()
 	var size int64
@@ -95,12 +95,12 @@ func (r *Replica) quiescentLocked(now time.Duration) bool {
 	switch {
 	case r.s.role == Closed:
 		return true
-	case r.s.role == Failed || r.s.damagedAt >= 0 || r.s.lostBelow > 0 || r.refusesLocked() || row.MetadataLost:
+	case r.s.role == Failed || r.s.corruptFrom >= 0 || r.s.lostBelow > 0 || r.writeFailedLocked() || row.MetadataLost:
 		return false
 	case r.s.role != Leading:
 		return true
 	case lead.compare != nil || lead.pending != nil || now < lead.proposeAfter || row.GraceNeeded || row.Unclean || row.Unsure,
-		lead.severed != 0 || now < lead.right.ServesFrom(),
+		lead.leaseLostAt != 0 || now < lead.lease.ServesFrom(),
 		len(lead.acks) > 0 || r.s.hw < r.s.log.LogEnd() || r.s.startAgreed < lead.start:
 		return false
 	}
